@@ -25,8 +25,8 @@ impl SystemClock {
     }
 
     /// Returns the time elapsed since a reading of [`SystemClock::micros`].
-    pub fn elapsed(self, since: u64) -> Duration {
-        Duration::from_micros(self.micros().saturating_sub(since))
+    pub fn elapsed(self, start_micros: u64) -> Duration {
+        Duration::from_micros(self.micros().saturating_sub(start_micros))
     }
 }
 

@@ -10,7 +10,7 @@ use rand::RngCore;
 pub struct Entropy(Arc<dyn Fn() -> u64 + Send + Sync>);
 
 impl Entropy {
-    /// The thread's cryptographic generator.
+    /// Creates a source that uses the thread's cryptographic generator.
     pub fn system() -> Self {
         Self(Arc::new(number))
     }
@@ -20,12 +20,12 @@ impl Entropy {
         Self(Arc::new(draw))
     }
 
-    /// A fresh random number.
+    /// Returns a random number.
     pub fn number(&self) -> u64 {
         (self.0)()
     }
 
-    /// Fresh random bytes.
+    /// Returns random bytes.
     pub fn bytes<const N: usize>(&self) -> [u8; N] {
         let mut out = [0; N];
         for chunk in out.chunks_mut(size_of::<u64>()) {
@@ -45,14 +45,14 @@ impl fmt::Debug for Entropy {
     }
 }
 
-/// Fresh random bytes from the thread's cryptographic generator, which is seeded by the operating system.
+/// Returns random bytes from the thread's cryptographic generator, which is seeded by the operating system.
 pub fn bytes<const N: usize>() -> [u8; N] {
     let mut out = [0; N];
     generator().fill_bytes(&mut out);
     out
 }
 
-/// A fresh random number.
+/// Returns a random number.
 pub fn number() -> u64 {
     generator().next_u64()
 }

@@ -17,8 +17,9 @@ use ampora::{
 };
 use clap::FromArgMatches;
 
-/// Replaces the glibc allocator, which retains the pages of large messages after they are freed: 200 kB for each agent
-/// that has ever sent a message of 256 KiB.
+/// Replaces the glibc allocator, which retains the pages of large messages after they are freed.
+///
+/// With glibc, each agent that has ever sent a message of 256 KiB costs 200 kB.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

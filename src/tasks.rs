@@ -72,7 +72,7 @@ impl Tasks {
     /// Creates a child group. Stopping the parent stops the child, but not vice versa. Each group
     /// waits only for its own tasks.
     #[must_use]
-    pub fn group(&self) -> Self {
+    pub fn child_group(&self) -> Self {
         Self {
             tracker: TaskTracker::new(),
             stop: self.stop.child_token(),
@@ -92,7 +92,7 @@ impl Tasks {
 
     /// Returns the number of running tasks.
     #[must_use]
-    pub fn running(&self) -> usize {
+    pub fn running_count(&self) -> usize {
         self.tracker.len()
     }
 
@@ -113,13 +113,13 @@ mod tests {
     #[tokio::test]
     async fn stopping_propagates_from_parent_to_child_only() {
         let parent = Tasks::new();
-        let child = parent.group();
+        let child = parent.child_group();
         child.stop();
         assert!(!parent.stopping().is_cancelled());
-        let other = parent.group();
+        let other = parent.child_group();
         let stopping = other.stopping();
         other.spawn(async move { stopping.cancelled().await });
-        assert_eq!(other.running(), 1);
+        assert_eq!(other.running_count(), 1);
         parent.stop();
         assert!(other.finished(Duration::from_secs(5)).await);
     }

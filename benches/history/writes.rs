@@ -262,7 +262,7 @@ GROUP BY instance_uid ON CONFLICT (instance_uid) DO UPDATE SET state = excluded.
 
 async fn create_partition(client: &Client, at_ms: u64) -> anyhow::Result<()> {
     let day = ampora_storage::postgres::days::Day::of(at_ms);
-    let (name, next) = (day.partition(), day.after(1));
+    let (name, next) = (day.partition_name(), day.after(1));
     let sql = format!(
         "CREATE TABLE IF NOT EXISTS {name} PARTITION OF agent_status_history \
          FOR VALUES FROM ('{day} 00:00+00') TO ('{next} 00:00+00')"

@@ -264,7 +264,7 @@ fn fleet_memory(agents: usize) -> anyhow::Result<u64> {
     let meta = Row::Meta(Arc::new(FleetMeta::default()));
     let records = (0..agents).map(|n| {
         let mut record = agent_record(n as u128);
-        interner.share_record(&mut record);
+        interner.intern_record(&mut record);
         (RowKey::Agent(record.uid), Row::Agent(Arc::new(record)))
     });
     let fleet = Fleet::load(std::iter::once((RowKey::Meta, meta)).chain(records))?;

@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 
 use ampora::cluster::peer::{KeyHash, MemberAddress};
-use ampora::cluster::rendezvous::{Contact, Directory};
+use ampora::cluster::rendezvous::{Directory, Recipient};
 use ampora_raft::ids::NodeId;
 use parking_lot::Mutex;
 
@@ -88,13 +88,15 @@ impl Directory for AddressBook {
         &self,
         node: NodeId,
         own: Arc<str>,
-        to: Contact,
+        to: Recipient,
     ) -> io::Result<Vec<MemberAddress>> {
         let addresses = &self.addresses;
         let members = || self.members.iter().copied();
         let receiver = match to {
-            Contact::Member(member) => addresses.reaches(node, member).then_some(member),
-            Contact::Address(address) => members().find(|member| addresses.of(*member) == address),
+            Recipient::Member(member) => addresses.reaches(node, member).then_some(member),
+            Recipient::Address(address) => {
+                members().find(|member| addresses.of(*member) == address)
+            }
         };
         let receiver = receiver.ok_or(io::ErrorKind::HostUnreachable)?;
         addresses.learn(receiver, node, &own);

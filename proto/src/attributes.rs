@@ -19,7 +19,7 @@ pub struct Attribute {
     pub key: String,
     /// The value as text. Bytes are base64; null, arrays and maps are JSON.
     pub text: String,
-    /// Whether selectors can match this attribute.
+    /// Whether the value is a string, boolean or number. Selectors match only such values.
     pub scalar: bool,
 }
 
@@ -50,7 +50,7 @@ pub fn merged(description: &wire::AgentDescription) -> Vec<Attribute> {
     by_key
         .into_iter()
         .map(|(key, value)| {
-            let (text, scalar) = text(value);
+            let (text, scalar) = to_text(value);
             Attribute {
                 key: key.to_owned(),
                 text,
@@ -62,7 +62,7 @@ pub fn merged(description: &wire::AgentDescription) -> Vec<Attribute> {
 
 /// Derives name, type and version from merged attributes. Empty values count as absent.
 pub fn identity(attributes: &[Attribute], uid: InstanceUid) -> Identity {
-    let find = |key: &str| {
+    let text_of = |key: &str| {
         let index = attributes
             .binary_search_by(|attribute| attribute.key.as_str().cmp(key))
             .ok()?;
@@ -70,11 +70,11 @@ pub fn identity(attributes: &[Attribute], uid: InstanceUid) -> Identity {
         (attribute.scalar && !attribute.text.is_empty()).then(|| attribute.text.clone())
     };
     Identity {
-        name: find("host.name")
-            .or_else(|| find("service.instance.id"))
+        name: text_of("host.name")
+            .or_else(|| text_of("service.instance.id"))
             .unwrap_or_else(|| uid.to_string()),
-        agent_type: find("service.name").unwrap_or_default(),
-        agent_version: find("service.version").unwrap_or_default(),
+        agent_type: text_of("service.name").unwrap_or_default(),
+        agent_version: text_of("service.version").unwrap_or_default(),
     }
 }
 
@@ -91,7 +91,7 @@ pub fn fingerprint(attributes: &[Attribute]) -> u64 {
 }
 
 /// Returns the value as text, and whether it is a scalar.
-fn text(value: Option<&wire::AnyValue>) -> (String, bool) {
+fn to_text(value: Option<&wire::AnyValue>) -> (String, bool) {
     use any_value::Value as Any;
     match value.and_then(|value| value.value.as_ref()) {
         Some(Any::StringValue(text)) => (text.clone(), true),
@@ -99,7 +99,7 @@ fn text(value: Option<&wire::AnyValue>) -> (String, bool) {
         Some(Any::IntValue(value)) => (value.to_string(), true),
         Some(Any::DoubleValue(value)) => (value.to_string(), true),
         Some(Any::ArrayValue(_) | Any::KvlistValue(_) | Any::BytesValue(_)) | None => {
-            (json(value).to_string(), false)
+            (to_json(value).to_string(), false)
         }
     }
 }
@@ -108,7 +108,7 @@ fn text(value: Option<&wire::AnyValue>) -> (String, bool) {
 ///
 /// Bytes become base64, and floats that JSON cannot represent become strings. If a key is repeated, its last value is
 /// used.
-fn json(value: Option<&wire::AnyValue>) -> Value {
+fn to_json(value: Option<&wire::AnyValue>) -> Value {
     use any_value::Value as Any;
     match value.and_then(|value| value.value.as_ref()) {
         None => Value::Null,
@@ -123,7 +123,7 @@ fn json(value: Option<&wire::AnyValue>) -> Value {
         Some(Any::ArrayValue(list)) => list
             .values
             .iter()
-            .map(|value| json(Some(value)))
+            .map(|value| to_json(Some(value)))
             .collect::<Vec<_>>()
             .into(),
         Some(Any::KvlistValue(list)) => map_json(&list.values),
@@ -133,7 +133,7 @@ fn json(value: Option<&wire::AnyValue>) -> Value {
 fn map_json(list: &[wire::KeyValue]) -> Value {
     let pairs = list
         .iter()
-        .map(|pair| (pair.key.clone(), json(pair.value.as_ref())));
+        .map(|pair| (pair.key.clone(), to_json(pair.value.as_ref())));
     Value::Object(pairs.collect::<Map<_, _>>())
 }
 
@@ -187,11 +187,11 @@ fn time_json(unix_nano: u64) -> Value {
     if unix_nano == 0 {
         return Value::Null;
     }
-    let Ok(at) = OffsetDateTime::from_unix_timestamp_nanos(i128::from(unix_nano)) else {
+    let Ok(time) = OffsetDateTime::from_unix_timestamp_nanos(i128::from(unix_nano)) else {
         return Value::Null;
     };
-    let (year, month, day) = at.to_calendar_date();
-    let (hour, minute, second, millisecond) = at.to_hms_milli();
+    let (year, month, day) = time.to_calendar_date();
+    let (hour, minute, second, millisecond) = time.to_hms_milli();
     let month = u8::from(month);
     Value::from(format!(
         "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millisecond:03}Z"

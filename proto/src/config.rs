@@ -68,7 +68,7 @@ impl Files {
         if files.len() > FILES_MAX {
             return Err(FilesError::TooMany);
         }
-        let mut bytes = 0_usize;
+        let mut body_bytes = 0_usize;
         for file in &files {
             if file.name.len() > NAME_BYTES_MAX {
                 return Err(FilesError::NameTooLong);
@@ -76,9 +76,9 @@ impl Files {
             if file.content_type.len() > CONTENT_TYPE_BYTES_MAX {
                 return Err(FilesError::ContentTypeTooLong);
             }
-            bytes = bytes.saturating_add(file.body.len());
+            body_bytes = body_bytes.saturating_add(file.body.len());
         }
-        if bytes > BODY_BYTES_MAX {
+        if body_bytes > BODY_BYTES_MAX {
             return Err(FilesError::TooLarge);
         }
         files.sort_unstable_by(|a, b| a.name.cmp(&b.name));
@@ -98,7 +98,7 @@ impl Files {
         self.0.len()
     }
 
-    /// Returns `true` if there are no files. Offering an empty set stops the collector (C-135).
+    /// Returns `true` if there are no files. A collector that is offered an empty set stops running (C-135).
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -151,7 +151,7 @@ pub fn decode_files(mut bytes: Bytes) -> Result<Files, FilesError> {
     if take(&mut bytes, MAGIC.len())? != MAGIC.as_slice() {
         return Err(FilesError::NotCanonical);
     }
-    let count = take_number(&mut bytes)?;
+    let count = take_u32(&mut bytes)?;
     if count > FILES_MAX {
         return Err(FilesError::TooMany);
     }
@@ -160,11 +160,11 @@ pub fn decode_files(mut bytes: Bytes) -> Result<Files, FilesError> {
         files.push(File {
             name: take_text(&mut bytes)?,
             content_type: take_text(&mut bytes)?,
-            body: take_part(&mut bytes)?,
+            body: take_length_prefixed(&mut bytes)?,
         });
     }
-    let sorted = files.is_sorted_by(|a, b| a.name < b.name);
-    if !sorted || !bytes.is_empty() {
+    let is_sorted = files.is_sorted_by(|a, b| a.name < b.name);
+    if !is_sorted || !bytes.is_empty() {
         return Err(FilesError::NotCanonical);
     }
     Files::new(files)
@@ -202,20 +202,21 @@ fn take(bytes: &mut Bytes, length: usize) -> Result<Bytes, FilesError> {
     Ok(bytes.split_to(length))
 }
 
-fn take_number(bytes: &mut Bytes) -> Result<usize, FilesError> {
+/// Removes a big-endian `u32` from the start of `bytes`, and returns it as a length or count.
+fn take_u32(bytes: &mut Bytes) -> Result<usize, FilesError> {
     let number = take(bytes, 4)?
         .iter()
         .fold(0, |sum, byte| sum << 8 | u32::from(*byte));
     usize::try_from(number).map_err(|_| FilesError::NotCanonical)
 }
 
-fn take_part(bytes: &mut Bytes) -> Result<Bytes, FilesError> {
-    let length = take_number(bytes)?;
+fn take_length_prefixed(bytes: &mut Bytes) -> Result<Bytes, FilesError> {
+    let length = take_u32(bytes)?;
     take(bytes, length)
 }
 
 fn take_text(bytes: &mut Bytes) -> Result<String, FilesError> {
-    String::from_utf8(take_part(bytes)?.to_vec()).map_err(|_| FilesError::NotCanonical)
+    String::from_utf8(take_length_prefixed(bytes)?.to_vec()).map_err(|_| FilesError::NotCanonical)
 }
 
 #[cfg(test)]

@@ -32,12 +32,12 @@ pub fn excerpt(text: &str, bytes_max: usize) -> Cow<'_, str> {
     };
     let mut short = shorten_line(first.trim_end(), bytes_max / 4);
     let available = bytes_max.saturating_sub(short.len() + CUT.len() + 2);
-    let (last, is_whole) = last_lines(rest, available);
+    let (tail, is_whole) = last_lines(rest, available);
     if !is_whole {
         short.push('\n');
         short.push_str(CUT);
     }
-    for line in last.iter().rev() {
+    for line in tail.iter().rev() {
         short.push('\n');
         short.push_str(line);
     }
@@ -45,7 +45,7 @@ pub fn excerpt(text: &str, bytes_max: usize) -> Cow<'_, str> {
     Cow::Owned(short)
 }
 
-/// Returns as many of the last lines as fit, last line first, and whether they are the whole text.
+/// Returns the last lines that fit into `available` bytes, in reverse order, and whether they are the whole text.
 fn last_lines(text: &str, mut available: usize) -> (Vec<Cow<'_, str>>, bool) {
     let mut lines = Vec::new();
     for line in text.rsplit('\n').map(str::trim_end) {
@@ -79,30 +79,30 @@ fn shorten_line(text: &str, bytes_max: usize) -> String {
 /// boundary.
 fn head_end(text: &str, at: usize) -> usize {
     let mut at = text.floor_char_boundary(at);
-    while let Some(start) = escape_around(text, at) {
+    while let Some(start) = start_of_split_escape(text, at) {
         at = start;
     }
-    let near = text.floor_char_boundary(at - at / 4);
-    text[near..at]
+    let earliest = text.floor_char_boundary(at - at / 4);
+    text[earliest..at]
         .rfind(char::is_whitespace)
-        .map_or(at, |space| near + space)
+        .map_or(at, |space| earliest + space)
 }
 
 /// Returns the first position at or after `at` where the last part of a shortened line may start. Prefers a nearby word
 /// boundary.
 fn tail_start(text: &str, at: usize) -> usize {
     let mut at = text.ceil_char_boundary(at);
-    while let Some(start) = escape_around(text, at) {
+    while let Some(start) = start_of_split_escape(text, at) {
         at = text.ceil_char_boundary(start + escape_len(&text.as_bytes()[start..]));
     }
-    let near = text.floor_char_boundary(at + (text.len() - at) / 4);
-    text[at..near]
+    let latest = text.floor_char_boundary(at + (text.len() - at) / 4);
+    text[at..latest]
         .find(char::is_whitespace)
         .map_or(at, |space| at + space)
 }
 
 /// Returns the start of the escape sequence that a cut at `at` would split.
-fn escape_around(text: &str, at: usize) -> Option<usize> {
+fn start_of_split_escape(text: &str, at: usize) -> Option<usize> {
     let bytes = text.as_bytes();
     (at.saturating_sub(ESCAPE_BYTES_MAX)..at).find(|&start| {
         let preceding_backslashes = bytes[..start]
@@ -120,12 +120,12 @@ fn escape_around(text: &str, at: usize) -> Option<usize> {
 
 /// The length of the escape sequence at the start of a text, in JSON, Go, Rust or terminal syntax.
 fn escape_len(text: &[u8]) -> usize {
-    let bytes = match text {
+    let length = match text {
         [b'\\', b'u', b'{', rest @ ..] => {
             let digits = rest.iter().take_while(|byte| byte.is_ascii_hexdigit());
             3 + digits.count() + 1
         }
-        // A surrogate pair: the first half of a character beyond 16 bits, and its second half.
+        // A surrogate pair: two `\u` escapes that together encode one character.
         [
             b'\\',
             b'u',
@@ -152,7 +152,7 @@ fn escape_len(text: &[u8]) -> usize {
         }
         _ => 2,
     };
-    bytes.min(ESCAPE_BYTES_MAX).min(text.len())
+    length.min(ESCAPE_BYTES_MAX).min(text.len())
 }
 
 #[cfg(test)]

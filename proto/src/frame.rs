@@ -16,17 +16,18 @@ mod scan;
 
 pub use digest::digest;
 
-/// The header byte of a WebSocket message (C-010). It is never padded, because the Go client misreads padded varints.
+/// The header byte of a WebSocket message (C-010): the varint 0 in its shortest form, because the Go client
+/// misreads longer (padded) forms.
 const HEADER: u8 = 0x00;
 /// The first byte of a message that has no header: field 1, length-delimited (C-013).
-const HEADERLESS: u8 = 0x0A;
+const HEADERLESS_START: u8 = 0x0A;
 /// The key of `ServerToAgent.remote_config`: field 3, length-delimited.
 const REMOTE_CONFIG_KEY: u8 = 0x1A;
 /// The maximum length of a varint.
 const VARINT_BYTES_MAX: usize = 10;
 /// A uid of the wrong length is copied into the error reply if it has at most this many bytes. Older OpAMP versions use
 /// ULIDs, which have 26 bytes.
-const ECHO_BYTES_MAX: usize = 64;
+const ECHOED_UID_BYTES_MAX: usize = 64;
 
 /// A well-formed message from an agent.
 #[derive(Clone, Debug, PartialEq)]
@@ -86,8 +87,8 @@ pub struct Malformed {
 pub fn decode_websocket(payload: Bytes) -> Result<Incoming, Box<Malformed>> {
     match payload.first() {
         None => Err(malformed(MalformedReason::Empty, None, Bytes::new())),
-        Some(&HEADERLESS) => decode_http(payload),
-        Some(_) => match header(&payload) {
+        Some(&HEADERLESS_START) => decode_http(payload),
+        Some(_) => match decode_header(&payload) {
             None => Err(malformed(MalformedReason::Header, None, Bytes::new())),
             Some((0, length)) => decode_http(payload.slice(length..)),
             Some((_, length)) => {
@@ -125,12 +126,13 @@ pub fn decode_http(body: Bytes) -> Result<Incoming, Box<Malformed>> {
 }
 
 /// Returns the value and length of the leading varint. Padded encodings are accepted (C-011).
-fn header(payload: &[u8]) -> Option<(u64, usize)> {
+fn decode_header(payload: &[u8]) -> Option<(u64, usize)> {
     scan::varint(payload.get(..payload.len().min(VARINT_BYTES_MAX))?)
 }
 
+/// Builds the error for a malformed message, including the reply to the agent.
 fn malformed(reason: MalformedReason, detail: Option<String>, uid: Bytes) -> Box<Malformed> {
-    let uid = if uid.len() > ECHO_BYTES_MAX {
+    let uid = if uid.len() > ECHOED_UID_BYTES_MAX {
         Bytes::new()
     } else {
         uid
@@ -178,8 +180,8 @@ pub fn refusal(
     }
 }
 
-/// The size of the protobuf body that [`encode_http`] or [`encode_websocket`] would write. Callers compare it with the
-/// outbound limit first.
+/// The size of the protobuf body that [`encode_http`] or [`encode_websocket`] would write. Callers use it to check the
+/// limit for outgoing messages before encoding.
 pub fn encoded_len(message: &wire::ServerToAgent, remote_config: Option<&Bytes>) -> usize {
     message.encoded_len() + remote_config.map_or(0, Bytes::len)
 }
@@ -207,10 +209,10 @@ fn write_body(mut out: Vec<u8>, message: &wire::ServerToAgent, offer: Option<&By
     Bytes::from(out)
 }
 
-/// Encodes field 3 of `ServerToAgent`, with its key and length.
+/// Encodes an offer of `files` as the field `ServerToAgent.remote_config`, including its protobuf key and length.
 ///
-/// It is encoded once and appended to the message of each agent that is offered these files. It always contains both
-/// the files and the hash (C-119, C-136).
+/// The result can be appended to the message of each agent that is offered these files. It always contains both the
+/// files and the hash (C-119, C-136).
 pub fn encode_offer(files: &Files, hash: [u8; 32]) -> Bytes {
     let config_map = files
         .iter()

@@ -1,7 +1,7 @@
 //! Resolves conflicts between connections that use the same instance UID, and assigns new UIDs.
 //!
-//! [`Holder`] decides which agent keeps a uid, and [`Aliases`] remembers the uids that were given to the others. Ids
-//! such as C-066 refer to requirements in the conformance tables.
+//! [`Holder`] decides which agent keeps a uid, and [`Aliases`] remembers the uids that were given to the others.
+//! References such as C-066 name requirements in the conformance tables.
 
 mod holder;
 
@@ -22,7 +22,7 @@ pub const ALIASES_MAX: usize = 65_536;
 pub const CONTEST_MS: u64 = 60_000;
 /// How long messages from the old connection may still be in transit after a takeover.
 pub const GRACE_MS: u64 = 1_000;
-/// While a uid is contested, its connection changes at most once in this time.
+/// While a uid is contested, it is taken over by another connection at most once in this time.
 pub const TAKEOVER_MS: u64 = 5_000;
 
 /// Builds a `UUIDv7` from a wall-clock time and random bytes (C-066).
@@ -41,6 +41,7 @@ pub enum Scope {
     Description(u64),
 }
 
+/// The uid that replaces an old one.
 #[derive(Clone, Copy, Debug)]
 struct Alias {
     new: InstanceUid,
@@ -52,6 +53,7 @@ struct Alias {
 pub struct Aliases {
     limit: usize,
     by_old: BTreeMap<(Scope, Uuid), Alias>,
+    /// The keys of `by_old`, ordered by the time of their last use.
     by_use: BTreeSet<(u64, Scope, Uuid)>,
 }
 
@@ -95,7 +97,9 @@ impl Aliases {
             .find_map(|scope| self.renew(scope, old, now_ms))
     }
 
-    /// Returns the uid that was already issued for `old` in one of `scopes`, or else issues `fresh`.
+    /// Maps `old` to a new uid in all `scopes`, and returns the new uid.
+    ///
+    /// If one of the scopes already has an alias for `old`, its uid is reused. Otherwise the new uid is `fresh`.
     pub fn issue(
         &mut self,
         scopes: &[Scope],
@@ -134,6 +138,7 @@ impl Aliases {
         }
     }
 
+    /// Returns the new uid of an alias, and postpones the expiry of the alias.
     fn renew(&mut self, scope: Scope, old: Uuid, now_ms: u64) -> Option<InstanceUid> {
         let new = self.by_old.get(&(scope, old))?.new;
         self.insert(

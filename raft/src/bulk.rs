@@ -14,24 +14,27 @@ use crate::records::{
     StopReason,
 };
 
-/// The size of the first batch. A restart of more agents runs in batches.
+/// The size of the first batch. A restart runs in batches if it has more agents than this.
 pub const FIRST_BATCH: u32 = 10;
 
-/// How long the result of a batch must stay the same before the next step. The delay is needed because a restart is
-/// confirmed before the new process's health reaches the log.
+/// How long the result of a batch must stay the same before the next step.
+///
+/// A restart is confirmed before the new process's health reaches the log, so an agent may briefly seem healthy.
 pub const SETTLE_MS: u64 = 2_000;
 
 /// How long an action for a fixed set of agents waits for disconnected ones before it skips them. Agents disconnect
 /// briefly when their node fails.
 pub const RECONNECT_MS: u64 = 30_000;
 
-/// How long an action for a fixed set of agents waits for the rest of the set to be added. The action is then stopped.
+/// How long an action for a fixed set of agents may remain incomplete before it is stopped.
+///
+/// The agents of a large set are added by several entries.
 pub const INCOMPLETE_MS: u64 = 60_000;
 
 /// The next step of a bulk action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BulkStep {
-    /// How long the planner must keep returning the same kind of step before the step is taken.
+    /// The step is taken once [`plan`] has returned the same kind of step for this long.
     pub after_ms: u64,
     /// The entries to propose, in order. There is at least one.
     pub moves: Vec<DispatchMove>,
@@ -41,14 +44,14 @@ pub struct BulkStep {
 pub fn plan(fleet: &Fleet, dispatch: &Dispatch, now_ms: u64) -> Option<BulkStep> {
     let bulk = dispatch.target.bulk()?;
     let has_selector = dispatch.target.selector().is_some();
-    let stop = |after_ms, reason, unhealthy| {
-        let entries = (dispatch.counts.queued as usize).div_ceil(DELIVERIES_STEP);
-        let moves = vec![DispatchMove::Stop { reason, unhealthy }; entries.max(1)];
+    let stop_step = |after_ms, reason, unhealthy| {
+        let entry_count = (dispatch.counts.queued as usize).div_ceil(DELIVERIES_STEP);
+        let moves = vec![DispatchMove::Stop { reason, unhealthy }; entry_count.max(1)];
         Some(BulkStep { after_ms, moves })
     };
     match dispatch.state {
         DispatchState::Expanding { .. } if !has_selector => {
-            return stop(INCOMPLETE_MS, StopReason::Incomplete, Vec::new());
+            return stop_step(INCOMPLETE_MS, StopReason::Incomplete, Vec::new());
         }
         DispatchState::Active if dispatch.counts.queued > 0 => {}
         DispatchState::Expanding { .. } | DispatchState::Active | DispatchState::Done { .. } => {
@@ -56,14 +59,14 @@ pub fn plan(fleet: &Fleet, dispatch: &Dispatch, now_ms: u64) -> Option<BulkStep>
         }
     }
     if let Some(reason) = bulk.progress.stopped {
-        return stop(0, reason, Vec::new());
+        return stop_step(0, reason, Vec::new());
     }
     let mut unhealthy = Vec::new();
     if bulk.in_batches {
         unhealthy = unhealthy_after_batch(fleet, dispatch, bulk, now_ms)?;
         let limit = fleet.rollout_rules().quarantine_failures as usize;
         if unhealthy.len() >= limit.clamp(1, FAILURES_MAX) {
-            return stop(SETTLE_MS, StopReason::Unhealthy, unhealthy);
+            return stop_step(SETTLE_MS, StopReason::Unhealthy, unhealthy);
         }
     }
     if let Some(release) = next_batch(fleet, dispatch, bulk, &unhealthy) {
@@ -72,11 +75,12 @@ pub fn plan(fleet: &Fleet, dispatch: &Dispatch, now_ms: u64) -> Option<BulkStep>
     if has_selector {
         return None;
     }
-    let pending = fleet.queued_agents(dispatch.id);
-    let offline: Vec<_> = pending.filter(|uid| !is_connected(fleet, *uid)).collect();
+    let queued = fleet.queued_agents(dispatch.id);
+    let offline: Vec<_> = queued.filter(|uid| !is_connected(fleet, *uid)).collect();
     split_into_entries(RECONNECT_MS, &offline, DispatchMove::Skip)
 }
 
+/// Returns the step that releases the next batch of held deliveries; `None` if none of their agents is connected.
 fn next_batch(
     fleet: &Fleet,
     dispatch: &Dispatch,
@@ -106,21 +110,23 @@ fn next_batch(
     })
 }
 
-/// Splits a step into entries; `None` if there are no agents.
+/// Builds a step with one entry per [`DELIVERIES_STEP`] agents; `None` if there are no agents.
 fn split_into_entries(
     after_ms: u64,
     agents: &[InstanceUid],
-    step: impl Fn(Vec<InstanceUid>) -> DispatchMove,
+    to_move: impl Fn(Vec<InstanceUid>) -> DispatchMove,
 ) -> Option<BulkStep> {
     let moves = agents
         .chunks(DELIVERIES_STEP)
         .map(Vec::from)
-        .map(step)
+        .map(to_move)
         .collect();
     (!agents.is_empty()).then_some(BulkStep { after_ms, moves })
 }
 
-/// Returns the unhealthy agents of this batch and of earlier ones; `None` while an agent of this batch has time left.
+/// Returns the unhealthy agents of this batch and of earlier ones.
+///
+/// Returns `None` while an agent of this batch waits for its restart or still has time to recover.
 fn unhealthy_after_batch(
     fleet: &Fleet,
     dispatch: &Dispatch,

@@ -1,4 +1,4 @@
-//! Effects: notifications of what changed in the replicated state (the fleet) when a log entry was applied.
+//! Effects: notifications of how a log entry has changed the replicated state.
 //!
 //! Effects wake tasks that compare the desired with the actual state. They carry no decisions, so losing or repeating
 //! one is harmless.
@@ -16,7 +16,7 @@ pub enum Effect {
         uid: InstanceUid,
         /// The previous owner.
         from: NodeId,
-        /// The fence (ownership number) of the ended session.
+        /// The fence of the ended session. An agent's fence increases with each new owner.
         fence: Fence,
     },
     /// The record of an agent changed.
@@ -24,7 +24,7 @@ pub enum Effect {
         /// The agent.
         uid: InstanceUid,
         /// Whether labels, name, type or version changed, so that the agent's group may differ.
-        placement: bool,
+        may_change_group: bool,
     },
     /// A group was created, changed or removed, so that desired configurations may differ.
     GroupChanged {

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 /// Identifies an agent. Any 16 bytes except all zeros.
 pub type InstanceUid = uuid::Uuid;
 
+/// Defines a newtype for a `u64` that is displayed as that number.
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
@@ -52,6 +53,7 @@ pub struct ConfigHash(pub [u8; 32]);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BodyHash(pub [u8; 32]);
 
+/// Implements `Display` and `Debug` for a hash, in hexadecimal.
 macro_rules! hex {
     ($name:ident) => {
         impl fmt::Display for $name {

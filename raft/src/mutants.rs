@@ -9,7 +9,7 @@
 pub enum Mutant {
     /// Leases expire by the leader's wall clock.
     WallClock = 1,
-    /// A node considers its lease valid for the whole TTL, counted from the response.
+    /// A node considers its lease valid for the whole TTL, without the margin for clock drift.
     FullTtl,
     /// An append is acknowledged before it is flushed.
     AckBeforeFlush,
@@ -19,7 +19,7 @@ pub enum Mutant {
     RestartBeforeMark,
     /// A batch with an unknown outcome is skipped, and sent again after later batches.
     ReportsOutOfOrder,
-    /// The log is purged beyond the last entry whose changes are stored on disk.
+    /// Log entries are purged before their changes have been stored on disk.
     PurgeBeyondRows,
     /// A clock that stops during suspend is used as boot time.
     MonotonicTime,
@@ -27,7 +27,7 @@ pub enum Mutant {
     LocalReads,
     /// A new configuration is offered to all agents at once.
     NoSlowStart,
-    /// Delivery marks that were in the log at startup are not applied again.
+    /// When the log is replayed at startup, changes to the state of deliveries are skipped.
     ReplaySkips,
     /// Writes take effect regardless of the revision they expect.
     RevisionIgnored,

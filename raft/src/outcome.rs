@@ -40,7 +40,8 @@ pub enum Outcome {
     Dispatch(Arc<Dispatch>),
     /// The result for a set of deliveries.
     Deliveries {
-        /// Indices of the marks that took effect, in order.
+        /// The positions of the marks that took effect, in order. For a proposal without marks, only the length
+        /// matters: it is the number of changed deliveries.
         taken: Vec<u16>,
         /// Whether deliveries remain because the entry reached its limit.
         more: bool,
@@ -74,7 +75,7 @@ pub enum Outcome {
     Joined {
         /// The id of the node.
         node: NodeId,
-        /// The lineage of the cluster: the random id of its history.
+        /// The lineage of the cluster: the random id of its log.
         lineage: u128,
     },
     /// The transfer of leadership was recorded.
@@ -187,7 +188,7 @@ pub enum Rejection {
     /// The dispatch does not exist.
     #[error("there is no dispatch {0}")]
     UnknownDispatch(DispatchId),
-    /// Another proposal expanded the dispatch first.
+    /// The step does not match the state of the dispatch, usually because another proposal advanced it first.
     #[error("another proposal expanded the dispatch first")]
     CursorMoved,
     /// The idempotency key belongs to another request.

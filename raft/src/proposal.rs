@@ -1,4 +1,6 @@
-//! Proposals: the commands that change the fleet, and the log entries made from them. Variants are only appended.
+//! Proposals: the commands that change the fleet, and the log entries made from them.
+//!
+//! New variants must be added at the end of an enum, because entries are stored.
 
 mod batch;
 mod dispatch;
@@ -68,7 +70,7 @@ pub struct Idempotency {
 /// A change to the fleet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Proposal {
-    /// Sets the lineage of the fleet, the random id of its history. Rejected if the lineage is already set.
+    /// Sets the lineage: the random id of the cluster's log. Rejected if the lineage is already set.
     Initialize {
         /// Chosen at random by the first node.
         lineage: u128,
@@ -77,7 +79,7 @@ pub enum Proposal {
     RegisterNode(RegisterNode),
     /// Claims, releases and reports of one node, in order.
     NodeBatch(NodeBatch),
-    /// One part of a configuration body.
+    /// Stores one part of a configuration body.
     StageBody(StageBody),
     /// Creates a version of a configuration whose body is complete.
     CreateVersion(CreateVersion),
@@ -126,7 +128,7 @@ pub enum Proposal {
     },
     /// Records how the leader's wall clock relates to fleet time.
     NoteWallTime {
-        /// The leader was just elected. The time without a leader since the last record is added to deadline time.
+        /// Whether the leader was just elected. If so, the time without a leader is added to deadline time.
         begins: bool,
     },
     /// Drops the oldest audit records.
@@ -196,14 +198,14 @@ pub enum Proposal {
         /// The token. `apply` sets its creator.
         token: EnrollmentToken,
     },
-    /// Revokes an enrollment token and all agents that enrolled with it.
+    /// Revokes an enrollment token. The enrollments of its agents become void.
     DeleteEnrollmentToken {
         /// The id.
         id: Arc<str>,
     },
     /// Removes expired tokens, and the enrollments of revoked enrollment tokens.
     SweepTokens {
-        /// The maximum number of each, up to 128.
+        /// The maximum number of tokens to remove, and of enrollments; at most 128.
         limit: u16,
     },
     /// Records that an operator takes or reads a snapshot.
@@ -213,7 +215,7 @@ pub enum Proposal {
         /// The length of the grace period in fleet time.
         grace_ms: u64,
     },
-    /// Renews liveness leases, then marks nodes dead that did not renew in time.
+    /// Renews liveness leases, then marks the nodes whose lease has expired as dead.
     Tick {
         /// The duration of the renewed leases.
         ttl_ms: u64,
@@ -306,7 +308,7 @@ pub enum Proposal {
         before: Option<NodeId>,
         /// The new leader; `None` for the member with the most complete log.
         to: Option<NodeId>,
-        /// The term that the proposer read. In a later term, another node already leads.
+        /// The term that the proposer read. The transfer is not carried out in a later term.
         term: u64,
     },
     /// Records which log entries members have confirmed, and compares the state of the nodes.
@@ -413,8 +415,9 @@ pub struct PutGroup {
     pub pace: Option<Pace>,
 }
 
-/// See [`Proposal::PutRenderedGroup`]. `apply` cannot read files, so it checks only that the proposer rendered the
-/// right version with the right values.
+/// See [`Proposal::PutRenderedGroup`]. The result of replacing the variables in a version's files (*rendering*).
+///
+/// `apply` cannot read files, so it checks only that the proposer rendered the right version with the right values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rendered {
     /// All variables of the group.
@@ -451,7 +454,8 @@ pub struct SetLabels {
     pub labels: Vec<(Arc<str>, Arc<str>)>,
 }
 
-/// See [`Proposal::Retention`]. The proposer names candidates, and `apply` checks them by fleet time.
+/// See [`Proposal::Retention`]. The proposer lists what to remove, and `apply` checks by fleet time that each item is
+/// due.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Retention {
     /// Removes disconnected agents at the end of their retention. If the node that owned an agent has died, the
@@ -459,7 +463,7 @@ pub enum Retention {
     ForgetAgents {
         /// The candidates, at most [`crate::fleet::limits::AGENTS_STEP`].
         agents: Vec<InstanceUid>,
-        /// The fleet time after which an agent is removed.
+        /// How long an agent must have been disconnected, in fleet time, before it is removed.
         after_ms: u64,
         /// Replaces `after_ms` for agents without configuration and labels.
         bare_after_ms: u64,

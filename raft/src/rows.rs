@@ -66,9 +66,9 @@ pub enum RowKey {
     Peer(NodeId),
     /// A join token.
     JoinToken(Arc<str>),
-    /// Counters of the cluster.
+    /// The node ids that have been used, and the grace period after an election.
     ClusterHead,
-    /// The exceptional state of a node.
+    /// The fact that a node was demoted or removed.
     MemberNote(NodeId),
     /// The log entries that members have confirmed.
     LogProgress,
@@ -86,7 +86,7 @@ pub enum RowKey {
     LastBackup,
 }
 
-/// The value of a row. Variants are only appended.
+/// The value of a row. New variants must be added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Row {
     /// See [`RowKey::Meta`].
@@ -177,7 +177,7 @@ impl RowKey {
         Self::DISK_ONLY_KINDS.contains(&self.kind())
     }
 
-    /// Encodes the key: one byte for the kind, then the fields. Numbers are big-endian; a name fills the rest.
+    /// Encodes the key: one byte for the kind, then the fields. Numbers are big-endian; names have no length prefix.
     ///
     /// The format must not change. Within a kind, the encoded bytes sort in the same order as `RowKey` values.
     pub fn to_bytes(&self) -> Vec<u8> {
@@ -273,7 +273,7 @@ impl RowKey {
         })
     }
 
-    /// The first byte of the encoding. Kinds are only appended.
+    /// The first byte of the encoding. The number of an existing kind must never change.
     fn kind(&self) -> u8 {
         match self {
             Self::Meta => 0,

@@ -18,8 +18,8 @@ pub const STEP_MAX_MS: u64 = 2_000;
 /// Assigns fleet time to the entries of one leader.
 ///
 /// Fleet time starts at that of the last applied entry and advances with the leader's boot time, by at most
-/// [`STEP_MAX_MS`] per entry. After a longer stall the clock is rebased; otherwise fleet time would run faster than
-/// real time until it had caught up, and leases would end early.
+/// [`STEP_MAX_MS`] per entry. The rest of a longer stall is never made up for. Otherwise fleet time would run faster
+/// than real time until it had caught up, and leases would end early.
 #[derive(Clone, Debug)]
 pub struct Stamper {
     base_ms: u64,
@@ -62,8 +62,8 @@ pub struct RenewalStart(u64);
 
 /// Measures how long the holder of a lease may act, using only its own `CLOCK_BOOTTIME`.
 ///
-/// Call [`LeaseClock::sent`] before each renewal is sent, and [`LeaseClock::answered`] when it was granted. A late
-/// response is not a problem, because the lease is counted from the request. Do not call `answered` if a renewal
+/// Call [`LeaseClock::start_renewal`] before each renewal is sent, and [`LeaseClock::extend`] when it was granted.
+/// A late response is not a problem, because the lease is counted from the request. Do not call `extend` if a renewal
 /// fails or its response is lost. Each epoch of a node needs its own clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeaseClock {
@@ -72,7 +72,7 @@ pub struct LeaseClock {
 
 impl LeaseClock {
     /// Returns the start time of a renewal. Read `boot_ms` immediately before the request is sent.
-    pub fn sent(&self, boot_ms: u64) -> RenewalStart {
+    pub fn start_renewal(&self, boot_ms: u64) -> RenewalStart {
         RenewalStart(boot_ms)
     }
 
@@ -80,20 +80,20 @@ impl LeaseClock {
     ///
     /// `ttl_ms` is the smaller of the node's `dispatch.ownership_ttl_seconds` and the duration that the fleet
     /// granted.
-    pub fn answered(&mut self, sent: RenewalStart, ttl_ms: u64) {
+    pub fn extend(&mut self, start: RenewalStart, ttl_ms: u64) {
         let percent = if mutants::is_active(Mutant::FullTtl) {
             0
         } else {
             LEASE_MARGIN_PERCENT
         };
         let margin = ttl_ms.saturating_mul(percent).div_ceil(100);
-        let until = sent.0.saturating_add(ttl_ms.saturating_sub(margin));
+        let until = start.0.saturating_add(ttl_ms.saturating_sub(margin));
         self.valid_until_ms = self.valid_until_ms.max(until);
     }
 
     /// Ends the lease because the epoch is over. Outstanding renewals cannot extend it, as the next epoch has its own
     /// clock.
-    pub fn fenced(&mut self) {
+    pub fn invalidate(&mut self) {
         self.valid_until_ms = 0;
     }
 
@@ -116,30 +116,30 @@ mod tests {
     fn a_lease_is_counted_from_the_start_of_its_renewal() {
         let mut clock = LeaseClock::default();
         assert!(!clock.is_valid(0), "nothing was granted");
-        let sent = clock.sent(1_000);
-        clock.answered(sent, 10_000);
+        let start = clock.start_renewal(1_000);
+        clock.extend(start, 10_000);
         // The renewal was sent at 1 000 ms. The lease lasts 10 000 ms from then, minus the margin of 10 %.
         assert_eq!(clock.valid_until_ms(), 10_000);
         assert!(clock.is_valid(9_999) && !clock.is_valid(10_000));
-        let (earlier, later) = (clock.sent(2_000), clock.sent(3_000));
-        clock.answered(later, 10_000);
-        clock.answered(earlier, 10_000);
+        let (earlier, later) = (clock.start_renewal(2_000), clock.start_renewal(3_000));
+        clock.extend(later, 10_000);
+        clock.extend(earlier, 10_000);
         assert_eq!(
             clock.valid_until_ms(),
             12_000,
             "the order of responses does not matter"
         );
-        clock.fenced();
+        clock.invalidate();
         assert!(!clock.is_valid(3_001));
     }
 
     #[test]
     fn the_margin_is_rounded_up() {
         let mut clock = LeaseClock::default();
-        clock.answered(clock.sent(0), 19);
+        clock.extend(clock.start_renewal(0), 19);
         // 10 % of 19 ms is rounded up to a margin of 2 ms.
         assert_eq!(clock.valid_until_ms(), 17);
-        clock.answered(clock.sent(5), 1);
+        clock.extend(clock.start_renewal(5), 1);
         assert_eq!(
             clock.valid_until_ms(),
             17,

@@ -19,8 +19,9 @@ pub fn path(data_dir: &Path) -> PathBuf {
     data_dir.join(FILE)
 }
 
-/// Returns the token to propose at startup, if the file is missing or the token in it is not stored in the fleet. The
-/// proposal invalidates the node's previous token.
+/// Ensures that the token file exists. Returns the token to propose, or `None` if the fleet already has it.
+///
+/// The proposal invalidates the node's previous token.
 ///
 /// If the fleet does not know the token in the file, that token is accepted only at the node's first start. Later
 /// starts replace it, so a revoked token never becomes valid again.
@@ -41,7 +42,7 @@ pub fn renew(
         Err(error) => return Err(error),
     };
     let is_first_start = fleet.node(node).is_none_or(|node| node.epoch.0 <= 1);
-    let text = match stored {
+    let secret = match stored {
         Some(stored) if fleet.token(&hash(&stored)).is_some() => return Ok(None),
         // The file was provisioned in advance, or written just before a crash.
         Some(stored)
@@ -61,7 +62,7 @@ pub fn renew(
         id: Token::id_of_node(node),
         name: "admin".into(),
         role: Role::Admin,
-        hash: hash(&text),
+        hash: hash(&secret),
         created_ms: wall_ms,
         expires_at_ms: None,
     }))

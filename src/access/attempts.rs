@@ -5,8 +5,8 @@ use std::net::{IpAddr, Ipv6Addr};
 
 use parking_lot::Mutex;
 
-/// The burst of failures allowed per client, enough for typing errors or misconfigured agents
-/// behind one address.
+/// The number of failures that a client may have in quick succession. It leaves room for typing errors, and for
+/// several misconfigured agents behind one address.
 const BURST_FAILURES: u64 = 60;
 
 /// A client with this many recent failures is suspected of guessing.
@@ -49,14 +49,14 @@ impl FailedAttempts {
         let client = client_network(client);
         let mut table = self.table.lock();
         let all_expired_ms = table.all_expired_ms.get(&client).copied().unwrap_or(0);
-        let next_ms = all_expired_ms.max(now_ms) + EXPIRY_MS;
-        let excess_ms = next_ms.saturating_sub(now_ms + BURST_FAILURES * EXPIRY_MS);
+        let new_expiry_ms = all_expired_ms.max(now_ms) + EXPIRY_MS;
+        let excess_ms = new_expiry_ms.saturating_sub(now_ms + BURST_FAILURES * EXPIRY_MS);
         if excess_ms > 0 {
             return Err(TooManyAttempts {
                 retry_after_seconds: excess_ms.div_ceil(1_000).max(1),
             });
         }
-        table.put(client, all_expired_ms, next_ms);
+        table.put(client, all_expired_ms, new_expiry_ms);
         Ok(())
     }
 
@@ -79,9 +79,9 @@ impl AttemptTable {
         }
         self.by_expiry.insert((new_ms, client));
         if self.all_expired_ms.len() > CLIENTS_MAX
-            && let Some((_, first)) = self.by_expiry.pop_first()
+            && let Some((_, evicted)) = self.by_expiry.pop_first()
         {
-            self.all_expired_ms.remove(&first);
+            self.all_expired_ms.remove(&evicted);
         }
     }
 }

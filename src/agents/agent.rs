@@ -25,7 +25,7 @@ use super::wake::SocketWakeup;
 pub struct Agent {
     /// The agent's instance UID.
     pub uid: InstanceUid,
-    /// Serializes exchanges, so that overlapping copies of a poll are answered one after the other (C-049).
+    /// Held while a message is handled, so that overlapping copies of a poll are answered one after the other (C-049).
     pub message_lock: tokio::sync::Mutex<()>,
     state: Mutex<ConnectionState>,
 }
@@ -43,7 +43,7 @@ pub struct ConnectionState {
     pub socket: Option<Arc<SocketWakeup>>,
     /// Whether the registry has dropped this state. A connection must then look the agent up again.
     pub is_removed: bool,
-    /// The hash and boot time of the last offer, until the agent reports it as applied.
+    /// The hash of the last offer and the boot time at which it was sent, until the agent reports it as applied.
     pub offered: Option<Box<([u8; 32], u64)>>,
     /// The ID of the agent's latest enrollment token.
     pub token: Option<Arc<str>>,
@@ -57,7 +57,7 @@ pub struct ConnectionState {
     pub transport: Transport,
     /// The latest conflict over a uid. Boxed because it is rare.
     pub conflict: Option<Box<UidConflict>>,
-    /// Boot time from which the agent's silence is measured. Pongs update it only if no heartbeats are expected.
+    /// Boot time from which the agent's silence is measured. A pong updates it only if no heartbeats are expected.
     pub last_seen_ms: u64,
     /// Boot time at which the connection was last seen to be alive, by a message or a pong.
     pub alive_ms: u64,
@@ -71,7 +71,7 @@ pub struct ConnectionState {
     pub expects_heartbeats: bool,
     /// The number of heartbeats received on this connection.
     pub heartbeat_count: u8,
-    /// The budget reserved for an outstanding full state request.
+    /// The size that is reserved for the answer to an outstanding request for the agent's full state.
     pub full_state_reserved: ReservedKib,
     /// The reports last recorded in history.
     pub last_reported: LastReported,
@@ -82,7 +82,7 @@ pub struct ConnectionState {
 pub struct UidConflict {
     /// Boot time at which another live agent was found to use this uid.
     pub shared_ms: Option<u64>,
-    /// The uid that the agent shared with another agent before it got a new one, kept until the conflict is logged.
+    /// The duplicate uid that the agent had before it was assigned a new one. It is kept until the conflict is logged.
     pub former_uid: Option<InstanceUid>,
 }
 
@@ -142,7 +142,7 @@ impl Agent {
     /// Wakes the socket's task, because there may be a message to send to this agent.
     pub fn wake(&self) {
         if let Some(socket) = &self.lock().socket {
-            socket.push(self.uid);
+            socket.wake_for(self.uid);
         }
     }
 
@@ -151,7 +151,7 @@ impl Agent {
         self.lock().ownership.fence()
     }
 
-    /// Queues a restart that is already marked as sent.
+    /// Queues a restart. The log must already record its delivery as sent.
     ///
     /// # Errors
     /// Fails if the agent does not accept restarts or its mailbox is full.
@@ -161,7 +161,7 @@ impl Agent {
         Ok(())
     }
 
-    /// Queues a custom message that is already marked as sent.
+    /// Queues a custom message. The log must already record its delivery as sent.
     ///
     /// # Errors
     /// Fails if the agent lacks the capability or its mailbox is full.
@@ -197,13 +197,13 @@ impl Agent {
     }
 
     /// Takes the next server-initiated message for the socket `connection`.
-    pub fn next_push(&self, connection: ConnectionKey, now_ms: u64) -> Option<Outgoing> {
+    pub fn next_unsolicited(&self, connection: ConnectionKey, now_ms: u64) -> Option<Outgoing> {
         let mut state = self.state.lock();
         let uses_connection = state.ownership.uses(connection);
         let is_owned = state.ownership.is_owned();
         state.session.set_owned(is_owned);
         uses_connection
-            .then(|| state.session.next_push(now_ms))
+            .then(|| state.session.next_unsolicited(now_ms))
             .flatten()
     }
 }

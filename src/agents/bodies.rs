@@ -2,7 +2,7 @@
 //!
 //! A background thread does the writing, and unwritten bodies are served from memory. If the
 //! backlog is full, the reporting connection writes its body itself. Each agent is rate limited,
-//! and replaced files are deleted immediately.
+//! and the files of superseded bodies are deleted without waiting for a sweep.
 
 mod tracker;
 
@@ -174,6 +174,7 @@ impl BodyWriter {
             return;
         }
         match self.files.put(body) {
+            // The flag tells whether the file is new.
             Ok((hash, true)) => self.tracker.lock().mark_created(hash),
             Ok((_, false)) => {}
             Err(error) => {
@@ -194,7 +195,7 @@ impl BodyWriter {
     }
 }
 
-/// Runs a job on the caller's thread. The runtime moves its other tasks away, so that only one connection is delayed.
+/// Runs a job on the caller's thread. Other tasks move to other threads, so that only one connection is delayed.
 fn run_inline(job: impl FnOnce()) {
     let flavor = Handle::try_current().map(|handle| handle.runtime_flavor());
     if matches!(flavor, Ok(RuntimeFlavor::MultiThread)) {
@@ -204,13 +205,13 @@ fn run_inline(job: impl FnOnce()) {
     }
 }
 
-fn run_jobs(inner: &BodyWriter, jobs: &Receiver<BodyJob>) {
+fn run_jobs(writer: &BodyWriter, jobs: &Receiver<BodyJob>) {
     while let Ok(first) = jobs.recv() {
         std::thread::park_timeout(LINGER);
         for job in std::iter::once(first).chain(jobs.try_iter()) {
             match job {
-                BodyJob::Write(hash) => inner.write_from_backlog(hash),
-                BodyJob::Remove(hash) => inner.remove(hash),
+                BodyJob::Write(hash) => writer.write_from_backlog(hash),
+                BodyJob::Remove(hash) => writer.remove(hash),
             }
         }
     }
@@ -238,7 +239,7 @@ mod tests {
     async fn wait_for_files(
         dir: &tempfile::TempDir,
         bodies: &ReportedBodies,
-        files: usize,
+        expected_count: usize,
     ) -> Vec<u64> {
         let mut found = Vec::new();
         for _ in 0..500 {
@@ -248,7 +249,7 @@ mod tests {
             let shards = shards.filter_map(|shard| std::fs::read_dir(shard.path()).ok());
             let sizes = shards.flatten().flatten().map(|file| file.metadata());
             found = sizes.flatten().map(|metadata| metadata.len()).collect();
-            if bodies.inner.backlog.lock().bodies.is_empty() && found.len() == files {
+            if bodies.inner.backlog.lock().bodies.is_empty() && found.len() == expected_count {
                 break;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;

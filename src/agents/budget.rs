@@ -23,9 +23,9 @@ impl TokenBucket {
         }
     }
 
-    /// Takes `count` tokens if they are available.
+    /// Takes `count` tokens if they are available, and returns whether they were.
     pub fn take(&mut self, count: u32, now_ms: u64) -> bool {
-        let enough = self.has(count, now_ms);
+        let enough = self.refill_and_check(count, now_ms);
         if enough {
             self.spend(count, now_ms);
         }
@@ -33,27 +33,27 @@ impl TokenBucket {
     }
 
     /// Refills the bucket and returns whether `count` tokens are available.
-    pub fn has(&mut self, count: u32, now_ms: u64) -> bool {
-        let passed_ms = now_ms.saturating_sub(self.refilled_at_ms);
+    pub fn refill_and_check(&mut self, count: u32, now_ms: u64) -> bool {
+        let elapsed_ms = now_ms.saturating_sub(self.refilled_at_ms);
         self.refilled_at_ms = self.refilled_at_ms.max(now_ms);
-        let passed_ms = i64::try_from(passed_ms).unwrap_or(i64::MAX);
+        let elapsed_ms = i64::try_from(elapsed_ms).unwrap_or(i64::MAX);
         self.balance_milli = self
             .balance_milli
-            .saturating_add(passed_ms.saturating_mul(self.per_second))
+            .saturating_add(elapsed_ms.saturating_mul(self.per_second))
             .min(self.per_second * 1000);
         self.balance_milli >= i64::from(count) * 1000
     }
 
     /// Takes up to `count` tokens without going into debt.
     pub fn spend(&mut self, count: u32, now_ms: u64) {
-        self.has(count, now_ms);
+        self.refill_and_check(count, now_ms);
         let remaining = self.balance_milli.saturating_sub(i64::from(count) * 1000);
         self.balance_milli = remaining.max(self.balance_milli.min(0));
     }
 
     /// Takes `count` tokens, going into debt if necessary.
     pub fn overdraw(&mut self, count: u32, now_ms: u64) {
-        self.has(count, now_ms);
+        self.refill_and_check(count, now_ms);
         let remaining = self.balance_milli.saturating_sub(i64::from(count) * 1000);
         self.balance_milli = remaining.max(self.per_second * 1000 * -DEBT_SECONDS_MAX);
     }

@@ -23,14 +23,15 @@ const CANDIDATES_MAX: usize = 4_096;
 /// The number of records examined before yielding to other tasks.
 const RECORDS_PER_YIELD: usize = 1_024;
 
-/// The pause after a pass, as a multiple of the pass's duration. It limits the CPU time that refused agents can cause.
+/// The pause after a pass, as a multiple of the pass's duration. Without it, each retry of a refused agent would start
+/// another pass.
 const PAUSE_FACTOR: u64 = 9;
 
 /// The number of candidates tried per new agent. Another node may evict the same candidate first.
 const EVICTION_ATTEMPTS: usize = 8;
 
-/// How long the agents of a node that shut down keep their records, while they reconnect to another node.
-const DRAINED_KEPT_MS: u64 = 120_000;
+/// How long an agent is protected from eviction after its node has shut down, so that it can reconnect to another node.
+const DRAIN_GRACE_MS: u64 = 120_000;
 
 /// The time between two warnings about one limit.
 const WARNING_INTERVAL_MS: u64 = 3_600_000;
@@ -38,19 +39,20 @@ const WARNING_INTERVAL_MS: u64 = 3_600_000;
 /// How long a refusal degrades the node's health. A refused agent tries again within a minute.
 const DEGRADED_AFTER_REFUSAL_MS: u64 = 120_000;
 
-/// Candidates for removal, and the times of warnings. All times are boot time.
+/// Candidates for eviction, and the times of warnings. All times are boot time.
 #[derive(Debug, Default)]
 pub struct Capacity {
     /// Candidates by enrollment token. `None` stands for the whole fleet.
     candidates: tokio::sync::Mutex<BTreeMap<Option<Arc<str>>, EvictionCandidates>>,
     next_warning_ms: AtomicU64,
     next_token_warning_ms: AtomicU64,
+    /// The time until which [`is_full`] returns `true`.
     full_until_ms: AtomicU64,
 }
 
 #[derive(Debug, Default)]
 struct EvictionCandidates {
-    /// Agents by the fleet time of their disconnect.
+    /// The agents that have been disconnected longest, ordered by the fleet time at which they disconnected.
     oldest: BTreeSet<(u64, InstanceUid)>,
     next_pass_ms: u64,
 }
@@ -86,6 +88,7 @@ pub(super) async fn evict_one(server: &AgentServer, token: Option<&Arc<str>>) ->
     false
 }
 
+/// Takes the next agent to evict from the cache. If the cache is empty, refills it with a pass over the fleet.
 async fn next_candidate(server: &AgentServer, token: Option<&Arc<str>>) -> Option<InstanceUid> {
     let mut by_token = server.capacity.candidates.lock().await;
     let view = server.consensus.view();
@@ -97,7 +100,7 @@ async fn next_candidate(server: &AgentServer, token: Option<&Arc<str>>) -> Optio
     });
     let candidates = by_token.entry(token.cloned()).or_default();
     while let Some((since_ms, uid)) = candidates.oldest.pop_first() {
-        if removable_since_ms(fleet, uid, token) == Some(since_ms) {
+        if evictable_since_ms(fleet, uid, token) == Some(since_ms) {
             return Some(uid);
         }
     }
@@ -107,7 +110,7 @@ async fn next_candidate(server: &AgentServer, token: Option<&Arc<str>>) -> Optio
     }
     for (examined, record) in fleet.agent_records(None).enumerate() {
         if record.session.is_none()
-            && let Some(since_ms) = removable_since_ms(fleet, record.uid, token)
+            && let Some(since_ms) = evictable_since_ms(fleet, record.uid, token)
         {
             candidates.oldest.insert((since_ms, record.uid));
         }
@@ -120,6 +123,7 @@ async fn next_candidate(server: &AgentServer, token: Option<&Arc<str>>) -> Optio
             candidates.next_pass_ms = now_ms + now_ms.saturating_sub(began_ms) * PAUSE_FACTOR;
         }
     }
+    // The fleet may have more candidates than the cache holds, so the next pass needs no pause.
     if candidates.oldest.len() == CANDIDATES_MAX {
         candidates.next_pass_ms = 0;
     }
@@ -131,20 +135,20 @@ async fn next_candidate(server: &AgentServer, token: Option<&Arc<str>>) -> Optio
 ///
 /// The agents of a failed node are not evicted until retention marks them as disconnected, because they are likely to
 /// reconnect.
-fn removable_since_ms(fleet: &Fleet, uid: InstanceUid, token: Option<&Arc<str>>) -> Option<u64> {
+fn evictable_since_ms(fleet: &Fleet, uid: InstanceUid, token: Option<&Arc<str>>) -> Option<u64> {
     let record = fleet.agent_record(uid)?;
     let released = record.released?;
     let away_ms = fleet.meta().time_ms.saturating_sub(released.at_ms);
-    if released.reason == ReleaseReason::Drained && away_ms < DRAINED_KEPT_MS {
+    if released.reason == ReleaseReason::Drained && away_ms < DRAIN_GRACE_MS {
         return None;
     }
     let enrolled_with = fleet.enrollment(uid).map(|enrollment| &enrollment.token);
     let token_labels = fleet.token_labels(uid);
-    let is_unlabeled = record
+    let has_only_token_labels = record
         .server_labels
         .iter()
         .all(|label| token_labels.contains(label));
-    (is_unlabeled && (token.is_none() || token == enrolled_with)).then_some(released.at_ms)
+    (has_only_token_labels && (token.is_none() || token == enrolled_with)).then_some(released.at_ms)
 }
 
 /// Returns `true` if this node recently refused a new agent because no agent could be evicted.
@@ -159,16 +163,16 @@ pub fn nearly_full_warning(server: &AgentServer) -> Option<String> {
 }
 
 /// Logs once an hour that the fleet or this agent's enrollment token has reached 90 % of its agent limit.
-pub(super) fn warn(server: &AgentServer, uid: InstanceUid) {
+pub(super) fn warn_if_nearly_full(server: &AgentServer, uid: InstanceUid) {
     let now_ms = server.clock.boot_ms();
-    let is_due = |next_ms: &AtomicU64| {
+    let reschedule_if_due = |next_ms: &AtomicU64| {
         let postpone = |next_ms| (now_ms >= next_ms).then_some(now_ms + WARNING_INTERVAL_MS);
         next_ms
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, postpone)
             .is_ok()
     };
     if let Some(text) = nearly_full_warning(server)
-        && is_due(&server.capacity.next_warning_ms)
+        && reschedule_if_due(&server.capacity.next_warning_ms)
     {
         tracing::warn!("{text}");
     }
@@ -179,18 +183,18 @@ pub(super) fn warn(server: &AgentServer, uid: InstanceUid) {
             .enrollment(uid)
             .map(|enrollment| &enrollment.token)
         && let Some(text) = usage_warning(
-            view.fleet.present_len(token).into(),
+            view.fleet.present_agent_count(token).into(),
             max,
             "agents.max_per_token",
         )
-        && is_due(&server.capacity.next_token_warning_ms)
+        && reschedule_if_due(&server.capacity.next_token_warning_ms)
     {
         tracing::warn!(token.id = %token, "{text}");
     }
 }
 
-fn usage_warning(count: u64, max: u32, key: &str) -> Option<String> {
+fn usage_warning(count: u64, max: u32, setting: &str) -> Option<String> {
     (count * 10 >= u64::from(max) * 9).then(|| {
-        format!("{count} of {max} agents are known ({key}); at the limit, new agents replace disconnected ones")
+        format!("{count} of {max} agents are known ({setting}); at the limit, new agents replace disconnected ones")
     })
 }

@@ -1,5 +1,6 @@
-//! Collects *effects*, the notices of what each applied log entry changed, into sets, and wakes the tasks that handle
-//! them.
+//! Collects effects into sets, and wakes the tasks that handle them.
+//!
+//! An *effect* is a notice of what an applied log entry has changed.
 //!
 //! The sets are only hints. Each task reads the current fleet, so merged, repeated or reordered
 //! effects are harmless.
@@ -13,7 +14,7 @@ use ampora_raft::ids::{ConfigHash, Fence, InstanceUid, NodeId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Above this size a set turns into "all agents", which is no more expensive to process.
+/// Above this size, a set turns into [`AgentSet::All`], which is no more expensive to process.
 const NAMED_AGENTS_MAX: usize = 16_384;
 
 /// The agents that a task has to check.
@@ -71,7 +72,7 @@ pub struct Changes {
 struct ChangeSets {
     desired: AgentSet,
     deliveries: AgentSet,
-    dispatches: bool,
+    dispatches_changed: bool,
     moved: MovedSessions,
     cleared_failures: ClearedFailures,
 }
@@ -92,7 +93,8 @@ impl Changes {
         })
     }
 
-    /// Waits until desired configurations may differ or sessions moved, and takes the sets.
+    /// Waits until desired configurations may have changed or sessions have moved. Returns the agents to check and the
+    /// sessions that this node has lost.
     pub async fn next_desired(&self) -> (AgentSet, MovedSessions) {
         loop {
             {
@@ -123,10 +125,10 @@ impl Changes {
         loop {
             {
                 let mut state = self.state.lock();
-                if !state.deliveries.is_empty() || state.dispatches {
+                if !state.deliveries.is_empty() || state.dispatches_changed {
                     return (
                         std::mem::take(&mut state.deliveries),
-                        std::mem::take(&mut state.dispatches),
+                        std::mem::take(&mut state.dispatches_changed),
                     );
                 }
             }
@@ -144,7 +146,7 @@ impl Changes {
         self.nodes.notified().await;
     }
 
-    /// Waits until tokens changed since the last wait.
+    /// Waits until tokens have changed since the last call.
     pub async fn next_tokens(&self) {
         self.tokens.notified().await;
     }
@@ -162,7 +164,7 @@ impl Changes {
 
     /// Schedules a check of the dispatches.
     pub fn check_dispatches(&self) {
-        self.state.lock().dispatches = true;
+        self.state.lock().dispatches_changed = true;
         self.deliveries.notify_one();
     }
 
@@ -172,13 +174,13 @@ impl Changes {
             let mut state = self.state.lock();
             state.desired = AgentSet::All;
             state.deliveries = AgentSet::All;
-            state.dispatches = true;
+            state.dispatches_changed = true;
         }
         self.desired.notify_one();
         self.deliveries.notify_one();
     }
 
-    /// Adds an effect to the sets. Returns whether it affects desired configurations and deliveries, respectively.
+    /// Adds an effect to the sets. Returns `(affects_desired, affects_deliveries)`.
     fn record_effect(&self, effect: &Effect) -> (bool, bool) {
         let mut state = self.state.lock();
         match effect {
@@ -188,7 +190,7 @@ impl Changes {
             }
             Effect::AgentChanged {
                 uid,
-                placement: true,
+                may_change_group: true,
             } => {
                 state.desired.add(*uid);
                 (true, false)
@@ -202,7 +204,7 @@ impl Changes {
                 (false, true)
             }
             Effect::DispatchChanged { .. } => {
-                state.dispatches = true;
+                state.dispatches_changed = true;
                 (false, true)
             }
             Effect::FailureForgotten { uid, hash } => {
@@ -224,11 +226,11 @@ impl Changes {
 
 impl EffectSink for Changes {
     fn publish(&self, _index: u64, effects: Vec<Effect>) {
-        let (mut desired, mut deliveries) = (false, false);
+        let (mut wake_desired, mut wake_deliveries) = (false, false);
         for effect in &effects {
             let (affects_desired, affects_deliveries) = self.record_effect(effect);
-            desired |= affects_desired;
-            deliveries |= affects_deliveries;
+            wake_desired |= affects_desired;
+            wake_deliveries |= affects_deliveries;
             match effect {
                 Effect::TokensChanged => {
                     self.tokens.notify_one();
@@ -250,10 +252,10 @@ impl EffectSink for Changes {
                 | Effect::RolloutChanged { .. } => {}
             }
         }
-        if desired {
+        if wake_desired {
             self.desired.notify_one();
         }
-        if deliveries {
+        if wake_deliveries {
             self.deliveries.notify_one();
         }
         if effects.iter().any(affects_rollout) {
@@ -262,7 +264,7 @@ impl EffectSink for Changes {
     }
 
     /// Wakes every task, because the effects of entries covered by a snapshot are never published.
-    fn replaced(&self, _index: u64) {
+    fn fleet_replaced(&self, _index: u64) {
         self.check_all();
         self.rollout.notify_one();
         self.deliveries_duty.notify_one();
@@ -306,11 +308,11 @@ mod tests {
     #[tokio::test]
     async fn snapshot_wakes_every_task() {
         let changes = Changes::new(NodeId(1));
-        changes.replaced(9);
+        changes.fleet_replaced(9);
         let (agents, _) = changes.next_desired().await;
         assert_eq!(agents, AgentSet::All);
-        let (agents, dispatches) = changes.next_deliveries().await;
-        assert!(agents == AgentSet::All && dispatches);
+        let (agents, dispatches_changed) = changes.next_deliveries().await;
+        assert!(agents == AgentSet::All && dispatches_changed);
         changes.next_rollout().await;
         changes.next_deliveries_duty().await;
         changes.next_nodes().await;
@@ -326,7 +328,7 @@ mod tests {
             3,
             vec![Effect::AgentChanged {
                 uid,
-                placement: true,
+                may_change_group: true,
             }],
         );
         let (agents, moved) = changes.next_desired().await;

@@ -54,7 +54,7 @@ struct Claim {
     /// Whether the session may be taken from another live node.
     takes_over: bool,
     /// See [`super::desired::first_report`].
-    first: Option<Box<AgentUpdate>>,
+    first_report: Option<Box<AgentUpdate>>,
 }
 
 /// Claims the session unless this node owns it, and waits up to `CLAIM_WAIT`.
@@ -72,13 +72,13 @@ pub async fn ensure_owned(
     }
     let claim = Claim {
         transport: source.transport(),
-        takes_over: source.takes_over(),
-        first: first_report,
+        takes_over: source.may_take_over(),
+        first_report,
     };
-    let claim = server
+    let task = server
         .tasks
         .spawn(run_claim(server.clone(), agent.clone(), claim));
-    match tokio::time::timeout(CLAIM_WAIT, claim).await {
+    match tokio::time::timeout(CLAIM_WAIT, task).await {
         Ok(Ok(status)) => status,
         Ok(Err(panicked)) => {
             tracing::error!(agent.id = %agent.uid, error = %panicked, "a claim panicked");
@@ -98,7 +98,7 @@ pub(super) fn claim_in_background(server: &Arc<AgentServer>, agent: &Arc<Agent>)
     }
 }
 
-/// Locks the agent and calls [`transitions::apply`].
+/// Locks the agent and calls [`transitions::apply`]. Returns whether the caller must start a claim.
 fn lock_and_apply(server: &AgentServer, agent: &Agent, event: OwnershipEvent) -> bool {
     transitions::apply(server, agent.uid, &mut agent.lock(), event)
 }
@@ -126,7 +126,7 @@ async fn reclaim(server: Arc<AgentServer>, agent: Arc<Agent>) {
     let claim = Claim {
         transport: agent.lock().transport,
         takes_over: true,
-        first: None,
+        first_report: None,
     };
     run_claim(server, agent, claim).await;
 }
@@ -150,19 +150,19 @@ async fn run_claim(server: Arc<AgentServer>, agent: Arc<Agent>, claim: Claim) ->
         if owner.is_some() && !(claim.takes_over && wait_for_takeover(server, agent).await) {
             break;
         }
-        let expect = recorded.map(|session| session.fence);
-        let first = claim.first.clone();
-        let claimed = server.batches.claim(uid, expect, (claim.transport, first));
-        match claimed.await {
+        let expected_fence = recorded.map(|session| session.fence);
+        let details = (claim.transport, claim.first_report.clone());
+        let outcome = server.batches.claim(uid, expected_fence, details);
+        match outcome.await {
             Ok(OpOutcome::Granted { fence, created, .. }) => {
                 count_claim("granted");
-                capacity::warn(server, uid);
+                capacity::warn_if_nearly_full(server, uid);
                 if let Some(owner) = owner {
                     let now_ms = server.clock.boot_ms();
                     server.takeovers.record(uid, owner.node, now_ms);
                     agent.with(|state| state.holder.record_remote_takeover(now_ms));
                 }
-                let reported = claim.first.is_some();
+                let reported = claim.first_report.is_some();
                 let grant = Grant {
                     fence,
                     created,
@@ -236,7 +236,7 @@ fn accept_grant(server: &AgentServer, agent: &Agent, grant: Grant) -> bool {
     let mut state = agent.lock();
     let event = if server.recorded_fence(uid) == Some(grant.fence) {
         OwnershipEvent::Granted(grant)
-    } else if let Some(takeover) = takeover(server, uid, &state) {
+    } else if let Some(takeover) = classify_takeover(server, uid, &state) {
         OwnershipEvent::ClaimOvertaken(takeover)
     } else {
         return false;
@@ -246,7 +246,11 @@ fn accept_grant(server: &AgentServer, agent: &Agent, grant: Grant) -> bool {
 }
 
 /// Returns the kind of takeover by which another node acquired the agent, or `None` if no other node owns it.
-fn takeover(server: &AgentServer, uid: InstanceUid, state: &ConnectionState) -> Option<Takeover> {
+fn classify_takeover(
+    server: &AgentServer,
+    uid: InstanceUid,
+    state: &ConnectionState,
+) -> Option<Takeover> {
     let owner = server.owned_elsewhere(uid)?.node;
     let now_ms = server.clock.boot_ms();
     if server.takeovers.was_taken_from(uid, owner, now_ms) && !state.holder.has_reclaimed() {
@@ -258,15 +262,15 @@ fn takeover(server: &AgentServer, uid: InstanceUid, state: &ConnectionState) -> 
 
 /// Handles the loss of the session that this node held under `fence`.
 pub fn session_moved(server: &Arc<AgentServer>, uid: InstanceUid, fence: Fence) {
-    if server.batches.forget(uid) {
-        // The agent may have reconnected and be waiting for its next session.
+    if server.batches.drop_reports(uid) {
+        // Queued reports were dropped. If the agent has already reconnected, it must send them again.
         request_full_states(server, BTreeSet::from([uid]));
     }
     let Some(agent) = server.registry.get(uid) else {
         return;
     };
     let must_claim = agent.with(|state| {
-        let end = match takeover(server, uid, state) {
+        let end = match classify_takeover(server, uid, state) {
             Some(takeover) => SessionEnd::Taken(takeover),
             None if server.consensus.view().fleet.agent_record(uid).is_some() => SessionEnd::Vacant,
             None => SessionEnd::Forgotten,
@@ -280,7 +284,8 @@ pub fn session_moved(server: &Arc<AgentServer>, uid: InstanceUid, fence: Fence) 
     }
 }
 
-/// Clears all fences at the end of an epoch, so that no instruction queued during that epoch is sent.
+/// Makes every agent's state give up its fence at the end of an epoch, so that no instruction queued during that epoch
+/// is sent.
 pub(super) async fn clear_fences(server: &AgentServer) {
     for chunk in server.registry.uids().chunks(RECLAIM_CHUNK) {
         for agent in chunk.iter().filter_map(|uid| server.registry.get(*uid)) {
@@ -296,7 +301,7 @@ pub(super) async fn reclaim_all(server: Arc<AgentServer>) {
         let mut claims = Vec::new();
         for agent in chunk.iter().filter_map(|uid| server.registry.get(*uid)) {
             let must_claim = agent.with(|state| {
-                let event = takeover(&server, agent.uid, state)
+                let event = classify_takeover(&server, agent.uid, state)
                     .map_or(OwnershipEvent::ClaimWanted, OwnershipEvent::OwnedElsewhere);
                 transitions::apply(&server, agent.uid, state, event)
             });

@@ -31,15 +31,15 @@ use crate::opamp::{
     AgentConnection, AgentHandler, AuthFailure, ClientInfo, CloseReason, MessageReply, Push,
     RetryAfter,
 };
-use crate::telemetry::frames::{RejectReason, rejected};
+use crate::telemetry::frames::{RejectReason, count_rejected};
 
 /// The maximum number of agents on one socket. Gateways typically carry hundreds.
 const AGENTS_PER_SOCKET_MAX: usize = 4096;
 
-/// Close code for a socket whose agents were all forgotten, or whose token is gone (RFC 6455: policy violation).
+/// Close code for a socket whose agents were all forgotten, or whose token was revoked (RFC 6455: policy violation).
 const POLICY_VIOLATION: u16 = 1008;
 
-/// The range of the jitter, in seconds, added to the one-second retry delay of an unanswered poll.
+/// The range of the jitter, in seconds, added to the one-second retry delay of a poll that was not processed.
 const POLL_RETRY_JITTER_SECONDS: u64 = 4;
 
 /// The agent server's interface to the transports.
@@ -58,14 +58,18 @@ impl AgentEndpoint {
 impl AgentHandler for AgentEndpoint {
     type Connection = AgentSocket;
 
-    fn admit(&self, client: IpAddr, headers: &HeaderMap) -> Result<Option<Arc<str>>, AuthFailure> {
+    fn authenticate(
+        &self,
+        client: IpAddr,
+        headers: &HeaderMap,
+    ) -> Result<Option<Arc<str>>, AuthFailure> {
         if !self.server.settings.needs_token {
             return Ok(None);
         }
-        if let Some(token) = enrollment::token(&self.server, headers) {
+        if let Some(token) = enrollment::token_id(&self.server, headers) {
             return Ok(Some(token));
         }
-        rejected(RejectReason::Auth);
+        count_rejected(RejectReason::Auth);
         let now_ms = self.server.clock.boot_ms();
         match self.server.attempts.record_failure(client, now_ms) {
             Ok(()) => Err(AuthFailure::Unknown),
@@ -127,14 +131,14 @@ impl AgentHandler for AgentEndpoint {
             match forward::try_forward(&self.server, &peer, incoming.uid, &body).await {
                 ForwardResult::Local => {}
                 ForwardResult::Unanswered => is_owner_unresponsive = true,
-                ForwardResult::Answered(bytes) => return Ok(forwarded(bytes)),
+                ForwardResult::Answered(bytes) => return Ok(forwarded_reply(bytes)),
                 ForwardResult::RetryLater => return Err(retry_later(&self.server)),
             }
         }
         // Keep the body across the await only if the poll may still have to be forwarded.
-        let forwardable = incoming.as_ref().ok().map(|incoming| incoming.uid);
-        let forwardable = forwardable.filter(|uid| !forward::is_owned_here(&self.server, *uid));
-        let forwardable = forwardable.map(|uid| (uid, body.clone()));
+        let uid = incoming.as_ref().ok().map(|incoming| incoming.uid);
+        let unowned_uid = uid.filter(|uid| !forward::is_owned_here(&self.server, *uid));
+        let poll_to_forward = unowned_uid.map(|uid| (uid, body.clone()));
         drop(body);
         let source = MessageSource {
             channel: Channel::Polling {
@@ -146,18 +150,18 @@ impl AgentHandler for AgentEndpoint {
         let malformed = incoming.is_err();
         let reply = exchange::handle(&self.server, &source, None, incoming);
         let (reply, _) = reply.resolve().await;
-        if reply.not_processed {
-            let Some((uid, body)) = forwardable else {
+        if reply.is_claim_lost {
+            let Some((uid, body)) = poll_to_forward else {
                 return Err(retry_later(&self.server));
             };
             return match forward::forward_to_winner(&self.server, &peer, uid, &body).await {
-                Some(bytes) => Ok(forwarded(bytes)),
+                Some(bytes) => Ok(forwarded_reply(bytes)),
                 None => Err(retry_later(&self.server)),
             };
         }
         // If the reply is lost, the agent repeats its message and gets the offer again.
-        if let Some(written) = reply.written {
-            outgoing::record_written(&self.server, written);
+        if let Some(receipt) = reply.receipt {
+            outgoing::record_written(&self.server, receipt);
         }
         exchange::record_latency(started);
         Ok(MessageReply {
@@ -168,7 +172,7 @@ impl AgentHandler for AgentEndpoint {
 }
 
 /// Wraps the reply to a poll that was forwarded to the node that owns the session.
-fn forwarded(bytes: Bytes) -> MessageReply {
+fn forwarded_reply(bytes: Bytes) -> MessageReply {
     MessageReply {
         bytes,
         malformed: false,
@@ -187,6 +191,7 @@ pub struct AgentSocket {
     source: MessageSource,
     wake: Arc<SocketWakeup>,
     agents: BTreeMap<InstanceUid, Arc<Agent>>,
+    /// Receipts to record once their messages have been written to the socket.
     pending_receipts: Vec<WriteReceipt>,
     /// Whether to prompt the socket's only agent for a message, so that the reply can assign a new uid.
     must_prompt: bool,
@@ -195,7 +200,8 @@ pub struct AgentSocket {
 impl AgentSocket {
     /// Decodes and handles a message. Also returns whether it was malformed.
     ///
-    /// Returns `None` instead if the message adds an agent and has to wait, which happens only on the first try.
+    /// On the first try, returns `None` instead if the message is from an agent that is new to this socket and
+    /// [`Self::may_wait`] is `true`.
     fn handle_payload(&self, payload: &Bytes, is_first_try: bool) -> Option<(Reply, bool)> {
         let mut agent = None;
         let incoming = frame::decode_websocket(payload.clone()).and_then(|incoming| {
@@ -214,6 +220,7 @@ impl AgentSocket {
         Some((reply, malformed))
     }
 
+    /// Returns the next message to send to the agent without waiting for a message from it.
     async fn next_push_for(&mut self, uid: InstanceUid) -> Option<Push> {
         let agent = self.agents.get(&uid)?.clone();
         if std::mem::take(&mut self.must_prompt) {
@@ -228,18 +235,18 @@ impl AgentSocket {
             // All sockets are woken when the lease is renewed.
             return None;
         }
-        let outgoing = agent.next_push(self.source.connection(), now_ms)?;
+        let outgoing = agent.next_unsolicited(self.source.connection(), now_ms)?;
         // More pushes may be queued.
-        self.wake.push(uid);
+        self.wake.wake_for(uid);
         let transport = self.source.transport();
         // Boxed, so that this rare, large future does not enlarge every idle socket.
         let push = Box::pin(outgoing::build(&self.server, &agent, transport, outgoing)).await;
-        self.keep_receipt(push.written);
+        self.keep_receipt(push.receipt);
         Some(Push::Message(push.bytes))
     }
 
-    fn keep_receipt(&mut self, written: Option<WriteReceipt>) {
-        self.pending_receipts.extend(written);
+    fn keep_receipt(&mut self, receipt: Option<WriteReceipt>) {
+        self.pending_receipts.extend(receipt);
     }
 }
 
@@ -251,7 +258,7 @@ impl AgentConnection for AgentSocket {
             if let Some(handled) = self.handle_payload(&payload, is_first_try) {
                 break handled;
             }
-            // The message is decoded again afterwards, because it is several times smaller while it is encoded.
+            // Keep only the encoded message during the wait, because the decoded one is several times larger.
             Box::pin(self.server.batches.wait_for_room()).await;
             is_first_try = false;
         };
@@ -262,7 +269,7 @@ impl AgentConnection for AgentSocket {
             Attachment::Left(uid) => drop(self.agents.remove(&uid)),
             Attachment::Unchanged => {}
         }
-        self.keep_receipt(reply.written);
+        self.keep_receipt(reply.receipt);
         exchange::record_latency(started);
         MessageReply {
             bytes: reply.bytes,
@@ -270,7 +277,7 @@ impl AgentConnection for AgentSocket {
         }
     }
 
-    /// Returns whether this socket already carries an agent, and the log is behind with claims.
+    /// Returns whether this socket already carries an agent, and claims are queuing up for the log.
     ///
     /// The first agent of a socket never waits, because some clients give up after a second. Neither does any agent
     /// while the node has no lease, because the log may then be unavailable for a long time.
@@ -280,11 +287,11 @@ impl AgentConnection for AgentSocket {
     }
 
     fn has_push(&self) -> bool {
-        self.wake.is_set()
+        self.wake.is_pending()
     }
 
     fn poll_push(&self, cx: &mut Context<'_>) -> Poll<()> {
-        self.wake.poll_set(cx)
+        self.wake.poll_wakeup(cx)
     }
 
     async fn next_push(&mut self) -> Option<Push> {
@@ -305,13 +312,13 @@ impl AgentConnection for AgentSocket {
         }
     }
 
-    fn written(&mut self) {
-        for written in self.pending_receipts.drain(..) {
-            outgoing::record_written(&self.server, written);
+    fn on_written(&mut self) {
+        for receipt in self.pending_receipts.drain(..) {
+            outgoing::record_written(&self.server, receipt);
         }
     }
 
-    fn pong(&mut self) {
+    fn on_pong(&mut self) {
         for agent in self.agents.values() {
             last_seen::record_pong(&self.server, agent, self.source.connection());
         }
@@ -320,11 +327,11 @@ impl AgentConnection for AgentSocket {
             && identity::handle_pong(&self.server, &self.source, agent)
         {
             self.must_prompt = true;
-            self.wake.push(agent.uid);
+            self.wake.wake_for(agent.uid);
         }
     }
 
-    async fn closed(mut self, close_reason: CloseReason) {
+    async fn on_closed(mut self, close_reason: CloseReason) {
         if let Some(token) = &self.source.token {
             // A socket's key is its connection number plus 1, because key 0 is reserved for polls.
             let connection = self.source.connection().0 - 1;

@@ -29,7 +29,7 @@ const REDACTION_INPUT_BYTES_MAX: usize = 8 * 1024;
 /// The maximum size of a hash that an agent reports. SHA-512 is the longest in use.
 const HASH_BYTES_MAX: usize = 64;
 
-/// The total size of custom capability names in a record. The session keeps the complete list.
+/// The maximum total size of custom capability names in a record. The session keeps the complete list.
 const CUSTOM_CAPABILITIES_BYTES_MAX: usize = 384;
 
 /// The maximum size of an agent's name. A host name has up to 253 bytes.
@@ -48,7 +48,7 @@ pub struct EncodedBodies {
 
 /// Converts a report into an update and stores its bodies. If the agent's health has changed, `wall_ms`
 /// is recorded as the time of the change.
-pub fn update(
+pub fn to_update(
     reporter: &BodyReporter,
     report: &Report,
     bodies: &ReportedBodies,
@@ -81,7 +81,7 @@ pub fn update(
         effective,
         components_hash: components
             .filter(|list| !list.hash.is_empty())
-            .map(|list| clip_bytes(&list.hash)),
+            .map(|list| clip_hash(&list.hash)),
         components: components
             .filter(|list| !list.components.is_empty())
             .and_then(|list| put(BodyKind::Components, encode(list))),
@@ -100,8 +100,8 @@ fn encode(message: &impl Message) -> Bytes {
     message.encode_to_vec().into()
 }
 
-/// Returns the names that fit into a record, plus a marker if there are more. Skips names that are
-/// too long to be used as the capability of a custom message.
+/// Returns the custom capability names that fit into a record, plus a marker if there are more. Skips names that are
+/// too long to be used in a custom message.
 fn custom_capabilities(reported: &wire::CustomCapabilities) -> Vec<Arc<str>> {
     let names = reported.capabilities.iter();
     let names = names.filter(|name| (1..=KEY_BYTES_MAX).contains(&name.len()));
@@ -138,7 +138,7 @@ fn health(tree: &wire::ComponentHealth, body: Option<BodyHash>, wall_ms: u64) ->
         healthy: tree.healthy,
         precedes_offer: false,
         status: excerpt(&tree.status, 2 * SHORT_TEXT_BYTES_MAX).into(),
-        last_error: clip(&tree.last_error),
+        last_error: clip_error(&tree.last_error),
         since_ms: wall_ms,
         body,
     }
@@ -147,42 +147,42 @@ fn health(tree: &wire::ComponentHealth, body: Option<BodyHash>, wall_ms: u64) ->
 /// Converts a configuration status. An unknown status number is treated as unset (C-314).
 fn config_report(status: &wire::RemoteConfigStatus) -> ConfigReport {
     ConfigReport {
-        hash: clip_bytes(&status.last_remote_config_hash),
+        hash: clip_hash(&status.last_remote_config_hash),
         status: match wire::RemoteConfigStatuses::try_from(status.status) {
             Ok(wire::RemoteConfigStatuses::Applied) => ConfigStatus::Applied,
             Ok(wire::RemoteConfigStatuses::Applying) => ConfigStatus::Applying,
             Ok(wire::RemoteConfigStatuses::Failed) => ConfigStatus::Failed,
             Ok(wire::RemoteConfigStatuses::Unset) | Err(_) => ConfigStatus::Unset,
         },
-        error: clip(&status.error_message),
+        error: clip_error(&status.error_message),
     }
 }
 
 fn packages(statuses: &wire::PackageStatuses) -> PackageAggregate {
-    let mut sum = PackageAggregate {
-        offered_hash: clip_bytes(&statuses.server_provided_all_packages_hash),
+    let mut totals = PackageAggregate {
+        offered_hash: clip_hash(&statuses.server_provided_all_packages_hash),
         installed: 0,
         pending: 0,
         failed: 0,
     };
     for package in statuses.packages.values() {
         match wire::PackageStatusEnum::try_from(package.status) {
-            Ok(wire::PackageStatusEnum::Installed) => sum.installed += 1,
-            Ok(wire::PackageStatusEnum::InstallFailed) => sum.failed += 1,
+            Ok(wire::PackageStatusEnum::Installed) => totals.installed += 1,
+            Ok(wire::PackageStatusEnum::InstallFailed) => totals.failed += 1,
             Ok(
                 wire::PackageStatusEnum::InstallPending
                 | wire::PackageStatusEnum::Installing
                 | wire::PackageStatusEnum::Downloading,
             )
-            | Err(_) => sum.pending += 1,
+            | Err(_) => totals.pending += 1,
         }
     }
-    sum
+    totals
 }
 
 /// Truncates an error for a record. Keeps both ends, because the cause is usually in the last
 /// lines.
-pub fn clip(text: &str) -> Arc<str> {
+pub fn clip_error(text: &str) -> Arc<str> {
     if text.len() <= REPORTED_ERROR_BYTES_MAX {
         return text.into();
     }
@@ -198,7 +198,7 @@ fn clip_to(text: &str, bytes_max: usize) -> Arc<str> {
     text[..end].into()
 }
 
-fn clip_bytes(hash: &[u8]) -> Vec<u8> {
+fn clip_hash(hash: &[u8]) -> Vec<u8> {
     hash[..hash.len().min(HASH_BYTES_MAX)].to_vec()
 }
 
@@ -211,7 +211,7 @@ mod tests {
         let secret = "s3cr3t".repeat(60);
         let log = "info\tnothing to see\n".repeat(50_000);
         let text = format!("collector exited\n{log}password={secret} was refused\n");
-        let clipped = clip(&text);
+        let clipped = clip_error(&text);
         assert!(
             clipped.len() <= REPORTED_ERROR_BYTES_MAX,
             "{}",
@@ -222,21 +222,23 @@ mod tests {
             "{clipped}"
         );
         assert!(!clipped.contains("cr3t"), "{clipped}");
-        assert_eq!(&*clip("short"), "short");
+        assert_eq!(&*clip_error("short"), "short");
     }
 
     /// Returns a report in which every field is oversized.
     fn oversized_report() -> Report {
         let text = || "x".repeat(5_000);
-        let string = |key: String| wire::KeyValue {
+        let string_attribute = |key: String| wire::KeyValue {
             key,
             value: Some(wire::AnyValue {
                 value: Some(wire::any_value::Value::StringValue("v".repeat(90))),
             }),
         };
-        let mut attributes: Vec<_> = (0..200).map(|n| string(format!("key.{n}"))).collect();
+        let mut attributes: Vec<_> = (0..200)
+            .map(|n| string_attribute(format!("key.{n}")))
+            .collect();
         for key in ["host.name", "service.name", "service.version"] {
-            let mut attribute = string(key.to_owned());
+            let mut attribute = string_attribute(key.to_owned());
             attribute.value = Some(wire::AnyValue {
                 value: Some(wire::any_value::Value::StringValue(text())),
             });
@@ -285,7 +287,7 @@ mod tests {
         let bodies = ReportedBodies::start(files).expect("the writer should start");
         let uid = InstanceUid::from_u128(1);
         let reporter = BodyReporter::new(uid, None, 0);
-        let (update, _) = update(&reporter, &oversized_report(), &bodies, u64::MAX);
+        let (update, _) = to_update(&reporter, &oversized_report(), &bodies, u64::MAX);
         let label = |n: usize| (format!("{n:02}").into(), "v".repeat(14).into());
         let server_labels: Vec<_> = (0..SERVER_LABELS_MAX).map(label).collect();
         let config = update.config.expect("the status should be set");

@@ -43,22 +43,23 @@ pub fn apply_description(server: &AgentServer, agent: &Agent, message: &wire::Ag
     });
 }
 
-/// Sets the session's desired configuration if the agent's description is known. Returns `true` if the agent is
-/// described but has no configuration assigned.
+/// Sets the session's desired configuration if the agent's description is known. Returns `true` if the
+/// description is known but no configuration is assigned to the agent.
 pub fn update_session(fleet: &Fleet, record: &AgentRecord, state: &mut ConnectionState) -> bool {
     if state.record_is_foreign {
         return false;
     }
+    // The description is no longer pending once the record contains it.
     state
         .pending_description
         .take_if(|latest| **latest == *record.description);
     let version = match &state.pending_description {
         Some(latest) => {
-            let described = AgentRecord {
+            let updated_record = AgentRecord {
                 description: latest.clone(),
                 ..record.clone()
             };
-            fleet.desired(&described).version
+            fleet.desired(&updated_record).version
         }
         None if record.is_described() => fleet.desired(record).version,
         None => return false,
@@ -72,7 +73,7 @@ pub fn update_session(fleet: &Fleet, record: &AgentRecord, state: &mut Connectio
 /// to the fleet in one step.
 ///
 /// Returns `None` if the message has no description, if the fleet already has a description of the agent, or if the
-/// cluster's feature level is too low.
+/// cluster's feature level is below [`SAFETY_LEVEL`], from which a claim can contain a report.
 pub fn first_report(
     server: &AgentServer,
     uid: InstanceUid,
@@ -95,6 +96,7 @@ pub fn first_report(
         ..Report::default()
     };
     let wall_ms = server.clock.wall_ms();
-    let (update, _) = convert::update(&server.reporter(uid), &report, &server.bodies, wall_ms);
+    let (update, _) =
+        convert::to_update(&server.body_reporter(uid), &report, &server.bodies, wall_ms);
     Some(Box::new(update))
 }

@@ -1,4 +1,4 @@
-//! Enrollment: checks agents' tokens, binds an instance UID to its first token, enrolls new agents.
+//! Checks agents' tokens and enrolls new agents. Enrollment binds an instance UID to the first token used with it.
 //!
 //! If tokens are not required, every agent is admitted.
 
@@ -22,7 +22,7 @@ use super::server::AgentServer;
 use super::source::MessageSource;
 use super::{capacity, outgoing, transitions};
 use crate::access::secrets;
-use crate::telemetry::frames::{RejectReason, rejected};
+use crate::telemetry::frames::{RejectReason, count_rejected};
 
 /// `ServerToAgent.flags`: asks the agent to report its full state.
 const REPORT_FULL_STATE: u64 = 0x1;
@@ -52,15 +52,15 @@ pub enum EnrollError {
 }
 
 /// Returns the ID of the enrollment token in the `Authorization` header, if it is known.
-pub fn token(server: &AgentServer, headers: &HeaderMap) -> Option<Arc<str>> {
-    let text = bearer(headers)?;
+pub fn token_id(server: &AgentServer, headers: &HeaderMap) -> Option<Arc<str>> {
+    let text = bearer_token(headers)?;
     let hash = secrets::hash(text);
     let view = server.consensus.view();
     let token = view.fleet.enrollment_token_by_hash(&hash)?;
     secrets::equal(&token.hash, &hash).then(|| token.id.clone())
 }
 
-fn bearer(headers: &HeaderMap) -> Option<&str> {
+fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     let mut values = headers.get_all(header::AUTHORIZATION).iter();
     let value = values.next()?.to_str().ok()?;
     if values.next().is_some() {
@@ -72,7 +72,11 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
 }
 
 /// Whether the uid is bound to an enrollment token other than the one that the sender used.
-pub fn is_foreign(server: &AgentServer, source: &MessageSource, uid: InstanceUid) -> bool {
+pub fn is_bound_to_other_token(
+    server: &AgentServer,
+    source: &MessageSource,
+    uid: InstanceUid,
+) -> bool {
     let foreign = EnrollmentCheck::Refused(EnrollmentRefusal::Foreign);
     enrollment_status(server, source, uid, UNUSED_TIME_MS) == Some(foreign)
 }
@@ -83,6 +87,7 @@ pub fn is_enrolled(server: &AgentServer, source: &MessageSource, uid: InstanceUi
         .is_none_or(|status| status == EnrollmentCheck::Enrolled)
 }
 
+/// Checks the agent's enrollment against the fleet. Returns `None` if the sender used no token.
 fn enrollment_status(
     server: &AgentServer,
     source: &MessageSource,
@@ -121,7 +126,7 @@ pub async fn enroll(
     let Some(token) = &source.token else {
         return Ok(());
     };
-    let enrolling = Box::pin(async {
+    let enrollment = Box::pin(async {
         let mut refusal = match enrollment_status(server, source, uid, deadline_ms(server)) {
             None | Some(EnrollmentCheck::Enrolled) => return Ok(()),
             Some(EnrollmentCheck::Refused(why)) => Some(why),
@@ -147,7 +152,7 @@ pub async fn enroll(
         }
         Err(EnrollError::Pending)
     });
-    tokio::time::timeout(CLAIM_WAIT, enrolling)
+    tokio::time::timeout(CLAIM_WAIT, enrollment)
         .await
         .unwrap_or(Err(EnrollError::Pending))
 }
@@ -160,7 +165,8 @@ async fn make_room(
     why: EnrollmentRefusal,
 ) -> Result<(), EnrollError> {
     let view = server.consensus.view();
-    let enrollment_status = |per_token| {
+    // Checks the enrollment as if `agents.max` were unlimited.
+    let check_with_token_limit = |per_token| {
         let limits = EnrollmentLimits {
             agents: u32::MAX,
             per_token,
@@ -174,9 +180,10 @@ async fn make_room(
     );
     // A token at its own limit may only evict its own agents.
     let is_token_full = why == EnrollmentRefusal::TokenLimit
-        || enrollment_status(server.settings.agents_per_token_max) != EnrollmentCheck::Eligible;
+        || check_with_token_limit(server.settings.agents_per_token_max)
+            != EnrollmentCheck::Eligible;
     let has_room = is_refused_by_limit
-        && enrollment_status(None) == EnrollmentCheck::Eligible
+        && check_with_token_limit(None) == EnrollmentCheck::Eligible
         && capacity::evict_one(server, is_token_full.then_some(token)).await;
     has_room.then_some(()).ok_or(EnrollError::Refused(why))
 }
@@ -217,7 +224,7 @@ pub fn error_reply(
         EnrollmentRefusal::Expired => "the enrollment token has expired: it takes no new agents",
         EnrollmentRefusal::Spent => "the enrollment token is spent: it takes no new agents",
     };
-    rejected(RejectReason::Auth);
+    count_rejected(RejectReason::Auth);
     source.log_refusal(text, "");
     frame::refusal(
         Bytes::copy_from_slice(uid.as_bytes()),
@@ -234,7 +241,7 @@ fn overload_reply(
     text: &'static str,
 ) -> wire::ServerToAgent {
     source.log_refusal(text, "");
-    rejected(RejectReason::Overload);
+    count_rejected(RejectReason::Overload);
     outgoing::unavailable_reply(server, uid, text)
 }
 
@@ -287,7 +294,7 @@ mod tests {
                 let value = HeaderValue::from_str(value).expect("the header value should be valid");
                 headers.append("Authorization", value);
             }
-            bearer(&headers).map(str::to_owned)
+            bearer_token(&headers).map(str::to_owned)
         };
         assert_eq!(parse(&["Bearer amp_a"]).as_deref(), Some("amp_a"));
         assert_eq!(parse(&["bEARER  amp_a "]).as_deref(), Some("amp_a"));

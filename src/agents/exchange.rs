@@ -88,13 +88,13 @@ pub fn handle(
     let incoming = match incoming {
         Ok(incoming) => incoming,
         Err(malformed) => {
-            frames::rejected(RejectReason::Malformed);
+            frames::count_rejected(RejectReason::Malformed);
             source.log_refusal("its message is not valid OpAMP", &malformed.to_string());
             return Reply::without_session(source, &malformed.reply);
         }
     };
     let sent_uid = incoming.uid;
-    frames::received(message_kind(&incoming.message));
+    frames::count_received(message_kind(&incoming.message));
     let Some(arrival) = identity::identify(server, source, incoming) else {
         let refusal = EnrollError::Refused(EnrollmentRefusal::Foreign);
         let reply = enrollment::error_reply(server, source, sent_uid, refusal);
@@ -104,6 +104,8 @@ pub fn handle(
 }
 
 /// Finds the agent of a message, and processes the message as soon as the agent is ready.
+///
+/// `is_retry` is `true` if the call repeats a poll because an overlapping poll has disconnected the agent.
 fn serve(
     server: &Arc<AgentServer>,
     source: &MessageSource,
@@ -118,7 +120,7 @@ fn serve(
     let is_poll = source.transport() == Transport::Http;
     loop {
         let uid = arrival.uid();
-        let needs_log = !enrollment::is_enrolled(server, source, uid)
+        let needs_commit = !enrollment::is_enrolled(server, source, uid)
             || is_poll && delivery::has_pending_deliveries(server, uid);
         let agent = attached_agent.take().filter(|agent| agent.uid == uid);
         let agent = agent.unwrap_or_else(|| server.agent(uid, source.transport()));
@@ -132,8 +134,8 @@ fn serve(
             MessageRoute::Bystander => {
                 return Reply::without_session(source, &acknowledgement(sent_uid));
             }
-            MessageRoute::Redirect(new) => {
-                arrival.new_uid = Some(new);
+            MessageRoute::Redirect(new_uid) => {
+                arrival.new_uid = Some(new_uid);
                 continue;
             }
         }
@@ -143,7 +145,7 @@ fn serve(
             .is_some()
             .then_some(arrival.incoming.message.sequence_num);
         last_seen::record(server, uid, &mut state, source, kind, sequence, now_ms);
-        if !needs_log && state.ownership.is_owned() && guard.is_some() {
+        if !needs_commit && state.ownership.is_owned() && guard.is_some() {
             return process(server, source, &agent, state, arrival);
         }
         let (server, source, agent) = (server.clone(), source.clone(), agent.clone());
@@ -181,7 +183,7 @@ async fn prepare(
     let first_report = desired::first_report(server, agent.uid, &incoming.message);
     match claims::ensure_owned(server, agent, source, first_report).await {
         ClaimStatus::Refused => {
-            frames::rejected(RejectReason::Overload);
+            frames::count_rejected(RejectReason::Overload);
             source.log_refusal(AGENT_LIMIT_ERROR, "");
             let reply = outgoing::unavailable_reply(server, uid, AGENT_LIMIT_ERROR);
             return Err(encode(transport, &reply));
@@ -189,7 +191,7 @@ async fn prepare(
         // Another node claimed the session for an earlier poll, and this node has only just applied that claim.
         ClaimStatus::Pending if is_poll && server.owned_elsewhere(agent.uid).is_some() => {
             return Err(EncodedMessage {
-                not_processed: true,
+                is_claim_lost: true,
                 ..encode(transport, &acknowledgement(uid))
             });
         }
@@ -204,8 +206,8 @@ async fn prepare(
 
 /// Passes a message to the session and acts on the result.
 ///
-/// Work that grows with the size of the message runs without the lock. The caller holds the agent's message lock, which
-/// keeps reports in order.
+/// Work that grows with the size of the message runs with `state` unlocked. The caller holds the agent's message lock,
+/// which keeps reports in order.
 fn process(
     server: &Arc<AgentServer>,
     source: &MessageSource,
@@ -237,8 +239,8 @@ fn process(
     };
     drop(state);
     if let Some(report) = outcome.report {
-        let (reporter, wall_ms) = (server.reporter(uid), server.clock.wall_ms());
-        let (update, encoded) = convert::update(&reporter, &report, &server.bodies, wall_ms);
+        let (reporter, wall_ms) = (server.body_reporter(uid), server.clock.wall_ms());
+        let (update, encoded) = convert::to_update(&reporter, &report, &server.bodies, wall_ms);
         recorder::record_report(server, agent, &report, &update, encoded);
         let now_ms = server.clock.boot_ms();
         server
@@ -263,6 +265,7 @@ fn process(
     }))
 }
 
+/// Lets the session handle the message, and schedules the session's next timeout.
 fn run_session(
     server: &AgentServer,
     source: &MessageSource,
@@ -271,7 +274,7 @@ fn run_session(
 ) -> MessageOutcome {
     let now_ms = server.clock.boot_ms();
     let (uid, incoming) = (arrival.uid(), arrival.incoming);
-    if state.full_state_reserved.is_open() && incoming.message.agent_description.is_some() {
+    if state.full_state_reserved.is_outstanding() && incoming.message.agent_description.is_some() {
         let reserved = std::mem::take(&mut state.full_state_reserved);
         let bytes = incoming.message.encoded_len();
         server.full_states.settle(reserved, bytes, now_ms);
@@ -304,12 +307,12 @@ fn run_session(
     };
     let may_act = state.ownership.is_owned() && server.liveness.may_act(now_ms);
     state.session.set_owned(may_act);
-    let handled = state.session.handle_message(incoming, &mut context);
+    let outcome = state.session.handle_message(incoming, &mut context);
     if let Some(reservation) = reservation {
         state.full_state_reserved = reservation;
     }
     server.schedule(uid, state.session.poll_timeout());
-    handled
+    outcome
 }
 
 /// Records the time from writing an offer until the agent reports it as applied.
@@ -368,6 +371,6 @@ fn message_kind(message: &wire::AgentToServer) -> MessageKind {
 }
 
 /// Records the time from the arrival of a message to its reply.
-pub fn record_latency(started: u64) {
-    frames::answered(SystemClock.elapsed(started));
+pub fn record_latency(started_micros: u64) {
+    frames::record_answer_time(SystemClock.elapsed(started_micros));
 }

@@ -39,8 +39,8 @@ pub trait RemoteNodes: Send + Sync + 'static {
     fn exchange(
         &self,
         node: NodeId,
-        exchange: ForwardedPoll,
-        within: Duration,
+        poll: ForwardedPoll,
+        timeout: Duration,
     ) -> BoxFuture<'_, io::Result<ForwardedReply>>;
 
     /// Asks a node when it last saw the given agents.
@@ -51,7 +51,7 @@ pub trait RemoteNodes: Send + Sync + 'static {
         &self,
         node: NodeId,
         uids: Vec<InstanceUid>,
-        within: Duration,
+        timeout: Duration,
     ) -> BoxFuture<'_, io::Result<Vec<Option<AgentActivity>>>>;
 }
 
@@ -59,19 +59,19 @@ impl RemoteNodes for Peers {
     fn exchange(
         &self,
         node: NodeId,
-        exchange: ForwardedPoll,
-        within: Duration,
+        poll: ForwardedPoll,
+        timeout: Duration,
     ) -> BoxFuture<'_, io::Result<ForwardedReply>> {
-        Box::pin(Peers::exchange(self, node, exchange, within))
+        Box::pin(Peers::exchange(self, node, poll, timeout))
     }
 
     fn last_seen(
         &self,
         node: NodeId,
         uids: Vec<InstanceUid>,
-        within: Duration,
+        timeout: Duration,
     ) -> BoxFuture<'_, io::Result<Vec<Option<AgentActivity>>>> {
-        Box::pin(Peers::last_seen(self, node, uids, within))
+        Box::pin(Peers::last_seen(self, node, uids, timeout))
     }
 }
 
@@ -131,8 +131,8 @@ pub(super) async fn forward_to_winner(
 
 /// Whether this node owns the session.
 pub(super) fn is_owned_here(server: &AgentServer, uid: InstanceUid) -> bool {
-    let served = server.registry.get(uid);
-    served.is_some_and(|agent| agent.with(|state| state.ownership.is_owned()))
+    let agent = server.registry.get(uid);
+    agent.is_some_and(|agent| agent.with(|state| state.ownership.is_owned()))
 }
 
 fn remote_session(server: &AgentServer, uid: InstanceUid) -> Option<Session> {
@@ -142,6 +142,7 @@ fn remote_session(server: &AgentServer, uid: InstanceUid) -> Option<Session> {
     server.owned_elsewhere(uid)
 }
 
+/// Returns the body of the owner's reply, or `None` if the owner refuses the poll or does not answer in time.
 async fn send_to_owner(
     server: &AgentServer,
     owner: NodeId,
@@ -149,13 +150,13 @@ async fn send_to_owner(
     body: &Bytes,
 ) -> Option<Bytes> {
     let remote_nodes = server.remote_nodes.get()?;
-    let exchange = ForwardedPoll {
+    let poll = ForwardedPoll {
         client: peer.client,
         token: peer.token.clone(),
         headers: Vec::new(),
         body: body.clone(),
     };
-    let response = remote_nodes.exchange(owner, exchange, FORWARD_TIMEOUT);
+    let response = remote_nodes.exchange(owner, poll, FORWARD_TIMEOUT);
     match tokio::time::timeout(FORWARD_TIMEOUT, response).await {
         Ok(Ok(reply)) if reply.status == OK => Some(reply.body),
         Ok(Ok(reply)) => {
@@ -202,11 +203,11 @@ pub async fn serve_poll(server: &Arc<AgentServer>, request: ForwardedPoll) -> Fo
     };
     let reply = exchange::handle(server, &source, None, Ok(incoming));
     let (reply, _) = reply.resolve().await;
-    if reply.not_processed {
+    if reply.is_claim_lost {
         return empty_reply(MISDIRECTED);
     }
-    if let Some(written) = reply.written {
-        outgoing::record_written(server, written);
+    if let Some(receipt) = reply.receipt {
+        outgoing::record_written(server, receipt);
     }
     ForwardedReply {
         body: reply.bytes,

@@ -33,7 +33,7 @@ pub struct ReservedKib(u16);
 
 impl ReservedKib {
     /// Whether a full state request is still unanswered.
-    pub fn is_open(self) -> bool {
+    pub fn is_outstanding(self) -> bool {
         self.0 != 0
     }
 }
@@ -50,14 +50,14 @@ impl FullStateLimiter {
 
     /// Reserves budget for one request. Returns `None` if the request must be deferred.
     pub fn reserve(&self, now_ms: u64) -> Option<ReservedKib> {
-        let granted = self.0.lock().reserve(now_ms);
-        let name = if granted.is_some() {
+        let reservation = self.0.lock().reserve(now_ms);
+        let metric = if reservation.is_some() {
             names::FULL_STATES_ASKED
         } else {
             names::FULL_STATES_DEFERRED
         };
-        metrics::counter!(name).increment(1);
-        granted
+        metrics::counter!(metric).increment(1);
+        reservation
     }
 
     /// Whether the budget is exhausted.
@@ -85,7 +85,7 @@ impl Budgets {
     fn allows_request(&mut self, now_ms: u64) -> bool {
         // If the estimate exceeds the bucket's capacity, a full bucket is enough. Otherwise no request would ever pass.
         let bytes = (u32::from(self.estimate_kib) * KIB).min(self.bytes_per_second);
-        self.bytes.has(bytes, now_ms) && self.agents.has(1, now_ms)
+        self.bytes.refill_and_check(bytes, now_ms) && self.agents.refill_and_check(1, now_ms)
     }
 
     fn reserve(&mut self, now_ms: u64) -> Option<ReservedKib> {
@@ -102,7 +102,7 @@ impl Budgets {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         let expected = u32::from(reserved.0) * KIB;
         match bytes.checked_sub(expected) {
-            Some(more) => self.bytes.overdraw(more, now_ms),
+            Some(excess) => self.bytes.overdraw(excess, now_ms),
             None => self.bytes.refund(expected - bytes),
         }
         let kib = u16::try_from(bytes.div_ceil(KIB)).unwrap_or(u16::MAX);

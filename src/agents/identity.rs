@@ -4,7 +4,8 @@
 //! randomness.
 //!
 //! A uid is the instance UID that identifies an agent. If two agents use the same one, for example because they were
-//! cloned from one image, the connection that has the uid (its holder) keeps it, and the newcomer is given another.
+//! cloned from one image, the connection that used it first keeps it, and the newcomer is given another. The connection
+//! that may use a uid is called its *holder*.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -61,13 +62,13 @@ pub(super) fn identify(
 ) -> Option<Arrival> {
     let uid = incoming.uid;
     let requests_uid = incoming.message.flags & REQUEST_INSTANCE_UID != 0;
-    if enrollment::is_foreign(server, source, uid) {
+    if enrollment::is_bound_to_other_token(server, source, uid) {
         return None;
     }
     let new_uid = replacement_uid(server, source, uid, requests_uid);
     if let Some(new) = new_uid {
         // The replacement uid may also be bound to another token.
-        if enrollment::is_foreign(server, source, new) {
+        if enrollment::is_bound_to_other_token(server, source, new) {
             return None;
         }
         if requests_uid && server.consensus.view().fleet.agent_record(uid).is_some() {
@@ -94,8 +95,9 @@ pub(super) fn route(
     now_ms: u64,
 ) -> MessageRoute {
     let (uid, message) = (arrival.uid(), &arrival.incoming.message);
-    let is_replaced = arrival.new_uid.is_some();
-    if is_replaced && state.last_seen_ms == 0 && message.flags & REQUEST_INSTANCE_UID == 0 {
+    let has_new_uid = arrival.new_uid.is_some();
+    // If this is the first message under a replacement uid that the agent did not ask for, remember the shared uid.
+    if has_new_uid && state.last_seen_ms == 0 && message.flags & REQUEST_INSTANCE_UID == 0 {
         state.conflict.get_or_insert_default().former_uid = Some(arrival.incoming.uid);
     }
     if let Some(description) = &message.agent_description {
@@ -111,7 +113,7 @@ pub(super) fn route(
         Verdict::Serve | Verdict::TakeOver { .. } => {
             link_connection(server, uid, state, source);
             if state.holder.is_ambiguous() {
-                state.session.identify_sender();
+                state.session.request_full_state_without_delay();
             }
             if state.holder.take_duplicate_warning() {
                 shared_uid::log_indistinguishable_agents(server, uid);
@@ -121,7 +123,7 @@ pub(super) fn route(
             newcomer,
             fingerprint,
         } => restore_holder(server, uid, state, source, newcomer, fingerprint),
-        Verdict::Bystander | Verdict::NewUid { .. } if is_replaced => {}
+        Verdict::Bystander | Verdict::NewUid { .. } if has_new_uid => {}
         Verdict::Bystander => return MessageRoute::Bystander,
         Verdict::NewUid { fingerprint } => {
             let new = issue_uid(server, uid, state, sender.connection, fingerprint);
@@ -148,7 +150,7 @@ pub fn handle_pong(server: &Arc<AgentServer>, source: &MessageSource, agent: &Ar
         verdict
     });
     if let Some(Verdict::Keep { newcomer, .. }) = verdict {
-        // There is no message to reply to, so the full state request is pushed.
+        // There is no message to reply to, so the full state is requested in a message of its own.
         server.deferred_full_states.lock().insert(agent.uid);
         if newcomer == OTHER_NODE {
             claims::claim_in_background(server, agent);
@@ -201,6 +203,7 @@ pub(super) fn issue_uid(
     let new = aliases.issue(&scopes, old, generated, now_ms);
     drop(aliases);
     state.conflict.get_or_insert_default().shared_ms = Some(now_ms);
+    // `issue` returns an earlier replacement if there is one, so each replacement is logged only once.
     if new == generated {
         tracing::warn!(agent.id = %old, new.id = %new, "two live agents use one uid: the newcomer gets another");
     }
@@ -230,6 +233,7 @@ fn restore_holder(
     }
 }
 
+/// Makes the source's connection the one on which the agent is served.
 fn link_connection(
     server: &AgentServer,
     uid: InstanceUid,

@@ -20,18 +20,18 @@ impl Intervals {
     }
 
     /// Returns how long the agent may be silent before it counts as stale: 1.5 times its longest interval, but at least
-    /// `window_ms`.
-    pub fn window_ms(&self, window_ms: u64) -> u64 {
-        let longest = self.0.iter().max().copied().unwrap_or_default();
-        window_ms.max(u64::from(longest) * 1_500)
+    /// `configured_ms`.
+    pub fn window_ms(&self, configured_ms: u64) -> u64 {
+        let longest_seconds = self.0.iter().max().copied().unwrap_or_default();
+        configured_ms.max(u64::from(longest_seconds) * 1_500)
     }
 
-    /// Rescales `silent_ms` from the agent's own window to the configured `window_ms`. For example, a silence of half
-    /// the agent's window becomes half of `window_ms`.
-    pub fn relative_ms(&self, silent_ms: u64, window_ms: u64) -> u64 {
-        let own_ms = u128::from(self.window_ms(window_ms).max(1));
-        let relative = u128::from(silent_ms) * u128::from(window_ms) / own_ms;
-        u64::try_from(relative).unwrap_or(u64::MAX)
+    /// Rescales `silent_ms` from the agent's own window to the configured window. For example, a silence of half the
+    /// agent's window becomes half of `configured_ms`.
+    pub fn scaled_silence_ms(&self, silent_ms: u64, configured_ms: u64) -> u64 {
+        let own_window_ms = u128::from(self.window_ms(configured_ms).max(1));
+        let scaled_ms = u128::from(silent_ms) * u128::from(configured_ms) / own_window_ms;
+        u64::try_from(scaled_ms).unwrap_or(u64::MAX)
     }
 }
 
@@ -47,7 +47,7 @@ mod tests {
         assert_eq!(intervals.window_ms(WINDOW_MS), WINDOW_MS);
         intervals.record(30_000);
         assert_eq!(intervals.window_ms(WINDOW_MS), WINDOW_MS);
-        assert_eq!(intervals.relative_ms(90_001, WINDOW_MS), 90_001);
+        assert_eq!(intervals.scaled_silence_ms(90_001, WINDOW_MS), 90_001);
     }
 
     #[test]
@@ -59,8 +59,8 @@ mod tests {
             intervals.record(50);
         }
         assert_eq!(intervals.window_ms(WINDOW_MS), 900_000);
-        assert_eq!(intervals.relative_ms(600_000, WINDOW_MS), 60_000);
-        assert_eq!(intervals.relative_ms(1_800_000, WINDOW_MS), 180_000);
+        assert_eq!(intervals.scaled_silence_ms(600_000, WINDOW_MS), 60_000);
+        assert_eq!(intervals.scaled_silence_ms(1_800_000, WINDOW_MS), 180_000);
     }
 
     #[test]

@@ -18,10 +18,12 @@ pub const LABELS_BYTES_MAX: usize = 4_416;
 /// The maximum size of a label value.
 const VALUE_BYTES_MAX: usize = 512;
 
-/// The total size of the keys kept for dropped labels.
+/// The maximum total size of the keys kept for dropped labels.
 pub const DROPPED_KEYS_BYTES_MAX: usize = 256;
 
-/// Returns the labels that fit, sorted by key, and whether any were dropped.
+/// Returns the labels that fit, sorted by key, and whether any attributes were dropped.
+///
+/// While there is room for its key, a dropped attribute is included as a label without a value.
 pub fn select_within_limits(
     attributes: Vec<Attribute>,
     reported: &wire::AgentDescription,

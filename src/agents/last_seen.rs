@@ -13,6 +13,8 @@ use super::source::MessageSource;
 use crate::telemetry::frames::MessageKind;
 
 /// Records the arrival of a message and updates whether heartbeats are expected.
+///
+/// `sequence` is the message's sequence number, or `None` if the message must not be used to measure the interval.
 pub fn record(
     server: &AgentServer,
     uid: InstanceUid,
@@ -24,9 +26,9 @@ pub fn record(
 ) {
     let wall_ms = server.clock.wall_ms();
     // A consecutive sequence number shows that the agent has not restarted, so even a long gap is a real interval.
-    let last = state.session.last_sequence();
+    let last_sequence = state.session.last_sequence();
     let is_consecutive =
-        sequence.is_some() && last.and_then(|last| last.checked_add(1)) == sequence;
+        sequence.is_some() && last_sequence.and_then(|last| last.checked_add(1)) == sequence;
     let previous_connection = std::mem::replace(&mut state.last_connection, source.connection());
     if is_consecutive && previous_connection == source.connection() {
         let silent_ms = match state.last_seen_ms {
@@ -46,7 +48,7 @@ pub fn record(
         || state.session.capabilities() & REPORTS_HEARTBEAT != 0;
 }
 
-/// Estimates how long an agent has been silent if its session was released as lost. Returns 0 for other agents.
+/// For an agent whose session was released as lost, estimates how long it has been silent. Returns 0 for other agents.
 fn estimate_silence_ms(server: &AgentServer, uid: InstanceUid) -> u64 {
     let view = server.consensus.view();
     let released = view
@@ -56,12 +58,12 @@ fn estimate_silence_ms(server: &AgentServer, uid: InstanceUid) -> u64 {
     let lost = released.filter(|released| released.reason == ReleaseReason::Lost);
     lost.map_or(0, |released| {
         // A silent agent's session is released after two heartbeat windows.
-        let waited_ms = server.settings.heartbeat_window_ms.saturating_mul(2);
-        let since_ms = server
+        let before_release_ms = server.settings.heartbeat_window_ms.saturating_mul(2);
+        let since_release_ms = server
             .consensus
             .fleet_time_ms()
             .saturating_sub(released.at_ms);
-        since_ms.saturating_add(waited_ms)
+        since_release_ms.saturating_add(before_release_ms)
     })
 }
 

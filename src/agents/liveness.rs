@@ -107,9 +107,9 @@ impl LocalLiveness {
         }
     }
 
-    fn record_renewal(&self, sent: RenewalStart, ttl_ms: u64) {
+    fn record_renewal(&self, renewal_start: RenewalStart, ttl_ms: u64) {
         let mut lease = self.lease.lock();
-        lease.answered(sent, ttl_ms);
+        lease.extend(renewal_start, ttl_ms);
         self.until_ms
             .store(lease.valid_until_ms(), Ordering::Release);
     }
@@ -121,7 +121,7 @@ impl LocalLiveness {
     /// Invalidates the lease until the next successful renewal.
     fn invalidate(&self) {
         let mut lease = self.lease.lock();
-        lease.fenced();
+        lease.invalidate();
         self.until_ms.store(0, Ordering::Release);
     }
 
@@ -153,13 +153,14 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let mut could_act = false;
     loop {
         let previous_expiry_ms = server.liveness.until_ms.load(Ordering::Acquire);
-        let checked = tokio::select! {
-            checked = check_lease(&server) => checked,
+        let lease_check = tokio::select! {
+            lease_check = check_lease(&server) => lease_check,
             () = stop.cancelled() => return,
         };
-        // Treat a late renewal as losing and regaining the lease, so that work deferred in between is woken.
+        // If the lease is valid now, but its previous expiry has passed, the renewal came late. Treat that as losing
+        // and regaining the lease, so that the work deferred in between is resumed.
         could_act &= !server.may_act() || server.clock.boot_ms() < previous_expiry_ms;
-        let pause = match checked {
+        let pause = match lease_check {
             LeaseCheck::Current => server.liveness.ttl / RENEWALS_PER_TTL,
             LeaseCheck::Fenced => {
                 tokio::select! {
@@ -189,7 +190,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     }
 }
 
-/// Waits until the lease expires.
+/// Waits until the boot time reaches `until_ms`.
 async fn wait_for_expiry(server: &AgentServer, until_ms: u64) {
     loop {
         let left_ms = until_ms.saturating_sub(server.clock.boot_ms());
@@ -215,6 +216,7 @@ fn handle_lease_change(server: &AgentServer, could_act: bool) -> bool {
     can_act
 }
 
+/// Checks whether the epoch has ended and, if not, tries once to renew the lease. A standalone node needs no renewal.
 async fn check_lease(server: &AgentServer) -> LeaseCheck {
     let liveness = &server.liveness;
     {
@@ -236,7 +238,7 @@ async fn check_lease(server: &AgentServer) -> LeaseCheck {
         }
     }
     let epoch = liveness.epoch();
-    let sent = liveness.lease.lock().sent(server.clock.boot_ms());
+    let renewal_start = liveness.lease.lock().start_renewal(server.clock.boot_ms());
     let renewal = server.renewals.renew(epoch);
     let timeout = (liveness.ttl / RENEWALS_PER_TTL).max(RENEWAL_TIMEOUT_MIN);
     match tokio::time::timeout(timeout, renewal).await {
@@ -246,7 +248,7 @@ async fn check_lease(server: &AgentServer) -> LeaseCheck {
             let granted = view.fleet.liveness(server.proposer.node);
             let granted_ms = granted.map(|granted| granted.ttl_ms).filter(|ms| *ms > 0);
             let ttl_ms = to_millis(liveness.ttl);
-            liveness.record_renewal(sent, granted_ms.unwrap_or(ttl_ms).min(ttl_ms));
+            liveness.record_renewal(renewal_start, granted_ms.unwrap_or(ttl_ms).min(ttl_ms));
             LeaseCheck::Current
         }
         Ok(Ok(false)) => LeaseCheck::Fenced,
@@ -279,8 +281,8 @@ async fn start_new_epoch(server: &Arc<AgentServer>) {
     // were already granted.
     server.liveness.set_epoch(epoch);
     claims::clear_fences(server).await;
-    let dropped = server.batches.resume(epoch);
-    claims::request_full_states(server, dropped);
+    let agents_with_lost_reports = server.batches.resume(epoch);
+    claims::request_full_states(server, agents_with_lost_reports);
     tracing::info!(epoch = epoch.0, "registered a new epoch");
     server.tasks.spawn(claims::reclaim_all(server.clone()));
 }

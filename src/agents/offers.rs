@@ -31,8 +31,9 @@ pub struct OfferCache {
 
 #[derive(Debug, Default)]
 struct OfferLru {
+    /// Each offer, with the value of `use_counter` at its last use.
     by_hash: BTreeMap<ConfigHash, (Bytes, u64)>,
-    by_use: BTreeMap<u64, ConfigHash>,
+    by_last_use: BTreeMap<u64, ConfigHash>,
     use_counter: u64,
     bytes: usize,
 }
@@ -63,16 +64,17 @@ impl OfferCache {
         if let Some(offer) = self.cached.lock().find(hash) {
             return Ok(offer);
         }
-        let shared = self.loading.lock().entry(hash).or_default().clone();
+        let shared_load = self.loading.lock().entry(hash).or_default().clone();
         let load = || async {
             let loaded = self.load(hash, consensus).await;
             self.loading.lock().remove(&hash);
             loaded.map_err(Arc::new)
         };
-        shared.get_or_init(load).await.clone()
+        shared_load.get_or_init(load).await.clone()
     }
 
     async fn load(&self, hash: ConfigHash, consensus: &Consensus) -> Result<Bytes, OfferError> {
+        // A rendering has no body of its own, so it is recreated from its template and the values of the variables.
         let rendering = consensus.view().fleet.renderings(hash).next().cloned();
         let body = consensus
             .read_body(rendering.as_ref().map_or(hash, |found| found.template))
@@ -96,10 +98,10 @@ impl OfferCache {
 impl OfferLru {
     fn find(&mut self, hash: ConfigHash) -> Option<Bytes> {
         let (offer, last_use) = self.by_hash.get_mut(&hash)?;
-        self.by_use.remove(last_use);
+        self.by_last_use.remove(last_use);
         self.use_counter += 1;
         *last_use = self.use_counter;
-        self.by_use.insert(self.use_counter, hash);
+        self.by_last_use.insert(self.use_counter, hash);
         Some(offer.clone())
     }
 
@@ -109,10 +111,10 @@ impl OfferLru {
         }
         self.use_counter += 1;
         self.bytes += offer.len();
-        self.by_use.insert(self.use_counter, hash);
+        self.by_last_use.insert(self.use_counter, hash);
         self.by_hash.insert(hash, (offer, self.use_counter));
         while self.bytes > CACHE_BYTES_MAX {
-            let Some((_, oldest)) = self.by_use.pop_first() else {
+            let Some((_, oldest)) = self.by_last_use.pop_first() else {
                 return;
             };
             if let Some((offer, _)) = self.by_hash.remove(&oldest) {

@@ -15,21 +15,21 @@ use super::server::AgentServer;
 use crate::telemetry::names;
 
 /// The shortest retry delay for an agent that is refused because of a limit: the protocol's recommended minimum
-/// (C-304).
+/// (C-304 in `docs/conformance.md`).
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(30);
 
 /// The error message for agents that are refused because `agents.max` is reached.
 pub const AGENT_LIMIT_ERROR: &str = "the cluster has reached its agent limit (agents.max)";
 
-/// An encoded reply or push.
+/// An encoded message to an agent: a reply, or a message that the server sends on its own initiative.
 #[derive(Debug)]
 pub struct EncodedMessage {
     /// The bytes, framed for the transport.
     pub bytes: Bytes,
     /// The receipt to pass to [`record_written`] after the bytes have been written.
-    pub written: Option<WriteReceipt>,
-    /// Whether the agent's message was skipped because another node won the claim.
-    pub not_processed: bool,
+    pub receipt: Option<WriteReceipt>,
+    /// Whether the agent's message was not processed because another node claimed the agent first.
+    pub is_claim_lost: bool,
 }
 
 /// The offer and instructions in a message, to be recorded once it is written.
@@ -37,7 +37,7 @@ pub struct EncodedMessage {
 pub struct WriteReceipt {
     agent: Arc<Agent>,
     offer: Option<[u8; 32]>,
-    marks: Vec<InstructionId>,
+    instruction_ids: Vec<InstructionId>,
 }
 
 /// Attaches the body of an offer and frames the message. An oversized or unreadable offer is
@@ -87,16 +87,16 @@ pub(super) fn frame_message(
         Transport::WebSocket => frame::encode_websocket(&outgoing.message, body),
         Transport::Http => frame::encode_http(&outgoing.message, body),
     };
-    let needs_receipt = outgoing.offer.is_some() || !outgoing.marks.is_empty();
-    let written = needs_receipt.then(|| WriteReceipt {
+    let needs_receipt = outgoing.offer.is_some() || !outgoing.instruction_ids.is_empty();
+    let receipt = needs_receipt.then(|| WriteReceipt {
         agent: agent.clone(),
         offer: outgoing.offer,
-        marks: outgoing.marks,
+        instruction_ids: outgoing.instruction_ids,
     });
     EncodedMessage {
         bytes,
-        written,
-        not_processed: false,
+        receipt,
+        is_claim_lost: false,
     }
 }
 
@@ -109,7 +109,9 @@ pub fn record_written(server: &AgentServer, receipt: WriteReceipt) {
     let now_ms = server.clock.boot_ms();
     let agent = &receipt.agent;
     agent.with(|state| {
-        state.session.written(receipt.offer, &receipt.marks, now_ms);
+        state
+            .session
+            .record_written(receipt.offer, &receipt.instruction_ids, now_ms);
         if let Some(hash) = receipt.offer {
             state.offered = Some(Box::new((hash, now_ms)));
         }
@@ -142,8 +144,8 @@ pub(super) fn encode(transport: Transport, reply: &wire::ServerToAgent) -> Encod
     };
     EncodedMessage {
         bytes,
-        written: None,
-        not_processed: false,
+        receipt: None,
+        is_claim_lost: false,
     }
 }
 
@@ -155,12 +157,12 @@ pub fn unavailable_reply(
     text: &str,
 ) -> wire::ServerToAgent {
     let jitter_delay = Duration::from_millis(server.entropy.number() % 30_000);
-    let retry_after =
+    let retry_after_ns =
         u64::try_from((RETRY_DELAY_MIN + jitter_delay).as_nanos()).unwrap_or(u64::MAX);
     frame::refusal(
         Bytes::copy_from_slice(uid.as_bytes()),
         wire::ServerErrorResponseType::Unavailable,
         text.to_owned(),
-        Some(retry_after),
+        Some(retry_after_ns),
     )
 }

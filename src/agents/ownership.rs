@@ -24,8 +24,9 @@ use ampora_raft::records::ReleaseReason;
 pub struct Ownership {
     phase: OwnershipPhase,
     connection: Option<ConnectionKey>,
-    /// The socket that the agent used before another node took the session. This socket may still be in use.
-    displaced: Option<ConnectionKey>,
+    /// The socket that the agent used before another node took the session. It stays open, because another agent with
+    /// the same uid may be using it.
+    displaced_socket: Option<ConnectionKey>,
     /// Whether the session assumes that the fleet already has a record of the agent.
     has_record: bool,
 }
@@ -76,7 +77,7 @@ pub struct Grant {
 pub enum Takeover {
     /// The agent has probably reconnected to that node.
     Moved,
-    /// That node took back a session that this node had just taken, so the agent here is a duplicate.
+    /// That node took back a session that this node had just taken from it, so two agents share the uid.
     TakenBack,
 }
 
@@ -114,7 +115,7 @@ pub enum OwnershipAction {
     Dismiss(ConnectionKey),
     /// Remove the agent from its socket, so that it reconnects as a new agent.
     Detach,
-    /// Drop uncommitted reports, because another node may get newer ones.
+    /// Drop the reports that wait to be proposed, because they could overwrite newer ones that another node receives.
     DiscardReports,
     /// Ask the agent for its full state.
     RequestFullState,
@@ -123,9 +124,9 @@ pub enum OwnershipAction {
         /// Whether the agent has moved to another node.
         moved: bool,
     },
-    /// Drop the reports that are held for history, and compare later ones with the fleet record.
+    /// Drop the reports that wait to be written to history, and do the same as for [`Self::ResetBaseline`].
     ResetLastReported,
-    /// Compare held and later reports with the fleet record.
+    /// Decide whether a report is new to history by comparing it with the fleet record, not with earlier reports.
     ResetBaseline,
     /// Record the next report of each kind in history, even if the fleet record already has it.
     RecordAllReports,
@@ -139,7 +140,7 @@ impl Ownership {
         Self {
             phase: Phase::Unowned,
             connection: None,
-            displaced: None,
+            displaced_socket: None,
             has_record,
         }
     }
@@ -179,7 +180,7 @@ impl Ownership {
 
     /// Whether no connection or claim needs this state any more.
     pub fn can_drop(&self) -> bool {
-        self.is_absent() && self.displaced.is_none()
+        self.is_absent() && self.displaced_socket.is_none()
     }
 
     /// Handles an event and returns the actions to carry out.
@@ -188,7 +189,8 @@ impl Ownership {
         let mut actions = Vec::new();
         match event {
             Event::Connected(connection) => {
-                self.displaced.take_if(|socket| *socket == connection);
+                self.displaced_socket
+                    .take_if(|socket| *socket == connection);
                 self.connection = Some(connection);
             }
             Event::Disconnected(connection, reason) => {
@@ -208,7 +210,8 @@ impl Ownership {
             Event::OwnedElsewhere(_) if self.is_claiming() || !self.is_connected() => {}
             Event::OwnedElsewhere(takeover) => self.yield_to_other_node(takeover, &mut actions),
             Event::EpochEnded => {
-                // A pending claim is proposed again in the next epoch.
+                // A pending claim stays pending, because it is proposed again in the next epoch.
+                // Mutants are deliberate bugs that tests switch on to prove that they detect them.
                 if self.is_owned() && !mutants::is_active(Mutant::FenceSurvivesEpoch) {
                     self.phase = Phase::Unowned;
                 }
@@ -243,7 +246,8 @@ impl Ownership {
             actions.push(Action::DiscardReports);
         }
         self.settle_claim(actions);
-        if std::mem::replace(&mut self.has_record, true) && grant.created {
+        let assumed_record = std::mem::replace(&mut self.has_record, true);
+        if assumed_record && grant.created {
             // The session assumed an existing record, but the claim created one, so the old record was deleted.
             actions.extend([Action::ResetBaseline, Action::RequestFullState]);
         }
@@ -264,7 +268,8 @@ impl Ownership {
         reason: ReleaseReason,
         actions: &mut Vec<Action>,
     ) {
-        self.displaced.take_if(|socket| *socket == connection);
+        self.displaced_socket
+            .take_if(|socket| *socket == connection);
         if !self.uses(connection) {
             return;
         }
@@ -313,7 +318,7 @@ impl Ownership {
         ]);
         match self.connection.take() {
             Some(socket) if socket != POLLS && takeover == Takeover::Moved => {
-                self.displaced = Some(socket);
+                self.displaced_socket = Some(socket);
                 actions.push(Action::Displace);
             }
             Some(connection) => actions.push(Action::Dismiss(connection)),

@@ -16,11 +16,11 @@ const AGENTS_PER_YIELD: usize = 256;
 /// Applies changes of the fleet to this node's sessions until `stop` is cancelled.
 pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     loop {
-        let (agents, moved) = tokio::select! {
+        let (agents, lost_sessions) = tokio::select! {
             changes = server.changes.next_desired() => changes,
             () = stop.cancelled() => return,
         };
-        for (uid, fence) in moved {
+        for (uid, fence) in lost_sessions {
             claims::session_moved(&server, uid, fence);
         }
         clear_failures(&server);
@@ -44,8 +44,8 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                 }
                 // The agent may have sent a description since `view` was taken.
                 let view = server.consensus.view();
-                // A rollout clears an agent's failure before it offers the version again, and this view may already
-                // contain that retry. Clear failures first, or the offer would be sent twice.
+                // A rollout retries a version by clearing the agent's failure, and this view may already contain such
+                // a retry. Clear the failure in the session first: clearing it after the offer would repeat the offer.
                 clear_failures(&server);
                 let Some(record) = view.fleet.agent_record(*uid) else {
                     continue;

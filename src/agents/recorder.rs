@@ -3,7 +3,8 @@
 //!
 //! A report is compared by hash with the last one recorded in this session, because the agent's record in the
 //! replicated state (the fleet record) lags behind and omits details. The first report of each kind is compared with
-//! the record, so a reconnecting agent that repeats its state adds no events.
+//! the record, so a reconnecting agent that repeats its state adds no events. The value that a report is compared with
+//! is called the baseline.
 //!
 //! Every event carries the fence of its session, a number that grows with each new owner. The fence is unknown while
 //! this node's claim of the agent is pending, so the newest report of each kind is held back. Held reports are recorded
@@ -39,7 +40,7 @@ const REPORT_KINDS: usize = 5;
 #[derive(Debug, Default)]
 pub struct LastReported {
     /// Indexed by [`index_of`]; `None` means that the fleet record is the baseline.
-    hashes: [Option<NonZeroU64>; REPORT_KINDS],
+    baselines: [Option<NonZeroU64>; REPORT_KINDS],
     /// Reports held until a claim is granted; usually `None`.
     #[expect(
         clippy::box_collection,
@@ -50,7 +51,7 @@ pub struct LastReported {
 
 #[derive(Debug)]
 struct HeldReport {
-    digest: ReportDigest,
+    hashes: ReportHashes,
     at_ms: u64,
     event: AgentEvent,
     /// The memory reserved in the history queue.
@@ -59,7 +60,7 @@ struct HeldReport {
 
 /// The hashes of one part of a report.
 #[derive(Clone, Copy, Debug)]
-struct ReportDigest {
+struct ReportHashes {
     kind: EventKind,
     /// The hash of everything except timestamps and progress.
     full: NonZeroU64,
@@ -69,47 +70,53 @@ struct ReportDigest {
 
 impl LastReported {
     /// Resets the baseline to the fleet record and drops held reports.
-    pub fn forget(&mut self) {
+    pub fn clear(&mut self) {
         *self = Self::default();
     }
 
     /// Resets the baseline to the fleet record.
     pub fn reset_baseline(&mut self) {
-        self.hashes = Default::default();
+        self.baselines = Default::default();
     }
 
     /// Treats the next report of each kind as a change. Used when a claim included the first report: the fleet record
     /// then has data that history still lacks.
     pub fn treat_all_as_changed(&mut self) {
-        self.hashes = [Some(NonZeroU64::MIN); REPORT_KINDS];
+        // A placeholder that, in practice, differs from the hash of every report.
+        self.baselines = [Some(NonZeroU64::MIN); REPORT_KINDS];
     }
 
     /// Makes the report the new baseline and returns whether it differs from the old one.
-    fn update(&mut self, digest: ReportDigest, record: Option<&AgentRecord>) -> bool {
-        let Some(before) = index_of(digest.kind).and_then(|index| self.hashes.get_mut(index))
+    fn replace_baseline(&mut self, hashes: ReportHashes, record: Option<&AgentRecord>) -> bool {
+        let Some(baseline) = index_of(hashes.kind).and_then(|index| self.baselines.get_mut(index))
         else {
             return true;
         };
-        match before.replace(digest.full) {
-            Some(before) => before != digest.full,
-            None => record.is_none_or(|record| summary_hash(record, digest.kind) != digest.summary),
+        match baseline.replace(hashes.full) {
+            Some(previous) => previous != hashes.full,
+            None => record.is_none_or(|record| summary_hash(record, hashes.kind) != hashes.summary),
         }
     }
 
     /// Whether the report equals the last one of its kind.
-    fn is_repeated(&self, digest: ReportDigest) -> bool {
+    fn is_repeated(&self, hashes: ReportHashes) -> bool {
         let held = self.held.iter().flat_map(|reports| reports.iter());
-        let digests = held.map(|report| report.digest);
-        let before = digests.rev().find(|held| held.kind == digest.kind);
-        let recorded = || self.hashes.get(index_of(digest.kind)?).copied().flatten();
-        before.map(|before| before.full).or_else(recorded) == Some(digest.full)
+        let held_hashes = held.map(|report| report.hashes);
+        let last_held = held_hashes.rev().find(|held| held.kind == hashes.kind);
+        let recorded = || {
+            self.baselines
+                .get(index_of(hashes.kind)?)
+                .copied()
+                .flatten()
+        };
+        last_held.map(|held| held.full).or_else(recorded) == Some(hashes.full)
     }
 
-    /// Holds a report until the fence of its session is known.
+    /// Holds a report until the fence of its session is known, replacing any held report of the same kind.
     fn hold(&mut self, report: HeldReport) {
         let held = self.held.get_or_insert_default();
         let count_before = held.len();
-        held.retain(|earlier| earlier.digest.kind != report.digest.kind);
+        held.retain(|earlier| earlier.hashes.kind != report.hashes.kind);
         if held.len() < count_before {
             DropReason::Superseded.count(1);
         }
@@ -148,7 +155,7 @@ pub(super) fn record_connected(
     );
     let held = state.last_reported.held.take();
     for report in held.into_iter().flat_map(|reports| *reports) {
-        if state.last_reported.update(report.digest, record) {
+        if state.last_reported.replace_baseline(report.hashes, record) {
             record_event(server, uid, fence, report.at_ms, report.event);
         }
     }
@@ -163,7 +170,7 @@ pub(super) fn record_disconnected(
     fence: Fence,
     why: DisconnectReason,
 ) {
-    state.last_reported.forget();
+    state.last_reported.clear();
     record_event(
         server,
         uid,
@@ -184,13 +191,14 @@ pub fn record_dead_owners(server: &AgentServer, before: &Fleet, removal: &Retent
     let at_ms = server.clock.wall_ms();
     for uid in agents {
         let session = before.agent_record(*uid).and_then(|record| record.session);
-        let ended = view
+        let sessionless_record = view
             .fleet
             .agent_record(*uid)
             .filter(|record| record.session.is_none());
-        let released = ended.and_then(|record| record.released);
-        let died = released.is_some_and(|released| released.reason == ReleaseReason::OwnerDied);
-        if let Some(session) = session.filter(|_| died) {
+        let released = sessionless_record.and_then(|record| record.released);
+        let has_owner_died =
+            released.is_some_and(|released| released.reason == ReleaseReason::OwnerDied);
+        if let Some(session) = session.filter(|_| has_owner_died) {
             let reason = DisconnectReason::OwnerDied(session.node);
             record_event(
                 server,
@@ -232,16 +240,16 @@ pub(super) fn record_report(
     let at_ms = server.clock.wall_ms();
     agent.with(|state| {
         let capabilities = state.session.capabilities();
-        let mut observe = |digest: ReportDigest, event: &dyn Fn() -> AgentEvent| {
+        let mut observe = |hashes: ReportHashes, event: &dyn Fn() -> AgentEvent| {
             if let Some(fence) = state.ownership.fence() {
-                if state.last_reported.update(digest, record) {
+                if state.last_reported.replace_baseline(hashes, record) {
                     record_event(server, agent.uid, fence, at_ms, event());
                 }
-            } else if state.ownership.is_connected() && !state.last_reported.is_repeated(digest) {
+            } else if state.ownership.is_connected() && !state.last_reported.is_repeated(hashes) {
                 let event = event();
                 if let Some(reservation) = server.history.reserve(&event) {
                     state.last_reported.hold(HeldReport {
-                        digest,
+                        hashes,
                         at_ms,
                         event,
                         _reservation: reservation,
@@ -255,9 +263,9 @@ pub(super) fn record_report(
                 let texts = (&*health.status, &*health.last_error);
                 hash(&(health.healthy, texts))
             });
-            let digest =
-                ReportDigest::new(EventKind::Health, hash_health(tree), summary.unwrap_or(0));
-            observe(digest, &|| AgentEvent::Health(body.clone()));
+            let hashes =
+                ReportHashes::new(EventKind::Health, hash_health(tree), summary.unwrap_or(0));
+            observe(hashes, &|| AgentEvent::Health(body.clone()));
         }
         if let (Some(status), Some(config)) = (&report.remote_config_status, &update.config) {
             let full = hash(&(
@@ -265,8 +273,8 @@ pub(super) fn record_report(
                 status.status,
                 &status.error_message,
             ));
-            let digest = ReportDigest::new(EventKind::ConfigStatus, full, hash_status(config));
-            observe(digest, &|| AgentEvent::ConfigStatus {
+            let hashes = ReportHashes::new(EventKind::ConfigStatus, full, hash_status(config));
+            observe(hashes, &|| AgentEvent::ConfigStatus {
                 hash: config.hash.as_slice().into(),
                 status: config.status,
                 error: status.error_message.as_str().into(),
@@ -274,48 +282,48 @@ pub(super) fn record_report(
         }
         if let (Some(body), Some(hash)) = (&encoded.effective, update.effective) {
             let full = self::hash(&hash);
-            let digest = ReportDigest::new(EventKind::EffectiveConfig, full, full);
-            observe(digest, &|| AgentEvent::EffectiveConfig {
+            let hashes = ReportHashes::new(EventKind::EffectiveConfig, full, full);
+            observe(hashes, &|| AgentEvent::EffectiveConfig {
                 hash,
                 body: body.clone(),
             });
         }
         if let (Some(statuses), Some(aggregate)) = (&report.package_statuses, &update.packages) {
             let full = hash_packages(statuses);
-            let digest = ReportDigest::new(EventKind::Packages, full, hash_counts(aggregate));
-            observe(digest, &|| {
+            let hashes = ReportHashes::new(EventKind::Packages, full, hash_counts(aggregate));
+            observe(hashes, &|| {
                 AgentEvent::Packages(statuses.encode_to_vec().into())
             });
         }
     });
 }
 
-/// Records description and capabilities as one event when either is reported.
+/// Passes description and capabilities to `observe` as one event when either is reported.
 fn record_description(
     report: &Report,
     update: &AgentUpdate,
     record: Option<&AgentRecord>,
     capabilities: u64,
-    observe: &mut impl FnMut(ReportDigest, &dyn Fn() -> AgentEvent),
+    observe: &mut impl FnMut(ReportHashes, &dyn Fn() -> AgentEvent),
 ) {
     if report.description.is_none() && report.capabilities.is_none() {
         return;
     }
     // Capabilities are not recorded until the agent has a description.
-    let recorded = record.filter(|record| record.is_described());
-    let recorded_description = recorded.map(|record| &record.description);
+    let described_record = record.filter(|record| record.is_described());
+    let recorded_description = described_record.map(|record| &record.description);
     let Some(description) = update.description.as_ref().or(recorded_description) else {
         return;
     };
     let full = hash_description(description, capabilities);
-    let digest = ReportDigest::new(EventKind::Description, full, full);
-    observe(digest, &|| AgentEvent::Description {
+    let hashes = ReportHashes::new(EventKind::Description, full, full);
+    observe(hashes, &|| AgentEvent::Description {
         description: description.clone(),
         capabilities,
     });
 }
 
-impl ReportDigest {
+impl ReportHashes {
     fn new(kind: EventKind, full: u64, summary: u64) -> Self {
         Self {
             kind,

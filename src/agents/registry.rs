@@ -35,7 +35,7 @@ pub struct Presence {
     /// compared with the configured heartbeat window.
     pub silent_ms: u64,
     /// Whether heartbeats are expected.
-    pub heartbeats: bool,
+    pub expects_heartbeats: bool,
 }
 
 impl Default for Registry {
@@ -72,16 +72,16 @@ impl Registry {
         })
     }
 
-    /// Removes the agent if `is_idle` returns `true`. `is_idle` is called with the agent's lock held.
+    /// Removes the agent if `is_idle` returns `true`. The closure is called with the agent's lock held.
     pub fn remove_if(&self, uid: InstanceUid, is_idle: impl FnOnce(&ConnectionState) -> bool) {
         let mut shard = self.shard(uid).write();
-        let mark_if_idle = |state: &mut ConnectionState| {
+        let flag_removed_if_idle = |state: &mut ConnectionState| {
             state.is_removed = is_idle(state);
             state.is_removed
         };
         if shard
             .get(&uid)
-            .is_some_and(|agent| agent.with(mark_if_idle))
+            .is_some_and(|agent| agent.with(flag_removed_if_idle))
         {
             shard.remove(&uid);
         }
@@ -118,8 +118,8 @@ impl Registry {
                 seen_wall_ms: state.seen_wall_ms,
                 silent_ms: state
                     .intervals
-                    .relative_ms(now_ms.saturating_sub(state.last_seen_ms), window_ms),
-                heartbeats: state.expects_heartbeats,
+                    .scaled_silence_ms(now_ms.saturating_sub(state.last_seen_ms), window_ms),
+                expects_heartbeats: state.expects_heartbeats,
             }
         }))
     }

@@ -19,7 +19,7 @@ const RESERVE_REFILL_MS: u64 = 600_000;
 /// agents.
 const RESERVE_MS_PER_UPDATE: u64 = 2;
 
-/// The bytes that refill per millisecond. The reserve holds about 77 MB.
+/// The number of bytes that the reserve regains per millisecond. The reserve holds about 77 MB.
 const RESERVE_BYTES_PER_MS: u64 = 128;
 
 /// A node's rate limiter for reports.
@@ -27,8 +27,9 @@ const RESERVE_BYTES_PER_MS: u64 = 128;
 pub struct ReportLimiter {
     updates: TokenBucket,
     bytes: TokenBucket,
-    /// Boot time at which the reserve is full again.
-    reserve_full_ms: u64,
+    /// Boot time at which the reserve is full again. Each use postpones it, and the reserve is empty when it is
+    /// [`RESERVE_REFILL_MS`] away.
+    reserve_full_at_ms: u64,
 }
 
 impl Default for ReportLimiter {
@@ -36,7 +37,7 @@ impl Default for ReportLimiter {
         Self {
             updates: TokenBucket::new(UPDATES_PER_SECOND, 0),
             bytes: TokenBucket::new(BYTES_PER_SECOND, 0),
-            reserve_full_ms: 0,
+            reserve_full_at_ms: 0,
         }
     }
 }
@@ -45,20 +46,21 @@ impl ReportLimiter {
     /// Whether another report may be proposed. The reserve is used only if `may_burst` is set.
     pub fn allows(&mut self, now_ms: u64, may_burst: bool) -> bool {
         self.is_within_rate(now_ms)
-            || may_burst && self.reserve_full_ms.saturating_sub(now_ms) < RESERVE_REFILL_MS
+            || may_burst && self.reserve_full_at_ms.saturating_sub(now_ms) < RESERVE_REFILL_MS
     }
 
     fn is_within_rate(&mut self, now_ms: u64) -> bool {
-        self.updates.has(1, now_ms) && self.bytes.has(1, now_ms)
+        self.updates.refill_and_check(1, now_ms) && self.bytes.refill_and_check(1, now_ms)
     }
 
-    /// Charges a report to the budget. The report may be larger than the remaining bytes.
+    /// Charges a report to the sustained rate or, if that is exceeded, to the reserve. The report may be larger than
+    /// the remaining bytes.
     pub fn charge(&mut self, bytes: usize, now_ms: u64) {
         if !self.is_within_rate(now_ms) {
             let cost_ms = (bytes as u64)
                 .div_ceil(RESERVE_BYTES_PER_MS)
                 .max(RESERVE_MS_PER_UPDATE);
-            self.reserve_full_ms = self.reserve_full_ms.max(now_ms).saturating_add(cost_ms);
+            self.reserve_full_at_ms = self.reserve_full_at_ms.max(now_ms).saturating_add(cost_ms);
             return;
         }
         self.updates.spend(1, now_ms);

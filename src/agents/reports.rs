@@ -18,8 +18,9 @@ const TEXT_INTERVAL_MS: u64 = 60_000;
 #[derive(Debug, Default)]
 pub struct PendingReports {
     pending: BTreeMap<InstanceUid, Box<PendingUpdate>>,
+    /// The agents with a pending update that is not held, ordered by due time.
     due: BTreeSet<(u64, InstanceUid)>,
-    proposed: BTreeMap<InstanceUid, LastProposed>,
+    last_proposed: BTreeMap<InstanceUid, LastProposed>,
     /// Agents whose updates are held until this node's claim of them is granted or has failed.
     held: BTreeSet<InstanceUid>,
     /// The number of proposed but uncommitted updates per agent.
@@ -28,11 +29,11 @@ pub struct PendingReports {
 
 #[derive(Debug)]
 struct PendingUpdate {
-    /// A failure that a later status has replaced. It is proposed first, so that the fleet records
-    /// it.
+    /// A configuration failure that a later status in `update` has replaced. It is proposed before `update`, so that
+    /// the fleet still records the failure.
     failed: Option<ConfigReport>,
-    /// An unhealthy report that arrived before the offer recorded in `update`. It is proposed first, so that a rollout
-    /// does not count it as a failure of the offered configuration.
+    /// An unhealthy report that arrived before the offer recorded in `update`. It is proposed before `update`, so that
+    /// a rollout does not count it as a failure of the offered configuration.
     unhealthy: Option<Box<Health>>,
     update: AgentUpdate,
     due_ms: u64,
@@ -89,12 +90,13 @@ impl PendingReports {
             }
             None => (None, None, update),
         };
-        let last = self.proposed.get(&uid);
+        let last = self.last_proposed.get(&uid);
         let last_ms = last.map(|last| last.at_ms);
         let urgency = if failed.is_some() || turns_unhealthy(&update, record, last) {
             Urgency::Immediate
         } else if self.in_flight.contains_key(&uid) {
-            // An update is in flight, so one that matches the committed record may revert it and must be kept.
+            // The update in flight will change `record`, so even an update that matches `record` may be a change.
+            // Keep it by also rating it as if there were no record.
             urgency(&update, record).max(urgency(&update, None))
         } else {
             urgency(&update, record)
@@ -124,13 +126,13 @@ impl PendingReports {
             return None;
         }
         let update = self.take(uid)?;
-        let health = update.health.as_ref().map(|health| health.healthy);
-        let before = self.proposed.get(&uid).and_then(|last| last.healthy);
+        let is_healthy = update.health.as_ref().map(|health| health.healthy);
+        let was_healthy = self.last_proposed.get(&uid).and_then(|last| last.healthy);
         let proposed = LastProposed {
             at_ms: now_ms,
-            healthy: health.or(before),
+            healthy: is_healthy.or(was_healthy),
         };
-        self.proposed.insert(uid, proposed);
+        self.last_proposed.insert(uid, proposed);
         Some((uid, update))
     }
 
@@ -144,7 +146,7 @@ impl PendingReports {
         }
     }
 
-    /// Takes the agent's next pending update, even if it is not due.
+    /// Takes the agent's next pending update, even if it is not due, and counts it as in flight.
     pub fn take(&mut self, uid: InstanceUid) -> Option<AgentUpdate> {
         let pending = self.pending.get_mut(&uid)?;
         let (failed, unhealthy) = (pending.failed.take(), pending.unhealthy.take());
@@ -203,13 +205,13 @@ impl PendingReports {
     /// Drops all pending updates and returns their agents.
     pub fn drop_all(&mut self) -> BTreeSet<InstanceUid> {
         self.due.clear();
-        self.proposed.clear();
+        self.last_proposed.clear();
         std::mem::take(&mut self.pending).into_keys().collect()
     }
 
     /// Resets the throttling of an agent whose session has ended.
-    pub fn forget(&mut self, uid: InstanceUid) {
-        self.proposed.remove(&uid);
+    pub fn reset_throttling(&mut self, uid: InstanceUid) {
+        self.last_proposed.remove(&uid);
     }
 
     /// Whether no update is pending or in flight.
@@ -227,9 +229,9 @@ impl PendingReports {
 /// Returns the failure in `earlier` that the status of `later` would replace.
 fn overwritten_failure(earlier: &AgentUpdate, later: &AgentUpdate) -> Option<ConfigReport> {
     let failed = earlier.config.as_ref()?;
-    let overwritten = failed.status == ConfigStatus::Failed
+    let is_overwritten = failed.status == ConfigStatus::Failed
         && later.config.as_ref().is_some_and(|config| config != failed);
-    overwritten.then(|| failed.clone())
+    is_overwritten.then(|| failed.clone())
 }
 
 /// Returns the bad health in `earlier`, if `later` records a new offer.
@@ -248,10 +250,10 @@ fn merge(earlier: AgentUpdate, later: AgentUpdate) -> AgentUpdate {
         sent_hash: later.sent_hash.or(earlier.sent_hash),
         effective: later.effective.or(earlier.effective),
         components: later.components.or_else(|| {
-            // A new hash invalidates the earlier list.
+            // A new hash invalidates the earlier list of components.
             let hash = later.components_hash.as_ref();
-            let same = hash.is_none() || hash == earlier.components_hash.as_ref();
-            same.then_some(earlier.components).flatten()
+            let is_same_hash = hash.is_none() || hash == earlier.components_hash.as_ref();
+            is_same_hash.then_some(earlier.components).flatten()
         }),
         components_hash: later.components_hash.or(earlier.components_hash),
         packages: later.packages.or(earlier.packages),
@@ -259,6 +261,7 @@ fn merge(earlier: AgentUpdate, later: AgentUpdate) -> AgentUpdate {
     }
 }
 
+/// Rates an update by how it differs from `record`. Without a record, every update counts as a change.
 fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
     let Some(record) = record else {
         return if update.config.is_some() || update.sent_hash.is_some() {

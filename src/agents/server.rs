@@ -183,13 +183,13 @@ impl AgentServer {
     }
 
     /// Returns the context for storing the agent's bodies.
-    pub fn reporter(&self, uid: InstanceUid) -> BodyReporter {
+    pub fn body_reporter(&self, uid: InstanceUid) -> BodyReporter {
         let view = self.consensus.view();
         let record = view.fleet.agent_record(uid);
         BodyReporter::new(uid, record.map(|record| &**record), self.clock.boot_ms())
     }
 
-    /// Returns the agent, first restoring its session from the fleet if necessary.
+    /// Returns the agent from the registry. A missing agent is added, with a session restored from its fleet record.
     pub fn agent(&self, uid: InstanceUid, transport: Transport) -> Arc<Agent> {
         self.registry.get_or_insert(uid, || {
             let view = self.consensus.view();
@@ -219,7 +219,7 @@ impl AgentServer {
         self.registry.presence(uid, self.clock.boot_ms(), window_ms)
     }
 
-    /// Schedules a timer for the agent's session.
+    /// Schedules a timer for the agent's session at the boot time `at_ms`. Does nothing if `at_ms` is `None`.
     pub fn schedule(&self, uid: InstanceUid, at_ms: Option<u64>) {
         if let Some(at_ms) = at_ms {
             self.timers.lock().insert((at_ms, uid));

@@ -45,14 +45,14 @@ pub fn log_uid_replaced(
     description: &wire::AgentDescription,
 ) {
     let conflict = state.conflict.as_mut();
-    let Some(shared) = conflict.and_then(|conflict| conflict.former_uid.take()) else {
+    let Some(shared_uid) = conflict.and_then(|conflict| conflict.former_uid.take()) else {
         return;
     };
     tracing::warn!(
         agent.id = %uid,
         agent.name = &*redact::shared(&convert::description(uid, description).name),
         client = source.client.map(tracing::field::display),
-        shared.id = %shared,
+        shared.id = %shared_uid,
         "an agent used the uid of another one and now has its own: remove the stored uid from their image"
     );
 }

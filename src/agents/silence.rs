@@ -1,6 +1,6 @@
-//! Writes a log entry when an agent of this node stops sending heartbeats, and another when it resumes.
+//! Records in the replicated log when an agent of this node stops sending heartbeats, and when it resumes.
 //!
-//! Heartbeats never reach the replicated log. Without these entries, only the owner would know that an agent is stale.
+//! Heartbeats never reach the replicated log. Without this record, only the owner would know that an agent is stale.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::cluster::origin;
 
 /// The interval between checks of the agents that are already recorded as silent.
 const TICK_MS: u64 = 250;
-/// How often all agents are checked, per heartbeat window.
+/// The number of times that all agents are checked during one heartbeat window.
 const SWEEPS_PER_WINDOW: u64 = 20;
 
 /// Checks for silent agents periodically until `stop` is cancelled.
@@ -38,6 +38,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
 async fn propose_changes(server: &AgentServer, check_all_agents: bool) {
     let view = server.consensus.view();
     let fleet = &view.fleet;
+    // Below `SAFETY_LEVEL`, some nodes may not support `Proposal::NoteSilence`.
     if fleet.meta().feature_level < SAFETY_LEVEL || !server.liveness.may_act(server.clock.boot_ms())
     {
         return;
@@ -79,27 +80,28 @@ fn note_to_propose(
 ) -> Option<SilenceNote> {
     let window_ms = server.settings.heartbeat_window_ms;
     let presence = server.presence(uid).filter(|presence| presence.connected);
-    let silent = presence.filter(|presence| presence.heartbeats && presence.silent_ms > window_ms);
+    let silent_presence =
+        presence.filter(|presence| presence.expects_heartbeats && presence.silent_ms > window_ms);
     let recorded = fleet.recorded_silence(uid);
-    if silent.is_none() && recorded.is_none() {
+    if silent_presence.is_none() && recorded.is_none() {
         return None;
     }
     let session = fleet
         .agent_record(uid)
         .and_then(|record| fleet.valid_session(record));
-    if let Some(ended) =
+    if let Some(outdated) =
         recorded.filter(|recorded| session.is_none_or(|session| session.fence != recorded.fence))
     {
-        return is_leader.then_some(SilenceNote::Ended(ended.fence));
+        return is_leader.then_some(SilenceNote::Ended(outdated.fence));
     }
-    // A disconnected agent stays marked as silent until its session is released.
+    // A disconnected agent stays recorded as silent until its session is released.
     let fence = session
         .filter(|session| session.node == server.proposer.node && presence.is_some())?
         .fence;
-    let actual = silent.map(|presence| Silence {
+    let observed = silent_presence.map(|presence| Silence {
         fence,
         since_ms: presence.seen_wall_ms,
         is_long: presence.silent_ms >= window_ms.saturating_mul(2),
     });
-    (actual != recorded).then(|| actual.map_or(SilenceNote::Ended(fence), SilenceNote::Silent))
+    (observed != recorded).then(|| observed.map_or(SilenceNote::Ended(fence), SilenceNote::Silent))
 }

@@ -56,19 +56,19 @@ mod tests {
     #[test]
     fn sockets_of_a_revoked_token_are_woken_once() {
         let sockets = SocketsByToken::default();
-        let wakes = [(); 3].map(|()| Arc::new(SocketWakeup::default()));
+        let handles = [(); 3].map(|()| Arc::new(SocketWakeup::default()));
         let token: Arc<str> = "revoked".into();
-        for (connection, wake) in (0..).zip(&wakes) {
+        for (connection, wake) in (0..).zip(&handles) {
             sockets.add(&token, connection, wake.clone());
         }
         sockets.remove(&token, 2);
         sockets.close_revoked(&Fleet::default());
-        let wakeups = wakes.each_ref().map(|wake| wake.take());
+        let wakeups = handles.each_ref().map(|wake| wake.take());
         assert_eq!(
             wakeups,
             [Some(Wakeup::Revoked), Some(Wakeup::Revoked), None]
         );
-        assert!(!wakes[0].is_set());
+        assert!(!handles[0].is_pending());
         for connection in 0..2 {
             sockets.remove(&token, connection);
         }

@@ -8,7 +8,7 @@ use ampora_proto::session::ConnectionKey;
 use ampora_raft::records::Transport;
 
 use super::wake::SocketWakeup;
-use crate::telemetry::refusals::refused_with;
+use crate::telemetry::refusals::log_refusal_with;
 
 /// The sender of a message.
 #[derive(Clone, Debug)]
@@ -59,7 +59,7 @@ impl MessageSource {
     }
 
     /// Whether the session may be taken from another live node.
-    pub fn takes_over(&self) -> bool {
+    pub fn may_take_over(&self) -> bool {
         match self.channel {
             Channel::Socket(..) => true,
             Channel::Polling {
@@ -72,7 +72,7 @@ impl MessageSource {
     /// Logs the refusal of an agent, with rate limiting.
     pub fn log_refusal(&self, reason: &'static str, detail: &str) {
         if let Some(client) = self.client {
-            refused_with(client, reason, detail);
+            log_refusal_with(client, reason, detail);
         }
     }
 }

@@ -11,10 +11,10 @@ use tokio_util::sync::CancellationToken;
 use super::server::AgentServer;
 
 /// The interval between sweeps.
-const PERIOD: Duration = Duration::from_secs(300);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(300);
 
 /// The age that a file must reach before it is deleted. A younger file may belong to a report that is not committed
-/// yet. Packed bodies survive two sweeps instead, which takes equally long.
+/// yet. A body in a pack has no file of its own, so it is kept for two sweeps instead, which takes equally long.
 const AGE_MIN: Duration = Duration::from_secs(600);
 
 /// The maximum total size of a node's bodies. Above it, the oldest bodies are deleted, and are requested from their
@@ -23,7 +23,7 @@ const BODIES_BYTES_MAX: u64 = 8 * 1024 * 1024 * 1024;
 
 /// Deletes unreferenced bodies periodically until `stop` is cancelled.
 pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
-    let mut tick = tokio::time::interval(PERIOD);
+    let mut tick = tokio::time::interval(SWEEP_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tokio::select! {
@@ -32,16 +32,16 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         }
         let view = server.consensus.view();
         let now = UNIX_EPOCH + Duration::from_millis(server.clock.wall_ms());
-        let sweeper = server.clone();
-        let swept = server.tasks.spawn_blocking(move || {
+        let task_server = server.clone();
+        let sweep_task = server.tasks.spawn_blocking(move || {
             let referenced = referenced_bodies(&view.fleet);
             let older_than = now.checked_sub(AGE_MIN).unwrap_or(SystemTime::UNIX_EPOCH);
-            let is_served_here = |uid| sweeper.registry.get(uid).is_some();
-            let keep = |hash| referenced.contains(&hash);
-            let bodies = &sweeper.bodies;
-            bodies.sweep(BODIES_BYTES_MAX, older_than, keep, is_served_here)
+            let is_served_here = |uid| task_server.registry.get(uid).is_some();
+            let is_referenced = |hash| referenced.contains(&hash);
+            let bodies = &task_server.bodies;
+            bodies.sweep(BODIES_BYTES_MAX, older_than, is_referenced, is_served_here)
         });
-        match swept.await {
+        match sweep_task.await {
             Ok(Ok(swept)) => tracing::debug!(
                 kept = swept.kept,
                 kept_bytes = swept.kept_bytes,

@@ -19,6 +19,7 @@ pub struct Takeovers(Mutex<TakeoverIndex>);
 
 #[derive(Debug, Default)]
 struct TakeoverIndex {
+    /// The boot time of each takeover, and the previous owner.
     by_uid: BTreeMap<InstanceUid, (u64, NodeId)>,
     by_time: BTreeSet<(u64, InstanceUid)>,
 }

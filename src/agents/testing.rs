@@ -67,7 +67,7 @@ impl EffectSink for FanOut {
 struct NoopTimings;
 
 impl Timings for NoopTimings {
-    fn proposed(&self, _took: Duration) {}
+    fn record_proposal(&self, _took: Duration) {}
 }
 
 /// The system clock, with an adjustable offset on boot time.
@@ -252,20 +252,20 @@ impl TestNodes {
     }
 
     /// Stops the node's lease renewals, as a partition would.
-    pub(crate) async fn cut_off(&self, number: usize) {
+    pub(crate) async fn stop_renewals(&self, number: usize) {
         let tasks = self.renewal_tasks.lock()[number - 1].clone();
         tasks.stop();
         assert!(tasks.finished(TIMEOUT).await);
     }
 
     /// Resumes the node's lease renewals.
-    pub(crate) fn reconnect(&self, number: usize) {
+    pub(crate) fn resume_renewals(&self, number: usize) {
         self.renewal_tasks.lock()[number - 1] = spawn_renewals(self.node(number));
     }
 
     /// Advances time, renewing only the leases of the other nodes, until node `number` is declared dead.
     pub(crate) async fn expire_lease(&self, number: usize) {
-        self.cut_off(number).await;
+        self.stop_renewals(number).await;
         let id = NodeId(number as u64);
         let is_live = || {
             let view = self.consensus.view();
@@ -286,13 +286,14 @@ impl TestNodes {
         panic!("node {number} was not declared dead");
     }
 
-    /// Returns the valid session of an agent.
+    /// Returns the session of an agent, or `None` if it has no valid one.
     pub(crate) fn session(&self, uid: InstanceUid) -> Option<Session> {
         let view = self.consensus.view();
         let record = view.fleet.agent_record(uid)?;
         view.fleet.valid_session(record)
     }
 
+    /// Returns the number of the node that owns the session of an agent.
     pub(crate) fn owner(&self, uid: InstanceUid) -> Option<u64> {
         self.session(uid).map(|session| session.node.0)
     }
@@ -317,7 +318,7 @@ pub(crate) struct TestAgent {
     pub(crate) wake: Arc<SocketWakeup>,
     pub(crate) capabilities: u64,
     sequence: u64,
-    host: String,
+    host_name: String,
 }
 
 impl TestAgent {
@@ -335,7 +336,7 @@ impl TestAgent {
             wake,
             capabilities: CAPABILITIES,
             sequence: 0,
-            host: "host".to_owned(),
+            host_name: "host".to_owned(),
         }
     }
 
@@ -366,7 +367,7 @@ impl TestAgent {
         let host = wire::KeyValue {
             key: "host.name".to_owned(),
             value: Some(wire::AnyValue {
-                value: Some(wire::any_value::Value::StringValue(self.host.clone())),
+                value: Some(wire::any_value::Value::StringValue(self.host_name.clone())),
             }),
         };
         let description = wire::AgentDescription {

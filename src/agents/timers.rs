@@ -17,7 +17,8 @@ const TICK: Duration = Duration::from_millis(250);
 /// The maximum number of deferred full state requests processed per tick.
 const REQUESTS_PER_TICK_MAX: usize = 4_096;
 
-/// Ticks between checks of all polling agents. Their timeout is tens of seconds.
+/// Ticks between checks for silent polling agents and stranded instructions. Both time out after tens of seconds or
+/// more.
 const TICKS_PER_SWEEP: u32 = 20;
 
 /// Ticks between checks for agents without a description.
@@ -39,10 +40,10 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             () = stop.cancelled() => return,
         }
         fire_due_timers(&server);
-        request_deferred_states(&server);
+        request_deferred_full_states(&server);
         ticks = ticks.wrapping_add(1);
         if ticks.is_multiple_of(TICKS_PER_SWEEP) {
-            release_silent_polls(&server);
+            release_silent_polling_agents(&server);
             abandon_stranded_instructions(&server);
         }
         if ticks.is_multiple_of(TICKS_PER_SECOND) {
@@ -82,8 +83,9 @@ fn fire_due_timers(server: &AgentServer) {
 
 /// Sends the full state requests that the rate limiter deferred, as far as its budget allows.
 ///
-/// If requests were only sent in replies, synchronized heartbeats would leave the budget unused between their bursts.
-fn request_deferred_states(server: &AgentServer) {
+/// This does not wait for an agent's next message. Heartbeats often arrive in bursts, so requests that were only sent
+/// in replies would leave the budget unused in between.
+fn request_deferred_full_states(server: &AgentServer) {
     let now_ms = server.clock.boot_ms();
     if !server.liveness.may_act(now_ms) {
         return;
@@ -100,11 +102,13 @@ fn request_deferred_states(server: &AgentServer) {
         };
         let is_requested = agent.with(|state| {
             let mut reservation = None;
-            let mut allowed = || {
+            let mut try_reserve = || {
                 reservation = server.full_states.reserve(now_ms);
                 reservation.is_some()
             };
-            state.session.push_full_state(now_ms, &mut allowed);
+            state
+                .session
+                .queue_full_state_request(now_ms, &mut try_reserve);
             if let Some(reservation) = reservation {
                 state.full_state_reserved = reservation;
             }
@@ -117,17 +121,17 @@ fn request_deferred_states(server: &AgentServer) {
 }
 
 /// Releases polling agents that have been silent for two heartbeat windows.
-pub(super) fn release_silent_polls(server: &AgentServer) {
+pub(super) fn release_silent_polling_agents(server: &AgentServer) {
     let now_ms = server.clock.boot_ms();
     let window_ms = server.settings.heartbeat_window_ms;
     for agent in server.registry.agents() {
-        let silent = agent.with(|state| {
+        let is_silent = agent.with(|state| {
             state.transport == Transport::Http
                 && state.ownership.is_connected()
                 && now_ms.saturating_sub(state.last_seen_ms)
                     > state.intervals.window_ms(window_ms).saturating_mul(2)
         });
-        if silent {
+        if is_silent {
             transitions::leave(server, &agent, POLLS, ReleaseReason::Lost);
         }
     }
@@ -135,8 +139,8 @@ pub(super) fn release_silent_polls(server: &AgentServer) {
 
 /// Ends the queued instructions of agents that have moved or stay disconnected.
 ///
-/// No other node can send them, so they would remain `Sent` forever. A periodic check is needed
-/// because claiming a released session does not notify its previous owner.
+/// The fleet already records these instructions as `Sent`, so no other node would send or end them. The check is
+/// periodic because this node is not notified when another node claims a session that it has released.
 fn abandon_stranded_instructions(server: &AgentServer) {
     let now_ms = server.clock.boot_ms();
     for agent in server.registry.agents() {

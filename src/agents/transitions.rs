@@ -44,11 +44,11 @@ fn perform(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, 
         Action::Claim => {}
         Action::SettleClaim => {
             let record = || server.consensus.view().fleet.agent_record(uid).cloned();
-            server.batches.claim_settled(uid, record);
+            server.batches.finish_claim(uid, record);
         }
         Action::Begin(fence) => begin_session(server, uid, state, fence),
         Action::RecordDisconnect(fence, reason) => {
-            let reason = DisconnectReason::released(reason, server.proposer.node);
+            let reason = DisconnectReason::from_release(reason, server.proposer.node);
             recorder::record_disconnected(server, uid, state, fence, reason);
         }
         Action::RecordEnd(fence, end) => {
@@ -69,6 +69,7 @@ fn perform(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, 
         }
         Action::Displace => {
             let now_ms = server.clock.boot_ms();
+            // The agent at the other node now holds the uid. An answer to the ping shows that this socket is alive too.
             state.holder.message(Sender::on(OTHER_NODE), now_ms);
             state.ping();
         }
@@ -85,8 +86,8 @@ fn perform(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, 
             }
         }
         Action::DiscardReports => {
-            state.last_reported.forget();
-            if server.batches.discard_pending(uid) {
+            state.last_reported.clear();
+            if server.batches.discard_pending_report(uid) {
                 state.session.request_full_state();
             }
         }
@@ -95,7 +96,7 @@ fn perform(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, 
             let events = state.session.abandon_instructions(moved);
             delivery::finish(server, uid, state, events);
         }
-        Action::ResetLastReported => state.last_reported.forget(),
+        Action::ResetLastReported => state.last_reported.clear(),
         Action::ResetBaseline => state.last_reported.reset_baseline(),
         Action::RecordAllReports => state.last_reported.treat_all_as_changed(),
     }
@@ -116,7 +117,7 @@ fn begin_session(
     }
     server.schedule(uid, state.session.poll_timeout());
     if let Some(socket) = &state.socket {
-        socket.push(uid);
+        socket.wake_for(uid);
     }
     server.changes.agent_arrived(uid);
 }

@@ -22,7 +22,7 @@ const MINUTE_MS: u64 = 60_000;
 pub struct UndescribedTracker {
     agents: BTreeMap<InstanceUid, UndescribedAgent>,
     minute_start_ms: u64,
-    logged: u32,
+    logged_this_minute: u32,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +35,7 @@ impl UndescribedTracker {
     /// Updates the gauge and logs overdue agents.
     pub fn check(&mut self, server: &AgentServer, now_ms: u64) {
         let view = server.consensus.view();
-        let owned = view.fleet.undescribed().filter(|record| {
+        let owned = view.fleet.undescribed_agents().filter(|record| {
             let session = view.fleet.valid_session(record);
             session.is_some_and(|session| session.node == server.proposer.node)
         });
@@ -59,9 +59,9 @@ impl UndescribedTracker {
             );
         }
         let tracked = self.agents.values();
-        let late = tracked.filter(|entry| now_ms >= entry.since_ms + GRACE_MS);
-        let late = u32::try_from(late.count()).unwrap_or(u32::MAX);
-        metrics::gauge!(names::AGENTS_UNDESCRIBED).set(f64::from(late));
+        let overdue = tracked.filter(|entry| now_ms >= entry.since_ms + GRACE_MS);
+        let overdue_count = u32::try_from(overdue.count()).unwrap_or(u32::MAX);
+        metrics::gauge!(names::AGENTS_UNDESCRIBED).set(f64::from(overdue_count));
     }
 
     /// Replaces the set of tracked agents and returns those to log now.
@@ -71,20 +71,20 @@ impl UndescribedTracker {
         now_ms: u64,
     ) -> Vec<InstanceUid> {
         if now_ms >= self.minute_start_ms + MINUTE_MS {
-            (self.minute_start_ms, self.logged) = (now_ms, 0);
+            (self.minute_start_ms, self.logged_this_minute) = (now_ms, 0);
         }
-        let before = std::mem::take(&mut self.agents);
+        let previous_agents = std::mem::take(&mut self.agents);
         let mut due = Vec::new();
         for uid in connected {
-            let new = UndescribedAgent {
+            let new_entry = UndescribedAgent {
                 since_ms: now_ms,
                 is_logged: false,
             };
-            let mut entry = before.get(&uid).copied().unwrap_or(new);
-            let is_late = now_ms >= entry.since_ms + GRACE_MS;
-            if is_late && !entry.is_logged && self.logged < LOGGED_PER_MINUTE_MAX {
+            let mut entry = previous_agents.get(&uid).copied().unwrap_or(new_entry);
+            let is_overdue = now_ms >= entry.since_ms + GRACE_MS;
+            if is_overdue && !entry.is_logged && self.logged_this_minute < LOGGED_PER_MINUTE_MAX {
                 entry.is_logged = true;
-                self.logged += 1;
+                self.logged_this_minute += 1;
                 due.push(uid);
             }
             self.agents.insert(uid, entry);

@@ -1,4 +1,4 @@
-//! Wakes a socket's task so that it pushes a message, sends a ping, detaches an agent, or closes the socket.
+//! Wakes a socket's task so that it sends a message, sends a ping, detaches an agent, or closes the socket.
 //!
 //! Repeated wakeups for an agent are merged. The check for a wakeup is one atomic load, because it
 //! runs for every message.
@@ -21,10 +21,11 @@ pub struct SocketWakeup {
 
 #[derive(Debug, Default)]
 struct PendingWakeups {
+    /// The agents for which a message may be ready.
     agents: BTreeSet<InstanceUid>,
     detached: BTreeSet<InstanceUid>,
     revoked: bool,
-    ping: bool,
+    needs_ping: bool,
 }
 
 /// The reason for a wakeup.
@@ -42,7 +43,7 @@ pub enum Wakeup {
 
 impl SocketWakeup {
     /// Signals that a message for the agent may be ready.
-    pub fn push(&self, uid: InstanceUid) {
+    pub fn wake_for(&self, uid: InstanceUid) {
         self.signal(|state| {
             state.agents.insert(uid);
         });
@@ -58,7 +59,7 @@ impl SocketWakeup {
 
     /// Asks the socket to send a ping.
     pub fn ping(&self) {
-        self.signal(|state| state.ping = true);
+        self.signal(|state| state.needs_ping = true);
     }
 
     /// Signals that the socket's token was revoked.
@@ -75,18 +76,18 @@ impl SocketWakeup {
     }
 
     /// Whether a wakeup is pending.
-    pub fn is_set(&self) -> bool {
+    pub fn is_pending(&self) -> bool {
         self.pending.load(Ordering::Acquire)
     }
 
     /// Polls for a pending wakeup. Only one task may wait at a time.
-    pub fn poll_set(&self, cx: &mut Context<'_>) -> Poll<()> {
-        if self.is_set() {
+    pub fn poll_wakeup(&self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.is_pending() {
             return Poll::Ready(());
         }
         self.waker.register(cx.waker());
         // A wakeup may have arrived before the waker was registered.
-        if self.is_set() {
+        if self.is_pending() {
             return Poll::Ready(());
         }
         Poll::Pending
@@ -102,10 +103,10 @@ impl SocketWakeup {
         let mut state = self.state.lock();
         let revoked = std::mem::take(&mut state.revoked).then_some(Wakeup::Revoked);
         let wakeup = revoked.or_else(|| state.detached.pop_first().map(Wakeup::Detached));
-        let ping = wakeup.is_none() && std::mem::take(&mut state.ping);
-        let wakeup = wakeup.or_else(|| ping.then_some(Wakeup::Ping));
+        let needs_ping = wakeup.is_none() && std::mem::take(&mut state.needs_ping);
+        let wakeup = wakeup.or_else(|| needs_ping.then_some(Wakeup::Ping));
         let wakeup = wakeup.or_else(|| state.agents.pop_first().map(Wakeup::Agent));
-        let has_more = state.ping || !state.detached.is_empty() || !state.agents.is_empty();
+        let has_more = state.needs_ping || !state.detached.is_empty() || !state.agents.is_empty();
         if !has_more {
             // An emptied `BTreeSet` keeps an allocation, so replace it to free the memory.
             state.agents = BTreeSet::new();
@@ -127,18 +128,18 @@ mod tests {
         let wake = Arc::new(SocketWakeup::default());
         let waiter = wake.clone();
         let waiter_task = Tasks::new().spawn(async move {
-            std::future::poll_fn(|cx| waiter.poll_set(cx)).await;
+            std::future::poll_fn(|cx| waiter.poll_wakeup(cx)).await;
         });
         let uid = InstanceUid::from_u128;
-        wake.push(uid(2));
-        wake.push(uid(2));
-        wake.push(uid(3));
+        wake.wake_for(uid(2));
+        wake.wake_for(uid(2));
+        wake.wake_for(uid(3));
         wake.detach(uid(3));
         waiter_task.await.expect("the task should be woken");
         assert_eq!(wake.take(), Some(Wakeup::Detached(uid(3))));
-        assert!(wake.is_set());
+        assert!(wake.is_pending());
         assert_eq!(wake.take(), Some(Wakeup::Agent(uid(2))));
-        assert!(!wake.is_set());
+        assert!(!wake.is_pending());
         assert_eq!(wake.take(), None);
     }
 }

@@ -96,8 +96,8 @@ pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Calle
         return regions::identify(api, request);
     }
     let headers = request.headers();
-    let found = match bearer(headers) {
-        Some(text) => token_with_secret(api, text).map(|token| Caller::from(&*token)),
+    let found = match bearer_token(headers) {
+        Some(secret) => token_with_secret(api, secret).map(|token| Caller::from(&*token)),
         None => authenticate_browser(api, request)?,
     };
     if let Some(caller) = found {
@@ -108,7 +108,7 @@ pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Calle
     {
         count_failure(api, *client)?;
     }
-    Err(if bearer(headers).is_some() {
+    Err(if bearer_token(headers).is_some() {
         challenge_error(
             INVALID_TOKEN,
             "Bearer realm=\"ampora\", error=\"invalid_token\"",
@@ -139,10 +139,10 @@ fn authenticate_browser<B>(
 
 /// Records a failed authentication attempt. Fails with 429 if the client has made too many.
 pub(super) fn count_failure(api: &Api, client: ClientAddr) -> Result<(), Problem> {
-    let counted = api
-        .attempts
+    let result = api
+        .failed_attempts
         .record_failure(client.0, api.backend.now().boot_ms);
-    counted.map_err(|too_many| {
+    result.map_err(|too_many| {
         Problem::new(
             Code::TooManyAttempts,
             "too many invalid tokens came from this address",
@@ -155,8 +155,8 @@ pub(super) fn count_failure(api: &Api, client: ClientAddr) -> Result<(), Problem
 }
 
 /// Returns the token with this secret, unless it has expired.
-pub(super) fn token_with_secret(api: &Api, text: &str) -> Option<Arc<Token>> {
-    let hash = secrets::hash(text);
+pub(super) fn token_with_secret(api: &Api, secret: &str) -> Option<Arc<Token>> {
+    let hash = secrets::hash(secret);
     let view = api.backend.view();
     let token = view.fleet.token(&hash)?;
     (secrets::equal(&token.hash, &hash) && is_unexpired(api, &view, token)).then(|| token.clone())
@@ -179,8 +179,8 @@ fn is_unexpired(api: &Api, view: &View, token: &Token) -> bool {
 /// # Errors
 ///
 /// Returns 403 if the role is insufficient.
-pub fn authorize(caller: &Caller, needs: Role) -> Result<(), Problem> {
-    if caller.role >= needs {
+pub fn authorize(caller: &Caller, required: Role) -> Result<(), Problem> {
+    if caller.role >= required {
         return Ok(());
     }
     if caller.is_read_only() {
@@ -193,7 +193,7 @@ pub fn authorize(caller: &Caller, needs: Role) -> Result<(), Problem> {
         Code::Forbidden,
         format_args!(
             "the role {} is required, but the token {:?} has the role {}",
-            role_name(needs),
+            role_name(required),
             caller.actor,
             role_name(caller.role)
         ),
@@ -211,7 +211,7 @@ pub fn role_name(role: Role) -> &'static str {
 }
 
 /// Extracts the token from an `Authorization: Bearer` header. The scheme is case-insensitive.
-fn bearer(headers: &HeaderMap) -> Option<&str> {
+fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     let mut values = headers.get_all(header::AUTHORIZATION).iter();
     let value = values.next()?.to_str().ok()?;
     if values.next().is_some() {
@@ -229,6 +229,7 @@ pub(super) fn unauthenticated(detail: &str) -> Problem {
     challenge_error(detail, "Bearer realm=\"ampora\"")
 }
 
+/// Returns a 401 error with `challenge` in its `WWW-Authenticate` header.
 fn challenge_error(detail: &str, challenge: &'static str) -> Problem {
     Problem::new(Code::Unauthenticated, detail).header(
         header::WWW_AUTHENTICATE,

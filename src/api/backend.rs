@@ -48,7 +48,7 @@ pub trait Backend: Send + Sync + 'static {
     /// are counted when they are created.
     fn dispatch_accepted(&self, _dispatch: DispatchId) {}
 
-    /// Fetches the last-seen time of each agent from its owner. Agents whose owner times out are omitted.
+    /// Asks each owner for the last-seen times of the agents listed under it. Agents whose owner times out are omitted.
     fn last_seen(
         &self,
         _owners: BTreeMap<NodeId, Vec<InstanceUid>>,
@@ -124,7 +124,8 @@ pub trait Backend: Send + Sync + 'static {
     /// Fails if the history store cannot serve the query.
     fn history(&self, query: Query) -> BoxFuture<'_, Result<HistorySlice, HistoryError>>;
 
-    /// Returns the state of up to `limit` agents at a past wall time, in UID order after `after`.
+    /// Returns the state of up to `limit` agents at a past wall time. They are in UID order, starting after the UID
+    /// `after`.
     ///
     /// # Errors
     ///
@@ -177,7 +178,7 @@ pub trait Backend: Send + Sync + 'static {
     /// Asks the leader for the replication progress of all members. Returns `None` on timeout.
     fn progress(&self) -> BoxFuture<'_, Option<Progress>>;
 
-    /// Joins this standalone node to another cluster and restarts it as a member.
+    /// Makes this standalone node join another cluster, and restarts the node as a member.
     ///
     /// # Errors
     ///
@@ -215,10 +216,10 @@ pub enum ClusterError {
     Failed(String),
 }
 
-/// The reason why the outcome of a proposal could not be returned.
+/// The reason why a proposal returned no outcome.
 ///
-/// This type also explains why there is no leader. The `ProposeError` of `ampora_raft` cannot be extended to do so,
-/// because its encoding must not change.
+/// Unlike the `ProposeError` of `ampora_raft`, this type also explains why there is no leader. The explanation cannot
+/// be added to that type, because its encoding must not change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// This node is not the leader and cannot reach one. Nothing changed.

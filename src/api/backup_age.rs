@@ -7,7 +7,8 @@ use super::Api;
 /// The age of the last scheduled backup, and the maximum allowed age.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BackupAge {
-    /// The backup's age. Without a backup, this is the fleet's age, so that restarts do not hide a broken schedule.
+    /// The backup's age. Without a backup, this is the fleet's age. Unlike the node's uptime, that is not reset by a
+    /// restart, so a schedule that never worked still becomes overdue.
     pub(super) age: Duration,
     pub(super) max: Duration,
 }

@@ -12,7 +12,7 @@ use super::problem::{Code, Problem};
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Ingress {
     pub(crate) is_tls: bool,
-    /// The connection comes from one of `admin.trusted_proxies`.
+    /// Whether the connection comes from one of `admin.trusted_proxies`.
     pub(crate) is_trusted_proxy: bool,
 }
 

@@ -174,20 +174,20 @@ pub(crate) async fn show(
 
 /// Returns the item for a resource, using the reading that is closest to its limit.
 fn highest_usage(resource: &Resource, readings: &[(Option<u64>, Reading)]) -> CapacityItem {
-    let share = |reading: &Reading| reading.used as f64 / reading.limit.max(1) as f64;
+    let share_of = |reading: &Reading| reading.used as f64 / reading.limit.max(1) as f64;
     let readings = readings
         .iter()
         .filter(|(_, reading)| reading.name == resource.name)
         .map(|(node, reading)| (*node, reading));
     let (node_id, highest) = readings
-        .max_by(|a, b| share(a.1).total_cmp(&share(b.1)))
+        .max_by(|a, b| share_of(a.1).total_cmp(&share_of(b.1)))
         .unzip();
     CapacityItem {
         name: resource.name,
         used: highest.map(|reading| reading.used),
         limit: highest.map(|reading| reading.limit),
         unit: resource.unit,
-        share: highest.map(share),
+        share: highest.map(share_of),
         node_id: node_id.flatten(),
         knob: resource.knob,
         advice: resource.advice,

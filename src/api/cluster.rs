@@ -152,13 +152,13 @@ pub(crate) async fn show(
     let view = api.backend.view();
     let status = api.backend.status();
     let presenter = AgentPresenter::new(&api, &view);
-    let (counted, progress) = tokio::join!(count_agents(&view, &presenter), api.backend.progress());
-    let (sessions, agents_by_state) = counted;
+    let (counts, progress) = tokio::join!(count_agents(&view, &presenter), api.backend.progress());
+    let (sessions_by_node, agents_by_state) = counts;
     let unreachable = api.backend.unreachable();
     let progress = progress.unwrap_or_default();
-    let nodes = member_ids(&view, &status);
-    let nodes = nodes.into_iter().map(|id| {
-        let sessions = sessions.get(&id).copied().unwrap_or(0);
+    let ids = member_ids(&view, &status);
+    let nodes = ids.into_iter().map(|id| {
+        let sessions = sessions_by_node.get(&id).copied().unwrap_or(0);
         let mut node = describe_node(&view, &status, &progress, id, sessions);
         // Without a quorum, node failures cannot be recorded in the fleet, so use this node's own observations.
         node.live &= status.quorum || !unreachable.contains(&id);
@@ -185,11 +185,11 @@ pub(crate) async fn show(
 ///
 /// After a restore from a backup, the fleet still has records of the old cluster's nodes. Those are excluded.
 pub(super) fn member_ids(view: &View, status: &RaftStatus) -> BTreeSet<NodeId> {
-    let registered = view.fleet.nodes().filter(|node| node.live);
-    let registered = registered.map(|node| node.id);
+    let live_nodes = view.fleet.nodes().filter(|node| node.live);
+    let live_ids = live_nodes.map(|node| node.id);
     let peers = view.fleet.peers().map(|peer| peer.id);
     let members = status.voters.iter().chain(&status.learners).copied();
-    registered.chain(peers).chain(members).collect()
+    live_ids.chain(peers).chain(members).collect()
 }
 
 /// Builds the API representation of the node `id`, which owns `sessions` agent sessions.
@@ -200,10 +200,10 @@ pub(super) fn describe_node(
     id: NodeId,
     sessions: usize,
 ) -> ClusterNode {
-    let registered = view.fleet.node(id);
+    let record = view.fleet.node(id);
     let peer = view.fleet.peer(id);
     let node_text = |field: fn(&records::Node) -> &Arc<str>| {
-        registered.map_or_else(|| Arc::from(""), |node| field(node).clone())
+        record.map_or_else(|| Arc::from(""), |node| field(node).clone())
     };
     ClusterNode {
         admin_address: node_text(|node| &node.admin_address),
@@ -211,7 +211,7 @@ pub(super) fn describe_node(
         held: view.fleet.is_demoted(id),
         id: id.0,
         lag: lag(view, status, progress, id),
-        live: registered.is_some_and(|node| node.live),
+        live: record.is_some_and(|node| node.live),
         name: node_text(|node| &node.name),
         opamp_address: node_text(|node| &node.opamp_address),
         peer_address: peer.map(|peer| peer.address.clone()),
@@ -242,22 +242,22 @@ async fn count_agents(
     view: &View,
     presenter: &AgentPresenter<'_>,
 ) -> (BTreeMap<NodeId, usize>, AgentCounts) {
-    let (mut counts, mut agents) = (BTreeMap::new(), AgentCounts::default());
+    let (mut sessions_by_node, mut agents_by_state) = (BTreeMap::new(), AgentCounts::default());
     let mut after = None;
     loop {
         let mut visited = 0;
         for record in view.fleet.agent_records(after).take(STRIDE) {
             visited += 1;
             after = Some(record.uid);
-            agents.add(view, record, presenter.state(record));
+            agents_by_state.add(view, record, presenter.state(record));
             if let Some(session) = record.session
                 && view.fleet.session_valid(record)
             {
-                *counts.entry(session.node).or_default() += 1;
+                *sessions_by_node.entry(session.node).or_default() += 1;
             }
         }
         if visited < STRIDE {
-            return (counts, agents);
+            return (sessions_by_node, agents_by_state);
         }
         tokio::task::yield_now().await;
     }

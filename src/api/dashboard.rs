@@ -19,9 +19,9 @@ const SECURITY_POLICY: &str =
 const RESERVED_SEGMENTS: [&str; 3] = ["api", "health", "metrics"];
 
 /// The path prefix of files whose name includes a hash of their content.
-const ASSETS: &str = "/assets/";
+const ASSETS_PREFIX: &str = "/assets/";
 
-const INDEX: &str = "/index.html";
+const INDEX_PATH: &str = "/index.html";
 
 const NOT_BUILT_PAGE: &str = "<!doctype html><html lang=\"en\"><title>Ampora</title>\
     <h1>This build of Ampora has no dashboard</h1>\
@@ -41,22 +41,24 @@ impl std::fmt::Debug for Dashboard {
 impl Dashboard {
     /// Answers a `GET` request, or returns `None` if the path is reserved. Unknown paths return `index.html`, because
     /// the dashboard does its routing in the browser.
-    pub(super) fn get(self, path: &str, request: &HeaderMap) -> Option<Response> {
+    pub(super) fn get(self, path: &str, request_headers: &HeaderMap) -> Option<Response> {
         if RESERVED_SEGMENTS.contains(&path.split('/').nth(1)?) {
             return None;
         }
         let find = |path: &str| self.0.iter().find(|(name, _)| *name == path);
-        let mut response = match (find(path), find(INDEX)) {
+        let mut response = match (find(path), find(INDEX_PATH)) {
             // A page from another release may request an unknown asset, and must not get HTML instead.
-            (None, _) if path.starts_with(ASSETS) => {
+            (None, _) if path.starts_with(ASSETS_PREFIX) => {
                 Problem::new(Code::NotFound, "this version has no such file").into_response()
             }
             (Some((name, gzip)), _) | (None, Some((name, gzip))) => {
-                file_response(name, gzip, request).into_response()
+                file_response(name, gzip, request_headers).into_response()
             }
-            (None, None) => {
-                ([(header::CONTENT_TYPE, media_type(INDEX))], NOT_BUILT_PAGE).into_response()
-            }
+            (None, None) => (
+                [(header::CONTENT_TYPE, media_type(INDEX_PATH))],
+                NOT_BUILT_PAGE,
+            )
+                .into_response(),
         };
         let policy = HeaderValue::from_static(SECURITY_POLICY);
         response
@@ -66,22 +68,23 @@ impl Dashboard {
     }
 }
 
+/// Returns a file with caching headers. It is decompressed if the client does not accept gzip.
 fn file_response(
     name: &str,
     gzip: &'static [u8],
-    request: &HeaderMap,
+    request_headers: &HeaderMap,
 ) -> Result<Response, Problem> {
     let mut response = Response::builder()
         .header(header::CONTENT_TYPE, media_type(name))
         .header(header::VARY, "Accept-Encoding");
     let mut is_cached = false;
-    if name.starts_with(ASSETS) {
+    if name.starts_with(ASSETS_PREFIX) {
         response = response.header(header::CACHE_CONTROL, "public, max-age=31536000, immutable");
     } else {
         // The ETag is weak because it is the same for the compressed and the uncompressed response.
         let tag = format!("W/\"{}\"", hex::encode(&Sha256::digest(gzip)[..16]));
-        is_cached =
-            header_items(request, header::IF_NONE_MATCH).any(|cached_tag| cached_tag == tag);
+        is_cached = header_items(request_headers, header::IF_NONE_MATCH)
+            .any(|cached_tag| cached_tag == tag);
         response = response
             .header(header::CACHE_CONTROL, "no-cache")
             .header(header::ETAG, tag);
@@ -90,15 +93,15 @@ fn file_response(
         response
             .status(StatusCode::NOT_MODIFIED)
             .body(Body::empty())
-    } else if header_items(request, header::ACCEPT_ENCODING).any(allows_gzip) {
+    } else if header_items(request_headers, header::ACCEPT_ENCODING).any(allows_gzip) {
         response
             .header(header::CONTENT_ENCODING, "gzip")
             .body(gzip.into())
     } else {
-        let mut plain = Vec::new();
-        let read = GzDecoder::new(gzip).read_to_end(&mut plain);
-        read.map_err(|error| Problem::new(Code::Internal, error))?;
-        response.body(plain.into())
+        let mut uncompressed = Vec::new();
+        let result = GzDecoder::new(gzip).read_to_end(&mut uncompressed);
+        result.map_err(|error| Problem::new(Code::Internal, error))?;
+        response.body(uncompressed.into())
     };
     response.map_err(|error| Problem::new(Code::Internal, error))
 }
@@ -139,7 +142,7 @@ mod tests {
 
     /// Creates a node with a dashboard in which each file contains its own path.
     fn app() -> TestApp {
-        let files = [INDEX, "/assets/a-1.js"].map(|path| {
+        let files = [INDEX_PATH, "/assets/a-1.js"].map(|path| {
             let mut gzip = Vec::new();
             GzEncoder::new(path.as_bytes(), Compression::fast())
                 .read_to_end(&mut gzip)
@@ -164,7 +167,7 @@ mod tests {
             "/../Cargo.toml",
         ] {
             let page = app.request(Method::GET, path).send().await;
-            assert_eq!(page.body, INDEX, "{path}");
+            assert_eq!(page.body, INDEX_PATH, "{path}");
             assert_eq!(page.header("content-security-policy"), SECURITY_POLICY);
             assert_eq!(page.header("cache-control"), "no-cache");
             let again = app

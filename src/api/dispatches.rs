@@ -29,7 +29,7 @@ use utoipa::{IntoParams, ToSchema};
 pub(crate) use self::spec::operations;
 
 use self::recipients::Recipients;
-use self::response::{DispatchBody, DispatchList, DispatchSummary, with_deliveries};
+use self::response::{DispatchBody, DispatchList, DispatchSummary, describe_dispatch};
 use self::target::NewTarget;
 use super::Api;
 use super::agents::STRIDE;
@@ -174,16 +174,16 @@ pub(crate) async fn create(
 ) -> Result<Response, Problem> {
     let form: NewDispatch = write.json()?;
     let query = query.with_max_affected(form.max_affected);
-    let (action, requires) = form.action.into_action()?;
+    let (action, required_capabilities) = form.action.into_action()?;
     let expires_in_ms = expiry_ms(form.expires_in_seconds)?;
-    let (choice, chosen) = form.target.resolve(&api).await?;
+    let (target_choice, chosen_agents) = form.target.resolve(&api).await?;
     let index = api.index().await?;
     let recipients = Recipients::of(
         &index,
-        &chosen,
-        choice.waits_for_disconnected(),
+        &chosen_agents,
+        target_choice.waits_for_disconnected(),
         &action,
-        requires,
+        required_capabilities,
     )
     .await;
     // A replayed request returns its original result, even if more agents match by now.
@@ -194,16 +194,16 @@ pub(crate) async fn create(
         .map(|idempotency| RowKey::Idempotency(idempotency.key.clone()));
     let is_replay = key.is_some_and(|key| api.backend.view().fleet.row(&key).is_some());
     if query.is_dry_run() || !is_replay {
-        recipients.check_max_affected(query.max())?;
+        recipients.check_max_affected(query.max_affected())?;
     }
     if query.is_dry_run() {
-        return Ok(Json(recipients.dry_run()).into_response());
+        return Ok(Json(recipients.to_dry_run()).into_response());
     }
     let is_paced = action == Action::Restart && form.pace != Some(RestartPace::AllAtOnce);
     let proposal = Proposal::CreateDispatch(CreateDispatch {
         action,
-        target: choice.into_target(&recipients, is_paced),
-        requires,
+        target: target_choice.into_target(&recipients, is_paced),
+        requires: required_capabilities,
         expires_in_ms,
     });
     let committed = write.propose(&api, proposal).await?;
@@ -218,14 +218,14 @@ pub(crate) async fn create(
             .agent(*uid)
             .and_then(|record| view.fleet.valid_session(record));
         let owner = session.map(|session| session.node);
-        crate::telemetry::dispatches::accepted(owner, api.backend.status().node);
+        crate::telemetry::dispatches::count_accepted(owner, api.backend.status().node);
     } else {
         api.backend.dispatch_accepted(dispatch.id);
     }
     let dispatch = finish_if_unmatched(&api, &write, dispatch).await;
     let location = format!("/api/v1/dispatches/{}", dispatch.id);
-    let page = first_page(&dispatch)?;
-    let body = with_deliveries(&api.backend.view(), &dispatch, &page, None);
+    let page = first_delivery_page(&dispatch)?;
+    let body = describe_dispatch(&api.backend.view(), &dispatch, &page, None);
     Ok((
         StatusCode::ACCEPTED,
         [(header::LOCATION, location)],
@@ -249,20 +249,20 @@ async fn finish_if_unmatched(
     let search = view.fleet.search(Some(selector));
     let mut after = None;
     loop {
-        let stride = search.stride(after, STRIDE);
-        if !stride.agents.is_empty() {
+        let step = search.step(after, STRIDE);
+        if !step.agents.is_empty() {
             return created;
         }
-        if stride.next.is_none() {
+        if step.next.is_none() {
             break;
         }
-        after = stride.next;
+        after = step.next;
         tokio::task::yield_now().await;
     }
-    // Each step scans up to `EXPAND_SCAN_MAX` agents. Allow one more step for the remainder, and one to read the
-    // result.
-    let steps = view.fleet.agents_len() / EXPAND_SCAN_MAX + 2;
-    for _ in 0..steps {
+    // No agent matches, so expand the dispatch to its end. Each step scans up to `EXPAND_SCAN_MAX` agents. Allow one
+    // more step for the remainder, and one to read the result.
+    let steps_max = view.fleet.agents_len() / EXPAND_SCAN_MAX + 2;
+    for _ in 0..steps_max {
         let current = api.backend.view().fleet.dispatch(created.id).cloned();
         let Some(current) = current else {
             return created;
@@ -272,15 +272,15 @@ async fn finish_if_unmatched(
         };
         let dispatch = created.id;
         let proposal = Proposal::ExpandDispatch { dispatch, cursor };
-        let proposed = api.backend.propose(write.step_origin(), proposal).await;
-        if proposed.is_err() {
+        let result = api.backend.propose(write.step_origin(), proposal).await;
+        if result.is_err() {
             return current;
         }
     }
     created
 }
 
-fn first_page(dispatch: &Dispatch) -> Result<PageRequest, Problem> {
+fn first_delivery_page(dispatch: &Dispatch) -> Result<PageRequest, Problem> {
     PageRequest::new(
         ListKind::Deliveries,
         None,
@@ -302,12 +302,12 @@ pub(crate) async fn list(
         }
     };
     let view = api.backend.view();
-    let (items, next) = take(view.fleet.dispatches(before), &page, |dispatch| {
+    let (items, next_token) = take(view.fleet.dispatches(before), &page, |dispatch| {
         dispatch.id.0.to_be_bytes()
     });
     Ok(Json(DispatchList {
         applied_index: view.applied_index,
-        r#continue: next,
+        r#continue: next_token,
         items: items
             .into_iter()
             .map(|item| DispatchSummary::of(item))
@@ -345,7 +345,7 @@ pub(crate) async fn show(
         .after(query.r#continue.as_deref())?
         .map(|key| InstanceUid::from_slice(&key).map_err(|_| page.invalid_token()))
         .transpose()?;
-    Ok(Json(with_deliveries(&view, &dispatch, &page, after)))
+    Ok(Json(describe_dispatch(&view, &dispatch, &page, after)))
 }
 
 /// `DELETE /dispatches/{id}`: cancels queued deliveries. Sent deliveries are not affected.
@@ -374,8 +374,8 @@ pub(crate) async fn cancel(
             format_args!("there is no dispatch {id}"),
         )
     })?;
-    let page = first_page(&dispatch)?;
-    Ok(Json(with_deliveries(&view, &dispatch, &page, None)))
+    let page = first_delivery_page(&dispatch)?;
+    Ok(Json(describe_dispatch(&view, &dispatch, &page, None)))
 }
 
 /// Maximum number of log entries per cancellation: a million deliveries in steps of 256.

@@ -25,7 +25,9 @@ use super::openapi::Operation;
 use super::paging::{ListKind, PageRequest, take};
 use super::problem::{Code, Problem};
 use super::reject::outcome_error;
-use super::tokens::{TokenExpiry, TokenListQuery, after, generate_secret, validate_token_name};
+use super::tokens::{
+    TokenExpiry, TokenListQuery, decode_after_id, generate_secret, validate_token_name,
+};
 use crate::access::secrets;
 use crate::view::timestamp::rfc3339;
 
@@ -79,7 +81,7 @@ pub(crate) struct EnrollmentTokenBody {
     uses: Option<u32>,
 }
 
-/// Maximum lifetime of a token that an operator creates: 24 hours. Longer lifetimes need the admin role.
+/// Maximum lifetime of a token created with the role operator: 24 hours. Longer lifetimes need the role admin.
 const OPERATOR_TTL_SECONDS_MAX: u64 = 86_400;
 
 const COLLECTION_PATH: &str = "/api/v1/enrollment-tokens";
@@ -130,7 +132,7 @@ pub(crate) async fn list(
     QueryParams(query): QueryParams<TokenListQuery>,
 ) -> Result<Json<EnrollmentTokenList>, Problem> {
     let page = PageRequest::new(ListKind::EnrollmentTokens, query.limit.as_deref(), &[])?;
-    let after = after(&page, query.r#continue.as_deref())?;
+    let after = decode_after_id(&page, query.r#continue.as_deref())?;
     let view = api.backend.view();
     let now = api.backend.now();
     let tokens = view.fleet.enrollment_tokens(after.as_deref());
@@ -177,13 +179,13 @@ pub(crate) async fn create(
             ),
         ));
     }
-    let (text, id) = generate_secret(&api);
+    let (secret, id) = generate_secret(&api);
     let token = EnrollmentToken {
         id: id.clone(),
         name: validate_token_name(&form.name)?,
-        hash: secrets::hash(&text),
+        hash: secrets::hash(&secret),
         uses: form.uses,
-        expires_at_ms: expiry.at_ms,
+        expires_at_ms: expiry.deadline_ms,
         expires_wall_ms: expiry.wall_ms,
         labels: validate_labels(form.labels.unwrap_or_default())?,
         created_ms: now.wall_ms,
@@ -195,9 +197,9 @@ pub(crate) async fn create(
         return Err(outcome_error(committed.outcome));
     };
     let mut body = to_body(&api.backend.view(), now, &created);
-    // A replayed request returns the original token, whose secret is not stored.
+    // The IDs differ if the request was replayed. It then returns the original token, whose secret is not stored.
     if created.id == id {
-        body.token = Some(text);
+        body.token = Some(secret);
     }
     Ok((StatusCode::CREATED, Json(body)).into_response())
 }
@@ -232,14 +234,14 @@ fn validate_labels(requested: BTreeMap<String, String>) -> Result<Labels, Proble
             ),
         ));
     }
-    let is_valid =
+    let is_valid_text =
         |text: &str, max: usize| text.len() <= max && !text.chars().any(char::is_control);
-    let is_invalid = |(key, value): &(&String, &String)| {
+    let is_invalid_label = |(key, value): &(&String, &String)| {
         key.is_empty()
-            || !is_valid(key, SERVER_LABEL_KEY_BYTES_MAX)
-            || !is_valid(value, SERVER_LABEL_VALUE_BYTES_MAX)
+            || !is_valid_text(key, SERVER_LABEL_KEY_BYTES_MAX)
+            || !is_valid_text(value, SERVER_LABEL_VALUE_BYTES_MAX)
     };
-    if requested.iter().any(|label| is_invalid(&label)) {
+    if requested.iter().any(|label| is_invalid_label(&label)) {
         return Err(Problem::at(
             Code::ValidationFailed,
             "/labels",

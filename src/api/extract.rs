@@ -60,7 +60,7 @@ pub(crate) struct WriteRequest {
     /// The client's address.
     pub(crate) client: ClientAddr,
     /// The name of the calling cluster, if the request comes from another cluster.
-    pub(crate) invited: Option<Arc<str>>,
+    pub(crate) calling_cluster: Option<Arc<str>>,
 }
 
 impl WriteRequest {
@@ -94,7 +94,9 @@ impl WriteRequest {
         Ok(committed)
     }
 
-    /// Returns the stored outcome if this request is a replay. Handlers use it to skip checks that would now fail.
+    /// Returns the stored outcome if this request is a replay.
+    ///
+    /// Handlers then skip their checks, which could fail because the original request has already taken effect.
     ///
     /// # Errors
     ///
@@ -112,7 +114,8 @@ impl WriteRequest {
         }
     }
 
-    /// Returns the origin without its idempotency key, for additional proposals that are safe to repeat.
+    /// Returns the origin for an additional step of this request: a proposal that is safe to repeat, and therefore
+    /// carries no idempotency key.
     pub(crate) fn step_origin(&self) -> Origin {
         Origin {
             idempotency: None,
@@ -139,11 +142,11 @@ pub(super) fn json<T: DeserializeOwned>(headers: &HeaderMap, body: &[u8]) -> Res
             "send the body as application/json",
         ));
     }
-    parse(body)
+    parse_json_object(body)
 }
 
 /// Parses a JSON object. `serde_json` limits the depth to 128.
-fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
+fn parse_json_object<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     // Serde would also deserialize a struct from an array of its fields.
     if body.trim_ascii_start().starts_with(b"[") {
         return Err(Problem::new(
@@ -171,13 +174,13 @@ impl FromRequest<Api> for WriteRequest {
     type Rejection = Problem;
 
     async fn from_request(request: Request, api: &Api) -> Result<WriteRequest, Problem> {
-        WriteRequest::read(request, api, api.settings.limits.body_bytes).await
+        WriteRequest::receive(request, api, api.settings.limits.body_bytes).await
     }
 }
 
 impl WriteRequest {
     /// Receives a request whose body may have up to `bytes_max` bytes.
-    pub(crate) async fn read(
+    pub(crate) async fn receive(
         request: Request,
         api: &Api,
         bytes_max: usize,
@@ -196,7 +199,7 @@ impl WriteRequest {
             // A slow upload must not occupy one of the permits for concurrent requests.
             permit.release();
             let limits = &api.settings.limits;
-            read(&parts.headers, body, bytes_max, limits.body_timeout).await?
+            read_body(&parts.headers, body, bytes_max, limits.body_timeout).await?
         };
         permit.reacquire(api)?;
         let key: Idempotency = idempotency(
@@ -211,7 +214,7 @@ impl WriteRequest {
             api.backend.random(),
         )?;
         Ok(WriteRequest {
-            invited: super::regions::calling_cluster(&caller),
+            calling_cluster: super::regions::calling_cluster(&caller),
             headers: parts.headers,
             body,
             origin: Origin {
@@ -279,7 +282,7 @@ fn extension<T: Clone + Send + Sync + 'static>(parts: &Parts) -> Result<T, Probl
         .ok_or_else(|| Problem::new(Code::Internal, "the route is missing a middleware"))
 }
 
-/// Rejects any `Content-Encoding` but `identity`. Bodies are never decompressed, so they would be stored compressed.
+/// Rejects any `Content-Encoding` other than `identity`, because the server never decompresses a request body.
 fn reject_content_encoding(headers: &HeaderMap) -> Result<(), Problem> {
     let mut codings = headers.get_all(header::CONTENT_ENCODING).iter();
     if codings.all(|coding| coding.as_bytes().eq_ignore_ascii_case(b"identity")) {
@@ -297,7 +300,7 @@ fn reject_content_encoding(headers: &HeaderMap) -> Result<(), Problem> {
 }
 
 /// Reads a body within the size and time limits. An excessive `Content-Length` fails immediately.
-pub(super) async fn read(
+pub(super) async fn read_body(
     headers: &HeaderMap,
     body: Body,
     bytes_max: usize,
@@ -309,15 +312,15 @@ pub(super) async fn read(
             format_args!("the body must not exceed {bytes_max} bytes"),
         )
     };
-    let declared = headers
+    let declared_length = headers
         .get(header::CONTENT_LENGTH)
         .and_then(|value| value.to_str().ok())
         .and_then(|value| value.parse::<u64>().ok());
-    if declared.is_some_and(|length| length > bytes_max as u64) {
+    if declared_length.is_some_and(|length| length > bytes_max as u64) {
         return Err(too_large());
     }
-    let collected = Limited::new(body, bytes_max).collect();
-    match tokio::time::timeout(timeout, collected).await {
+    let collect_body = Limited::new(body, bytes_max).collect();
+    match tokio::time::timeout(timeout, collect_body).await {
         Err(_) => Err(Problem::new(
             Code::RequestTimeout,
             format_args!("the body did not arrive within {} s", timeout.as_secs()),
@@ -370,13 +373,14 @@ impl<T: DeserializeOwned + Send> FromRequestParts<Api> for PathParams<T> {
     }
 }
 
-/// Parses a time in a query string.
+/// Parses a time in a query string into milliseconds since the Unix epoch.
 ///
 /// # Errors
+///
 /// Returns 400 with `pointer` if the text is not an RFC 3339 time.
 pub(crate) fn parse_time_parameter(text: &str, pointer: &str) -> Result<u64, Problem> {
     parse_rfc3339(text).ok_or_else(|| {
-        let text = "the time must be in RFC 3339 format, such as 2026-11-24T17:00:00Z";
-        Problem::at(Code::InvalidParameter, pointer, text)
+        let detail = "the time must be in RFC 3339 format, such as 2026-11-24T17:00:00Z";
+        Problem::at(Code::InvalidParameter, pointer, detail)
     })
 }

@@ -34,16 +34,17 @@ impl Finding {
     /// Converts the finding into an error detail that points into the uploaded `files`. Returns `None` unless its
     /// severity is `error`.
     pub(crate) fn as_error(&self, files: &Files) -> Option<ProblemDetail> {
-        let at = files.iter().position(|file| file.name == self.file)?;
+        let index = files.iter().position(|file| file.name == self.file)?;
         (self.severity == check::Severity::Error.name()).then(|| ProblemDetail {
-            pointer: Some(format!("/files/{at}/body")),
+            pointer: Some(format!("/files/{index}/body")),
             line: Some(self.line as u64),
             column: Some(self.column as u64),
             detail: self.message.clone(),
         })
     }
 
-    /// Converts a finding, resolving its file name and redacting its message.
+    /// Converts a finding of the checker into its API representation. Looks up the file name in `files`, and redacts
+    /// the message.
     pub(crate) fn of(files: &Files, found: check::Finding) -> Finding {
         let location = found.location;
         let file = files.iter().nth(location.file);

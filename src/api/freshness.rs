@@ -51,15 +51,16 @@ pub(crate) async fn serve_read(api: &Api, mut request: Request, next: Next) -> R
     response
 }
 
-/// Returns the value of `consistent` and the URI without that parameter, because handlers reject unknown parameters.
+/// Returns the value of `consistent`, and the URI without that parameter. It must be removed because handlers reject
+/// unknown parameters.
 fn split_consistent(uri: &Uri) -> Result<(bool, Uri), Problem> {
     let query = uri.query().unwrap_or_default();
-    let is_consistent = |part: &&str| part.split('=').next() == Some(CONSISTENT);
-    if !query.split('&').any(|part| is_consistent(&part)) {
+    let is_consistent_param = |part: &&str| part.split('=').next() == Some(CONSISTENT);
+    if !query.split('&').any(|part| is_consistent_param(&part)) {
         return Ok((false, uri.clone()));
     }
     let mut consistent = false;
-    for part in query.split('&').filter(is_consistent) {
+    for part in query.split('&').filter(is_consistent_param) {
         consistent = match part.split_once('=') {
             Some((_, "true")) => true,
             Some((_, "false")) => false,
@@ -74,7 +75,7 @@ fn split_consistent(uri: &Uri) -> Result<(bool, Uri), Problem> {
     }
     let rest: Vec<&str> = query
         .split('&')
-        .filter(|part| !is_consistent(part))
+        .filter(|part| !is_consistent_param(part))
         .collect();
     let path = match rest.is_empty() {
         true => uri.path().to_owned(),

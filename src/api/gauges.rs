@@ -24,7 +24,8 @@ const STRIDE: usize = 64;
 /// Computing the gauges may take at most `1 / TIME_DIVISOR` of the elapsed time.
 const TIME_DIVISOR: u64 = 10;
 
-/// Rate-limits the computation of gauges. Holds the time of the earliest next one, in milliseconds since boot.
+/// Limits how often the gauges are computed. Holds the earliest time of the next computation, in milliseconds since
+/// boot.
 #[derive(Debug, Default)]
 pub(super) struct Sampler(tokio::sync::Mutex<u64>);
 
@@ -35,9 +36,10 @@ struct GaugeCounts {
     stale: u32,
     disconnected: u32,
     unhealthy: u32,
-    quarantined: u32,
-    websocket: u32,
-    http: u32,
+    quarantined_groups: u32,
+    websocket_sessions: u32,
+    http_sessions: u32,
+    // The remaining fields count the agents by configuration status. Disconnected agents count as `offline`.
     drifted: u32,
     applied: u32,
     applying: u32,
@@ -48,7 +50,7 @@ struct GaugeCounts {
 
 /// Updates all sampled gauges, unless they were updated too recently.
 pub(super) async fn sample(api: &Api) {
-    let mut next_ms = api.sampler.0.lock().await;
+    let mut next_ms = api.gauge_sampler.0.lock().await;
     let began_ms = api.backend.now().boot_ms;
     if began_ms < *next_ms {
         return;
@@ -100,12 +102,12 @@ fn set_rollout_gauges(fleet: &Fleet) {
     }
 }
 
-/// Sets the replication lag gauges. Followers report zero, which clears values from earlier terms.
+/// Sets the replication lag gauges. Followers report zero, which clears the values from when they were the leader.
 fn set_replication_lag(status: &RaftStatus) {
     let members = status.voters.iter().chain(&status.learners);
     for peer in members.filter(|peer| **peer != status.node) {
-        let matched = status.matched.iter().find(|(node, _)| node == peer);
-        let lag = matched.map_or(0, |(_, index)| status.last_log_index.saturating_sub(*index));
+        let confirmed = status.matched.iter().find(|(node, _)| node == peer);
+        let lag = confirmed.map_or(0, |(_, index)| status.last_log_index.saturating_sub(*index));
         metrics::gauge!(names::RAFT_REPLICATION_LAG, "peer" => peer.0.to_string())
             .set(to_gauge(lag));
     }
@@ -121,7 +123,7 @@ async fn count_fleet(api: &Api) -> GaugeCounts {
         .groups(None)
         .filter(|group| fleet.is_next_quarantined(group));
     let mut counts = GaugeCounts {
-        quarantined: u32::try_from(blocked_groups.count()).unwrap_or(u32::MAX),
+        quarantined_groups: u32::try_from(blocked_groups.count()).unwrap_or(u32::MAX),
         ..GaugeCounts::default()
     };
     let mut after = None;
@@ -139,6 +141,7 @@ async fn count_fleet(api: &Api) -> GaugeCounts {
     }
 }
 
+/// Adds one agent to `counts`. Its session counts only if `local_node` holds it.
 fn count_agent(
     counts: &mut GaugeCounts,
     record: &AgentRecord,
@@ -149,8 +152,8 @@ fn count_agent(
         .valid_session(record)
         .filter(|session| session.node == local_node);
     match session.map(|session| session.transport) {
-        Some(Transport::WebSocket) => counts.websocket += 1,
-        Some(Transport::Http) => counts.http += 1,
+        Some(Transport::WebSocket) => counts.websocket_sessions += 1,
+        Some(Transport::Http) => counts.http_sessions += 1,
         None => {}
     }
     if !record.is_described() {
@@ -194,7 +197,10 @@ fn set_agent_gauges(counts: &GaugeCounts) {
     ] {
         metrics::gauge!(names::AGENTS, "state" => state).set(f64::from(count));
     }
-    for (transport, count) in [("websocket", counts.websocket), ("http", counts.http)] {
+    for (transport, count) in [
+        ("websocket", counts.websocket_sessions),
+        ("http", counts.http_sessions),
+    ] {
         metrics::gauge!(names::ACTIVE_SESSIONS, "transport" => transport).set(f64::from(count));
     }
     for (status, count) in [
@@ -208,9 +214,10 @@ fn set_agent_gauges(counts: &GaugeCounts) {
         metrics::gauge!(names::AGENTS_CONFIG, "status" => status).set(f64::from(count));
     }
     metrics::gauge!(names::AGENTS_UNHEALTHY).set(f64::from(counts.unhealthy));
-    metrics::gauge!(names::CONFIG_QUARANTINED).set(f64::from(counts.quarantined));
+    metrics::gauge!(names::CONFIG_QUARANTINED).set(f64::from(counts.quarantined_groups));
 }
 
+/// Returns the gauge value for the health of a subsystem.
 fn severity(part: &SubsystemHealth) -> f64 {
     match part.state {
         SubsystemState::Ok => 0.0,
@@ -237,15 +244,15 @@ mod tests {
     async fn a_scrape_yields_after_each_stride() {
         let app = TestApp::new();
         for number in 1..=4 * STRIDE as u128 {
-            app.agent(number, &[]);
+            app.add_agent(number, &[]);
         }
         let mut scrape = Box::pin(app.request(http::Method::GET, "/metrics").send());
         let mut polls = 0;
-        let counted = std::future::poll_fn(|context| {
+        let response = std::future::poll_fn(|context| {
             polls += 1;
             scrape.as_mut().poll(context)
         });
-        assert_eq!(counted.await.status, 200);
+        assert_eq!(response.await.status, 200);
         assert!(polls > 4, "{polls}");
     }
 }

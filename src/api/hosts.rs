@@ -1,6 +1,6 @@
 //! Checks the host name of requests to the admin listener, to prevent DNS rebinding.
 //!
-//! A web page can point its own name at this node's address. The browser then treats the node as
+//! A web page can point its own name at this node's address. The browser then treats the node and the page as
 //! the same origin, and only the `Host` header reveals the attack.
 
 use std::collections::BTreeSet;

@@ -53,9 +53,11 @@ pub fn idempotency(
     })
 }
 
-/// Returns the stored form of a key: a fixed-length hash of the token ID and the key.
-fn scoped_key(user: &str, key: &str) -> Arc<str> {
-    let digest = fields_digest(&[user.as_bytes(), key.as_bytes()]);
+/// Returns the stored form of a key: a fixed-length hash of `scope` and `key`.
+///
+/// The scope is the token ID for the key of a request, and the key of the request for the key of a step.
+fn scoped_key(scope: &str, key: &str) -> Arc<str> {
+    let digest = fields_digest(&[scope.as_bytes(), key.as_bytes()]);
     Arc::from(format!("given-{}", hex::encode(digest)))
 }
 

@@ -22,11 +22,13 @@ const SCANS_MAX: usize = 2;
 /// The in-memory state that a node derives from the fleet to answer API queries.
 pub(super) struct LiveState {
     index: Arc<tokio::sync::Mutex<Arc<AgentIndex>>>,
-    scans: Arc<Semaphore>,
-    /// Lets only one count or suggestion query run at a time, so that a permit of `scans` remains for list queries.
+    scan_permits: Arc<Semaphore>,
+    /// Lets only one count or suggestion query run at a time, so that one of `scan_permits` remains for list queries.
     count_limiter: Arc<Semaphore>,
     pub(super) bus: EventBus,
+    /// The failing components of unhealthy agents.
     pub(super) faults: FaultCache,
+    /// The recent numbers of healthy, unhealthy and disconnected agents.
     pub(super) trend: Mutex<Trend>,
 }
 
@@ -34,7 +36,7 @@ impl LiveState {
     pub(super) fn new() -> Self {
         Self {
             index: Arc::default(),
-            scans: Arc::new(Semaphore::new(SCANS_MAX)),
+            scan_permits: Arc::new(Semaphore::new(SCANS_MAX)),
             count_limiter: Arc::new(Semaphore::new(1)),
             bus: EventBus::new(),
             faults: FaultCache::default(),
@@ -51,16 +53,16 @@ impl Api {
             fleet_ms: now.fleet_ms,
             wall_ms: now.wall_ms,
             ttl_ms: self.settings.ownership_ttl_ms,
-            starting: (!self.backend.health().started).then(|| self.backend.status().node),
+            starting_node: (!self.backend.health().started).then(|| self.backend.status().node),
         }
     }
 
     /// Returns the agent index, updated with every log entry that this node had applied before the call.
     pub(super) async fn index(&self) -> Result<Arc<AgentIndex>, Problem> {
-        let needed = self.backend.view().applied_index;
+        let min_applied_index = self.backend.view().applied_index;
         let mut index = Arc::clone(&self.live.index).lock_owned().await;
         let context = self.state_context();
-        if index.is_current(needed, context) {
+        if index.is_current(min_applied_index, context) {
             return Ok(Arc::clone(&index));
         }
         let view = self.backend.view();
@@ -86,7 +88,7 @@ impl Api {
     ) -> Result<T, Problem> {
         let limiter_permit =
             OptionFuture::from(self.scan_limiter.clone().map(Semaphore::acquire_owned)).await;
-        let permit = Arc::clone(&self.live.scans).acquire_owned().await;
+        let permit = Arc::clone(&self.live.scan_permits).acquire_owned().await;
         let index = self.index().await?;
         blocking(move || {
             let _permits = (limiter_permit, permit);
@@ -100,8 +102,8 @@ impl Api {
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Problem> {
-    let done = Tasks::new().spawn_blocking(work).await;
-    done.map_err(|error| Problem::new(Code::Internal, error))
+    let result = Tasks::new().spawn_blocking(work).await;
+    result.map_err(|error| Problem::new(Code::Internal, error))
 }
 
 impl From<&AgentIndex> for View {

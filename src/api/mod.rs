@@ -1,8 +1,9 @@
 //! The REST API, health probes and metrics, served from a [`backend::Backend`].
 //!
+//! The *fleet* is the state machine that Raft replicates, and a *proposal* is a requested change to it.
+//!
 //! A handler validates the request, submits a proposal and converts the outcome to a response. Handlers do not depend
-//! on the consensus adapter, sled or OpAMP messages. All durable state and decisions belong to the fleet, the state
-//! machine that Raft replicates. A proposal is a requested change to the fleet.
+//! on the consensus adapter, sled or OpAMP messages. All durable state and decisions belong to the fleet.
 
 use std::sync::Arc;
 
@@ -74,25 +75,26 @@ pub struct Api {
     backend: Arc<dyn backend::Backend>,
     settings: Arc<settings::Settings>,
     /// One permit per request in progress, up to `concurrent_calls`.
-    calls: Arc<Semaphore>,
+    request_permits: Arc<Semaphore>,
     /// One permit per event stream.
-    streams: Arc<Semaphore>,
+    stream_permits: Arc<Semaphore>,
     /// If set, lets only one query scan the agents at a time. Used for counts and for requests from other clusters.
     scan_limiter: Option<Arc<Semaphore>>,
     regions: Arc<regions::RegionRegistry>,
     snapshots: Arc<cluster::snapshots::Snapshots>,
     /// Failed authentication attempts by client.
-    attempts: Arc<FailedAttempts>,
-    sampler: Arc<gauges::Sampler>,
+    failed_attempts: Arc<FailedAttempts>,
+    gauge_sampler: Arc<gauges::Sampler>,
     live: Arc<live::LiveState>,
+    /// The objects that recent log entries have changed.
     journal: Arc<Journal>,
     /// Limits the number of request bodies that are received at the same time.
     body_limiter: Arc<body_limiter::BodyLimiter>,
     /// Limits the number of concurrent sign-ins per client address.
-    sign_ins: Arc<body_limiter::BodyLimiter>,
+    sign_in_limiter: Arc<body_limiter::BodyLimiter>,
     local_sessions: Arc<session::LocalSessions>,
     /// Rate-limits log lines about rejected requests.
-    refusals: Arc<LogLimiter>,
+    refusal_log_limiter: Arc<LogLimiter>,
 }
 
 impl Api {
@@ -103,24 +105,24 @@ impl Api {
         settings: settings::Settings,
         journal: Arc<Journal>,
     ) -> Api {
-        let calls = Arc::new(Semaphore::new(settings.limits.concurrent_calls));
+        let request_permits = Arc::new(Semaphore::new(settings.limits.concurrent_calls));
         let snapshots = Arc::new(cluster::snapshots::Snapshots::new(&settings.limits));
         Api {
             backend,
             live: Arc::new(live::LiveState::new()),
-            streams: Arc::new(Semaphore::new(settings.limits.streams)),
+            stream_permits: Arc::new(Semaphore::new(settings.limits.streams)),
             scan_limiter: None,
             regions: Arc::default(),
             journal,
             settings: Arc::new(settings),
-            calls,
+            request_permits,
             snapshots,
-            attempts: Arc::default(),
-            sampler: Arc::default(),
+            failed_attempts: Arc::default(),
+            gauge_sampler: Arc::default(),
             body_limiter: Arc::default(),
-            sign_ins: Arc::default(),
+            sign_in_limiter: Arc::default(),
             local_sessions: Arc::default(),
-            refusals: Arc::default(),
+            refusal_log_limiter: Arc::default(),
         }
     }
 

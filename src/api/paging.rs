@@ -17,8 +17,8 @@ pub const LIMIT_MAX: usize = 1000;
 /// The version of the token format.
 const VERSION: u8 = 1;
 /// The number of bytes in a token apart from the key: the version, list kind, filter hash and checksum.
-const OVERHEAD: usize = 1 + 1 + FILTER_BYTES + CHECKSUM_BYTES;
-const FILTER_BYTES: usize = 8;
+const OVERHEAD_BYTES: usize = 1 + 1 + FILTER_HASH_BYTES + CHECKSUM_BYTES;
+const FILTER_HASH_BYTES: usize = 8;
 const CHECKSUM_BYTES: usize = 4;
 /// Maximum token length. The longest key is a 63-byte name, or an ID and a UID.
 const TOKEN_CHARS_MAX: usize = 256;
@@ -69,7 +69,7 @@ pub enum ListKind {
 #[derive(Clone, Copy, Debug)]
 pub struct PageRequest {
     list: ListKind,
-    filter: [u8; FILTER_BYTES],
+    filter_hash: [u8; FILTER_HASH_BYTES],
     /// The maximum number of items.
     pub limit: usize,
 }
@@ -112,7 +112,7 @@ impl PageRequest {
         }
         Ok(PageRequest {
             list,
-            filter: digest_prefix(&hasher.finalize()),
+            filter_hash: digest_prefix(&hasher.finalize()),
             limit,
         })
     }
@@ -120,9 +120,9 @@ impl PageRequest {
     /// Encodes a token that continues after `key`.
     #[must_use]
     pub fn token(&self, key: &[u8]) -> String {
-        let mut bytes = Vec::with_capacity(OVERHEAD + key.len());
+        let mut bytes = Vec::with_capacity(OVERHEAD_BYTES + key.len());
         bytes.extend([VERSION, self.list as u8]);
-        bytes.extend(self.filter);
+        bytes.extend(self.filter_hash);
         bytes.extend(key);
         let checksum: [u8; CHECKSUM_BYTES] = digest_prefix(&Sha256::digest(&bytes));
         bytes.extend(checksum);
@@ -145,7 +145,7 @@ impl PageRequest {
         let bytes = URL_SAFE_NO_PAD
             .decode(token)
             .map_err(|_| invalid("the token is malformed"))?;
-        if bytes.len() < OVERHEAD {
+        if bytes.len() < OVERHEAD_BYTES {
             return Err(invalid("the token is malformed"));
         }
         let (body, checksum) = bytes.split_at(bytes.len() - CHECKSUM_BYTES);
@@ -153,12 +153,12 @@ impl PageRequest {
         if checksum != expected || body[0] != VERSION {
             return Err(invalid("the token is malformed"));
         }
-        if body[1] != self.list as u8 || body[2..2 + FILTER_BYTES] != self.filter {
+        if body[1] != self.list as u8 || body[2..2 + FILTER_HASH_BYTES] != self.filter_hash {
             return Err(invalid(
                 "the token was issued for another list or other filters",
             ));
         }
-        Ok(Some(body[2 + FILTER_BYTES..].to_vec()))
+        Ok(Some(body[2 + FILTER_HASH_BYTES..].to_vec()))
     }
 
     /// Returns the error for a malformed key, which only a forged token can contain.
@@ -177,7 +177,7 @@ fn digest_prefix<const N: usize>(digest: &[u8]) -> [u8; N] {
     std::array::from_fn(|at| digest[at])
 }
 
-/// Collects up to `limit` items, and returns a token for the next page if there are more.
+/// Collects up to `page.limit` items. If there are more, also returns a token that continues after the last item.
 pub fn take<T, K: AsRef<[u8]>>(
     items: impl Iterator<Item = T>,
     page: &PageRequest,
@@ -186,11 +186,11 @@ pub fn take<T, K: AsRef<[u8]>>(
     let mut page_items: Vec<T> = items.take(page.limit + 1).collect();
     let has_more = page_items.len() > page.limit;
     page_items.truncate(page.limit);
-    let next = page_items
+    let next_token = page_items
         .last()
         .filter(|_| has_more)
         .map(|last| page.token(key(last).as_ref()));
-    (page_items, next)
+    (page_items, next_token)
 }
 
 #[cfg(test)]

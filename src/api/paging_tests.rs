@@ -42,7 +42,7 @@ enum Mutation {
 
 impl ListEndpoint {
     /// Returns the request path, the response field that holds the items, and the JSON pointer to an item's key.
-    fn path(self) -> (&'static str, &'static str, &'static str) {
+    fn layout(self) -> (&'static str, &'static str, &'static str) {
         match self {
             ListEndpoint::Agents => ("/agents?selector=*", "items", "/instance_uid"),
             ListEndpoint::Configurations => ("/configurations?", "items", "/name"),
@@ -89,13 +89,13 @@ impl ListEndpoint {
 
     async fn mutate(self, app: &TestApp, mutation: Mutation) {
         match (self, mutation) {
-            (ListEndpoint::Agents, Mutation::Add(n)) => drop(app.agent(u128::from(n) + 1, &[])),
+            (ListEndpoint::Agents, Mutation::Add(n)) => drop(app.add_agent(u128::from(n) + 1, &[])),
             (ListEndpoint::Agents, Mutation::Remove(n)) => remove_agent(app, n).await,
             (ListEndpoint::Configurations, Mutation::Add(n)) => {
-                drop(app.version(&format!("c{n}"), "a: 1\n").await)
+                drop(app.upload_version(&format!("c{n}"), "a: 1\n").await)
             }
             (ListEndpoint::Versions, Mutation::Add(n)) => {
-                drop(app.version("edge", &format!("a: {n}\n")).await)
+                drop(app.upload_version("edge", &format!("a: {n}\n")).await)
             }
             (ListEndpoint::Groups, Mutation::Add(n)) => {
                 let put = app.write(Method::PUT, &format!("/groups/g{n}"));
@@ -116,7 +116,7 @@ impl ListEndpoint {
                 response.ok(202);
             }
             (ListEndpoint::Deliveries, Mutation::Add(n)) => {
-                app.agent(u128::from(n) + 1, &[]);
+                app.add_agent(u128::from(n) + 1, &[]);
                 expand_first_dispatch(app);
             }
             (ListEndpoint::Dispatches, Mutation::Remove(n)) => retire_dispatch(app, n),
@@ -183,7 +183,7 @@ async fn check(
     if list == ListEndpoint::Deliveries {
         let restart_all = json!({"action": {"restart": {}}, "target": {"selector": "*"}});
         for n in initial {
-            app.agent(u128::from(*n) + 1, &[]);
+            app.add_agent(u128::from(*n) + 1, &[]);
         }
         app.write(Method::POST, "/dispatches")
             .json(&restart_all)
@@ -192,7 +192,7 @@ async fn check(
             .ok(202);
         expand_first_dispatch(&app);
     } else {
-        app.version("edge", "first: 1\n").await;
+        app.upload_version("edge", "first: 1\n").await;
         for n in initial {
             list.mutate(&app, Mutation::Add(*n)).await;
         }
@@ -200,7 +200,7 @@ async fn check(
     let mut always_present = list.current_items(&app);
     let mut times_returned: BTreeMap<String, usize> = BTreeMap::new();
     let mut token: Option<String> = None;
-    let (path, field, name) = list.path();
+    let (path, field, key_pointer) = list.layout();
     for page in 0.. {
         assert!(page < 1_000, "the list does not end");
         let next = token
@@ -217,7 +217,7 @@ async fn check(
         assert!(items.len() <= limit);
         for item in &items {
             *times_returned
-                .entry(key_text(item.pointer(name)))
+                .entry(key_text(item.pointer(key_pointer)))
                 .or_default() += 1;
         }
         match body["continue"].as_str() {
@@ -227,8 +227,8 @@ async fn check(
         assert_eq!(items.len(), limit, "only the last page is short");
         for mutation in mutations.pop().unwrap_or_default() {
             list.mutate(&app, mutation).await;
-            let now = list.current_items(&app);
-            always_present.retain(|item| now.contains(item));
+            let present = list.current_items(&app);
+            always_present.retain(|item| present.contains(item));
         }
     }
     for (item, count) in &times_returned {

@@ -12,10 +12,13 @@ use super::problem::{Code, Problem};
 /// # Errors
 ///
 /// Returns 400 for an invalid entity tag, and 412 for `If-Match: *` on a missing resource.
-pub(super) fn revision(headers: &HeaderMap, current: Option<u64>) -> Result<Option<u64>, Problem> {
-    let tag = single_header(headers, &header::IF_MATCH)?;
+pub(super) fn expected_revision(
+    headers: &HeaderMap,
+    current: Option<u64>,
+) -> Result<Option<u64>, Problem> {
+    let if_match = single_header(headers, &header::IF_MATCH)?;
     let if_none_match = single_header(headers, &header::IF_NONE_MATCH)?;
-    match (tag, if_none_match) {
+    match (if_match, if_none_match) {
         (None, None) => Ok(None),
         (Some("*"), None) if current.is_some() => Ok(current),
         (Some("*"), None) => Err(Problem::at(
@@ -69,6 +72,6 @@ fn single_header<'a>(
 }
 
 /// Returns the entity tag of a revision.
-pub(super) fn tag(revision: u64) -> Option<HeaderValue> {
+pub(super) fn etag(revision: u64) -> Option<HeaderValue> {
     HeaderValue::from_str(&format!("\"{revision}\"")).ok()
 }

@@ -89,19 +89,19 @@ pub(crate) async fn live() -> Json<Liveness> {
 
 /// `GET /health/ready`: returns 503 only during startup or if a subsystem has failed.
 pub(crate) async fn ready(State(api): State<Api>, request: Request) -> Response {
-    let health = health(&api, &request);
+    let health = health_for_caller(&api, &request);
     let is_ready = health.started && worst_state(&health) != SubsystemState::Failed;
     probe_response(&health, is_ready)
 }
 
 /// `GET /health/startup`: returns 503 until startup is complete.
 pub(crate) async fn startup(State(api): State<Api>, request: Request) -> Response {
-    let health = health(&api, &request);
+    let health = health_for_caller(&api, &request);
     probe_response(&health, health.started)
 }
 
 /// Returns the node's health. For unauthenticated callers, the addresses of other servers are removed from it.
-fn health(api: &Api, request: &Request) -> NodeHealth {
+fn health_for_caller(api: &Api, request: &Request) -> NodeHealth {
     let mut health = api.backend.health();
     if health.storage.reason.is_empty() && BackupAge::of(api).and_then(BackupAge::overdue).is_some()
     {
@@ -110,13 +110,13 @@ fn health(api: &Api, request: &Request) -> NodeHealth {
     let is_authenticated = request.headers().contains_key(header::AUTHORIZATION)
         && auth::identify(api, request).is_ok();
     if !is_authenticated {
-        for part in [
+        for subsystem in [
             &mut health.raft,
             &mut health.storage,
             &mut health.history,
             &mut health.opamp,
         ] {
-            part.reason = anonymize(&part.reason);
+            subsystem.reason = anonymize(&subsystem.reason);
         }
     }
     health
@@ -135,6 +135,7 @@ fn anonymize(reason: &str) -> String {
         rest = after.find(' ').map_or("", |end| &after[end..]);
     }
     output.push_str(rest);
+    // Every second part was between quotes.
     let parts = output.split('"').enumerate();
     let parts = parts.map(|(at, part)| if at % 2 == 0 { part } else { "\"…\"" });
     parts.collect()
@@ -183,15 +184,15 @@ fn worst_state(health: &NodeHealth) -> SubsystemState {
         &health.opamp,
     ]
     .into_iter()
-    .map(|part| part.state)
+    .map(|subsystem| subsystem.state)
     .max()
     .unwrap_or(SubsystemState::Ok)
 }
 
-fn subsystem_report(part: &SubsystemHealth) -> SubsystemReport {
+fn subsystem_report(subsystem: &SubsystemHealth) -> SubsystemReport {
     SubsystemReport {
-        reason: part.reason.clone(),
-        status: state_name(part.state),
+        reason: subsystem.reason.clone(),
+        status: state_name(subsystem.state),
     }
 }
 

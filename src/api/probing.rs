@@ -69,6 +69,7 @@ fn pattern_keys(expr: &Expr) -> Vec<&Key> {
     }
 }
 
+/// Returns whether the value of `key` is redacted when a viewer reads this agent.
 fn is_redacted(record: &AgentRecord, key: &Key) -> bool {
     let description = &record.description;
     match key {
@@ -80,9 +81,9 @@ fn is_redacted(record: &AgentRecord, key: &Key) -> bool {
                 .labels
                 .iter()
                 .map(|label| (&label.key, &label.value));
-            let assigned = record.server_labels.iter().map(|(key, value)| (key, value));
+            let server_labels = record.server_labels.iter().map(|(key, value)| (key, value));
             reported
-                .chain(assigned)
+                .chain(server_labels)
                 .any(|(key, value)| key == name && redact::labelled(key, value) != *value)
         }
     }

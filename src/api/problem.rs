@@ -108,7 +108,7 @@ codes! {
     GroupNotFound = "group_not_found", NOT_FOUND, false, "no such group";
     /// The history store is unreachable or timed out.
     HistoryUnavailable = "history_unavailable", SERVICE_UNAVAILABLE, true, "history is temporarily unavailable";
-    /// The history query needs Postgres but `postgres.url` is not set, or it combines `at` with a filter.
+    /// The history query combines `at` with a filter, or needs Postgres while `postgres.url` is not set.
     HistoryUnsupported = "history_unsupported", CONFLICT, false, "the history query is not supported";
     /// The node has data that it would lose by joining another cluster.
     HoldsData = "holds_data", CONFLICT, false, "the node is not empty";
@@ -174,7 +174,7 @@ codes! {
     QuorumWouldBeLost = "quorum_would_be_lost", CONFLICT, false, "the change would lose the quorum";
     /// The invitation issued to the calling cluster does not allow this request; `detail` names the restriction.
     RegionForbidden = "region_forbidden", FORBIDDEN, false, "the invitation does not allow this";
-    /// The cluster name is in use, or the cluster already has a different name.
+    /// A region name is already in use, or differs from the name that the invitation or this cluster has.
     RegionNameClash = "region_name_clash", CONFLICT, false, "the names of the clusters clash";
     /// No region or invitation has this name.
     RegionNotFound = "region_not_found", NOT_FOUND, false, "no such region";

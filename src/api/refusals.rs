@@ -16,7 +16,7 @@ const REASONS: [(StatusCode, &str); 5] = [
 ];
 
 /// Registers the counters, so that they are exported as 0 before the first rejection.
-pub(super) fn describe() {
+pub(super) fn register_counters() {
     for (_, reason) in REASONS {
         metrics::counter!(names::ADMIN_REFUSED, "reason" => reason).absolute(0);
     }
@@ -25,7 +25,7 @@ pub(super) fn describe() {
 /// Counts and logs a response if it is a rejection. A 503 is never logged, and is counted only for paths under `/api/`.
 pub(super) fn record(api: &Api, status: StatusCode, path: &str, client: Option<ClientAddr>) {
     let is_api = path.starts_with("/api/");
-    let reason = REASONS.iter().find(|(refused, _)| *refused == status);
+    let reason = REASONS.iter().find(|(known, _)| *known == status);
     let Some((_, reason)) = reason.filter(|(_, reason)| is_api || *reason != "overload") else {
         return;
     };
@@ -33,7 +33,7 @@ pub(super) fn record(api: &Api, status: StatusCode, path: &str, client: Option<C
     if *reason == "overload" {
         return;
     }
-    if let Some(suppressed) = api.refusals.next(api.backend.now().boot_ms) {
+    if let Some(suppressed) = api.refusal_log_limiter.admit(api.backend.now().boot_ms) {
         tracing::warn!(
             reason,
             http.path = path,

@@ -34,9 +34,9 @@ pub(crate) async fn handle(State(api): State<Api>, mut request: Request, next: N
     let method = request.method().clone();
     let path = request.uri().path().to_owned();
     let mut response = check_and_run(&api, request, next).await;
-    let actor = response.extensions_mut().remove::<Caller>();
+    let caller = response.extensions_mut().remove::<Caller>();
     let mut response = render_problem(response, &id);
-    if actor.is_some() {
+    if caller.is_some() {
         response.extensions_mut().insert(Authenticated);
     }
     if let Ok(value) = HeaderValue::from_str(&id) {
@@ -62,7 +62,7 @@ pub(crate) async fn handle(State(api): State<Api>, mut request: Request, next: N
                 duration_ms,
                 request.id = %id,
                 client.address = client.map(|client| client.0.to_string()),
-                actor = actor.as_ref().map(|caller| &*caller.actor),
+                actor = caller.as_ref().map(|caller| &*caller.actor),
                 "request answered"
             )
         };
@@ -85,11 +85,11 @@ async fn check_and_run(api: &Api, request: Request, next: Next) -> Response {
         )
         .into_response();
     }
-    let length = request
+    let uri_bytes = request
         .uri()
         .path_and_query()
         .map_or(0, |part| part.as_str().len());
-    if length > api.settings.limits.uri_bytes {
+    if uri_bytes > api.settings.limits.uri_bytes {
         return Problem::new(
             Code::UriTooLong,
             format_args!(
@@ -118,7 +118,7 @@ impl RequestPermit {
     }
 
     fn acquire(api: &Api) -> Result<OwnedSemaphorePermit, Problem> {
-        let permit = Arc::clone(&api.calls).try_acquire_owned();
+        let permit = Arc::clone(&api.request_permits).try_acquire_owned();
         permit.map_err(|_| {
             let max = api.settings.limits.concurrent_calls;
             let detail = format_args!("the limit of {max} concurrent requests is reached");
@@ -143,7 +143,7 @@ impl RequestPermit {
     }
 }
 
-/// Renders the problem that a handler returned, or creates one for an error status without a body.
+/// Renders the problem that a handler returned, or creates one for an error status without a JSON body.
 fn render_problem(mut response: Response, id: &str) -> Response {
     if let Some(problem) = response.extensions_mut().remove::<Problem>() {
         return copy_allow_header(&response, problem.render(id));
@@ -151,11 +151,11 @@ fn render_problem(mut response: Response, id: &str) -> Response {
     let status = response.status();
     if status.is_client_error() || status.is_server_error() {
         // Health probes return 503 with their own JSON body, which must not be replaced.
-        let has_body = response
+        let has_json_body = response
             .headers()
             .get(header::CONTENT_TYPE)
             .is_some_and(|value| value == "application/json");
-        if !has_body {
+        if !has_json_body {
             let problem = Problem::new(code_of_status(status), status);
             return copy_allow_header(&response, problem.render(id));
         }

@@ -84,7 +84,7 @@ pub(crate) fn routes() -> Vec<Route> {
     ]);
     routes.extend(management_routes());
     routes.extend(rollout_routes());
-    routes.extend(live_routes());
+    routes.extend(live_view_routes());
     routes.extend(snapshot_routes());
     routes.extend(cluster_routes());
     routes.extend(regions::routes());
@@ -171,7 +171,7 @@ fn management_routes() -> Vec<Route> {
 }
 
 /// Returns the routes for counts and events of the whole fleet.
-fn live_routes() -> Vec<Route> {
+fn live_view_routes() -> Vec<Route> {
     let read = |path, handler| Route::new(Method::GET, path, VIEWER, handler);
     vec![
         read("/api/v1/agents/counts", get(agents::counts::counts)),
@@ -348,20 +348,21 @@ pub fn admin(api: Api) -> Router {
 
 /// Builds the routers of the admin listener and of `metrics.listen`. The latter takes over the probes and metrics.
 pub fn admin_and_metrics(api: Api) -> (Router, Router) {
-    let moved = async || Problem::new(Code::NotFound, "this path is served at `metrics.listen`");
+    let not_served_here =
+        async || Problem::new(Code::NotFound, "this path is served at `metrics.listen`");
     let probes = probe_routes();
     let mut routes = routes();
     for route in &mut routes {
         if route.path == "/health/ready" {
-            // The dashboard and `ampora status` know only the admin listener, and they are authenticated.
+            // Keep this probe for authenticated callers: the dashboard and `ampora status` know only this listener.
             route.access = VIEWER;
         } else if probes.iter().any(|probe| probe.path == route.path) {
-            route.handler = get(moved);
+            route.handler = get(not_served_here);
         }
     }
-    let common = middleware::from_fn_with_state(api.clone(), request_layer::handle);
+    let common_layer = middleware::from_fn_with_state(api.clone(), request_layer::handle);
     let metrics = guarded_router(&api, probes)
-        .layer(common)
+        .layer(common_layer)
         .with_state(api.clone());
     (assemble(api, routes), metrics)
 }
@@ -379,7 +380,7 @@ pub(super) fn guarded_router(api: &Api, routes: Vec<Route>) -> Router<Api> {
 fn assemble(api: Api, routes: Vec<Route>) -> Router {
     guarded_router(&api, routes)
         .fallback(not_found)
-        .method_not_allowed_fallback(wrong_method)
+        .method_not_allowed_fallback(method_not_allowed)
         .layer(middleware::from_fn_with_state(
             api.clone(),
             request_layer::handle,
@@ -411,7 +412,9 @@ async fn guard(
         Ok(permit) => {
             request.extensions_mut().insert(caller.clone());
             request.extensions_mut().insert(permit.clone());
-            let response = regions::dispatch(&api, request, next).await.into_response();
+            let response = regions::route_by_region(&api, request, next)
+                .await
+                .into_response();
             drop(permit);
             response
         }
@@ -424,7 +427,8 @@ async fn guard(
 /// Paths that users are likely to try in a browser. They redirect to the API documentation.
 const DOCS_REDIRECTS: [&str; 4] = ["/api", "/api/", "/api/v1", "/api/v1/"];
 
-/// Handles unknown paths. Only authenticated callers learn that a path does not exist.
+/// Handles paths without a route, including the files of the dashboard. Only authenticated callers learn that a path
+/// does not exist.
 async fn not_found(State(api): State<Api>, request: Request) -> Response {
     let path = request.uri().path();
     if request.method() == Method::GET && DOCS_REDIRECTS.contains(&path) {
@@ -445,19 +449,20 @@ async fn not_found(State(api): State<Api>, request: Request) -> Response {
     .into_response()
 }
 
-async fn wrong_method(State(api): State<Api>, request: Request) -> Problem {
+/// Handles unsupported methods. Except on the paths of probes and documentation, the caller is authenticated first.
+async fn method_not_allowed(State(api): State<Api>, request: Request) -> Problem {
     let path = request_layer::matched_path(&request).unwrap_or_else(|| request.uri().path());
-    let mut open = probe_routes().into_iter().chain(docs_routes());
-    if open.any(|route| route.path == path) {
-        return not_allowed(&request);
+    let mut open_routes = probe_routes().into_iter().chain(docs_routes());
+    if open_routes.any(|route| route.path == path) {
+        return wrong_method_problem(&request);
     }
     match auth::identify(&api, &request) {
         Err(problem) => problem,
-        Ok(_) => not_allowed(&request),
+        Ok(_) => wrong_method_problem(&request),
     }
 }
 
-fn not_allowed(request: &Request) -> Problem {
+fn wrong_method_problem(request: &Request) -> Problem {
     Problem::new(
         Code::MethodNotAllowed,
         format_args!(

@@ -30,7 +30,7 @@ async fn app() -> (TestApp, InstanceUid) {
         ("db.password", SECRET),
         ("source", &*format!("http://u:{SECRET}@h/")),
     ];
-    let uid = app.agent(1, &labels);
+    let uid = app.add_agent(1, &labels);
     app.enroll(uid, &[("proxy_password", SECRET)]);
     let labels = json!({"license_key": SECRET, "team": format!("token={SECRET}")});
     let put = app.write(Method::PUT, &format!("/agents/{uid}/labels"));
@@ -53,7 +53,7 @@ async fn app() -> (TestApp, InstanceUid) {
     assert!(put.json(&group).send().await.status.is_success());
     let hash = version["hash"].as_str().unwrap();
     app.report_config(uid, hash, ConfigStatus::Failed, &error);
-    report(&app, uid, &error, &document);
+    report_secret(&app, uid, &error, &document);
     let kinds = [
         EventKind::Description,
         EventKind::Health,
@@ -80,7 +80,7 @@ async fn app() -> (TestApp, InstanceUid) {
 }
 
 /// Reports the secret in the agent's health, configuration and components.
-fn report(app: &TestApp, uid: InstanceUid, error: &str, document: &str) {
+fn report_secret(app: &TestApp, uid: InstanceUid, error: &str, document: &str) {
     let tree = json!({
         "healthy": false, "status": error, "last_error": error, "start_time": null, "status_time": null,
         "components": {}, "attributes": {"api_key": SECRET},
@@ -137,7 +137,7 @@ fn sample_path(app: &TestApp, path: &str, uid: InstanceUid) -> String {
 async fn no_endpoint_returns_a_secret_to_a_viewer() {
     let (app, uid) = app().await;
     let document = openapi::document();
-    let mut checked = 0;
+    let mut checked_count = 0;
     for (path, item) in document["paths"].as_object().unwrap() {
         let operation = &item["get"];
         let is_open = operation["x-open"] == true;
@@ -156,10 +156,10 @@ async fn no_endpoint_returns_a_secret_to_a_viewer() {
             let text = String::from_utf8_lossy(&response.body);
             assert_eq!(response.status, 200, "{path}: {text}");
             assert!(!text.contains(SECRET), "{path}: {text}");
-            checked += 1;
+            checked_count += 1;
         }
     }
-    assert!(checked > 20, "{checked}");
+    assert!(checked_count > 20, "{checked_count}");
 }
 
 #[tokio::test]

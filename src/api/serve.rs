@@ -46,19 +46,19 @@ const ANONYMOUS_REQUESTS_MAX: u32 = 64;
 
 /// Serves `router` on `listener` until `tasks` is stopped.
 pub fn serve(listener: TcpListener, acceptor: ConnectionAcceptor, router: Router, tasks: &Tasks) {
-    refusals::describe();
+    refusals::register_counters();
     let slots = ConnectionSlots::new(acceptor.listener(), CONNECTIONS_MAX);
     let log_accept_error = |error: &std::io::Error| {
         tracing::warn!(%error, "failed to accept an admin connection");
     };
-    let connections = tasks.clone();
+    let connection_tasks = tasks.clone();
     net::accept(listener, tasks, log_accept_error, move |stream, peer| {
         let Some(slot) = slots.take() else {
             return;
         };
         let (acceptor, router) = (acceptor.clone(), router.clone());
-        let tasks = connections.clone();
-        connections.spawn(async move {
+        let tasks = connection_tasks.clone();
+        connection_tasks.spawn(async move {
             let evicted = slot.evicted();
             tokio::select! {
                 () = serve_connection(stream, peer, slot, acceptor, router, &tasks) => {}
@@ -76,7 +76,7 @@ async fn serve_connection(
     router: Router,
     tasks: &Tasks,
 ) {
-    let listener = acceptor.listener();
+    let listener_name = acceptor.listener();
     let handshake = acceptor.establish(stream, peer, |_| true);
     let established = tokio::select! {
         established = tokio::time::timeout(HEADERS_TIMEOUT, handshake) => established,
@@ -89,26 +89,28 @@ async fn serve_connection(
             tracing::debug!(client.address = %peer.ip(), cause, "admin connection handshake failed: {why}");
             return;
         }
-        Err(_) => return count_cut(listener, CutReason::Silent),
+        Err(_) => return count_cut(listener_name, CutReason::Silent),
     };
     let slot = Arc::new(slot);
     let direct_client = established.client;
     let ingress = Ingress {
-        is_tls: !acceptor.is_plain(),
+        is_tls: !acceptor.is_plaintext(),
         is_trusted_proxy: acceptor.is_trusted(direct_client),
     };
-    let anonymous_count = Arc::new(AtomicU32::new(0));
+    let anonymous_streak = Arc::new(AtomicU32::new(0));
     let handler = move |request: Request<Incoming>| {
         let mut request = request.map(Body::new);
-        let client = ClientAddr(acceptor.client(direct_client, request.headers()));
+        let client = ClientAddr(acceptor.client_address(direct_client, request.headers()));
         request.extensions_mut().insert(client);
         request.extensions_mut().insert(ingress);
         let response_future = router.clone().oneshot(request);
-        let (slot, anonymous_count) = (slot.clone(), anonymous_count.clone());
+        let (slot, anonymous_streak) = (slot.clone(), anonymous_streak.clone());
         async move {
             let busy = BusyGuard::new(slot);
             match response_future.await {
-                Ok(response) => busy.extend_for_stream(limit_anonymous(response, &anonymous_count)),
+                Ok(response) => {
+                    busy.extend_for_stream(limit_anonymous_requests(response, &anonymous_streak))
+                }
                 Err(never) => match never {},
             }
         }
@@ -118,7 +120,7 @@ async fn serve_connection(
         head_bytes: HEADER_BYTES_MAX,
         idle_timeout: IDLE_TIMEOUT,
         write_timeout: WRITE_TIMEOUT,
-        listener,
+        listener: listener_name,
     };
     let result = net::serve_http(
         established.stream,
@@ -130,17 +132,17 @@ async fn serve_connection(
     .await;
     if let Err(error) = result {
         if error.is_timeout() {
-            count_cut(listener, CutReason::Silent);
+            count_cut(listener_name, CutReason::Silent);
         }
         tracing::debug!(%error, client.address = %direct_client, "admin connection failed");
     }
 }
 
 /// Adds `Connection: close` after too many consecutive unauthenticated requests.
-fn limit_anonymous(mut response: Response, anonymous_count: &AtomicU32) -> Response {
+fn limit_anonymous_requests(mut response: Response, anonymous_streak: &AtomicU32) -> Response {
     if response.extensions().get::<Authenticated>().is_some() {
-        anonymous_count.store(0, Ordering::Relaxed);
-    } else if anonymous_count.fetch_add(1, Ordering::Relaxed) + 1 >= ANONYMOUS_REQUESTS_MAX {
+        anonymous_streak.store(0, Ordering::Relaxed);
+    } else if anonymous_streak.fetch_add(1, Ordering::Relaxed) + 1 >= ANONYMOUS_REQUESTS_MAX {
         let close = HeaderValue::from_static("close");
         response.headers_mut().insert(CONNECTION, close);
     }
@@ -185,13 +187,13 @@ mod tests {
 
     #[test]
     fn repeated_unauthenticated_requests_close_the_connection() {
-        let anonymous_count = AtomicU32::new(0);
+        let anonymous_streak = AtomicU32::new(0);
         let closes = |is_authenticated: bool| {
             let mut response = Response::new(Body::empty());
             if is_authenticated {
                 response.extensions_mut().insert(Authenticated);
             }
-            limit_anonymous(response, &anonymous_count)
+            limit_anonymous_requests(response, &anonymous_streak)
                 .headers()
                 .contains_key(CONNECTION)
         };

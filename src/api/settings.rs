@@ -12,7 +12,7 @@ pub struct Settings {
     /// `cluster.name`.
     pub cluster_name: Option<Arc<str>>,
     /// `live.coalesce_ms`: the time between two batches of events.
-    pub coalesce: Duration,
+    pub event_batch_interval: Duration,
     /// Whether `opamp.auth` is `token`, in which case agents enroll and get labels from their tokens.
     pub agents_enroll: bool,
     /// `dispatch.ownership_ttl_seconds`.
@@ -45,7 +45,7 @@ impl Default for Settings {
     fn default() -> Settings {
         Settings {
             cluster_name: None,
-            coalesce: Duration::from_millis(250),
+            event_batch_interval: Duration::from_millis(250),
             agents_enroll: false,
             ownership_ttl_ms: 10_000,
             backup_age_max: None,
@@ -71,7 +71,7 @@ pub struct Limits {
     /// Maximum size of path and query. A 4 KiB selector can triple when it is percent-encoded, but
     /// proxies rarely accept more than 8 KiB.
     pub uri_bytes: usize,
-    /// Maximum number of concurrent API requests; others fail with `overloaded`. Each may hold a
+    /// Maximum number of concurrent API requests; others fail with `overloaded`. Each request may hold a
     /// body in memory.
     pub concurrent_calls: usize,
     /// Maximum number of open event streams.
@@ -80,8 +80,8 @@ pub struct Limits {
     pub event_bytes: usize,
     /// Timeout for receiving a request body.
     pub body_timeout: Duration,
-    /// Maximum number of retained snapshots; the oldest is evicted. Each one pins the old versions
-    /// of changed records in memory.
+    /// Maximum number of retained snapshots; the oldest is evicted. A snapshot keeps its copy of a
+    /// record in memory even after the record has changed.
     pub snapshots: usize,
     /// The time for which a snapshot is retained.
     pub snapshot_lifetime: Duration,

@@ -1,4 +1,4 @@
-//! Test support: the real router over an in-memory fleet that applies proposals directly.
+//! Test support: the real router, with an in-memory backend that applies proposals directly to a fleet.
 
 mod cluster;
 mod enroll;
@@ -83,7 +83,7 @@ impl MemoryState {
         };
         let applied = self.fleet.apply(self.index, &entry);
         for journal in &self.journals {
-            journal.note(self.index, &applied.effects);
+            journal.record(self.index, &applied.effects);
         }
         for (key, value) in applied.puts {
             match value {
@@ -148,8 +148,8 @@ impl Backend for MemoryBackend {
     }
 
     fn read_barrier(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
-        let failed = self.state.lock().injected_error.clone();
-        Box::pin(std::future::ready(failed.map_or(Ok(()), Err)))
+        let error = self.state.lock().injected_error.clone();
+        Box::pin(std::future::ready(error.map_or(Ok(()), Err)))
     }
 
     fn read_body(&self, hash: ConfigHash) -> BoxFuture<'_, io::Result<Option<Vec<u8>>>> {
@@ -173,12 +173,12 @@ impl Backend for MemoryBackend {
         numbers: RangeInclusive<u64>,
     ) -> BoxFuture<'_, Vec<io::Result<Option<Arc<AuditRecord>>>>> {
         let state = self.state.lock();
-        let read = numbers.map(|seq| match state.stored_rows.get(&RowKey::Audit(seq)) {
+        let records = numbers.map(|seq| match state.stored_rows.get(&RowKey::Audit(seq)) {
             Some(Row::Audit(record)) => Ok(Some(Arc::clone(record))),
             Some(_) => Err(io::Error::other("unexpected row type")),
             None => Ok(None),
         });
-        Box::pin(std::future::ready(read.collect()))
+        Box::pin(std::future::ready(records.collect()))
     }
 
     fn row(&self, key: &RowKey) -> io::Result<Option<Row>> {
@@ -305,12 +305,12 @@ impl TestApp {
             ("operator", Role::Operator),
             ("admin", Role::Admin),
         ] {
-            app.token(name, role, None);
+            app.add_token(name, role, None);
         }
         app
     }
 
-    pub(crate) fn token(&self, name: &str, role: Role, expires_at_ms: Option<u64>) {
+    pub(crate) fn add_token(&self, name: &str, role: Role, expires_at_ms: Option<u64>) {
         self.apply(Proposal::PutToken {
             token: Token {
                 id: Arc::from(name),
@@ -356,7 +356,7 @@ impl TestApp {
     }
 
     /// Adds a connected agent with labels, using `number` as its UID.
-    pub(crate) fn agent(&self, number: u128, labels: &[(&str, &str)]) -> InstanceUid {
+    pub(crate) fn add_agent(&self, number: u128, labels: &[(&str, &str)]) -> InstanceUid {
         let uid = InstanceUid::from_u128(number);
         let granted = self.batch(SessionOp::Claim {
             uid,
@@ -441,7 +441,7 @@ impl TestApp {
         self.memory.state.lock().presence.insert(uid, presence);
     }
 
-    /// Stores a reported body and returns its hash.
+    /// Stores files as if an agent had reported them, and returns the hash of their body.
     pub(crate) fn store_files(&self, files: &[(&str, &str)]) -> BodyHash {
         let files: Vec<ReportedFile> = files
             .iter()
@@ -488,7 +488,7 @@ impl TestApp {
     }
 
     /// Uploads a YAML configuration version and returns the response body.
-    pub(crate) async fn version(&self, name: &str, body: &str) -> Value {
+    pub(crate) async fn upload_version(&self, name: &str, body: &str) -> Value {
         let response = self
             .write(Method::POST, &format!("/configurations/{name}/versions"))
             .raw("text/yaml", body.to_owned())

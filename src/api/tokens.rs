@@ -1,4 +1,4 @@
-//! `/tokens`: manages API tokens. A secret is returned only on creation; the fleet stores its hash.
+//! `/tokens`: manages API tokens. The secret of a token is returned only on creation; only its hash is stored.
 
 use std::sync::Arc;
 
@@ -116,24 +116,27 @@ pub(crate) async fn list(
     QueryParams(query): QueryParams<TokenListQuery>,
 ) -> Result<Json<TokenList>, Problem> {
     let page = PageRequest::new(ListKind::Tokens, query.limit.as_deref(), &[])?;
-    let after = after(&page, query.r#continue.as_deref())?;
+    let after = decode_after_id(&page, query.r#continue.as_deref())?;
     let view = api.backend.view();
     let now = api.backend.now();
     let tokens = view.fleet.tokens_after(after.as_deref());
-    let (items, next) = take(tokens, &page, |token| token.id.as_bytes());
+    let (items, continue_token) = take(tokens, &page, |token| token.id.as_bytes());
     let items = items
         .into_iter()
         .map(|token| to_body(&view, now, token))
         .collect();
     Ok(Json(TokenList {
         applied_index: view.applied_index,
-        r#continue: next,
+        r#continue: continue_token,
         items,
     }))
 }
 
 /// Decodes a continuation token into the ID after which the page starts.
-pub(crate) fn after(page: &PageRequest, token: Option<&str>) -> Result<Option<String>, Problem> {
+pub(crate) fn decode_after_id(
+    page: &PageRequest,
+    token: Option<&str>,
+) -> Result<Option<String>, Problem> {
     page.after(token)?
         .map(|key| String::from_utf8(key).map_err(|_| page.invalid_token()))
         .transpose()
@@ -147,14 +150,14 @@ pub(crate) async fn create(
     let form: NewToken = write.json()?;
     let now = api.backend.now();
     let expiry = TokenExpiry::of(form.ttl_seconds, &api.backend.view(), now)?;
-    let (text, id) = generate_secret(&api);
+    let (secret, id) = generate_secret(&api);
     let token = Token {
         id: id.clone(),
         name: validate_token_name(&form.name)?,
         role: parse_role(&form.role)?,
-        hash: secrets::hash(&text),
+        hash: secrets::hash(&secret),
         created_ms: now.wall_ms,
-        expires_at_ms: expiry.at_ms,
+        expires_at_ms: expiry.deadline_ms,
     };
     let proposal = Proposal::CreateToken {
         token,
@@ -167,7 +170,7 @@ pub(crate) async fn create(
     let mut body = to_body(&api.backend.view(), now, &created);
     // A replayed request returns the original token, whose secret is not stored.
     if created.id == id {
-        body.token = Some(text);
+        body.token = Some(secret);
     }
     Ok((StatusCode::CREATED, Json(body)).into_response())
 }
@@ -195,9 +198,11 @@ pub(super) fn generate_secret(api: &Api) -> (String, Arc<str>) {
     (secrets::text(random), id[..16].into())
 }
 
-/// The expiry of a token. `at_ms` is in deadline time and is enforced; `wall_ms` is in wall time and is only displayed.
+/// The expiry of a token. Both fields are `None` if the token does not expire.
 pub(super) struct TokenExpiry {
-    pub(super) at_ms: Option<u64>,
+    /// The expiry that is enforced. It is in *deadline time*: the replicated time plus the periods without a leader.
+    pub(super) deadline_ms: Option<u64>,
+    /// The expiry that is displayed, in wall time.
     pub(super) wall_ms: Option<u64>,
 }
 
@@ -214,7 +219,7 @@ impl TokenExpiry {
     ) -> Result<TokenExpiry, Problem> {
         let Some(seconds) = ttl_seconds else {
             return Ok(TokenExpiry {
-                at_ms: None,
+                deadline_ms: None,
                 wall_ms: None,
             });
         };
@@ -226,7 +231,7 @@ impl TokenExpiry {
             ));
         }
         Ok(TokenExpiry {
-            at_ms: Some(view.fleet.deadline_ms(now.fleet_ms) + seconds * 1_000),
+            deadline_ms: Some(view.fleet.deadline_ms(now.fleet_ms) + seconds * 1_000),
             wall_ms: Some(now.wall_ms + seconds * 1_000),
         })
     }
@@ -267,7 +272,7 @@ pub(super) fn parse_role(text: &str) -> Result<Role, Problem> {
 }
 
 fn to_body(view: &View, now: Now, token: &Token) -> TokenBody {
-    let note = view.fleet.token_note(&token.id);
+    let metadata = view.fleet.token_note(&token.id);
     let expired = token
         .expires_at_ms
         .is_some_and(|at| at <= view.fleet.deadline_ms(now.fleet_ms));
@@ -276,9 +281,11 @@ fn to_body(view: &View, now: Now, token: &Token) -> TokenBody {
     TokenBody {
         browser_sessions: sessions.map_or(0, |stored| stored.active(now_ms).count()),
         created_at: rfc3339(token.created_ms),
-        created_by: note.map(|note| note.created_by.clone()),
+        created_by: metadata.map(|metadata| metadata.created_by.clone()),
         expired,
-        expires_at: note.and_then(|note| note.expires_wall_ms).map(rfc3339),
+        expires_at: metadata
+            .and_then(|metadata| metadata.expires_wall_ms)
+            .map(rfc3339),
         id: token.id.clone(),
         name: token.name.clone(),
         role: role_name(token.role),

@@ -39,14 +39,14 @@ pub fn command() -> clap::Command {
     let names: Vec<String> = subcommand_names(&root);
     for name in names {
         root = root.mut_subcommand(name, |command| {
-            let is_client = command.get_arguments().any(|arg| arg.get_id() == "url");
-            let crosses_regions = REGION_COMMANDS.contains(&command.get_name());
+            let is_client_command = command.get_arguments().any(|arg| arg.get_id() == "url");
+            let accepts_region = REGION_COMMANDS.contains(&command.get_name());
             let command = command.mut_args(|arg| match arg.get_id().as_str() {
-                "region" => arg.hide(!crosses_regions),
+                "region" => arg.hide(!accepts_region),
                 _ => arg,
             });
             // `backup restore` needs the connection options to choose the data directory, so they stay visible.
-            if is_client && command.get_name() != "backup" {
+            if is_client_command && command.get_name() != "backup" {
                 hide_connection_options(command)
             } else {
                 command
@@ -82,7 +82,7 @@ fn hide_connection_options(command: clap::Command) -> clap::Command {
 /// The commands that take `--region`.
 const REGION_COMMANDS: [&str; 4] = ["status", "agents", "groups", "rollouts"];
 
-/// The options that choose a node.
+/// The clap ids of the options that select a node and authenticate to it.
 const CONNECTION_OPTIONS: [&str; 7] = [
     "url",
     "token",
@@ -163,12 +163,12 @@ pub struct SourceArgs {
 }
 
 impl SourceArgs {
-    /// Fills unset options from those given before the subcommand.
+    /// Fills unset options from `leading`, the options given before the subcommand.
     pub(super) fn or(self, leading: Self) -> Self {
         Self {
             config: self.config.or(leading.config),
             data_dir: self.data_dir.or(leading.data_dir),
-            // Options given after the subcommand also appear in `leading`.
+            // clap copies options given after the subcommand into `leading`, so avoid listing them twice.
             set: if self.set.starts_with(&leading.set) {
                 self.set
             } else {
@@ -190,7 +190,7 @@ pub struct ConnectionArgs {
 }
 
 impl ConnectionArgs {
-    /// Fills unset options from those given before the subcommand.
+    /// Fills unset options from `leading`, the options given before the subcommand.
     pub(super) fn or(self, leading: Self) -> Self {
         Self {
             client: self.client.or(leading.client),

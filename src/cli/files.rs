@@ -22,7 +22,7 @@ pub(super) fn raise_open_file_limit(connections: u32) -> Option<u64> {
         limit.current.unwrap_or(u64::MAX),
         limit.maximum.unwrap_or(u64::MAX),
     );
-    let raised = if current >= required {
+    let final_limit = if current >= required {
         current
     } else {
         let target = required.min(hard_limit);
@@ -36,5 +36,10 @@ pub(super) fn raise_open_file_limit(connections: u32) -> Option<u64> {
             current
         }
     };
-    (raised < required).then(|| raised.saturating_sub(RESERVED_FILES).max(raised / 2))
+    // Under a very low limit, reserve at most half of the descriptors.
+    (final_limit < required).then(|| {
+        final_limit
+            .saturating_sub(RESERVED_FILES)
+            .max(final_limit / 2)
+    })
 }

@@ -20,16 +20,16 @@ pub(super) fn migrate(sources: &Sources) -> Result<(), CliError> {
         .enable_all()
         .build()
         .map_err(CliError::Runtime)?;
-    let migrated = runtime
+    let migration = runtime
         .block_on(async { Postgres::new(&options)?.migrate().await })
         .map_err(|error| CliError::Migrate(error.reason()))?;
-    if migrated.from == migrated.to {
+    if migration.from == migration.to {
         print(&format!(
             "the schema is at version {} already\n",
-            migrated.to
+            migration.to
         ))
     } else {
-        let (from, to) = (migrated.from, migrated.to);
+        let (from, to) = (migration.from, migration.to);
         print(&format!(
             "migrated the schema from version {from} to {to}\n"
         ))

@@ -113,10 +113,11 @@ impl CliError {
 /// # Errors
 /// Fails if the command fails. The process should then exit with [`CliError::exit_code`].
 pub fn run(cli: Cli, process: &ProcessContext) -> Result<(), CliError> {
+    // The options given before the subcommand.
     let leading_args = cli.connection;
     match cli.command {
         Command::Serve(source_args) => {
-            let source_args = source_args.or(reject_client_args(leading_args)?);
+            let source_args = source_args.or(source_args_only(leading_args)?);
             serve::serve(
                 sources(source_args, process),
                 process.stderr,
@@ -128,13 +129,13 @@ pub fn run(cli: Cli, process: &ProcessContext) -> Result<(), CliError> {
         )),
         Command::Demo(args) => client::demo(args, process),
         Command::Migrate(source_args) => {
-            let source_args = source_args.or(reject_client_args(leading_args)?);
+            let source_args = source_args.or(source_args_only(leading_args)?);
             migrate::migrate(&sources(source_args, process))
         }
         Command::Check(CheckCommand::Config(source_args)) => {
-            let source_args = source_args.or(reject_client_args(leading_args)?);
+            let source_args = source_args.or(source_args_only(leading_args)?);
             let loaded = config::load(&sources(source_args, process))?;
-            print(&format_loaded(&loaded))
+            print(&format_loaded_config(&loaded))
         }
         Command::Check(CheckCommand::Collector(args)) => {
             client::check_collector(args, leading_args, process)
@@ -155,15 +156,16 @@ pub fn run(cli: Cli, process: &ProcessContext) -> Result<(), CliError> {
             print_bytes(&page)
         }
         Command::Simulate(SimulateCommand::Agents(args)) => {
-            reject_client_args(leading_args)?;
+            source_args_only(leading_args)?;
             simulate::agents(args)
         }
         Command::Client(command) => client::run(command, leading_args, process),
     }
 }
 
-/// Rejects client options given before a subcommand that does not connect to a node.
-fn reject_client_args(leading_args: ConnectionArgs) -> Result<SourceArgs, CliError> {
+/// Returns the options that locate the configuration, for a subcommand that does not connect to a node. Fails if
+/// `leading_args` also contains client options such as `--url`.
+fn source_args_only(leading_args: ConnectionArgs) -> Result<SourceArgs, CliError> {
     if leading_args.client == ClientArgs::default() {
         Ok(leading_args.source)
     } else {
@@ -185,16 +187,16 @@ pub fn sources(source_args: SourceArgs, process: &ProcessContext) -> Sources {
     }
 }
 
-/// Formats the effective configuration, preceded by its file name and warnings as comments.
-fn format_loaded(loaded: &Loaded) -> String {
+/// Formats the node's loaded configuration, preceded by its file name and warnings as comments.
+fn format_loaded_config(loaded: &Loaded) -> String {
     let mut text = match &loaded.file {
         Some(path) => format!("# read from {}\n", path.display()),
         None => "# no file was read\n".to_owned(),
     };
-    for note in &loaded.notes {
-        text.push_str(&format!("# note: {}\n", note.replace('\n', " ")));
+    for warning in &loaded.warnings {
+        text.push_str(&format!("# note: {}\n", warning.replace('\n', " ")));
     }
-    text.push_str(&config::effective(&loaded.config));
+    text.push_str(&config::format_yaml(&loaded.config));
     text
 }
 

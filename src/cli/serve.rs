@@ -26,10 +26,10 @@ pub(super) fn serve(
     let mut loaded = config::load(&sources)?;
     let startup_config = loaded.config.clone();
     let logs = Logs::start(&loaded.config.log, stderr)?;
-    for note in &loaded.notes {
+    for note in &loaded.warnings {
         tracing::warn!("configuration: {note}");
     }
-    limit_connections(&mut loaded.config.opamp.max_connections);
+    fit_connection_limit(&mut loaded.config.opamp.max_connections);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
@@ -47,14 +47,16 @@ pub(super) fn serve(
     }
 }
 
-/// Lowers the connection limit to fit the open-file limit, so that excess agents are told to retry.
-/// Warns only if the connection limit differs from the default or becomes very low.
-fn limit_connections(connections: &mut u32) {
-    let configured = *connections;
+/// Raises the open-file limit to fit `max_connections`, or lowers `max_connections` if that fails.
+///
+/// Excess agents are then told to retry before the process runs out of file descriptors. Lowering the value causes a
+/// warning only if the configured value is not the default, or the new value is very low.
+fn fit_connection_limit(max_connections: &mut u32) {
+    let configured = *max_connections;
     let Some(possible) = files::raise_open_file_limit(configured) else {
         return;
     };
-    *connections = u32::try_from(possible).unwrap_or(configured).max(1);
+    *max_connections = u32::try_from(possible).unwrap_or(configured).max(1);
     let text = "the system allows this process fewer open files than `opamp.max_connections` needs; raise the limit \
                 with `ulimit -n`, or LimitNOFILE in a systemd unit";
     if configured == Config::default().opamp.max_connections && possible >= LOW_CONNECTION_LIMIT {

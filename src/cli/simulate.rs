@@ -57,7 +57,7 @@ pub struct SimulateAgents {
     #[arg(long)]
     pub resume: bool,
     /// Label that each agent reports, such as env=dev; {#} becomes the agent's number; may be repeated
-    #[arg(long, value_name = "KEY=VALUE", value_parser = label)]
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_label)]
     pub label: Vec<(String, String)>,
     /// Random seed; the same seed produces the same agents
     #[arg(long, default_value_t = 1)]
@@ -67,7 +67,7 @@ pub struct SimulateAgents {
     pub seconds: Option<u64>,
 }
 
-fn label(text: &str) -> Result<(String, String), String> {
+fn parse_label(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
         Some(_) | None => Err("expected KEY=VALUE".to_owned()),
@@ -90,11 +90,11 @@ pub(super) fn agents(args: SimulateAgents) -> Result<(), CliError> {
         let mut fleet = SimulatedFleet::start_with_trust(plan, &trust)
             .await
             .map_err(CliError::Simulate)?;
-        let interrupted = tokio::select! {
+        let signal_result = tokio::select! {
             () = fleet.run(Some(duration.unwrap_or(Duration::MAX)), &progress) => Ok(()),
-            interrupted = tokio::signal::ctrl_c() => interrupted,
+            result = tokio::signal::ctrl_c() => result,
         };
-        interrupted.map_err(CliError::Simulate)?;
+        signal_result.map_err(CliError::Simulate)?;
         Ok::<_, CliError>(fleet.stop().await)
     })?;
     let text = serde_json::to_string_pretty(&summary)
@@ -118,12 +118,12 @@ fn build_plan(args: SimulateAgents) -> SimulationPlan {
     }
 }
 
-/// Shows a progress bar if standard error is a terminal.
+/// Returns a callback that updates a progress bar, if standard error is a terminal.
 fn progress_callback(plan: &SimulationPlan) -> ProgressCallback {
     if !std::io::stderr().is_terminal() {
         return Box::new(|_| {});
     }
-    let bar = ProgressBar::new(u64::try_from(plan.sockets()).unwrap_or(u64::MAX));
+    let bar = ProgressBar::new(u64::try_from(plan.socket_count()).unwrap_or(u64::MAX));
     let style = ProgressStyle::with_template("{bar:30} {pos}/{len} sockets  {msg}");
     bar.set_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
     Box::new(move |summary: &SimulationSummary| {

@@ -101,10 +101,10 @@ fn check_config_output_includes_notes_and_can_be_loaded() {
         ..Sources::default()
     })
     .expect("the settings should be valid");
-    let text = format_loaded(&loaded);
+    let text = format_loaded_config(&loaded);
     assert!(
         text.contains(
-            "# note: --set opamp.heartbeat_interval_seconds: `opamp.heartbeat_interval_seconds` takes effect with a later version\n"
+            "# note: --set opamp.heartbeat_interval_seconds: `opamp.heartbeat_interval_seconds` is not supported yet and is ignored\n"
         ),
         "{text}"
     );

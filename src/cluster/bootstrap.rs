@@ -41,18 +41,18 @@ pub enum BootstrapError {
 pub struct Bootstrap {
     /// The node's identity.
     pub identity: NodeIdentity,
-    /// Whether a node with an empty log founds a cluster or joins one.
-    pub begin: BootstrapMode,
+    /// Whether a node with an empty log founds a cluster, joins one, or rebuilds its state from the other members.
+    pub mode: BootstrapMode,
 }
 
 impl Bootstrap {
     fn new(identity: NodeIdentity, config: &Config) -> Self {
-        let begin = match identity.cluster {
+        let mode = match identity.cluster {
             Some(_) if rebuild::is_unfinished(&config.node.data_dir) => BootstrapMode::Rebuild,
             Some(_) => BootstrapMode::Join,
             None => BootstrapMode::Create,
         };
-        Self { identity, begin }
+        Self { identity, mode }
     }
 }
 
@@ -69,6 +69,7 @@ pub async fn resolve_identity(
 ) -> Result<Bootstrap, BootstrapError> {
     if let Some(identity) = stored {
         let addresses = peering.addresses();
+        // Open the peer listener if this node knows members of its cluster or is a seed.
         if !addresses.is_empty() || peering.shared_key().is_some() {
             let peer_address = addresses.iter().find(|(node, _)| **node != identity.node);
             let peer_address = peer_address.map(|(_, address)| &**address);
@@ -99,8 +100,8 @@ async fn join_cluster(
     peer_service: &Arc<impl PeerHandler>,
 ) -> Result<Option<(JoinAccepted, JoiningNode)>, BootstrapError> {
     if let Some(shared_key) = peering.shared_key() {
-        let address = peering.open(None, None, peer_service).await?;
-        let joining_node = describe_joining_node(config, peering, address);
+        let own_address = peering.open(None, None, peer_service).await?;
+        let joining_node = describe_joining_node(config, peering, own_address);
         let joined = seeds::find_cluster(&config.cluster.seeds, shared_key, &joining_node).await?;
         return Ok(joined.map(|joined| (joined, joining_node)));
     }
@@ -109,8 +110,8 @@ async fn join_cluster(
     };
     let (token, first_address) = read_token(join_by, config.cluster.join_token_file.as_deref())?;
     let peer_address = first_address.or_else(|| token.addresses.first().map(|address| &**address));
-    let address = peering.open(None, peer_address, peer_service).await?;
-    let joining_node = describe_joining_node(config, peering, address);
+    let own_address = peering.open(None, peer_address, peer_service).await?;
+    let joining_node = describe_joining_node(config, peering, own_address);
     let joined = request_join(&token, first_address, &joining_node, JOIN_TIMEOUT).await?;
     Ok(Some((joined, joining_node)))
 }
@@ -121,7 +122,7 @@ fn describe_joining_node(config: &Config, peering: &Peering, address: Arc<str>) 
         key: peering.key.clone(),
         address,
         name: node_name(config),
-        wanted: config.node.id.map(NodeId),
+        requested_id: config.node.id.map(NodeId),
     }
 }
 
@@ -132,7 +133,7 @@ fn store_membership(
     joining_node: &JoiningNode,
     peering: &Peering,
 ) -> Result<NodeIdentity, IdentityError> {
-    peering.set_peers(endpoints(joined, joining_node));
+    peering.set_peers(member_endpoints(joined, joining_node));
     let identity = NodeIdentity {
         node: joined.node,
         cluster: Some(joined.cluster_id),
@@ -142,7 +143,7 @@ fn store_membership(
 }
 
 /// Returns the address book entries of all members, including the new node.
-pub(super) fn endpoints(
+pub(super) fn member_endpoints(
     joined: &JoinAccepted,
     joining_node: &JoiningNode,
 ) -> BTreeMap<NodeId, PeerEndpoint> {

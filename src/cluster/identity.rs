@@ -30,7 +30,7 @@ struct StoredIdentity {
 pub struct NodeIdentity {
     /// The node ID.
     pub node: NodeId,
-    /// The ID (lineage) of the node's cluster, once it is known.
+    /// The ID of the node's cluster, once it is known. This ID is also called the lineage.
     pub cluster: Option<u128>,
 }
 
@@ -50,8 +50,8 @@ pub struct RunningNode {
     /// The bound address of the metrics listener, if `metrics.listen` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics_address: Option<SocketAddr>,
-    /// The certificate file of the admin listener, if it uses TLS. Local clients pin that
-    /// certificate.
+    /// The certificate file of the admin listener, if it uses TLS. Clients on this machine trust
+    /// exactly that certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admin_certificate: Option<PathBuf>,
 }
@@ -82,8 +82,11 @@ impl NodeIdentity {
     /// Reads the identity, or returns `None` for a new data directory.
     ///
     /// # Errors
-    /// Fails if the file is unreadable or damaged, or its node ID differs from `configured`.
-    pub fn read(data_dir: &Path, configured: Option<u64>) -> Result<Option<Self>, IdentityError> {
+    /// Fails if the file is unreadable or damaged, or its node ID differs from `configured_id`.
+    pub fn read(
+        data_dir: &Path,
+        configured_id: Option<u64>,
+    ) -> Result<Option<Self>, IdentityError> {
         let bytes = match std::fs::read(data_dir.join(IDENTITY_FILE)) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -92,7 +95,7 @@ impl NodeIdentity {
         let stored: StoredIdentity =
             serde_json::from_slice(&bytes).map_err(IdentityError::Damaged)?;
         let id = stored.node_id;
-        if let Some(configured) = configured.filter(|configured| *configured != id) {
+        if let Some(configured) = configured_id.filter(|configured| *configured != id) {
             return Err(IdentityError::NodeIdMismatch {
                 configured,
                 stored: id,
@@ -122,14 +125,14 @@ impl NodeIdentity {
             cluster_id: self.cluster.map(|cluster| format!("{cluster:032x}")),
         };
         let bytes = serde_json::to_vec(&stored).map_err(io::Error::from)?;
-        Ok(replace(&data_dir.join(IDENTITY_FILE), &bytes)?)
+        Ok(replace_file(&data_dir.join(IDENTITY_FILE), &bytes)?)
     }
 
     /// Returns the identity of a node that is about to found a cluster. The ID defaults to 1.
     #[must_use]
-    pub fn founder(configured: Option<u64>) -> Self {
+    pub fn founder(configured_id: Option<u64>) -> Self {
         Self {
-            node: NodeId(configured.unwrap_or(FOUNDER_ID)),
+            node: NodeId(configured_id.unwrap_or(FOUNDER_ID)),
             cluster: None,
         }
     }
@@ -142,7 +145,7 @@ impl RunningNode {
     /// Fails if the file cannot be written.
     pub fn write(&self, data_dir: &Path) -> io::Result<()> {
         let bytes = serde_json::to_vec_pretty(self).map_err(io::Error::from)?;
-        replace(&data_dir.join(RUNNING_FILE), &bytes)
+        replace_file(&data_dir.join(RUNNING_FILE), &bytes)
     }
 
     /// Removes `node.json`, so that clients do not read stale addresses.
@@ -158,7 +161,7 @@ impl RunningNode {
 }
 
 /// Replaces a file atomically and durably.
-pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("json.new");
     let mut file = std::fs::File::create(&temporary)?;
     file.write_all(bytes)?;

@@ -15,14 +15,14 @@ use crate::cluster::peer::{
     hello_at, join,
 };
 
-/// The timeout per member, long enough for an election and a commit.
+/// The time limit for a request to one member. It is long enough for an election and a commit.
 pub(super) const MEMBER_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The initial backoff, which gives a new token time to replicate to the members. The backoff doubles with each
-/// attempt.
+/// The delay before the first retry, which gives a new token time to replicate to the members. The delay doubles with
+/// each attempt.
 const BACKOFF_INITIAL: Duration = Duration::from_secs(1);
 
-/// The maximum backoff.
+/// The maximum delay between two attempts.
 const BACKOFF_MAX: Duration = Duration::from_secs(8);
 
 /// The maximum size of a token file in bytes.
@@ -97,13 +97,13 @@ pub struct JoiningNode {
     /// The display name.
     pub name: Arc<str>,
     /// The configured node ID, if any.
-    pub wanted: Option<NodeId>,
+    pub requested_id: Option<NodeId>,
 }
 
 /// Requests to join the cluster, trying `first_address` before the addresses in the token.
 ///
-/// Temporary failures are retried for `retry_for`. If the token is unknown, the request is retried once, because the
-/// token may not have replicated to all members yet.
+/// Temporary failures are retried until `retry_for` has elapsed. If the token is unknown, the request is retried once,
+/// because the token may not have replicated to all members yet.
 ///
 /// # Errors
 /// Fails if no member is reachable or the cluster refuses.
@@ -274,6 +274,6 @@ pub(super) fn join_request(joining_node: &JoiningNode) -> JoinRequest {
         name: joining_node.name.clone(),
         version: env!("CARGO_PKG_VERSION").into(),
         level: FEATURE_LEVEL,
-        wanted: joining_node.wanted,
+        wanted: joining_node.requested_id,
     }
 }

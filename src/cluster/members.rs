@@ -32,7 +32,7 @@ const ROLE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 #[derive(Debug, Default)]
 struct MembershipTracker {
     /// The voters at the previous check.
-    voters: BTreeSet<NodeId>,
+    previous_voters: BTreeSet<NodeId>,
     /// The demoted nodes. Used only at feature levels below `MEMBERS_LEVEL`, where the replicated state cannot store
     /// demotions. This set is lost when the leader changes.
     demoted: BTreeSet<NodeId>,
@@ -41,23 +41,25 @@ struct MembershipTracker {
 }
 
 impl MembershipTracker {
+    /// Records the voters that became learners since the previous check, and drops nodes that are no longer learners.
     fn observe(&mut self, status: &RaftStatus) {
         let learners = status.learners.iter().copied();
-        let former_voters: Vec<NodeId> =
-            learners.filter(|node| self.voters.contains(node)).collect();
+        let former_voters: Vec<NodeId> = learners
+            .filter(|node| self.previous_voters.contains(node))
+            .collect();
         self.demoted.extend(former_voters);
         self.demoted.retain(|node| status.learners.contains(node));
         self.leaving_checks
             .retain(|node, _| status.learners.contains(node));
-        self.voters = status.voters.iter().copied().collect();
+        self.previous_voters = status.voters.iter().copied().collect();
     }
 
     /// Counts one check for a removed node. Returns whether the node has had enough time to learn of its removal.
     fn count_leaving_check(&mut self, node: NodeId, lag: Option<u64>) -> bool {
         let checks = self.leaving_checks.entry(node).or_default();
         *checks += 1;
-        let caught_up = lag == Some(0) && *checks >= LEAVING_CHECKS_MIN;
-        caught_up || *checks >= LEAVING_CHECKS_MAX
+        let has_caught_up = lag == Some(0) && *checks >= LEAVING_CHECKS_MIN;
+        has_caught_up || *checks >= LEAVING_CHECKS_MAX
     }
 }
 
@@ -89,26 +91,27 @@ pub fn voters(status: &RaftStatus, fleet: &Fleet) -> Voters {
 
 /// Applies planned membership changes whenever this node is the leader. Runs until `stop` is cancelled.
 pub async fn drive(consensus: Consensus, voters_max: u32, stop: CancellationToken) {
-    let mut tick = tokio::time::interval(CHECK_INTERVAL);
-    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut interval = tokio::time::interval(CHECK_INTERVAL);
+    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut tracker = MembershipTracker::default();
     loop {
         tokio::select! {
-            _ = tick.tick() => {}
+            _ = interval.tick() => {}
             () = stop.cancelled() => return,
         }
-        let (status, basis) = consensus.observe();
+        let (status, basis) = consensus.status_and_basis();
+        // `basis` identifies the term and the membership. Only the leader has one.
         let Some(basis) = basis.filter(|_| status.quorum) else {
             tracker = MembershipTracker::default();
             continue;
         };
         tracker.observe(&status);
         let view = consensus.view();
-        let members = membership_view(&status, &view.fleet, &tracker, voters_max);
-        let Some(step) = plan::next_change(&members) else {
+        let membership = membership_view(&status, &view.fleet, &tracker, voters_max);
+        let Some(change) = plan::next_change(&membership) else {
             continue;
         };
-        let step = match step {
+        let step = match change {
             MembershipChange::AddLearner(node) => MemberStep::AddLearner {
                 node,
                 address: view
@@ -119,7 +122,7 @@ pub async fn drive(consensus: Consensus, voters_max: u32, stop: CancellationToke
             },
             MembershipChange::SetVoters(voters) => MemberStep::SetVoters(voters),
             MembershipChange::Remove(node)
-                if tracker.count_leaving_check(node, members.lag.get(&node).copied()) =>
+                if tracker.count_leaving_check(node, membership.lag.get(&node).copied()) =>
             {
                 MemberStep::Remove(node)
             }

@@ -19,6 +19,7 @@ pub fn of_node(node: NodeId) -> Origin {
 /// operation.
 pub fn of_node_idempotent(node: NodeId, nonce: [u8; 16]) -> Origin {
     let key = format!("node:{node}:{}", hex::encode(nonce)).into();
+    // There is no HTTP request to hash, so the key alone identifies the operation.
     let digest = [0; 32];
     Origin {
         idempotency: Some(Idempotency { key, digest }),

@@ -1,5 +1,5 @@
 //! Manages this node's key, its listener for other nodes, and its address book. The address book mirrors the peer
-//! records in the fleet (the cluster's replicated state).
+//! records in the fleet, which is the cluster's replicated state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -69,7 +69,9 @@ pub struct Peering {
     /// The address book as it was when this process started.
     initial_endpoints: BTreeMap<NodeId, PeerEndpoint>,
     trust: TrustedKeys,
+    /// The value of `peer.listen`.
     listen: SocketAddr,
+    /// The value of `peer.advertise`.
     advertise: Option<String>,
     data_dir: PathBuf,
     /// The dedicated Raft runtime, which also serves peer connections.
@@ -83,7 +85,7 @@ pub struct Peering {
 
 impl Peering {
     /// Loads the key and the address book, generating the key at the first start. Does not open the
-    /// listener. Blocks.
+    /// listener. Blocks on file I/O.
     ///
     /// # Errors
     /// Fails if the files are unreadable or damaged.
@@ -92,9 +94,10 @@ impl Peering {
         let key = Arc::new(NodeKey::load_or_generate(&data_dir)?);
         let book = AddressBook::load(&data_dir)?;
         let trust = match (&config.cluster.secret, &config.peer.advertise) {
-            (Some(secret), Some(address)) => {
-                TrustedKeys::with_shared(NodeKey::from_cluster_secret(secret.expose())?, address)
-            }
+            (Some(secret), Some(address)) => TrustedKeys::with_shared_key(
+                NodeKey::from_cluster_secret(secret.expose())?,
+                address,
+            ),
             (None, _) | (_, None) => TrustedKeys::new(),
         };
         let tasks = Tasks::new();
@@ -119,7 +122,7 @@ impl Peering {
     /// Returns the key that is derived from `cluster.secret`, if that is set.
     #[must_use]
     pub fn shared_key(&self) -> Option<&NodeKey> {
-        self.trust.shared()
+        self.trust.shared_key()
     }
 
     /// Lets `handler` serve other clusters on the peer listener.
@@ -181,13 +184,13 @@ impl Peering {
         Ok(address)
     }
 
-    /// Binds the listener. If the configured port is 0, first tries the previous port, which peers have stored.
+    /// Binds the listener. If the configured port is 0, first tries the previous port, because peers have stored it.
     async fn bind_listener(
         &self,
         own_id: Option<NodeId>,
         peer_service: &Arc<impl PeerHandler>,
     ) -> Result<SocketAddr, PeeringError> {
-        let entry = own_id.and_then(|id| self.book.of(id));
+        let entry = own_id.and_then(|id| self.book.get(id));
         let port = entry.and_then(|entry| entry.address.rsplit(':').next()?.parse().ok());
         if let Some(port) = port.filter(|_| self.listen.port() == 0) {
             let previous = SocketAddr::new(self.listen.ip(), port);
@@ -195,8 +198,8 @@ impl Peering {
                 return Ok(bound);
             }
         }
-        let listen = self.bind_at(self.listen, peer_service).await;
-        listen.map_err(|source| PeeringError::Listen {
+        let bound = self.bind_at(self.listen, peer_service).await;
+        bound.map_err(|source| PeeringError::Listen {
             address: self.listen,
             source,
         })
@@ -228,7 +231,7 @@ impl Peering {
         })
     }
 
-    /// Replaces the known peers and saves them for the next start. Blocks briefly.
+    /// Replaces the known peers and saves them for the next start. Blocks on file I/O.
     pub fn set_peers(&self, endpoints: BTreeMap<NodeId, PeerEndpoint>) {
         if *self.book.all() == endpoints {
             return;
@@ -255,8 +258,9 @@ impl Peering {
         let mut endpoints = fleet_endpoints(&view.fleet);
         let fleet_has_peers = !endpoints.is_empty();
         self.apply_address_changes(&mut endpoints);
-        let before = self.book.all();
-        for (node, endpoint) in &*before {
+        let known_endpoints = self.book.all();
+        for (node, endpoint) in &*known_endpoints {
+            // A fleet without any peers says nothing about removals, as on a node that has not received the log yet.
             if !endpoints.contains_key(node)
                 && (!fleet_has_peers || members().any(|member| member == node))
             {
@@ -277,19 +281,19 @@ impl Peering {
     /// Overrides `endpoints` with the addresses that members have announced. An override is dropped once the fleet no
     /// longer has the member's old address.
     fn apply_address_changes(&self, endpoints: &mut BTreeMap<NodeId, PeerEndpoint>) {
-        self.address_changes.lock().retain(|node, moved| {
+        self.address_changes.lock().retain(|node, change| {
             let member = endpoints
                 .get_mut(node)
-                .filter(|entry| entry.address == moved.from);
+                .filter(|entry| entry.address == change.from);
             let is_pending = member.is_some();
             if let Some(entry) = member {
-                entry.address = moved.to.clone();
+                entry.address = change.to.clone();
             }
             is_pending
         });
     }
 
-    /// Records the address that a member announced, if `key` is its key. Blocks briefly.
+    /// Records the address that a member announced, if `key` is its key. Blocks on file I/O.
     fn set_address(&self, node: NodeId, key: KeyHash, address: Arc<str>) {
         let mut endpoints = BTreeMap::clone(&self.book.all());
         let member = endpoints.get_mut(&node).filter(|entry| entry.key == key);
@@ -298,10 +302,11 @@ impl Peering {
         };
         tracing::info!(peer.id = node.0, from = %member.address, to = %address, "a member has a new address");
         {
-            let mut moved = self.address_changes.lock();
-            let before = moved.get(&node).map(|moved| moved.from.clone());
-            let from = before.unwrap_or_else(|| member.address.clone());
-            moved.insert(
+            let mut changes = self.address_changes.lock();
+            // After an earlier pending change, the fleet still has the address from before that change.
+            let recorded_address = changes.get(&node).map(|change| change.from.clone());
+            let from = recorded_address.unwrap_or_else(|| member.address.clone());
+            changes.insert(
                 node,
                 AddressChange {
                     from,
@@ -323,22 +328,22 @@ impl Peering {
     /// Returns the address of this node, and every member address that has changed since this node started.
     ///
     /// This includes changes that the fleet has recorded, because the requesting peer may be cut off from the log.
-    pub async fn changed_addresses(&self, node: NodeId) -> Vec<MemberAddress> {
-        let own = self.own_peer(node).await.map(|own| MemberAddress {
-            node,
+    pub async fn changed_addresses(&self, own_id: NodeId) -> Vec<MemberAddress> {
+        let own = self.own_peer(own_id).await.map(|own| MemberAddress {
+            node: own_id,
             key: own.key,
             address: own.address,
         });
         let book = self.book.all();
-        let moved = book
-            .iter()
-            .filter(|(id, entry)| **id != node && self.initial_endpoints.get(*id) != Some(*entry));
-        let moved = moved.map(|(id, entry)| MemberAddress {
+        let changed = book.iter().filter(|(id, entry)| {
+            **id != own_id && self.initial_endpoints.get(*id) != Some(*entry)
+        });
+        let changed = changed.map(|(id, entry)| MemberAddress {
             node: *id,
             key: entry.key,
             address: entry.address.clone(),
         });
-        moved.chain(own).collect()
+        changed.chain(own).collect()
     }
 
     /// Returns the keys of all members, including this node.
@@ -370,11 +375,11 @@ impl Peering {
 
     /// Keeps the peers in sync with the fleet until `stop` is cancelled.
     pub async fn drive(self: Arc<Self>, consensus: Consensus, stop: CancellationToken) {
-        let mut tick = tokio::time::interval(SYNC_INTERVAL);
-        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut interval = tokio::time::interval(SYNC_INTERVAL);
+        interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                _ = tick.tick() => self.clone().sync_now(consensus.clone()).await,
+                _ = interval.tick() => self.clone().sync_now(consensus.clone()).await,
                 () = stop.cancelled() => return,
             }
         }

@@ -12,21 +12,21 @@ use ampora_raft::ids::NodeId;
 use ampora_storage::store::{OpenError, check_empty};
 use serde::{Deserialize, Serialize};
 
-use super::bootstrap::endpoints;
+use super::bootstrap::member_endpoints;
 use super::join::JoiningNode;
-use crate::cluster::identity::{IdentityError, NodeIdentity, replace};
+use crate::cluster::identity::{IdentityError, NodeIdentity, replace_file};
 use crate::cluster::peer::{AddressBook, AddressBookError, JoinAccepted, KeyHash, PeerEndpoint};
 
 /// The file that holds a pending move.
 const MOVE_FILE: &str = "moving.json";
 
 /// The files of the old cluster. The node's key is not archived, because it identifies the node in the new cluster.
-const OLD_FILES: [&str; 4] = ["store", "bodies", "history", "identity.json"];
+const ARCHIVED_FILES: [&str; 4] = ["store", "bodies", "history", "identity.json"];
 
 /// An error in completing a move.
 #[derive(Debug, thiserror::Error)]
 pub enum MoveError {
-    /// Files of the directory could not be moved.
+    /// The files of the old cluster could not be archived.
     #[error("cannot set aside the data that this node had before it joined")]
     Io(#[from] io::Error),
     /// The file of the pending move is damaged.
@@ -60,8 +60,8 @@ struct StoredMember {
 impl PendingMove {
     /// Creates a pending move from the response to a join request.
     #[must_use]
-    pub fn new(joined: &JoinAccepted, newcomer: &JoiningNode, wall_ms: u64) -> Self {
-        let entries = endpoints(joined, newcomer).into_iter();
+    pub fn new(joined: &JoinAccepted, joining_node: &JoiningNode, wall_ms: u64) -> Self {
+        let entries = member_endpoints(joined, joining_node).into_iter();
         let members = entries.map(|(node, endpoint)| StoredMember {
             node_id: node.0,
             address: endpoint.address,
@@ -81,7 +81,7 @@ impl PendingMove {
     /// Fails if the file cannot be written.
     pub fn save(&self, data_dir: &Path) -> io::Result<()> {
         let bytes = serde_json::to_vec(self).map_err(io::Error::from)?;
-        replace(&data_dir.join(MOVE_FILE), &bytes)
+        replace_file(&data_dir.join(MOVE_FILE), &bytes)
     }
 
     /// Completes a pending move, if any, and returns the path of the old data. Call this before
@@ -96,7 +96,7 @@ impl PendingMove {
             Err(error) => return Err(error.into()),
         };
         if matches!(check_empty(data_dir), Err(OpenError::Locked { .. })) {
-            // Opening the store will report the process that holds the lock.
+            // Another process uses the directory, so leave it alone. Opening the store will report that process.
             return Ok(None);
         }
         let pending: Self = serde_json::from_slice(&bytes).map_err(MoveError::Damaged)?;
@@ -105,7 +105,7 @@ impl PendingMove {
         if !archive_exists {
             std::fs::create_dir(&archive_dir)?;
         }
-        for name in OLD_FILES {
+        for name in ARCHIVED_FILES {
             let (from, to) = (data_dir.join(name), archive_dir.join(name));
             // If the target exists, an interrupted attempt has already archived the old file, and any file at `from`
             // belongs to the new cluster.
@@ -160,13 +160,13 @@ mod tests {
         }
     }
 
-    fn newcomer() -> JoiningNode {
+    fn joining_node() -> JoiningNode {
         let dir = tempfile::tempdir().unwrap();
         JoiningNode {
             key: Arc::new(NodeKey::load_or_generate(dir.path()).unwrap()),
             address: "127.0.0.3:4322".into(),
             name: "n".into(),
-            wanted: None,
+            requested_id: None,
         }
     }
 
@@ -190,7 +190,7 @@ mod tests {
     #[test]
     fn old_data_is_set_aside_and_the_new_identity_is_stored() {
         let dir = standalone_dir();
-        PendingMove::new(&joined(), &newcomer(), 5)
+        PendingMove::new(&joined(), &joining_node(), 5)
             .save(dir.path())
             .unwrap();
         let archive_dir = PendingMove::finish(dir.path()).unwrap().unwrap();
@@ -205,15 +205,15 @@ mod tests {
         let identity = NodeIdentity::read(dir.path(), None).unwrap().unwrap();
         assert_eq!((identity.node, identity.cluster), (NodeId(3), Some(0xa1)));
         let book = AddressBook::load(dir.path()).unwrap();
-        assert_eq!(book.of(NodeId(1)).unwrap().key, [7; 32]);
-        assert_eq!(&*book.of(NodeId(3)).unwrap().address, "127.0.0.3:4322");
+        assert_eq!(book.get(NodeId(1)).unwrap().key, [7; 32]);
+        assert_eq!(&*book.get(NodeId(3)).unwrap().address, "127.0.0.3:4322");
         assert_eq!(PendingMove::finish(dir.path()).unwrap(), None);
     }
 
     #[test]
     fn an_interrupted_move_is_finished_at_the_next_start() {
         let dir = standalone_dir();
-        PendingMove::new(&joined(), &newcomer(), 5)
+        PendingMove::new(&joined(), &joining_node(), 5)
             .save(dir.path())
             .unwrap();
         let saved_move = std::fs::read(dir.path().join(MOVE_FILE)).unwrap();

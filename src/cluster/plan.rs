@@ -21,7 +21,7 @@ pub struct MembershipView {
     pub learners: BTreeSet<NodeId>,
     /// The nodes that have a peer record in the fleet.
     pub peers: BTreeSet<NodeId>,
-    /// The lag of each follower in entries, where known.
+    /// The number of log entries by which each follower is behind, where known.
     pub lag: BTreeMap<NodeId, u64>,
     /// The current leader.
     pub leader: NodeId,
@@ -67,39 +67,40 @@ pub fn next_change(members: &MembershipView) -> Option<MembershipChange> {
 
 /// Plans the next demotion that does not lose the quorum.
 fn plan_demotion(members: &MembershipView) -> Option<MembershipChange> {
-    let voting = members.demoted.intersection(&members.current.voters);
+    let demoted_voters = members.demoted.intersection(&members.current.voters);
     let mut demotable =
-        voting.filter(|node| members.current.check_removal(**node, "demoting").is_ok());
+        demoted_voters.filter(|node| members.current.check_removal(**node, "demoting").is_ok());
     let node = demotable.next()?;
     if *node == members.leader {
         return Some(MembershipChange::TransferLeadership);
     }
-    let rest = members.current.voters.iter().filter(|voter| *voter != node);
-    Some(MembershipChange::SetVoters(rest.copied().collect()))
+    let remaining = members.current.voters.iter().filter(|voter| *voter != node);
+    Some(MembershipChange::SetVoters(remaining.copied().collect()))
 }
 
-/// Returns the voters plus enough ready learners to reach the next odd number, if possible.
+/// Returns the voters plus enough promotable learners to reach the next odd number, if possible.
 fn plan_promotion(members: &MembershipView) -> Option<BTreeSet<NodeId>> {
-    let mut ready: Vec<NodeId> = members
+    let mut candidates: Vec<NodeId> = members
         .learners
         .iter()
         .copied()
-        .filter(|node| is_ready(members, *node))
+        .filter(|node| is_promotable(members, *node))
         .collect();
     // Prefer the smallest lag.
-    ready.sort_by_key(|node| (members.lag.get(node).copied(), *node));
+    candidates.sort_by_key(|node| (members.lag.get(node).copied(), *node));
     let voter_count = members.current.voters.len();
     let promotions_needed = if voter_count.is_multiple_of(2) { 1 } else { 2 };
-    if ready.len() < promotions_needed || voter_count + promotions_needed > members.voters_max {
+    if candidates.len() < promotions_needed || voter_count + promotions_needed > members.voters_max
+    {
         return None;
     }
-    let mut after = members.current.voters.clone();
-    after.extend(ready.into_iter().take(promotions_needed));
-    let allowed = members.current.check_new_voters(&after, "promoting");
-    allowed.is_ok().then_some(after)
+    let mut new_voters = members.current.voters.clone();
+    new_voters.extend(candidates.into_iter().take(promotions_needed));
+    let quorum_check = members.current.check_new_voters(&new_voters, "promoting");
+    quorum_check.is_ok().then_some(new_voters)
 }
 
-fn is_ready(members: &MembershipView, node: NodeId) -> bool {
+fn is_promotable(members: &MembershipView, node: NodeId) -> bool {
     let lag = members.lag.get(&node).copied();
     !members.demoted.contains(&node)
         && members.current.live.contains(&node)

@@ -92,13 +92,13 @@ pub const fn majority(voters: usize) -> usize {
 #[must_use]
 pub fn explain_no_leader(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) -> String {
     let voters = status.voters.len();
-    let mut reached = status.voters.clone();
-    reached.retain(|voter| !unreachable.contains(voter));
-    let (reached, needs) = (reached.len(), majority(voters));
-    if reached < needs {
+    let mut reachable_voters = status.voters.clone();
+    reachable_voters.retain(|voter| !unreachable.contains(voter));
+    let (reachable, required) = (reachable_voters.len(), majority(voters));
+    if reachable < required {
         return format!(
-            "{reached} of {voters} voters {} in reach, {needs} are needed",
-            is_or_are(reached)
+            "{reachable} of {voters} voters {} in reach, {required} are needed",
+            is_or_are(reachable)
         );
     }
     match status.leader {
@@ -117,8 +117,8 @@ impl Voters {
         !self.voters.is_empty() && self.count_live(&self.voters) >= majority(self.voters.len())
     }
 
-    /// Checks that `node` can stop voting. `change` describes the operation, such as "removing node
-    /// 3".
+    /// Checks that `node` can stop voting. `change` describes the operation in the error message, such as
+    /// "removing node 3".
     ///
     /// # Errors
     /// Fails if there is no quorum before or after the change.
@@ -134,7 +134,7 @@ impl Voters {
         self.check_new_voters(&after, change)
     }
 
-    /// Checks that the voters can be replaced by `after`.
+    /// Checks that the voters can be replaced by `after`. `change` describes the operation in the error message.
     ///
     /// # Errors
     /// Fails if there is no quorum before or after the change.
@@ -165,17 +165,17 @@ impl Voters {
         Ok(())
     }
 
-    /// Checks that leadership can move to `to`, or to any other node if `to` is `None`.
+    /// Checks that leadership can move from `leader` to `target`, or to any other node if `target` is `None`.
     ///
     /// # Errors
     /// Fails without a quorum or a suitable live voter.
     pub fn check_leader_transfer(
         &self,
-        to: Option<NodeId>,
+        target: Option<NodeId>,
         leader: Option<NodeId>,
     ) -> Result<(), QuorumError> {
         let (voters, live) = (self.voters.len(), self.count_live(&self.voters));
-        if to.is_some() && to == leader {
+        if target.is_some() && target == leader {
             return Ok(());
         }
         if !self.has_quorum() {
@@ -186,9 +186,9 @@ impl Voters {
                 needs,
             });
         }
-        let Some(node) = to else {
-            let mut others = self.voters.intersection(&self.live);
-            let other = others.find(|node| Some(**node) != leader);
+        let Some(node) = target else {
+            let mut live_voters = self.voters.intersection(&self.live);
+            let other = live_voters.find(|node| Some(**node) != leader);
             return other
                 .map(drop)
                 .ok_or(QuorumError::NoOtherVoter { voters, live });

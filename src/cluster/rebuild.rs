@@ -1,7 +1,8 @@
 //! Rebuilds a member that has lost log entries: its store is set aside, and it restarts as an empty
 //! learner.
 //!
-//! The leader first removes the node from the membership, because the node may have acknowledged the lost entries.
+//! The node may have acknowledged the lost entries, so the leader may still count it as having a copy of them. The
+//! leader therefore removes the node from the membership first.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,7 @@ use ampora_storage::store::{OpenError, check_empty};
 use serde::{Deserialize, Serialize};
 
 use super::peering::Peering;
-use crate::cluster::identity::replace;
+use crate::cluster::identity::replace_file;
 
 /// The marker file that declares the store unusable until the leader has removed this node from the membership.
 const SCHEDULED_FILE: &str = "begin-again.json";
@@ -29,7 +30,7 @@ const STORE_DIR: &str = "store";
 /// the data.
 const ASIDE_PREFIX: &str = "set-aside-store-";
 
-/// The time limit for the leader to commit two membership changes and an entry.
+/// The time limit for a removal request. The leader must commit two membership changes and an entry to answer it.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The pause between rounds of requests to all members.
@@ -51,7 +52,7 @@ struct RebuildMarker {
 pub fn schedule(data_dir: &Path, wall_ms: u64) -> io::Result<()> {
     let marker = RebuildMarker { noted_ms: wall_ms };
     let bytes = serde_json::to_vec(&marker).map_err(io::Error::from)?;
-    replace(&data_dir.join(SCHEDULED_FILE), &bytes)
+    replace_file(&data_dir.join(SCHEDULED_FILE), &bytes)
 }
 
 /// Sets the store aside if a rebuild is scheduled, and returns its new path. Call this before
@@ -72,8 +73,8 @@ pub fn set_aside(data_dir: &Path) -> io::Result<Option<PathBuf>> {
     let marker: RebuildMarker = serde_json::from_slice(&bytes).map_err(io::Error::from)?;
     let name = format!("{ASIDE_PREFIX}{}", marker.noted_ms);
     let (from, to) = (data_dir.join(STORE_DIR), data_dir.join(&name));
-    // If the target exists, the store was moved before a crash. The current one is new and has
-    // acknowledged nothing.
+    // If the target exists, the old store was moved before a crash. Any store at `from` is then new, and can stay
+    // because the node has not acknowledged any entries with it.
     if !to.try_exists()? && from.try_exists()? {
         std::fs::rename(from, &to)?;
     }
@@ -95,21 +96,21 @@ fn remove_older_stores(data_dir: &Path, name_to_keep: &str) -> io::Result<()> {
 }
 
 /// Repeatedly asks the other members to remove this node from the membership until the leader has done so, then renames
-/// the marker file. `report` receives the reason for each failed round.
+/// the marker file. `report_failure` receives the reason for each failed round.
 ///
 /// # Errors
 /// Fails if the marker file cannot be renamed.
 pub async fn leave_membership(
     peering: &Arc<Peering>,
     node: NodeId,
-    report: impl Fn(String),
+    report_failure: impl Fn(String),
 ) -> io::Result<()> {
     let mut rounds = 0_u32;
     loop {
         let peers = peering.peers.clone();
         let members = peering.addresses().into_keys();
         let others: Vec<NodeId> = members.filter(|other| *other != node).collect();
-        // Use the Raft runtime, because Raft reuses these connections.
+        // A connection stays on the runtime that opened it. Use the Raft runtime, because Raft reuses the connections.
         let request = peering
             .runtime()
             .spawn(async move { request_removal(&peers, &others).await });
@@ -123,7 +124,7 @@ pub async fn leave_membership(
         if rounds.is_multiple_of(ROUNDS_PER_WARNING) {
             tracing::warn!("{text}");
         }
-        report(text);
+        report_failure(text);
         rounds += 1;
         tokio::time::sleep(RETRY_PAUSE).await;
     }
@@ -154,13 +155,14 @@ pub fn finish(data_dir: &Path) -> io::Result<()> {
 /// Asks each of the other members once to remove this node from the membership.
 ///
 /// # Errors
-/// Returns the reason if none of them did.
+/// Returns the reason if no member removed it.
 pub async fn request_removal(network: &dyn PeerNetwork, others: &[NodeId]) -> Result<(), String> {
     let mut why = "no other member is known".to_owned();
     for other in others {
         let request = network.call(*other, RaftRequest::request_rebuild(), REQUEST_TIMEOUT);
         match request.await.map(|response| response.into_rebuild_result()) {
             Ok(Ok(())) => return Ok(()),
+            // This member knows a leader, whose own answer is the better reason to report.
             Ok(Err(ProposeError::NotLeader { hint: Some(_) })) => {}
             Ok(Err(ProposeError::NotLeader { hint: None })) => {
                 "the cluster has no leader".clone_into(&mut why);

@@ -1,6 +1,6 @@
 //! Detects that this node was removed while it was offline.
 //!
-//! A node without a quorum sends a hello to its known peers, which answer a removed node with a
+//! A node without a quorum sends a `Hello` call to its known peers, which answer a removed node with a
 //! removal notice.
 
 use std::time::Duration;
@@ -31,14 +31,15 @@ pub async fn wait_for_removal(peering: &Peering, consensus: &Consensus, identity
 }
 
 async fn wait_for_notice(peering: &Peering, consensus: &Consensus, identity: NodeIdentity) {
-    let mut tick = tokio::time::interval(ROUND_INTERVAL);
-    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut interval = tokio::time::interval(ROUND_INTERVAL);
+    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut round = 0;
     loop {
-        tick.tick().await;
+        interval.tick().await;
         if consensus.status().quorum {
             continue;
         }
+        // The fleet's lineage is the cluster ID. It is needed if the identity file does not have that ID yet.
         let lineage = consensus.view().fleet.meta().lineage;
         let cluster = identity.cluster.unwrap_or(lineage);
         let addresses = peering.addresses();
@@ -58,7 +59,7 @@ async fn wait_for_notice(peering: &Peering, consensus: &Consensus, identity: Nod
             node: identity.node,
         };
         let is_expected_notice =
-            |response| matches!(response, Ok(PeerAnswer::Removed(removed)) if removed == expected);
+            |response| matches!(response, Ok(PeerAnswer::Removed(notice)) if notice == expected);
         if responses.into_iter().any(is_expected_notice) {
             tracing::error!(
                 node = identity.node.0,

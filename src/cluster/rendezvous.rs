@@ -51,13 +51,13 @@ pub trait Directory {
     /// Returns the address of this node, or `None` while its peer listener is closed.
     fn own_address(&self, node: NodeId) -> impl Future<Output = Option<Arc<str>>> + Send;
 
-    /// Announces to a contact that `node` listens at the address `own`. Returns the address changes that the contact
+    /// Announces to a recipient that `node` listens at `own_address`. Returns the address changes that the recipient
     /// has recorded.
     fn announce(
         &self,
         node: NodeId,
-        own: Arc<str>,
-        to: Contact,
+        own_address: Arc<str>,
+        to: Recipient,
     ) -> impl Future<Output = io::Result<Vec<MemberAddress>>> + Send;
 
     /// Records the address of a member.
@@ -66,7 +66,7 @@ pub trait Directory {
 
 /// The receiver of an announcement.
 #[derive(Clone, Debug)]
-pub enum Contact {
+pub enum Recipient {
     /// A member at its last known address.
     Member(NodeId),
     /// Whichever other member listens at this address.
@@ -85,20 +85,20 @@ impl Directory for Arc<Peering> {
     async fn announce(
         &self,
         node: NodeId,
-        own: Arc<str>,
-        to: Contact,
+        own_address: Arc<str>,
+        to: Recipient,
     ) -> io::Result<Vec<MemberAddress>> {
         match to {
-            Contact::Member(other) => {
+            Recipient::Member(other) => {
                 self.peers
-                    .announce_address(other, own, ROUND_INTERVAL)
+                    .announce_address(other, own_address, ROUND_INTERVAL)
                     .await
             }
-            Contact::Address(address) => {
+            Recipient::Address(address) => {
                 let mut keys = self.keys();
                 keys.remove(&node);
                 let keys: Vec<KeyHash> = keys.into_values().collect();
-                announce_address(&address, &keys, &self.key, own, ROUND_INTERVAL).await
+                announce_address(&address, &keys, &self.key, own_address, ROUND_INTERVAL).await
             }
         }
     }
@@ -110,18 +110,18 @@ impl Directory for Arc<Peering> {
     }
 }
 
-/// Announces this node's address while it has no quorum. Runs until it is dropped.
+/// Announces this node's address while it has no quorum. Runs until the future is dropped.
 pub async fn discover_peers(
     directory: impl Directory,
     consensus: Consensus,
     node: NodeId,
     join_addresses: Vec<Arc<str>>,
 ) {
-    let mut tick = tokio::time::interval(ROUND_INTERVAL);
-    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut interval = tokio::time::interval(ROUND_INTERVAL);
+    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut rounds = 0_u32;
     loop {
-        tick.tick().await;
+        interval.tick().await;
         if consensus.status().quorum {
             rounds = 0;
             continue;
@@ -152,8 +152,8 @@ pub async fn discover_peers(
 /// Copies peer addresses from the fleet into the address book. Runs until the future is dropped.
 ///
 /// A starting node can receive entries from a leader whose new address it does not know. The node then has a quorum,
-/// but it must call the leader to finish starting. [`Peering::drive`] cannot supply the address, because it only runs
-/// after startup.
+/// so [`discover_peers`] does nothing, yet the node must call the leader to finish starting. [`Peering::drive`] cannot
+/// supply the address either, because it only runs after startup.
 pub async fn follow_addresses(peering: Arc<Peering>, consensus: Consensus, node: NodeId) {
     let mut last_addresses = peering.addresses();
     loop {
@@ -181,21 +181,24 @@ pub async fn follow_addresses(peering: Arc<Peering>, consensus: Consensus, node:
 async fn announce_to_all(
     directory: &impl Directory,
     node: NodeId,
-    own: &Arc<str>,
+    own_address: &Arc<str>,
     join_addresses: &[Arc<str>],
 ) -> Vec<MemberAddress> {
     let members = directory
         .known_addresses()
         .into_keys()
         .filter(|other| *other != node);
-    let mut contacts: Vec<Contact> = members.map(Contact::Member).collect();
+    let mut recipients: Vec<Recipient> = members.map(Recipient::Member).collect();
+    // A mutant is a deliberate bug that tests enable to prove that they detect it.
     if !mutants::is_active(Mutant::JoinAddressIgnored) {
-        let join_addresses = join_addresses.iter().filter(|address| *address != own);
-        contacts.extend(join_addresses.cloned().map(Contact::Address));
+        let join_addresses = join_addresses
+            .iter()
+            .filter(|address| *address != own_address);
+        recipients.extend(join_addresses.cloned().map(Recipient::Address));
     }
-    let calls = contacts
+    let calls = recipients
         .into_iter()
-        .map(|contact| directory.announce(node, own.clone(), contact));
+        .map(|recipient| directory.announce(node, own_address.clone(), recipient));
     let responses = join_all(calls).await.into_iter();
     responses.filter_map(Result::ok).flatten().collect()
 }

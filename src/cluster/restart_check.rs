@@ -38,8 +38,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The interval between checks of this node's lease when the probe for a duplicate process is inconclusive.
 const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The maximum number of lease checks. They take long enough for a lease to expire if it is not renewed.
-const LEASE_CHECKS: u32 = 40;
+/// The maximum number of lease checks. Together they take long enough for a lease to expire if it is not renewed.
+const LEASE_CHECKS_MAX: u32 = 40;
 
 /// The number of lease renewals that prove that a duplicate process exists. A single renewal is not enough, because it
 /// may have been in flight when this node was killed.
@@ -64,13 +64,13 @@ pub enum RestartCheck {
     },
 }
 
-/// Asks the other members about this node, whose log ends at `last_index`.
+/// Asks the other members whether this node can safely resume with its log, which ends at `last_index`.
 pub async fn check_restart(
     peering: Arc<Peering>,
     identity: NodeIdentity,
     last_index: u64,
 ) -> RestartCheck {
-    // Use the Raft runtime, because Raft reuses these connections.
+    // A connection stays on the runtime that opened it. Use the Raft runtime, because Raft reuses the connections.
     let runtime = peering.runtime().clone();
     let checking = runtime.spawn(async move {
         let members = peering.addresses().into_keys();
@@ -104,22 +104,26 @@ pub async fn run_restart_checks<F: Future<Output = io::Result<()>>>(
         return RestartCheck::Resume;
     }
     let start_ms = clock.boot_ms();
-    let mut is_only_process = mutants::is_active(Mutant::CopyAccepted);
+    // A mutant is a deliberate bug that tests enable to prove that they detect it.
+    let mut is_duplicate_ruled_out = mutants::is_active(Mutant::CopyAccepted);
     loop {
         let states = query_members(network, others).await;
-        // The original process may be running even if its lease has expired, for example before it registers again.
-        if !is_only_process && let Some(state) = states.iter().max_by_key(|state| state.is_live) {
+        // Prefer a member that considers this node live. Search for a duplicate even if none does: the original process
+        // may be running with an expired lease, for example before it registers again.
+        if !is_duplicate_ruled_out
+            && let Some(state) = states.iter().max_by_key(|state| state.is_live)
+        {
             if let Some(address) = find_duplicate(network, others, &probe, state).await {
                 return RestartCheck::Copied { address };
             }
-            is_only_process = state.is_live;
+            is_duplicate_ruled_out = state.is_live;
         }
         let waited = Duration::from_millis(clock.boot_ms().saturating_sub(start_ms));
         if let Some(decision) = decide(last_index, &states, waited) {
-            let lost = states
+            let has_lost_entries = states
                 .iter()
                 .any(|state| state.confirmed_index > last_index);
-            if lost && decision == RestartCheck::Resume {
+            if has_lost_entries && decision == RestartCheck::Resume {
                 tracing::warn!(
                     last_index,
                     "this node has lost entries of the log that it had confirmed, and the cluster has no leader without it: it goes on with what it has"
@@ -150,6 +154,7 @@ fn decide(last_index: u64, states: &[MemberState], waited: Duration) -> Option<R
     (waited >= LEADER_TIMEOUT).then_some(RestartCheck::Resume)
 }
 
+/// Returns each responding member's view of this node.
 async fn query_members(network: &dyn PeerNetwork, others: &[NodeId]) -> Vec<MemberState> {
     let query = |node| network.call(node, RaftRequest::member_state(), REQUEST_TIMEOUT);
     let responses = join_all(others.iter().copied().map(query)).await;
@@ -190,8 +195,8 @@ fn is_inconclusive(error: &io::Error) -> bool {
 
 /// Returns whether another process renews the lease of this node.
 async fn is_lease_being_renewed(network: &dyn PeerNetwork, others: &[NodeId]) -> bool {
-    let (mut ends_ms, mut renewals) = (None, 0);
-    for _ in 0..LEASE_CHECKS {
+    let (mut previous_end_ms, mut renewals) = (None, 0);
+    for _ in 0..LEASE_CHECKS_MAX {
         let states = query_members(network, others).await;
         let with_leader = states.iter().filter(|state| state.has_leader);
         let Some(state) = with_leader.max_by_key(|state| state.lease_ends_ms) else {
@@ -200,13 +205,13 @@ async fn is_lease_being_renewed(network: &dyn PeerNetwork, others: &[NodeId]) ->
         if !state.is_live {
             return false;
         }
-        if ends_ms.is_some_and(|ends_ms| ends_ms < state.lease_ends_ms) {
+        if previous_end_ms.is_some_and(|end_ms| end_ms < state.lease_ends_ms) {
             renewals += 1;
         }
         if renewals >= RENEWALS_MIN {
             return true;
         }
-        ends_ms = Some(state.lease_ends_ms);
+        previous_end_ms = Some(state.lease_ends_ms);
         tokio::time::sleep(LEASE_CHECK_INTERVAL).await;
     }
     false

@@ -29,7 +29,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of rounds between two log lines of a waiting node.
 const ROUNDS_PER_WARNING: u64 = 10;
 
-/// The lifetime of the join token that a member creates and redeems for a seed.
+/// The lifetime of the join token that a member creates for a joining seed and then uses on that seed's behalf.
 const TOKEN_TTL_MS: u64 = 60_000;
 
 /// The state of another seed.
@@ -56,7 +56,7 @@ impl From<Hello> for SeedState {
 /// The next step of a node with an empty data directory.
 #[derive(Debug, PartialEq, Eq)]
 enum Step<'a> {
-    /// Create a new cluster.
+    /// Found a new cluster.
     FoundCluster,
     /// Join at one of these addresses.
     Join(Vec<&'a str>),
@@ -96,24 +96,31 @@ fn next_step<'a>(is_first_seed: bool, others: &[(&'a str, SeedState)]) -> Step<'
 /// Fails if the cluster refuses this node permanently.
 pub(super) async fn find_cluster(
     seeds: &[String],
-    shared: &NodeKey,
-    newcomer: &JoiningNode,
+    shared_key: &NodeKey,
+    joining_node: &JoiningNode,
 ) -> Result<Option<JoinAccepted>, JoinError> {
-    let is_own = |seed: &String| **seed == *newcomer.address;
+    let is_this_node = |seed: &String| **seed == *joining_node.address;
     let mut rounds = 0_u64;
     loop {
-        let others = seeds.iter().filter(|seed| !is_own(seed));
-        let others = join_all(others.map(|seed| query_seed(seed, shared))).await;
+        let others = seeds.iter().filter(|seed| !is_this_node(seed));
+        let others = join_all(others.map(|seed| query_seed(seed, shared_key))).await;
         let mut reasons = Vec::new();
-        match next_step(seeds.first().is_some_and(is_own), &others) {
+        match next_step(seeds.first().is_some_and(is_this_node), &others) {
             Step::FoundCluster => return Ok(None),
             Step::Wait(why) => reasons.push(why),
             Step::Join(members) => {
-                let (keys, own) = ([shared.key_hash()], &newcomer.key);
+                let (keys, own_key) = ([shared_key.key_hash()], &joining_node.key);
                 for member in members {
-                    let request = join::join_request(newcomer);
-                    match peer::join(member, &keys, shared, own, request, join::MEMBER_TIMEOUT)
-                        .await
+                    let request = join::join_request(joining_node);
+                    match peer::join(
+                        member,
+                        &keys,
+                        shared_key,
+                        own_key,
+                        request,
+                        join::MEMBER_TIMEOUT,
+                    )
+                    .await
                     {
                         Ok(JoinResponse::Joined(joined)) => return Ok(Some(joined)),
                         Ok(JoinResponse::Refused { code, text }) if &*code != "unavailable" => {
@@ -138,12 +145,19 @@ pub(super) async fn find_cluster(
     }
 }
 
-async fn query_seed<'a>(seed: &'a str, shared: &NodeKey) -> (&'a str, SeedState) {
+async fn query_seed<'a>(seed: &'a str, shared_key: &NodeKey) -> (&'a str, SeedState) {
     let hello = Hello {
         cluster_id: None,
         ..join::hello_request(0)
     };
-    let state = match peer::hello_at(seed, &[shared.key_hash()], shared, hello, HELLO_TIMEOUT).await
+    let state = match peer::hello_at(
+        seed,
+        &[shared_key.key_hash()],
+        shared_key,
+        hello,
+        HELLO_TIMEOUT,
+    )
+    .await
     {
         Ok(hello) => hello.into(),
         Err(error) if error.kind() == std::io::ErrorKind::InvalidData => SeedState::Unknown(
@@ -158,7 +172,7 @@ async fn query_seed<'a>(seed: &'a str, shared: &NodeKey) -> (&'a str, SeedState)
 /// for it.
 ///
 /// If a member has the same address but a different key, that member has lost its disk. It is removed first, under the
-/// rules of `cluster remove`. Each step can be repeated on any member.
+/// rules of `cluster remove`. If the admission is interrupted, any member can safely repeat it.
 ///
 /// # Errors
 /// Returns the reason why the node must ask again later.
@@ -171,10 +185,10 @@ pub async fn prepare_admission(
     if !status.quorum {
         return Err("the cluster has no quorum".to_owned());
     }
-    let previous = fleet
+    let replaced_peer = fleet
         .peers()
         .find(|peer| *peer.address == *address && peer.key != key);
-    if let Some(node) = previous.map(|peer| peer.id) {
+    if let Some(node) = replaced_peer.map(|peer| peer.id) {
         let current = voters(&status, &fleet);
         if current.live.contains(&node) {
             return Err(format!("node {node} has this address and is still live"));
@@ -204,7 +218,8 @@ pub async fn prepare_admission(
             "a member was removed, because an empty node has its address"
         );
     }
-    // The hash is random and matches no key, so no peer can authenticate with this token. Only the caller redeems it.
+    // The hash is random and matches no key, so no peer can authenticate with this token. Only the caller of this
+    // function uses it, to admit the node.
     let hash = entropy::bytes();
     let token = JoinToken {
         id: format!("seed-{}", hex::encode(entropy::bytes::<6>())).into(),

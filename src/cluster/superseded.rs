@@ -1,8 +1,8 @@
 //! Stops members of a cluster that was recovered without them.
 //!
-//! A recovery creates a new cluster from the log of one member, the survivor. The other members can still form a
-//! majority of their old cluster, so having a quorum does not rule out a recovery. The survivor keeps its key and
-//! answers them with a removal notice that names the new cluster.
+//! A recovery creates a new cluster from the log of one member, the survivor. The survivor keeps its key and
+//! answers the other members with a removal notice that names the new cluster. Those members can still form a majority
+//! of their old cluster, so having a quorum does not rule out a recovery.
 //!
 //! Before it starts, a member asks all peers for such a notice. While running, it asks the peers that are not live,
 //! or all peers if it has no quorum. The member stores any notice that it receives, so that later starts fail even if
@@ -15,7 +15,7 @@ use ampora_raft::consensus::Consensus;
 use ampora_raft::ids::NodeId;
 use futures_util::future::join_all;
 
-use super::identity::{NodeIdentity, replace};
+use super::identity::{NodeIdentity, replace_file};
 use super::join::hello_request;
 use super::peer::removal_at;
 use super::peering::Peering;
@@ -26,7 +26,7 @@ const MARKER_FILE: &str = "superseded.json";
 /// The interval between rounds, and the timeout of each call.
 const ROUND_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The cluster of this node was recovered on another node.
+/// The error of a node whose cluster was recovered on another node, without this one.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the cluster was recovered without this node (see {MARKER_FILE}): join with an empty data directory; \
@@ -39,7 +39,7 @@ impl Superseded {
     ///
     /// # Errors
     /// Fails if a notice is stored.
-    pub fn check(data_dir: &Path) -> Result<(), Self> {
+    pub fn check_marker(data_dir: &Path) -> Result<(), Self> {
         if data_dir.join(MARKER_FILE).is_file() {
             Err(Self)
         } else {
@@ -51,7 +51,7 @@ impl Superseded {
     ///
     /// # Errors
     /// Fails if one of them has recovered the cluster.
-    pub async fn ask(
+    pub async fn check_peers(
         peering: &Peering,
         identity: NodeIdentity,
         is_selected: impl Fn(NodeId) -> bool,
@@ -64,6 +64,7 @@ impl Superseded {
         let calls = peers.into_iter().map(|(node, peer)| async move {
             let notice =
                 removal_at(&peer, &peering.key, hello_request(cluster), ROUND_INTERVAL).await?;
+            // A notice from the same cluster is an ordinary removal, not a recovery.
             (notice.node == identity.node && notice.cluster_id != cluster)
                 .then_some((node, notice.cluster_id))
         });
@@ -76,7 +77,7 @@ impl Superseded {
             peer.id = survivor.0,
             "another node has recovered the cluster without this one"
         );
-        if let Err(error) = replace(
+        if let Err(error) = replace_file(
             &peering.data_dir().join(MARKER_FILE),
             notice.to_string().as_bytes(),
         ) {
@@ -90,10 +91,11 @@ impl Superseded {
         loop {
             tokio::time::sleep(ROUND_INTERVAL).await;
             let (view, has_quorum) = (consensus.view(), consensus.status().quorum);
+            // The lineage is the cluster ID. It is 0 until this node has received it.
             let cluster = Some(view.fleet.meta().lineage).filter(|lineage| *lineage != 0);
             let should_ask =
                 |peer| !has_quorum || view.fleet.node(peer).is_none_or(|peer| !peer.live);
-            if Self::ask(peering, NodeIdentity { node, cluster }, should_ask)
+            if Self::check_peers(peering, NodeIdentity { node, cluster }, should_ask)
                 .await
                 .is_err()
             {

@@ -32,7 +32,7 @@ const TEXT_BYTES_MAX: usize = 4_096;
 /// The version of the binary format and of the key derivation.
 const VERSION: u8 = 2;
 
-/// The last version in which the fleet stored a hash of the secret instead of a derived key.
+/// The newest obsolete version. For such tokens, the fleet stored a hash of the secret instead of a derived key.
 const VERSION_WITHOUT_KEY: u8 = 1;
 
 /// The size of the trailing checksum, which detects truncated or mistyped tokens.
@@ -41,7 +41,7 @@ const CHECKSUM_BYTES: usize = 4;
 /// A decoded join token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DecodedJoinToken {
-    /// The ID of the cluster (its lineage).
+    /// The ID of the cluster.
     pub cluster: u128,
     /// The peer addresses of 1 to 5 members.
     pub addresses: Vec<Arc<str>>,
@@ -112,9 +112,9 @@ impl DecodedJoinToken {
         if checksum_of(payload) != *checksum {
             return Err(JoinTokenError::Damaged);
         }
-        let mut rest = TokenReader(payload);
-        match rest.byte() {
-            Some(VERSION) => rest.token().ok_or(JoinTokenError::Damaged),
+        let mut reader = TokenReader(payload);
+        match reader.read_byte() {
+            Some(VERSION) => reader.read_token().ok_or(JoinTokenError::Damaged),
             Some(0..=VERSION_WITHOUT_KEY) => Err(JoinTokenError::Older),
             Some(other) => Err(JoinTokenError::Newer(other)),
             None => Err(JoinTokenError::Damaged),
@@ -165,11 +165,11 @@ fn checksum_of(bytes: &[u8]) -> [u8; CHECKSUM_BYTES] {
 struct TokenReader<'a>(&'a [u8]);
 
 impl TokenReader<'_> {
-    fn token(mut self) -> Option<DecodedJoinToken> {
-        let cluster = u128::from_be_bytes(self.array()?);
-        let secret = Secret::new(self.array()?);
-        let addresses = self.read_list(ADDRESSES_MAX, Self::address)?;
-        let keys = self.read_list(KEYS_MAX, Self::array)?;
+    fn read_token(mut self) -> Option<DecodedJoinToken> {
+        let cluster = u128::from_be_bytes(self.read_array()?);
+        let secret = Secret::new(self.read_array()?);
+        let addresses = self.read_list(ADDRESSES_MAX, Self::read_address)?;
+        let keys = self.read_list(KEYS_MAX, Self::read_array)?;
         let token = DecodedJoinToken {
             cluster,
             addresses,
@@ -179,20 +179,20 @@ impl TokenReader<'_> {
         (self.0.is_empty() && cluster != 0).then_some(token)
     }
 
-    fn byte(&mut self) -> Option<u8> {
+    fn read_byte(&mut self) -> Option<u8> {
         let (first, rest) = self.0.split_first()?;
         self.0 = rest;
         Some(*first)
     }
 
-    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+    fn read_array<const N: usize>(&mut self) -> Option<[u8; N]> {
         let (head, rest) = self.0.split_first_chunk()?;
         self.0 = rest;
         Some(*head)
     }
 
-    fn address(&mut self) -> Option<Arc<str>> {
-        let length = usize::from(self.byte()?);
+    fn read_address(&mut self) -> Option<Arc<str>> {
+        let length = usize::from(self.read_byte()?);
         let (head, rest) = self.0.split_at_checked(length)?;
         self.0 = rest;
         let text = std::str::from_utf8(head).ok()?;
@@ -206,7 +206,7 @@ impl TokenReader<'_> {
         max: usize,
         read_item: impl Fn(&mut Self) -> Option<T>,
     ) -> Option<Vec<T>> {
-        let count = usize::from(self.byte()?);
+        let count = usize::from(self.read_byte()?);
         if !(1..=max).contains(&count) {
             return None;
         }

@@ -1,4 +1,4 @@
-//! Logs the loss and the recovery of the quorum.
+//! Logs the loss and the return of the quorum.
 
 use std::time::Duration;
 
@@ -41,8 +41,8 @@ impl QuorumLoss {
         };
         let duration = Duration::from_millis(now_ms.saturating_sub(since_ms));
         if has_quorum {
-            let before = std::mem::take(self);
-            return before.is_logged.then_some(QuorumEvent::Restored(duration));
+            let ended = std::mem::take(self);
+            return ended.is_logged.then_some(QuorumEvent::Restored(duration));
         }
         self.since_ms = Some(since_ms);
         if self.is_logged || duration < LOG_THRESHOLD {
@@ -53,14 +53,14 @@ impl QuorumLoss {
     }
 }
 
-/// Logs each loss and recovery of the quorum until `stop` is cancelled.
+/// Logs each loss and return of the quorum until `stop` is cancelled.
 pub async fn watch_quorum(consensus: Consensus, peers: Peers, stop: CancellationToken) {
-    let mut tick = tokio::time::interval(CHECK_INTERVAL);
-    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut interval = tokio::time::interval(CHECK_INTERVAL);
+    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut loss = QuorumLoss::default();
     loop {
         tokio::select! {
-            _ = tick.tick() => {}
+            _ = interval.tick() => {}
             () = stop.cancelled() => return,
         }
         let status = consensus.status();
@@ -69,9 +69,9 @@ pub async fn watch_quorum(consensus: Consensus, peers: Peers, stop: Cancellation
                 "the cluster accepts no changes: {}; agents that are connected stay connected",
                 explain_no_leader(&status, &peers.unreachable())
             ),
-            Some(QuorumEvent::Restored(lasted)) => tracing::info!(
+            Some(QuorumEvent::Restored(duration)) => tracing::info!(
                 "the cluster accepts changes again after {} s",
-                lasted.as_secs()
+                duration.as_secs()
             ),
             None => {}
         }

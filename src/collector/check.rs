@@ -3,8 +3,8 @@
 //! The files are first merged as a collector merges them: in name order with the unnamed file last, each overriding the
 //! previous ones.
 //!
-//! The checks accept anything they cannot resolve, because `${…}`, aliases and merge keys can
-//! supply components. A finding is an error only if a collector would reject the configuration.
+//! The checks do not expand `${…}`, aliases or merge keys. These can supply components, so whatever depends on them
+//! is accepted. A finding is an error only if a collector would reject the configuration.
 
 use std::collections::BTreeSet;
 
@@ -53,7 +53,7 @@ impl Severity {
 pub struct Finding {
     /// The severity of the issue.
     pub severity: Severity,
-    /// A stable name of the rule.
+    /// The stable name of the rule that produced this finding, such as `unused_component`.
     pub rule: &'static str,
     /// A one-sentence description.
     pub message: String,
@@ -92,12 +92,12 @@ pub struct CheckReport {
     pub findings: Vec<Finding>,
     /// The pipelines, in source order.
     pub pipelines: Vec<Pipeline>,
-    /// The connectors that are defined.
+    /// The IDs of the connectors that are defined.
     pub connectors: Vec<String>,
-    /// The extensions that are started.
+    /// The IDs of the extensions that are enabled in `service::extensions`.
     pub extensions: Vec<String>,
     /// The component types that the configuration requires.
-    pub needs: Vec<Component>,
+    pub required_components: Vec<Component>,
 }
 
 /// Checks a configuration. `is_secret` decides from a setting's name and value whether the value is a secret.
@@ -107,7 +107,7 @@ pub fn check(files: &[SourceFile<'_>], is_secret: fn(&str, &str) -> bool) -> Che
     sorted_files.sort_by_key(|(_, file)| (file.name.is_empty(), file.name));
     let mut report = CheckReport::default();
     let mut merged: Option<YamlNode> = None;
-    let mut is_complete = true;
+    let mut are_all_files_parsed = true;
     for (file_index, file) in sorted_files {
         let text = match yaml::read(file.body) {
             Ok(summary) => {
@@ -131,13 +131,13 @@ pub fn check(files: &[SourceFile<'_>], is_secret: fn(&str, &str) -> bool) -> Che
             (Some(root), None) => merged = Some(root),
             // An empty file adds nothing.
             (None, _) if text.is_some_and(|text| text.trim().is_empty()) => {}
-            (None, _) => is_complete = false,
+            (None, _) => are_all_files_parsed = false,
         }
     }
-    if let Some(root) = merged.filter(|_| is_complete) {
+    if let Some(root) = merged.filter(|_| are_all_files_parsed) {
         pipelines::check(&root, &mut report);
         settings::check(&root, is_secret, &mut report.findings);
-        report.needs = required_components(&root);
+        report.required_components = required_components(&root);
     }
     let findings = &mut report.findings;
     findings.sort_by_key(|finding| {
@@ -160,9 +160,9 @@ pub fn undefined_variables<'a>(
         let undefined =
             variables::references(&source.body).filter(|(_, name)| !values.contains_key(*name));
         undefined.map(move |(range, name)| {
-            let before = String::from_utf8_lossy(&source.body[..range.start]);
-            let line = before.matches('\n').count() + 1;
-            let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
+            let text_before = String::from_utf8_lossy(&source.body[..range.start]);
+            let line = text_before.matches('\n').count() + 1;
+            let column = text_before.chars().rev().take_while(|c| *c != '\n').count() + 1;
             Finding {
                 severity: Severity::Warning,
                 rule: "undefined_variable",
@@ -220,20 +220,20 @@ fn ignored_document_finding(file: usize) -> Finding {
 /// Returns the types of all defined components. Collectors reject an unknown type even if no pipeline uses the
 /// component.
 fn required_components(root: &YamlNode) -> Vec<Component> {
-    let mut needs = Vec::new();
+    let mut components = Vec::new();
     for kind in ComponentKind::ALL {
         let mut seen = BTreeSet::new();
         let section = root.get(kind.section());
         for (name, _) in section.map(YamlNode::entries).unwrap_or_default() {
-            let component = name.text().and_then(|id| Component::of(kind, id));
+            let component = name.text().and_then(|id| Component::from_id(kind, id));
             if let Some(component) =
                 component.filter(|component| seen.insert(component.name.clone()))
             {
-                needs.push(component);
+                components.push(component);
             }
         }
     }
-    needs
+    components
 }
 
 #[cfg(test)]
@@ -292,8 +292,8 @@ service:
     fn each_defined_component_type_is_listed_once() {
         let text =
             "receivers: {otlp: , otlp/2: , '${env:X}': }\nprocessors:\nconnectors: {forward: }\n";
-        let needs = check_files(&[("", text)]).needs;
-        let names: Vec<_> = needs
+        let components = check_files(&[("", text)]).required_components;
+        let names: Vec<_> = components
             .iter()
             .map(|component| (component.kind.name(), &*component.name))
             .collect();

@@ -62,27 +62,29 @@ pub struct Component {
 }
 
 impl Component {
-    /// Extracts the type from an ID such as `otlp/2`. Returns `None` if the type is not a literal name.
+    /// Extracts the type from an ID such as `otlp/2`. Returns `None` if the type is empty, is the merge key `<<`, or
+    /// contains a variable.
     #[must_use]
-    pub fn of(kind: ComponentKind, id: &str) -> Option<Self> {
+    pub fn from_id(kind: ComponentKind, id: &str) -> Option<Self> {
         let name = id.split(['/', ':']).next().unwrap_or(id).trim();
-        let is_type = !name.is_empty() && name != "<<" && !name.contains('$');
-        is_type.then(|| Self {
+        let is_literal = !name.is_empty() && name != "<<" && !name.contains('$');
+        is_literal.then(|| Self {
             kind,
             name: name.to_owned(),
         })
     }
 
-    /// Returns whether the agent lacks this component type. Returns `false` if `reported`, the agent's list of
-    /// available components, has no entries of this kind.
+    /// Returns whether an agent lacks this component type, given the components that it has `reported` as available.
+    ///
+    /// Returns `false` if the report has no components of this kind.
     #[must_use]
     pub fn is_missing(&self, reported: &Value) -> bool {
         let section = &reported[self.kind.section()]["components"];
         let Some(types) = section.as_object().filter(|types| !types.is_empty()) else {
             return false;
         };
-        let name = normalized(&self.name);
-        !types.keys().any(|key| normalized(key) == name)
+        let name = normalize_type(&self.name);
+        !types.keys().any(|key| normalize_type(key) == name)
     }
 }
 
@@ -90,7 +92,7 @@ impl Component {
 ///
 /// Newer collectors name components in snake case. They accept the old names as aliases, but report only the new ones:
 /// `otlphttp` is reported as `otlp_http`, and the exporter `otlp` as `otlp_grpc`.
-pub(super) fn normalized(name: &str) -> String {
+pub(super) fn normalize_type(name: &str) -> String {
     let compact = name.replace('_', "").to_ascii_lowercase();
     if compact == "otlpgrpc" {
         return "otlp".to_owned();
@@ -111,7 +113,7 @@ mod tests {
             "receivers": {},
         });
         let is_missing = |kind, id| {
-            let component = Component::of(kind, id).expect("the id has a literal type");
+            let component = Component::from_id(kind, id).expect("the id has a literal type");
             component.is_missing(&reported)
         };
         assert!(is_missing(ComponentKind::Exporter, "kafka/2"));
@@ -129,6 +131,9 @@ mod tests {
             !is_missing(ComponentKind::Processor, "batch"),
             "the section is absent"
         );
-        assert_eq!(Component::of(ComponentKind::Receiver, "${env:X}"), None);
+        assert_eq!(
+            Component::from_id(ComponentKind::Receiver, "${env:X}"),
+            None
+        );
     }
 }

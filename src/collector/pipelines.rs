@@ -17,7 +17,7 @@ const NAME_CHARS_MAX: usize = 128;
 struct ComponentIds<'a> {
     nodes: Vec<&'a YamlNode>,
     /// The normalized IDs, for lookups.
-    ids: BTreeSet<String>,
+    normalized: BTreeSet<String>,
     /// Whether all IDs are known, with none supplied by variables, aliases or merge keys.
     is_complete: bool,
 }
@@ -29,49 +29,49 @@ impl<'a> ComponentIds<'a> {
         let keys = node.map(YamlNode::entries).unwrap_or_default();
         let is_map =
             node.is_none_or(|node| node.is_null() || matches!(node.value, YamlValue::Map(_)));
-        let mut names = Self::from_nodes(keys.iter().map(|(name, _)| name));
-        names.is_complete &= is_map && root.get("<<").is_none();
-        names
+        let mut ids = Self::from_nodes(keys.iter().map(|(name, _)| name));
+        ids.is_complete &= is_map && root.get("<<").is_none();
+        ids
     }
 
     /// Returns the IDs in a list, such as the receivers of a pipeline.
     fn from_list(parent: &'a YamlNode, field: &str) -> Self {
         let list = parent.get(field).filter(|list| !list.is_null());
         let is_map = parent.is_null() || matches!(parent.value, YamlValue::Map(_));
-        let is_merged = parent.get("<<").is_some() || !is_map;
-        let mut names = match list.map(|list| &list.value) {
+        let may_have_unknown_ids = parent.get("<<").is_some() || !is_map;
+        let mut ids = match list.map(|list| &list.value) {
             None => Self::from_nodes([].iter()),
             Some(YamlValue::List(items)) => Self::from_nodes(items.iter()),
             Some(YamlValue::Text(_) | YamlValue::Map(_) | YamlValue::Alias) => Self {
                 nodes: Vec::new(),
-                ids: BTreeSet::new(),
+                normalized: BTreeSet::new(),
                 is_complete: false,
             },
         };
-        names.is_complete &= !is_merged;
-        names
+        ids.is_complete &= !may_have_unknown_ids;
+        ids
     }
 
     fn from_nodes(nodes: impl Iterator<Item = &'a YamlNode>) -> Self {
-        let mut names = Self {
+        let mut ids = Self {
             nodes: Vec::new(),
-            ids: BTreeSet::new(),
+            normalized: BTreeSet::new(),
             is_complete: true,
         };
         for node in nodes {
-            let is_name = |text: &str| text != "<<" && !text.contains('$');
-            if node.text().is_some_and(is_name) {
-                names.nodes.push(node);
-                names.ids.insert(normalized_id(node));
+            let is_literal = |text: &str| text != "<<" && !text.contains('$');
+            if node.text().is_some_and(is_literal) {
+                ids.nodes.push(node);
+                ids.normalized.insert(normalized_id(node));
             } else {
-                names.is_complete = false;
+                ids.is_complete = false;
             }
         }
-        names
+        ids
     }
 
     fn contains(&self, id: &str) -> bool {
-        self.ids.contains(id)
+        self.normalized.contains(id)
     }
 
     fn to_strings(&self) -> Vec<String> {
@@ -80,15 +80,15 @@ impl<'a> ComponentIds<'a> {
 }
 
 /// Removes the whitespace around both parts of `type/name`, as collectors do.
-fn normalize_id(id: &str) -> String {
+fn trim_id(id: &str) -> String {
     match id.split_once('/') {
         None => id.trim().to_owned(),
-        Some((kind, name)) => format!("{}/{}", kind.trim(), name.trim()),
+        Some((type_name, name)) => format!("{}/{}", type_name.trim(), name.trim()),
     }
 }
 
 fn normalized_id(node: &YamlNode) -> String {
-    normalize_id(node.text().unwrap_or_default())
+    trim_id(node.text().unwrap_or_default())
 }
 
 /// The component lists of one pipeline.
@@ -133,11 +133,11 @@ pub(super) fn check(root: &YamlNode, report: &mut CheckReport) {
     let defined = ComponentKind::ALL.map(|kind| ComponentIds::from_section(root, kind.section()));
     let [_, _, _, connectors, extensions] = &defined;
     let service = root.get("service");
-    let pipelines = service.and_then(|service| service.get("pipelines"));
-    let is_collector = ComponentKind::ALL
+    let pipelines_node = service.and_then(|service| service.get("pipelines"));
+    let has_components = ComponentKind::ALL
         .iter()
         .any(|kind| root.get(kind.section()).is_some());
-    if is_collector && has_no_pipelines(root) {
+    if has_components && has_no_pipelines(root) {
         let message = "there are no pipelines: collectors that run this do nothing".to_owned();
         let mut finding = new_finding(
             Severity::Warning,
@@ -152,9 +152,9 @@ pub(super) fn check(root: &YamlNode, report: &mut CheckReport) {
         report.findings.push(finding);
         return;
     }
-    let lists = pipeline_ids(pipelines);
+    let pipelines = pipeline_ids(pipelines_node);
     let findings = &mut report.findings;
-    for pipeline in &lists {
+    for pipeline in &pipelines {
         check_pipeline(pipeline, &defined, findings);
     }
     let enabled = service.map(|service| ComponentIds::from_list(service, "extensions"));
@@ -167,17 +167,17 @@ pub(super) fn check(root: &YamlNode, report: &mut CheckReport) {
             findings,
         );
     }
-    let is_complete = lists.iter().all(PipelineIds::is_complete)
-        && pipelines.is_some_and(|pipelines| matches!(pipelines.value, YamlValue::Map(_)));
+    let is_complete = pipelines.iter().all(PipelineIds::is_complete)
+        && pipelines_node.is_some_and(|node| matches!(node.value, YamlValue::Map(_)));
     if is_complete {
-        check_connectors(connectors, &lists, findings);
-        check_unused(&defined, &lists, enabled.as_ref(), findings);
+        check_connectors(connectors, &pipelines, findings);
+        check_unused(&defined, &pipelines, enabled.as_ref(), findings);
     }
     report.connectors = connectors.to_strings();
     report.extensions = enabled
         .map(|enabled| enabled.to_strings())
         .unwrap_or_default();
-    report.pipelines = lists
+    report.pipelines = pipelines
         .iter()
         .map(|pipeline| Pipeline {
             name: normalized_id(pipeline.name),
@@ -211,7 +211,7 @@ fn has_unresolved_keys(root: &YamlNode) -> bool {
         })
 }
 
-/// Checks one pipeline.
+/// Checks one pipeline. `defined` holds the IDs of each section, in the order of [`ComponentKind::ALL`].
 fn check_pipeline(
     pipeline: &PipelineIds<'_>,
     defined: &[ComponentIds<'_>; 5],
@@ -219,7 +219,7 @@ fn check_pipeline(
 ) {
     let [receivers, processors, exporters, connectors, _] = defined;
     let referrer = format!("pipeline {:.NAME_CHARS_MAX$}", normalized_id(pipeline.name));
-    for (kind, names, defined) in [
+    for (kind, ids, defined) in [
         (
             ComponentKind::Receiver,
             &pipeline.receivers,
@@ -237,7 +237,7 @@ fn check_pipeline(
         ),
     ] {
         let path = format!("{}::{}", pipeline.path(), kind.section());
-        check_undefined(names, &defined, (&referrer, kind, path), findings);
+        check_undefined(ids, &defined, (&referrer, kind, path), findings);
     }
     check_receivers_and_exporters(pipeline, findings);
     check_processor_order(pipeline, findings);
@@ -261,8 +261,8 @@ fn new_finding(
 
 fn has_no_pipelines(root: &YamlNode) -> bool {
     let is_empty_section = |node: &YamlNode, field: &str| {
-        let names = ComponentIds::from_section(node, field);
-        names.is_complete && names.nodes.is_empty()
+        let ids = ComponentIds::from_section(node, field);
+        ids.is_complete && ids.nodes.is_empty()
     };
     let service = root.get("service").filter(|service| !service.is_null());
     match service {
@@ -273,9 +273,10 @@ fn has_no_pipelines(root: &YamlNode) -> bool {
     }
 }
 
-/// Reports references to undefined components.
+/// Reports each of the `ids` that is in none of the `defined` sections. `referrer` names the pipeline or section that
+/// lists the IDs.
 fn check_undefined(
-    names: &ComponentIds<'_>,
+    ids: &ComponentIds<'_>,
     defined: &[&ComponentIds<'_>],
     (referrer, kind, path): (&str, ComponentKind, String),
     findings: &mut Vec<Finding>,
@@ -284,7 +285,7 @@ fn check_undefined(
         return;
     }
     let limit = findings.len() + FINDINGS_MAX;
-    for node in &names.nodes {
+    for node in &ids.nodes {
         if findings.len() == limit {
             return;
         }
@@ -308,11 +309,11 @@ fn check_undefined(
 
 /// Reports a pipeline without receivers or exporters.
 fn check_receivers_and_exporters(pipeline: &PipelineIds<'_>, findings: &mut Vec<Finding>) {
-    for (names, kind) in [
+    for (ids, kind) in [
         (&pipeline.receivers, ComponentKind::Receiver),
         (&pipeline.exporters, ComponentKind::Exporter),
     ] {
-        if names.is_complete && names.nodes.is_empty() {
+        if ids.is_complete && ids.nodes.is_empty() {
             let message = format!(
                 "pipeline {} has no {}",
                 normalized_id(pipeline.name),
@@ -328,9 +329,9 @@ fn check_receivers_and_exporters(pipeline: &PipelineIds<'_>, findings: &mut Vec<
 
 /// Reports a `memory_limiter` that comes after `batch`.
 fn check_processor_order(pipeline: &PipelineIds<'_>, findings: &mut Vec<Finding>) {
-    let position = |kind: &str| {
-        let mut names = pipeline.processors.nodes.iter();
-        names.position(|node| normalized_id(node).split('/').next() == Some(kind))
+    let position = |type_name: &str| {
+        let mut nodes = pipeline.processors.nodes.iter();
+        nodes.position(|node| normalized_id(node).split('/').next() == Some(type_name))
     };
     if let (Some(batch), Some(limiter)) = (position("batch"), position("memory_limiter"))
         && batch < limiter
@@ -352,11 +353,17 @@ fn check_processor_order(pipeline: &PipelineIds<'_>, findings: &mut Vec<Finding>
 /// Reports connectors that are used only as an exporter or only as a receiver.
 fn check_connectors(
     connectors: &ComponentIds<'_>,
-    lists: &[PipelineIds<'_>],
+    pipelines: &[PipelineIds<'_>],
     findings: &mut Vec<Finding>,
 ) {
-    let exported: BTreeSet<_> = lists.iter().flat_map(|list| &list.exporters.ids).collect();
-    let received: BTreeSet<_> = lists.iter().flat_map(|list| &list.receivers.ids).collect();
+    let exported: BTreeSet<_> = pipelines
+        .iter()
+        .flat_map(|it| &it.exporters.normalized)
+        .collect();
+    let received: BTreeSet<_> = pipelines
+        .iter()
+        .flat_map(|it| &it.receivers.normalized)
+        .collect();
     for connector in &connectors.nodes {
         let id = normalized_id(connector);
         let message = match (exported.contains(&id), received.contains(&id)) {
@@ -370,17 +377,17 @@ fn check_connectors(
     }
 }
 
-/// Reports components that are defined but unused.
+/// Reports components that are defined but unused. `enabled` holds the IDs in `service::extensions`.
 fn check_unused(
     defined: &[ComponentIds<'_>; 5],
-    lists: &[PipelineIds<'_>],
+    pipelines: &[PipelineIds<'_>],
     enabled: Option<&ComponentIds<'_>>,
     findings: &mut Vec<Finding>,
 ) {
     // Each ID is paired with the index of its kind in `ComponentKind::ALL`: 0 for receivers, 1 for processors and 2 for
     // exporters.
     let mut used = BTreeSet::new();
-    for pipeline in lists {
+    for pipeline in pipelines {
         used.extend(
             pipeline
                 .receivers
@@ -403,8 +410,8 @@ fn check_unused(
                 .map(|id| (2, id)),
         );
     }
-    for (kind_index, (kind, names)) in ComponentKind::ALL.into_iter().zip(defined).enumerate() {
-        for node in &names.nodes {
+    for (kind_index, (kind, ids)) in ComponentKind::ALL.into_iter().zip(defined).enumerate() {
+        for node in &ids.nodes {
             let id = normalized_id(node);
             let is_used = match kind {
                 ComponentKind::Receiver | ComponentKind::Processor | ComponentKind::Exporter => {

@@ -28,7 +28,7 @@ pub(super) fn check(
     }
 }
 
-/// Visits the settings of one component. The nesting depth has already been checked.
+/// Visits the settings of one component. The recursion is bounded, because `yaml::read` has checked the depth.
 struct SettingsVisitor<'a> {
     kind: ComponentKind,
     is_secret: fn(&str, &str) -> bool,
@@ -119,7 +119,7 @@ fn is_wildcard_address(endpoint: &str) -> bool {
     endpoint.contains(':') && matches!(host(endpoint), "" | "0.0.0.0" | "::")
 }
 
-/// Returns whether an address is a literal that is neither loopback nor a Unix socket.
+/// Returns whether an address appears to be remote: it is not loopback or a Unix socket, and has no variable.
 fn is_remote_host(endpoint: &str) -> bool {
     let host = host(endpoint);
     let is_local = matches!(host, "" | "localhost" | "::1") || host.starts_with("127.");

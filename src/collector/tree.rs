@@ -1,7 +1,7 @@
 //! A YAML tree with source positions, so that a check can report the line and column of a problem.
 //!
-//! The caller must first check that collectors can read the input. If this parser rejects the input anyway, `read`
-//! returns `None`.
+//! The caller must first check with `yaml::read` that collectors can read the input. If this parser rejects the input
+//! anyway, `read` returns `None`.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ pub(super) enum YamlValue {
     Text(String),
     List(Vec<YamlNode>),
     Map(Vec<(YamlNode, YamlNode)>),
-    /// An unresolved alias.
+    /// An alias such as `*name`. Its target is not looked up.
     Alias,
 }
 
@@ -53,7 +53,8 @@ pub(super) fn read(text: &str, file: usize) -> Option<YamlNode> {
     }
 }
 
-/// Parses a value, or returns `None` if `event` does not start one. The nesting depth has already been checked.
+/// Parses a value, or returns `None` if `event` does not start one. The recursion is bounded, because `yaml::read` has
+/// checked the nesting depth.
 fn parse_node<'a>(
     (event, span): (Event<'a>, Span),
     file: usize,
@@ -142,8 +143,9 @@ impl YamlNode {
         }
     }
 
-    /// Merges another file into this one. Maps are merged and other values are replaced, except
-    /// that `service::extensions` lists are concatenated, as supervisors do.
+    /// Merges another file into this one. Maps are merged and other values are replaced.
+    ///
+    /// The exception is `service::extensions`, whose lists are concatenated, because supervisors do the same.
     pub(super) fn merge(&mut self, other: YamlNode) {
         self.merge_at(other, &mut Vec::new());
     }

@@ -50,9 +50,9 @@ pub enum VariableError {
 }
 
 /// The value of each variable after the references in it have been replaced.
-type Resolved<'a> = BTreeMap<&'a str, Vec<u8>>;
+type ResolvedValues<'a> = BTreeMap<&'a str, Vec<u8>>;
 
-/// Returns the position and name of each reference.
+/// Returns the byte range and the variable name of each `${ampora:NAME}` in `text`.
 ///
 /// Invalid names are returned too, so that a typo is reported as a missing variable instead of reaching agents.
 pub fn references(text: &[u8]) -> impl Iterator<Item = (Range<usize>, &str)> {
@@ -70,7 +70,8 @@ pub fn references(text: &[u8]) -> impl Iterator<Item = (Range<usize>, &str)> {
     })
 }
 
-/// Returns the text before the closing brace, if the brace is nearby and on the same line.
+/// Returns the text before the closing brace, if the brace is on the same line and within twice the maximum length of
+/// a name.
 fn referenced_name(rest: &[u8]) -> Option<&str> {
     let lookahead = rest.iter().take(2 * NAME_BYTES_MAX);
     let end = lookahead
@@ -107,8 +108,8 @@ pub fn validate(values: &Variables) -> Result<(), VariableError> {
 /// # Errors
 /// Fails if variables are missing or invalid, or if the result exceeds the maximum size of a configuration version.
 pub fn render(files: &Files, values: &Variables) -> Result<Files, VariableError> {
-    let used = files.iter().flat_map(|file| references(&file.body));
-    let missing: BTreeSet<&str> = used
+    let all_references = files.iter().flat_map(|file| references(&file.body));
+    let missing: BTreeSet<&str> = all_references
         .map(|(_, name)| name)
         .filter(|name| !values.contains_key(*name))
         .collect();
@@ -120,8 +121,8 @@ pub fn render(files: &Files, values: &Variables) -> Result<Files, VariableError>
     let mut bytes_left = BODY_BYTES_MAX;
     let mut rendered = Vec::new();
     for file in files {
-        let body =
-            replace(&file.body, &resolved, bytes_left).ok_or(VariableError::FilesTooLarge)?;
+        let body = replace_references(&file.body, &resolved, bytes_left)
+            .ok_or(VariableError::FilesTooLarge)?;
         bytes_left -= body.len();
         rendered.push(File {
             body: body.into(),
@@ -131,20 +132,22 @@ pub fn render(files: &Files, values: &Variables) -> Result<Files, VariableError>
     Files::new(rendered).map_err(|_| VariableError::FilesTooLarge)
 }
 
-fn resolve(values: &Variables) -> Result<Resolved<'_>, VariableError> {
-    let mut resolved = Resolved::new();
+fn resolve(values: &Variables) -> Result<ResolvedValues<'_>, VariableError> {
+    let mut resolved = ResolvedValues::new();
     for name in values.keys() {
         resolve_one(name, values, &[], &mut resolved)?;
     }
     Ok(resolved)
 }
 
-/// Resolves the variable `name`, which must exist. `chain` lists the variables being resolved, to detect cycles.
+/// Replaces the references in the variable `name`, which must exist, and adds its value to `resolved`.
+///
+/// `chain` lists the variables whose references led here, to detect cycles.
 fn resolve_one<'a>(
     name: &'a str,
     values: &'a Variables,
     chain: &[&str],
-    resolved: &mut Resolved<'a>,
+    resolved: &mut ResolvedValues<'a>,
 ) -> Result<(), VariableError> {
     if resolved.contains_key(name) {
         return Ok(());
@@ -161,7 +164,7 @@ fn resolve_one<'a>(
         }
         resolve_one(other, values, &extended_chain, resolved)?;
     }
-    let value = replace(value, resolved, VARIABLES_BYTES_MAX);
+    let value = replace_references(value, resolved, VARIABLES_BYTES_MAX);
     let value = value.ok_or_else(|| VariableError::ValueTooLarge(name.to_owned()))?;
     resolved.insert(name, value);
     Ok(())
@@ -169,7 +172,11 @@ fn resolve_one<'a>(
 
 /// Replaces references with their values, which must all be in `resolved`. Returns `None` as soon as the result exceeds
 /// `bytes_max`.
-fn replace(text: &[u8], resolved: &Resolved<'_>, bytes_max: usize) -> Option<Vec<u8>> {
+fn replace_references(
+    text: &[u8],
+    resolved: &ResolvedValues<'_>,
+    bytes_max: usize,
+) -> Option<Vec<u8>> {
     let (mut result, mut copied_up_to) = (Vec::new(), 0);
     for (range, name) in references(text) {
         result.extend_from_slice(&text[copied_up_to..range.start]);

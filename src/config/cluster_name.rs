@@ -1,6 +1,6 @@
 //! Validates cluster names.
 
-/// The name that is reported as the `region` of a cluster that has not been given a name.
+/// The name that an unnamed cluster reports as its `region`.
 pub const UNNAMED_CLUSTER: &str = "local";
 
 /// Validates a cluster name. The name must be short and contain no dots, because it is used as a prefix of

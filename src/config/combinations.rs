@@ -12,7 +12,7 @@ use super::{
     sections::{JoinBy, TlsSection},
 };
 
-/// The origin of each key that is set.
+/// Maps the name of each key that is set to the place where it was set.
 pub(super) type Origins = BTreeMap<&'static str, SettingSource>;
 
 /// Returns all problems that prevent a node from starting with this configuration.
@@ -28,10 +28,10 @@ pub(super) fn check(config: &Config, origins: &Origins) -> Vec<ConfigProblem> {
     check_listeners(config, &is_set, &mut report);
     for (listener, tls) in [("opamp", &config.opamp.tls), ("admin", &config.admin.tls)] {
         if let Some((missing, present)) = missing_tls_key(tls) {
-            let present = format!("{listener}.tls.{present}");
+            let present_key = format!("{listener}.tls.{present}");
             report(
-                &present,
-                format!("`{present}` needs `{listener}.tls.{missing}` as well"),
+                &present_key,
+                format!("`{present_key}` needs `{listener}.tls.{missing}` as well"),
             );
         }
     }
@@ -84,7 +84,7 @@ fn check_join(config: &Config, report: &mut impl FnMut(&str, String)) {
     match (&config.cluster.join, has_token_file) {
         (Some(JoinBy::Token(_)), true) => report(
             "cluster.join_token_file",
-            "`cluster.join` is a join token already: leave `cluster.join_token_file` out"
+            "`cluster.join` already holds a join token: remove `cluster.join_token_file`"
                 .to_owned(),
         ),
         (None, true) => report(
@@ -96,6 +96,7 @@ fn check_join(config: &Config, report: &mut impl FnMut(&str, String)) {
     }
 }
 
+/// Returns an error message if `cluster.seeds` and its related keys are incomplete or in conflict.
 fn seeds_problem(config: &Config) -> Option<&'static str> {
     let (cluster, advertised) = (&config.cluster, config.peer.advertise.as_ref());
     if cluster.seeds.is_empty() {
@@ -116,6 +117,7 @@ fn seeds_problem(config: &Config) -> Option<&'static str> {
     }
 }
 
+/// Checks that no listener is exposed by accident, and that no two listeners use the same address.
 fn check_listeners(
     config: &Config,
     is_set: &impl Fn(&str) -> bool,
@@ -159,7 +161,7 @@ fn check_listeners(
             ),
         );
     }
-    let mut bound: Vec<(&str, SocketAddr)> = Vec::new();
+    let mut earlier_listeners: Vec<(&str, SocketAddr)> = Vec::new();
     let listeners = [
         ("opamp.listen", Some(opamp.listen)),
         ("admin.listen", Some(admin.listen)),
@@ -170,7 +172,7 @@ fn check_listeners(
         let Some(listen) = listen.filter(|listen| listen.port() != 0) else {
             continue;
         };
-        if let Some((other, _)) = bound
+        if let Some((other, _)) = earlier_listeners
             .iter()
             .find(|(_, address)| addresses_overlap(*address, listen))
         {
@@ -181,10 +183,11 @@ fn check_listeners(
                 format!("`{key}` and `{other}` are both {listen}"),
             );
         }
-        bound.push((key, listen));
+        earlier_listeners.push((key, listen));
     }
 }
 
+/// Returns whether binding one of the addresses would prevent binding the other.
 fn addresses_overlap(a: SocketAddr, b: SocketAddr) -> bool {
     a.port() == b.port()
         && a.is_ipv4() == b.is_ipv4()
@@ -196,7 +199,7 @@ fn is_loopback(listen: SocketAddr) -> bool {
     ip.is_loopback()
 }
 
-/// Returns the missing key of an incomplete TLS setup, and the key that requires it.
+/// Returns the names `(missing, present)` if one TLS key is present but another one that it requires is missing.
 fn missing_tls_key(tls: &TlsSection) -> Option<(&'static str, &'static str)> {
     match (&tls.cert_file, &tls.key_file, &tls.client_ca_file) {
         (Some(_), None, _) => Some(("key_file", "cert_file")),

@@ -10,7 +10,7 @@ use super::{
     raw::read_bounded,
 };
 
-/// Maximum size of a configuration file: about a hundred times the size of a file that documents every key.
+/// Maximum size of a configuration file. A file that documents every key needs about a hundredth of this.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// A YAML node. Scalars stay strings, because each key parses its own value.
@@ -142,7 +142,7 @@ impl<'de> Visitor<'de> for TreeVisitor {
 mod tests {
     use super::*;
 
-    fn problem(text: &str) -> String {
+    fn parse_error(text: &str) -> String {
         parse(Path::new("ampora.yaml"), text)
             .unwrap_err()
             .to_string()
@@ -188,7 +188,7 @@ mod tests {
             "a: 1\n\tb: 2\n",
             "a: *nowhere\n",
         ] {
-            let problem = problem(text);
+            let problem = parse_error(text);
             assert!(problem.starts_with("ampora.yaml:"), "{problem}");
             assert!(!problem.contains("line "), "{problem}");
             assert_eq!(problem.lines().count(), 1, "{problem}");
@@ -198,19 +198,19 @@ mod tests {
     #[test]
     fn duplicate_key_is_reported() {
         assert_eq!(
-            problem("opamp: {}\nopamp: {}\n"),
+            parse_error("opamp: {}\nopamp: {}\n"),
             "ampora.yaml:2:1: duplicate key `opamp`"
         );
     }
 
     #[test]
     fn depth_and_aliases_are_bounded() {
-        assert!(problem(&"[".repeat(100_000)).contains("ampora.yaml"));
+        assert!(parse_error(&"[".repeat(100_000)).contains("ampora.yaml"));
         let mut bomb = "a0: &a0 [x]\n".to_owned();
         for level in 1..30 {
             let below = level - 1;
             bomb.push_str(&format!("a{level}: &a{level} [*a{below}, *a{below}]\n"));
         }
-        assert!(problem(&bomb).contains("ampora.yaml"));
+        assert!(parse_error(&bomb).contains("ampora.yaml"));
     }
 }

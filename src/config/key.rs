@@ -36,7 +36,7 @@ pub struct ConfigKey {
     pub name: &'static str,
     /// The accepted type and range, for the documentation.
     pub accepts: &'static str,
-    /// The default, for the documentation. If it is a literal value rather than a description, it must match
+    /// The default, for the documentation. It is either prose or a literal value that matches
     /// [`Config::default`].
     pub default: &'static str,
     /// The description, for the documentation.
@@ -53,11 +53,6 @@ impl ConfigKey {
     /// Returns the value of this key in `config`, with secrets redacted.
     pub fn display(&self, config: &Config) -> DisplayValue {
         (self.get)(config)
-    }
-
-    /// Returns the name of the environment variable that sets this key.
-    pub fn variable(&self) -> String {
-        format!("AMPORA_{}", self.name.replace('.', "__").to_uppercase())
     }
 }
 

@@ -23,7 +23,7 @@ pub(super) struct Setting {
     pub(super) key: &'static ConfigKey,
     pub(super) raw: RawValue,
     pub(super) origin: SettingSource,
-    /// The key as written in the source. A source may use only one spelling of each key.
+    /// The name of the key as it is spelled in the source.
     written_name: String,
 }
 
@@ -32,7 +32,7 @@ pub(super) struct Setting {
 pub(super) struct Layer {
     pub(super) settings: Vec<Setting>,
     /// Warnings about ignored settings.
-    pub(super) notes: Vec<String>,
+    pub(super) warnings: Vec<String>,
     pub(super) problems: Vec<ConfigProblem>,
 }
 
@@ -43,7 +43,7 @@ impl Layer {
         match tree {
             Tree::Unset => {}
             Tree::Mapping(_) => FileWalker {
-                path,
+                file_path: path,
                 layer: &mut layer,
             }
             .walk(&[], tree),
@@ -66,11 +66,12 @@ impl Layer {
         let mut layer = Self::default();
         for (name, value) in environment {
             let unprefixed = name.strip_prefix("AMPORA_");
+            // A double underscore separates the section from the key. A name without one sets no key.
             let Some(path) = unprefixed.or(Some(name)).filter(|path| path.contains("__")) else {
                 if let Some(suggestion) =
                     spelling::suggest_variable(name).filter(|_| !value.is_empty())
                 {
-                    layer.notes.push(format!(
+                    layer.warnings.push(format!(
                         "environment variable {name} is ignored: did you mean {suggestion}?"
                     ));
                 }
@@ -84,7 +85,7 @@ impl Layer {
             }
             let raw = RawValue {
                 value: text_value(value),
-                base: PathBuf::new(),
+                base_dir: PathBuf::new(),
             };
             layer.add(&path, name, raw, SettingSource::Variable(name.clone()));
         }
@@ -95,9 +96,9 @@ impl Layer {
     /// Collects the settings of `--set key=value` and `--data-dir`. The last `--set` of a key wins.
     pub(super) fn from_flags(assignments: &[String], data_dir: Option<&Path>) -> Self {
         let mut layer = Self::default();
-        for set in assignments {
-            let Some((name, value)) = set.split_once('=') else {
-                let origin = SettingSource::Flag(format!("--set {set}"));
+        for assignment in assignments {
+            let Some((name, value)) = assignment.split_once('=') else {
+                let origin = SettingSource::Flag(format!("--set {assignment}"));
                 let text = "expected key=value such as opamp.listen=127.0.0.1:0";
                 layer.problems.push(ConfigProblem::at(&origin, text));
                 continue;
@@ -105,7 +106,7 @@ impl Layer {
             let path: Vec<&str> = name.split(['.', ':']).collect();
             let raw = RawValue {
                 value: text_value(value),
-                base: PathBuf::new(),
+                base_dir: PathBuf::new(),
             };
             layer.add(
                 &path,
@@ -118,7 +119,7 @@ impl Layer {
             let value = text_value(&data_dir.to_string_lossy());
             let raw = RawValue {
                 value,
-                base: PathBuf::new(),
+                base_dir: PathBuf::new(),
             };
             let origin = SettingSource::Flag("--data-dir".to_owned());
             layer.add(&["node", "data_dir"], "--data-dir", raw, origin);
@@ -127,6 +128,7 @@ impl Layer {
         layer
     }
 
+    /// Adds a setting if `path` names a key, or else a warning or a problem.
     fn add(&mut self, path: &[&str], written_name: &str, raw: RawValue, origin: SettingSource) {
         match spelling::resolve(path) {
             ResolvedKey::Key(key) => {
@@ -142,7 +144,7 @@ impl Layer {
                 self.add_connection_string(database, written_name, &raw, &origin)
             }
             ResolvedKey::Obsolete(why) => {
-                self.notes
+                self.warnings
                     .push(format!("{origin}: `{written_name}` is ignored: {why}"));
             }
             ResolvedKey::Section => {
@@ -177,68 +179,69 @@ impl Layer {
                 return;
             }
         };
-        let mut derived: Vec<(&[&str], String)> = Vec::new();
+        let mut derived_settings: Vec<(&[&str], String)> = Vec::new();
         let mut ignored = translated.ignored;
         match database {
             LegacyDatabase::Primary => {
-                derived.push((&["postgres", "url"], translated.url));
+                derived_settings.push((&["postgres", "url"], translated.url));
                 if let Some(size) = translated.max_pool_size {
-                    derived.push((&["postgres", "max_pool_size"], size));
+                    derived_settings.push((&["postgres", "max_pool_size"], size));
                 }
                 if let Some(tls) = translated.tls {
-                    derived.push((&["postgres", "tls"], tls.to_owned()));
+                    derived_settings.push((&["postgres", "tls"], tls.to_owned()));
                 }
             }
             LegacyDatabase::ReadReplica => {
-                derived.push((&["postgres", "read_url"], translated.url));
+                derived_settings.push((&["postgres", "read_url"], translated.url));
                 if translated.max_pool_size.is_some() {
                     ignored.push("MaxPoolSize (the pool is that of the primary)".to_owned());
                 }
             }
         }
-        for (path, text) in derived {
+        for (path, text) in derived_settings {
             let raw = RawValue {
                 value: Value::Text(text),
-                base: raw.base.clone(),
+                base_dir: raw.base_dir.clone(),
             };
             self.add(path, written_name, raw, origin.clone());
         }
         if !ignored.is_empty() {
             let list = ignored.join(", ");
-            self.notes.push(format!(
+            self.warnings.push(format!(
                 "{origin}: `{written_name}` has options that are ignored: {list}"
             ));
         }
     }
 
-    /// Reports keys that are set in two spellings, and secrets that are set both directly and through their
-    /// `…_file` key.
+    /// Reports keys that are set twice. A secret and its `…_file` key count as the same key.
+    ///
+    /// With `allow_repeats`, a key may be set again in the same spelling.
     fn reject_duplicates(&mut self, allow_repeats: bool) {
         let mut seen: BTreeMap<&str, &Setting> = BTreeMap::new();
-        let set = self
+        let settings_with_value = self
             .settings
             .iter()
             .filter(|setting| setting.raw.value != Value::Unset);
-        for setting in set {
-            let key_name = setting
+        for setting in settings_with_value {
+            let secret_name = setting
                 .key
                 .name
                 .strip_suffix("_file")
                 .filter(|name| keys().any(|key| key.name == *name));
-            let key_name = key_name.unwrap_or(setting.key.name);
-            let Some(first) = seen.insert(key_name, setting) else {
+            let key_name = secret_name.unwrap_or(setting.key.name);
+            let Some(previous) = seen.insert(key_name, setting) else {
                 continue;
             };
-            if allow_repeats && first.written_name == setting.written_name {
+            if allow_repeats && previous.written_name == setting.written_name {
                 continue;
             }
-            let text = format!("`{key_name}` is set twice, also by {}", first.origin);
+            let text = format!("`{key_name}` is set twice, also by {}", previous.origin);
             self.problems.push(ConfigProblem::at(&setting.origin, text));
         }
     }
 }
 
-/// Treats an empty string as unset, for orchestrators that cannot omit a variable.
+/// Converts text into a value. An empty string means unset, because some orchestrators cannot omit a variable.
 fn text_value(text: &str) -> Value {
     if text.is_empty() {
         Value::Unset
@@ -247,9 +250,9 @@ fn text_value(text: &str) -> Value {
     }
 }
 
-/// A recursive traversal of a file. The parser limits the depth.
+/// Adds the settings of a parsed file to a layer. The recursion is bounded, because the parser limits nesting.
 struct FileWalker<'a> {
-    path: &'a Path,
+    file_path: &'a Path,
     layer: &'a mut Layer,
 }
 
@@ -261,7 +264,7 @@ impl FileWalker<'_> {
             path.extend(name.value.split([':', '.']));
             let location = name.referenced;
             let origin = SettingSource::File {
-                path: self.path.to_owned(),
+                path: self.file_path.to_owned(),
                 line: location.line(),
                 column: location.column(),
             };
@@ -277,7 +280,7 @@ impl FileWalker<'_> {
             Tree::Unset if is_section => return,
             Tree::Unset => Value::Unset,
             Tree::Scalar(text) => text_value(text),
-            Tree::List(items) => Value::List(items.iter().filter_map(scalar).collect()),
+            Tree::List(items) => Value::List(items.iter().filter_map(scalar_text).collect()),
             Tree::Mapping(_) => {
                 if matches!(
                     spelling::resolve(path),
@@ -286,26 +289,27 @@ impl FileWalker<'_> {
                     let text = format!("`{written_name}`: expected a value, found keys below it");
                     return self.layer.problems.push(ConfigProblem::at(&origin, text));
                 }
+                // The name is unknown or obsolete, which `Layer::add` reports.
                 Value::Unset
             }
         };
         if let Tree::List(items) = subtree
-            && items.iter().any(|item| scalar(item).is_none())
+            && items.iter().any(|item| scalar_text(item).is_none())
         {
             let text = format!("`{written_name}`: expected a list of plain values");
             return self.layer.problems.push(ConfigProblem::at(&origin, text));
         }
-        let base = self
-            .path
+        let base_dir = self
+            .file_path
             .parent()
             .map(Path::to_path_buf)
             .unwrap_or_default();
         self.layer
-            .add(path, &written_name, RawValue { value, base }, origin);
+            .add(path, &written_name, RawValue { value, base_dir }, origin);
     }
 }
 
-fn scalar(tree: &Tree) -> Option<String> {
+fn scalar_text(tree: &Tree) -> Option<String> {
     match tree {
         Tree::Scalar(text) => Some(text.clone()),
         Tree::Unset | Tree::List(_) | Tree::Mapping(_) => None,

@@ -39,7 +39,7 @@ pub struct Loaded {
     /// The file that was read.
     pub file: Option<PathBuf>,
     /// Warnings about ignored or questionable settings.
-    pub notes: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// Reads all sources and merges them in this order: defaults, file, environment, flags. A later source overrides an
@@ -50,7 +50,7 @@ pub struct Loaded {
 pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
     let mut problems = Vec::new();
     let file = find_file(sources);
-    let from_file = match &file {
+    let file_layer = match &file {
         Some(path) => match file::read(path) {
             Ok(tree) => Layer::from_file(path, &tree),
             Err(problem) => {
@@ -61,34 +61,35 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
         None => Layer::default(),
     };
     let layers = [
-        from_file,
+        file_layer,
         Layer::from_environment(&sources.environment),
         Layer::from_flags(&sources.set, sources.data_dir.as_deref()),
     ];
-    let mut notes = Vec::new();
-    let mut effective = BTreeMap::new();
+    let mut warnings = Vec::new();
+    let mut merged = BTreeMap::new();
     for layer in layers {
         problems.extend(layer.problems);
-        notes.extend(layer.notes);
+        warnings.extend(layer.warnings);
         for setting in layer.settings {
-            merge_setting(&mut effective, setting, &mut problems);
+            merge_setting(&mut merged, setting, &mut problems);
         }
     }
-    let (mut config, origins) = apply(&effective, &mut notes);
+    let (mut config, origins) = build_config(&merged, &mut warnings);
     if config.node.name.is_none() {
         config.node.name.clone_from(&sources.host_name);
     }
     problems.extend(combinations::check(&config, &origins));
+    // Problems in the file come first, ordered by position.
     problems.sort_by_key(|problem| match &problem.origin {
         Some(SettingSource::File { line, column, .. }) => (*line, *column),
         Some(SettingSource::Variable(_) | SettingSource::Flag(_)) | None => (u64::MAX, u64::MAX),
     });
     if problems.is_empty() {
-        notes.extend(combinations::warnings(&config));
+        warnings.extend(combinations::warnings(&config));
         Ok(Loaded {
             config,
             file,
-            notes,
+            warnings,
         })
     } else {
         Err(ConfigError { problems })
@@ -108,29 +109,33 @@ fn find_file(sources: &Sources) -> Option<PathBuf> {
         .clone()
         .or_else(|| path_from_env().map(PathBuf::from));
     explicit_file.or_else(|| {
-        let exists = |path: &&PathBuf| path.try_exists().unwrap_or(true);
-        sources.default_files.iter().find(exists).cloned()
+        // If the check fails, choose the file anyway, so that reading it reports the error.
+        let may_exist = |path: &&PathBuf| path.try_exists().unwrap_or(true);
+        sources.default_files.iter().find(may_exist).cloned()
     })
 }
 
-/// Adds a setting, replacing an earlier one. The value is validated even if a later source
-/// overrides it, so that a mistake does not stay hidden until the override is removed.
+/// Adds a setting, replacing an earlier setting of the same key. An unset value restores the default.
+///
+/// The value is validated even if a later source overrides it, so that a mistake does not stay hidden until the
+/// override is removed.
 fn merge_setting(
-    effective: &mut BTreeMap<&'static str, Setting>,
+    merged: &mut BTreeMap<&'static str, Setting>,
     setting: Setting,
     problems: &mut Vec<ConfigProblem>,
 ) {
     let name = setting.key.name;
     if setting.raw.value == Value::Unset {
-        effective.remove(name);
+        merged.remove(name);
         return;
     }
     // A key and its `_file` variant set the same value, so each overrides the other.
     let is_file_key_for = |file: &str, value: &str| file.strip_suffix("_file") == Some(value);
-    effective.retain(|other, _| !is_file_key_for(other, name) && !is_file_key_for(name, other));
+    merged.retain(|other, _| !is_file_key_for(other, name) && !is_file_key_for(name, other));
+    // Validate the value by storing it in a throwaway configuration.
     match (setting.key.set)(&mut Config::default(), &setting.raw) {
         Ok(()) => {
-            effective.insert(name, setting);
+            merged.insert(name, setting);
         }
         Err(text) => problems.push(ConfigProblem::at(
             &setting.origin,
@@ -139,22 +144,23 @@ fn merge_setting(
     }
 }
 
-fn apply(
-    effective: &BTreeMap<&'static str, Setting>,
-    notes: &mut Vec<String>,
+/// Stores the merged settings in a default configuration, and records the origin of each.
+fn build_config(
+    merged: &BTreeMap<&'static str, Setting>,
+    warnings: &mut Vec<String>,
 ) -> (Config, Origins) {
     let mut config = Config::default();
     let mut origins = Origins::new();
-    for (name, setting) in effective {
+    for (name, setting) in merged {
         // `merge_setting` accepted the value, but a secret's file may have been removed since. The
         // key then stays unset.
         if let Err(text) = (setting.key.set)(&mut config, &setting.raw) {
-            notes.push(format!("{}: `{name}`: {text}", setting.origin));
+            warnings.push(format!("{}: `{name}`: {text}", setting.origin));
         }
         origins.insert(name, setting.origin.clone());
         if setting.key.status == KeyStatus::Planned {
-            notes.push(format!(
-                "{}: `{name}` takes effect with a later version",
+            warnings.push(format!(
+                "{}: `{name}` is not supported yet and is ignored",
                 setting.origin
             ));
         }

@@ -1,8 +1,7 @@
 //! Node configuration: typed keys, their sources, and validation.
 //!
-//! Later sources override earlier ones: defaults, one YAML file, the environment, flags. The
-//! environment, host name and paths are passed in [`Sources`], so that tests do not depend on the
-//! process.
+//! The sources are the defaults, one YAML file, the environment and flags. Later sources override earlier ones.
+//! The caller passes the environment, the host name and the paths in [`Sources`], so that tests can choose their own.
 
 mod cluster_name;
 mod combinations;
@@ -24,7 +23,7 @@ mod tests;
 pub use self::{
     key::{ConfigKey, DisplayValue, KeyStatus},
     load::{Loaded, Sources, default_files, load},
-    print::{effective, reference},
+    print::{format_key_reference, format_yaml},
     problem::{ConfigError, ConfigProblem, SettingSource},
     secret::{REDACTED, Secret},
     sections::{

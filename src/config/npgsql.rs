@@ -1,13 +1,15 @@
-//! Translates legacy connection strings of Npgsql (the .NET driver for Postgres), such as
-//! `Host=db;Username=ampora;MaxPoolSize=20`, into `postgres.*` keys.
+//! Translates Npgsql connection strings into `postgres.*` keys.
 //!
-//! Messages never include values, which may be secrets.
+//! Npgsql is the .NET driver for Postgres. Ampora's predecessor was configured with its connection strings, such as
+//! `Host=db;Username=ampora;MaxPoolSize=20`.
+//!
+//! Error messages never include values, which may be secrets.
 
 use url::Url;
 
 /// The settings derived from a connection string.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Translated {
+pub(super) struct PostgresSettings {
     pub(super) url: String,
     pub(super) max_pool_size: Option<String>,
     pub(super) tls: Option<&'static str>,
@@ -16,12 +18,12 @@ pub(super) struct Translated {
 }
 
 /// Translates a connection string. A URL is returned unchanged.
-pub(super) fn translate(text: &str) -> Result<Translated, String> {
+pub(super) fn translate(text: &str) -> Result<PostgresSettings, String> {
     if text
         .split_once("://")
         .is_some_and(|(scheme, _)| !scheme.contains('='))
     {
-        return Ok(Translated {
+        return Ok(PostgresSettings {
             url: text.to_owned(),
             max_pool_size: None,
             tls: None,
@@ -29,7 +31,7 @@ pub(super) fn translate(text: &str) -> Result<Translated, String> {
         });
     }
     let mut url = Url::parse("postgres://localhost").map_err(|error| error.to_string())?;
-    let mut translated = Translated {
+    let mut translated = PostgresSettings {
         url: String::new(),
         max_pool_size: None,
         tls: None,
@@ -73,6 +75,7 @@ pub(super) fn translate(text: &str) -> Result<Translated, String> {
     Ok(translated)
 }
 
+/// Converts a name to lower case and keeps only its ASCII letters and digits.
 fn normalize(name: &str) -> String {
     name.chars()
         .filter(char::is_ascii_alphanumeric)
@@ -111,6 +114,7 @@ fn parse_options(text: &str) -> Result<Vec<(String, String)>, String> {
     Ok(pairs)
 }
 
+/// Parses a quoted value. `text` starts after the opening quote. Returns the value and the remaining text.
 fn parse_quoted(text: &str, quote: char) -> Result<(String, &str), String> {
     let mut value = String::new();
     let mut rest = text;
@@ -141,7 +145,7 @@ mod tests {
         );
         assert_eq!(
             translated.unwrap(),
-            Translated {
+            PostgresSettings {
                 url: "postgres://am:p%40%3Bss'w@db.example:5433/ampora".to_owned(),
                 max_pool_size: Some("7".to_owned()),
                 tls: Some("verify-full"),

@@ -1,4 +1,4 @@
-//! Formats the effective configuration as YAML, and the reference of all keys as Markdown.
+//! Formats a node's configuration as YAML, and the documentation of all keys as Markdown.
 
 use std::fmt::Write;
 
@@ -12,7 +12,7 @@ use super::{
 ///
 /// Unset keys are `null`, with their default in a comment. Loading the output gives the same
 /// configuration, or an error if a secret was redacted.
-pub fn effective(config: &Config) -> String {
+pub fn format_yaml(config: &Config) -> String {
     let mut text = String::new();
     let mut open_sections: Vec<&str> = Vec::new();
     for key in sections::keys() {
@@ -34,7 +34,7 @@ pub fn effective(config: &Config) -> String {
 }
 
 /// Formats the key reference as one Markdown table per section.
-pub fn reference() -> String {
+pub fn format_key_reference() -> String {
     let mut text = String::new();
     let mut section = "";
     for key in sections::keys() {
@@ -49,12 +49,12 @@ pub fn reference() -> String {
                 &format!("\n### `{section}`\n\n{table_header}"),
             );
         }
-        let effect = match key.status {
+        let takes_effect = match key.status {
             KeyStatus::Implemented => "yes",
             KeyStatus::Planned => "later",
         };
         let line = format!(
-            "| `{}` | {} | {} | {} | {effect} |",
+            "| `{}` | {} | {} | {} | {takes_effect} |",
             key.name, key.accepts, key.default, key.description
         );
         push_line(&mut text, 0, &line);

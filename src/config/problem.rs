@@ -63,15 +63,15 @@ impl fmt::Display for ConfigProblem {
 /// An invalid configuration. Displays one problem per line.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct ConfigError {
-    /// The problems, in the order of their sources; never empty.
+    /// The problems; never empty. Those with a position in the file come first.
     pub problems: Vec<ConfigProblem>,
 }
 
 impl fmt::Display for ConfigError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, problem) in self.problems.iter().take(PROBLEMS_SHOWN_MAX).enumerate() {
-            let line_end = if index == 0 { "" } else { "\n" };
-            write!(f, "{line_end}{problem}")?;
+            let separator = if index == 0 { "" } else { "\n" };
+            write!(f, "{separator}{problem}")?;
         }
         match self.problems.len().saturating_sub(PROBLEMS_SHOWN_MAX) {
             0 => Ok(()),

@@ -31,7 +31,7 @@ pub(super) enum Value {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct RawValue {
     pub(super) value: Value,
-    pub(super) base: PathBuf,
+    pub(super) base_dir: PathBuf,
 }
 
 impl RawValue {
@@ -45,18 +45,18 @@ impl RawValue {
 
     pub(super) fn integer(&self, range: RangeInclusive<u64>) -> Result<u64, String> {
         let text = self.text()?;
-        let expected = || {
+        let invalid = || {
             format!(
                 "expected a whole number {}, found `{text}`",
                 describe_range(&range)
             )
         };
         let digits = text.replace('_', "");
-        let number: u64 = digits.parse().map_err(|_| expected())?;
+        let number: u64 = digits.parse().map_err(|_| invalid())?;
         if range.contains(&number) {
             Ok(number)
         } else {
-            Err(expected())
+            Err(invalid())
         }
     }
 
@@ -105,24 +105,25 @@ impl RawValue {
     /// Parses `host:port`, where the host is a name or an IP address.
     pub(super) fn host_and_port(&self) -> Result<String, String> {
         let text = self.text()?;
-        let expected =
+        let invalid =
             || format!("expected a host and a port such as ampora.example:4320, found `{text}`");
-        let (host, port) = text.rsplit_once(':').ok_or_else(expected)?;
-        let port: u16 = port.parse().map_err(|_| expected())?;
-        let bracketed = host.starts_with('[') && host.ends_with(']');
-        if host.is_empty() || port == 0 || (host.contains(':') && !bracketed) {
-            return Err(expected());
+        let (host, port) = text.rsplit_once(':').ok_or_else(invalid)?;
+        let port: u16 = port.parse().map_err(|_| invalid())?;
+        let is_bracketed = host.starts_with('[') && host.ends_with(']');
+        if host.is_empty() || port == 0 || (host.contains(':') && !is_bracketed) {
+            return Err(invalid());
         }
         if host.contains(|c: char| c.is_whitespace() || c == '/') {
-            return Err(expected());
+            return Err(invalid());
         }
         Ok(text.to_owned())
     }
 
     pub(super) fn path(&self) -> Result<PathBuf, String> {
-        Ok(self.base.join(self.text()?))
+        Ok(self.base_dir.join(self.text()?))
     }
 
+    /// Returns the trimmed, non-empty items of a list or of comma-separated text.
     pub(super) fn list(&self) -> Vec<String> {
         let items: Vec<&str> = match &self.value {
             Value::Unset => Vec::new(),
@@ -136,8 +137,10 @@ impl RawValue {
             .collect()
     }
 
-    /// Returns the value as a secret. Rejects [`REDACTED`], so that a printed configuration cannot
-    /// be used with the placeholder as its secret.
+    /// Returns the value as a secret.
+    ///
+    /// Rejects [`REDACTED`]. A printed configuration contains this placeholder, which would otherwise become the
+    /// secret when that output is loaded.
     pub(super) fn secret(&self) -> Result<Secret<String>, String> {
         let text = self.text()?;
         if text == REDACTED {
@@ -148,7 +151,8 @@ impl RawValue {
         Ok(Secret::new(text.to_owned()))
     }
 
-    /// Reads a secret from the named file, without trailing line breaks.
+    /// Treats the value as the path of a file. Returns the path and the secret in the file, without trailing line
+    /// breaks.
     pub(super) fn secret_file(&self) -> Result<(PathBuf, Secret<String>), String> {
         let path = self.path()?;
         let text = read_bounded(&path, SECRET_FILE_BYTES_MAX)?;
@@ -193,7 +197,7 @@ mod tests {
     fn raw_text(text: &str) -> RawValue {
         RawValue {
             value: Value::Text(text.to_owned()),
-            base: PathBuf::from("/etc/ampora"),
+            base_dir: PathBuf::from("/etc/ampora"),
         }
     }
 
@@ -257,7 +261,7 @@ mod tests {
         std::fs::write(&file, "s3cret\r\n").unwrap();
         let raw_text = |name: &str| RawValue {
             value: Value::Text(name.to_owned()),
-            base: dir.path().to_owned(),
+            base_dir: dir.path().to_owned(),
         };
         let (path, secret) = raw_text("password").secret_file().unwrap();
         assert_eq!((path, secret.expose().as_str()), (file.clone(), "s3cret"));

@@ -6,9 +6,9 @@ use super::{key::ConfigKey, sections};
 /// Names are truncated to this length before they are compared or printed.
 const NAME_BYTES_MAX: usize = 80;
 
-/// Maximum edit distance at which a variable is considered a misspelled key.
+/// Maximum edit distance at which an environment variable is considered a misspelled key.
 const VARIABLE_EDITS_MAX: usize = 2;
-/// Shorter variable names are not compared by edit distance.
+/// Minimum length of a variable name that is compared by edit distance.
 const VARIABLE_CHARS_MIN: usize = 8;
 
 /// Variables that the command line reads directly. They are listed without their `AMPORA_` prefix.
@@ -36,11 +36,12 @@ pub(super) enum LegacyDatabase {
     ReadReplica,
 }
 
-const NO_BACKPLANE: &str = "the replicated log is the backplane";
+// Reasons why a legacy setting is ignored. The backplane carried messages between the predecessor's servers.
+const NO_BACKPLANE: &str = "nodes share state through the Raft log";
 const LEGACY_RUNTIME: &str = "it configured the runtime of the predecessor";
 
-/// Legacy paths that are ignored together with their children, in lower case. A trailing `*`
-/// matches any suffix.
+/// Legacy paths that are ignored together with their children, and the reason for each. The paths are in lower case,
+/// and a trailing `*` matches any suffix.
 const OBSOLETE_PATHS: &[(&[&str], &str)] = &[
     (&["dispatch", "backplane*"], NO_BACKPLANE),
     (&["dispatch", "redis*"], NO_BACKPLANE),
@@ -65,7 +66,7 @@ pub(super) fn resolve(path: &[&str]) -> ResolvedKey {
     if let Some(key) = sections::keys().find(|key| path_matches(path, key.name)) {
         return ResolvedKey::Key(key);
     }
-    if sections::keys().any(|key| begins_with(path, key.name)) {
+    if sections::keys().any(|key| is_prefix_of(path, key.name)) {
         return ResolvedKey::Section;
     }
     let normalized: Vec<String> = path.iter().map(|segment| segment.to_lowercase()).collect();
@@ -89,7 +90,8 @@ pub(super) fn is_legacy_section(section: &str) -> bool {
     ["opamp", "dispatch", "connectionstrings"].contains(&section.to_lowercase().as_str())
 }
 
-/// Builds the error message for an unknown path, with the closest match or else the valid names.
+/// Builds the error message for an unknown path. It suggests the closest match, or lists the valid names if none is
+/// close.
 pub(super) fn unknown_key_message(path: &[&str]) -> String {
     let name = truncate(&path.join("."));
     let sections = section_names();
@@ -124,35 +126,36 @@ pub(super) fn unknown_key_message(path: &[&str]) -> String {
 /// Suggests a correction for a variable that lacks the double underscore, such as
 /// `AMPORA_OPAMP_LISTEN`.
 ///
-/// Returns `None` if the name resembles no key, because orchestrators derive unrelated variables from service names.
+/// Returns `None` if the name resembles no key. Such a variable is not a mistake: Kubernetes, for example, sets
+/// `AMPORA_SERVICE_HOST` if a service is named `ampora`.
 pub(super) fn suggest_variable(name: &str) -> Option<String> {
     let suffix = name.strip_prefix("AMPORA_")?;
     if COMMAND_LINE_VARIABLES.contains(&suffix) {
         return None;
     }
     let normalized = normalize(suffix);
-    let has_key_name =
-        |key: &str| normalize(key.split_once('.').map_or(key, |(_, last)| last)) == normalized;
-    let by_key_name = || {
+    let matches_without_section =
+        |key: &str| normalize(key.split_once('.').map_or(key, |(_, rest)| rest)) == normalized;
+    let unique_match_without_section = || {
         let mut keys = sections::keys()
             .map(|key| key.name)
-            .filter(|key| has_key_name(key));
+            .filter(|key| matches_without_section(key));
         keys.next().filter(|_| keys.next().is_none())
     };
-    let by_edits = || {
+    let nearest_match = || {
         let keys = sections::keys().map(|key| key.name);
-        let edits = VARIABLE_EDITS_MAX + 1;
+        let limit = VARIABLE_EDITS_MAX + 1;
         let candidates = (normalized.len() >= VARIABLE_CHARS_MIN).then_some(keys)?;
         candidates
-            .filter_map(|key| Some((distance_below(edits, &normalized, &normalize(key))?, key)))
+            .filter_map(|key| Some((distance_below(limit, &normalized, &normalize(key))?, key)))
             .min()
             .map(|(_, key)| key)
     };
-    let exact = sections::keys().find(|key| normalize(key.name) == normalized);
-    let key = exact
+    let exact_match = sections::keys().find(|key| normalize(key.name) == normalized);
+    let key = exact_match
         .map(|key| key.name)
-        .or_else(by_key_name)
-        .or_else(by_edits)?;
+        .or_else(unique_match_without_section)
+        .or_else(nearest_match)?;
     Some(format!("AMPORA_{}", key.to_uppercase().replace('.', "__")))
 }
 
@@ -174,11 +177,11 @@ fn section_names() -> Vec<&'static str> {
 }
 
 fn path_matches(path: &[&str], name: &str) -> bool {
-    path.len() == name.split('.').count() && begins_with(path, name)
+    path.len() == name.split('.').count() && is_prefix_of(path, name)
 }
 
-/// Returns whether the key `name` begins with the segments of `path`.
-fn begins_with(path: &[&str], name: &str) -> bool {
+/// Returns whether `path` is a prefix of the segments of the key `name`.
+fn is_prefix_of(path: &[&str], name: &str) -> bool {
     let mut segments = name.split('.');
     path.iter().all(|input| {
         segments
@@ -187,7 +190,7 @@ fn begins_with(path: &[&str], name: &str) -> bool {
     })
 }
 
-/// Compares a segment with a known one, in the current or the legacy spelling.
+/// Returns whether `input` is the segment `canonical`, in the current or the legacy spelling.
 fn segment_matches(input: &str, canonical: &str) -> bool {
     // Avoid allocating: every segment is compared with all keys.
     input == canonical
@@ -209,20 +212,20 @@ fn matches_pattern(normalized: &[&str], pattern: &[&str]) -> bool {
             })
 }
 
-/// Returns the name with the smallest edit distance if it is close enough, or else one that starts
+/// Returns the name with the smallest edit distance from `input`. If no name is close enough, returns one that starts
 /// with `input`.
 fn nearest<'a>(input: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let normalized = |text: &str| -> Vec<char> {
-        let normalized = truncate(text).to_lowercase();
-        normalized.chars().filter(|letter| *letter != '_').collect()
+    let letters_of = |text: &str| -> Vec<char> {
+        let lowercase = truncate(text).to_lowercase();
+        lowercase.chars().filter(|letter| *letter != '_').collect()
     };
-    let input = normalized(input);
+    let input = letters_of(input);
     let mut nearest = None;
     // A name is close enough if at most a third of the letters differ. Two edits are always allowed.
     let mut best_distance = (input.len() / 3).max(2) + 1;
     let mut prefix_match = None;
     for name in names {
-        if prefix_match.is_none() && input.len() >= 3 && normalized(name).starts_with(&input) {
+        if prefix_match.is_none() && input.len() >= 3 && letters_of(name).starts_with(&input) {
             prefix_match = Some(name);
         }
         // Most names can be ruled out by length, without normalizing them.
@@ -230,7 +233,7 @@ fn nearest<'a>(input: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a 
         if (name.len() - underscores).abs_diff(input.len()) >= best_distance {
             continue;
         }
-        if let Some(edits) = distance_below(best_distance, &input, &normalized(name)) {
+        if let Some(edits) = distance_below(best_distance, &input, &letters_of(name)) {
             (best_distance, nearest) = (edits, Some(name));
         }
     }
@@ -244,28 +247,28 @@ fn distance_below(limit: usize, a: &[char], b: &[char]) -> Option<usize> {
         return None;
     }
     let mut second_last_row: Vec<usize> = Vec::new();
-    let mut last: Vec<usize> = (0..=b.len()).collect();
+    let mut last_row: Vec<usize> = (0..=b.len()).collect();
     let mut row: Vec<usize> = Vec::with_capacity(b.len() + 1);
     for (i, x) in a.iter().enumerate() {
         row.clear();
         row.push(i + 1);
         for (j, y) in b.iter().enumerate() {
-            let replaced = last[j] + usize::from(x != y);
-            let mut best = replaced.min(last[j + 1] + 1).min(row[j] + 1);
+            let substitution_cost = last_row[j] + usize::from(x != y);
+            let mut best = substitution_cost.min(last_row[j + 1] + 1).min(row[j] + 1);
             if i > 0 && j > 0 && *x == b[j - 1] && a[i - 1] == *y {
                 best = best.min(second_last_row[j - 1] + 1);
             }
             row.push(best);
         }
         // Include the previous row, because a transposition skips the current one.
-        let least = row.iter().chain(&last).min().copied();
+        let least = row.iter().chain(&last_row).min().copied();
         if least.is_some_and(|least| least >= limit) {
             return None;
         }
-        std::mem::swap(&mut second_last_row, &mut last);
-        std::mem::swap(&mut last, &mut row);
+        std::mem::swap(&mut second_last_row, &mut last_row);
+        std::mem::swap(&mut last_row, &mut row);
     }
-    last.last().copied().filter(|edits| *edits < limit)
+    last_row.last().copied().filter(|edits| *edits < limit)
 }
 
 fn truncate(text: &str) -> String {

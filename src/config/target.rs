@@ -1,4 +1,4 @@
-//! Locates the admin listener and the admin token of the local node for the command line.
+//! Locates the local node's admin listener and admin token, which CLI commands need in order to connect.
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -30,26 +30,26 @@ pub struct TargetNode {
 /// A running node writes its address to `node.json`, because it may have been started with other
 /// flags or with port 0.
 pub fn locate_admin(config: &Config, url: Option<&str>) -> TargetNode {
-    let node = local_listener(config);
+    let listener = local_listener(config);
     let url = match url {
         Some(url) => url.trim_end_matches('/').to_owned(),
         None => {
-            let scheme = if node.certificate_file.is_some() {
+            let scheme = if listener.certificate_file.is_some() {
                 "https"
             } else {
                 "http"
             };
-            format!("{scheme}://{}", connect_address(node.address))
+            format!("{scheme}://{}", connect_address(listener.address))
         }
     };
     let loopback_port = loopback_port(&url);
     let token_file = loopback_port.map(|_| config.node.data_dir.join("admin.token"));
-    let is_local_node = url == format!("https://{}", connect_address(node.address))
-        || loopback_port == Some(node.address.port());
+    let is_local_node = url == format!("https://{}", connect_address(listener.address))
+        || loopback_port == Some(listener.address.port());
     TargetNode {
         url,
         token_file,
-        certificate_file: node.certificate_file.filter(|_| is_local_node),
+        certificate_file: listener.certificate_file.filter(|_| is_local_node),
     }
 }
 
@@ -90,7 +90,7 @@ fn connect_address(listen: SocketAddr) -> SocketAddr {
     SocketAddr::new(ip, listen.port())
 }
 
-/// Returns the port of a loopback URL.
+/// Returns the port of `url`, or `None` if its host is not a loopback address.
 fn loopback_port(url: &str) -> Option<u16> {
     let url = Url::parse(url).ok()?;
     let is_loopback = match url.host()? {
@@ -164,14 +164,14 @@ mod tests {
     fn local_certificate_is_only_trusted_for_the_local_node() {
         let mut config = config("0.0.0.0:4321", Path::new("/d"));
         config.admin.tls.cert_file = Some(PathBuf::from("/c.pem"));
-        let certificate_of = |url| locate_admin(&config, url).certificate_file.is_some();
+        let has_certificate = |url| locate_admin(&config, url).certificate_file.is_some();
         assert_eq!(locate_admin(&config, None).url, "https://127.0.0.1:4321");
         for url in ["https://localhost:4321", "https://127.0.0.1:4321/"] {
-            assert!(certificate_of(Some(url)), "{url}");
+            assert!(has_certificate(Some(url)), "{url}");
         }
-        assert!(certificate_of(None));
+        assert!(has_certificate(None));
         for url in ["https://localhost:4322", "https://192.0.2.1:4321", "x"] {
-            assert!(!certificate_of(Some(url)), "{url}");
+            assert!(!has_certificate(Some(url)), "{url}");
         }
     }
 }

@@ -47,10 +47,10 @@ fn problems(file: &str, variables: &[(&str, &str)], set: &[&str]) -> Vec<String>
     try_load(file, variables, set).expect_err("loading should fail")
 }
 
-fn notes(file: &str, variables: &[(&str, &str)]) -> String {
+fn warnings(file: &str, variables: &[(&str, &str)]) -> String {
     try_load(file, variables, &[])
         .expect("the configuration should be valid")
-        .notes
+        .warnings
         .join("\n")
 }
 
@@ -58,7 +58,7 @@ fn notes(file: &str, variables: &[(&str, &str)]) -> String {
 fn no_sources_give_the_defaults() {
     let loaded = load(&Sources::default()).unwrap();
     assert_eq!((loaded.config, loaded.file), (Config::default(), None));
-    assert!(loaded.notes.is_empty(), "{:?}", loaded.notes);
+    assert!(loaded.warnings.is_empty(), "{:?}", loaded.warnings);
 }
 
 #[test]
@@ -159,20 +159,20 @@ fn legacy_connection_strings_become_postgres_keys() {
     let file = "ConnectionStrings:\n  Ampora: Host=db;Username=u;Password=p;MaxPoolSize=7;Timeout=3\n  \
                 AmporaRead: Host=replica;MaxPoolSize=9\n";
     let config = loaded(file, &[], &[]);
-    let display = |url: &Option<Secret<String>>| url.as_ref().map(|url| url.expose().clone());
+    let expose = |url: &Option<Secret<String>>| url.as_ref().map(|url| url.expose().clone());
     assert_eq!(
-        display(&config.postgres.url).as_deref(),
+        expose(&config.postgres.url).as_deref(),
         Some("postgres://u:p@db")
     );
     assert_eq!(
-        display(&config.postgres.read_url).as_deref(),
+        expose(&config.postgres.read_url).as_deref(),
         Some("postgres://replica")
     );
     assert_eq!(config.postgres.max_pool_size, 7);
-    let notes = notes(file, &[]);
+    let warnings = warnings(file, &[]);
     assert!(
-        notes.contains("`ConnectionStrings:Ampora` has options that are ignored: Timeout"),
-        "{notes}"
+        warnings.contains("`ConnectionStrings:Ampora` has options that are ignored: Timeout"),
+        "{warnings}"
     );
     let variables = [("ConnectionStrings__Ampora", "Host=db;Password='secret")];
     assert_eq!(
@@ -187,14 +187,14 @@ fn legacy_connection_strings_become_postgres_keys() {
 #[test]
 fn obsolete_settings_are_ignored_with_a_warning() {
     let file = "Dispatch: {Backplane: Redis}\nRedis:\n  Configuration: x\nLogging: {LogLevel: {Default: Debug}}\n";
-    let notes = notes(file, &[("Dispatch__Backplane", "Postgres")]);
+    let warnings = warnings(file, &[("Dispatch__Backplane", "Postgres")]);
     for part in [
-        "ampora.yaml:1:12: `Dispatch:Backplane` is ignored: the replicated log is the backplane",
+        "ampora.yaml:1:12: `Dispatch:Backplane` is ignored: nodes share state through the Raft log",
         "`Redis` is ignored",
         "`Logging` is ignored",
         "environment variable Dispatch__Backplane: `Dispatch__Backplane` is ignored",
     ] {
-        assert!(notes.contains(part), "{part} in {notes}");
+        assert!(warnings.contains(part), "{part} in {warnings}");
     }
 }
 
@@ -309,15 +309,15 @@ fn first_default_file_is_read_and_paths_are_relative_to_it() {
 
 #[test]
 fn unimplemented_keys_cause_a_warning() {
-    let notes = notes(
+    let warning = warnings(
         "opamp: {heartbeat_interval_seconds: 9, max_connections: 5}\n",
         &[],
     );
     assert!(
-        notes.ends_with("`opamp.heartbeat_interval_seconds` takes effect with a later version"),
-        "{notes}"
+        warning.ends_with("`opamp.heartbeat_interval_seconds` is not supported yet and is ignored"),
+        "{warning}"
     );
-    assert_eq!(notes.lines().count(), 1);
+    assert_eq!(warning.lines().count(), 1);
 }
 
 #[test]
@@ -329,7 +329,7 @@ fn join_token_file_requires_a_join_address() {
     refused(&["cluster.join_token_file=t"], "needs `cluster.join`");
     refused(&["cluster.join=h"], "expected a host and a port");
     let both = ["cluster.join=ampj_x", "cluster.join_token_file=t"];
-    refused(&both, "is a join token already");
+    refused(&both, "already holds a join token");
     let by_file = ["cluster.join=h:1", "cluster.join_token_file=t"];
     for good in [&by_file[..], &["cluster.join=ampj_x"]] {
         assert!(loaded("", &[], good).cluster.join.is_some());
@@ -339,15 +339,15 @@ fn join_token_file_requires_a_join_address() {
 #[test]
 fn join_token_is_a_secret() {
     let config = loaded("", &[], &["cluster.join=ampj_hunter2"]);
-    let display = format!("{config:?}{}", effective(&config));
-    assert!(!display.contains("hunter2"), "{display}");
+    let printed = format!("{config:?}{}", format_yaml(&config));
+    assert!(!printed.contains("hunter2"), "{printed}");
 }
 
 #[test]
 fn exposed_listener_requires_explicit_security_settings() {
-    let refused = |set: &[&str], names: &str| {
+    let refused = |set: &[&str], expected: &str| {
         let errors = problems("", &[], set).join("\n");
-        assert!(errors.contains(names), "{errors}");
+        assert!(errors.contains(expected), "{errors}");
     };
     refused(&["opamp.listen=0.0.0.0:4320"], "`opamp.auth`");
     refused(&["opamp.listen=[::]:4320"], "`opamp.auth`");
@@ -425,7 +425,7 @@ fn secret_is_set_inline_or_by_file_but_not_both() {
         config.postgres.url.as_ref().unwrap().expose(),
         "postgres://u:hunter2@h/d"
     );
-    let printed = format!("{}{config:?}", effective(&config));
+    let printed = format!("{}{config:?}", format_yaml(&config));
     assert!(!printed.contains("hunter2"), "{printed}");
     let errors = problems("", &[], &[&url_file, "postgres.url=postgres://h"]);
     assert!(
@@ -433,8 +433,8 @@ fn secret_is_set_inline_or_by_file_but_not_both() {
         "{errors:?}"
     );
     let variables = [("AMPORA_POSTGRES__URL", "postgres://later")];
-    let set = format!("postgres: {{url_file: {}}}\n", file.display());
-    let config = loaded(&set, &variables, &[]);
+    let yaml = format!("postgres: {{url_file: {}}}\n", file.display());
+    let config = loaded(&yaml, &variables, &[]);
     assert_eq!(config.postgres.url.unwrap().expose(), "postgres://later");
 }
 
@@ -450,15 +450,15 @@ fn secrets_are_absent_from_output_and_errors() {
         "{errors}"
     );
     let config = loaded("", &[], &set[..1]);
-    let printed = effective(&config);
+    let printed = format_yaml(&config);
     assert!(
         printed.contains("url: \"[REDACTED]\"") && !printed.contains("hunter2"),
         "{printed}"
     );
-    let again = problems(&printed, &[], &[]).join("\n");
+    let errors = problems(&printed, &[], &[]).join("\n");
     assert!(
-        again.contains("`postgres.url`: [REDACTED] stands for a secret"),
-        "{again}"
+        errors.contains("`postgres.url`: [REDACTED] stands for a secret"),
+        "{errors}"
     );
 }
 
@@ -482,7 +482,7 @@ fn effective_configuration_reads_back_as_itself() {
     ];
     for set in [&set[..], &[]] {
         let config = loaded("", &[], set);
-        let printed = effective(&config);
+        let printed = format_yaml(&config);
         let data_dir = &["node.data_dir=./ampora-data"];
         let overrides = if set.is_empty() { &data_dir[..] } else { &[] };
         assert_eq!(loaded(&printed, &[], overrides), config, "{printed}");

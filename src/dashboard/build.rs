@@ -38,16 +38,16 @@ fn run() -> io::Result<()> {
     let out = env::var_os("OUT_DIR").ok_or_else(|| io::Error::other("OUT_DIR is not set"))?;
     let out = PathBuf::from(out);
     let mode = env::var_os("AMPORA_DASHBOARD").unwrap_or_default();
-    let missing = format!(
+    let requirement = format!(
         "it needs npm and Node.js {}.{} or later",
         NODE_MIN.0, NODE_MIN.1
     );
     let entries = match mode.to_str() {
         Some("skip") => String::new(),
-        Some("" | "require") if has_node() => build(&out)?,
-        Some("require") => return Err(io::Error::other(missing)),
+        Some("" | "require") if has_node_and_npm() => build(&out)?,
+        Some("require") => return Err(io::Error::other(requirement)),
         Some("") => {
-            println!("cargo::warning=building without the dashboard: {missing}");
+            println!("cargo::warning=building without the dashboard: {requirement}");
             String::new()
         }
         _ => {
@@ -59,7 +59,7 @@ fn run() -> io::Result<()> {
     fs::write(out.join("files.rs"), format!("&[{entries}]"))
 }
 
-fn has_node() -> bool {
+fn has_node_and_npm() -> bool {
     let version = |program| {
         let output = Command::new(program).arg("--version").output().ok()?;
         let text = String::from_utf8(output.stdout).ok()?;
@@ -71,11 +71,11 @@ fn has_node() -> bool {
 
 /// Builds the dashboard, copies it to `out`, and returns the entries of `FILES` as Rust code.
 fn build(out: &Path) -> io::Result<String> {
-    let is_target =
+    let is_target_dir =
         |dir: &&Path| dir.join(".rustc_info.json").is_file() || dir.join("CACHEDIR.TAG").is_file();
     let work_dir = out
         .ancestors()
-        .find(is_target)
+        .find(is_target_dir)
         .unwrap_or(out)
         .join("dashboard");
     fs::create_dir_all(&work_dir)?;
@@ -84,13 +84,13 @@ fn build(out: &Path) -> io::Result<String> {
 
     let mut hasher = DefaultHasher::new();
     copy_and_hash(MANIFESTS, &work_dir, &mut hasher)?;
-    let install = [
+    let install_args = [
         "ci",
         "--ignore-scripts",
         "--include=dev",
         "--prefer-offline",
     ];
-    run_npm(&install, &work_dir, "node_modules", hasher.finish())?;
+    run_npm(&install_args, &work_dir, "node_modules", hasher.finish())?;
     copy_and_hash(SOURCES, &work_dir, &mut hasher)?;
     run_npm(&["run", "build"], &work_dir, "dist", hasher.finish())?;
 

@@ -48,7 +48,7 @@ pub async fn perform(lease: LeaseGuard) {
 async fn expand(lease: &LeaseGuard) -> bool {
     loop {
         let view = lease.server().consensus.view();
-        let Some(dispatch) = view.fleet.expanding().next() else {
+        let Some(dispatch) = view.fleet.expanding_dispatches().next() else {
             return true;
         };
         let Some(record) = view.fleet.dispatch(dispatch) else {
@@ -65,6 +65,7 @@ async fn expand(lease: &LeaseGuard) -> bool {
     }
 }
 
+/// Expires the deliveries whose deadline has passed.
 async fn expire(lease: &LeaseGuard) {
     loop {
         let consensus = &lease.server().consensus;
@@ -91,13 +92,13 @@ async fn expire(lease: &LeaseGuard) {
 
 /// Finishes sent deliveries whose sending node has since died or started a new epoch. Returns `false` on failure.
 ///
-/// A restart has an unknown outcome and is never resent. The outcome of a configuration push is inferred from the
-/// agent's last report.
+/// The outcome of such a restart is unknown, and the restart is never resent. The outcome of a configuration
+/// push is inferred from the agent's last report.
 async fn finish_orphaned(lease: &LeaseGuard) -> bool {
     let server = lease.server();
     loop {
         let view = server.consensus.view();
-        let marks = orphaned_marks(&view.fleet, view.fleet.sent());
+        let marks = marks_for_orphans(&view.fleet, view.fleet.sent_deliveries());
         if marks.is_empty() || mutants::is_active(Mutant::DeadUnfinished) {
             return true;
         }
@@ -121,7 +122,7 @@ async fn finish_orphaned(lease: &LeaseGuard) -> bool {
 }
 
 /// Returns the state changes that finish the deliveries in `sent` whose sender is gone, at most `MARKS_MAX`.
-fn orphaned_marks(
+fn marks_for_orphans(
     fleet: &Fleet,
     sent: impl Iterator<Item = (DispatchId, InstanceUid)>,
 ) -> Vec<Mark> {

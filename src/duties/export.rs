@@ -12,7 +12,7 @@ use std::time::Duration;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{DispatchId, InstanceUid};
 use ampora_raft::records::{Action, Delivery, Dispatch, DispatchState};
-use ampora_storage::postgres::envelopes::{FinishedDelivery, write_envelopes};
+use ampora_storage::postgres::envelopes::{FinishedDelivery, write_deliveries};
 use ampora_storage::postgres::lease::LeaseFence;
 use ampora_storage::postgres::{CursorMove, Error, audit, cursor, lineage};
 
@@ -41,7 +41,7 @@ pub async fn perform(lease: LeaseGuard, postgres: PostgresHandle) {
     let mut position = ExportPosition::default();
     loop {
         postgres.wait_for_schema().await;
-        if !lease.holds() {
+        if !lease.is_held() {
             tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         }
@@ -71,7 +71,7 @@ pub async fn perform(lease: LeaseGuard, postgres: PostgresHandle) {
     }
 }
 
-/// The cached export position.
+/// How far the export has progressed. Caches the cursors that are stored in Postgres.
 #[derive(Debug, Default)]
 struct ExportPosition {
     /// The lineage of the fleet.
@@ -79,9 +79,10 @@ struct ExportPosition {
     /// The lineage under which rows are written; `None` until it is loaded.
     lineage: Option<u128>,
     /// The sequence number of the last exported audit record; `None` until it is loaded.
-    audit: Option<u64>,
-    /// The sequence number up to which audit records deleted before their export have been counted as dropped.
+    audit_seq: Option<u64>,
+    /// The last audit record that was counted as dropped, because it was deleted before it could be exported.
     last_dropped_seq: u64,
+    /// The exported deliveries; `None` until their cursor is loaded.
     deliveries: Option<ExportedDeliveries>,
 }
 
@@ -105,8 +106,8 @@ async fn export_pending(
     };
     position.lineage = Some(lineage);
     let fence = LeaseFence { lineage, ..fence };
-    while lease.holds() && export_audit_batch(lease, postgres, fence, position).await? {}
-    while lease.holds() && export_delivery_batch(lease, postgres, fence, position).await? {}
+    while lease.is_held() && export_audit_batch(lease, postgres, fence, position).await? {}
+    while lease.is_held() && export_delivery_batch(lease, postgres, fence, position).await? {}
     Ok(())
 }
 
@@ -121,25 +122,25 @@ async fn resolve_lineage(
 ) -> Result<u128, Error> {
     let consensus = &lease.server().consensus;
     // A new lease holder may not have applied everything that its predecessor exported.
-    let is_current = consensus.read_barrier().await.is_ok();
+    let is_caught_up = consensus.read_barrier().await.is_ok();
     let mut connection = postgres.servers.primary().await?;
     let current = lineage::current(&mut connection, fleet_lineage).await?;
     let key = cursor::audit_key(current);
     let exported_seq = cursor::read_committed(&mut connection, &key).await?;
-    if exported_seq == 0 || !is_current {
+    if exported_seq == 0 || !is_caught_up {
         return Ok(current);
     }
-    let exported = audit::hash_of(&mut connection, current, exported_seq).await?;
-    let local = consensus
+    let exported_hash = audit::hash_of(&mut connection, current, exported_seq).await?;
+    let local_record = consensus
         .read_audit(exported_seq..=exported_seq)
         .await
         .pop();
-    let local = local
+    let local_hash = local_record
         .and_then(Result::ok)
         .flatten()
         .map(|record| record.hash);
-    let has_diverged = local
-        .zip(exported)
+    let has_diverged = local_hash
+        .zip(exported_hash)
         .is_some_and(|(local, exported)| local != exported);
     let last = consensus.view().fleet.audit().last;
     if last >= exported_seq && !has_diverged {
@@ -162,7 +163,7 @@ async fn export_audit_batch(
 ) -> Result<bool, Error> {
     let consensus = &lease.server().consensus;
     let head = consensus.view().fleet.audit().clone();
-    let exported_seq = match position.audit {
+    let exported_seq = match position.audit_seq {
         Some(exported_seq) => exported_seq,
         None => {
             let mut connection = postgres.servers.primary().await?;
@@ -170,7 +171,7 @@ async fn export_audit_batch(
             cursor::read_committed(&mut connection, &key).await?
         }
     };
-    position.audit = Some(exported_seq);
+    position.audit_seq = Some(exported_seq);
     let first = (exported_seq + 1).max(head.first);
     if exported_seq > 0 {
         // At the fleet's size limit, the oldest records are deleted even if not exported.
@@ -183,7 +184,7 @@ async fn export_audit_batch(
     }
     let last = head.last.min(first + AUDIT_RECORDS_MAX - 1);
     let mut records = Vec::new();
-    let mut damaged = 0;
+    let mut damaged_count = 0;
     for (seq, read) in (first..=last).zip(consensus.read_audit(first..=last).await) {
         match read {
             Ok(Some(record)) => records.push(record),
@@ -191,7 +192,7 @@ async fn export_audit_batch(
             Ok(None) => {}
             Err(error) => {
                 tracing::error!(seq, %error, "skipping the export of a damaged audit record");
-                damaged += 1;
+                damaged_count += 1;
             }
         }
     }
@@ -200,8 +201,9 @@ async fn export_audit_batch(
         from: exported_seq,
         upto: last,
     };
-    position.audit = Some(audit::write_audit(&mut connection, lease_fence, step, &records).await?);
-    DropReason::Damaged.count(damaged);
+    position.audit_seq =
+        Some(audit::write_audit(&mut connection, lease_fence, step, &records).await?);
+    DropReason::Damaged.count(damaged_count);
     Ok(true)
 }
 
@@ -217,15 +219,15 @@ async fn export_delivery_batch(
         None => {
             let mut connection = postgres.servers.primary().await?;
             let key = cursor::dispatch_key(lease_fence.lineage);
-            ExportedDeliveries::after(DispatchId(
+            ExportedDeliveries::up_to(DispatchId(
                 cursor::read_committed(&mut connection, &key).await?,
             ))
         }
     };
     let exported = position.deliveries.insert(exported);
     let view = lease.server().consensus.view();
-    let batch = exported.next(&view.fleet).await;
-    if batch.is_empty(exported) {
+    let batch = exported.next_batch(&view.fleet).await;
+    if batch.adds_nothing_to(exported) {
         return Ok(false);
     }
     let step = CursorMove {
@@ -233,7 +235,7 @@ async fn export_delivery_batch(
         upto: batch.upto.0,
     };
     let mut connection = postgres.servers.primary().await?;
-    write_envelopes(&mut connection, lease_fence, step, &batch.envelopes).await?;
+    write_deliveries(&mut connection, lease_fence, step, &batch.rows).await?;
     exported.record_written(batch);
     Ok(true)
 }
@@ -249,19 +251,19 @@ struct ExportedDeliveries {
 /// The deliveries for one transaction.
 #[derive(Debug, Default)]
 struct DeliveryBatch {
-    envelopes: Vec<FinishedDelivery>,
+    rows: Vec<FinishedDelivery>,
     /// The last dispatch that is completely exported after this batch.
     upto: DispatchId,
 }
 
 impl DeliveryBatch {
-    fn is_empty(&self, exported: &ExportedDeliveries) -> bool {
-        self.envelopes.is_empty() && self.upto <= exported.upto
+    fn adds_nothing_to(&self, exported: &ExportedDeliveries) -> bool {
+        self.rows.is_empty() && self.upto <= exported.upto
     }
 }
 
 impl ExportedDeliveries {
-    fn after(upto: DispatchId) -> Self {
+    fn up_to(upto: DispatchId) -> Self {
         Self {
             upto,
             partly_exported: BTreeMap::new(),
@@ -269,7 +271,7 @@ impl ExportedDeliveries {
     }
 
     /// Collects up to [`DELIVERIES_MAX`] finished deliveries that are not exported yet.
-    async fn next(&self, fleet: &Fleet) -> DeliveryBatch {
+    async fn next_batch(&self, fleet: &Fleet) -> DeliveryBatch {
         let newest_first = fleet.dispatches(None);
         let mut dispatches: Vec<&Arc<Dispatch>> = newest_first
             .take_while(|dispatch| dispatch.id > self.upto)
@@ -280,7 +282,7 @@ impl ExportedDeliveries {
             upto: self.upto,
             ..DeliveryBatch::default()
         };
-        // Retired dispatches have no deliveries left, so gaps in the IDs count as exported.
+        // A gap in the IDs is a dispatch that retention has removed. It has no deliveries, so it counts as exported.
         let mut is_contiguous = true;
         for dispatch in dispatches {
             let exported = self.partly_exported.get(&dispatch.id).unwrap_or(&empty);
@@ -289,14 +291,14 @@ impl ExportedDeliveries {
             if is_contiguous {
                 batch.upto = dispatch.id;
             }
-            if batch.envelopes.len() >= DELIVERIES_MAX {
+            if batch.rows.len() >= DELIVERIES_MAX {
                 break;
             }
         }
         batch
     }
 
-    /// Adds the unexported deliveries of one dispatch. Returns `false` if they do not all fit.
+    /// Adds the finished, unexported deliveries of one dispatch to `batch`. Returns `false` if they do not all fit.
     async fn collect(
         &self,
         fleet: &Fleet,
@@ -316,21 +318,21 @@ impl ExportedDeliveries {
             if exported.contains(&delivery.agent) {
                 continue;
             }
-            let Some(envelope) = envelope(dispatch, delivery) else {
+            let Some(row) = to_row(dispatch, delivery) else {
                 continue;
             };
-            if batch.envelopes.len() >= DELIVERIES_MAX {
+            if batch.rows.len() >= DELIVERIES_MAX {
                 return false;
             }
-            batch.envelopes.push(envelope);
+            batch.rows.push(row);
         }
         true
     }
 
     fn record_written(&mut self, batch: DeliveryBatch) {
-        for envelope in batch.envelopes {
-            let exported = self.partly_exported.entry(envelope.dispatch).or_default();
-            exported.insert(envelope.agent);
+        for row in batch.rows {
+            let exported = self.partly_exported.entry(row.dispatch).or_default();
+            exported.insert(row.agent);
         }
         self.upto = batch.upto;
         self.partly_exported = self
@@ -340,7 +342,7 @@ impl ExportedDeliveries {
 }
 
 /// Converts a delivery into its row; `None` if it has not finished.
-fn envelope(dispatch: &Dispatch, delivery: &Delivery) -> Option<FinishedDelivery> {
+fn to_row(dispatch: &Dispatch, delivery: &Delivery) -> Option<FinishedDelivery> {
     let finished_ms = delivery.finished_ms?;
     Some(FinishedDelivery {
         dispatch: dispatch.id,

@@ -75,7 +75,7 @@ impl LeaseGuard {
     }
 
     /// Returns whether this node may still act under the lease.
-    pub fn holds(&self) -> bool {
+    pub fn is_held(&self) -> bool {
         // A guard without a fence becomes invalid as soon as the fleet supports leases.
         let is_valid =
             self.fence.is_some() || !supports_leases(&self.server.consensus.view().fleet);
@@ -93,7 +93,7 @@ impl LeaseGuard {
     /// # Errors
     /// Fails like any proposal, and with `Unavailable` if the lease is not held.
     pub async fn propose(&self, proposal: Proposal) -> Result<Committed, ProposeError> {
-        if !self.holds() {
+        if !self.is_held() {
             return Err(ProposeError::Unavailable(format!(
                 "the lease {} is not held at the moment",
                 self.name
@@ -174,12 +174,13 @@ pub async fn hold<F>(
     }
 }
 
+/// Waits until this node has acquired the lease.
 async fn acquire(
     server: &Arc<AgentServer>,
     name: &'static str,
     lock_delay: Duration,
 ) -> LeaseGuard {
-    let lease = |fence, epoch| LeaseGuard {
+    let new_guard = |fence, epoch| LeaseGuard {
         server: server.clone(),
         name,
         fence,
@@ -188,13 +189,13 @@ async fn acquire(
     };
     loop {
         let epoch = server.liveness.epoch();
-        if !server.may_act() || !is_free(server, name, epoch) {
+        if !server.may_act() || !is_available(server, name, epoch) {
             tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         }
         if !supports_leases(&server.consensus.view().fleet) {
             count_acquisition(name);
-            return lease(None, epoch);
+            return new_guard(None, epoch);
         }
         let proposal = Proposal::AcquireLease {
             name: name.into(),
@@ -207,7 +208,7 @@ async fn acquire(
             Ok(committed) => {
                 if let Outcome::Lease { fence } = committed.outcome {
                     count_acquisition(name);
-                    return lease(Some(fence), epoch);
+                    return new_guard(Some(fence), epoch);
                 }
                 if matches!(committed.outcome, Outcome::Rejected(Rejection::Fenced(_))) {
                     server.liveness.recheck(epoch);
@@ -225,7 +226,7 @@ fn supports_leases(fleet: &Fleet) -> bool {
 }
 
 /// Returns whether the lease appears to be available to this node.
-fn is_free(server: &AgentServer, name: &str, epoch: Epoch) -> bool {
+fn is_available(server: &AgentServer, name: &str, epoch: Epoch) -> bool {
     let view = server.consensus.view();
     let Some(lease) = view.fleet.lease(name) else {
         return true;

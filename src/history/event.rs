@@ -88,8 +88,8 @@ impl DisconnectReason {
         }
     }
 
-    /// Returns the disconnect reason that corresponds to a release.
-    pub fn released(reason: ReleaseReason, owner: NodeId) -> Self {
+    /// Returns the disconnect reason that corresponds to the reason for which `owner` released the agent.
+    pub fn from_release(reason: ReleaseReason, owner: NodeId) -> Self {
         match reason {
             ReleaseReason::Goodbye => Self::Goodbye,
             ReleaseReason::Lost => Self::Lost,
@@ -114,7 +114,7 @@ impl AgentEvent {
     }
 
     /// Returns the approximate size of the payload in memory.
-    pub fn bytes(&self) -> usize {
+    pub fn payload_bytes(&self) -> usize {
         match self {
             Self::Connected { .. } | Self::Disconnected(_) => 0,
             Self::Description { description, .. } => {
@@ -130,23 +130,24 @@ impl AgentEvent {
     }
 }
 
-/// Converts a pending event into its stored form and its document, if any. A document is an effective configuration,
-/// stored separately under its hash.
+/// Converts a pending event into its stored form. An effective configuration is returned as a separate document, which
+/// is stored under its hash.
 ///
-/// A document in `stored_documents` is not redacted again: after a rollout, many agents report the same one.
+/// No document is built if its hash is in `stored_documents`. This saves work after a rollout, when many agents report
+/// the same configuration.
 pub fn to_stored(
     pending: &PendingEvent,
     stored_documents: &BTreeSet<BodyHash>,
 ) -> (Event, Option<Document>) {
-    let mut fields = fields(pending);
-    let (mut document, mut reference) = (None, None);
+    let mut fields = event_fields(pending);
+    let (mut document, mut document_hash) = (None, None);
     if let AgentEvent::EffectiveConfig { hash, body } = &pending.event {
         let is_stored = stored_documents.contains(hash);
         if !is_stored {
-            document = self::document(*hash, body);
+            document = build_document(*hash, body);
         }
         if is_stored || document.is_some() {
-            reference = Some(*hash);
+            document_hash = Some(*hash);
         } else {
             fields.insert("document".to_owned(), "too_large".into());
         }
@@ -157,12 +158,12 @@ pub fn to_stored(
         fence: pending.fence,
         kind: pending.event.kind(),
         body: serialize_within_limit(fields).into(),
-        document: reference,
+        document: document_hash,
     };
     (event, document)
 }
 
-fn fields(pending: &PendingEvent) -> Map<String, Value> {
+fn event_fields(pending: &PendingEvent) -> Map<String, Value> {
     let mut value = match &pending.event {
         AgentEvent::Connected { transport } => json!({
             "transport": transport_name(*transport),
@@ -183,7 +184,7 @@ fn fields(pending: &PendingEvent) -> Map<String, Value> {
         AgentEvent::Description {
             description,
             capabilities,
-        } => self::description(description, *capabilities),
+        } => description_json(description, *capabilities),
         AgentEvent::ConfigStatus {
             hash,
             status,
@@ -206,7 +207,7 @@ fn fields(pending: &PendingEvent) -> Map<String, Value> {
         .unwrap_or_default()
 }
 
-fn description(description: &Description, capabilities: u64) -> Value {
+fn description_json(description: &Description, capabilities: u64) -> Value {
     // Labels are redacted too, because history is kept for a long time.
     let labels: BTreeMap<_, _> = description
         .intact_labels()
@@ -238,7 +239,7 @@ fn effective_config_json(hash: BodyHash, body: &Bytes) -> Value {
 }
 
 /// Builds the document as in `GET /agents/{uid}/effective-config`; `None` if it is too large.
-fn document(hash: BodyHash, body: &Bytes) -> Option<Document> {
+fn build_document(hash: BodyHash, body: &Bytes) -> Option<Document> {
     // An oversized body is slow to redact and would almost certainly still be too large afterwards.
     if body.len() > DOCUMENT_BYTES_MAX {
         return None;
@@ -281,7 +282,7 @@ fn serialize_within_limit(mut fields: Map<String, Value>) -> String {
         fields = parts;
         if let Some(bytes_max) = limits.next() {
             for part in fields.values_mut() {
-                shorten(part, *bytes_max);
+                shorten_strings(part, *bytes_max);
             }
             fields.insert("truncated".to_owned(), true.into());
             continue;
@@ -296,13 +297,17 @@ fn serialize_within_limit(mut fields: Map<String, Value>) -> String {
     }
 }
 
-fn shorten(value: &mut Value, bytes_max: usize) {
+fn shorten_strings(value: &mut Value, bytes_max: usize) {
     match value {
         Value::String(text) if text.len() > bytes_max => {
             *text = excerpt(text, bytes_max).into_owned();
         }
-        Value::Array(items) => items.iter_mut().for_each(|item| shorten(item, bytes_max)),
-        Value::Object(parts) => parts.values_mut().for_each(|part| shorten(part, bytes_max)),
+        Value::Array(items) => items
+            .iter_mut()
+            .for_each(|item| shorten_strings(item, bytes_max)),
+        Value::Object(parts) => parts
+            .values_mut()
+            .for_each(|part| shorten_strings(part, bytes_max)),
         Value::String(_) | Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }

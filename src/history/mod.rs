@@ -1,8 +1,8 @@
 //! Records and queries the history of agents: connections and changes of reported state.
 //!
-//! Sessions push events to a bounded [`queue`] and never wait for storage. The [`writer`] thread
-//! converts them to JSON ([`event`]) and appends them to the spool (files on the node's disk), from which they are
-//! exported to [`mod@postgres`] if it is configured. [`reader`] answers queries from all spools and Postgres.
+//! Sessions add events to a bounded [`queue`] and never wait for storage. The [`writer`] thread converts them to JSON
+//! ([`event`]) and appends them to the spool, a set of files on the node's disk. If [`mod@postgres`] is configured, the
+//! spool is exported to it. The [`reader`] answers queries by combining the spools of all nodes with Postgres.
 
 pub mod event;
 pub mod postgres;

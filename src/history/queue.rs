@@ -19,8 +19,8 @@ const EVENTS_MAX: usize = 16_384;
 /// The maximum size of all queued events.
 const BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// The maximum total size of events held outside the queue. An event is held there until this node is confirmed as the
-/// owner of its agent.
+/// The maximum total size of the events that cannot be queued yet, because this node is not yet confirmed as the owner
+/// of their agent.
 const RESERVED_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// The overhead of an event, in addition to its payload.
@@ -46,7 +46,7 @@ pub struct HistoryQueue(Option<Arc<SharedQueue>>);
 #[derive(Debug, Default)]
 struct SharedQueue {
     state: Mutex<QueueState>,
-    wake: Condvar,
+    wake_writer: Condvar,
     reserved_bytes: Mutex<usize>,
     /// Cancelled when the writer has stopped.
     writer_stopped: CancellationToken,
@@ -58,10 +58,10 @@ struct QueueState {
     bytes: usize,
     /// The queue length at which the writer is woken.
     wake_at_len: usize,
-    closed: bool,
+    is_closed: bool,
 }
 
-/// Memory reserved for an event held outside the queue. Released on drop.
+/// Memory reserved for an event that will be queued later. Released on drop.
 #[derive(Debug)]
 pub struct EventReservation {
     shared: Arc<SharedQueue>,
@@ -75,7 +75,7 @@ impl Drop for EventReservation {
 }
 
 fn memory_size(event: &AgentEvent) -> usize {
-    EVENT_OVERHEAD_BYTES + event.bytes()
+    EVENT_OVERHEAD_BYTES + event.payload_bytes()
 }
 
 impl HistoryQueue {
@@ -89,7 +89,7 @@ impl HistoryQueue {
         let Some(shared) = &self.0 else { return };
         let bytes = memory_size(&pending.event);
         let mut state = shared.state.lock();
-        let drop_reason = if state.closed {
+        let drop_reason = if state.is_closed {
             DropReason::Stopped
         } else if state.events.len() >= EVENTS_MAX || state.bytes + bytes > BYTES_MAX {
             DropReason::QueueFull
@@ -99,7 +99,7 @@ impl HistoryQueue {
             let should_wake = state.events.len() >= state.wake_at_len;
             drop(state);
             if should_wake {
-                shared.wake.notify_one();
+                shared.wake_writer.notify_one();
             }
             return;
         };
@@ -129,8 +129,8 @@ impl HistoryQueue {
     /// Closes the queue. The writer drains it and stops.
     pub fn close(&self) {
         if let Some(shared) = &self.0 {
-            shared.state.lock().closed = true;
-            shared.wake.notify_all();
+            shared.state.lock().is_closed = true;
+            shared.wake_writer.notify_all();
         }
     }
 
@@ -149,21 +149,21 @@ impl HistoryQueue {
 
     /// Waits up to `timeout` for an event. Returns `false` if the queue is closed and empty.
     pub(super) fn wait(&self, timeout: Duration) -> bool {
-        self.gather(1, timeout)
+        self.wait_for_len(1, timeout)
     }
 
     /// Waits up to `timeout` for `wake_at_len` events. Returns `false` if the queue is closed and
     /// empty.
-    pub(super) fn gather(&self, wake_at_len: usize, timeout: Duration) -> bool {
+    pub(super) fn wait_for_len(&self, wake_at_len: usize, timeout: Duration) -> bool {
         let Some(shared) = &self.0 else { return false };
         let mut state = shared.state.lock();
         state.wake_at_len = wake_at_len;
-        shared.wake.wait_while_for(
+        shared.wake_writer.wait_while_for(
             &mut state,
-            |state| !state.closed && state.events.len() < wake_at_len,
+            |state| !state.is_closed && state.events.len() < wake_at_len,
             timeout,
         );
-        !(state.closed && state.events.is_empty())
+        !(state.is_closed && state.events.is_empty())
     }
 
     /// Takes up to `max` events, oldest first.

@@ -1,4 +1,4 @@
-//! Answers history queries by merging the spools of all nodes with Postgres, if it is configured.
+//! Answers history queries by merging the results from all nodes' spools and, if it is configured, from Postgres.
 //!
 //! A spool is the set of files in which a node stores the events that it has recorded.
 
@@ -34,7 +34,7 @@ pub struct FleetSnapshot {
     pub agents: Vec<AgentSnapshot>,
     /// The cursor for the next page; `None` on the last page.
     pub next: Option<InstanceUid>,
-    /// Whether the answering server was up to date.
+    /// Whether the Postgres server that answered was up to date.
     pub complete: bool,
 }
 
@@ -68,9 +68,9 @@ pub struct HistoryReader {
     /// Provides the list of peers.
     pub consensus: Consensus,
     /// The client for other nodes.
-    pub others: Peers,
+    pub peers: Peers,
     /// Postgres, if it is configured.
-    pub external: Option<PostgresHandle>,
+    pub postgres: Option<PostgresHandle>,
     /// The error, if the Postgres configuration is unusable.
     pub postgres_config_error: Option<String>,
 }
@@ -78,7 +78,7 @@ pub struct HistoryReader {
 impl HistoryReader {
     /// Returns the current problem with writing history to Postgres, if any.
     pub fn last_error(&self) -> Option<String> {
-        let postgres = self.external.as_ref();
+        let postgres = self.postgres.as_ref();
         let last_error = postgres.and_then(PostgresHandle::last_error);
         last_error.or_else(|| self.postgres_config_error.clone())
     }
@@ -102,7 +102,7 @@ impl HistoryReader {
     /// Fails if neither the local spool nor Postgres can be read.
     pub async fn page(&self, query: Query) -> Result<HistorySlice, HistoryError> {
         let limit = usize::from(query.limit);
-        let (local, remote, exported) = tokio::join!(
+        let (local_result, peer_pages, postgres_result) = tokio::join!(
             self.read_local(query.clone()),
             self.read_peers(&query),
             self.read_postgres(&query)
@@ -110,7 +110,7 @@ impl HistoryReader {
         let mut parts = Vec::new();
         let mut last_error = None;
         let mut complete = true;
-        match exported {
+        match postgres_result {
             None => {}
             Some(Ok((part, is_fresh))) => {
                 parts.push(part);
@@ -118,7 +118,7 @@ impl HistoryReader {
             }
             Some(Err(reason)) => last_error = Some(reason),
         }
-        match local {
+        match local_result {
             Ok(part) => parts.push(part),
             Err(error) => {
                 tracing::warn!(%error, "the spool cannot be read");
@@ -129,7 +129,7 @@ impl HistoryReader {
             return Err(HistoryError::Unavailable(reason.clone()));
         }
         complete &= last_error.is_none();
-        for part in remote {
+        for part in peer_pages {
             match part {
                 Some(part) => parts.push(part),
                 None => complete = false,
@@ -148,7 +148,7 @@ impl HistoryReader {
         if let Ok(Ok(Some(document))) = local {
             return Some(document.body.as_ref().to_owned());
         }
-        let postgres = self.external.as_ref()?;
+        let postgres = self.postgres.as_ref()?;
         let lookup = async {
             let mut reader = postgres.servers.reader().await?;
             read::document(&mut reader.connection, &hash).await
@@ -162,7 +162,7 @@ impl HistoryReader {
     /// Queries all other nodes. A node that does not answer yields `None`.
     async fn read_peers(&self, query: &Query) -> Vec<Option<PartialPage>> {
         let view = self.consensus.view();
-        let timeout = if self.external.is_some() {
+        let timeout = if self.postgres.is_some() {
             PEER_TIMEOUT_WITH_POSTGRES
         } else {
             PEER_TIMEOUT
@@ -170,7 +170,7 @@ impl HistoryReader {
         let others = view.fleet.peers().map(|peer| peer.id);
         let others = others.filter(|node| *node != self.node);
         let pages = others.map(|node| async move {
-            let page = self.others.history(node, query.clone(), timeout).await;
+            let page = self.peers.history(node, query.clone(), timeout).await;
             page.inspect_err(|error| {
                 tracing::debug!(peer.id = node.0, %error, "cannot read the history of a peer");
             })
@@ -184,15 +184,16 @@ impl HistoryReader {
         if let Some(reason) = &self.postgres_config_error {
             return Some(Err(reason.clone()));
         }
-        let postgres = self.external.as_ref()?;
+        let postgres = self.postgres.as_ref()?;
         let limit = usize::from(query.limit);
-        let extended_query = Query {
+        // One extra item reveals whether there is another page.
+        let query_with_extra_item = Query {
             limit: query.limit.saturating_add(1),
             ..query.clone()
         };
         let lookup = async {
             let mut reader = postgres.servers.reader().await?;
-            let items = read::history(&mut reader.connection, &extended_query).await?;
+            let items = read::history(&mut reader.connection, &query_with_extra_item).await?;
             Ok((items, reader.is_fresh))
         };
         let result = with_timeout(lookup).await;
@@ -209,7 +210,7 @@ impl HistoryReader {
         after: Option<InstanceUid>,
         limit: u16,
     ) -> Result<FleetSnapshot, HistoryError> {
-        let Some(postgres) = &self.external else {
+        let Some(postgres) = &self.postgres else {
             let text = "querying the fleet at a past time requires Postgres (`postgres.url`)";
             return Err(HistoryError::Unsupported(text.to_owned()));
         };

@@ -1,4 +1,4 @@
-//! The thread that appends queued events to the spool (the node's history files). Events are written in groups that
+//! The thread that appends queued events to the spool (the node's history files). Events are written in batches that
 //! share one flush.
 //!
 //! The writer stops once the queue is closed and drained. If the spool fails, the affected events are
@@ -16,15 +16,15 @@ use tokio::sync::watch;
 
 use super::event;
 use super::queue::{HistoryQueue, PendingEvent};
-use crate::telemetry::history::{self as counted, DropReason};
+use crate::telemetry::history::{self as history_metrics, DropReason};
 use crate::telemetry::names;
 
-/// The maximum number of events per flush. After the first event, the writer waits up to [`GROUP_WAIT`] for more.
-const GROUP_EVENTS: usize = 1_000;
-const GROUP_WAIT: Duration = Duration::from_millis(100);
+/// The maximum number of events per flush. After the first event, the writer waits up to [`BATCH_WAIT`] for more.
+const BATCH_EVENTS_MAX: usize = 1_000;
+const BATCH_WAIT: Duration = Duration::from_millis(100);
 
-/// A group is appended as soon as it reaches this size. This bounds how far a spool can exceed its limit.
-const GROUP_BYTES: usize = 1024 * 1024;
+/// A batch is appended as soon as it reaches this size. This bounds how far a spool can exceed its limit.
+const BATCH_BYTES: usize = 1024 * 1024;
 
 /// The interval between periodic trims. A full spool is also trimmed after each append.
 const TRIM_PERIOD_MS: u64 = 2_000;
@@ -32,7 +32,7 @@ const TRIM_PERIOD_MS: u64 = 2_000;
 /// The maximum number of trim steps before the writer returns to new events.
 const TRIM_STEPS_MAX: u32 = 64;
 
-/// The storage to which events are written.
+/// The storage to which the writer appends events. Outside of tests, this is the spool.
 pub trait EventSink: Send + Sync + 'static {
     /// Appends events in order, with the documents that they refer to.
     ///
@@ -59,7 +59,7 @@ pub trait EventSink: Send + Sync + 'static {
     /// Returns the approximate size on disk.
     fn bytes(&self) -> u64;
 
-    /// Whether the sink is the final storage rather than a buffer for Postgres.
+    /// Whether events stay in this storage, rather than being exported to Postgres.
     fn is_final_storage(&self) -> bool;
 }
 
@@ -114,7 +114,8 @@ struct HistoryWriter {
     sink: Arc<dyn EventSink>,
     clock: Arc<dyn Clock>,
     flushed: watch::Sender<u64>,
-    /// Wall and boot time at startup, used so that a clock jump does not expire events.
+    /// Wall time and boot time at startup. Trimming derives the time from them, so that a forward jump of the wall
+    /// clock does not expire events.
     started_ms: (u64, u64),
     /// Boot time of the next trim.
     next_trim_ms: u64,
@@ -123,7 +124,7 @@ struct HistoryWriter {
     /// Whether an append has succeeded since the last flush.
     has_appended: bool,
     /// Whether the current failure has been logged.
-    failing: bool,
+    is_failure_logged: bool,
 }
 
 impl HistoryWriter {
@@ -142,7 +143,7 @@ impl HistoryWriter {
             flushed,
             unflushed_events: 0,
             has_appended: false,
-            failing: false,
+            is_failure_logged: false,
         };
         (writer, FlushWatch(receiver))
     }
@@ -150,8 +151,8 @@ impl HistoryWriter {
     fn run(mut self) {
         self.trim();
         while self.queue.wait(Duration::from_millis(TRIM_PERIOD_MS)) {
-            self.queue.gather(GROUP_EVENTS, GROUP_WAIT);
-            let events = self.queue.take(GROUP_EVENTS);
+            self.queue.wait_for_len(BATCH_EVENTS_MAX, BATCH_WAIT);
+            let events = self.queue.take(BATCH_EVENTS_MAX);
             if !events.is_empty() {
                 self.write(&events);
             }
@@ -165,21 +166,21 @@ impl HistoryWriter {
 
     /// Appends and flushes events.
     fn write(&mut self, events: &[PendingEvent]) {
-        let mut group = EventGroup::default();
+        let mut batch = AppendBatch::default();
         for pending in events {
-            group.add(pending);
-            if group.bytes >= GROUP_BYTES {
-                self.append(&std::mem::take(&mut group));
+            batch.add(pending);
+            if batch.bytes >= BATCH_BYTES {
+                self.append(&std::mem::take(&mut batch));
             }
         }
-        if !group.events.is_empty() {
-            self.append(&group);
+        if !batch.events.is_empty() {
+            self.append(&batch);
         }
     }
 
-    fn append(&mut self, group: &EventGroup) {
-        self.unflushed_events += group.events.len() as u64;
-        match self.sink.append(&group.events, &group.documents) {
+    fn append(&mut self, batch: &AppendBatch) {
+        self.unflushed_events += batch.events.len() as u64;
+        match self.sink.append(&batch.events, &batch.documents) {
             Ok(()) => self.has_appended = true,
             Err(error) => self.log_failure(&error),
         }
@@ -199,12 +200,12 @@ impl HistoryWriter {
         let dropped = self.unflushed_events.saturating_sub(written);
         self.unflushed_events = 0;
         if self.sink.is_final_storage() {
-            counted::written(written);
+            history_metrics::count_written(written);
         }
         DropReason::SpoolFailed.count(dropped);
         if std::mem::take(&mut self.has_appended)
             && dropped == 0
-            && std::mem::take(&mut self.failing)
+            && std::mem::take(&mut self.is_failure_logged)
         {
             tracing::info!("history is written again");
         }
@@ -214,9 +215,12 @@ impl HistoryWriter {
     }
 
     fn trim(&mut self) {
-        let (wall_ms, boot_ms) = self.started_ms;
-        let elapsed_ms = self.clock.boot_ms().saturating_sub(boot_ms);
-        let wall_ms = self.clock.wall_ms().min(wall_ms.saturating_add(elapsed_ms));
+        let (start_wall_ms, start_boot_ms) = self.started_ms;
+        let elapsed_ms = self.clock.boot_ms().saturating_sub(start_boot_ms);
+        let wall_ms = self
+            .clock
+            .wall_ms()
+            .min(start_wall_ms.saturating_add(elapsed_ms));
         for _ in 0..TRIM_STEPS_MAX {
             match self.sink.trim(wall_ms) {
                 Ok(trimmed) => {
@@ -237,7 +241,7 @@ impl HistoryWriter {
     }
 
     fn log_failure(&mut self, error: &io::Error) {
-        if !std::mem::replace(&mut self.failing, true) {
+        if !std::mem::replace(&mut self.is_failure_logged, true) {
             tracing::warn!(%error, "history cannot be written: events are dropped and counted until it can");
         }
     }
@@ -245,14 +249,14 @@ impl HistoryWriter {
 
 /// The events and documents of one append.
 #[derive(Default)]
-struct EventGroup {
+struct AppendBatch {
     events: Vec<Event>,
     documents: Vec<Document>,
     document_hashes: BTreeSet<BodyHash>,
     bytes: usize,
 }
 
-impl EventGroup {
+impl AppendBatch {
     fn add(&mut self, pending: &PendingEvent) {
         let (event, document) = event::to_stored(pending, &self.document_hashes);
         self.bytes += event.body.len();

@@ -6,7 +6,7 @@ use ampora_raft::records::{AgentRecord, ReleaseReason, Session};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::view::confirmed::{accepts, is_confirmed};
+use crate::view::confirmed::{accepts_config, is_confirmed};
 
 /// The grace period, in addition to the liveness TTL, in which the agents of a stopped node may reconnect.
 const RECONNECT_GRACE_MS: u64 = 30_000;
@@ -85,11 +85,11 @@ named_enum! {
 pub(crate) struct StateContext {
     pub(crate) fleet_ms: u64,
     pub(crate) wall_ms: u64,
-    /// The liveness TTL of nodes.
+    /// The duration of a node's liveness lease.
     pub(crate) ttl_ms: u64,
     /// This node's ID while it is starting. Its sessions are then ignored, because those of its previous process look
     /// valid until the node registers.
-    pub(crate) starting: Option<NodeId>,
+    pub(crate) starting_node: Option<NodeId>,
 }
 
 impl StateContext {
@@ -97,7 +97,7 @@ impl StateContext {
     pub(crate) fn session(self, fleet: &Fleet, record: &AgentRecord) -> Option<Session> {
         fleet
             .valid_session(record)
-            .filter(|session| Some(session.node) != self.starting)
+            .filter(|session| Some(session.node) != self.starting_node)
     }
 
     /// Returns the state of an agent.
@@ -109,14 +109,14 @@ impl StateContext {
                 Some(_) => AgentState::Stale,
             };
         }
-        match self.ownerless_ms(fleet, record) {
+        match self.ms_without_owner(fleet, record) {
             Some(ms) if ms < self.ttl_ms.saturating_add(RECONNECT_GRACE_MS) => AgentState::Stale,
             Some(_) | None => AgentState::Disconnected,
         }
     }
 
     /// Returns the time since the agent's node stopped or died, or `None` if the agent is not expected to reconnect.
-    fn ownerless_ms(self, fleet: &Fleet, record: &AgentRecord) -> Option<u64> {
+    fn ms_without_owner(self, fleet: &Fleet, record: &AgentRecord) -> Option<u64> {
         let Some(session) = record.session else {
             let released = record.released?;
             let is_drained = released.reason == ReleaseReason::Drained;
@@ -151,12 +151,12 @@ impl ConfigCondition {
         fleet: &Fleet,
         state: AgentState,
     ) -> Self {
-        match (&desired.version, Self::pending(desired, fleet)) {
+        match (&desired.version, Self::why_next_is_withheld(desired, fleet)) {
             (None, None) => Self::Unmanaged,
-            _ if !accepts(record) => Self::NoCapability,
-            (None, Some(pending)) => pending,
-            (Some(version), pending) if is_confirmed(record, version.hash) => {
-                pending.unwrap_or(Self::Current)
+            _ if !accepts_config(record) => Self::NoCapability,
+            (None, Some(withheld)) => withheld,
+            (Some(version), withheld) if is_confirmed(record, version.hash) => {
+                withheld.unwrap_or(Self::Current)
             }
             (Some(version), _) if record.config.failed_hash == Some(version.hash) => Self::Failed,
             (Some(_), _) if state == AgentState::Connected => Self::Applying,
@@ -165,7 +165,7 @@ impl ConfigCondition {
     }
 
     /// Returns the reason why an agent is not offered the next version of its group, if there is one.
-    fn pending(desired: &Desired, fleet: &Fleet) -> Option<Self> {
+    fn why_next_is_withheld(desired: &Desired, fleet: &Fleet) -> Option<Self> {
         let group = desired.group.as_deref()?;
         let next = group.assignment.as_ref()?.next.as_ref()?;
         if desired.version.as_ref().map(|version| version.hash) == Some(next.hash) {

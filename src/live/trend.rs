@@ -10,7 +10,7 @@ use crate::view::timestamp::rfc3339;
 const MINUTE_MS: u64 = 60_000;
 const MINUTES_KEPT: u64 = 24 * 60;
 /// The number of points in a full trend: one for each quarter of an hour.
-const POINTS: u64 = 96;
+const POINTS_PER_DAY: u64 = 96;
 
 /// The number of agents in each condition at one point in time.
 #[derive(Clone, Copy, Debug)]
@@ -36,30 +36,30 @@ pub(crate) struct Trend(BTreeMap<u64, HealthSample>);
 
 impl Trend {
     pub(crate) fn record(&mut self, wall_ms: u64, sample: HealthSample) {
-        let now = wall_ms / MINUTE_MS;
-        if self.0.insert(now, sample).is_none() {
+        let now_minute = wall_ms / MINUTE_MS;
+        if self.0.insert(now_minute, sample).is_none() {
             // Remove expired samples, and samples from the future, which exist if the clock was set back.
             self.0
-                .retain(|minute, _| *minute <= now && now - minute < MINUTES_KEPT);
+                .retain(|minute, _| *minute <= now_minute && now_minute - minute < MINUTES_KEPT);
         }
     }
 
     /// Returns at most 97 points, oldest first. The interval grows from 1 to 15 minutes during the first day.
     pub(crate) fn points(&self) -> Vec<TrendPoint> {
         let samples: Vec<_> = self.0.iter().collect();
-        let span = samples
+        let span_minutes = samples
             .first()
             .zip(samples.last())
             .map_or(0, |(first, last)| last.0 - first.0);
-        let step = span / POINTS + 1;
+        let period_minutes = span_minutes / POINTS_PER_DAY + 1;
         let points = samples
-            .chunk_by(|a, b| a.0 / step == b.0 / step)
+            .chunk_by(|a, b| a.0 / period_minutes == b.0 / period_minutes)
             .filter_map(|period| {
                 let (minute, worst) = period
                     .iter()
                     .max_by_key(|(_, sample)| sample.unhealthy + sample.disconnected)?;
                 Some(TrendPoint {
-                    at: rfc3339(*minute / step * step * MINUTE_MS),
+                    at: rfc3339(*minute / period_minutes * period_minutes * MINUTE_MS),
                     healthy: worst.healthy,
                     unhealthy: worst.unhealthy,
                     disconnected: worst.disconnected,

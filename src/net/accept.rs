@@ -11,7 +11,7 @@ use crate::tasks::Tasks;
 /// The pause after a failed `accept`, for example when file descriptors are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Passes each connection to `on_accept` and each error to `on_error`, until `tasks` is stopped.
+/// Spawns a task that passes each connection to `on_accept` and each error to `on_error`, until `tasks` is stopped.
 pub fn accept(
     listener: TcpListener,
     tasks: &Tasks,

@@ -113,13 +113,13 @@ impl ConnectionAcceptor {
     }
 
     /// Returns whether the listener has no TLS.
-    pub fn is_plain(&self) -> bool {
+    pub fn is_plaintext(&self) -> bool {
         self.certificates.is_none()
     }
 
     /// Returns the client address of a request on a connection from `last_hop`.
-    pub fn client(&self, last_hop: IpAddr, headers: &HeaderMap) -> IpAddr {
-        forwarded::client(last_hop, headers, |address| self.is_trusted(address))
+    pub fn client_address(&self, last_hop: IpAddr, headers: &HeaderMap) -> IpAddr {
+        forwarded::client_address(last_hop, headers, |address| self.is_trusted(address))
     }
 
     /// Returns `true` if the address belongs to a trusted proxy.
@@ -157,10 +157,10 @@ impl ConnectionAcceptor {
                 client,
             });
         };
-        if socket.ahead().is_empty() {
+        if socket.buffered().is_empty() {
             socket.read_ahead(1).await.map_err(AcceptError::Closed)?;
         }
-        if !begins_tls(socket.ahead()) {
+        if !begins_tls(socket.buffered()) {
             send_bad_request(&mut socket, TLS_REQUIRED).await;
             return Err(AcceptError::NotTls);
         }
@@ -203,7 +203,7 @@ async fn tls_handshake(
 /// Reads the optional PROXY header and returns its client address.
 async fn read_proxy_header(socket: &mut PeekableTcp) -> Result<Option<IpAddr>, AcceptError> {
     loop {
-        match proxy_header::parse(socket.ahead()) {
+        match proxy_header::parse(socket.buffered()) {
             ProxyHeader::Absent => return Ok(None),
             ProxyHeader::Present { bytes, client } => {
                 socket.discard(bytes);

@@ -33,8 +33,8 @@ pub struct Certificates {
     listener: &'static str,
     files: TlsFiles,
     current: ArcSwap<ServerConfig>,
-    state: Mutex<ReloadState>,
-    /// Separate from `state`, which is locked while files are read, so that health checks never wait for a disk.
+    reload_state: Mutex<ReloadState>,
+    /// Has its own lock, so that health checks never wait for a disk: `reload_state` is locked while files are read.
     validity_state: Mutex<ValidityState>,
 }
 
@@ -47,7 +47,7 @@ struct ReloadState {
     /// because the certificate and the key may not be replaced at the same moment.
     last_fingerprint: [u8; 32],
     /// The fingerprint of invalid contents, so that the error is logged once.
-    refused: Option<[u8; 32]>,
+    refused_fingerprint: Option<[u8; 32]>,
     /// The number of consecutive checks that could not read the files.
     failed_reads: u32,
 }
@@ -83,16 +83,16 @@ impl Certificates {
             return Ok(None);
         };
         let contents = files.read()?;
-        let (settings, validity) = files.settings(&contents)?;
+        let (server_config, validity) = files.server_config(&contents)?;
         let active_fingerprint = contents.fingerprint();
         let this = Self {
             listener,
             files,
-            current: ArcSwap::from_pointee(settings),
-            state: Mutex::new(ReloadState {
+            current: ArcSwap::from_pointee(server_config),
+            reload_state: Mutex::new(ReloadState {
                 active_fingerprint,
                 last_fingerprint: active_fingerprint,
-                refused: None,
+                refused_fingerprint: None,
                 failed_reads: 0,
             }),
             validity_state: Mutex::new(ValidityState {
@@ -100,11 +100,11 @@ impl Certificates {
                 last_warning: None,
             }),
         };
-        this.warn(SystemClock.wall_ms());
+        this.log_date_problem(SystemClock.wall_ms());
         Ok(Some(Arc::new(this)))
     }
 
-    /// Returns the settings for a new connection.
+    /// Returns the TLS configuration for a new connection.
     pub(super) fn current(&self) -> Arc<ServerConfig> {
         self.current.load_full()
     }
@@ -135,7 +135,7 @@ impl Certificates {
                 let this = this.clone();
                 let reload = spawner.spawn_blocking(move || {
                     this.reload(force);
-                    this.warn(SystemClock.wall_ms());
+                    this.log_date_problem(SystemClock.wall_ms());
                 });
                 // A panic has been logged already, and the next check may succeed.
                 drop(reload.await);
@@ -146,7 +146,7 @@ impl Certificates {
     /// Reloads the files if they have changed. Unless `force` is set, new contents must be
     /// the same in two consecutive checks.
     fn reload(&self, force: bool) -> ReloadResult {
-        let mut state = self.state.lock();
+        let mut state = self.reload_state.lock();
         let contents = match self.files.read() {
             Ok(contents) => contents,
             Err(error) => {
@@ -160,7 +160,7 @@ impl Certificates {
                 state.failed_reads = failures;
                 return match failures {
                     1 => ReloadResult::Unstable,
-                    2 => self.refuse(&error),
+                    2 => self.report_refusal(&error),
                     _ => ReloadResult::Unchanged,
                 };
             }
@@ -169,37 +169,37 @@ impl Certificates {
         let fingerprint = contents.fingerprint();
         let is_stable = fingerprint == std::mem::replace(&mut state.last_fingerprint, fingerprint);
         if fingerprint == state.active_fingerprint {
-            state.refused = None;
+            state.refused_fingerprint = None;
             return ReloadResult::Unchanged;
         }
         if !is_stable && !force {
             return ReloadResult::Unstable;
         }
-        if state.refused == Some(fingerprint) && !force {
+        if state.refused_fingerprint == Some(fingerprint) && !force {
             return ReloadResult::Unchanged;
         }
-        match self.files.settings(&contents) {
-            Ok((settings, validity)) => {
-                self.current.store(Arc::new(settings));
-                (state.active_fingerprint, state.refused) = (fingerprint, None);
+        match self.files.server_config(&contents) {
+            Ok((server_config, validity)) => {
+                self.current.store(Arc::new(server_config));
+                (state.active_fingerprint, state.refused_fingerprint) = (fingerprint, None);
                 *self.validity_state.lock() = ValidityState {
                     validity,
                     last_warning: None,
                 };
-                self.count("reloaded");
+                self.count_reload("reloaded");
                 tracing::info!(listener = self.listener, "new certificates are in use");
                 self.record_expiry(validity);
                 ReloadResult::Loaded
             }
             Err(error) => {
-                state.refused = Some(fingerprint);
-                self.refuse(&error)
+                state.refused_fingerprint = Some(fingerprint);
+                self.report_refusal(&error)
             }
         }
     }
 
-    fn refuse(&self, error: &TlsError) -> ReloadResult {
-        self.count("refused");
+    fn report_refusal(&self, error: &TlsError) -> ReloadResult {
+        self.count_reload("refused");
         let mut reason = error.to_string();
         let mut cause = std::error::Error::source(error);
         while let Some(error) = cause {
@@ -213,7 +213,7 @@ impl Certificates {
         ReloadResult::Refused
     }
 
-    fn count(&self, result: &'static str) {
+    fn count_reload(&self, result: &'static str) {
         metrics::counter!(names::TLS_RELOADS, "listener" => self.listener, "result" => result)
             .increment(1);
     }
@@ -231,7 +231,7 @@ impl Certificates {
     pub fn date_problem(&self, wall_ms: u64) -> Option<(DateProblem, String)> {
         let validity = self.validity_state.lock().validity;
         let problem = validity.problem(i64::try_from(wall_ms / 1000).unwrap_or(i64::MAX))?;
-        let (state, date_s) = match problem {
+        let (wording, date_s) = match problem {
             DateProblem::ExpiresSoon => (
                 "expires soon: clients will refuse it after",
                 validity.until_s,
@@ -245,14 +245,14 @@ impl Certificates {
         Some((
             problem,
             format!(
-                "the certificate in {}.tls.cert_file {state} {date}",
+                "the certificate in {}.tls.cert_file {wording} {date}",
                 self.listener
             ),
         ))
     }
 
     /// Logs a validity problem when it begins, and then daily. Returns the problem if it was logged.
-    fn warn(&self, wall_ms: u64) -> Option<DateProblem> {
+    fn log_date_problem(&self, wall_ms: u64) -> Option<DateProblem> {
         let (problem, text) = self.date_problem(wall_ms)?;
         let last_warning = &mut self.validity_state.lock().last_warning;
         if last_warning.is_some_and(|(before, at_ms)| {

@@ -13,9 +13,10 @@ const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 /// The maximum number of entries to examine.
 const HOPS_MAX: usize = 32;
 
-/// Returns the client behind the trusted proxies, for a connection from `peer`. If a trusted proxy reports no valid
-/// address, the address of that proxy is returned.
-pub(super) fn client(
+/// Returns the address of the client that is behind the trusted proxies, for a connection from `peer`.
+///
+/// If a trusted proxy reports no valid address, the address of that proxy is returned.
+pub(super) fn client_address(
     peer: IpAddr,
     headers: &HeaderMap,
     is_trusted: impl Fn(IpAddr) -> bool,
@@ -27,7 +28,7 @@ pub(super) fn client(
         if !is_trusted(client) {
             break;
         }
-        let Some(earlier_hop) = address(hop) else {
+        let Some(earlier_hop) = parse_address(hop) else {
             break;
         };
         client = earlier_hop;
@@ -36,12 +37,12 @@ pub(super) fn client(
 }
 
 /// Parses an address with an optional port, which some load balancers add.
-fn address(text: &[u8]) -> Option<IpAddr> {
+fn parse_address(text: &[u8]) -> Option<IpAddr> {
     let text = std::str::from_utf8(text).ok()?.trim();
-    let bare = text
+    let unbracketed = text
         .strip_prefix('[')
         .and_then(|rest| rest.strip_suffix(']'));
-    let address: IpAddr = match bare.unwrap_or(text).parse() {
+    let address: IpAddr = match unbracketed.unwrap_or(text).parse() {
         Ok(address) => address,
         Err(_) => text.parse::<SocketAddr>().ok()?.ip(),
     };
@@ -62,7 +63,7 @@ mod tests {
             headers.append(FORWARDED_FOR, HeaderValue::from_str(line).unwrap());
         }
         let is_trusted = |address| trusted.iter().any(|network| network.contains(address));
-        client(peer.parse().unwrap(), &headers, is_trusted).to_string()
+        client_address(peer.parse().unwrap(), &headers, is_trusted).to_string()
     }
 
     #[test]

@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
 /// How long incoming bytes are read and discarded after shutdown.
-const LINGER: Duration = Duration::from_secs(1);
+const LINGER_TIME: Duration = Duration::from_secs(1);
 
 /// The maximum number of bytes to discard.
 const DISCARDED_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -26,8 +26,8 @@ pub struct Linger<S> {
 
 #[derive(Debug)]
 struct LingerState {
-    until: Pin<Box<Sleep>>,
-    discarded: usize,
+    deadline: Pin<Box<Sleep>>,
+    discarded_bytes: usize,
 }
 
 impl<S> Linger<S> {
@@ -81,19 +81,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Linger<S> {
             ready!(Pin::new(&mut this.stream).poll_shutdown(cx))?;
         }
         let linger = this.linger.get_or_insert_with(|| LingerState {
-            until: Box::pin(tokio::time::sleep(LINGER)),
-            discarded: 0,
+            deadline: Box::pin(tokio::time::sleep(LINGER_TIME)),
+            discarded_bytes: 0,
         });
         let mut scratch = [0; 8192];
-        while linger.discarded < DISCARDED_BYTES_MAX {
+        while linger.discarded_bytes < DISCARDED_BYTES_MAX {
             let mut buf = ReadBuf::new(&mut scratch);
             match Pin::new(&mut this.stream).poll_read(cx, &mut buf) {
                 Poll::Ready(Ok(())) if !buf.filled().is_empty() => {
-                    linger.discarded += buf.filled().len();
+                    linger.discarded_bytes += buf.filled().len();
                 }
                 // The peer has closed its side or is gone.
                 Poll::Ready(Ok(()) | Err(_)) => return Poll::Ready(Ok(())),
-                Poll::Pending => return linger.until.as_mut().poll(cx).map(Ok),
+                Poll::Pending => return linger.deadline.as_mut().poll(cx).map(Ok),
             }
         }
         Poll::Ready(Ok(()))

@@ -25,13 +25,13 @@ const CERTIFICATES_MAX: usize = 1000;
 /// A file path and the configuration key that names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfiguredFile {
-    key: String,
+    config_key: String,
     path: PathBuf,
 }
 
 impl fmt::Display for ConfiguredFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "`{}` ({})", self.key, self.path.display())
+        write!(f, "`{}` ({})", self.config_key, self.path.display())
     }
 }
 
@@ -92,7 +92,7 @@ impl TlsFiles {
     /// Returns the files of a listener, or `None` if it has no TLS.
     pub(super) fn of(listener: &str, tls: &TlsSection) -> Option<Self> {
         let configured_file = |key: &str, path: &Path| ConfiguredFile {
-            key: format!("{listener}.tls.{key}"),
+            config_key: format!("{listener}.tls.{key}"),
             path: path.to_owned(),
         };
         Some(Self {
@@ -106,18 +106,18 @@ impl TlsFiles {
     /// Reads all files. Blocks.
     pub(super) fn read(&self) -> Result<TlsFileContents, TlsError> {
         Ok(TlsFileContents {
-            certificate: read(&self.certificate)?,
-            key: read(&self.key)?,
-            client_cas: self.client_cas.as_ref().map(read).transpose()?,
+            certificate: read_file(&self.certificate)?,
+            key: read_file(&self.key)?,
+            client_cas: self.client_cas.as_ref().map(read_file).transpose()?,
         })
     }
 
-    /// Builds the TLS configuration from `contents`.
-    pub(super) fn settings(
+    /// Builds the TLS configuration from `contents`, and returns it with the validity period of the certificate chain.
+    pub(super) fn server_config(
         &self,
         contents: &TlsFileContents,
     ) -> Result<(ServerConfig, Validity), TlsError> {
-        let chain = certificates(&self.certificate, &contents.certificate)?;
+        let chain = parse_certificates(&self.certificate, &contents.certificate)?;
         let validity = Validity::of(&chain)
             .ok_or_else(|| TlsError::NotCertificate(self.certificate.clone()))?;
         let key = PrivateKeyDer::from_pem_slice(&contents.key).map_err(|error| {
@@ -133,18 +133,18 @@ impl TlsFiles {
             .with_protocol_versions(&versions)
             .map_err(|error| TlsError::Unusable(self.certificate.clone(), error))?;
         let builder = match (&self.client_cas, &contents.client_cas) {
-            (Some(configured), Some(bytes)) => {
-                builder.with_client_cert_verifier(verifier(configured, bytes, provider)?)
-            }
+            (Some(configured_file), Some(bytes)) => builder
+                .with_client_cert_verifier(client_verifier(configured_file, bytes, provider)?),
             (Some(_) | None, _) => builder.with_no_client_auth(),
         };
-        let mut settings = builder
+        let mut server_config = builder
             .with_single_cert(chain, key)
             .map_err(|error| self.key_error(error))?;
-        settings.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        Ok((settings, validity))
+        server_config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        Ok((server_config, validity))
     }
 
+    /// Attributes an error from combining the certificate and the key to the file that caused it.
     fn key_error(&self, error: rustls::Error) -> TlsError {
         let (certificate, key) = (self.certificate.clone(), self.key.clone());
         if error == rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) {
@@ -170,50 +170,50 @@ impl TlsFileContents {
     }
 }
 
-fn read(configured: &ConfiguredFile) -> Result<Vec<u8>, TlsError> {
-    let failed = |error| TlsError::Read(configured.clone(), error);
-    let file = std::fs::File::open(&configured.path).map_err(failed)?;
+fn read_file(configured_file: &ConfiguredFile) -> Result<Vec<u8>, TlsError> {
+    let read_error = |error| TlsError::Read(configured_file.clone(), error);
+    let file = std::fs::File::open(&configured_file.path).map_err(read_error)?;
     let mut bytes = Vec::new();
     file.take(FILE_BYTES_MAX + 1)
         .read_to_end(&mut bytes)
-        .map_err(failed)?;
+        .map_err(read_error)?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(TlsError::TooLarge(configured.clone()));
+        return Err(TlsError::TooLarge(configured_file.clone()));
     }
     Ok(bytes)
 }
 
-fn certificates(
-    configured: &ConfiguredFile,
+fn parse_certificates(
+    configured_file: &ConfiguredFile,
     bytes: &[u8],
 ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let mut found = Vec::new();
     for certificate in CertificateDer::pem_slice_iter(bytes) {
         if found.len() == CERTIFICATES_MAX {
-            return Err(TlsError::TooMany(configured.clone()));
+            return Err(TlsError::TooMany(configured_file.clone()));
         }
-        found.push(certificate.map_err(|error| TlsError::NotPem(configured.clone(), error))?);
+        found.push(certificate.map_err(|error| TlsError::NotPem(configured_file.clone(), error))?);
     }
     if found.is_empty() {
-        return Err(TlsError::NoCertificate(configured.clone()));
+        return Err(TlsError::NoCertificate(configured_file.clone()));
     }
     Ok(found)
 }
 
-fn verifier(
-    configured: &ConfiguredFile,
+fn client_verifier(
+    configured_file: &ConfiguredFile,
     bytes: &[u8],
     provider: Arc<CryptoProvider>,
 ) -> Result<Arc<dyn rustls::server::danger::ClientCertVerifier>, TlsError> {
     let mut roots = RootCertStore::empty();
-    for authority in certificates(configured, bytes)? {
+    for authority in parse_certificates(configured_file, bytes)? {
         roots
             .add(authority)
-            .map_err(|error| TlsError::Unusable(configured.clone(), error))?;
+            .map_err(|error| TlsError::Unusable(configured_file.clone(), error))?;
     }
     WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
         .build()
-        .map_err(|error| TlsError::Authorities(configured.clone(), error))
+        .map_err(|error| TlsError::Authorities(configured_file.clone(), error))
 }
 
 #[cfg(test)]

@@ -51,8 +51,8 @@ pub(super) fn parse(bytes: &[u8]) -> ProxyHeader {
 }
 
 fn parse_v1(bytes: &[u8]) -> ProxyHeader {
-    let window = &bytes[..bytes.len().min(V1_BYTES_MAX)];
-    let Some(end) = window.windows(2).position(|pair| pair == b"\r\n") else {
+    let searched_bytes = &bytes[..bytes.len().min(V1_BYTES_MAX)];
+    let Some(end) = searched_bytes.windows(2).position(|pair| pair == b"\r\n") else {
         return if bytes.len() < V1_BYTES_MAX {
             ProxyHeader::Incomplete
         } else {
@@ -96,12 +96,14 @@ fn parse_v2(bytes: &[u8]) -> Option<ProxyHeader> {
     let client = match (head[0], head[1] >> 4) {
         // LOCAL: the proxy's own connection.
         (0x20, _) => None,
+        // PROXY over IPv4. Two addresses and two ports take 12 bytes.
         (0x21, 0x1) => {
             let Some(source) = body.first_chunk::<4>().filter(|_| length >= 12) else {
                 return Some(ProxyHeader::Malformed);
             };
             Some(IpAddr::from(*source))
         }
+        // PROXY over IPv6. Two addresses and two ports take 36 bytes.
         (0x21, 0x2) => {
             let Some(source) = body.first_chunk::<16>().filter(|_| length >= 36) else {
                 return Some(ProxyHeader::Malformed);

@@ -121,10 +121,10 @@ where
             }
         }
         HttpVersion::Http2 => {
-            let bytes = Arc::new(AtomicU64::new(0));
-            let counting = CountingStream {
+            let traffic = Arc::new(AtomicU64::new(0));
+            let counting_stream = CountingStream {
                 stream,
-                bytes: bytes.clone(),
+                bytes: traffic.clone(),
             };
             let connection = http2::Builder::new(TaskExecutor(tasks.clone()))
                 .timer(TokioTimer::new())
@@ -133,11 +133,11 @@ where
                 .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
                 .max_send_buf_size(STREAM_SEND_BYTES)
                 .max_header_list_size(u32::try_from(limits.head_bytes).unwrap_or(u32::MAX))
-                .serve_connection(TokioIo::new(counting), service);
+                .serve_connection(TokioIo::new(counting_stream), service);
             let mut connection = pin!(connection);
             tokio::select! {
                 result = &mut connection => return result,
-                () = wait_until_idle(&bytes, limits.idle_timeout) => {}
+                () = wait_until_idle(&traffic, limits.idle_timeout) => {}
                 () = close_requested.cancelled() => {}
                 () = stopping.cancelled() => {}
             }
@@ -158,9 +158,10 @@ struct CloseCounter {
 }
 
 impl CloseCounter {
+    /// Removes the `Connection` header from a response, and counts the response if it asks to close.
     fn observe(&self, headers: &mut HeaderMap) {
-        let closing = headers.remove(CONNECTION);
-        if closing.is_none_or(|value| value != "close") {
+        let connection_header = headers.remove(CONNECTION);
+        if connection_header.is_none_or(|value| value != "close") {
             self.consecutive.store(0, Ordering::Relaxed);
         } else if self.consecutive.fetch_add(1, Ordering::Relaxed) + 1 >= CONSECUTIVE_CLOSES_MAX {
             self.close_requested.cancel();
@@ -168,7 +169,7 @@ impl CloseCounter {
     }
 }
 
-/// Completes when the connection has had no traffic for at least `timeout`, and at most twice that long.
+/// Waits until the counter `bytes` has not changed for `timeout`. Noticing this can take up to twice that long.
 async fn wait_until_idle(bytes: &AtomicU64, timeout: Duration) {
     let mut previous = None;
     loop {

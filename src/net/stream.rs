@@ -15,7 +15,7 @@ use tokio_util::either::Either;
 pub struct PeekableTcp {
     tcp: TcpStream,
     /// The read-ahead buffer. It is boxed and freed once consumed, so that idle connections use little memory.
-    ahead: Option<Box<ReadAhead>>,
+    buffer: Option<Box<ReadAhead>>,
 }
 
 #[derive(Debug, Default)]
@@ -26,15 +26,15 @@ struct ReadAhead {
 
 impl PeekableTcp {
     pub(super) fn new(tcp: TcpStream) -> Self {
-        Self { tcp, ahead: None }
+        Self { tcp, buffer: None }
     }
 
     /// Returns the buffered bytes that have not been consumed.
-    pub(super) fn ahead(&self) -> &[u8] {
+    pub(super) fn buffered(&self) -> &[u8] {
         let rest = self
-            .ahead
+            .buffer
             .as_ref()
-            .map(|ahead| &ahead.bytes[ahead.consumed..]);
+            .map(|buffer| &buffer.bytes[buffer.consumed..]);
         rest.unwrap_or_default()
     }
 
@@ -43,10 +43,10 @@ impl PeekableTcp {
     /// # Errors
     /// Fails if the connection fails or is closed.
     pub(super) async fn read_ahead(&mut self, limit: usize) -> io::Result<()> {
-        let ahead = self.ahead.get_or_insert_default();
-        let remaining = limit.saturating_sub(ahead.bytes.len());
-        let mut more = (&mut self.tcp).take(remaining as u64);
-        match more.read_buf(&mut ahead.bytes).await? {
+        let buffer = self.buffer.get_or_insert_default();
+        let remaining = limit.saturating_sub(buffer.bytes.len());
+        let mut limited_reader = (&mut self.tcp).take(remaining as u64);
+        match limited_reader.read_buf(&mut buffer.bytes).await? {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
             _ => Ok(()),
         }
@@ -54,10 +54,10 @@ impl PeekableTcp {
 
     /// Consumes `count` buffered bytes.
     pub(super) fn discard(&mut self, count: usize) {
-        if let Some(ahead) = &mut self.ahead {
-            ahead.consumed = ahead.bytes.len().min(ahead.consumed + count);
-            if ahead.consumed == ahead.bytes.len() {
-                self.ahead = None;
+        if let Some(buffer) = &mut self.buffer {
+            buffer.consumed = buffer.bytes.len().min(buffer.consumed + count);
+            if buffer.consumed == buffer.bytes.len() {
+                self.buffer = None;
             }
         }
     }
@@ -69,9 +69,9 @@ impl AsyncRead for PeekableTcp {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.ahead.is_some() {
-            let count = self.ahead().len().min(buf.remaining());
-            buf.put_slice(&self.ahead()[..count]);
+        if self.buffer.is_some() {
+            let count = self.buffered().len().min(buf.remaining());
+            buf.put_slice(&self.buffered()[..count]);
             self.discard(count);
             return Poll::Ready(Ok(()));
         }

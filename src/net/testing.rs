@@ -51,7 +51,7 @@ impl TlsDir {
         let tls_dir = Self {
             dir: tempfile::tempdir().unwrap(),
         };
-        tls_dir.put(pair);
+        tls_dir.write_pair(pair);
         tls_dir
     }
 
@@ -64,13 +64,13 @@ impl TlsDir {
     }
 
     /// Writes a certificate and its key.
-    pub(super) fn put(&self, pair: &CertificatePair) {
+    pub(super) fn write_pair(&self, pair: &CertificatePair) {
         self.write("cert.pem", &pair.certificate);
         self.write("key.pem", &pair.key);
     }
 
     /// Returns TLS settings that refer to these files.
-    pub(super) fn tls(&self) -> TlsSection {
+    pub(super) fn settings(&self) -> TlsSection {
         TlsSection {
             cert_file: Some(self.path("cert.pem")),
             key_file: Some(self.path("key.pem")),

@@ -13,7 +13,7 @@ pub(super) struct Validity {
     pub(super) until_s: i64,
 }
 
-/// How long before a certificate expires the warnings begin: 14 days.
+/// Warnings begin this many seconds before a certificate expires: 14 days.
 const EXPIRY_WARNING_S: i64 = 14 * 86_400;
 
 /// A problem with a certificate's validity period.
@@ -70,13 +70,16 @@ mod tests {
     #[test]
     fn a_chain_is_valid_while_all_its_certificates_are() {
         let chain = [certificate(2020..2040), certificate(2010..2030)];
-        let valid = Validity::of(&chain).unwrap();
+        let validity = Validity::of(&chain).unwrap();
         // The two periods overlap from 2020-01-01 to 2030-01-01.
-        assert_eq!(valid.from_s, 1_577_836_800);
-        assert_eq!(valid.until_s, 1_893_456_000);
-        assert_eq!(valid.problem(1_577_836_799), Some(DateProblem::NotValidYet));
-        assert_eq!(valid.problem(1_600_000_000), None);
-        assert_eq!(valid.problem(1_893_456_000), Some(DateProblem::Expired));
+        assert_eq!(validity.from_s, 1_577_836_800);
+        assert_eq!(validity.until_s, 1_893_456_000);
+        assert_eq!(
+            validity.problem(1_577_836_799),
+            Some(DateProblem::NotValidYet)
+        );
+        assert_eq!(validity.problem(1_600_000_000), None);
+        assert_eq!(validity.problem(1_893_456_000), Some(DateProblem::Expired));
     }
 
     #[test]

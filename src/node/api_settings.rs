@@ -10,14 +10,14 @@ pub(super) fn api_settings(config: &Config, dashboard: Dashboard) -> api::settin
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     api::settings::Settings {
         cluster_name: config.cluster.name.as_deref().map(Into::into),
-        coalesce: config.live.coalesce,
+        event_batch_interval: config.live.coalesce,
         agents_enroll: config.opamp.auth == Some(Auth::Token),
         ownership_ttl_ms: ms(config.dispatch.ownership_ttl),
         backup_age_max: config.backup.age_max(),
         voters_max: config.cluster.voters,
         max_connections: config.opamp.max_connections,
         metrics_need_token: config.metrics.auth == Auth::Token,
-        hosts: hosts(config),
+        hosts: allowed_hosts(config),
         public_url: config.admin.public_url.clone(),
         proxy_auth: config.admin.proxy_auth,
         opamp_path: config.opamp.path.clone(),
@@ -27,8 +27,9 @@ pub(super) fn api_settings(config: &Config, dashboard: Dashboard) -> api::settin
     }
 }
 
-/// Returns the allowed host names: `admin.hosts`, the node's name and its advertised addresses.
-fn hosts(config: &Config) -> Hosts {
+/// Returns the allowed host names: `admin.hosts`, the node's name, its advertised addresses and the host of
+/// `admin.public_url`. With TLS, every name is allowed.
+fn allowed_hosts(config: &Config) -> Hosts {
     if config.admin.tls.is_configured() {
         return Hosts::Any;
     }

@@ -53,7 +53,7 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(3);
 const PROGRESS_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The time to wait for this node to observe a leadership transfer.
-const LEADER_WAIT: Duration = Duration::from_secs(2);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 const LEADER_POLL: Duration = Duration::from_millis(10);
 
 /// The components that a node creates before it starts serving agents.
@@ -88,7 +88,7 @@ pub struct NodeBackend {
     started: AtomicBool,
     draining: AtomicBool,
     /// Cancelled when the node has joined another cluster.
-    moved: CancellationToken,
+    joined_other_cluster: CancellationToken,
 }
 
 impl fmt::Debug for NodeBackend {
@@ -108,7 +108,7 @@ impl NodeBackend {
             history: OnceLock::new(),
             started: AtomicBool::new(false),
             draining: AtomicBool::new(false),
-            moved: CancellationToken::new(),
+            joined_other_cluster: CancellationToken::new(),
         })
     }
 
@@ -119,16 +119,16 @@ impl NodeBackend {
     }
 
     fn reader(&self) -> Result<&HistoryReader, HistoryError> {
-        let starting = || HistoryError::Unavailable("the node is starting".to_owned());
+        let not_ready = || HistoryError::Unavailable("the node is starting".to_owned());
         self.history
             .get()
             .map(|history| &**history)
-            .ok_or_else(starting)
+            .ok_or_else(not_ready)
     }
 
     /// Waits until the node has joined another cluster.
     pub(super) async fn wait_for_move(&self) {
-        self.moved.cancelled().await;
+        self.joined_other_cluster.cancelled().await;
     }
 
     /// Marks the node as started.
@@ -141,7 +141,7 @@ impl NodeBackend {
         self.draining.store(true, Ordering::Release);
     }
 
-    /// Converts a consensus error, adding the reason if there is no leader.
+    /// Converts a consensus error. If there is no leader, the result explains why.
     fn explain_error(&self, error: consensus::ProposeError) -> ProposeError {
         let mut refusal = convert_error(error);
         if let ProposeError::NotLeader { why, .. } = &mut refusal {
@@ -155,7 +155,7 @@ impl NodeBackend {
     }
 
     /// Reads the body of a large report from the local disk, or from the node that received it from the agent.
-    async fn body(&self, reported: ReportedBodyRef) -> io::Result<Option<Vec<u8>>> {
+    async fn fetch_body(&self, reported: ReportedBodyRef) -> io::Result<Option<Vec<u8>>> {
         let Some(server) = self.server.get() else {
             return Ok(None);
         };
@@ -179,6 +179,7 @@ impl NodeBackend {
         }
     }
 
+    /// Opens the peer listener and announces its address to the cluster.
     async fn open_and_announce(&self) -> Result<(), ClusterError> {
         let node = self.consensus().status().node;
         let parts = &self.parts;
@@ -198,15 +199,15 @@ impl NodeBackend {
     }
 
     async fn apply_member_step(&self, step: MemberStep) -> Result<(), ProposeError> {
-        let before = self.consensus().status().leader;
+        let old_leader = self.consensus().status().leader;
         let is_transfer = matches!(step, MemberStep::TransferLeadership(_));
         let result = self.consensus().change_membership(step).await;
         result.map_err(|error| self.explain_error(error))?;
         // Wait, so that later requests to this node see the new leader.
         let mut waited = Duration::ZERO;
-        while is_transfer && waited < LEADER_WAIT {
+        while is_transfer && waited < LEADER_TIMEOUT {
             let leader = self.consensus().status().leader;
-            if leader.is_some() && leader != before {
+            if leader.is_some() && leader != old_leader {
                 break;
             }
             tokio::time::sleep(LEADER_POLL).await;
@@ -219,21 +220,23 @@ impl NodeBackend {
         let token = DecodedJoinToken::decode(&token)
             .map_err(|error| ClusterError::Token(error_chain(&error)))?;
         let parts = &self.parts;
-        let explicit = Some(address.as_str()).filter(|address| !address.is_empty());
-        let peer_address = explicit.or_else(|| token.addresses.first().map(|address| &**address));
+        let given_address = Some(address.as_str()).filter(|address| !address.is_empty());
+        let peer_address =
+            given_address.or_else(|| token.addresses.first().map(|address| &**address));
         let own_id = self.consensus().status().node;
         let opened = parts
             .peering
             .open(Some(own_id), peer_address, &parts.peer_service)
             .await;
-        let opened = opened.map_err(|error| ClusterError::Listener(error_chain(&error)))?;
-        let newcomer = JoiningNode {
+        let own_address = opened.map_err(|error| ClusterError::Listener(error_chain(&error)))?;
+        let joining_node = JoiningNode {
             key: parts.peering.key.clone(),
-            address: opened,
+            address: own_address,
             name: cluster::node_name(&parts.config),
-            wanted: parts.config.node.id.map(NodeId),
+            requested_id: parts.config.node.id.map(NodeId),
         };
-        let joined = cluster::request_join(&token, explicit, &newcomer, Duration::ZERO).await;
+        let joined =
+            cluster::request_join(&token, given_address, &joining_node, Duration::ZERO).await;
         let joined = joined.map_err(|error| match error {
             JoinError::Unreachable { .. } => ClusterError::Unreachable(error_chain(&error)),
             JoinError::Token(_)
@@ -244,10 +247,10 @@ impl NodeBackend {
             | JoinError::Key(_)
             | JoinError::OtherCluster { .. } => ClusterError::Refused(error_chain(&error)),
         })?;
-        let pending_move = PendingMove::new(&joined, &newcomer, parts.clock.wall_ms());
+        let pending_move = PendingMove::new(&joined, &joining_node, parts.clock.wall_ms());
         let saved = pending_move.save(&parts.config.node.data_dir);
         saved.map_err(|error| ClusterError::Failed(error_chain(&error)))?;
-        self.moved.cancel();
+        self.joined_other_cluster.cancel();
         Ok(())
     }
 }
@@ -351,7 +354,7 @@ impl Backend for NodeBackend {
         body: ReportedBodyRef,
     ) -> BoxFuture<'_, io::Result<Option<Vec<ReportedFile>>>> {
         async move {
-            let Some(body) = self.body(body).await? else {
+            let Some(body) = self.fetch_body(body).await? else {
                 return Ok(None);
             };
             let files = heavy(move || reported::files(body)).await??;
@@ -369,15 +372,15 @@ impl Backend for NodeBackend {
         kind: ReportedKind,
         body: ReportedBodyRef,
     ) -> BoxFuture<'_, io::Result<Option<Value>>> {
-        let read = match kind {
+        let decode = match kind {
             ReportedKind::Health => reported::health,
             ReportedKind::Components => reported::components,
         };
         async move {
-            let Some(body) = self.body(body).await? else {
+            let Some(body) = self.fetch_body(body).await? else {
                 return Ok(None);
             };
-            heavy(move || read(body)).await?.map(Some)
+            heavy(move || decode(body)).await?.map(Some)
         }
         .boxed()
     }

@@ -3,8 +3,8 @@
 use crate::cluster::identity::RunningNode;
 use crate::config::Config;
 
-/// Returns a command line, with `--data-dir` unless it is the default.
-fn command(config: &Config, command: &str) -> String {
+/// Returns the command line for `command`. It includes `--data-dir` unless the node uses the default directory.
+fn command_line(config: &Config, command: &str) -> String {
     let data_dir = &config.node.data_dir;
     if *data_dir == Config::default().node.data_dir {
         format!("ampora {command}")
@@ -40,8 +40,8 @@ pub fn print(running: &RunningNode, config: &Config) {
         opamp = running.opamp_address,
         data = data_dir.display(),
         token = crate::access::admin_token::path(data_dir).display(),
-        dashboard = command(config, "dashboard"),
-        onboard = command(config, "agents onboard"),
+        dashboard = command_line(config, "dashboard"),
+        onboard = command_line(config, "agents onboard"),
     );
     // A closed standard output is not an error.
     drop(std::io::Write::write_all(
@@ -57,10 +57,10 @@ mod tests {
     #[test]
     fn suggested_command_includes_custom_data_dir() {
         let mut config = Config::default();
-        assert_eq!(command(&config, "agents list"), "ampora agents list");
+        assert_eq!(command_line(&config, "agents list"), "ampora agents list");
         config.node.data_dir = "d1".into();
         assert_eq!(
-            command(&config, "agents list"),
+            command_line(&config, "agents list"),
             "ampora agents list --data-dir d1"
         );
     }

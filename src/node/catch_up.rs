@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use crate::clock::SystemClock;
 
 /// The interval between checks during startup.
-const STARTUP_POLL: Duration = Duration::from_millis(100);
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The number of startup checks between two warnings.
 const POLLS_PER_WARNING: u32 = 100;
@@ -53,7 +53,7 @@ pub(super) async fn wait_until_caught_up(
             Err(ProposeError::Stopped) => return Err(ProposeError::Stopped),
             Err(error) => tracing::debug!(%error, "the commit index is not known yet"),
         }
-        tokio::time::sleep(STARTUP_POLL).await;
+        tokio::time::sleep(STARTUP_POLL_INTERVAL).await;
     };
     let mut polls = 0_u32;
     loop {
@@ -73,18 +73,18 @@ pub(super) async fn wait_until_caught_up(
                 "this node has not caught up with its cluster yet"
             );
         }
-        tokio::time::sleep(STARTUP_POLL).await;
+        tokio::time::sleep(STARTUP_POLL_INTERVAL).await;
     }
 }
 
-/// A commit index and the time at which it was first seen.
+/// Measures how long a commit index waits to be applied, from the time at which it was first seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct CommitMark {
+struct LagTimer {
     committed: u64,
     seen_ms: u64,
 }
 
-impl CommitMark {
+impl LagTimer {
     /// Returns how many milliseconds the stored commit index has been waiting to be applied. If that index has been
     /// applied, replaces it with `committed` and returns 0.
     fn observe(&mut self, now_ms: u64, committed: u64, applied: u64) -> u64 {
@@ -103,7 +103,7 @@ impl CommitMark {
 pub(super) async fn watch(consensus: Consensus, lag: LagStatus, stop: CancellationToken) {
     let mut tick = tokio::time::interval(POLL_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut mark = CommitMark {
+    let mut timer = LagTimer {
         committed: 0,
         seen_ms: 0,
     };
@@ -116,7 +116,7 @@ pub(super) async fn watch(consensus: Consensus, lag: LagStatus, stop: Cancellati
             continue;
         };
         let applied = consensus.view().applied_index;
-        let lag_ms = mark.observe(SystemClock.boot_ms(), committed, applied);
+        let lag_ms = timer.observe(SystemClock.boot_ms(), committed, applied);
         let was_behind = lag.reason().is_some();
         if lag_ms <= LAG_MAX_MS {
             if was_behind && lag_ms == 0 {
@@ -145,21 +145,21 @@ mod tests {
 
     #[test]
     fn a_stalled_node_lags_and_a_busy_one_does_not() {
-        let mut mark = CommitMark {
+        let mut timer = LagTimer {
             committed: 0,
             seen_ms: 0,
         };
         // The arguments are the time in milliseconds, the commit index and the applied index.
-        assert_eq!(mark.observe(1_000, 50, 40), 0);
+        assert_eq!(timer.observe(1_000, 50, 40), 0);
         assert_eq!(
-            mark.observe(2_000, 90, 60),
+            timer.observe(2_000, 90, 60),
             0,
             "there is no lag, because index 50 has been applied"
         );
         // Index 90 was first seen at 2 000 ms, and is not applied until 13 000 ms.
-        assert_eq!(mark.observe(7_000, 200, 80), 5_000);
-        assert_eq!(mark.observe(12_000, 300, 89), 10_000);
-        assert_eq!(mark.observe(13_000, 400, 90), 0);
-        assert_eq!(mark.observe(43_001, 400, 90), 30_001);
+        assert_eq!(timer.observe(7_000, 200, 80), 5_000);
+        assert_eq!(timer.observe(12_000, 300, 89), 10_000);
+        assert_eq!(timer.observe(13_000, 400, 90), 0);
+        assert_eq!(timer.observe(43_001, 400, 90), 30_001);
     }
 }

@@ -19,8 +19,8 @@ use crate::agents::transitions;
 use crate::cluster::origin;
 use crate::config::Config;
 
-/// The share of the drain time for closing sockets. The remainder is for the last writes to the log.
-const SOCKETS_SHARE: f64 = 0.8;
+/// The share of the drain time that is allowed for closing sockets. The remainder is for the last writes to the log.
+const SOCKET_TIME_SHARE: f64 = 0.8;
 
 /// The time limit for exporting the last events to Postgres.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -42,7 +42,7 @@ pub(super) enum ShutdownReason {
 }
 
 /// Waits for SIGTERM, SIGINT or another reason to stop, then drains the node.
-pub(super) async fn until_stopped(
+pub(super) async fn wait_and_drain(
     config: &Config,
     server: &Arc<AgentServer>,
     backend: &Arc<NodeBackend>,
@@ -51,7 +51,7 @@ pub(super) async fn until_stopped(
     mut signals: Signals,
 ) -> ShutdownReason {
     let _stop_export = tasks.export.stopping().drop_guard();
-    notify(&[sd_notify::NotifyState::Ready]);
+    notify_systemd(&[sd_notify::NotifyState::Ready]);
     let (reason, signal_name) = tokio::select! {
         signal_name = signals.wait() => (ShutdownReason::Signal, signal_name),
         () = backend.wait_for_move() => (ShutdownReason::Moved, "none: the node joins another cluster"),
@@ -59,7 +59,7 @@ pub(super) async fn until_stopped(
         () = wait_for_divergence(&server.consensus) => (ShutdownReason::Diverged, "none: the node rebuilds its state from the leader"),
         () = wait_for_removal(server) => (ShutdownReason::Removed, "none: the node was removed from its cluster"),
     };
-    notify(&[sd_notify::NotifyState::Stopping]);
+    notify_systemd(&[sd_notify::NotifyState::Stopping]);
     tracing::info!(
         signal = signal_name,
         drain_seconds = config.node.drain.as_secs(),
@@ -94,7 +94,7 @@ async fn wait_for_removal(server: &AgentServer) {
 
 /// Waits until this node's replicated state differs from the leader's at the same log index.
 pub(super) async fn wait_for_divergence(consensus: &Consensus) {
-    let index = consensus.differs().await;
+    let index = consensus.wait_for_divergence().await;
     tracing::error!(
         index,
         "the fleet of this node differs from the leader's at the same index of the log: it \
@@ -102,16 +102,17 @@ pub(super) async fn wait_for_divergence(consensus: &Consensus) {
     );
 }
 
+/// Stops the tasks of the node in order, each within a part of `time_limit`.
 async fn drain(
     time_limit: Duration,
     server: &AgentServer,
     tasks: NodeTasks,
     reason: ShutdownReason,
 ) {
-    // A removed node cannot propose anything.
-    let is_alone = server.liveness.is_alone() || reason == ShutdownReason::Removed;
+    // A removed node is treated like a standalone one, because it cannot propose anything.
+    let has_no_peers = server.liveness.is_alone() || reason == ShutdownReason::Removed;
     tasks.duties.stop();
-    if !is_alone
+    if !has_no_peers
         && tokio::time::timeout(time_limit / 4, hand_over(server))
             .await
             .is_err()
@@ -120,13 +121,14 @@ async fn drain(
     }
     tasks.opamp.stop();
     let began_ms = server.clock.boot_ms();
-    let socket_time = time_limit.mul_f64(SOCKETS_SHARE);
+    let socket_time = time_limit.mul_f64(SOCKET_TIME_SHARE);
     if !tasks.opamp.finished(socket_time).await {
         tracing::warn!(
-            left = tasks.opamp.running(),
+            left = tasks.opamp.running_count(),
             "sockets did not close in time"
         );
     }
+    // Polling agents have no socket to close, so their sessions are ended here.
     for uid in server.registry.uids() {
         if server.registry.transport(uid) == Some(Transport::Http)
             && let Some(agent) = server.registry.get(uid)
@@ -147,18 +149,18 @@ async fn drain(
     // The history gets half of `step_time`, plus half of any time that closing the sockets did not use.
     let used = Duration::from_millis(server.clock.boot_ms().saturating_sub(began_ms));
     let unused = socket_time.saturating_sub(used);
-    let written = tokio::time::timeout((step_time + unused) / 2, async {
+    let writing_history = tokio::time::timeout((step_time + unused) / 2, async {
         server.history.wait_for_writer().await;
         tasks.export.finished(EXPORT_TIMEOUT).await
     });
     let leaving = async {
-        is_alone
+        has_no_peers
             || tokio::time::timeout(step_time / 2, leave(server))
                 .await
                 .is_ok()
     };
-    let (written, has_left) = tokio::join!(written, leaving);
-    if written != Ok(true) {
+    let (history_result, has_left) = tokio::join!(writing_history, leaving);
+    if history_result != Ok(true) {
         tracing::warn!("the last history events could not be written in time");
     }
     if !has_left {
@@ -233,7 +235,7 @@ async fn next_signal(signal: &mut Option<Signal>) {
 }
 
 /// Notifies systemd if `NOTIFY_SOCKET` is set.
-fn notify(states: &[sd_notify::NotifyState<'_>]) {
+fn notify_systemd(states: &[sd_notify::NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
         tracing::debug!(%error, "systemd could not be notified");
     }

@@ -46,11 +46,11 @@ pub(super) fn start(
     final_tasks.spawn(batches::drive(server.clone(), final_tasks.stopping()));
     final_tasks.spawn(liveness::drive(server.clone(), final_tasks.stopping()));
     server.changes.check_all();
-    let duties = background.group();
+    let duties = background.child_group();
     let export_progress = ExportProgress::new(config.postgres.url.is_some());
     start_cluster_duties(config, server, &export_progress, &duties);
-    if let Some(external) = &history.external {
-        start_postgres_duties(config, server, external, &export_progress, &duties);
+    if let Some(database) = &history.postgres {
+        start_postgres_duties(config, server, database, &export_progress, &duties);
     }
     duties
 }
@@ -88,7 +88,7 @@ fn start_cluster_duties(
 ) {
     let lock_delay = config.dispatch.leader_lease;
     let lease_arguments = |name| (server.clone(), name, lock_delay, duties.stopping());
-    let (handle, name, delay, stop) = lease_arguments(leases::ROLLOUT);
+    let (agent_server, name, delay, stop) = lease_arguments(leases::ROLLOUT);
     let url = config.rollout.webhook_url.clone();
     let roll_out = move |lease: LeaseGuard| {
         let notify = rollout::webhook::perform(lease.clone(), url.clone());
@@ -96,16 +96,22 @@ fn start_cluster_duties(
             tokio::join!(rollout::perform(lease), notify);
         }
     };
-    duties.spawn(leases::hold(handle, name, delay, stop, roll_out));
-    let (handle, name, delay, stop) = lease_arguments(leases::DELIVERIES);
-    duties.spawn(leases::hold(handle, name, delay, stop, deliveries::perform));
-    let (handle, name, delay, stop) = lease_arguments(leases::RETENTION);
+    duties.spawn(leases::hold(agent_server, name, delay, stop, roll_out));
+    let (agent_server, name, delay, stop) = lease_arguments(leases::DELIVERIES);
+    duties.spawn(leases::hold(
+        agent_server,
+        name,
+        delay,
+        stop,
+        deliveries::perform,
+    ));
+    let (agent_server, name, delay, stop) = lease_arguments(leases::RETENTION);
     let rules =
         fleet::RetentionRules::new(config.agents.forget_after, config.dispatch.ownership_ttl);
     let audit_days = config.audit.retention_days;
     let export_progress = export_progress.clone();
     duties.spawn(leases::hold(
-        handle,
+        agent_server,
         name,
         delay,
         stop,
@@ -126,16 +132,16 @@ fn start_cluster_duties(
 fn start_postgres_duties(
     config: &Config,
     server: &Arc<AgentServer>,
-    external: &PostgresHandle,
+    database: &PostgresHandle,
     export_progress: &ExportProgress,
     duties: &Tasks,
 ) {
     let lock_delay = config.dispatch.leader_lease;
-    let export_handle = external.clone();
-    let export = move |lease| export::perform(lease, export_handle.clone());
-    let (handle, stop) = (server.clone(), duties.stopping());
+    let export_database = database.clone();
+    let export = move |lease| export::perform(lease, export_database.clone());
+    let (agent_server, stop) = (server.clone(), duties.stopping());
     duties.spawn(leases::hold(
-        handle,
+        agent_server,
         leases::HISTORY_EXPORT,
         lock_delay,
         stop,
@@ -145,19 +151,19 @@ fn start_postgres_duties(
         history: config.history.retention_days,
         audit: config.audit.retention_days,
     };
-    let handle = external.clone();
-    let retention = move |lease| postgres::perform(lease, handle.clone(), days);
-    let (handle, stop) = (server.clone(), duties.stopping());
+    let retention_database = database.clone();
+    let retention = move |lease| postgres::perform(lease, retention_database.clone(), days);
+    let (agent_server, stop) = (server.clone(), duties.stopping());
     duties.spawn(leases::hold(
-        handle,
+        agent_server,
         leases::HISTORY_RETENTION,
         lock_delay,
         stop,
         retention,
     ));
-    duties.spawn(export_progress.clone().follow(
+    duties.spawn(export_progress.clone().poll_cursors(
         server.clone(),
-        external.clone(),
+        database.clone(),
         duties.stopping(),
     ));
 }

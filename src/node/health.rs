@@ -17,8 +17,8 @@ use crate::net::DateProblem;
 pub(super) fn of(
     (status, unreachable): (&RaftStatus, &BTreeSet<NodeId>),
     disk: &io::Result<DiskState>,
-    history: Option<String>,
-    lag: Option<String>,
+    history_error: Option<String>,
+    lag_reason: Option<String>,
     listeners: SubsystemHealth,
     started: bool,
     draining: bool,
@@ -26,7 +26,10 @@ pub(super) fn of(
     NodeHealth {
         started,
         // A node that is behind would offer outdated configurations.
-        raft: lag.map_or_else(|| raft(status, unreachable), |reason| failed(&reason)),
+        raft: lag_reason.map_or_else(
+            || raft_health(status, unreachable),
+            |reason| failed(&reason),
+        ),
         storage: match disk {
             Ok(state) => state
                 .refusal()
@@ -34,7 +37,7 @@ pub(super) fn of(
             Err(error) => failed(&format!("the disk does not answer: {error}")),
         },
         // A history error only degrades the node, because the spools still serve history until Postgres recovers.
-        history: history.map_or_else(SubsystemHealth::ok, |reason| degraded(&reason)),
+        history: history_error.map_or_else(SubsystemHealth::ok, |reason| degraded(&reason)),
         opamp: match (started, draining) {
             (true, false) => listeners,
             (false, _) if is_member(status) => failed("the node is starting"),
@@ -51,7 +54,7 @@ fn is_member(status: &RaftStatus) -> bool {
 }
 
 /// Returns the health of Raft. A missing quorum only degrades the node, because the node still serves agents.
-fn raft(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) -> SubsystemHealth {
+fn raft_health(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) -> SubsystemHealth {
     if status.quorum {
         return SubsystemHealth::ok();
     }
@@ -66,11 +69,11 @@ fn raft(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) -> SubsystemHealth 
 /// A problem is reported as degraded, never as failed. It typically affects all nodes at once, so reporting a failure
 /// would make the whole cluster unready, although connected agents are still served.
 pub(super) fn listeners(
-    certificates: Vec<(DateProblem, String)>,
+    certificate_problems: Vec<(DateProblem, String)>,
     server: Option<&AgentServer>,
 ) -> SubsystemHealth {
-    let (problems, mut reasons): (Vec<_>, Vec<_>) = certificates.into_iter().unzip();
-    let is_invalid = problems
+    let (problems, mut reasons): (Vec<_>, Vec<_>) = certificate_problems.into_iter().unzip();
+    let has_invalid_certificate = problems
         .iter()
         .any(|problem| *problem != DateProblem::ExpiresSoon);
     let is_full = server.is_some_and(capacity::is_full);
@@ -80,7 +83,7 @@ pub(super) fn listeners(
         reasons.extend(server.and_then(capacity::nearly_full_warning));
     }
     SubsystemHealth {
-        state: if is_invalid || is_full {
+        state: if has_invalid_certificate || is_full {
             SubsystemState::Degraded
         } else {
             SubsystemState::Ok

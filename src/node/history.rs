@@ -33,7 +33,7 @@ const CACHE_BYTES: u64 = 16 * 1024 * 1024;
 /// is slow to reclaim space.
 const DISK_USAGE_FACTOR: u64 = 4;
 
-/// The running history components.
+/// The components that record history on a running node.
 #[derive(Debug)]
 pub(super) struct HistoryParts {
     /// The queue to which sessions add events.
@@ -41,7 +41,7 @@ pub(super) struct HistoryParts {
     /// The spool to which events are written.
     pub(super) spool: Arc<Spool>,
     /// Postgres, if configured.
-    pub(super) external: Option<PostgresHandle>,
+    pub(super) postgres: Option<PostgresHandle>,
     /// The reason why the Postgres configuration is unusable, if it is.
     pub(super) postgres_config_error: Option<String>,
     /// Watches the last event that was flushed to the spool. The channel closes when the writer stops.
@@ -58,8 +58,8 @@ pub(super) fn start(
     clock: Arc<dyn Clock>,
 ) -> io::Result<HistoryParts> {
     let path = config.node.data_dir.join("history");
-    let fatal = Arc::new(|error: &io::Error| super::fatal("the disk failed", error));
-    let kv = Arc::new(SledKv::open_cached(&path, CACHE_BYTES, fatal)?);
+    let on_disk_error = Arc::new(|error: &io::Error| super::fatal("the disk failed", error));
+    let kv = Arc::new(SledKv::open_cached(&path, CACHE_BYTES, on_disk_error)?);
     let stream = StreamId(u128::from_le_bytes(Entropy::system().bytes()));
     let spool = Arc::new(Spool::open(kv, node, stream, SpoolLimits::default())?);
     let sink = SpoolSink {
@@ -67,8 +67,8 @@ pub(super) fn start(
         disk: Disk::new(&path, None),
         rules: SpoolRetention::of(config),
     };
-    let (external, postgres_config_error) = match PostgresHandle::of(&config.postgres) {
-        Ok(external) => (external, None),
+    let (postgres, postgres_config_error) = match PostgresHandle::from_config(&config.postgres) {
+        Ok(postgres) => (postgres, None),
         Err(error) => {
             let reason = error.reason();
             tracing::error!(%reason, "history stays on this node");
@@ -80,7 +80,7 @@ pub(super) fn start(
     Ok(HistoryParts {
         queue,
         spool,
-        external,
+        postgres,
         postgres_config_error,
         flushed,
     })
@@ -88,39 +88,39 @@ pub(super) fn start(
 
 impl HistoryParts {
     /// Creates the reader for queries by operators and peers.
-    pub(super) fn reader(&self, server: &AgentServer, others: Peers) -> HistoryReader {
+    pub(super) fn reader(&self, server: &AgentServer, peers: Peers) -> HistoryReader {
         HistoryReader {
             node: server.proposer.node,
             spool: self.spool.clone(),
             consensus: server.consensus.clone(),
-            others,
-            external: self.external.clone(),
+            peers,
+            postgres: self.postgres.clone(),
             postgres_config_error: self.postgres_config_error.clone(),
         }
     }
 
     /// Starts the export to Postgres, if configured. Returns the exporter's task group, which keeps running after
     /// `background` is stopped.
-    pub(super) fn export(
+    pub(super) fn start_export(
         &self,
         config: &Config,
         server: &AgentServer,
         background: &Tasks,
     ) -> Tasks {
         let tasks = Tasks::new();
-        let Some(external) = &self.external else {
+        let Some(postgres) = &self.postgres else {
             return tasks;
         };
-        let export = ExportContext {
-            postgres: external.clone(),
+        let context = ExportContext {
+            postgres: postgres.clone(),
             spool: self.spool.clone(),
             flushed: self.flushed.clone(),
             clock: server.clock.clone(),
             consensus: server.consensus.clone(),
             retention_days: config.history.retention_days,
         };
-        tasks.spawn(exporter::drive(export, tasks.stopping()));
-        background.spawn(watcher::drive(external.clone(), background.stopping()));
+        tasks.spawn(exporter::drive(context, tasks.stopping()));
+        background.spawn(watcher::drive(postgres.clone(), background.stopping()));
         tasks
     }
 }
@@ -131,7 +131,7 @@ struct SpoolRetention {
     bytes_max: u64,
     shrink_policy: ShrinkPolicy,
     /// The maximum age of events, or `None` if they are exported to Postgres.
-    age_ms: Option<u64>,
+    age_max_ms: Option<u64>,
 }
 
 impl SpoolRetention {
@@ -145,13 +145,13 @@ impl SpoolRetention {
             } else {
                 ShrinkPolicy::Oldest
             },
-            age_ms: (!is_exported).then(|| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
+            age_max_ms: (!is_exported).then(|| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
         }
     }
 }
 
-/// The writer's interface to the spool. It rejects events when free disk space falls to the watermark, to leave space
-/// for the replicated log.
+/// The writer's interface to the spool. It rejects events when the disk is nearly full, to leave space for the
+/// replicated log.
 struct SpoolSink {
     spool: Arc<Spool>,
     disk: Disk,
@@ -179,8 +179,8 @@ impl EventSink for SpoolSink {
             // Removing events also writes to the disk.
             return Ok(TrimResult::default());
         }
-        if let Some(age_ms) = self.rules.age_ms
-            && self.spool.expire(wall_ms.saturating_sub(age_ms))?.more
+        if let Some(age_max_ms) = self.rules.age_max_ms
+            && self.spool.expire(wall_ms.saturating_sub(age_max_ms))?.more
         {
             return Ok(TrimResult {
                 more: true,
@@ -256,11 +256,11 @@ mod tests {
         let local_rules = SpoolRetention {
             bytes_max: 64 * 1024,
             shrink_policy: ShrinkPolicy::Oldest,
-            age_ms: Some(1_000),
+            age_max_ms: Some(1_000),
         };
         let export_rules = SpoolRetention {
             shrink_policy: ShrinkPolicy::Collapse,
-            age_ms: None,
+            age_max_ms: None,
             ..local_rules
         };
         // 10 events are too old, and the other 200 exceed the size limit.
@@ -291,7 +291,7 @@ mod tests {
         let rules = SpoolRetention {
             bytes_max: 1,
             shrink_policy: ShrinkPolicy::Oldest,
-            age_ms: None,
+            age_max_ms: None,
         };
         let (sink, _dir) = sink(rules, Some(u64::MAX));
         let refused = sink

@@ -13,8 +13,8 @@ use crate::config::{Config, TlsSection};
 use crate::net::{Certificates, ConnectionAcceptor, DateProblem, TlsError};
 use crate::tasks::Tasks;
 
-/// The length of the accept queue, set to the kernel's default maximum (`somaxconn`). A full queue delays a client by a
-/// second, until it retries its SYN.
+/// The length of the accept queue, set to the kernel's default maximum (`somaxconn`). If the queue is full, a client is
+/// delayed by a second, until it retries its SYN.
 const BACKLOG: u32 = 4096;
 
 /// The certificates of the listeners that use TLS.
@@ -111,6 +111,7 @@ impl BoundListeners {
     }
 }
 
+/// Binds a listener, and returns it with its actual address. `key` names the setting in errors.
 fn listen(key: &'static str, address: SocketAddr) -> Result<(TcpListener, SocketAddr), RunError> {
     let open = || -> io::Result<(TcpListener, SocketAddr)> {
         let socket = if address.is_ipv4() {

@@ -33,9 +33,10 @@ const UNAVAILABLE: u16 = 503;
 /// before the log starts.
 #[derive(Debug)]
 pub struct PeerService {
-    /// The node ID stored in the data directory. While the log loads, it is reported to other seed nodes as evidence
-    /// that this node already has data.
+    /// The node ID stored in the data directory. While the log loads, this ID tells other seed nodes that this node
+    /// already has data.
     stored_node_id: Option<NodeId>,
+    /// The replicated log and the connections to other nodes; `None` until the log has started.
     log: watch::Sender<Option<(Consensus, Arc<Peering>)>>,
     server: OnceLock<Arc<AgentServer>>,
     history: OnceLock<Arc<HistoryReader>>,
@@ -73,7 +74,7 @@ impl PeerService {
 
     /// Measures the resource usage of all members. Returns `None` while this node is starting.
     pub(super) async fn cluster_usage(&self) -> Option<ClusterUsage> {
-        Some(self.meter.get()?.cluster().await)
+        Some(self.meter.get()?.measure_cluster().await)
     }
 
     async fn wait_for_log(&self) -> (Consensus, Arc<Peering>) {
@@ -92,7 +93,7 @@ impl PeerService {
 
     /// Returns the hash of the join token to redeem for a caller. For a seed node, which authenticates with the shared
     /// secret, a new token is created.
-    async fn token_for(
+    async fn resolve_join_token(
         &self,
         caller: KeyHash,
         key: KeyHash,
@@ -116,6 +117,7 @@ impl PeerService {
         seeds::prepare_admission(&consensus, key, &join.peer_address).await
     }
 
+    /// Redeems a join token, which adds the node with `key` to the cluster.
     async fn admit(&self, token: KeyHash, key: KeyHash, join: JoinRequest) -> JoinResponse {
         let (consensus, peering) = self.wait_for_log().await;
         let node = consensus.status().node;
@@ -130,7 +132,7 @@ impl PeerService {
             name: join.name.clone(),
         };
         let proposed = consensus.propose(origin::of_node(node), proposal).await;
-        let refused = match proposed.map(|committed| committed.outcome) {
+        let (code, message) = match proposed.map(|committed| committed.outcome) {
             Ok(Outcome::Joined { node, lineage }) => {
                 // Trust the new node's key before responding.
                 peering.clone().sync_now(consensus.clone()).await;
@@ -145,7 +147,7 @@ impl PeerService {
                 return JoinResponse::Joined(JoinAccepted {
                     node,
                     cluster_id: lineage,
-                    members: members(&view.fleet, node),
+                    members: other_members(&view.fleet, node),
                 });
             }
             Ok(Outcome::Rejected(rejection)) => describe_rejection(&rejection),
@@ -156,22 +158,22 @@ impl PeerService {
             Err(error) => ("unavailable", describe_unavailable(&error)),
         };
         tracing::warn!(
-            reason = refused.0,
+            reason = code,
             joining.name = %join.name,
             joining.address = %join.peer_address,
             joining.version = %join.version,
             "a join request was refused: {}",
-            refused.1
+            message
         );
         JoinResponse::Refused {
-            code: refused.0.into(),
-            text: refused.1.into(),
+            code: code.into(),
+            text: message.into(),
         }
     }
 }
 
 /// Returns all members except the joining node.
-fn members(fleet: &Fleet, joining_node: NodeId) -> Vec<MemberAddress> {
+fn other_members(fleet: &Fleet, joining_node: NodeId) -> Vec<MemberAddress> {
     let others = fleet.peers().filter(|peer| peer.id != joining_node);
     let members = others.map(|peer| MemberAddress {
         node: peer.id,
@@ -222,7 +224,9 @@ impl PeerHandler for PeerService {
 
     fn hello(&self, from: PeerIdentity, hello: Hello) -> BoxFuture<'_, Hello> {
         let log = self.log.borrow().clone();
-        let lineage = log.as_ref().map(|(log, _)| log.view().fleet.meta().lineage);
+        let lineage = log
+            .as_ref()
+            .map(|(consensus, _)| consensus.view().fleet.meta().lineage);
         let cluster_id = lineage.filter(|lineage| *lineage != 0);
         if matches!(from, PeerIdentity::TokenHolder(_))
             && hello.cluster_id.is_some()
@@ -239,7 +243,7 @@ impl PeerHandler for PeerService {
             level: FEATURE_LEVEL,
             cluster_id,
             node: log
-                .map(|(log, _)| log.status().node)
+                .map(|(consensus, _)| consensus.status().node)
                 .or(self.stored_node_id),
         };
         std::future::ready(hello).boxed()
@@ -247,7 +251,7 @@ impl PeerHandler for PeerService {
 
     fn join(&self, token: KeyHash, key: KeyHash, join: JoinRequest) -> BoxFuture<'_, JoinResponse> {
         async move {
-            match self.token_for(token, key, &join).await {
+            match self.resolve_join_token(token, key, &join).await {
                 Ok(token) => self.admit(token, key, join).await,
                 Err(why) => JoinResponse::Refused {
                     code: "unavailable".into(),
@@ -304,7 +308,7 @@ impl PeerHandler for PeerService {
     }
 
     fn usage(&self) -> BoxFuture<'_, Option<NodeUsage>> {
-        async move { self.meter.get()?.local().await }.boxed()
+        async move { self.meter.get()?.measure_local().await }.boxed()
     }
 
     fn history(&self, _from: NodeId, query: Query) -> BoxFuture<'_, PartialPage> {

@@ -1,4 +1,4 @@
-//! Turns the data directory of a stopped member into that of a new single-node cluster.
+//! Recovers a cluster: converts the data directory of a stopped member, so that it starts as a new single-node cluster.
 //!
 //! The new state is built beside the old one, by writing and restoring a backup. Renaming the new directory commits the
 //! recovery. The old and new files are swapped afterwards. If the process crashes during the swap, the next start
@@ -61,7 +61,7 @@ impl StoppedNode {
     /// Fails if the directory is in use, belongs to another user, or holds no complete fleet.
     pub fn open(config: &Config) -> anyhow::Result<Self> {
         let data_dir = config.node.data_dir.clone();
-        let node = prepare(config)?.node;
+        let node = prepare_data_dir(config)?.node;
         ensure!(
             is_in_use(&data_dir) != Some(true),
             "node {node} is running: stop it first"
@@ -86,25 +86,26 @@ impl StoppedNode {
         })
     }
 
-    /// Like [`Self::open`], for a node whose cluster cannot continue.
+    /// Like [`Self::open`], but first checks that the node's cluster has lost its quorum and needs a recovery.
     ///
     /// # Errors
     /// Also fails if the cluster has a quorum or was already recovered, or if any other member answers.
     pub async fn open_survivor(config: &Config) -> anyhow::Result<Self> {
-        let identity = prepare(config)?;
+        let identity = prepare_data_dir(config)?;
         let peering = Peering::new(config, None)?;
-        Superseded::check(&config.node.data_dir)?;
-        Superseded::ask(&peering, identity, |_| true).await?;
+        // Fail if this node or one of its peers knows that the cluster has already been recovered.
+        Superseded::check_marker(&config.node.data_dir)?;
+        Superseded::check_peers(&peering, identity, |_| true).await?;
         let answering = answering_members(&peering, identity.node).await?;
         let stopped = Self::open(config)?;
         let voters = &stopped.state.end.voters;
-        let available = voters
+        let available_voters = voters
             .iter()
             .filter(|id| **id == stopped.node || answering.contains(id))
             .count();
         ensure!(
-            available <= voters.len() / 2,
-            "the cluster has a quorum with this node ({available} of {} voters): start it instead",
+            available_voters <= voters.len() / 2,
+            "the cluster has a quorum with this node ({available_voters} of {} voters): start it instead",
             voters.len()
         );
         if let Some(node) = answering.first() {
@@ -134,25 +135,25 @@ impl StoppedNode {
     /// # Errors
     /// Fails if the disk is too full or cannot be written. The node then has either its old state or the new one.
     pub fn recover(self, lineage: u128, wall_ms: u64) -> anyhow::Result<PathBuf> {
-        let building = self.data_dir.join(BUILDING_DIR);
-        if building.try_exists()? {
-            fs::remove_dir_all(&building)?;
+        let building_dir = self.data_dir.join(BUILDING_DIR);
+        if building_dir.try_exists()? {
+            fs::remove_dir_all(&building_dir)?;
         }
-        if let Err(error) = self.build(&building, lineage, wall_ms) {
-            drop(fs::remove_dir_all(&building));
+        if let Err(error) = self.build(&building_dir, lineage, wall_ms) {
+            drop(fs::remove_dir_all(&building_dir));
             return Err(error);
         }
-        fs::rename(building, self.data_dir.join(COMMITTED_DIR))?;
+        fs::rename(building_dir, self.data_dir.join(COMMITTED_DIR))?;
         sync_directory(&self.data_dir)?;
         swap_files(&self.data_dir).context("the next start of the node completes the recovery")
     }
 
     /// Writes the data directory of the new cluster.
-    fn build(&self, building: &Path, lineage: u128, wall_ms: u64) -> anyhow::Result<()> {
+    fn build(&self, building_dir: &Path, lineage: u128, wall_ms: u64) -> anyhow::Result<()> {
         let (node, end) = (self.node, &self.state.end);
         let members = self.state.fleet.peers().map(|peer| peer.id.0);
         let removed = Vec::from_iter(members.filter(|id| *id != node.0));
-        // This becomes the target of the audit record.
+        // The audit record of the recovery shows this text as its target.
         let source = format!(
             "node {node} at index {} ({} unconfirmed) without nodes {removed:?}",
             end.index, end.unconfirmed
@@ -167,25 +168,26 @@ impl StoppedNode {
             is_survivor: true,
         };
         VerifiedBackup::read(backup)?
-            .restore(building, cluster, &StoreOptions::default())?
+            .restore(building_dir, cluster, &StoreOptions::default())?
             .finish()?;
-        fs::create_dir(building.join(PREVIOUS_DIR))?;
+        fs::create_dir(building_dir.join(PREVIOUS_DIR))?;
         NodeIdentity {
             node,
             cluster: Some(lineage),
         }
-        .write(building)?;
+        .write(building_dir)?;
         // The former members have higher Raft terms, so they must never be trusted again. Remove them from the address
         // book, but keep this node's own entry, so that the node still opens its peer listener.
         let book = AddressBook::load(&self.data_dir)?;
-        book.set(book.of(node).map(|own| (node, own)).into_iter().collect());
-        book.save(building)?;
-        Ok(sync_directory(building)?)
+        let own_entry = book.get(node).map(|own| (node, own));
+        book.set(own_entry.into_iter().collect());
+        book.save(building_dir)?;
+        Ok(sync_directory(building_dir)?)
     }
 }
 
 /// Checks that this process may change the data directory, completes an earlier recovery, and reads the identity.
-fn prepare(config: &Config) -> anyhow::Result<NodeIdentity> {
+fn prepare_data_dir(config: &Config) -> anyhow::Result<NodeIdentity> {
     let data_dir = &config.node.data_dir;
     let no_node = || {
         format!(

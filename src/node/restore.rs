@@ -63,7 +63,7 @@ pub fn restore(
     check_empty(data_dir).map_err(ampora_storage::restore::RestoreError::from)?;
     let verified = VerifiedBackup::read(&file)?;
     let new_cluster = NewCluster {
-        node: choose_id(&file, configured_id)?,
+        node: choose_node_id(&file, configured_id)?,
         lineage: u128::from_be_bytes(entropy::bytes()),
         wall_ms: clock.wall_ms(),
         is_survivor: false,
@@ -85,12 +85,13 @@ pub fn restore(
     })
 }
 
-/// Chooses an ID that the cluster in the backup has not removed, because a removed node refuses to start.
-fn choose_id(mut file: &File, configured_id: Option<u64>) -> Result<NodeId, RestoreError> {
+/// Chooses the ID of the restored node. A node that was removed refuses to start, so the ID must not be listed as
+/// removed in the backup.
+fn choose_node_id(mut file: &File, configured_id: Option<u64>) -> Result<NodeId, RestoreError> {
     let wanted = NodeId(configured_id.unwrap_or(FOUNDER_ID));
     file.rewind()?;
     let mut reader = Reader::open(file)?;
-    while let Some(rows) = reader.rows()? {
+    while let Some(rows) = reader.next_rows()? {
         for (_, row) in rows {
             if let Row::ClusterHead(head) = row
                 && (wanted.0 <= head.removed_below || head.removed.contains(&wanted))

@@ -21,20 +21,22 @@ use crate::config::Config;
 
 /// The state of the log at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum LogStart {
+pub(super) enum LogState {
     /// The node uses its existing log, or starts for the first time.
     Normal,
-    /// The log was emptied. The leader must remove the node from the Raft membership before the node uses its log.
+    /// The log was emptied. The node must not take part in Raft until the leader has removed it from the membership.
     Emptied,
 }
 
-/// Sets the old data aside if the node is about to move to another cluster or to rebuild its state. Call this before
-/// opening the store.
+/// Sets the old data aside if the node is about to move to another cluster or to rebuild its state. Returns whether
+/// the log was emptied for a rebuild.
+///
+/// Call this before opening the store.
 ///
 /// # Errors
 /// Fails if the directory cannot be changed.
-pub(super) fn set_aside(data_dir: &Path) -> Result<LogStart, RunError> {
-    Superseded::check(data_dir)?;
+pub(super) fn set_aside(data_dir: &Path) -> Result<LogState, RunError> {
+    Superseded::check_marker(data_dir)?;
     recover::finish_interrupted(data_dir).map_err(|source| RunError::File {
         what: "the recovered cluster",
         source,
@@ -50,13 +52,13 @@ pub(super) fn set_aside(data_dir: &Path) -> Result<LogStart, RunError> {
         source,
     })?;
     let Some(set_aside_dir) = set_aside_dir else {
-        return Ok(LogStart::Normal);
+        return Ok(LogState::Normal);
     };
     tracing::warn!(
         "this node is rebuilding from an empty log; its previous store is in {}",
         set_aside_dir.display()
     );
-    Ok(LogStart::Emptied)
+    Ok(LogState::Emptied)
 }
 
 /// Returns whether the existing log is safe to use. If not, schedules a rebuild for the next start.
@@ -64,22 +66,27 @@ pub(super) fn set_aside(data_dir: &Path) -> Result<LogStart, RunError> {
 /// # Errors
 /// Fails if another process has this node's identity or the log cannot be read.
 pub(super) async fn may_use_log(
-    start: LogStart,
-    stored: Option<NodeIdentity>,
+    log_state: LogState,
+    stored_identity: Option<NodeIdentity>,
     store: &Store,
     peering: &Arc<Peering>,
 ) -> Result<bool, RunError> {
     let Some(identity) =
-        stored.filter(|stored| stored.cluster.is_some() && start == LogStart::Normal)
+        stored_identity.filter(|stored| stored.cluster.is_some() && log_state == LogState::Normal)
     else {
         return Ok(true);
     };
     let file_error = |what| move |source| RunError::File { what, source };
-    let last = last_index(store.log(), &*store.rows())
+    let last_log_index = last_index(store.log(), &*store.rows())
         .await
         .map_err(file_error("the log"))?;
-    let check = async { Ok(cluster::check_restart(peering.clone(), identity, last).await) };
-    let (check, ()) = tokio::try_join!(check, Superseded::ask(peering, identity, |_| true))?;
+    let checking =
+        async { Ok(cluster::check_restart(peering.clone(), identity, last_log_index).await) };
+    // Also ask all peers whether the cluster was recovered without this node.
+    let (check, ()) = tokio::try_join!(
+        checking,
+        Superseded::check_peers(peering, identity, |_| true)
+    )?;
     match check {
         RestartCheck::Resume => Ok(true),
         RestartCheck::Copied { address } => Err(RunError::Copied {
@@ -114,12 +121,13 @@ pub(super) fn schedule_rebuild(data_dir: &Path) -> Result<(), RunError> {
     })
 }
 
-/// Starts serving Raft calls from peers. A node with an emptied log first leaves the membership.
+/// Starts serving Raft calls from peers. A node with an emptied log first leaves the membership. Also starts the tasks
+/// that track the addresses of peers.
 ///
 /// # Errors
 /// Fails if the directory cannot be changed.
-pub(super) async fn open_log(
-    start: LogStart,
+pub(super) async fn serve_raft(
+    log_state: LogState,
     config: &Config,
     consensus: &Consensus,
     peering: &Arc<Peering>,
@@ -127,7 +135,7 @@ pub(super) async fn open_log(
     lag: &LagStatus,
 ) -> Result<(), RunError> {
     let node = consensus.status().node;
-    if start == LogStart::Emptied {
+    if log_state == LogState::Emptied {
         let result = rebuild::leave_membership(peering, node, |why| lag.set(Some(why))).await;
         result.map_err(|source| RunError::File {
             what: "the rebuild of this node",

@@ -81,7 +81,7 @@ pub enum RunError {
     Superseded(#[from] cluster::Superseded),
     /// The data directory was copied from a node that is still running.
     #[error(
-        "node {node} already runs at {address}, and this data directory is a copy of its own: stop that process first, or start this one with an empty directory and let it join as a new node"
+        "node {node} already runs at {address}, and this data directory is a copy of that node's directory: stop that process first, or start this one with an empty directory and let it join as a new node"
     )]
     Copied {
         /// The node.
@@ -98,7 +98,7 @@ pub enum RunError {
         /// The panic.
         source: tokio::task::JoinError,
     },
-    /// The first proposals were not committed.
+    /// A proposal made during startup was not committed.
     #[error("cannot register this node in the fleet")]
     Propose(#[from] ProposeError),
     /// The fleet refused this node.
@@ -152,15 +152,15 @@ pub async fn run(
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
     let data_dir = config.node.data_dir.clone();
     let certificates = ListenerCertificates::load(&config)?;
-    let start = resume::set_aside(&data_dir)?;
+    let log_state = resume::set_aside(&data_dir)?;
     let stored = NodeIdentity::read(&data_dir, config.node.id)?;
     let store = Arc::new(Store::open(&data_dir, &store_options())?);
     RunningNode::remove(&data_dir).map_err(setup_error("node.json"))?;
     let (listeners, operator_listeners) = BoundListeners::open(&config)?;
     let metrics = Metrics::install()?;
-    let threads = RaftRuntime::start()?;
-    let peering = Peering::new(&config, threads.handle())?;
-    if !resume::may_use_log(start, stored, &store, &peering).await? {
+    let runtime = RaftRuntime::start()?;
+    let peering = Peering::new(&config, runtime.handle())?;
+    if !resume::may_use_log(log_state, stored, &store, &peering).await? {
         return Ok(RunOutcome::Restart);
     }
     let peer_service = PeerService::new(stored.map(|identity| identity.node));
@@ -169,8 +169,8 @@ pub async fn run(
     let (changes, lag) = (Changes::new(node), LagStatus::default());
     let settings = startup::consensus_config(&config, bootstrap, &listeners, &peering);
     let journal = Arc::<Journal>::default();
-    let effects = journal.before(changes.clone());
-    let log = RunningLog::start(settings, threads, &store, clock.clone(), effects).await?;
+    let effects = journal.chain(changes.clone());
+    let log = RunningLog::start(settings, runtime, &store, clock.clone(), effects).await?;
     let parts = NodeParts {
         consensus: log.consensus.clone(),
         clock: clock.clone(),
@@ -188,10 +188,10 @@ pub async fn run(
 
     let removal = cluster::wait_for_removal(&peering, &log.consensus, bootstrap.identity);
     let registering = async {
-        let consensus = &log.consensus;
-        resume::open_log(start, &config, consensus, &peering, &peer_service, &lag).await?;
+        let raft = &log.consensus;
+        resume::serve_raft(log_state, &config, raft, &peering, &peer_service, &lag).await?;
         let setup = (&config, &listeners);
-        register_node(setup, consensus, bootstrap, &peering, &*clock, &lag).await
+        register_node(setup, raft, bootstrap, &peering, &*clock, &lag).await
     };
     let epoch = tokio::select! {
         epoch = registering => epoch?,
@@ -203,18 +203,18 @@ pub async fn run(
 
     let (server, history) = build_server(&config, &log, clock, changes, (node, epoch))?;
     let agents = (&server, &history);
-    attach(&config, agents, &peering, &peer_service, &backend);
-    let parts = serve(&config, listeners, admin, &certificates, agents, metrics);
-    duties::start_backups(&config, &server, &store, &parts.duties);
-    start_cluster_tasks(&config, &server, &peering, lag, &parts.background);
-    let running = parts.running(node, &config);
+    expose_agents(&config, agents, &peering, &peer_service, &backend);
+    let tasks = serve(&config, listeners, admin, &certificates, agents, metrics);
+    duties::start_backups(&config, &server, &store, &tasks.duties);
+    start_cluster_tasks(&config, &server, &peering, lag, &tasks.background);
+    let info = tasks.node_info(node, &config);
     // Signals and readiness probes may arrive as soon as `node.json` exists.
     let signals = drain::Signals::listen();
     backend.set_started();
-    running.write(&data_dir).map_err(setup_error("node.json"))?;
-    on_ready(&running, &config);
+    info.write(&data_dir).map_err(setup_error("node.json"))?;
+    on_ready(&info, &config);
     let removal = cluster::wait_for_removal(&peering, &log.consensus, bootstrap.identity);
-    let why = drain::until_stopped(&config, &server, &backend, parts, removal, signals).await;
+    let why = drain::wait_and_drain(&config, &server, &backend, tasks, removal, signals).await;
     log.stop().await;
     peering.stop();
     RunningNode::remove(&data_dir).map_err(setup_error("node.json"))?;
@@ -222,7 +222,7 @@ pub async fn run(
 }
 
 /// Makes the agents and their history available to peers and to the REST API.
-fn attach(
+fn expose_agents(
     config: &Config,
     (server, history): (&Arc<AgentServer>, &HistoryParts),
     peering: &Peering,
@@ -245,7 +245,7 @@ fn outcome_of(why: ShutdownReason, node: NodeId, data_dir: &Path) -> Result<RunO
             Ok(RunOutcome::Restart)
         }
         ShutdownReason::Removed => {
-            cluster::Superseded::check(data_dir)?;
+            cluster::Superseded::check_marker(data_dir)?;
             Err(RunError::Removed(node))
         }
     }
@@ -271,7 +271,7 @@ async fn register_node(
     startup::store_lineage(consensus, bootstrap, &config.node.data_dir)?;
     startup::announce(consensus, peering, node).await?;
     startup::publish_rollout_rules(config, consensus, node).await?;
-    startup::renew_token(config, consensus, node, clock).await?;
+    startup::renew_admin_token(config, consensus, node, clock).await?;
     Ok(epoch)
 }
 
@@ -284,18 +284,18 @@ fn start_cluster_tasks(
     background: &Tasks,
 ) {
     let consensus = &server.consensus;
-    let watching = catch_up::watch(consensus.clone(), lag, background.stopping());
-    background.spawn(watching);
-    let following = peering
+    let lag_task = catch_up::watch(consensus.clone(), lag, background.stopping());
+    background.spawn(lag_task);
+    let peering_task = peering
         .clone()
         .drive(consensus.clone(), background.stopping());
-    background.spawn(following);
-    let members = cluster::drive_members(
+    background.spawn(peering_task);
+    let membership_task = cluster::drive_members(
         consensus.clone(),
         config.cluster.voters,
         background.stopping(),
     );
-    background.spawn(members);
+    background.spawn(membership_task);
     background.spawn(cluster::watch_quorum(
         consensus.clone(),
         peering.peers.clone(),
@@ -376,9 +376,9 @@ pub(super) struct NodeTasks {
     metrics_address: Option<SocketAddr>,
     /// The duties that run under leases.
     pub(super) duties: Tasks,
-    /// Reconciliation, delivery, time and upkeep.
+    /// All other tasks, such as the reconciler and the upkeep of metrics.
     pub(super) background: Tasks,
-    /// The tasks that propose sessions and reports. They stop last.
+    /// The tasks that write session changes and reports to the log in batches. They stop last.
     pub(super) batches: Tasks,
     /// The export to Postgres, which ends once the last event is exported.
     pub(super) export: Tasks,
@@ -386,7 +386,7 @@ pub(super) struct NodeTasks {
 
 impl NodeTasks {
     /// Returns the contents of `node.json`.
-    fn running(&self, node: NodeId, config: &Config) -> RunningNode {
+    fn node_info(&self, node: NodeId, config: &Config) -> RunningNode {
         RunningNode {
             pid: std::process::id(),
             node_id: node.0,
@@ -399,6 +399,7 @@ impl NodeTasks {
     }
 }
 
+/// Starts the duties, the background tasks and the OpAMP listener.
 fn serve(
     config: &Config,
     listeners: BoundListeners,
@@ -409,7 +410,7 @@ fn serve(
 ) -> NodeTasks {
     let background = Tasks::new();
     let duties = duties::start(config, server, history, &background);
-    let export = history.export(config, server, &background);
+    let export = history.start_export(config, server, &background);
     background.spawn(run_metrics_upkeep(metrics, background.stopping()));
     let batches = server.tasks.clone();
 

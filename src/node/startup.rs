@@ -1,7 +1,7 @@
 //! Starts the replicated log on a dedicated runtime and registers the node in the replicated state (the fleet).
 //!
 //! The first start creates the lineage, which is the random identity of the cluster. Every start registers a new epoch,
-//! which invalidates the node's earlier sessions and leases, and ensures that the admin token is valid.
+//! which invalidates the node's earlier sessions and leases. It also ensures that the admin token is valid.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use crate::config::Config;
 use crate::entropy;
 use crate::telemetry::names;
 
-/// The number of retries of a startup proposal on a sole voter, which may not have elected itself yet.
+/// The number of times that a cluster's only voter retries a startup proposal. It may not have elected itself yet.
 const STARTUP_RETRIES_MAX: u32 = 50;
 const STARTUP_RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -41,7 +41,7 @@ const WARNING_DELAY_MAX: Duration = Duration::from_secs(32);
 struct ProposalMetrics;
 
 impl Timings for ProposalMetrics {
-    fn proposed(&self, took: Duration) {
+    fn record_proposal(&self, took: Duration) {
         metrics::histogram!(names::RAFT_PROPOSE_DURATION).record(took.as_secs_f64());
     }
 }
@@ -146,7 +146,7 @@ pub(super) fn consensus_config(
         address: listeners.opamp_address.to_string(),
         seed: entropy::number(),
         log: config.cluster.log,
-        begin: bootstrap.begin,
+        begin: bootstrap.mode,
         liveness_ttl: config.dispatch.ownership_ttl,
         network: Arc::new(peering.peers.clone()),
     }
@@ -161,23 +161,24 @@ pub(super) async fn wait_for_cluster(
     consensus: &Consensus,
     bootstrap: Bootstrap,
 ) -> Result<(), RunError> {
-    let Some(cluster) = bootstrap.identity.cluster else {
+    let Some(expected_lineage) = bootstrap.identity.cluster else {
         return Ok(());
     };
+    // The lineage is 0 until this node has applied the entry that founded the cluster.
     let (mut waited, mut warn_after) = (Duration::ZERO, WARNING_DELAY);
     loop {
         let (view, status) = (consensus.view(), consensus.status());
         let lineage = view.fleet.meta().lineage;
-        if lineage != 0 && lineage != cluster {
+        if lineage != 0 && lineage != expected_lineage {
             return Err(RunError::OtherCluster {
-                stored: cluster,
+                stored: expected_lineage,
                 found: lineage,
             });
         }
         if view.fleet.is_removed(status.node) {
             return Err(RunError::Removed(status.node));
         }
-        if lineage == cluster && status.leader.is_some() {
+        if lineage == expected_lineage && status.leader.is_some() {
             return Ok(());
         }
         if waited >= warn_after {
@@ -249,7 +250,7 @@ pub(super) async fn register(
         ),
         admin_address: listeners.admin_address.to_string().into(),
     });
-    // A delayed retry must not end the epoch that an earlier attempt started.
+    // Each registration starts a new epoch. The idempotency key keeps a delayed retry from registering a second time.
     let origin = origin::of_node_idempotent(node, entropy::bytes());
     let outcome = propose_with_retries(consensus, node, origin, proposal).await?;
     if let Outcome::Registered { epoch } = outcome {
@@ -287,13 +288,13 @@ pub(super) async fn announce(
     peering: &Peering,
     node: NodeId,
 ) -> Result<(), RunError> {
-    let Some(own) = peering.own_peer(node).await else {
+    let Some(own_peer) = peering.own_peer(node).await else {
         return Ok(());
     };
-    if consensus.view().fleet.peer(node).map(|peer| &**peer) == Some(&own) {
+    if consensus.view().fleet.peer(node).map(|peer| &**peer) == Some(&own_peer) {
         return Ok(());
     }
-    let outcome = propose_at_startup(consensus, node, Proposal::PutPeer { peer: own }).await?;
+    let outcome = propose_at_startup(consensus, node, Proposal::PutPeer { peer: own_peer }).await?;
     if outcome == Outcome::Done {
         return Ok(());
     }
@@ -328,7 +329,7 @@ pub(super) async fn publish_rollout_rules(
 ///
 /// # Errors
 /// Fails if the file cannot be written or the proposal is not committed.
-pub(super) async fn renew_token(
+pub(super) async fn renew_admin_token(
     config: &Config,
     consensus: &Consensus,
     node: NodeId,
@@ -354,8 +355,9 @@ pub(super) async fn renew_token(
     Err(RunError::Refused(Box::new(outcome)))
 }
 
-/// Submits an idempotent proposal and retries temporary failures. The retries are limited only if this node is the
-/// cluster's only voter.
+/// Submits a proposal that is safe to apply twice, and retries after temporary failures.
+///
+/// A cluster's only voter gives up after [`STARTUP_RETRIES_MAX`] retries. Any other node retries indefinitely.
 async fn propose_at_startup(
     consensus: &Consensus,
     node: NodeId,
@@ -379,8 +381,8 @@ async fn propose_with_retries(
                 | ProposeError::OutcomeUnknown
                 | ProposeError::Overloaded),
             ) => {
-                let is_alone = consensus.status().voters == [node];
-                if is_alone && tries >= STARTUP_RETRIES_MAX {
+                let is_only_voter = consensus.status().voters == [node];
+                if is_only_voter && tries >= STARTUP_RETRIES_MAX {
                     return Err(error.into());
                 }
                 tries += 1;

@@ -63,7 +63,7 @@ impl UsageMeter {
     }
 
     /// Measures all members.
-    pub(super) async fn cluster(self: &Arc<Self>) -> ClusterUsage {
+    pub(super) async fn measure_cluster(self: &Arc<Self>) -> ClusterUsage {
         let (own_id, view) = (self.history.node, self.server.consensus.view());
         let others: Vec<Peer> = view
             .fleet
@@ -72,8 +72,8 @@ impl UsageMeter {
             .map(|peer| (**peer).clone())
             .collect();
         let (local, remote) = tokio::join!(
-            tokio::time::timeout(NODE_TIMEOUT, self.local()),
-            join_all(others.iter().map(|peer| self.remote(peer)))
+            tokio::time::timeout(NODE_TIMEOUT, self.measure_local()),
+            join_all(others.iter().map(|peer| self.measure_peer(peer)))
         );
         let local = local
             .ok()
@@ -84,22 +84,23 @@ impl UsageMeter {
         remote.chain([(own_id, local)]).collect()
     }
 
-    async fn remote(&self, peer: &Peer) -> Result<Vec<Reading>, String> {
+    async fn measure_peer(&self, peer: &Peer) -> Result<Vec<Reading>, String> {
+        // Nodes below this feature level do not know `PeerCall::Usage`.
         if peer.level < SCALE_LEVEL {
             return Err("it runs an older version".to_owned());
         }
-        let before_ms = self.server.clock.wall_ms();
+        let sent_ms = self.server.clock.wall_ms();
         let answer = self
             .history
-            .others
+            .peers
             .request(peer.id, &PeerCall::Usage, NODE_TIMEOUT)
             .await;
         let PeerAnswer::Usage(Some(mut usage)) = answer.map_err(|error| error.to_string())? else {
             return Err("it is starting or overloaded".to_owned());
         };
-        // The duration of the call does not count as skew.
+        // The peer read its clock during the call, so only a time before or after the call counts as skew.
         let ahead_ms = usage.wall_ms.saturating_sub(self.server.clock.wall_ms());
-        let skew_ms = ahead_ms.max(before_ms.saturating_sub(usage.wall_ms));
+        let skew_ms = ahead_ms.max(sent_ms.saturating_sub(usage.wall_ms));
         usage
             .readings
             .push(Reading::new("clock_skew", skew_ms / 1000, SKEW_SECONDS_MAX));
@@ -107,17 +108,17 @@ impl UsageMeter {
     }
 
     /// Measures this node.
-    pub(super) async fn local(self: &Arc<Self>) -> Option<NodeUsage> {
+    pub(super) async fn measure_local(self: &Arc<Self>) -> Option<NodeUsage> {
         let meter = self.clone();
         let permit = MEASUREMENT_PERMITS.acquire().await.ok()?;
-        let measure = self.runtime.spawn(async move {
+        let task = self.runtime.spawn(async move {
             let connections = meter.postgres_connections().await;
             let _permit = permit;
             Tasks::new()
                 .spawn_blocking(move || meter.readings().chain(connections).collect())
                 .await
         });
-        let readings = measure.await.ok()?.ok()?;
+        let readings = task.await.ok()?.ok()?;
         Some(NodeUsage {
             wall_ms: self.server.clock.wall_ms(),
             readings,
@@ -131,7 +132,7 @@ impl UsageMeter {
         let sessions = fleet
             .agent_records(None)
             .filter_map(|agent| fleet.valid_session(agent));
-        let sessions = sessions
+        let session_count = sessions
             .filter(|session| session.node == status.node)
             .count();
         let process = metrics_process::collector::collect();
@@ -146,12 +147,13 @@ impl UsageMeter {
                 let size = disk.used_bytes + disk.free_bytes;
                 (disk.used_bytes, size.saturating_sub(disk.watermark_bytes))
             });
-        let report_lag = server.batches.lag_ms(server.clock.boot_ms()) / 1000;
+        let report_lag_seconds = server.batches.lag_ms(server.clock.boot_ms()) / 1000;
         let entries_max = config.cluster.log.entries;
+        // Each reading has a name and, if available, the amount used and its limit.
         let readings = [
             (
                 "sessions",
-                Some((sessions as u64, config.opamp.max_connections.into())),
+                Some((session_count as u64, config.opamp.max_connections.into())),
             ),
             (
                 "agents",
@@ -164,7 +166,10 @@ impl UsageMeter {
                 entries_needed_by_slowest(&status, entries_max).zip(Some(entries_max)),
             ),
             ("disk", disk),
-            ("report_lag", Some((report_lag, REPORT_LAG_SECONDS_MAX))),
+            (
+                "report_lag",
+                Some((report_lag_seconds, REPORT_LAG_SECONDS_MAX)),
+            ),
             (
                 "postgres_lag",
                 self.postgres_lag_seconds()
@@ -184,7 +189,7 @@ impl UsageMeter {
     }
 
     async fn postgres_connections(&self) -> Option<Reading> {
-        let query = self.history.external.as_ref()?.servers.max_connections();
+        let query = self.history.postgres.as_ref()?.servers.max_connections();
         let limit = tokio::time::timeout(POSTGRES_TIMEOUT, query)
             .await
             .ok()?
@@ -209,16 +214,18 @@ fn entries_needed_by_slowest(status: &RaftStatus, entries_max: u64) -> Option<u6
     })
 }
 
-/// Returns the memory of the machine, and the limits of this process's control groups and their ancestors, in bytes.
+/// Returns every limit on this process's memory, in bytes: the machine's total memory, and the limits of the process's
+/// cgroups and their ancestors.
 fn memory_limits(root: &Path) -> Vec<u64> {
     let read = |path: &Path| fs::read_to_string(root.join(path)).unwrap_or_default();
-    let number = |text: &str| text.split_whitespace().next()?.parse::<u64>().ok();
-    let machine = read("proc/meminfo".as_ref())
+    let parse_number = |text: &str| text.split_whitespace().next()?.parse::<u64>().ok();
+    let machine_kib = read("proc/meminfo".as_ref())
         .strip_prefix("MemTotal:")
-        .and_then(number);
-    let mut limits = Vec::from_iter(machine.map(|kib| kib * 1024));
+        .and_then(parse_number);
+    let mut limits = Vec::from_iter(machine_kib.map(|kib| kib * 1024));
     for line in read("proc/self/cgroup".as_ref()).lines() {
         let (mount, file, group) = match line.split_once(":/") {
+            // The first arm is for cgroup v2, the second for v1.
             Some(("0:", group)) => ("sys/fs/cgroup", "memory.max", group),
             Some((head, group)) if head.ends_with(":memory") => {
                 ("sys/fs/cgroup/memory", "memory.limit_in_bytes", group)
@@ -227,7 +234,8 @@ fn memory_limits(root: &Path) -> Vec<u64> {
         };
         let groups = Path::new(group).ancestors();
         limits.extend(
-            groups.filter_map(|group| number(&read(&Path::new(mount).join(group).join(file)))),
+            groups
+                .filter_map(|group| parse_number(&read(&Path::new(mount).join(group).join(file)))),
         );
     }
     limits

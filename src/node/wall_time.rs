@@ -1,5 +1,7 @@
-//! Records the offset between wall time and fleet time, a replicated clock that stops while there is no leader. The
-//! next leader uses the offset to compute how long the cluster had no leader.
+//! Records the offset between wall time and fleet time.
+//!
+//! Fleet time is a replicated clock that stops while there is no leader, so the offset grows during an outage. The
+//! next leader uses this growth to compute how long the cluster had no leader.
 //!
 //! Wall time is taken from a majority of the voters. An entry is written only for a new leader or
 //! when the offset changes.
@@ -29,9 +31,10 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let status = server.consensus.status();
-    // A sole voter has already recorded the start of this term during startup.
+    // If this node is the only voter, it has already recorded the offset for this term during startup.
     let mut recorded_term = (status.voters == [status.node]).then_some(status.term);
-    let (mut clock_correction, mut last_logged) = (None, Vec::new());
+    // `clock_correction` holds the time of the last query and the amount to add to this node's wall time.
+    let (mut clock_correction, mut logged_nodes) = (None, Vec::new());
     loop {
         tokio::select! {
             _ = tick.tick() => {}
@@ -47,10 +50,10 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         let is_fresh = |(queried_ms, _): &(u64, i64)| {
             now_ms.saturating_sub(*queried_ms) < CLOCK_QUERY_PERIOD_MS
         };
-        let cached = clock_correction.filter(is_fresh).filter(|_| !is_new_term);
-        if cached.is_none() {
+        let cached_correction = clock_correction.filter(is_fresh).filter(|_| !is_new_term);
+        if cached_correction.is_none() {
             let clocks = server.consensus.clocks().await;
-            log_wrong_clocks(&clocks, &mut last_logged);
+            log_wrong_clocks(&clocks, &mut logged_nodes);
             clock_correction = clocks
                 .correction_ms
                 .map(|correction_ms| (now_ms, correction_ms));
@@ -63,7 +66,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         if !is_new_term && !has_drifted(recorded, server.consensus.fleet_time_ms(), wall_ms) {
             continue;
         }
-        if cached.is_some() {
+        if cached_correction.is_some() {
             // Ask the voters again, because this node's clock may have been changed since the last query.
             clock_correction = None;
             continue;
@@ -78,9 +81,9 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
 }
 
 /// Logs the nodes with wrong clocks whenever that set changes.
-fn log_wrong_clocks(clocks: &ClockComparison, last_logged: &mut Vec<NodeId>) {
+fn log_wrong_clocks(clocks: &ClockComparison, logged_nodes: &mut Vec<NodeId>) {
     let wrong: Vec<NodeId> = clocks.wrong.iter().map(|(node, _)| *node).collect();
-    if wrong == *last_logged {
+    if wrong == *logged_nodes {
         return;
     }
     for (node, ahead_ms) in &clocks.wrong {
@@ -92,7 +95,7 @@ fn log_wrong_clocks(clocks: &ClockComparison, last_logged: &mut Vec<NodeId>) {
              synchronization"
         );
     }
-    *last_logged = wrong;
+    *logged_nodes = wrong;
 }
 
 /// Returns whether the offset between the clocks has drifted from the recorded one.

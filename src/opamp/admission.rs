@@ -8,17 +8,16 @@
 pub(super) struct Admission {
     connections_max: usize,
     rate_per_second: u32,
-    open: usize,
+    open_connections: usize,
     /// Whether the process is close to its memory limit.
     is_memory_low: bool,
-    /// The budget for new connections, in thousandths.
+    /// The budget for new connections. All budgets are counted in thousandths of a connection.
     accept_budget: u64,
-    /// The estimated backlog of refused clients, in thousandths. It shrinks at the accept rate.
+    /// The estimated number of refused clients that have yet to retry, in thousandths. It shrinks at the accept rate.
     backlog: u64,
-    /// The budget for TLS handshakes with refused clients, in thousandths.
+    /// The budget for TLS handshakes with refused clients.
     refusal_budget: u64,
-    /// The budget for TLS handshakes with clients that recently failed to authenticate, in
-    /// thousandths.
+    /// The budget for TLS handshakes with clients that recently failed to authenticate.
     suspect_budget: u64,
     last_refill_ms: u64,
 }
@@ -26,7 +25,7 @@ pub(super) struct Admission {
 /// A new connection was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Overloaded {
-    /// Whole seconds after which the peer may try again (`Retry-After`).
+    /// Whole seconds after which the client may try again (`Retry-After`).
     pub(super) retry_after_seconds: u64,
 }
 
@@ -45,7 +44,7 @@ impl Admission {
         Self {
             connections_max,
             rate_per_second: rate_per_second.max(1),
-            open: 0,
+            open_connections: 0,
             is_memory_low: false,
             accept_budget: u64::from(rate_per_second.max(1)) * CONNECTION_COST,
             backlog: 0,
@@ -62,10 +61,10 @@ impl Admission {
     /// Fails if the connection limit or the accept rate is reached, or if memory is low.
     pub(super) fn admit(&mut self, now_ms: u64, random: u64) -> Result<(), Overloaded> {
         self.refill(now_ms);
-        let has_capacity = self.open < self.connections_max && !self.is_memory_low;
+        let has_capacity = self.open_connections < self.connections_max && !self.is_memory_low;
         if has_capacity && self.accept_budget >= CONNECTION_COST {
             self.accept_budget -= CONNECTION_COST;
-            self.open += 1;
+            self.open_connections += 1;
             return Ok(());
         }
         self.backlog += CONNECTION_COST;
@@ -78,9 +77,11 @@ impl Admission {
         })
     }
 
-    /// Whether a refused client gets a TLS handshake, so that it can be told when to retry. Handshakes are expensive,
+    /// Takes one TLS handshake from the budget for refused clients. Returns `false` if that budget is exhausted.
+    ///
+    /// A refused client needs the handshake to be told when to retry. Handshakes are expensive,
     /// so during a flood of reconnects most connections are closed without one.
-    pub(super) fn allows_refusal_handshake(&mut self, now_ms: u64) -> bool {
+    pub(super) fn try_refusal_handshake(&mut self, now_ms: u64) -> bool {
         self.refill(now_ms);
         let is_allowed = self.refusal_budget >= CONNECTION_COST;
         if is_allowed {
@@ -89,9 +90,11 @@ impl Admission {
         is_allowed
     }
 
-    /// Whether a client that recently failed to authenticate gets a handshake. The client is admitted only
-    /// after it sends a valid token.
-    pub(super) fn allows_suspect_handshake(&mut self, now_ms: u64) -> bool {
+    /// Takes one TLS handshake from the budget for clients that recently failed to authenticate. Returns `false` if
+    /// that budget is exhausted.
+    ///
+    /// Such a client is admitted only after it sends a valid token.
+    pub(super) fn try_suspect_handshake(&mut self, now_ms: u64) -> bool {
         self.refill(now_ms);
         let is_allowed = self.suspect_budget >= CONNECTION_COST;
         if is_allowed {
@@ -108,7 +111,7 @@ impl Admission {
 
     /// Records that an admitted connection has closed.
     pub(super) fn release(&mut self) {
-        self.open = self.open.saturating_sub(1);
+        self.open_connections = self.open_connections.saturating_sub(1);
     }
 
     /// Stops admitting connections while memory is low.
@@ -117,20 +120,24 @@ impl Admission {
     }
 
     /// Returns the number of admitted connections.
-    pub(super) fn open(&self) -> usize {
-        self.open
+    pub(super) fn open_connections(&self) -> usize {
+        self.open_connections
     }
 
     fn refill(&mut self, now_ms: u64) {
         let elapsed_ms = now_ms.saturating_sub(self.last_refill_ms);
         self.last_refill_ms = self.last_refill_ms.max(now_ms);
-        let earned = elapsed_ms.saturating_mul(u64::from(self.rate_per_second));
+        let refill_amount = elapsed_ms.saturating_mul(u64::from(self.rate_per_second));
         let burst = u64::from(self.rate_per_second) * CONNECTION_COST;
-        self.accept_budget = self.accept_budget.saturating_add(earned).min(burst);
-        self.backlog = self.backlog.saturating_sub(earned);
-        let refusal_budget = self.refusal_budget.saturating_add(earned / REFUSAL_DIVISOR);
+        self.accept_budget = self.accept_budget.saturating_add(refill_amount).min(burst);
+        self.backlog = self.backlog.saturating_sub(refill_amount);
+        let refusal_budget = self
+            .refusal_budget
+            .saturating_add(refill_amount / REFUSAL_DIVISOR);
         self.refusal_budget = refusal_budget.min((burst / REFUSAL_DIVISOR).max(CONNECTION_COST));
-        let suspect_budget = self.suspect_budget.saturating_add(earned / SUSPECT_DIVISOR);
+        let suspect_budget = self
+            .suspect_budget
+            .saturating_add(refill_amount / SUSPECT_DIVISOR);
         self.suspect_budget = suspect_budget.min(suspect_budget_max(self.rate_per_second));
     }
 }
@@ -150,7 +157,7 @@ mod tests {
         assert!(admission.admit(0, 0).is_err());
         admission.release();
         assert!(admission.admit(0, 0).is_ok());
-        assert_eq!(admission.open(), 2);
+        assert_eq!(admission.open_connections(), 2);
     }
 
     #[test]
@@ -158,10 +165,10 @@ mod tests {
         let mut admission = Admission::new(usize::MAX, 100, 0);
         let burst = (0..1000).filter(|_| admission.admit(0, 0).is_ok()).count();
         assert_eq!(burst, 100);
-        let second: usize = (1..=1000)
+        let in_next_second: usize = (1..=1000)
             .map(|ms| (0..10).filter(|_| admission.admit(ms, 0).is_ok()).count())
             .sum();
-        assert_eq!(second, 100);
+        assert_eq!(in_next_second, 100);
     }
 
     #[test]
@@ -179,11 +186,11 @@ mod tests {
             }
         }
         // The 16 000 refused clients need 8 s at 2 000 per second. The longest delay is at most 1 s + 1.5 * 8 s.
-        let last = *waits
+        let longest_wait = *waits
             .keys()
             .next_back()
             .expect("at least one client should be refused");
-        assert!((9..=13).contains(&last), "{waits:?}");
+        assert!((9..=13).contains(&longest_wait), "{waits:?}");
         // Later refusals are spread over a longer period, so no single second gets most of the retries.
         assert!(waits.values().all(|count| *count < 6000), "{waits:?}");
     }
@@ -193,14 +200,14 @@ mod tests {
         let mut admission = Admission::new(usize::MAX, 100, 0);
         let count_allowed = |admission: &mut Admission, ms| {
             (0..1000)
-                .filter(|_| admission.allows_refusal_handshake(ms))
+                .filter(|_| admission.try_refusal_handshake(ms))
                 .count()
         };
         assert_eq!(count_allowed(&mut admission, 0), 50);
         assert_eq!(count_allowed(&mut admission, 100), 5);
         assert_eq!(count_allowed(&mut admission, 60_000), 50);
         assert!(
-            Admission::new(1, 1, 0).allows_refusal_handshake(1000),
+            Admission::new(1, 1, 0).try_refusal_handshake(1000),
             "even the lowest rate allows one handshake"
         );
     }
@@ -213,11 +220,11 @@ mod tests {
             admission.release();
             admission.refund();
         }
-        let handshakes = (0..1_000).filter(|_| admission.allows_suspect_handshake(0));
+        let handshakes = (0..1_000).filter(|_| admission.try_suspect_handshake(0));
         assert_eq!(handshakes.count(), 10);
         let agents = (0..1_000).filter(|_| admission.admit(0, 0).is_ok());
         assert_eq!(agents.count(), 100);
-        assert!(admission.allows_suspect_handshake(1_000));
+        assert!(admission.try_suspect_handshake(1_000));
     }
 
     #[test]

@@ -1,8 +1,9 @@
 //! A node-wide memory budget for large incoming messages.
 //!
 //! A message above [`LARGE_BYTES`] reserves its size until it is answered. If the budget is
-//! exhausted, the message waits and may time out. Partially received messages could deadlock each
-//! other, so one message at a time may exceed the budget.
+//! exhausted, the message waits and may time out. A reservation grows as its message arrives, so
+//! partially received messages could hold the whole budget and all wait for more. To prevent this deadlock, one
+//! message at a time may exceed the budget.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -71,22 +72,26 @@ impl Reservation {
         if bytes <= LARGE_BYTES {
             return Poll::Ready(());
         }
-        let wanted = u32::try_from(bytes.div_ceil(UNIT_BYTES))
+        let wanted_units = u32::try_from(bytes.div_ceil(UNIT_BYTES))
             .unwrap_or(u32::MAX)
             .min(self.total_units);
-        let reserved = self.held_permit.as_ref().map_or(0, |permit| {
+        let reserved_units = self.held_permit.as_ref().map_or(0, |permit| {
             u32::try_from(permit.num_permits()).unwrap_or(u32::MAX)
         });
-        if wanted <= reserved || self.overdraft_permit.is_some() {
+        if wanted_units <= reserved_units || self.overdraft_permit.is_some() {
             return Poll::Ready(());
         }
         // The semaphores are never closed.
-        match self.budget.poll_acquire_many(cx, wanted - reserved) {
+        match self
+            .budget
+            .poll_acquire_many(cx, wanted_units - reserved_units)
+        {
             Poll::Ready(Some(more)) => match &mut self.held_permit {
                 Some(permit) => permit.merge(more),
                 None => self.held_permit = Some(more),
             },
             Poll::Ready(None) => {}
+            // A message that holds nothing yet blocks no other message, so it does not need the overdraft.
             Poll::Pending if self.held_permit.is_none() => return Poll::Pending,
             Poll::Pending => self.overdraft_permit = ready!(self.overdraft.poll_acquire(cx)),
         }

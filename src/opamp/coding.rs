@@ -37,27 +37,27 @@ pub(super) fn of_request(headers: &HeaderMap) -> Option<Coding> {
     Some(coding)
 }
 
-/// Whether the client accepts gzip with at least the weight of `identity`.
+/// Whether the client accepts gzip and does not prefer an uncompressed reply.
 pub(super) fn accepts_gzip(headers: &HeaderMap) -> bool {
     let (mut gzip, mut wildcard, mut identity) = (None, None, None);
     for value in headers.get_all(ACCEPT_ENCODING) {
         let Ok(value) = value.to_str() else { continue };
         for item in value.split(',') {
-            let (token, quality) = parse_weighted(item);
+            let (token, weight) = parse_weighted(item);
             if is_gzip(token) {
-                gzip = Some(quality);
+                gzip = Some(weight);
             } else if token == "*" {
-                wildcard = Some(quality);
+                wildcard = Some(weight);
             } else if token.eq_ignore_ascii_case("identity") {
-                identity = Some(quality);
+                identity = Some(weight);
             }
         }
     }
-    let quality = gzip.or(wildcard).unwrap_or(0);
-    quality > 0 && quality >= identity.unwrap_or(0)
+    let weight = gzip.or(wildcard).unwrap_or(0);
+    weight > 0 && weight >= identity.unwrap_or(0)
 }
 
-/// Parses a token and its weight in thousandths. An invalid weight counts as 0.
+/// Parses an item such as `gzip;q=0.5` into its coding and its weight in thousandths. An invalid weight counts as 0.
 fn parse_weighted(item: &str) -> (&str, u16) {
     let mut parts = item.split(';').map(str::trim);
     let token = parts.next().unwrap_or_default();

@@ -18,7 +18,7 @@ pub struct ClientInfo {
     pub client: IpAddr,
     /// Number of the TCP connection, unique within the process.
     pub connection: u64,
-    /// The token ID returned by [`AgentHandler::admit`]; `None` if tokens are not required.
+    /// The token ID returned by [`AgentHandler::authenticate`]; `None` if tokens are not required.
     pub token: Option<Arc<str>>,
 }
 
@@ -34,34 +34,34 @@ pub enum AuthFailure {
 /// The reason why a WebSocket closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CloseReason {
-    /// The peer sent a Close frame.
+    /// The client sent a Close frame.
     ByPeer,
     /// The connection was lost without a Close frame: end of stream, reset, or a failed read or write.
     Lost,
     /// No frame arrived for two ping intervals.
     Silent,
-    /// The peer stopped reading, and the write timed out (C-028).
+    /// The client stopped reading, and the write timed out (C-028).
     SlowReader,
-    /// The peer broke the WebSocket protocol or a limit and was sent close code 1002, 1003, 1008 or 1009.
+    /// The client broke the WebSocket protocol or a limit and was sent close code 1002, 1003, 1008 or 1009.
     Violation,
     /// The handler requested the close with [`Push::Close`].
     ByUs,
-    /// This node is draining; the peer was sent close code 1001.
+    /// This node is draining; the client was sent close code 1001.
     Draining,
 }
 
-/// A server-initiated action on a socket.
+/// A server-initiated action on a socket. This is more general than the instruction that operators call a push.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Push {
-    /// A whole message with its header byte.
+    /// Sends a complete OpAMP message, including the header byte that precedes each message on a WebSocket.
     Message(Bytes),
-    /// A ping, to check that the client is alive.
+    /// Sends a ping, to check that the client is alive.
     Ping,
     /// Closes the socket, for example because its token was revoked.
     Close {
         /// Close code of RFC 6455, such as 1008.
         code: u16,
-        /// The text for the peer's log. It is truncated to 123 bytes.
+        /// The text for the client's log. It is truncated to 123 bytes.
         reason: &'static str,
     },
 }
@@ -71,7 +71,7 @@ pub enum Push {
 pub struct MessageReply {
     /// The reply, framed for the transport.
     pub bytes: Bytes,
-    /// Whether the message was malformed. A peer that sends many malformed messages is throttled (C-298).
+    /// Whether the message was malformed. A client that sends many malformed messages is throttled (C-298).
     pub malformed: bool,
 }
 
@@ -84,21 +84,25 @@ pub trait AgentHandler: Send + Sync + 'static {
     /// The state of one WebSocket.
     type Connection: AgentConnection;
 
-    /// Authenticates a request. Called for every poll too, because credentials may change between
-    /// polls (C-285).
+    /// Authenticates a request and returns the ID of its token, or `None` if tokens are not required.
+    ///
+    /// Each poll is authenticated separately, because credentials may change between polls (C-285).
     ///
     /// # Errors
     /// Fails if a token is required and the request has no valid one.
-    fn admit(&self, client: IpAddr, headers: &HeaderMap) -> Result<Option<Arc<str>>, AuthFailure>;
+    fn authenticate(
+        &self,
+        client: IpAddr,
+        headers: &HeaderMap,
+    ) -> Result<Option<Arc<str>>, AuthFailure>;
 
     /// Whether the client recently failed to authenticate several times.
     fn is_suspect(&self, client: IpAddr) -> bool;
 
     /// Creates the state for an accepted WebSocket.
-    fn connect(&self, peer: ClientInfo) -> Self::Connection;
+    fn connect(&self, client: ClientInfo) -> Self::Connection;
 
-    /// Answers one poll with the body of a 200 response, even if the request is malformed (C-037,
-    /// C-293).
+    /// Answers one poll. The reply is sent with status 200, even if the request is malformed (C-037, C-293).
     ///
     /// `body` is uncompressed and has no header byte. The future is dropped if the client
     /// disconnects.
@@ -107,7 +111,7 @@ pub trait AgentHandler: Send + Sync + 'static {
     /// Fails if the poll cannot be served now and the client should retry.
     fn poll(
         &self,
-        peer: ClientInfo,
+        client: ClientInfo,
         body: Bytes,
     ) -> impl Future<Output = Result<MessageReply, RetryAfter>> + Send;
 
@@ -126,7 +130,7 @@ pub trait AgentConnection: Send + Sync + 'static {
     /// `opamp.max_message_bytes`, or it is dropped and counted (C-034).
     fn message(&mut self, payload: Bytes) -> impl Future<Output = MessageReply> + Send;
 
-    /// Whether the next message may wait for seconds before it is answered. Earlier replies must then be flushed first.
+    /// Whether answering the next message may take seconds. If so, the transport flushes earlier replies first.
     fn may_wait(&self) -> bool;
 
     /// Whether a push may be pending.
@@ -140,12 +144,12 @@ pub trait AgentConnection: Send + Sync + 'static {
     fn next_push(&mut self) -> impl Future<Output = Option<Push>> + Send;
 
     /// Called when all replies and pushes so far have been written. If a write fails,
-    /// [`AgentConnection::closed`] is called instead.
-    fn written(&mut self);
+    /// [`AgentConnection::on_closed`] is called instead.
+    fn on_written(&mut self);
 
     /// Called when a ping or pong arrives.
-    fn pong(&mut self);
+    fn on_pong(&mut self);
 
     /// Called exactly once, when the socket has closed.
-    fn closed(self, reason: CloseReason) -> impl Future<Output = ()> + Send;
+    fn on_closed(self, reason: CloseReason) -> impl Future<Output = ()> + Send;
 }

@@ -1,6 +1,6 @@
 //! A reader that never returns bytes past the end of the current WebSocket frame.
 //!
-//! This leaves the WebSocket library's buffer empty between messages, so that buffer can be tiny for idle sockets and
+//! As a result, the WebSocket library's buffer is empty between messages. It can therefore be tiny for idle sockets and
 //! can be replaced after a large message. Reads go through a thread-local buffer, and only bytes that were read ahead
 //! are stored per socket. The reader parses only frame lengths (RFC 6455 §5.2); the library validates the rest.
 
@@ -71,17 +71,17 @@ impl<S> FrameReader<S> {
     }
 
     /// Releases the budget of a message that has been handled.
-    pub(super) fn message_done(&mut self) {
+    pub(super) fn finish_message(&mut self) {
         self.reservation = None;
         self.message_bytes = 0;
     }
 
     /// Whether a complete final frame is buffered, so that the next read will not block.
-    pub(super) fn has_frame_ahead(&self) -> bool {
+    pub(super) fn has_buffered_frame(&self) -> bool {
         let header = &self.read_ahead[..self.read_ahead.len().min(HEADER_BYTES_MAX)];
         let frame_bytes = || {
-            let payload = usize::try_from(payload_bytes(header)?).ok()?;
-            header_bytes(header)?.checked_add(payload)
+            let payload = usize::try_from(payload_len(header)?).ok()?;
+            header_len(header)?.checked_add(payload)
         };
         let is_final = header
             .first()
@@ -105,13 +105,13 @@ impl<S> FrameReader<S> {
         while copied < source.len() && buf.remaining() > 0 {
             let rest = &source[copied..];
             match &mut self.frame {
-                FramePosition::Payload(left) => {
-                    let count = usize::try_from(*left).unwrap_or(usize::MAX);
+                FramePosition::Payload(remaining) => {
+                    let count = usize::try_from(*remaining).unwrap_or(usize::MAX);
                     let count = count.min(rest.len()).min(buf.remaining());
                     buf.put_slice(&rest[..count]);
                     copied += count;
-                    *left -= count as u64;
-                    if *left == 0 {
+                    *remaining -= count as u64;
+                    if *remaining == 0 {
                         self.frame = FRAME_START;
                         break;
                     }
@@ -122,7 +122,7 @@ impl<S> FrameReader<S> {
                     copied += 1;
                     header[*length] = byte;
                     *length += 1;
-                    let Some(payload) = payload_bytes(&header[..*length]) else {
+                    let Some(payload) = payload_len(&header[..*length]) else {
                         continue;
                     };
                     let first_byte = header[0];
@@ -144,9 +144,11 @@ impl<S> FrameReader<S> {
             0 => FRAME_START,
             bytes => FramePosition::Payload(bytes),
         };
+        // Control frames, such as pings, are not part of a message.
         if first_byte & CONTROL != 0 {
             return;
         }
+        // Opcode 0 continues a message. Any other opcode starts a new one.
         if first_byte & OPCODE != 0 {
             self.message_bytes = 0;
         }
@@ -176,7 +178,7 @@ const FIN: u8 = 0x80;
 const MASKED: u8 = 0x80;
 
 /// Returns the size of the extended payload length, which follows the second byte.
-fn length_bytes(second_byte: u8) -> usize {
+fn length_field_len(second_byte: u8) -> usize {
     match second_byte & !MASKED {
         126 => 2,
         127 => 8,
@@ -185,19 +187,19 @@ fn length_bytes(second_byte: u8) -> usize {
 }
 
 /// Returns the length of a header, given at least its first two bytes.
-fn header_bytes(header: &[u8]) -> Option<usize> {
+fn header_len(header: &[u8]) -> Option<usize> {
     let second_byte = *header.get(1)?;
     let mask_bytes = if second_byte & MASKED == 0 { 0 } else { 4 };
-    Some(2 + length_bytes(second_byte) + mask_bytes)
+    Some(2 + length_field_len(second_byte) + mask_bytes)
 }
 
 /// Returns the length of the payload, given a complete header.
-fn payload_bytes(header: &[u8]) -> Option<u64> {
-    if header.len() < header_bytes(header)? {
+fn payload_len(header: &[u8]) -> Option<u64> {
+    if header.len() < header_len(header)? {
         return None;
     }
     let second_byte = header[1];
-    match length_bytes(second_byte) {
+    match length_field_len(second_byte) {
         0 => Some(u64::from(second_byte & !MASKED)),
         bytes => {
             let big_endian = header[2..2 + bytes].iter();
@@ -338,7 +340,7 @@ mod tests {
                     .iter()
                     .any(|end| before < *end && received.len() > *end);
                 assert!(!crossed, "a read crossed the end of a frame");
-                saw_buffered_frame |= reader.has_frame_ahead();
+                saw_buffered_frame |= reader.has_buffered_frame();
             }
             assert!(
                 saw_buffered_frame || chunk_bytes < 1000,
@@ -407,7 +409,7 @@ mod tests {
         drop(other);
         assert_eq!(read_once(&mut reader, 256).await, 256);
         assert!(!reader.is_waiting_for_budget());
-        reader.message_done();
+        reader.finish_message();
         read_once(&mut reader, 256).await;
         assert!(reader.reservation.is_none());
     }

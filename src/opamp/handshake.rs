@@ -69,7 +69,7 @@ pub(super) fn accept<B>(request: &http::Request<B>) -> Result<Response<Full<Byte
         return Err(UpgradeError::Version);
     }
     let key = headers.get(SEC_WEBSOCKET_KEY).map(HeaderValue::as_bytes);
-    let accepted = key
+    let accept_key = key
         .filter(|key| is_valid_key(key))
         .and_then(|key| HeaderValue::from_str(&derive_accept_key(key)).ok())
         .ok_or(UpgradeError::Invalid(
@@ -80,7 +80,7 @@ pub(super) fn accept<B>(request: &http::Request<B>) -> Result<Response<Full<Byte
     let headers = response.headers_mut();
     headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
     headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
-    headers.insert(SEC_WEBSOCKET_ACCEPT, accepted);
+    headers.insert(SEC_WEBSOCKET_ACCEPT, accept_key);
     Ok(response)
 }
 
@@ -125,9 +125,9 @@ mod tests {
     #[test]
     fn accept_key_matches_the_rfc_example() {
         let response = accept(&request(|_| {})).expect("the upgrade should be accepted");
-        let accepted = response.headers().get(SEC_WEBSOCKET_ACCEPT);
+        let accept_key = response.headers().get(SEC_WEBSOCKET_ACCEPT);
         assert_eq!(
-            accepted.map(HeaderValue::as_bytes),
+            accept_key.map(HeaderValue::as_bytes),
             Some(&b"s3pPLMBiTxaQ9kYGzzhZRbK+xOo="[..])
         );
         assert!(!response.headers().contains_key("sec-websocket-extensions"));

@@ -7,10 +7,10 @@ use crate::config::Config;
 /// The maximum size of the request line and headers. Larger requests get a 431.
 pub(super) const HEADER_BYTES_MAX: usize = 64 * 1024;
 
-/// The timeout for the first request while many connections are pending.
+/// The timeout for the first request while more than [`PENDING_BUSY`] connections are pending.
 pub(super) const FIRST_REQUEST_TIMEOUT_BUSY: Duration = Duration::from_secs(1);
 
-/// The maximum number of connections that have not sent a request. Above it, the oldest is closed.
+/// The maximum number of pending connections, which have not sent a request yet. Above it, the oldest is closed.
 pub(super) const PENDING_MAX: usize = 4096;
 
 /// The number of pending connections above which the shorter timeout applies.
@@ -25,7 +25,8 @@ pub(super) const CLOSE_WAIT: Duration = Duration::from_secs(1);
 /// The minimum write rate. The write timeout of a large message is extended by its transfer time at this rate.
 pub(super) const WRITE_BYTES_PER_SECOND_MIN: u64 = 32 * 1024;
 
-/// Share of the drain time over which sockets are closed, so that their agents do not all reconnect at once.
+/// The largest share of the drain time over which the closing of sockets is spread. Spreading it keeps the agents
+/// from all reconnecting at once.
 pub(super) const DRAIN_SHARE: f64 = 0.6;
 
 /// The configurable limits.
@@ -52,7 +53,7 @@ pub(super) struct OpampLimits {
 }
 
 impl OpampLimits {
-    pub(super) fn of(config: &Config) -> Self {
+    pub(super) fn from_config(config: &Config) -> Self {
         let opamp = &config.opamp;
         Self {
             path: opamp.path.clone(),

@@ -26,9 +26,9 @@ use crate::entropy;
 use crate::net::limits::{ConnectionSlot, ConnectionSlots, CutReason, count_cut};
 use crate::net::{self, AcceptError, ConnectionAcceptor, HttpLimits};
 use crate::tasks::Tasks;
-use crate::telemetry::frames::{RejectReason, rejected};
+use crate::telemetry::frames::{RejectReason, count_rejected};
 use crate::telemetry::names;
-use crate::telemetry::refusals::{refused, refused_with};
+use crate::telemetry::refusals::{log_refusal, log_refusal_with};
 
 /// The name of this listener in metrics.
 const LISTENER: &str = "opamp";
@@ -36,7 +36,7 @@ const LISTENER: &str = "opamp";
 /// The state shared by all connections of the OpAMP listener.
 #[derive(Debug)]
 pub(super) struct OpampListener<A> {
-    pub(super) agents: A,
+    pub(super) handler: A,
     pub(super) limits: OpampLimits,
     pub(super) budget: MemoryBudget,
     pub(super) tasks: Tasks,
@@ -48,15 +48,15 @@ pub(super) struct OpampListener<A> {
 }
 
 impl<A: AgentHandler> OpampListener<A> {
-    fn new(agents: A, acceptor: ConnectionAcceptor, config: &Config, tasks: &Tasks) -> Self {
-        let limits = OpampLimits::of(config);
+    fn new(handler: A, acceptor: ConnectionAcceptor, config: &Config, tasks: &Tasks) -> Self {
+        let limits = OpampLimits::from_config(config);
         let admission = Admission::new(
             limits.connections_max,
             limits.accept_rate,
             SystemClock.boot_ms(),
         );
         Self {
-            agents,
+            handler,
             budget: MemoryBudget::new(limits.message_bytes_max),
             limits,
             tasks: tasks.clone(),
@@ -71,7 +71,7 @@ impl<A: AgentHandler> OpampListener<A> {
     /// Returns a random delay for closing a socket during a drain, so that agents reconnect at about half the accept
     /// rate. The rest of the rate is left for bursts and other agents.
     pub(super) fn drain_delay(&self) -> Duration {
-        let open = u64::try_from(self.admission.lock().open()).unwrap_or(u64::MAX);
+        let open = u64::try_from(self.admission.lock().open_connections()).unwrap_or(u64::MAX);
         let reconnects_per_second = u64::from((self.limits.accept_rate / 2).max(1));
         let time_to_readmit =
             Duration::from_millis(open.saturating_mul(1000) / reconnects_per_second);
@@ -89,14 +89,14 @@ impl<A: AgentHandler> OpampListener<A> {
         })
     }
 
-    /// Decides admission before the TLS handshake. `None` closes the connection without one.
+    /// Decides admission before the TLS handshake. Returns `None` to close the connection without a handshake.
     ///
     /// For a client that recently failed to authenticate, admission is deferred until it sends a
     /// valid token.
     fn before_handshake(self: &Arc<Self>, client: IpAddr) -> Option<AdmissionState<A>> {
-        if self.agents.is_suspect(client) {
+        if self.handler.is_suspect(client) {
             let now_ms = SystemClock.boot_ms();
-            let is_allowed = self.admission.lock().allows_suspect_handshake(now_ms);
+            let is_allowed = self.admission.lock().try_suspect_handshake(now_ms);
             return is_allowed.then_some(AdmissionState::Undecided);
         }
         match self.admit() {
@@ -105,7 +105,7 @@ impl<A: AgentHandler> OpampListener<A> {
                 if self
                     .admission
                     .lock()
-                    .allows_refusal_handshake(SystemClock.boot_ms()) =>
+                    .try_refusal_handshake(SystemClock.boot_ms()) =>
             {
                 Some(AdmissionState::Refused(refusal))
             }
@@ -131,7 +131,7 @@ impl<A: AgentHandler> Drop for AdmissionPermit<A> {
 pub(super) struct HttpConnection<A: AgentHandler> {
     pub(super) shared: Arc<OpampListener<A>>,
     /// The source address. Behind a trusted proxy, each request may have a different client.
-    client: IpAddr,
+    source_address: IpAddr,
     /// The connection number, unique within the process.
     pub(super) number: u64,
     state: Mutex<HttpState<A>>,
@@ -175,13 +175,14 @@ impl<A: AgentHandler> HttpConnection<A> {
                 Ok(permit)
             }
             Err(refusal) => {
-                rejected(RejectReason::Overload);
+                count_rejected(RejectReason::Overload);
                 Err(refusal)
             }
         }
     }
 
-    /// Refunds a permit taken before the handshake, after the first request failed to authenticate.
+    /// Gives back the permit that was taken before the handshake. Call this when a request fails to authenticate; it
+    /// has no effect after the connection's first request.
     pub(super) fn refund(&self) {
         let permit = {
             let mut state = self.state.lock();
@@ -196,17 +197,19 @@ impl<A: AgentHandler> HttpConnection<A> {
 
     /// Returns the client address of a request with these headers.
     pub(super) fn client(&self, headers: &HeaderMap) -> IpAddr {
-        self.shared.acceptor.client(self.client, headers)
+        self.shared
+            .acceptor
+            .client_address(self.source_address, headers)
     }
 
-    /// Returns the delay for the reply to a malformed message. Clients behind a proxy are throttled
+    /// Records a malformed message and returns the delay for its reply. Clients behind a proxy are throttled
     /// individually.
-    pub(super) fn malformed_delay(&self, client: IpAddr) -> Duration {
+    pub(super) fn record_malformed(&self, client: IpAddr) -> Duration {
         let now_ms = SystemClock.boot_ms();
-        Duration::from_millis(if client == self.client {
-            self.state.lock().limiter.delay_ms(now_ms)
+        Duration::from_millis(if client == self.source_address {
+            self.state.lock().limiter.record(now_ms)
         } else {
-            self.shared.client_limiters.lock().delay_ms(client, now_ms)
+            self.shared.client_limiters.lock().record(client, now_ms)
         })
     }
 
@@ -215,40 +218,40 @@ impl<A: AgentHandler> HttpConnection<A> {
     }
 }
 
-/// Serves `agents` on `listener` until `tasks` is stopped.
+/// Accepts connections on `listener` and passes their messages to `handler`, until `tasks` is stopped.
 pub fn serve<A: AgentHandler>(
     listener: TcpListener,
     acceptor: ConnectionAcceptor,
-    agents: A,
+    handler: A,
     config: &Config,
     tasks: &Tasks,
 ) {
-    let shared = Arc::new(OpampListener::new(agents, acceptor, config, tasks));
+    let shared = Arc::new(OpampListener::new(handler, acceptor, config, tasks));
     if let Some(limit_bytes) = config.node.memory_limit_bytes {
         let shared = shared.clone();
         memory::watch(limit_bytes, tasks, move |is_low| {
             shared.admission.lock().set_memory_low(is_low);
         });
     }
-    let failed = |error: &std::io::Error| {
+    let on_error = |error: &std::io::Error| {
         metrics::counter!(names::ACCEPT_ERRORS).increment(1);
         tracing::warn!(%error, "the agents' listener cannot accept");
     };
-    net::accept(listener, tasks, failed, move |stream, peer| {
+    net::accept(listener, tasks, on_error, move |stream, peer| {
         on_accept(&shared, stream, peer);
     });
 }
 
 /// Assigns a slot and a first-request timeout to a new connection, and spawns its task.
 fn on_accept<A: AgentHandler>(shared: &Arc<OpampListener<A>>, stream: TcpStream, peer: SocketAddr) {
-    let overloaded = shared.pending_slots.in_use() > PENDING_BUSY;
+    let is_busy = shared.pending_slots.in_use() > PENDING_BUSY;
     let Some(slot) = shared.pending_slots.take() else {
         // No slot can be freed. Close without a response, because no request has arrived yet.
-        rejected(RejectReason::Overload);
+        count_rejected(RejectReason::Overload);
         return;
     };
     let timeout = match shared.limits.request_timeout {
-        timeout if overloaded => timeout.min(FIRST_REQUEST_TIMEOUT_BUSY),
+        timeout if is_busy => timeout.min(FIRST_REQUEST_TIMEOUT_BUSY),
         timeout => timeout,
     };
     let new_connection = NewConnection {
@@ -286,8 +289,8 @@ async fn wait_for_first_byte<A: AgentHandler>(
         // Peek instead of awaiting readiness, because Tokio initially reports a new stream as readable. Errors surface
         // on the next read.
         _ = new_connection.stream.peek(&mut first_byte) => {
-            if shared.acceptor.is_plain() && net::begins_tls(&first_byte) {
-                refused(new_connection.peer.ip().to_canonical(), "it uses TLS, but opamp.tls is not set");
+            if shared.acceptor.is_plaintext() && net::begins_tls(&first_byte) {
+                log_refusal(new_connection.peer.ip().to_canonical(), "it uses TLS, but opamp.tls is not set");
             }
         }
         why = &mut deadline => return count_closed(why),
@@ -349,6 +352,7 @@ async fn handshake<A: AgentHandler>(
         Ok(accepted) => accepted,
         Err(why) => return report_handshake_failure(peer, &why),
     };
+    // If admission has been decided, the first request gets the full timeout, counted from the end of the handshake.
     let restarted_deadline = match &admission {
         AdmissionState::Undecided => None,
         AdmissionState::Admitted(_) | AdmissionState::Refused(_) => {
@@ -356,7 +360,7 @@ async fn handshake<A: AgentHandler>(
         }
     };
     let connection = Arc::new(HttpConnection {
-        client: accepted.client,
+        source_address: accepted.client,
         number: shared
             .next_connection_number
             .fetch_add(1, Ordering::Relaxed),
@@ -375,15 +379,15 @@ async fn handshake<A: AgentHandler>(
 
 fn report_handshake_failure(peer: SocketAddr, why: &AcceptError) {
     match why {
-        AcceptError::ProxyHeader | AcceptError::NotTls => rejected(RejectReason::Malformed),
-        AcceptError::UntrustedClient(_) => rejected(RejectReason::Auth),
-        AcceptError::Overloaded => rejected(RejectReason::Overload),
+        AcceptError::ProxyHeader | AcceptError::NotTls => count_rejected(RejectReason::Malformed),
+        AcceptError::UntrustedClient(_) => count_rejected(RejectReason::Auth),
+        AcceptError::Overloaded => count_rejected(RejectReason::Overload),
         AcceptError::Handshake(_) | AcceptError::Closed(_) => {}
     }
     let source = std::error::Error::source(why);
     if let Some(reason) = failure_log_text(why) {
         let detail = source.map(ToString::to_string).unwrap_or_default();
-        refused_with(peer.ip().to_canonical(), reason, &detail);
+        log_refusal_with(peer.ip().to_canonical(), reason, &detail);
     }
     tracing::debug!(
         client.address = %peer.ip(),
@@ -398,14 +402,14 @@ fn failure_log_text(why: &AcceptError) -> Option<&'static str> {
         AcceptError::ProxyHeader => Some("its PROXY header is broken"),
         AcceptError::NotTls => Some("it does not use TLS, but opamp.tls is set"),
         AcceptError::UntrustedClient(_) => Some("its client certificate is missing or not trusted"),
-        AcceptError::Handshake(error) if is_alert(error) => Some(
+        AcceptError::Handshake(error) if is_tls_alert(error) => Some(
             "it ended the TLS handshake: it may not trust the authority of this node's certificate",
         ),
         AcceptError::Handshake(_) | AcceptError::Overloaded | AcceptError::Closed(_) => None,
     }
 }
 
-fn is_alert(error: &std::io::Error) -> bool {
+fn is_tls_alert(error: &std::io::Error) -> bool {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
     matches!(inner, Some(rustls::Error::AlertReceived(_)))
 }
@@ -450,7 +454,7 @@ async fn serve_http<A: AgentHandler>(
         tracing::debug!(
             %error,
             connection = connection.number,
-            client.address = %connection.client,
+            client.address = %connection.source_address,
             "an agent's connection failed"
         );
     }
@@ -459,7 +463,7 @@ async fn serve_http<A: AgentHandler>(
 fn count_closed(why: CutReason) {
     match why {
         // The eviction itself was counted when the slot was reclaimed.
-        CutReason::Overloaded => rejected(RejectReason::Overload),
+        CutReason::Overloaded => count_rejected(RejectReason::Overload),
         CutReason::Silent | CutReason::Unread => count_cut(LISTENER, why),
     }
 }

@@ -18,15 +18,15 @@ const DELAY_PER_MESSAGE_MS: u64 = 250;
 /// The rate limiter for malformed messages of one connection or client.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct MalformedLimiter {
-    /// The time at which the allowance is full again. Each malformed message adds [`DELAY_PER_MESSAGE_MS`] to it.
-    caught_up_at_ms: u64,
+    /// The time at which a full [`BURST`] is allowed again. Each malformed message adds [`DELAY_PER_MESSAGE_MS`].
+    refilled_at_ms: u64,
 }
 
 impl MalformedLimiter {
-    /// Records a malformed message and returns the delay for its reply.
-    pub(super) fn delay_ms(&mut self, now_ms: u64) -> u64 {
-        self.caught_up_at_ms = self.caught_up_at_ms.max(now_ms) + DELAY_PER_MESSAGE_MS;
-        self.caught_up_at_ms
+    /// Records a malformed message and returns the delay for its reply, in milliseconds.
+    pub(super) fn record(&mut self, now_ms: u64) -> u64 {
+        self.refilled_at_ms = self.refilled_at_ms.max(now_ms) + DELAY_PER_MESSAGE_MS;
+        self.refilled_at_ms
             .saturating_sub(now_ms)
             .saturating_sub(BURST * DELAY_PER_MESSAGE_MS)
     }
@@ -40,11 +40,11 @@ pub(super) struct PerClientLimiter {
 }
 
 impl PerClientLimiter {
-    /// Records a client's malformed message and returns the delay for its reply.
-    pub(super) fn delay_ms(&mut self, client: IpAddr, now_ms: u64) -> u64 {
+    /// Records a client's malformed message and returns the delay for its reply, in milliseconds.
+    pub(super) fn record(&mut self, client: IpAddr, now_ms: u64) -> u64 {
         if self.clients.len() >= CLIENTS_MAX && !self.clients.contains_key(&client) {
             self.clients
-                .retain(|_, limiter| limiter.caught_up_at_ms > now_ms);
+                .retain(|_, limiter| limiter.refilled_at_ms > now_ms);
         }
         let limiter = if self.clients.len() < CLIENTS_MAX {
             self.clients.entry(client).or_default()
@@ -53,7 +53,7 @@ impl PerClientLimiter {
                 .get_mut(&client)
                 .unwrap_or(&mut self.shared_limiter)
         };
-        limiter.delay_ms(now_ms)
+        limiter.record(now_ms)
     }
 }
 
@@ -66,20 +66,20 @@ mod tests {
         let mut client_limiters = PerClientLimiter::default();
         let client = |number: u32| IpAddr::from(number.to_be_bytes());
         for _ in 0..=BURST {
-            client_limiters.delay_ms(client(1), 0);
+            client_limiters.record(client(1), 0);
         }
-        assert!(client_limiters.delay_ms(client(1), 0) > 0);
-        assert_eq!(client_limiters.delay_ms(client(2), 0), 0);
+        assert!(client_limiters.record(client(1), 0) > 0);
+        assert_eq!(client_limiters.record(client(2), 0), 0);
         for number in 3..20_000 {
-            client_limiters.delay_ms(client(number), 0);
+            client_limiters.record(client(number), 0);
         }
         assert_eq!(client_limiters.clients.len(), CLIENTS_MAX);
         assert!(
-            client_limiters.delay_ms(client(30_000), 0) > 0,
+            client_limiters.record(client(30_000), 0) > 0,
             "untracked clients should share one limiter"
         );
-        assert!(client_limiters.delay_ms(client(1), 0) > 0, "still tracked");
-        assert_eq!(client_limiters.delay_ms(client(30_000), 60_000), 0);
+        assert!(client_limiters.record(client(1), 0) > 0, "still tracked");
+        assert_eq!(client_limiters.record(client(30_000), 60_000), 0);
         assert_eq!(client_limiters.clients.len(), 1);
     }
 
@@ -87,13 +87,13 @@ mod tests {
     fn replies_are_limited_to_four_a_second_after_a_burst() {
         let mut limiter = MalformedLimiter::default();
         for _ in 0..BURST {
-            assert_eq!(limiter.delay_ms(1_000), 0);
+            assert_eq!(limiter.record(1_000), 0);
         }
-        assert_eq!(limiter.delay_ms(1_000), DELAY_PER_MESSAGE_MS);
+        assert_eq!(limiter.record(1_000), DELAY_PER_MESSAGE_MS);
         assert_eq!(
-            limiter.delay_ms(1_000 + DELAY_PER_MESSAGE_MS),
+            limiter.record(1_000 + DELAY_PER_MESSAGE_MS),
             DELAY_PER_MESSAGE_MS
         );
-        assert_eq!(limiter.delay_ms(60_000), 0, "the budget refills");
+        assert_eq!(limiter.record(60_000), 0, "the budget refills");
     }
 }

@@ -11,7 +11,7 @@ use crate::tasks::Tasks;
 /// The interval between measurements. At the default accept rate, 1 000 agents connect in this time.
 const SAMPLE_PERIOD: Duration = Duration::from_millis(500);
 
-/// Memory counts as low when usage exceeds this percentage of the limit. The rest is left for connected agents.
+/// Free memory counts as low when usage exceeds this percentage of the limit. The rest is left for connected agents.
 const LOW_PERCENT: u64 = 90;
 
 /// Memory counts as recovered when usage falls to this percentage. The gap to [`LOW_PERCENT`] prevents flapping.

@@ -1,5 +1,6 @@
-//! Handles one poll, which is a request from an agent that uses plain HTTP: reads and decompresses the body within its
-//! limits, and encodes the reply.
+//! Handles polls, the requests of agents that use plain HTTP.
+//!
+//! This module reads and decompresses the request body, enforces its size and time limits, and encodes the reply.
 
 use bytes::{Bytes, BytesMut};
 use http::header::CONTENT_LENGTH;
@@ -12,7 +13,7 @@ use super::coding::{self, Coding, GunzipError};
 use super::exchange::{AgentHandler, ClientInfo, RetryAfter};
 use super::listener::OpampListener;
 use super::reply;
-use crate::telemetry::frames::{RejectReason, rejected};
+use crate::telemetry::frames::{RejectReason, count_rejected};
 
 /// Larger compressed bodies are decompressed on a blocking thread. Gzip expands data by a factor of at most 1032, so
 /// smaller bodies take about 2 ms at worst.
@@ -21,22 +22,22 @@ const DECOMPRESS_INLINE_BYTES: usize = 2 * 1024;
 /// Answers one poll. Also returns whether the request was malformed.
 pub(super) async fn respond<A: AgentHandler>(
     shared: &OpampListener<A>,
-    peer: ClientInfo,
+    client: ClientInfo,
     request: Request<Incoming>,
 ) -> (Response<Full<Bytes>>, bool) {
     let accepts_gzip = coding::accepts_gzip(request.headers());
     let mut reservation = shared.budget.reservation();
     let body = match read_body(shared, &mut reservation, request).await {
         Ok(body) => body,
-        Err(refused) => return refused.into_response(),
+        Err(error) => return error.into_response(),
     };
-    let response = match shared.agents.poll(peer, body).await {
+    let response = match shared.handler.poll(client, body).await {
         Ok(response) => response,
         Err(RetryAfter(seconds)) => return (reply::unanswered(seconds), false),
     };
     if response.bytes.len() > shared.limits.message_bytes_max {
         // The handler should never exceed the limit. If it does, drop the reply.
-        rejected(RejectReason::Oversize);
+        count_rejected(RejectReason::Oversize);
         tracing::error!(
             bytes = response.bytes.len(),
             "a reply beyond the limit was not sent"
@@ -65,6 +66,7 @@ enum BodyError {
 }
 
 impl BodyError {
+    /// Counts the rejection and builds its response. The flag is always `true`: the request counts as malformed.
     fn into_response(self) -> (Response<Full<Bytes>>, bool) {
         let (reason, response) = match self {
             Self::TooLarge => (
@@ -94,7 +96,7 @@ impl BodyError {
                 reply::text_and_close(StatusCode::REQUEST_TIMEOUT, "the body took too long"),
             ),
         };
-        rejected(reason);
+        count_rejected(reason);
         (response, true)
     }
 }
@@ -131,11 +133,11 @@ async fn collect_body(
         let Ok(data) = frame.into_data() else {
             continue;
         };
-        let bytes = first_chunk.len() + joined.len() + data.len();
-        if bytes > limit {
+        let total_bytes = first_chunk.len() + joined.len() + data.len();
+        if total_bytes > limit {
             return Err(BodyError::TooLarge);
         }
-        reservation.reserve(bytes as u64).await;
+        reservation.reserve(total_bytes as u64).await;
         // Most bodies arrive in one chunk, which needs no copy.
         if first_chunk.is_empty() && joined.is_empty() {
             first_chunk = data;

@@ -33,32 +33,32 @@ pub(super) fn text_and_close(status: StatusCode, message: &'static str) -> Respo
 }
 
 /// Builds the 503 for a connection that was not admitted.
-pub(super) fn overloaded(seconds: u64) -> Response<Full<Bytes>> {
+pub(super) fn overloaded(retry_after_seconds: u64) -> Response<Full<Bytes>> {
     let mut response = text_and_close(
         StatusCode::SERVICE_UNAVAILABLE,
         "too many connections, retry later",
     );
     response
         .headers_mut()
-        .insert(RETRY_AFTER, HeaderValue::from(seconds));
+        .insert(RETRY_AFTER, HeaderValue::from(retry_after_seconds));
     response
 }
 
 /// Builds the 503 for a poll that was forwarded to the node that owns the agent's session, but not answered.
-pub(super) fn unanswered(seconds: u64) -> Response<Full<Bytes>> {
+pub(super) fn unanswered(retry_after_seconds: u64) -> Response<Full<Bytes>> {
     let mut response = text(
         StatusCode::SERVICE_UNAVAILABLE,
         "the node that serves this agent does not answer, retry later",
     );
     response
         .headers_mut()
-        .insert(RETRY_AFTER, HeaderValue::from(seconds));
+        .insert(RETRY_AFTER, HeaderValue::from(retry_after_seconds));
     response
 }
 
 /// Builds the 401 for an invalid token (C-283, C-284), or the 429 after repeated failures (C-290).
-pub(super) fn denied(denied: AuthFailure) -> Response<Full<Bytes>> {
-    let (status, text) = match denied {
+pub(super) fn denied(failure: AuthFailure) -> Response<Full<Bytes>> {
+    let (status, text) = match failure {
         AuthFailure::Unknown => (
             StatusCode::UNAUTHORIZED,
             "agents need an enrollment token: Authorization: Bearer amp_...",
@@ -69,7 +69,7 @@ pub(super) fn denied(denied: AuthFailure) -> Response<Full<Bytes>> {
         ),
     };
     let mut response = text_and_close(status, text);
-    let (name, value) = match denied {
+    let (name, value) = match failure {
         AuthFailure::Unknown => (
             WWW_AUTHENTICATE,
             HeaderValue::from_static("Bearer realm=\"ampora agents\""),
@@ -104,12 +104,12 @@ pub(super) fn upgrade_required() -> Response<Full<Bytes>> {
 }
 
 /// Builds the response to a successful poll.
-pub(super) fn protobuf(body: Bytes, compressed: bool) -> Response<Full<Bytes>> {
+pub(super) fn protobuf(body: Bytes, is_compressed: bool) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(body));
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(PROTOBUF));
     headers.insert(VARY, HeaderValue::from_static("Accept-Encoding"));
-    if compressed {
+    if is_compressed {
         headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     }
     response

@@ -15,8 +15,8 @@ use super::admission::Overloaded;
 use super::exchange::{AgentHandler, AuthFailure, ClientInfo};
 use super::listener::HttpConnection;
 use super::{handshake, poll, reply, socket};
-use crate::telemetry::frames::{RejectReason, rejected};
-use crate::telemetry::refusals::{refused, refused_with};
+use crate::telemetry::frames::{RejectReason, count_rejected};
+use crate::telemetry::refusals::{log_refusal, log_refusal_with};
 
 /// A header that only browsers send.
 const SEC_FETCH_SITE: &str = "sec-fetch-site";
@@ -35,8 +35,8 @@ pub(super) async fn respond<A: AgentHandler>(
     let headers = request.headers();
     let client = connection.client(headers);
     if is_from_browser(headers) {
-        rejected(RejectReason::Auth);
-        refused(client, "it comes from a web page");
+        count_rejected(RejectReason::Auth);
+        log_refusal(client, "it comes from a web page");
         return reply::text_and_close(
             StatusCode::FORBIDDEN,
             "requests from web pages are not allowed on the agents' port",
@@ -48,7 +48,7 @@ pub(super) async fn respond<A: AgentHandler>(
     if path != connection.shared.limits.path {
         // Log only requests that probably come from agents, because load balancers' health checks also use other paths.
         if is_protobuf(headers) || handshake::is_upgrade(headers) {
-            refused_with(
+            log_refusal_with(
                 client,
                 "its path is not opamp.path",
                 &excerpt(path, PATH_BYTES_MAX),
@@ -56,12 +56,12 @@ pub(super) async fn respond<A: AgentHandler>(
         }
         return reply::text_and_close(StatusCode::NOT_FOUND, "agents connect at opamp.path");
     }
-    let token = match connection.shared.agents.admit(client, headers) {
+    let token = match connection.shared.handler.authenticate(client, headers) {
         Ok(token) => token,
-        Err(denied) => {
+        Err(failure) => {
             connection.refund();
-            refused(client, failure_log_text(denied, headers));
-            return reply::denied(denied);
+            log_refusal(client, failure_log_text(failure, headers));
+            return reply::denied(failure);
         }
     };
     let permit = match connection.permit() {
@@ -83,7 +83,7 @@ pub(super) async fn respond<A: AgentHandler>(
                 socket::open(connection, permit, token, request);
                 response
             }
-            Err(refused) => refused.into_response(),
+            Err(error) => error.into_response(),
         };
     }
     match *request.method() {
@@ -97,8 +97,8 @@ pub(super) async fn respond<A: AgentHandler>(
 }
 
 /// Returns the log text for an authentication failure.
-fn failure_log_text(denied: AuthFailure, headers: &HeaderMap) -> &'static str {
-    match denied {
+fn failure_log_text(failure: AuthFailure, headers: &HeaderMap) -> &'static str {
+    match failure {
         AuthFailure::TooMany(_) => "too many requests without a valid enrollment token",
         AuthFailure::Unknown if headers.contains_key(AUTHORIZATION) => {
             "its enrollment token is not valid"
@@ -113,10 +113,10 @@ fn report_deferred_poll<A: AgentHandler>(
     headers: &HeaderMap,
     refusal: Overloaded,
 ) {
-    let agents = &connection.shared.agents;
+    let handler = &connection.shared.handler;
     let uid = headers.get(INSTANCE_UID).and_then(|uid| uid.to_str().ok());
     if let Some(uid) = uid {
-        agents.poll_deferred(uid, Duration::from_secs(refusal.retry_after_seconds));
+        handler.poll_deferred(uid, Duration::from_secs(refusal.retry_after_seconds));
     }
 }
 
@@ -126,21 +126,21 @@ async fn handle_poll<A: AgentHandler>(
     request: Request<Incoming>,
 ) -> Response<Full<Bytes>> {
     let client = connection.client(request.headers());
-    let peer = peer(connection, client, token);
-    let (response, malformed) = poll::respond(&connection.shared, peer, request).await;
-    if malformed {
+    let info = client_info(connection, client, token);
+    let (response, is_malformed) = poll::respond(&connection.shared, info, request).await;
+    if is_malformed {
         tracing::debug!(
             connection = connection.number,
             client.address = %client,
             "a poll is malformed"
         );
-        tokio::time::sleep(connection.malformed_delay(client)).await;
+        tokio::time::sleep(connection.record_malformed(client)).await;
     }
     response
 }
 
 /// Describes the client of a request.
-pub(super) fn peer<A: AgentHandler>(
+pub(super) fn client_info<A: AgentHandler>(
     connection: &HttpConnection<A>,
     client: IpAddr,
     token: Option<Arc<str>>,
@@ -154,8 +154,8 @@ pub(super) fn peer<A: AgentHandler>(
 
 /// Whether the request comes from a browser, which sends at least one of these headers.
 ///
-/// The port may be protected only by its network, so web pages must not be able to use it, even through DNS
-/// rebinding.
+/// If tokens are not required, the port is protected only by being on a private network. Web pages must not reach
+/// it through a browser in that network, even through DNS rebinding.
 fn is_from_browser(headers: &HeaderMap) -> bool {
     headers.contains_key(ORIGIN) || headers.contains_key(SEC_FETCH_SITE)
 }
@@ -163,6 +163,6 @@ fn is_from_browser(headers: &HeaderMap) -> bool {
 /// Whether the content type is protobuf, ignoring parameters and case (C-005).
 fn is_protobuf(headers: &HeaderMap) -> bool {
     let value = headers.get(CONTENT_TYPE).and_then(|v| v.to_str().ok());
-    let essence = value.and_then(|value| value.split(';').next());
-    essence.is_some_and(|essence| essence.trim().eq_ignore_ascii_case(reply::PROTOBUF))
+    let media_type = value.and_then(|value| value.split(';').next());
+    media_type.is_some_and(|media_type| media_type.trim().eq_ignore_ascii_case(reply::PROTOBUF))
 }

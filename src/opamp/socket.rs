@@ -30,7 +30,7 @@ use super::malformed::MalformedLimiter;
 use super::route;
 use crate::clock::SystemClock;
 use crate::net::UpgradableStream;
-use crate::telemetry::frames::{RejectReason, rejected};
+use crate::telemetry::frames::{RejectReason, count_rejected};
 use crate::telemetry::names;
 
 /// The size of the library's read buffer. It is small because [`FrameReader`] does the buffering.
@@ -61,12 +61,12 @@ pub(super) fn open<A: AgentHandler>(
             tracing::error!("an upgraded connection has an unexpected stream type");
             return None;
         };
-        let peer = route::peer(&connection, client, token);
-        tracing::debug!(connection = peer.connection, client.address = %client, "a socket opened");
+        let info = route::client_info(&connection, client, token);
+        tracing::debug!(connection = info.connection, client.address = %client, "a socket opened");
         let shared = &connection.shared;
-        let agents = shared.agents.connect(peer);
+        let handler = shared.handler.connect(info);
         let reader = FrameReader::new(parts.io.into_inner(), parts.read_buf, shared.budget.clone());
-        Some(Box::new(Socket::new(reader, agents, shared).await))
+        Some(Box::new(Socket::new(reader, handler, shared).await))
     });
     shared.tasks.clone().spawn(async move {
         let Some(mut socket) = opening.await else {
@@ -87,11 +87,11 @@ pub(super) fn open<A: AgentHandler>(
 /// One WebSocket and its handler.
 struct Socket<C, S> {
     stream: WebSocketStream<FrameReader<S>>,
-    agents: C,
+    handler: C,
     message_bytes_max: usize,
     write_timeout: Duration,
     limiter: MalformedLimiter,
-    ping: Interval,
+    ping_timer: Interval,
     /// Ping intervals since the last frame.
     quiet_intervals: u8,
     /// Ping intervals since the current, incomplete message began.
@@ -120,17 +120,17 @@ where
 {
     async fn new<A: AgentHandler>(
         reader: FrameReader<S>,
-        agents: C,
+        handler: C,
         shared: &OpampListener<A>,
     ) -> Self {
         let message_bytes_max = shared.limits.message_bytes_max;
-        let mut ping = tokio::time::interval(shared.limits.ping_interval);
-        ping.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        ping.reset();
+        let mut ping_timer = tokio::time::interval(shared.limits.ping_interval);
+        ping_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        ping_timer.reset();
         Self {
-            ping,
+            ping_timer,
             stream: wrap_in_websocket(reader, message_bytes_max).await,
-            agents,
+            handler,
             message_bytes_max,
             write_timeout: shared.limits.write_timeout,
             limiter: MalformedLimiter::default(),
@@ -142,19 +142,19 @@ where
         }
     }
 
-    /// Serves until the connection closes, or until enlarged buffers are empty and can be replaced.
+    /// Serves the socket until it closes, or until buffers that grew for a large message can be replaced.
     async fn serve(&mut self, mut draining: Pin<&mut impl Future<Output = ()>>) -> AfterServe {
         let reason = loop {
             match self.push_and_flush().await {
-                // Do not replace the buffers while they hold the beginning of an incomplete message.
+                // The buffers can be replaced right after a flush, unless they hold part of an incoming message.
                 Ok(true) if self.buffers_grown && !self.stream.get_ref().is_inside_message() => {
                     return AfterServe::ReplaceBuffers;
                 }
                 Ok(_) => {}
                 Err(reason) => break reason,
             }
-            // Incoming messages would otherwise delay the drain for seconds each.
-            if self.agents.may_wait() && unconstrained(&mut draining).now_or_never().is_some() {
+            // If the next message may take seconds to answer, check for a drain first, to avoid delaying it.
+            if self.handler.may_wait() && unconstrained(&mut draining).now_or_never().is_some() {
                 break self.close_for_drain().await;
             }
             // Incoming messages are polled first, as they are the hot path. The other branches cannot starve: pushes
@@ -162,9 +162,9 @@ where
             let result = tokio::select! {
                 biased;
                 incoming = self.stream.next() => self.handle_incoming(incoming).await,
-                () = poll_fn(|cx| self.agents.poll_push(cx)) => Ok(()),
+                () = poll_fn(|cx| self.handler.poll_push(cx)) => Ok(()),
                 // Timers must fire even if a busy client exhausts the task's cooperative budget.
-                _ = unconstrained(self.ping.tick()) => self.tick().await,
+                _ = unconstrained(self.ping_timer.tick()) => self.on_ping_interval().await,
                 () = unconstrained(&mut draining) => Err(self.close_for_drain().await),
             };
             if let Err(reason) = result {
@@ -177,7 +177,7 @@ where
 
     /// Notifies the handler immediately, then shuts the connection down gracefully.
     async fn finish(self: Box<Self>) {
-        self.agents.closed(self.close_reason).await;
+        self.handler.on_closed(self.close_reason).await;
         let mut reader = self.stream.into_inner();
         drop(tokio::time::timeout(CLOSE_WAIT, reader.shutdown()).await);
     }
@@ -185,17 +185,17 @@ where
     /// Writes a pending push, and flushes unless the next reply will follow at once. Returns whether it flushed.
     async fn push_and_flush(&mut self) -> Result<bool, CloseReason> {
         // A wakeup may be spurious.
-        if self.agents.has_push()
-            && let Some(push) = self.agents.next_push().await
+        if self.handler.has_push()
+            && let Some(push) = self.handler.next_push().await
         {
             self.push(push).await?;
         }
-        let is_reply_next = self.stream.get_ref().has_frame_ahead() && !self.agents.may_wait();
+        let is_reply_next = self.stream.get_ref().has_buffered_frame() && !self.handler.may_wait();
         let must_flush = self.needs_flush && !is_reply_next;
         if must_flush {
             with_timeout(self.write_timeout, self.stream.flush()).await?;
             self.needs_flush = false;
-            self.agents.written();
+            self.handler.on_written();
         }
         Ok(must_flush)
     }
@@ -208,14 +208,14 @@ where
         match incoming {
             Some(Ok(Message::Binary(payload))) => self.handle_message(payload).await,
             Some(Ok(Message::Text(_))) => {
-                rejected(RejectReason::Malformed);
+                count_rejected(RejectReason::Malformed);
                 self.close(CloseCode::Unsupported, "messages are binary")
                     .await;
                 Err(CloseReason::Violation)
             }
             // The library answers a ping on the next read.
             Some(Ok(Message::Ping(_) | Message::Pong(_))) => {
-                self.agents.pong();
+                self.handler.on_pong();
                 Ok(())
             }
             Some(Ok(Message::Close(_))) => {
@@ -232,10 +232,10 @@ where
     async fn handle_message(&mut self, payload: Bytes) -> Result<(), CloseReason> {
         self.unfinished_intervals = 0;
         self.buffers_grown |= payload.len() > READ_BUFFER_BYTES;
-        let response = self.agents.message(payload).await;
-        self.stream.get_mut().message_done();
+        let response = self.handler.message(payload).await;
+        self.stream.get_mut().finish_message();
         if response.malformed {
-            let delay_ms = self.limiter.delay_ms(SystemClock.boot_ms());
+            let delay_ms = self.limiter.record(SystemClock.boot_ms());
             tokio::time::sleep(Duration::from_millis(delay_ms)).await;
         }
         self.write(response.bytes).await
@@ -256,14 +256,14 @@ where
     }
 
     /// Checks the timeouts and sends a ping, once per ping interval.
-    async fn tick(&mut self) -> Result<(), CloseReason> {
+    async fn on_ping_interval(&mut self) -> Result<(), CloseReason> {
         let reader = self.stream.get_ref();
         if !reader.is_inside_message() {
             self.unfinished_intervals = 0;
         } else if self.unfinished_intervals < QUIET_INTERVALS_MAX {
             self.unfinished_intervals += 1;
         } else {
-            rejected(if reader.is_waiting_for_budget() {
+            count_rejected(if reader.is_waiting_for_budget() {
                 RejectReason::Overload
             } else {
                 RejectReason::Malformed
@@ -284,7 +284,7 @@ where
     /// read (C-028).
     async fn write(&mut self, bytes: Bytes) -> Result<(), CloseReason> {
         if bytes.len() > self.message_bytes_max {
-            rejected(RejectReason::Oversize);
+            count_rejected(RejectReason::Oversize);
             tracing::error!(
                 bytes = bytes.len(),
                 "a message beyond the limit was not sent"
@@ -301,7 +301,7 @@ where
                 total_timeout,
                 write_fragments(&mut self.stream, bytes, self.write_timeout),
             ));
-            feeding.await.map_err(|_| slow_reader())??;
+            feeding.await.map_err(|_| count_slow_reader())??;
         }
         self.needs_flush = true;
         Ok(())
@@ -363,7 +363,7 @@ where
             | Error::Http(_)
             | Error::HttpFormat(_) => return CloseReason::Lost,
         };
-        rejected(reason);
+        count_rejected(reason);
         self.close(code, text).await;
         CloseReason::Violation
     }
@@ -421,11 +421,11 @@ async fn with_timeout(
     match written {
         Ok(Ok(())) => Ok(()),
         Ok(Err(_)) => Err(CloseReason::Lost),
-        Err(_) => Err(slow_reader()),
+        Err(_) => Err(count_slow_reader()),
     }
 }
 
-fn slow_reader() -> CloseReason {
+fn count_slow_reader() -> CloseReason {
     metrics::counter!(names::SLOW_READERS).increment(1);
     CloseReason::SlowReader
 }

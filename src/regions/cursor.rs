@@ -7,9 +7,10 @@ use ampora_raft::records::Regions;
 
 /// The separator between the parts of a cursor. It occurs neither in region names nor in positions, and is URL-safe.
 pub(crate) const SEPARATOR: char = '~';
-const POSITION_BYTES_MAX: usize = 256;
+const PART_BYTES_MAX: usize = 256;
 
-/// The token or event id of each region, which only that region interprets.
+/// A map from region names to positions. A position is a `continue` token or an event id that only its region
+/// interprets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Cursor(BTreeMap<String, String>);
 
@@ -18,8 +19,8 @@ impl Cursor {
         let mut cursor = Self::default();
         let mut parts = text.split(SEPARATOR);
         while let Some(region) = parts.next() {
-            let position = parts.next().filter(|position| is_position(position))?;
-            if !is_position(region) || cursor.0.len() > Regions::MAX {
+            let position = parts.next().filter(|position| is_valid_part(position))?;
+            if !is_valid_part(region) || cursor.0.len() > Regions::MAX {
                 return None;
             }
             cursor.set(region, position);
@@ -48,9 +49,9 @@ impl fmt::Display for Cursor {
     }
 }
 
-/// Returns `true` if `text` is short and has only characters that are safe inside a cursor.
-pub(super) fn is_position(text: &str) -> bool {
-    (1..=POSITION_BYTES_MAX).contains(&text.len())
+/// Returns `true` if `text` can be a part of a cursor: it is short, not empty, and has only safe characters.
+pub(super) fn is_valid_part(text: &str) -> bool {
+    (1..=PART_BYTES_MAX).contains(&text.len())
         && text
             .bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))

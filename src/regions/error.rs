@@ -34,7 +34,7 @@ pub enum CallError {
     /// The connection or the stream failed, for example because of a wrong content length.
     #[error("its answer broke off or had a wrong length")]
     Broken,
-    /// The answer exceeds this number of bytes.
+    /// The answer exceeds the size limit, which is given in bytes.
     #[error("its answer exceeds {} KiB", .0 / 1024)]
     TooLarge(usize),
     /// The answer does not have the expected format.
@@ -52,7 +52,7 @@ pub enum CallError {
 
 impl CallError {
     /// Classifies a failure to connect to `address`.
-    pub(super) fn of_connection(address: &str, error: &io::Error) -> Self {
+    pub(super) fn from_connect(address: &str, error: &io::Error) -> Self {
         match error.get_ref().and_then(|inner| inner.downcast_ref()) {
             Some(rustls::Error::AlertReceived(rustls::AlertDescription::AccessDenied)) => {
                 Self::KeyRefused
@@ -63,7 +63,7 @@ impl CallError {
     }
 
     /// Classifies an answer whose status is not 2xx.
-    pub(super) fn of_answer(status: StatusCode, body: &[u8]) -> Self {
+    pub(super) fn from_answer(status: StatusCode, body: &[u8]) -> Self {
         #[derive(Deserialize)]
         struct Refusal {
             code: String,

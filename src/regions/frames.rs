@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::cursor::{Cursor, is_position};
+use super::cursor::{Cursor, is_valid_part};
 use super::pages::{with_field, with_region};
 use super::{CallError, wire};
 
@@ -34,7 +34,8 @@ pub(crate) struct Frame {
 }
 
 impl Frame {
-    /// Appends the frame to a merged stream, whose position is `cursor`.
+    /// Appends the frame to `text`, a stream that merges the events of several regions. If the frame has an id, it
+    /// becomes the position of `region` in `cursor`, and the whole cursor is written as the id.
     pub(crate) fn write(self, region: &str, cursor: &mut Cursor, text: &mut String) {
         match self.data {
             Some(data) => {
@@ -84,7 +85,8 @@ impl FrameParser {
                     .data
                     .as_ref()
                     .is_none_or(|data| data.object.get().starts_with('{'));
-                if !has_object || !frame.id.iter().chain(kind).all(|word| is_position(word)) {
+                // The id and the kind are copied into the merged stream, so they must not inject lines or separators.
+                if !has_object || !frame.id.iter().chain(kind).all(|word| is_valid_part(word)) {
                     return Err(CallError::invalid("an event is malformed"));
                 }
                 frames.push(frame);
@@ -121,8 +123,8 @@ mod tests {
 
     #[test]
     fn oversized_and_injected_lines_are_refused() {
-        let kind = "data: {\"at\":\"\",\"kind\":\"agent.\\nid: 1\",\"object\":{}}\n\n";
-        for stream in [kind, "id: 1~us~2\n\n", &"x".repeat(FRAME_BYTES_MAX + 1)] {
+        let injected = "data: {\"at\":\"\",\"kind\":\"agent.\\nid: 1\",\"object\":{}}\n\n";
+        for stream in [injected, "id: 1~us~2\n\n", &"x".repeat(FRAME_BYTES_MAX + 1)] {
             FrameParser::default().push(stream.as_bytes()).unwrap_err();
         }
     }

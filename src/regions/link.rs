@@ -58,11 +58,12 @@ struct LinkState {
     sender: Option<Sender>,
     /// Cancelled when the connection is discarded.
     disconnected: CancellationToken,
-    /// The position of the address to try first.
+    /// The index of the address to try first, modulo the number of addresses.
     first_address: usize,
 }
 
 impl LinkState {
+    /// Discards the connection and ends its event streams. Returns `true` if there was a connection.
     fn disconnect(&mut self) -> bool {
         std::mem::take(&mut self.disconnected).cancel();
         self.sender.take().is_some()
@@ -77,8 +78,8 @@ pub(crate) struct RegionEvents {
 }
 
 impl RegionEvents {
-    /// Returns the next chunk. The stream ends when the link disconnects, because the remote node may no longer belong
-    /// to its cluster.
+    /// Returns the next chunk. The stream ends when the link disconnects, because the node that sends it may have
+    /// been removed from the region.
     pub(crate) async fn chunk(&mut self) -> Option<Bytes> {
         let frame = self
             .disconnected
@@ -113,8 +114,8 @@ impl Link {
     }
 
     /// Replaces the roster (the region's keys and addresses) if `roster` is newer. The next call connects again,
-    /// because the current node may have been removed.
-    pub(crate) fn learn(&self, roster: &Roster) {
+    /// because the connected node may have been removed.
+    pub(crate) fn update_roster(&self, roster: &Roster) {
         let mut state = self.state.lock();
         if roster.supersedes(&state.roster) {
             state.roster.clone_from(roster);
@@ -173,12 +174,12 @@ impl Link {
         time_limit: Duration,
         call: impl Future<Output = Result<T, CallError>>,
     ) -> Result<T, CallError> {
-        let began = SystemClock.micros();
+        let began_us = SystemClock.micros();
         let result = timeout(time_limit, call)
             .await
             .unwrap_or(Err(CallError::Timeout(time_limit)));
         let outcome = result.as_ref().map_or_else(CallError::outcome, |_| "ok");
-        telemetry::regions::requested(&self.name, outcome, SystemClock.elapsed(began));
+        telemetry::regions::record_request(&self.name, outcome, SystemClock.elapsed(began_us));
         result
     }
 
@@ -193,9 +194,11 @@ impl Link {
             return Ok(response);
         }
         let body = collect_body(response.into_body(), PROBLEM_BYTES_MAX).await?;
-        Err(CallError::of_answer(status, &body))
+        Err(CallError::from_answer(status, &body))
     }
 
+    /// Returns the sender of the open connection. Without one, tries all addresses with staggered starts, and keeps the
+    /// first connection that succeeds.
     async fn sender(&self) -> Result<Sender, CallError> {
         let _connecting = self.connecting.lock().await;
         let (roster, first_address) = {
@@ -206,19 +209,19 @@ impl Link {
             (state.roster.clone(), state.first_address)
         };
         let mut attempts = FuturesUnordered::new();
-        for (rank, position) in (0..).zip(first_address..first_address + roster.addresses.len()) {
+        for (rank, index) in (0..).zip(first_address..first_address + roster.addresses.len()) {
             attempts.push(self.connect(
                 &roster,
-                position % roster.addresses.len(),
+                index % roster.addresses.len(),
                 CONNECT_STAGGER * rank,
             ));
         }
         let mut failure = CallError::Connect("no address is known".to_owned());
         while let Some(attempt) = attempts.next().await {
             match attempt {
-                Ok((position, sender)) => {
+                Ok((index, sender)) => {
                     let mut state = self.state.lock();
-                    (state.sender, state.first_address) = (Some(sender.clone()), position + 1);
+                    (state.sender, state.first_address) = (Some(sender.clone()), index + 1);
                     return Ok(sender);
                 }
                 // Prefer an error about keys, which is more informative than an unreachable node.
@@ -229,16 +232,17 @@ impl Link {
         Err(failure)
     }
 
+    /// Connects to the address at `index` after `delay`. Returns the index with the sender.
     async fn connect(
         &self,
         roster: &Roster,
-        position: usize,
+        index: usize,
         delay: Duration,
     ) -> Result<(usize, Sender), CallError> {
         sleep(delay).await;
-        let address = &roster.addresses[position];
+        let address = &roster.addresses[index];
         let stream = connect_region(address, &self.key, &roster.keys).await;
-        let stream = stream.map_err(|error| CallError::of_connection(address, &error))?;
+        let stream = stream.map_err(|error| CallError::from_connect(address, &error))?;
         // These tasks end when the last sender and the last response are dropped.
         let tasks = Tasks::new();
         let (sender, connection) = Builder::new(TaskExecutor(tasks.clone()))
@@ -252,11 +256,11 @@ impl Link {
             .await
             .map_err(|error| CallError::Connect(format!("{address}: {error}")))?;
         tasks.spawn(connection);
-        Ok((position, sender))
+        Ok((index, sender))
     }
 }
 
-/// Reads a body, and stops as soon as it is known to be too large.
+/// Reads a body, and fails as soon as it is known to exceed `bytes_max`.
 async fn collect_body(mut body: Incoming, bytes_max: usize) -> Result<Bytes, CallError> {
     let mut bytes = Vec::new();
     while body.size_hint().lower().saturating_add(bytes.len() as u64) <= bytes_max as u64 {

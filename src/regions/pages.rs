@@ -1,7 +1,8 @@
 //! Merges the paginated lists of several regions (Ampora clusters) into a single page.
 //!
-//! A region sends the position of each item with its page. For the next page, each region resumes after its last item
-//! that was merged. No state is kept between pages, and no item is skipped if a region is temporarily unreachable.
+//! A region sends the position of each item with its page. For the next page, each region resumes after the last of
+//! its items that was merged. No state is kept between pages, and no item is skipped if a region is temporarily
+//! unreachable.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::CallError;
-use super::cursor::{Cursor, is_position};
+use super::cursor::{Cursor, is_valid_part};
 
 /// The position of an item: its sort key, and the token that continues the list after it.
 #[derive(Debug, Serialize, Deserialize)]
@@ -35,7 +36,7 @@ impl<'a> RegionPage<'a> {
             && page
                 .positions
                 .iter()
-                .all(|Position(_, token)| is_position(token));
+                .all(|Position(_, token)| is_valid_part(token));
         is_valid
             .then_some(page)
             .ok_or_else(|| CallError::invalid("the items do not form a page"))
@@ -57,8 +58,8 @@ pub(crate) fn merge(
             .iter()
             .enumerate()
             .filter_map(|(index, (region, page))| {
-                let Position(order, token) = page.positions.get(merged_counts[index])?;
-                Some((order, region, token, index))
+                let Position(sort_key, token) = page.positions.get(merged_counts[index])?;
+                Some((sort_key, region, token, index))
             });
         let Some((_, region, token, index)) = next_items.min() else {
             break;
@@ -70,9 +71,9 @@ pub(crate) fn merge(
         cursor.set(region, token);
         merged_counts[index] += 1;
     }
-    let mut remaining = pages.iter().zip(merged_counts);
+    let mut progress = pages.iter().zip(merged_counts);
     let has_more =
-        remaining.any(|((_, page), count)| count < page.items.len() || page.r#continue.is_some());
+        progress.any(|((_, page), count)| count < page.items.len() || page.r#continue.is_some());
     (format!("[{}]", items.join(",")), has_more)
 }
 

@@ -15,8 +15,8 @@ type Counts = BTreeMap<String, u64>;
 
 fn add_counts(sum: &mut Counts, numbers: impl IntoIterator<Item = (String, u64)>) {
     for (key, number) in numbers {
-        let sum = sum.entry(key).or_default();
-        *sum = sum.saturating_add(number);
+        let total = sum.entry(key).or_default();
+        *total = total.saturating_add(number);
     }
 }
 
@@ -24,11 +24,13 @@ fn add_counts(sum: &mut Counts, numbers: impl IntoIterator<Item = (String, u64)>
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct CountTotals {
     total: u64,
+    /// For each key by which agents are counted, the number of agents per value.
     by: BTreeMap<String, Counts>,
 }
 
 impl CountTotals {
-    /// Adds up counts. A value that a region has counted among its `others` stays there.
+    /// Adds up counts. Agents that a region counted under `others` stay there, even if another region lists their
+    /// value.
     pub(crate) fn sum(parts: impl Iterator<Item = Self>) -> Self {
         let mut sum = Self::default();
         for part in parts {
@@ -56,6 +58,7 @@ pub(crate) struct SummaryTotals {
     config: Counts,
     rollouts: Counts,
     cluster: Map<String, Value>,
+    /// The problems that need an operator's attention.
     attention: Vec<Map<String, Value>>,
     trend: Vec<Value>,
 }
@@ -116,8 +119,8 @@ mod tests {
             }
         };
         let sum = CountTotals::sum([part(1..41), part(30..53)].into_iter());
-        // Value 30 is in both parts, so it counts 60. Of 52 values, the rarest two (1 and 2) are added to the 200
-        // others.
+        // Each value has itself as its count. Value 30 is in both parts, so its count is 60. Of 52 values, the rarest
+        // two (1 and 2) are added to the 200 others.
         let sites = &sum.by["site"];
         assert_eq!(
             (sum.total, sites.len(), sites["30"], sites[OTHERS]),

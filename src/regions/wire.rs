@@ -1,8 +1,8 @@
 //! The paths, headers and messages that are used only between regions (Ampora clusters).
 //!
 //! Unknown fields are ignored, so that regions can run different versions. The exceptions are queries and rollout
-//! plans, because ignoring a field would change their meaning. Therefore a client must not send a new parameter by
-//! default until one minor version after the parameter was added.
+//! plans, because ignoring a field would change their meaning. An older region thus refuses a new parameter,
+//! so a client must not send it by default until one minor version after it was added.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use super::CallError;
 pub(crate) const ACCEPT_PATH: &str = "/region/v1/accept";
 /// `POST` exchanges rosters, and `DELETE` gives up the invitation.
 pub(crate) const CONTACT_PATH: &str = "/region/v1/contact";
-/// `POST` starts a rollout, or stores the version for it.
+/// `POST` starts a rollout, or stores the version that a rollout needs.
 pub(crate) const ROLLOUT_PATH: &str = "/region/v1/rollouts";
 
 /// The header with the name of the calling cluster. That cluster's invitation must list the connection's key.
@@ -51,8 +51,8 @@ impl From<Roster> for WireRoster {
 }
 
 impl WireRoster {
-    /// Returns `None` if the roster is malformed or exceeds a limit.
-    pub(crate) fn read(&self) -> Option<Roster> {
+    /// Converts this to a [`Roster`]. Returns `None` if it is malformed or exceeds a limit.
+    pub(crate) fn to_roster(&self) -> Option<Roster> {
         let roster = Roster {
             lineage: u128::from_str_radix(&self.cluster_id, 16).ok()?,
             index: self.index,
@@ -85,16 +85,17 @@ pub(crate) struct Contact {
     pub(crate) invited: Arc<str>,
     pub(crate) grant: Grant,
     pub(crate) roster: WireRoster,
+    /// The version of Ampora that the responding node runs.
     pub(crate) version: String,
     pub(crate) summary: RegionSummary,
 }
 
 impl Contact {
-    /// Returns the roster, which must belong to the cluster with this lineage.
+    /// Returns the roster. Fails if it is malformed, has no addresses, or belongs to a cluster with another lineage.
     pub(crate) fn roster_of(&self, lineage: u128) -> Result<Roster, CallError> {
         let roster = self
             .roster
-            .read()
+            .to_roster()
             .filter(|roster| roster.lineage == lineage && !roster.addresses.is_empty());
         roster.ok_or_else(|| CallError::invalid("it lacks the keys and addresses of this region"))
     }

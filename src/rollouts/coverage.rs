@@ -8,14 +8,14 @@ use ampora_raft::fleet::placement;
 use ampora_raft::ids::{ConfigHash, InstanceUid};
 use ampora_raft::records::{AgentRecord, Stage};
 
-/// A member that accepts configuration, and that no stage covers yet.
+/// A group member that accepts remote configuration and is not yet covered by any stage.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct UncoveredAgent {
     pub(crate) uid: InstanceUid,
     pub(crate) is_connected: bool,
     placement: u64,
-    /// Whether the selector of each stage matches it.
-    matches: [bool; STAGES_MAX],
+    /// For each stage, whether its selector matches the agent.
+    matches_stage: [bool; STAGES_MAX],
 }
 
 /// The number of group members covered by the stages opened so far, and the members that remain for later stages.
@@ -46,7 +46,7 @@ impl Coverage {
             uid: record.uid,
             is_connected,
             placement: placement(record.uid, hash),
-            matches: std::array::from_fn(|index| {
+            matches_stage: std::array::from_fn(|index| {
                 let selector = stages.get(index).and_then(Stage::selector);
                 selector.is_some_and(|selector| selector.matches(record))
             }),
@@ -59,7 +59,7 @@ impl Coverage {
         let added: Vec<_> = self
             .uncovered
             .extract_if(.., |agent| {
-                agent.placement < threshold || agent.matches.get(index) == Some(&true)
+                agent.placement < threshold || agent.matches_stage.get(index) == Some(&true)
             })
             .collect();
         self.covered += added.len();
@@ -71,18 +71,19 @@ impl Coverage {
         self.covered == 0 && self.uncovered.is_empty()
     }
 
+    /// Returns the lowest threshold with which `percent` of all members are covered, or 0 if they already are.
     fn threshold(&mut self, percent: u32) -> u64 {
         if percent >= 100 {
             return u64::MAX;
         }
         let target_count = ((self.covered + self.uncovered.len()) * percent as usize).div_ceil(100);
-        let Some(last) = target_count.checked_sub(self.covered + 1) else {
+        let Some(last_index) = target_count.checked_sub(self.covered + 1) else {
             return 0;
         };
-        let (_, last, _) = self
+        let (_, last_added, _) = self
             .uncovered
-            .select_nth_unstable_by_key(last, |agent| agent.placement);
-        last.placement.saturating_add(1)
+            .select_nth_unstable_by_key(last_index, |agent| agent.placement);
+        last_added.placement.saturating_add(1)
     }
 }
 
@@ -96,12 +97,13 @@ pub(crate) fn tighten(
     threshold: u64,
     added: &mut [UncoveredAgent],
 ) -> (u64, Vec<InstanceUid>) {
-    let share = u64::MAX.div_ceil(100).saturating_mul(percent.into());
+    let nominal_threshold = u64::MAX.div_ceil(100).saturating_mul(percent.into());
     added.sort_unstable_by_key(|agent| std::cmp::Reverse(agent.placement));
-    let needed = added
+    // A stage can list only `STAGE_NAMED_MAX` agents, so the threshold must cover the rest.
+    let threshold_min = added
         .get(STAGE_NAMED_MAX)
         .map_or(0, |agent| agent.placement.saturating_add(1));
-    let threshold = threshold.min(share.max(needed));
+    let threshold = threshold.min(nominal_threshold.max(threshold_min));
     let listed_agents = added
         .iter()
         .take_while(|agent| agent.placement >= threshold);
@@ -114,17 +116,17 @@ mod tests {
 
     #[test]
     fn a_stage_of_a_small_group_covers_only_its_share_of_later_agents() {
-        let unit = u64::MAX.div_ceil(100);
+        let percent = u64::MAX.div_ceil(100);
         let tightened = |first: u64| {
             let agents = (first..90).map(|at| UncoveredAgent {
                 uid: InstanceUid::from_u128(at.into()),
                 is_connected: true,
-                placement: at * unit,
-                matches: [false; STAGES_MAX],
+                placement: at * percent,
+                matches_stage: [false; STAGES_MAX],
             });
             let (threshold, listed_agents) =
-                tighten(10, 89 * unit + 1, &mut agents.collect::<Vec<_>>());
-            (threshold / unit, listed_agents.len())
+                tighten(10, 89 * percent + 1, &mut agents.collect::<Vec<_>>());
+            (threshold / percent, listed_agents.len())
         };
         // A single agent at 89 % is listed by uid, so the threshold drops to the requested 10 %.
         assert_eq!(tightened(89), (10, 1));

@@ -31,11 +31,12 @@ pub(crate) fn state(fleet: &Fleet, record: &RolloutRecord) -> &'static str {
 }
 
 fn running_state(fleet: &Fleet, record: &RolloutRecord) -> &'static str {
-    let stage = record.stages.last().map(|stage| stage.state);
-    match (stage, record.held_until_ms) {
+    let stage_state = record.stages.last().map(|stage| stage.state);
+    match (stage_state, record.held_until_ms) {
         (None, Some(_)) => "scheduled",
         (Some(StageState::Waiting), _) | (Some(_), Some(_)) => "waiting",
         (Some(StageState::Soaking { .. }), None) => "soaking",
+        // The version has settled, but late failures are still counted.
         _ if watched_until_ms(fleet, record).is_some() && have_all_answered(record.counts) => {
             "soaking"
         }
@@ -64,19 +65,20 @@ pub(crate) fn watched_until_ms(fleet: &Fleet, record: &RolloutRecord) -> Option<
     Some(settled_ms.saturating_add(fleet.rollout_rules().confirm_timeout_ms))
 }
 
-/// The pause after a complete batch, and the shortest soak time. It detects agents that fail right after they have
-/// applied the version.
+/// The pause after a complete batch, and the shortest soak time. It leaves time to notice agents that fail right
+/// after they have applied the version.
 pub(crate) const PAUSE_MS: u64 = 2_000;
 
 /// Returns the fleet time at which the soak time (observation period) of the current stage ends.
 pub(crate) fn soaks_until_ms(record: &RolloutRecord) -> Option<u64> {
-    let (opened, stage) = record
+    let (opened_stage, planned_stage) = record
         .stages
         .iter()
         .zip(&record.staged_plan()?.stages)
         .next_back()?;
-    let StageState::Soaking { since_at_ms } = opened.state else {
+    let StageState::Soaking { since_at_ms } = opened_stage.state else {
         return None;
     };
-    Some(since_at_ms.saturating_add(PAUSE_MS.max(u64::from(stage.soak_seconds) * 1_000)))
+    let soak_ms = u64::from(planned_stage.soak_seconds) * 1_000;
+    Some(since_at_ms.saturating_add(PAUSE_MS.max(soak_ms)))
 }

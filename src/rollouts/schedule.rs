@@ -1,5 +1,5 @@
-//! Evaluates the start time of a rollout plan and its change window, the weekly hours in which it may offer
-//! configurations.
+//! Decides when a rollout may offer configurations: after the start time of its plan, and only during the weekly hours
+//! of its change window.
 //!
 //! The time zone database is compiled into the binary, so the result does not depend on the host.
 
@@ -28,7 +28,7 @@ impl Schedule {
         let (from_ms, until_ms) = match plan
             .window
             .as_ref()
-            .map(|window| next_period(window, earliest_ms))
+            .map(|window| next_occurrence(window, earliest_ms))
         {
             None => (earliest_ms, None),
             Some(Some((from_ms, to_ms))) => (from_ms.max(earliest_ms), Some(to_ms)),
@@ -50,7 +50,7 @@ impl Schedule {
     }
 
     /// Returns the time at which the schedule next opens or closes.
-    pub(crate) fn changes_ms(self) -> Option<u64> {
+    pub(crate) fn next_change_ms(self) -> Option<u64> {
         match self {
             Self::Open { until_ms } => until_ms,
             Self::Closed { until_ms } => Some(until_ms),
@@ -64,13 +64,13 @@ pub(crate) fn is_time_zone(name: &str) -> bool {
 }
 
 /// Returns the start and end of the window's current or next occurrence, that is, the first that ends after `wall_ms`.
-fn next_period(window: &ChangeWindow, wall_ms: u64) -> Option<(u64, u64)> {
+fn next_occurrence(window: &ChangeWindow, wall_ms: u64) -> Option<(u64, u64)> {
     let zone = TimeZone::get(&window.time_zone).ok()?;
     let now = Timestamp::from_millisecond(wall_ms.try_into().ok()?).ok()?;
     let yesterday = zone.to_datetime(now).date().yesterday().ok()?;
     // A local time that daylight saving time skips is shifted forward. For a time that occurs twice, the first
     // occurrence is used.
-    let instant = |day: Date, minute: u16| {
+    let wall_ms_at = |day: Date, minute: u16| {
         let local = day
             .at(0, 0, 0, 0)
             .checked_add(i64::from(minute).minutes())
@@ -82,14 +82,14 @@ fn next_period(window: &ChangeWindow, wall_ms: u64) -> Option<(u64, u64)> {
         .take(SEARCHED_DAYS)
         .find_map(|day| {
             let weekday = usize::try_from(day.weekday().to_monday_zero_offset()).ok()?;
-            let last_day = if window.to_minute < window.from_minute {
+            let end_day = if window.to_minute < window.from_minute {
                 day.tomorrow().ok()?
             } else {
                 day
             };
             let (from_ms, to_ms) = (
-                instant(day, window.from_minute)?,
-                instant(last_day, window.to_minute)?,
+                wall_ms_at(day, window.from_minute)?,
+                wall_ms_at(end_day, window.to_minute)?,
             );
             (*window.days.get(weekday)? && to_ms > from_ms.max(wall_ms)).then_some((from_ms, to_ms))
         })
@@ -123,7 +123,9 @@ mod tests {
         std::array::from_fn(|index| {
             let schedule = Schedule::of(plan, now_ms);
             assert_eq!(schedule.held_until_ms().is_some(), index % 2 == 0);
-            now_ms = schedule.changes_ms().expect("the schedule should change");
+            now_ms = schedule
+                .next_change_ms()
+                .expect("the schedule should change");
             assert_eq!(Schedule::of(plan, now_ms - 1), schedule);
             rfc3339(now_ms)[5..16].to_owned()
         })

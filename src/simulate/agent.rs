@@ -30,7 +30,7 @@ pub(super) struct Reaction {
     /// A configuration was offered.
     pub(super) offered: bool,
     /// The offered configuration contains [`BAD_MARKER`].
-    pub(super) bad: bool,
+    pub(super) is_bad_offer: bool,
     /// A restart was carried out.
     pub(super) restarted: bool,
     /// The server requested the full state.
@@ -50,8 +50,10 @@ pub(super) struct SimulatedAgent {
     capabilities: u64,
     effective_body: Bytes,
     config_hash: Bytes,
+    /// Whether the agent failed to apply the configuration with `config_hash`.
     failed: bool,
     healthy: bool,
+    /// The number of periodic messages so far.
     round: u64,
     started_ns: u64,
 }
@@ -81,7 +83,7 @@ impl SimulatedAgent {
     }
 
     /// Builds the first message of a connection.
-    pub(super) fn hello(&mut self, plan: &SimulationPlan) -> Vec<u8> {
+    pub(super) fn first_message(&mut self, plan: &SimulationPlan) -> Vec<u8> {
         if plan.resume && self.sequence > 0 {
             self.heartbeat()
         } else {
@@ -91,24 +93,24 @@ impl SimulatedAgent {
 
     /// Builds a full state report.
     pub(super) fn full_state(&mut self, plan: &SimulationPlan) -> Vec<u8> {
-        let text = |key: &str, value: &str| wire::KeyValue {
+        let key_value = |key: &str, value: &str| wire::KeyValue {
             key: key.to_owned(),
             value: Some(wire::AnyValue {
                 value: Some(wire::any_value::Value::StringValue(value.to_owned())),
             }),
         };
         let host = format!("host-{:06}", self.number);
-        let mut attributes = vec![text("host.name", &host), text("os.type", "linux")];
+        let mut attributes = vec![key_value("host.name", &host), key_value("os.type", "linux")];
         let number = format!("{:02}", self.number + 1);
         for (key, value) in &plan.labels {
             attributes.retain(|attribute| attribute.key != *key);
-            attributes.push(text(key, &value.replace("{#}", &number)));
+            attributes.push(key_value(key, &value.replace("{#}", &number)));
         }
         let description = wire::AgentDescription {
             identifying_attributes: vec![
-                text("service.name", "simulated"),
-                text("service.version", env!("CARGO_PKG_VERSION")),
-                text("service.instance.id", &self.uid.to_string()),
+                key_value("service.name", "simulated"),
+                key_value("service.version", env!("CARGO_PKG_VERSION")),
+                key_value("service.instance.id", &self.uid.to_string()),
             ],
             non_identifying_attributes: attributes,
         };
@@ -132,7 +134,7 @@ impl SimulatedAgent {
     }
 
     /// Builds the next periodic message of the profile.
-    pub(super) fn step(&mut self, profile: Profile) -> Vec<u8> {
+    pub(super) fn periodic_message(&mut self, profile: Profile) -> Vec<u8> {
         self.round += 1;
         let mut message = self.next_message();
         match profile {
@@ -177,7 +179,7 @@ impl SimulatedAgent {
         }
         if let Some(offer) = message.remote_config {
             reaction.offered = true;
-            (reaction.bad, reaction.responses) = self.apply(plan.profile, offer);
+            (reaction.is_bad_offer, reaction.responses) = self.apply(plan.profile, offer);
         }
         if message.command.is_some() {
             reaction.restarted = true;
@@ -225,6 +227,7 @@ impl SimulatedAgent {
         applied.effective_config = Some(self.effective_config());
         let mut responses = vec![encode_frame(&applying), encode_frame(&applied)];
         let breaks = bad && profile == Profile::Breaking;
+        // Health is reported only when it changes.
         if self.healthy == breaks {
             self.healthy = !breaks;
             let mut report = self.next_message();
@@ -386,8 +389,12 @@ mod tests {
             ..plan()
         };
         let mut agent = SimulatedAgent::new(&plan, 0, 1);
-        assert!(decode(&agent.hello(&plan)).agent_description.is_some());
-        let resumed = decode(&agent.hello(&plan));
+        assert!(
+            decode(&agent.first_message(&plan))
+                .agent_description
+                .is_some()
+        );
+        let resumed = decode(&agent.first_message(&plan));
         assert_eq!((resumed.sequence_num, resumed.agent_description), (1, None));
         let full_state_request = wire::ServerToAgent {
             flags: 1,
@@ -428,7 +435,7 @@ mod tests {
             let plan = SimulationPlan { profile, ..plan() };
             let mut agent = SimulatedAgent::new(&plan, 0, 1);
             let reaction = agent.receive(&plan, offer(b"a: simulate-bad"));
-            assert!(reaction.bad && reaction.offered);
+            assert!(reaction.is_bad_offer && reaction.offered);
             let sent: Vec<_> = reaction
                 .responses
                 .iter()
@@ -445,7 +452,7 @@ mod tests {
                 .next_back();
             assert_eq!(last.map(|health| health.healthy), healthy, "{profile:?}");
             let good = agent.receive(&plan, offer(b"a: 1"));
-            assert!(!good.bad);
+            assert!(!good.is_bad_offer);
             let last_report = decode(good.responses.last().expect("the agent should answer"));
             assert_eq!(
                 last_report.health.map(|health| health.healthy),

@@ -82,13 +82,13 @@ impl SimulatedFleet {
     /// Runs for `duration`, or until all sockets are open if it is `None`. Calls `progress`
     /// periodically.
     pub async fn run(&mut self, duration: Option<Duration>, progress: &ProgressCallback) {
-        let sockets = u64::try_from(self.plan.sockets()).unwrap_or(u64::MAX);
+        let socket_count = u64::try_from(self.plan.socket_count()).unwrap_or(u64::MAX);
         let mut tick = tokio::time::interval(PROGRESS_PERIOD);
         loop {
             tick.tick().await;
             let elapsed = SystemClock.elapsed(self.began_us);
             let connected = self.stats.connected.load(Ordering::Relaxed);
-            if connected >= sockets && self.connected_after_ms.is_none() {
+            if connected >= socket_count && self.connected_after_ms.is_none() {
                 self.connected_after_ms = u64::try_from(elapsed.as_millis()).ok();
             }
             progress(&self.summary());
@@ -130,8 +130,9 @@ async fn open_sockets(
     let mut tick = tokio::time::interval(OPENING_PERIOD);
     let per_second = u64::from(plan.connects_per_second);
     let tick_ms = u64::try_from(OPENING_PERIOD.as_millis()).unwrap_or(1);
+    // Each tick earns credit, in thousandths of a socket, so that rates below one socket per tick work too.
     let mut credit_thousandths = 0;
-    for number in 0..plan.sockets() {
+    for number in 0..plan.socket_count() {
         while credit_thousandths < 1000 {
             tokio::select! {
                 _ = tick.tick() => credit_thousandths += tick_ms * per_second,

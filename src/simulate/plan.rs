@@ -34,8 +34,8 @@ pub const BAD_MARKER: &str = "simulate-bad";
 /// The parameters of a run.
 #[derive(Clone, Debug)]
 pub struct SimulationPlan {
-    /// The `ws://` or `wss://` URLs of a cluster's nodes. Sockets are spread over them, and try the
-    /// next one after a failure.
+    /// The `ws://` or `wss://` URLs of a cluster's nodes. Sockets are spread over them. After a failed attempt, a
+    /// socket tries the next URL.
     pub urls: Vec<Url>,
     /// The total number of agents.
     pub agents: usize,
@@ -54,7 +54,7 @@ pub struct SimulationPlan {
     /// Whether agents resume after a reconnect, as opamp-go does since 0.23, instead of resending
     /// their full state.
     pub resume: bool,
-    /// Further attributes of each agent.
+    /// Further attributes of each agent. `{#}` in a value is replaced with the agent's number, counted from 1.
     pub labels: Vec<(String, String)>,
     /// The seed for uids. The same seed produces the same fleet.
     pub seed: u64,
@@ -103,7 +103,7 @@ impl SimulationPlan {
     }
 
     /// Returns the number of sockets.
-    pub fn sockets(&self) -> usize {
+    pub fn socket_count(&self) -> usize {
         self.agents.div_ceil(self.per_socket.max(1))
     }
 
@@ -116,11 +116,11 @@ impl SimulationPlan {
     /// Returns the source address for a socket if the server is on this machine.
     ///
     /// A single address has too few ports for a large fleet.
-    pub fn source(&self, socket: usize) -> Option<Ipv4Addr> {
+    pub fn source_address(&self, socket: usize) -> Option<Ipv4Addr> {
         let host: Ipv4Addr = self.urls.first()?.host_str()?.parse().ok()?;
-        let number = u32::try_from(socket / SOCKETS_PER_SOURCE).ok()?;
+        let offset = u32::try_from(socket / SOCKETS_PER_SOURCE).ok()?;
         host.is_loopback()
-            .then(|| Ipv4Addr::from(u32::from(Ipv4Addr::new(127, 0, 1, 1)) + number))
+            .then(|| Ipv4Addr::from(u32::from(Ipv4Addr::new(127, 0, 1, 1)) + offset))
     }
 }
 
@@ -147,7 +147,7 @@ mod tests {
     #[test]
     fn agents_are_spread_over_sockets_without_a_gap() {
         let plan = plan();
-        assert_eq!(plan.sockets(), 3);
+        assert_eq!(plan.socket_count(), 3);
         let agent_numbers: Vec<_> = (0..3).flat_map(|socket| plan.agents_of(socket)).collect();
         assert_eq!(agent_numbers, (0..250).collect::<Vec<_>>());
     }
@@ -155,13 +155,16 @@ mod tests {
     #[test]
     fn source_address_changes_before_its_ports_run_out() {
         let plan = plan();
-        assert_eq!(plan.source(0), Some(Ipv4Addr::new(127, 0, 1, 1)));
-        assert_eq!(plan.source(8_000), Some(Ipv4Addr::new(127, 0, 1, 2)));
+        assert_eq!(plan.source_address(0), Some(Ipv4Addr::new(127, 0, 1, 1)));
+        assert_eq!(
+            plan.source_address(8_000),
+            Some(Ipv4Addr::new(127, 0, 1, 2))
+        );
         let remote = SimulationPlan {
             urls: vec![Url::parse("ws://203.0.113.1:4320/v1/opamp").expect("the URL should parse")],
             ..plan
         };
-        assert_eq!(remote.source(0), None);
+        assert_eq!(remote.source_address(0), None);
     }
 
     #[test]

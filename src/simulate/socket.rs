@@ -28,13 +28,13 @@ use uuid::Uuid;
 
 use super::agent::SimulatedAgent;
 use super::plan::{Profile, SimulationPlan};
-use super::stats::{RunStats, count};
+use super::stats::{RunStats, increment};
 use crate::clock::SystemClock;
 use crate::entropy;
 use crate::net::trust::{self, ServerTrust};
 
 /// The size of the WebSocket read and write buffers.
-const READ_BUFFER_BYTES: usize = 4096;
+const BUFFER_BYTES: usize = 4096;
 
 /// The initial reconnect delay. It doubles up to [`RETRY_MAX`].
 const RETRY_FIRST: Duration = Duration::from_millis(500);
@@ -86,40 +86,40 @@ pub(super) async fn keep_connected(
     plan: Arc<SimulationPlan>,
     stats: Arc<RunStats>,
     endpoints: Arc<[ServerEndpoint]>,
-    number: usize,
+    socket_number: usize,
     stop: CancellationToken,
 ) {
     let wall_ms = SystemClock.wall_ms();
     let agents = plan
-        .agents_of(number)
+        .agents_of(socket_number)
         .map(|number| SimulatedAgent::new(&plan, number, wall_ms));
     let mut socket_agents = SocketAgents::new(agents);
     let mut backoff = RETRY_FIRST;
-    let mut endpoint_index = number;
+    let mut endpoint_index = socket_number;
     loop {
         let Some(endpoint) = endpoints.get(endpoint_index % endpoints.len().max(1)) else {
             return;
         };
-        let wait = match connect(&plan, endpoint, number).await {
+        let wait = match connect(&plan, endpoint, socket_number).await {
             Ok(stream) => {
                 backoff = RETRY_FIRST;
-                count(&stats.connects);
+                increment(&stats.connects);
                 stats.connected.fetch_add(1, Ordering::Relaxed);
                 let stopped = socket_agents.run(stream, &plan, &stats, &stop).await;
                 stats.connected.fetch_sub(1, Ordering::Relaxed);
                 if stopped {
                     return;
                 }
-                count(&stats.lost);
+                increment(&stats.connections_lost);
                 Duration::ZERO
             }
             Err(ConnectFailure::Refused(wait)) => {
-                count(&stats.refused_connects);
+                increment(&stats.refused_connects);
                 endpoint_index += 1;
                 wait
             }
             Err(ConnectFailure::Failed) => {
-                count(&stats.failed_connects);
+                increment(&stats.failed_connects);
                 endpoint_index += 1;
                 backoff = (backoff * 2).min(RETRY_MAX);
                 jittered(backoff)
@@ -132,6 +132,7 @@ pub(super) async fn keep_connected(
     }
 }
 
+/// Returns a random duration between 0.5 and 1.5 times `backoff`.
 fn jittered(backoff: Duration) -> Duration {
     let ms = u64::try_from(backoff.as_millis()).unwrap_or(u64::MAX);
     Duration::from_millis(ms / 2 + entropy::number() % (ms + 1))
@@ -140,7 +141,7 @@ fn jittered(backoff: Duration) -> Duration {
 async fn connect(
     plan: &SimulationPlan,
     endpoint: &ServerEndpoint,
-    number: usize,
+    socket_number: usize,
 ) -> Result<ClientSocket, ConnectFailure> {
     let open = async {
         let socket = if endpoint.address.is_ipv4() {
@@ -148,7 +149,7 @@ async fn connect(
         } else {
             TcpSocket::new_v6()?
         };
-        if let Some(source) = plan.source(number) {
+        if let Some(source) = plan.source_address(socket_number) {
             socket.bind(SocketAddr::from((source, 0)))?;
         }
         let stream = socket.connect(endpoint.address).await?;
@@ -165,8 +166,8 @@ async fn connect(
         .into_client_request()
         .map_err(|_| ConnectFailure::Failed)?;
     let config = WebSocketConfig::default()
-        .read_buffer_size(READ_BUFFER_BYTES)
-        .write_buffer_size(READ_BUFFER_BYTES);
+        .read_buffer_size(BUFFER_BYTES)
+        .write_buffer_size(BUFFER_BYTES);
     match tokio_tungstenite::client_async_with_config(request, stream, Some(config)).await {
         Ok((stream, _)) => Ok(stream),
         Err(Error::Http(response)) => {
@@ -204,31 +205,31 @@ impl SocketAgents {
         stop: &CancellationToken,
     ) -> bool {
         self.send_times_us.clear();
-        let hello: Vec<_> = self
+        let first_messages: Vec<_> = self
             .agents
             .values_mut()
-            .map(|agent| agent.hello(plan))
+            .map(|agent| agent.first_message(plan))
             .collect();
-        if self.send(&mut stream, hello, stats).await.is_err() {
+        if self.send(&mut stream, first_messages, stats).await.is_err() {
             return false;
         }
         if plan.profile == Profile::FlatOut {
-            let more = self.heartbeats(plan.in_flight.saturating_sub(1));
-            if self.send(&mut stream, more, stats).await.is_err() {
+            let heartbeats = self.heartbeats(plan.in_flight.saturating_sub(1));
+            if self.send(&mut stream, heartbeats, stats).await.is_err() {
                 return false;
             }
         }
-        let mut step = tokio::time::interval(period(plan));
-        step.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        step.reset_after(jittered(period(plan)).min(period(plan)));
+        let mut tick = tokio::time::interval(period(plan));
+        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        tick.reset_after(jittered(period(plan)).min(period(plan)));
         loop {
             let outgoing = tokio::select! {
                 incoming = stream.next() => match self.receive_all(&mut stream, incoming, plan, stats) {
                     Some(outgoing) => outgoing,
                     None => return false,
                 },
-                _ = step.tick(), if plan.profile != Profile::FlatOut => {
-                    self.agents.values_mut().map(|agent| agent.step(plan.profile)).collect()
+                _ = tick.tick(), if plan.profile != Profile::FlatOut => {
+                    self.agents.values_mut().map(|agent| agent.periodic_message(plan.profile)).collect()
                 }
                 () = stop.cancelled() => {
                     // The server may already have closed the connection.
@@ -253,7 +254,7 @@ impl SocketAgents {
     ) -> Option<Vec<Vec<u8>>> {
         let mut outgoing = Vec::new();
         let mut incoming = first;
-        for count in 1..=READ_BATCH_MAX {
+        for messages_read in 1..=READ_BATCH_MAX {
             match incoming? {
                 Ok(Message::Binary(payload)) => {
                     outgoing.extend(self.receive(plan, stats, &payload))
@@ -261,7 +262,7 @@ impl SocketAgents {
                 Ok(_) => {}
                 Err(_) => return None,
             }
-            if count == READ_BATCH_MAX {
+            if messages_read == READ_BATCH_MAX {
                 break;
             }
             match stream.next().now_or_never() {
@@ -272,6 +273,7 @@ impl SocketAgents {
         Some(outgoing)
     }
 
+    /// Builds `count` heartbeats of the socket's first agent.
     fn heartbeats(&mut self, count: usize) -> Vec<Vec<u8>> {
         let first = self.agents.values_mut().next();
         first.map_or_else(Vec::new, |agent| {
@@ -289,7 +291,7 @@ impl SocketAgents {
             return Ok(());
         }
         for frame in frames {
-            count(&stats.sent);
+            increment(&stats.sent);
             if self.send_times_us.len() < SEND_TIMES_MAX {
                 self.send_times_us.push_back(SystemClock.micros());
             }
@@ -302,12 +304,12 @@ impl SocketAgents {
     fn receive(&mut self, plan: &SimulationPlan, stats: &RunStats, payload: &[u8]) -> Vec<Vec<u8>> {
         let body = payload.get(1..).unwrap_or_default();
         let Ok(message) = wire::ServerToAgent::decode(body) else {
-            count(&stats.undecodable);
+            increment(&stats.undecodable);
             return Vec::new();
         };
         let is_unsolicited = message.remote_config.is_some() && self.send_times_us.is_empty();
         if !is_unsolicited && let Some(sent_us) = self.send_times_us.pop_front() {
-            stats.replied(SystemClock.micros().saturating_sub(sent_us));
+            stats.record_reply(SystemClock.micros().saturating_sub(sent_us));
         }
         let Ok(uid) = Uuid::from_slice(&message.instance_uid) else {
             return Vec::new();
@@ -317,20 +319,20 @@ impl SocketAgents {
         };
         let reaction = agent.receive(plan, message);
         if reaction.offered {
-            count(&stats.offers);
+            increment(&stats.offers);
             stats
                 .last_offer_us
                 .fetch_max(SystemClock.micros(), Ordering::Relaxed);
         }
         for (happened, counter) in [
-            (reaction.bad, &stats.bad_offers),
+            (reaction.is_bad_offer, &stats.bad_offers),
             (reaction.restarted, &stats.restarts),
             (reaction.full_state_requested, &stats.full_state_requested),
             (reaction.refused, &stats.error_replies),
             (reaction.renamed, &stats.renamed),
         ] {
             if happened {
-                count(counter);
+                increment(counter);
             }
         }
         let mut outgoing = reaction.responses;

@@ -6,18 +6,19 @@ use hdrhistogram::Histogram;
 use parking_lot::Mutex;
 use serde::Serialize;
 
-/// Latencies are kept from a microsecond to a minute, with three significant digits.
+/// The upper bound of the latency histogram, which has three significant digits.
 const LATENCY_MAX_US: u64 = 60_000_000;
 
 /// Counters of a run.
 #[derive(Debug)]
 pub(super) struct RunStats {
+    /// Sockets that are open at this moment.
     pub(super) connected: AtomicU64,
     pub(super) connects: AtomicU64,
     /// Connection attempts that the server refused.
     pub(super) refused_connects: AtomicU64,
     pub(super) failed_connects: AtomicU64,
-    pub(super) lost: AtomicU64,
+    pub(super) connections_lost: AtomicU64,
     pub(super) sent: AtomicU64,
     pub(super) replies: AtomicU64,
     /// Messages from the server that could not be decoded.
@@ -28,6 +29,7 @@ pub(super) struct RunStats {
     pub(super) full_state_requested: AtomicU64,
     /// Replies that contained an error.
     pub(super) error_replies: AtomicU64,
+    /// Agents that were given another uid.
     pub(super) renamed: AtomicU64,
     /// Boot time of the last offer, in microseconds.
     pub(super) last_offer_us: AtomicU64,
@@ -35,7 +37,7 @@ pub(super) struct RunStats {
 }
 
 /// Increments a counter.
-pub(super) fn count(counter: &AtomicU64) {
+pub(super) fn increment(counter: &AtomicU64) {
     counter.fetch_add(1, Ordering::Relaxed);
 }
 
@@ -47,7 +49,7 @@ impl RunStats {
             connects: zero(),
             refused_connects: zero(),
             failed_connects: zero(),
-            lost: zero(),
+            connections_lost: zero(),
             sent: zero(),
             replies: zero(),
             undecodable: zero(),
@@ -63,8 +65,8 @@ impl RunStats {
     }
 
     /// Records a reply and its latency.
-    pub(super) fn replied(&self, took_us: u64) {
-        count(&self.replies);
+    pub(super) fn record_reply(&self, took_us: u64) {
+        increment(&self.replies);
         if let Some(latency) = &mut *self.latency.lock() {
             latency.saturating_record(took_us.max(1));
         }
@@ -89,7 +91,7 @@ impl RunStats {
             connects: read(&self.connects),
             connects_refused: read(&self.refused_connects),
             connects_failed: read(&self.failed_connects),
-            connections_lost: read(&self.lost),
+            connections_lost: read(&self.connections_lost),
             messages_sent: read(&self.sent),
             messages_undecodable: read(&self.undecodable),
             replies: read(&self.replies),

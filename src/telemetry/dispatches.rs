@@ -7,7 +7,7 @@ use metrics::counter;
 use super::names;
 
 /// Counts a delivery that `this_node` accepted for an agent owned by `owner`.
-pub fn accepted(owner: Option<NodeId>, this_node: NodeId) {
+pub fn count_accepted(owner: Option<NodeId>, this_node: NodeId) {
     let name = match owner {
         Some(owner) if owner == this_node => names::DISPATCH_LOCAL,
         Some(_) => names::DISPATCH_FORWARDED,

@@ -120,17 +120,17 @@ pub(super) fn register() {
 }
 
 /// Counts a received message.
-pub fn received(kind: MessageKind) {
+pub fn count_received(kind: MessageKind) {
     HANDLES.received[kind as usize].increment(1);
 }
 
 /// Counts a rejection.
-pub fn rejected(reason: RejectReason) {
+pub fn count_rejected(reason: RejectReason) {
     HANDLES.rejected[reason as usize].increment(1);
 }
 
 /// Records the time taken to answer a message.
-pub fn answered(took: Duration) {
+pub fn record_answer_time(took: Duration) {
     HANDLES.duration.record(took.as_secs_f64());
 }
 

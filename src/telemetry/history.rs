@@ -24,7 +24,7 @@ pub enum DropReason {
     Damaged,
     /// Postgres lost the event because it was restored to an earlier state.
     SetBack,
-    /// Retention removed the event from the fleet before it was exported to Postgres.
+    /// Retention removed a record, such as an audit record, from the fleet before it was exported to Postgres.
     Overdue,
 }
 
@@ -62,7 +62,7 @@ impl DropReason {
 }
 
 /// Counts events that were written to the history.
-pub fn written(events: u64) {
+pub fn count_written(events: u64) {
     counter!(names::HISTORY_WRITTEN).increment(events);
 }
 

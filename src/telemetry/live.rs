@@ -11,7 +11,7 @@ pub enum ResyncReason {
     Expired,
     /// Events were discarded before the client had read them.
     Slow,
-    /// The client's event id belongs to a different history of the fleet, as after a restore.
+    /// The client's event id belongs to a different log, for example the one from before a restore.
     Restored,
 }
 
@@ -27,29 +27,29 @@ impl ResyncReason {
 }
 
 /// Counts events that this node has published.
-pub fn published(kind: &'static str, count: usize) {
+pub fn count_published(kind: &'static str, count: usize) {
     counter!(names::LIVE_EVENTS, "event_type" => kind, "direction" => "published")
         .increment(count as u64);
 }
 
 /// Counts events that were handed to a subscriber.
-pub fn delivered(kind: &'static str, count: usize) {
+pub fn count_delivered(kind: &'static str, count: usize) {
     counter!(names::LIVE_EVENTS, "event_type" => kind, "direction" => "delivered")
         .increment(count as u64);
 }
 
 /// Counts changes that were merged with another change of the same object.
-pub fn coalesced(count: usize) {
+pub fn count_coalesced(count: usize) {
     counter!(names::LIVE_COALESCED).increment(count as u64);
 }
 
 /// Counts a `resync` event.
-pub fn resynced(reason: ResyncReason) {
+pub fn count_resync(reason: ResyncReason) {
     counter!(names::LIVE_RESYNCS, "reason" => reason.as_str()).increment(1);
 }
 
 /// Returns the gauge of open event streams.
-pub fn subscribers() -> Gauge {
+pub fn subscriber_gauge() -> Gauge {
     gauge!(names::LIVE_SUBSCRIBERS)
 }
 
@@ -72,9 +72,9 @@ pub(super) fn register() {
         "Always 0: a subscriber that misses events gets a resync"
     );
     describe_gauge!(names::LIVE_SUBSCRIBERS, "Open event streams");
-    published("agent.changed", 0);
-    delivered("agent.changed", 0);
-    coalesced(0);
+    count_published("agent.changed", 0);
+    count_delivered("agent.changed", 0);
+    count_coalesced(0);
     counter!(names::LIVE_DROPPED).absolute(0);
     for reason in [
         ResyncReason::Expired,
@@ -83,5 +83,5 @@ pub(super) fn register() {
     ] {
         counter!(names::LIVE_RESYNCS, "reason" => reason.as_str()).absolute(0);
     }
-    subscribers().set(0);
+    subscriber_gauge().set(0);
 }

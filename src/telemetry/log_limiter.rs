@@ -25,12 +25,13 @@ struct Period {
 }
 
 impl LogLimiter {
-    /// Returns the number of refusals suppressed before this one, or `None` if this one is suppressed too.
-    pub(crate) fn next(&self, now_ms: u64) -> Option<u64> {
+    /// Decides whether a refusal may be logged. Returns the number of refusals suppressed since the last logged one, or
+    /// `None` if this one is suppressed too.
+    pub(crate) fn admit(&self, now_ms: u64) -> Option<u64> {
         let mut period = self.period.lock();
         if now_ms >= period.ends_ms {
-            let length = u64::try_from(PERIOD.as_millis()).unwrap_or(u64::MAX);
-            period.ends_ms = now_ms.saturating_add(length);
+            let period_ms = u64::try_from(PERIOD.as_millis()).unwrap_or(u64::MAX);
+            period.ends_ms = now_ms.saturating_add(period_ms);
             period.logged = 0;
         }
         if period.logged >= LINES_MAX {
@@ -50,10 +51,10 @@ mod tests {
     fn lines_are_limited_and_suppressed_ones_are_counted() {
         let limiter = LogLimiter::default();
         for _ in 0..LINES_MAX {
-            assert_eq!(limiter.next(1_000), Some(0));
+            assert_eq!(limiter.admit(1_000), Some(0));
         }
-        assert_eq!((limiter.next(1_000), limiter.next(10_999)), (None, None));
-        assert_eq!(limiter.next(11_000), Some(2));
-        assert_eq!(limiter.next(11_000), Some(0));
+        assert_eq!((limiter.admit(1_000), limiter.admit(10_999)), (None, None));
+        assert_eq!(limiter.admit(11_000), Some(2));
+        assert_eq!(limiter.admit(11_000), Some(0));
     }
 }

@@ -55,7 +55,7 @@ pub enum LogsError {
     /// The writer thread could not be started.
     #[error("cannot start the log writer")]
     Thread(#[from] io::Error),
-    /// The subscriber is gone.
+    /// The level could not be changed, because the `tracing` subscriber is gone.
     #[error("cannot change the log level")]
     Reload(#[from] reload::Error),
 }
@@ -83,7 +83,7 @@ impl Logs {
     /// # Errors
     /// Fails without any change if the directives do not parse.
     pub fn set_level(&self, directives: &str) -> Result<(), LogsError> {
-        self.filter.reload(parse(directives)?)?;
+        self.filter.reload(parse_filter(directives)?)?;
         Ok(())
     }
 
@@ -106,8 +106,10 @@ impl Logs {
     }
 }
 
-/// The default directives. Libraries log every step at `info`, and openraft logs every lost
-/// heartbeat at `warn`, although Ampora already logs each outage once.
+/// The default directives, which quiet some libraries.
+///
+/// These libraries log every step at `info`. openraft also logs every lost heartbeat at `warn`, although Ampora already
+/// logs each outage once.
 const DEFAULT_DIRECTIVES: &str =
     "info,openraft=error,sled=warn,hyper=warn,h2=warn,refinery_core=warn";
 
@@ -120,7 +122,7 @@ fn restrict_to_ampora(directive: &str) -> String {
     }
 }
 
-fn parse(directives: &str) -> Result<EnvFilter, LogsError> {
+fn parse_filter(directives: &str) -> Result<EnvFilter, LogsError> {
     let restricted: Vec<String> = directives.split(',').map(restrict_to_ampora).collect();
     EnvFilter::builder()
         .parse(format!("{DEFAULT_DIRECTIVES},{}", restricted.join(",")))
@@ -141,25 +143,25 @@ fn build(
     ),
     LogsError,
 > {
-    let (filter, handle) = reload::Layer::new(parse(&log.level)?);
+    let (filter, handle) = reload::Layer::new(parse_filter(&log.level)?);
     let format = log.format.unwrap_or(if stderr.is_terminal {
         LogFormat::Text
     } else {
         LogFormat::Json
     });
     let queue = LogQueue::start(out, format)?;
-    let lines = tracing_subscriber::fmt::layer().with_writer(queue.clone());
-    let lines = match format {
-        LogFormat::Text => lines
+    let layer = tracing_subscriber::fmt::layer().with_writer(queue.clone());
+    let layer = match format {
+        LogFormat::Text => layer
             .with_ansi(stderr.is_terminal && stderr.allows_color)
             .boxed(),
-        LogFormat::Json => lines
+        LogFormat::Json => layer
             .json()
             .flatten_event(true)
             .with_span_list(false)
             .boxed(),
     };
-    let subscriber = tracing_subscriber::registry().with(filter).with(lines);
+    let subscriber = tracing_subscriber::registry().with(filter).with(layer);
     Ok((
         subscriber,
         Logs {
@@ -193,25 +195,25 @@ impl LogQueue {
     /// Starts the writer on a dedicated thread, because a write to standard error may block
     /// indefinitely. The thread ends when the last sender is dropped.
     fn start(out: impl Write + Send + 'static, format: LogFormat) -> Result<Self, io::Error> {
-        let (lines, queued) = sync_channel(LINES_QUEUED_MAX);
+        let (lines, receiver) = sync_channel(LINES_QUEUED_MAX);
         let counts = Arc::new(LogCounters::default());
         let queue = Self {
             lines,
             counts: Arc::clone(&counts),
         };
-        let writing = move || write_lines(out, &queued, &counts, format);
+        let run_writer = move || write_lines(out, &receiver, &counts, format);
         std::thread::Builder::new()
             .name("logs".to_owned())
-            .spawn(writing)?;
+            .spawn(run_writer)?;
         Ok(queue)
     }
 
     fn push(&self, line: Vec<u8>) {
-        let count = match self.lines.try_send(line) {
+        let counter = match self.lines.try_send(line) {
             Ok(()) => &self.counts.queued,
             Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => &self.counts.lost,
         };
-        count.fetch_add(1, Ordering::Release);
+        counter.fetch_add(1, Ordering::Release);
     }
 }
 
@@ -219,17 +221,17 @@ impl LogQueue {
 /// logged.
 fn write_lines(
     mut out: impl Write,
-    queued: &Receiver<Vec<u8>>,
+    receiver: &Receiver<Vec<u8>>,
     counts: &LogCounters,
     format: LogFormat,
 ) {
-    let mut reported = 0;
-    while let Ok(line) = queued.recv() {
+    let mut lost_reported = 0;
+    while let Ok(line) = receiver.recv() {
         let _ = out.write_all(&line);
         let lost = counts.lost.load(Ordering::Acquire);
-        if lost > reported {
-            let _ = out.write_all(format_loss_notice(lost - reported, format).as_bytes());
-            reported = lost;
+        if lost > lost_reported {
+            let _ = out.write_all(format_loss_notice(lost - lost_reported, format).as_bytes());
+            lost_reported = lost;
         }
         *counts.written.lock() += 1;
         counts.progress.notify_all();

@@ -1,5 +1,5 @@
 //! The Prometheus recorder behind `/metrics`, with the units, help texts and buckets of all
-//! metrics. The caller sets sampled gauges just before each scrape.
+//! metrics. Gauges that reflect current state are set by the caller just before each scrape.
 
 use std::time::Duration;
 

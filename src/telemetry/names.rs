@@ -1,10 +1,10 @@
 //! The names of all metrics.
 //!
-//! Each comment gives the metric's type and its labels. A list in backticks after a label gives that label's values.
+//! Each comment gives the metric's type and its labels. The values of a label follow it in parentheses.
 
 /// Counter, `reason`: frames, bodies and connections that were refused.
 pub const FRAMES_REJECTED: &str = "ampora_opamp_frames_rejected_total";
-/// Counter, `reason`: `rate`, `disk`: bodies of reports that were not kept.
+/// Counter, `reason` (`rate`, `disk`): bodies of reports that were not kept.
 pub const BODIES_DROPPED: &str = "ampora_reported_bodies_dropped_total";
 /// Counter: connections closed because the agent stopped reading.
 pub const SLOW_READERS: &str = "ampora_opamp_slow_readers_total";
@@ -19,7 +19,7 @@ pub const MAX_SESSIONS: &str = "ampora_opamp_max_sessions";
 pub const FRAMES_RECEIVED: &str = "ampora_opamp_frames_received_total";
 /// Histogram.
 pub const FRAME_DURATION: &str = "ampora_opamp_frame_duration_seconds";
-/// Histogram, `agent_type` (bounded).
+/// Histogram, `agent_type`. The number of distinct label values is limited.
 pub const APPLY_DURATION: &str = "ampora_opamp_apply_duration_seconds";
 /// Counter.
 pub const DISPATCH_LOCAL: &str = "ampora_dispatch_local_total";
@@ -27,15 +27,15 @@ pub const DISPATCH_LOCAL: &str = "ampora_dispatch_local_total";
 pub const DISPATCH_FORWARDED: &str = "ampora_dispatch_forwarded_total";
 /// Counter.
 pub const DISPATCH_NO_SESSION: &str = "ampora_dispatch_no_session_total";
-/// Histogram.
+/// Histogram: the time from accepting a dispatch to sending it.
 pub const DISPATCH_ENVELOPE_AGE: &str = "ampora_dispatch_envelope_age_seconds";
 /// Gauge: the delay in seconds of the oldest report that waits to be written to the log.
 pub const REPORT_LAG: &str = "ampora_opamp_report_lag_seconds";
 /// Counter, `outcome`.
 pub const OWNERSHIP_ACQUIRES: &str = "ampora_session_ownership_acquires_total";
-/// Counter, `outcome`: `answered`, `claimed`, `refused`: polls of agents whose session another node owns.
+/// Counter, `outcome` (`answered`, `claimed`, `refused`): polls of agents whose session another node owns.
 pub const POLLS_FORWARDED: &str = "ampora_opamp_polls_forwarded_total";
-/// Counter, `leader`: the lease's name.
+/// Counter, `leader`. The label holds the name of the lease.
 pub const LEADER_LEASE_ACQUISITIONS: &str = "ampora_leader_lease_acquisitions_total";
 /// The same counter under its legacy name.
 pub const LEADER_LEASE_ACQUISITIONS_OLD: &str = "leader_lease_acquisitions_total";
@@ -61,7 +61,7 @@ pub const ROLLOUT_TRANSITIONS: &str = "ampora_rollout_state_transitions_total";
 pub const ROLLOUT_GATE_FIRED: &str = "ampora_rollout_gate_fired_total";
 /// Gauge, `region`.
 pub const REGION_REACHABLE: &str = "ampora_region_reachable";
-/// Histogram, `region`, `outcome`: `ok`, `refused`, `unreachable`, `timeout`, `invalid`, `busy`.
+/// Histogram, `region`, `outcome` (`ok`, `refused`, `unreachable`, `timeout`, `invalid`, `busy`).
 pub const REGION_REQUEST_DURATION: &str = "ampora_region_request_duration_seconds";
 /// Gauge, `part`.
 pub const HEALTH_STATE: &str = "ampora_health_state";
@@ -81,7 +81,7 @@ pub const RAFT_REPLICATION_LAG: &str = "ampora_raft_replication_lag";
 pub const RAFT_APPEND_DURATION: &str = "ampora_raft_append_duration_seconds";
 /// Histogram.
 pub const RAFT_PROPOSE_DURATION: &str = "ampora_raft_propose_duration_seconds";
-/// Counter, `reason`: `oversize`, `unreadable`: offers that were left out of a message.
+/// Counter, `reason` (`oversize`, `unreadable`): offers that were left out of a message.
 pub const OFFERS_DISCARDED: &str = "ampora_opamp_offers_discarded_total";
 /// Counter: agents that were asked for their full state.
 pub const FULL_STATES_ASKED: &str = "ampora_opamp_full_states_asked_total";
@@ -89,16 +89,16 @@ pub const FULL_STATES_ASKED: &str = "ampora_opamp_full_states_asked_total";
 pub const FULL_STATES_DEFERRED: &str = "ampora_opamp_full_states_deferred_total";
 /// Counter: bytes of full state received on request.
 pub const FULL_STATE_BYTES: &str = "ampora_opamp_full_state_bytes_total";
-/// Counter, `listener`: `opamp`, `admin`, `metrics`, `peer`; `reason`: `silent`, `overloaded`, `unread`:
+/// Counter, `listener` (`opamp`, `admin`, `metrics`, `peer`), `reason` (`silent`, `overloaded`, `unread`):
 /// connections that the server closed to protect its resources.
 pub const CONNECTIONS_CUT: &str = "ampora_connections_cut_total";
 /// Gauge, `listener`: the Unix time at which the certificate in use expires.
 pub const TLS_EXPIRY: &str = "ampora_tls_certificate_expiry_seconds";
-/// Counter, `listener`, `result`: `reloaded`, `refused`.
+/// Counter, `listener`, `result` (`reloaded`, `refused`).
 pub const TLS_RELOADS: &str = "ampora_tls_reloads_total";
 /// Counter, `listener`: failed TLS handshakes.
 pub const TLS_HANDSHAKE_FAILURES: &str = "ampora_tls_handshake_failures_total";
-/// Counter, `reason`: `token`, `role`, `host`, `attempts`, `overload`: requests that the admin listener refused.
+/// Counter, `reason` (`token`, `role`, `host`, `attempts`, `overload`): requests that the admin listener refused.
 pub const ADMIN_REFUSED: &str = "ampora_admin_refused_total";
 /// Counter, `reason`: refused peer connections and messages.
 pub const PEER_REFUSED: &str = "ampora_peer_refused_total";
@@ -108,20 +108,20 @@ pub const HISTORY_SPOOL_BYTES: &str = "ampora_history_spool_bytes";
 pub const HISTORY_LAG: &str = "ampora_history_lag_seconds";
 /// Counter.
 pub const HISTORY_WRITTEN: &str = "ampora_history_written_total";
-/// Counter, `reason`: `queue_full`, `superseded`, `collapsed`, `spool_full`, `spool_failed`, `stopped`, `damaged`,
-/// `set_back`, `overdue`.
+/// Counter, `reason` (`queue_full`, `superseded`, `collapsed`, `spool_full`, `spool_failed`, `stopped`, `damaged`,
+/// `set_back`, `overdue`).
 pub const HISTORY_DROPPED: &str = "ampora_history_dropped_total";
-/// Histogram, `query`, `target`: `primary`, `replica`, `embedded`.
+/// Histogram, `query`, `target` (`primary`, `replica`, `embedded`).
 pub const DB_QUERY_DURATION: &str = "ampora_db_query_duration_seconds";
-/// Gauge, `state`: `idle`, `used`, `waiting`.
+/// Gauge, `state` (`idle`, `used`, `waiting`).
 pub const DB_POOL: &str = "ampora_db_pool_connections";
-/// Counter, `event_type`, `direction`: `published`, `delivered`.
+/// Counter, `event_type`, `direction` (`published`, `delivered`).
 pub const LIVE_EVENTS: &str = "ampora_live_bus_events_total";
 /// Counter.
 pub const LIVE_COALESCED: &str = "ampora_live_bus_coalesced_total";
-/// Counter, `reason`: `expired`, `slow`, `restored`.
+/// Counter, `reason` (`expired`, `slow`, `restored`).
 pub const LIVE_RESYNCS: &str = "ampora_live_bus_resyncs_total";
-/// Counter, always 0.
+/// Counter: always 0, because a subscriber that misses events gets a `resync` event.
 pub const LIVE_DROPPED: &str = "ampora_live_bus_dropped_total";
 /// Gauge.
 pub const LIVE_SUBSCRIBERS: &str = "ampora_live_bus_subscribers";
@@ -129,5 +129,5 @@ pub const LIVE_SUBSCRIBERS: &str = "ampora_live_bus_subscribers";
 pub const BACKUP_AGE: &str = "ampora_backup_age_seconds";
 /// Gauge: the age at which a backup counts as old.
 pub const BACKUP_AGE_MAX: &str = "ampora_backup_max_age_seconds";
-/// Counter of scheduled backups that failed.
+/// Counter: scheduled backups that failed.
 pub const BACKUP_FAILURES: &str = "ampora_backup_failures_total";

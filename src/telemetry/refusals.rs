@@ -21,14 +21,14 @@ const MINUTE_MS: u64 = 60_000;
 static REFUSALS: Mutex<RefusalLog> = Mutex::new(RefusalLog::new());
 
 /// Logs that an agent was refused, unless that was logged recently.
-pub fn refused(client: IpAddr, reason: &'static str) {
-    refused_with(client, reason, "");
+pub fn log_refusal(client: IpAddr, reason: &'static str) {
+    log_refusal_with(client, reason, "");
 }
 
-/// Like [`refused`], with a detail such as the requested path.
-pub fn refused_with(client: IpAddr, reason: &'static str, detail: &str) {
-    let logged = REFUSALS.lock().log(client, reason, SystemClock.boot_ms());
-    if let Some(left_out) = logged {
+/// Like [`log_refusal`], with a detail such as the requested path.
+pub fn log_refusal_with(client: IpAddr, reason: &'static str, detail: &str) {
+    let suppressed = REFUSALS.lock().admit(client, reason, SystemClock.boot_ms());
+    if let Some(left_out) = suppressed {
         tracing::warn!(
             client.address = %client,
             reason,
@@ -46,8 +46,8 @@ struct RefusalLog {
     /// limit bounds the size.
     logged: BTreeMap<(IpAddr, &'static str), u64>,
     minute_began_ms: u64,
-    lines: u32,
-    /// Refusals suppressed by the rate limit.
+    lines_this_minute: u32,
+    /// The number of refusals that the limit per minute has suppressed since the last line.
     left_out: u64,
 }
 
@@ -56,14 +56,14 @@ impl RefusalLog {
         Self {
             logged: BTreeMap::new(),
             minute_began_ms: 0,
-            lines: 0,
+            lines_this_minute: 0,
             left_out: 0,
         }
     }
 
-    /// Returns the number of refusals suppressed before this one, or `None` if this one must not be
-    /// logged.
-    fn log(&mut self, client: IpAddr, reason: &'static str, now_ms: u64) -> Option<u64> {
+    /// Decides whether a refusal may be logged. Returns the number of refusals suppressed before it, or `None` if it
+    /// must not be logged.
+    fn admit(&mut self, client: IpAddr, reason: &'static str, now_ms: u64) -> Option<u64> {
         let key = (client, reason);
         let is_recent = |at_ms: &u64| now_ms.saturating_sub(*at_ms) < REPEAT_AFTER_MS;
         if self.logged.get(&key).is_some_and(is_recent) {
@@ -71,14 +71,14 @@ impl RefusalLog {
         }
         if now_ms.saturating_sub(self.minute_began_ms) >= MINUTE_MS {
             self.minute_began_ms = now_ms;
-            self.lines = 0;
+            self.lines_this_minute = 0;
             self.logged.retain(|_, at_ms| is_recent(at_ms));
         }
-        if self.lines >= LINES_PER_MINUTE_MAX {
+        if self.lines_this_minute >= LINES_PER_MINUTE_MAX {
             self.left_out += 1;
             return None;
         }
-        self.lines += 1;
+        self.lines_this_minute += 1;
         self.logged.insert(key, now_ms);
         Some(std::mem::take(&mut self.left_out))
     }
@@ -97,20 +97,26 @@ mod tests {
     #[test]
     fn address_that_tries_again_is_logged_once_an_hour_for_each_reason() {
         let mut refusals = RefusalLog::new();
-        assert_eq!(refusals.log(address(1), "token", 0), Some(0));
-        assert_eq!(refusals.log(address(1), "token", REPEAT_AFTER_MS - 1), None);
-        assert_eq!(refusals.log(address(1), "tls", 1), Some(0));
-        assert_eq!(refusals.log(address(2), "token", 1), Some(0));
-        assert_eq!(refusals.log(address(1), "token", REPEAT_AFTER_MS), Some(0));
+        assert_eq!(refusals.admit(address(1), "token", 0), Some(0));
+        assert_eq!(
+            refusals.admit(address(1), "token", REPEAT_AFTER_MS - 1),
+            None
+        );
+        assert_eq!(refusals.admit(address(1), "tls", 1), Some(0));
+        assert_eq!(refusals.admit(address(2), "token", 1), Some(0));
+        assert_eq!(
+            refusals.admit(address(1), "token", REPEAT_AFTER_MS),
+            Some(0)
+        );
     }
 
     #[test]
     fn lines_per_minute_are_limited_and_the_rest_is_counted() {
         let mut refusals = RefusalLog::new();
-        let lines = (0..1_000).filter_map(|number| refusals.log(address(number), "token", 5));
+        let lines = (0..1_000).filter_map(|number| refusals.admit(address(number), "token", 5));
         assert_eq!(lines.count(), LINES_PER_MINUTE_MAX as usize);
         assert_eq!(
-            refusals.log(address(2_000), "token", 5 + MINUTE_MS),
+            refusals.admit(address(2_000), "token", 5 + MINUTE_MS),
             Some(990)
         );
     }
@@ -119,7 +125,7 @@ mod tests {
     fn old_entries_expire_so_memory_is_bounded() {
         let mut refusals = RefusalLog::new();
         for number in 0..10_000 {
-            refusals.log(address(number), "token", u64::from(number) * MINUTE_MS / 20);
+            refusals.admit(address(number), "token", u64::from(number) * MINUTE_MS / 20);
             // Entries live for 60 minutes and are removed once per minute.
             assert!(refusals.logged.len() <= 61 * LINES_PER_MINUTE_MAX as usize);
         }

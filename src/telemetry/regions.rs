@@ -26,6 +26,6 @@ pub(crate) fn set_reachable(region: &Arc<str>, is_reachable: Option<bool>) {
 }
 
 /// Records a finished request.
-pub(crate) fn requested(region: &Arc<str>, outcome: &'static str, took: Duration) {
+pub(crate) fn record_request(region: &Arc<str>, outcome: &'static str, took: Duration) {
     histogram!(names::REGION_REQUEST_DURATION, "region" => Arc::clone(region), "outcome" => outcome).record(took);
 }

@@ -4,9 +4,9 @@ use ampora_proto::capabilities::agent;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::records::{AgentRecord, ConfigStatus};
 
-/// Returns the hash that the agent reports as applied, or the last hash sent if it cannot report
-/// one.
-pub(crate) fn running(record: &AgentRecord) -> Option<ConfigHash> {
+/// Returns the hash of the configuration that the agent reports as applied. If the agent lacks the capability to report
+/// it, returns the last hash that was sent to the agent.
+pub(crate) fn running_hash(record: &AgentRecord) -> Option<ConfigHash> {
     let config = &record.config;
     if record.capabilities & agent::REPORTS_REMOTE_CONFIG == 0 {
         return config.sent_hash;
@@ -20,10 +20,10 @@ pub(crate) fn running(record: &AgentRecord) -> Option<ConfigHash> {
 
 /// Returns whether the agent runs the configuration with this hash.
 pub(crate) fn is_confirmed(record: &AgentRecord, hash: ConfigHash) -> bool {
-    running(record) == Some(hash)
+    running_hash(record) == Some(hash)
 }
 
 /// Returns whether the agent accepts remote configuration.
-pub(crate) fn accepts(record: &AgentRecord) -> bool {
+pub(crate) fn accepts_config(record: &AgentRecord) -> bool {
     record.capabilities & agent::ACCEPTS_REMOTE_CONFIG != 0
 }

@@ -26,7 +26,7 @@ pub fn health(body: Vec<u8>) -> io::Result<Value> {
     Ok(attributes::health_json(&tree))
 }
 
-/// Returns the available components as JSON, by kind and without their hash.
+/// Returns the available components as JSON, grouped by kind. The hash of the list is left out.
 ///
 /// # Errors
 /// Fails if the body cannot be decoded.

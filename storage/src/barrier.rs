@@ -1,7 +1,7 @@
 //! Makes sled's flush reach the disk on Linux by replacing `sync_file_range` with `fdatasync`.
 //!
 //! sled 0.34 flushes its log with `sync_file_range`, which flushes neither file metadata nor the disk cache. A symbol
-//! of the executable takes precedence over the one in libc, so this function replaces it for the whole process.
+//! of the executable takes precedence over the one in libc, so the whole process uses the function defined here.
 #![expect(
     unsafe_code,
     reason = "the symbol override is the whole purpose of this file"
@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 static BARRIERS: AtomicU64 = AtomicU64::new(0);
 
-/// Returns how often the replacement function has called `fdatasync` (a *disk barrier*) in this process.
-pub fn barriers() -> u64 {
+/// Returns the number of disk barriers in this process: the calls of `fdatasync` that the replacement has made.
+pub fn barrier_count() -> u64 {
     BARRIERS.load(Ordering::Relaxed)
 }
 

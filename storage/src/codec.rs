@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 /// First byte of every envelope.
 const MAGIC: u8 = 0xA5;
 
-/// Version of the body encoding. It must change whenever the encoding changes.
+/// Version of the encoding of values. It must change whenever the encoding changes.
 const FORMAT: u16 = 1;
 
 /// `[magic u8][format u16][kind u16][length u32]`, big-endian.
@@ -21,7 +21,7 @@ const HEADER_BYTES: usize = 9;
 const CHECKSUM_BYTES: usize = 4;
 
 /// Largest stored value. Log entries stay below 512 KiB, and parts of configuration bodies below 300 KiB.
-const BODY_BYTES_MAX: usize = 1024 * 1024;
+const VALUE_BYTES_MAX: usize = 1024 * 1024;
 
 /// Largest message between nodes: a body of 8 MiB plus its surrounding fields.
 const MESSAGE_BYTES_MAX: usize = 8 * 1024 * 1024 + 32 * 1024;
@@ -67,7 +67,7 @@ pub enum EnvelopeKind {
 /// # Errors
 /// Fails if the value is larger than the limit for stored values.
 pub fn encode<T: Serialize>(kind: EnvelopeKind, value: &T) -> io::Result<Vec<u8>> {
-    encode_envelope::<T, BODY_BYTES_MAX>(kind, value)
+    encode_envelope::<T, VALUE_BYTES_MAX>(kind, value)
 }
 
 /// Encodes a message to another node.
@@ -106,7 +106,7 @@ fn encode_envelope<T: Serialize, const MAX: usize>(
 /// # Errors
 /// Fails if the kind, the format or the checksum is wrong, or if bytes are left over.
 pub fn decode<T: DeserializeOwned>(kind: EnvelopeKind, bytes: &[u8]) -> io::Result<T> {
-    decode_envelope::<T, BODY_BYTES_MAX>(kind, bytes)
+    decode_envelope::<T, VALUE_BYTES_MAX>(kind, bytes)
 }
 
 /// Decodes a message that another node encoded with [`encode_message`].
@@ -122,25 +122,26 @@ fn decode_envelope<T: DeserializeOwned, const MAX: usize>(
     bytes: &[u8],
 ) -> io::Result<T> {
     let body = verify_envelope(kind, bytes)?;
-    let (value, used) = bincode::serde::decode_from_slice(body, bincode::<MAX>())
+    let (value, bytes_read) = bincode::serde::decode_from_slice(body, bincode::<MAX>())
         .map_err(|error| invalid(kind, &error))?;
-    if used != body.len() {
+    if bytes_read != body.len() {
         return Err(invalid(kind, &"bytes are left over"));
     }
     Ok(value)
 }
 
+/// Checks the checksum and the header of an envelope, and returns the encoded value inside it.
 fn verify_envelope(kind: EnvelopeKind, bytes: &[u8]) -> io::Result<&[u8]> {
-    let tail = bytes.len().checked_sub(CHECKSUM_BYTES);
-    let (head, body, crc) = tail
-        .and_then(|tail| {
-            let (rest, crc) = bytes.split_at(tail);
+    let crc_offset = bytes.len().checked_sub(CHECKSUM_BYTES);
+    let (head, body, crc) = crc_offset
+        .and_then(|crc_offset| {
+            let (rest, crc) = bytes.split_at(crc_offset);
             let (head, body) = rest.split_at_checked(HEADER_BYTES)?;
             Some((head, body, crc))
         })
         .ok_or_else(|| invalid(kind, &"the envelope is incomplete"))?;
-    let sum = crc32c::crc32c(&bytes[..bytes.len() - CHECKSUM_BYTES]).to_be_bytes();
-    if sum != crc {
+    let computed_crc = crc32c::crc32c(&bytes[..bytes.len() - CHECKSUM_BYTES]).to_be_bytes();
+    if computed_crc != crc {
         return Err(invalid(kind, &"the checksum does not match"));
     }
     let mut expected = vec![MAGIC];
@@ -207,7 +208,7 @@ mod tests {
 
     #[test]
     fn messages_may_be_larger_than_stored_values() {
-        let large = vec!["x".repeat(BODY_BYTES_MAX); 8];
+        let large = vec!["x".repeat(VALUE_BYTES_MAX); 8];
         let bytes = encode_message(EnvelopeKind::PeerAnswer, &large).expect("8 MiB should fit");
         let decoded: Vec<String> =
             decode_message(EnvelopeKind::PeerAnswer, &bytes).expect("decoding should succeed");

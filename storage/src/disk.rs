@@ -22,7 +22,7 @@ pub struct Disk {
     path: PathBuf,
     watermark: Option<u64>,
     /// The highest feature level that the `format` file is known to require.
-    level: Arc<AtomicU16>,
+    format_level: Arc<AtomicU16>,
 }
 
 /// Free space and watermark of a disk.
@@ -42,15 +42,15 @@ impl Disk {
         Self {
             path: path.to_owned(),
             watermark,
-            level: Arc::default(),
+            format_level: Arc::default(),
         }
     }
 
     /// Marks the directory as requiring a feature level. Call this before writing rows of that level.
     pub(crate) fn raise_format(&self, level: u16) -> io::Result<()> {
-        if level > self.level.load(Ordering::Relaxed) {
+        if level > self.format_level.load(Ordering::Relaxed) {
             format::raise(&self.path, level)?;
-            self.level.store(level, Ordering::Relaxed);
+            self.format_level.store(level, Ordering::Relaxed);
         }
         Ok(())
     }

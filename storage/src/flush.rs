@@ -19,7 +19,7 @@ pub type FlushTimer = Arc<dyn Fn(&dyn Fn() -> io::Result<()>) -> io::Result<()> 
 /// Requests flushes of a store. Clones share one queue.
 #[derive(Clone)]
 pub struct Flusher {
-    jobs: SyncSender<FlushCallback>,
+    queue: SyncSender<FlushCallback>,
     /// Set if there is no flush thread. [`Flusher::wait`] then runs the flush itself.
     manual_flusher: Option<ManualFlusher>,
 }
@@ -32,7 +32,8 @@ pub struct ManualFlusher {
 
 struct ManualFlushState {
     kv: Arc<dyn Kv>,
-    jobs: Receiver<FlushCallback>,
+    queue: Receiver<FlushCallback>,
+    /// The result of the last flush. After a failure, every later request fails as well.
     flush_result: Result<(), String>,
 }
 
@@ -48,7 +49,7 @@ impl ManualFlusher {
         // a callback may request another flush, which runs in the next call
         let (callbacks, flush_result) = {
             let mut inner = self.inner.lock();
-            let callbacks: Vec<FlushCallback> = inner.jobs.try_iter().collect();
+            let callbacks: Vec<FlushCallback> = inner.queue.try_iter().collect();
             if callbacks.is_empty() {
                 return;
             }
@@ -76,28 +77,28 @@ impl Flusher {
     /// # Errors
     /// Fails if the thread cannot be started.
     pub fn start(kv: Arc<dyn Kv>, timer: FlushTimer) -> io::Result<Self> {
-        let (jobs, receiver) = sync_channel(PENDING_CALLBACKS_MAX);
+        let (queue, receiver) = sync_channel(PENDING_CALLBACKS_MAX);
         std::thread::Builder::new()
             .name("flush".to_owned())
             .spawn(move || run_flush_thread(&*kv, &receiver, &timer))?;
         Ok(Self {
-            jobs,
+            queue,
             manual_flusher: None,
         })
     }
 
     /// Creates a flusher without a thread. Flushes run only through the returned [`ManualFlusher`].
     pub fn manual(kv: Arc<dyn Kv>) -> (Self, ManualFlusher) {
-        let (jobs, receiver) = sync_channel(PENDING_CALLBACKS_MAX);
+        let (queue, receiver) = sync_channel(PENDING_CALLBACKS_MAX);
         let manual = ManualFlusher {
             inner: Arc::new(Mutex::new(ManualFlushState {
                 kv,
-                jobs: receiver,
+                queue: receiver,
                 flush_result: Ok(()),
             })),
         };
         let flusher = Self {
-            jobs,
+            queue,
             manual_flusher: Some(manual.clone()),
         };
         (flusher, manual)
@@ -108,7 +109,7 @@ impl Flusher {
     /// # Errors
     /// Fails if the flush thread has ended.
     pub fn then(&self, callback: impl FnOnce(io::Result<()>) + Send + 'static) -> io::Result<()> {
-        self.jobs
+        self.queue
             .send(Box::new(callback))
             .map_err(|_| io::Error::other("the flush thread has ended"))
     }
@@ -146,12 +147,12 @@ pub fn untimed() -> FlushTimer {
 ///
 /// After a failed flush, every later request fails as well. The disk may have dropped the failed writes, and a later
 /// successful flush would not reveal that.
-fn run_flush_thread(kv: &dyn Kv, jobs: &Receiver<FlushCallback>, timer: &FlushTimer) {
+fn run_flush_thread(kv: &dyn Kv, queue: &Receiver<FlushCallback>, timer: &FlushTimer) {
     let mut callbacks = Vec::new();
     let mut flush_result = Ok(());
-    while let Ok(job) = jobs.recv() {
-        callbacks.push(job);
-        callbacks.extend(jobs.try_iter());
+    while let Ok(callback) = queue.recv() {
+        callbacks.push(callback);
+        callbacks.extend(queue.try_iter());
         if flush_result.is_ok() {
             flush_result = timer(&|| kv.flush()).map_err(|error| error.to_string());
         }

@@ -11,17 +11,17 @@ use std::path::Path;
 use ampora_raft::fleet::{SCALE_LEVEL, first_version};
 
 /// The text with which the file starts.
-pub(crate) const FORMAT_NAME: &str = "ampora data";
+pub(crate) const FORMAT_PREFIX: &str = "ampora data";
 
 /// Temporary name of the file while it is written.
-pub(crate) const FORMAT_NEW: &str = "format.new";
+pub(crate) const FORMAT_TEMP_FILE: &str = "format.new";
 
 /// Writes the file of a new directory.
 pub(crate) fn create(path: &Path) -> io::Result<()> {
     write(path, "1")
 }
 
-/// Records that the directory holds data of a feature level.
+/// Records that the directory holds data of a feature level. Below [`SCALE_LEVEL`] (5), the format number stays 1.
 pub(crate) fn raise(path: &Path, level: u16) -> io::Result<()> {
     match first_version(level).filter(|_| level >= SCALE_LEVEL) {
         Some(version) => write(path, &format!("{level} (needs ampora {version} or later)")),
@@ -31,9 +31,9 @@ pub(crate) fn raise(path: &Path, level: u16) -> io::Result<()> {
 
 /// Writes the file atomically. A partial file would make the directory look as if another program had created it.
 fn write(path: &Path, format: &str) -> io::Result<()> {
-    let temporary = path.join(FORMAT_NEW);
+    let temporary = path.join(FORMAT_TEMP_FILE);
     let mut file = File::create(&temporary)?;
-    file.write_all(format!("{FORMAT_NAME} {format}\n").as_bytes())?;
+    file.write_all(format!("{FORMAT_PREFIX} {format}\n").as_bytes())?;
     file.sync_all()?;
     std::fs::rename(&temporary, path.join("format"))?;
     File::open(path)?.sync_all()

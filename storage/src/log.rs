@@ -54,7 +54,7 @@ pub struct LogEnd {
     pub index: u64,
     /// The number of entries at the end that are not known to be committed.
     pub unconfirmed: u64,
-    /// The voters after the last entry.
+    /// The voters according to the latest membership change.
     pub voters: Vec<NodeId>,
 }
 
@@ -97,14 +97,14 @@ impl Log {
     /// Fails if the store cannot be written.
     pub fn begin(&self, node: NodeId, state: &AppliedState) -> io::Result<()> {
         if let Some(last) = state.last() {
-            let vote = Vote::new_committed(AppliedState::TERM, node.0);
+            let vote = Vote::new_committed(AppliedState::FOUNDING_TERM, node.0);
             self.write(EnvelopeKind::Vote, VOTE_KEY, &vote)?;
             self.write(EnvelopeKind::LogId, PURGED_KEY, &last)?;
         }
         Ok(())
     }
 
-    /// Passes the proposals after `state` to `apply`, whether they are committed or not.
+    /// Calls `apply` with each proposal that `state` does not include yet, whether it is committed or not.
     pub(crate) fn replay(
         &self,
         state: &AppliedState,
@@ -174,8 +174,8 @@ impl Log {
                 return Ok(false);
             }
             let entry: Entry = decode(EnvelopeKind::LogEntry, &value)?;
-            let before = entries.last().map(|before: &Entry| before.index());
-            if key != entry_key(entry.index()) || before.is_some_and(|b| b + 1 != entry.index()) {
+            let previous = entries.last().map(|last: &Entry| last.index());
+            if key != entry_key(entry.index()) || previous.is_some_and(|i| i + 1 != entry.index()) {
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidData,
                     format!("the log has a hole before entry {}", entry.index()),
@@ -187,7 +187,7 @@ impl Log {
         Ok(entries)
     }
 
-    /// Returns the index of the last entry from the index `from` (inclusive) to the key `to` (exclusive).
+    /// Returns the highest stored index that is at least `from` and whose key sorts before `to`.
     fn last_index(&self, from: u64, to: &[u8]) -> io::Result<Option<u64>> {
         let Some((key, _)) = self.kv.last(&entry_key(from), to)? else {
             return Ok(None);
@@ -204,12 +204,12 @@ impl Log {
         let mut ops = Vec::new();
         let mut next = self.last_index(from, &to)?;
         while let Some(index) = next {
-            let entry = entry_key(index);
-            let parts = self.kv.range(&entry, &to, BATCH_OPS_MAX)?;
+            let start_key = entry_key(index);
+            let parts = self.kv.range(&start_key, &to, BATCH_OPS_MAX)?;
             // `Kv::last` is slow, so search again only if an index is missing. That happens before the first entry,
             // where an interrupted purge may have left much older ones.
             next = if parts.is_empty() {
-                self.last_index(from, &entry)?
+                self.last_index(from, &start_key)?
             } else {
                 (index > from).then(|| index - 1)
             };
@@ -217,7 +217,7 @@ impl Log {
                 self.kv.batch(std::mem::take(&mut ops))?;
             }
             ops.extend(parts.into_iter().map(|(key, _)| Op::Remove(key)));
-            to = entry;
+            to = start_key;
         }
         self.kv.batch(ops)
     }

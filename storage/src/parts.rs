@@ -10,11 +10,13 @@ use crate::kv::{Kv, Op, VALUE_BYTES_MAX};
 /// Payload bytes of a part. This leaves room for the header in the first part.
 const PART_BYTES: usize = VALUE_BYTES_MAX - HEADER_BYTES;
 
-/// `[parts u16][length u32][crc32c u32]`, big-endian.
+/// Size of the header: `[parts u16][length u32][crc32c u32]`, big-endian.
 const HEADER_BYTES: usize = 10;
 
-/// Highest number of parts of a value. 320 parts hold 1.3 MB, more than the 1 MiB limit of stored values, and the
-/// part number stays far below the size at which it would disturb the order of keys.
+/// Maximum number of parts of a value.
+///
+/// 320 parts hold 1.3 MB, more than the 1 MiB limit of stored values. The limit also keeps the first byte of a part
+/// number at 0 or 1, so the parts of the key `a` sort before those of a longer key such as `ab`.
 const PARTS_MAX: usize = 320;
 
 /// Length of the part number at the end of a key.
@@ -29,6 +31,7 @@ pub(crate) fn part_key(key: &[u8], part: usize) -> io::Result<Vec<u8>> {
     Ok(out)
 }
 
+/// Returns the number of parts, the length and the checksum of a value.
 fn parse_header(value: &[u8]) -> Option<(usize, usize, u32)> {
     let parts = u16::from_be_bytes(value.get(..2)?.try_into().ok()?);
     let length = u32::from_be_bytes(value.get(2..6)?.try_into().ok()?);
@@ -36,12 +39,12 @@ fn parse_header(value: &[u8]) -> Option<(usize, usize, u32)> {
     Some((usize::from(parts), usize::try_from(length).ok()?, crc))
 }
 
-/// Returns the number of changes that [`put`] makes for a value of this size.
+/// Returns the number of parts into which a value of this size is split. Writing each part takes one [`Op`].
 pub fn count(bytes: usize) -> usize {
     bytes.div_ceil(PART_BYTES).max(1)
 }
 
-/// Adds the changes that set a key that has no value yet.
+/// Appends to `ops` the changes that store `value`. The key must not have a value yet.
 ///
 /// # Errors
 /// Fails if the value is larger than a store may hold.
@@ -54,13 +57,13 @@ pub fn put_new(ops: &mut Vec<Op>, key: &[u8], value: &[u8]) -> io::Result<()> {
         )));
     }
     let length = u32::try_from(value.len()).map_err(io::Error::other)?;
-    let number = u16::try_from(parts).map_err(io::Error::other)?;
+    let part_count = u16::try_from(parts).map_err(io::Error::other)?;
     for part in 0..parts {
         let from = part * PART_BYTES;
         let bytes = &value[from..value.len().min(from + PART_BYTES)];
         let mut stored = Vec::with_capacity(HEADER_BYTES + bytes.len());
         if part == 0 {
-            stored.extend_from_slice(&number.to_be_bytes());
+            stored.extend_from_slice(&part_count.to_be_bytes());
             stored.extend_from_slice(&length.to_be_bytes());
             stored.extend_from_slice(&crc32c::crc32c(value).to_be_bytes());
         }
@@ -70,31 +73,31 @@ pub fn put_new(ops: &mut Vec<Op>, key: &[u8], value: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// Adds the changes that set a key, and removes surplus parts of a longer previous value.
+/// Appends to `ops` the changes that store `value` and remove any surplus parts of the previous value.
 ///
 /// # Errors
 /// Fails if the store cannot be read, or if the value is larger than a store may hold.
 pub fn put(kv: &dyn Kv, ops: &mut Vec<Op>, key: &[u8], value: &[u8]) -> io::Result<()> {
-    let before = stored_parts(kv, key)?;
+    let old_part_count = stored_part_count(kv, key)?;
     put_new(ops, key, value)?;
-    for part in count(value.len())..before {
+    for part in count(value.len())..old_part_count {
         ops.push(Op::Remove(part_key(key, part)?));
     }
     Ok(())
 }
 
-/// Adds the changes that remove a key.
+/// Appends to `ops` the changes that remove a key with all its parts.
 ///
 /// # Errors
 /// Fails if the store cannot be read.
 pub fn remove(kv: &dyn Kv, ops: &mut Vec<Op>, key: &[u8]) -> io::Result<()> {
-    for part in 0..stored_parts(kv, key)? {
+    for part in 0..stored_part_count(kv, key)? {
         ops.push(Op::Remove(part_key(key, part)?));
     }
     Ok(())
 }
 
-fn stored_parts(kv: &dyn Kv, key: &[u8]) -> io::Result<usize> {
+fn stored_part_count(kv: &dyn Kv, key: &[u8]) -> io::Result<usize> {
     let first = kv.get(&part_key(key, 0)?)?;
     Ok(first
         .and_then(|first| parse_header(&first))
@@ -208,10 +211,10 @@ pub fn walk(
         from.clone_from(last);
         from.push(0);
         for (key, value) in page {
-            let at = key.len().saturating_sub(NUMBER_BYTES);
+            let key_len = key.len().saturating_sub(NUMBER_BYTES);
             let current = match assembler.take() {
-                None => PartAssembler::begin(&key[..at], value)?,
-                Some(mut current) if current.key == key[..at] => {
+                None => PartAssembler::begin(&key[..key_len], value)?,
+                Some(mut current) if current.key == key[..key_len] => {
                     current.add(value);
                     current
                 }

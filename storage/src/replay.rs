@@ -14,15 +14,15 @@ use crate::store::Store;
 
 /// A store, and the fleet that results from applying its whole log.
 ///
-/// This includes entries that are not known to be committed, because the leader acknowledges a change before its
-/// followers learn of the commit.
+/// This includes entries that are not known to be committed, because they may have been acknowledged: the leader
+/// acknowledges a change before its followers learn of the commit.
 #[derive(Debug)]
 pub struct ReplayedStore {
     /// The fleet after the last entry.
     pub fleet: Fleet,
     /// The end of the log.
     pub end: LogEnd,
-    /// Changes that the replayed entries made to disk-only rows.
+    /// Changes that the replayed entries made to rows that the fleet does not keep in memory. `None` is a removed row.
     disk_only_rows: BTreeMap<RowKey, Option<Row>>,
     store: Store,
 }

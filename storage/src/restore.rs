@@ -23,7 +23,7 @@ use crate::store::{OpenError, Store, StoreOptions, check_empty};
 pub struct NewCluster {
     /// The only node of the new cluster.
     pub node: NodeId,
-    /// The lineage of the new cluster: a random ID that distinguishes its history from that of the old cluster.
+    /// The lineage of the new cluster: a random ID that distinguishes its log from that of the old cluster.
     pub lineage: u128,
     /// Wall time of the restore, for display.
     pub wall_ms: u64,
@@ -87,14 +87,14 @@ impl<F: Read + Seek> VerifiedBackup<F> {
     pub fn read(mut file: F) -> Result<Self, RestoreError> {
         let mut rows = BackupRows::open(&mut file)?;
         let header = rows.reader.header().clone();
-        let mut parts = BTreeMap::<ConfigHash, u64>::new();
+        let mut part_masks = BTreeMap::<ConfigHash, u64>::new();
         let mut error = None;
         let in_memory = std::iter::from_fn(|| {
             loop {
                 match rows.next()? {
                     Ok((RowKey::BodyPart(hash, part), _)) => {
-                        // a body has at most 64 parts, so higher part numbers are ignored
-                        *parts.entry(hash).or_default() |=
+                        // one bit per part; a body has at most 64 parts, so higher part numbers are ignored
+                        *part_masks.entry(hash).or_default() |=
                             1_u64.checked_shl(part.into()).unwrap_or_default();
                     }
                     Ok((key, row)) if !key.is_disk_only() => return Some((key, row)),
@@ -117,7 +117,7 @@ impl<F: Read + Seek> VerifiedBackup<F> {
             else {
                 continue;
             };
-            let stored_parts = parts.get(hash).copied().unwrap_or_default();
+            let stored_parts = part_masks.get(hash).copied().unwrap_or_default();
             if stored_parts.count_ones() != u32::from(meta.parts) {
                 return Err(RestoreError::Incomplete(*hash));
             }
@@ -146,7 +146,7 @@ impl<F: Read + Seek> VerifiedBackup<F> {
         } else {
             Fleet::restore
         };
-        let applied = start_cluster(
+        let changes = start_cluster(
             &mut self.fleet,
             &Restore {
                 node: cluster.node,
@@ -174,7 +174,7 @@ impl<F: Read + Seek> VerifiedBackup<F> {
             .row_keys()
             .filter_map(|key| fleet.row(&key).map(|row| (key, row)));
         let (added, removed): (Vec<_>, Vec<_>) =
-            applied.puts.into_iter().partition(|(_, row)| row.is_some());
+            changes.puts.into_iter().partition(|(_, row)| row.is_some());
         let added = added
             .into_iter()
             .filter_map(|(key, row)| row.map(|row| (key, row)));
@@ -221,8 +221,8 @@ impl UnfinishedRestore {
     /// # Errors
     /// Fails if the directory cannot be written.
     pub fn finish(self) -> Result<(), RestoreError> {
-        let finish = self.store.finish_restore(&self.path);
-        finish.map_err(io_error("end the restore"))
+        let result = self.store.finish_restore(&self.path);
+        result.map_err(io_error("end the restore"))
     }
 }
 
@@ -249,7 +249,7 @@ impl<R: Read> Iterator for BackupRows<R> {
             if let Some(row) = self.chunk.next() {
                 return Some(Ok(row));
             }
-            match self.reader.rows() {
+            match self.reader.next_rows() {
                 Ok(Some(rows)) => self.chunk = rows.into_iter(),
                 Ok(None) => return None,
                 Err(error) => return Some(Err(error)),

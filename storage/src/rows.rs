@@ -25,7 +25,7 @@ use crate::flush::Flusher;
 use crate::kv::{BATCH_OPS_MAX, FatalErrorHandler, Kv, Op};
 use crate::parts;
 
-/// Maximum number of rows in a segment, and therefore in one log entry.
+/// Maximum number of rows in a segment, and therefore the most rows that one log entry may change.
 const SEGMENT_ROWS_MAX: usize = 512;
 
 /// Maximum bytes in a segment, as counted when changes are staged.
@@ -41,8 +41,8 @@ const ROW_BYTES: usize = 2048;
 const LINGER: Duration = Duration::from_millis(100);
 
 /// Key prefix of rows. The generation and the row key follow.
-const ROWS: u8 = b'r';
-const APPLIED: &[u8] = b"m:applied";
+const ROWS_PREFIX: u8 = b'r';
+const HEADER_KEY: &[u8] = b"m:applied";
 
 /// The stored header: which generation of rows is valid, and the last applied log entry.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -66,6 +66,7 @@ struct Shared {
     wake: Condvar,
     /// The current generation of rows; each snapshot starts a new one. Locked while a segment or snapshot is written.
     generation: Mutex<u32>,
+    /// The index of the last log entry whose rows are flushed.
     durable: watch::Sender<u64>,
 }
 
@@ -85,8 +86,9 @@ struct PendingRows {
 struct Segment {
     state: AppliedState,
     feature_level: u16,
-    /// The changed rows of the fleet. Keeping the whole fleet instead would pin an old copy of each changed index.
+    /// The changed rows of the fleet. Keeping the whole fleet instead would keep old copies of its maps in memory.
     dirty: BTreeMap<RowKey, Option<Row>>,
+    /// The changed disk-only rows, which the fleet does not keep in memory.
     puts: BTreeMap<RowKey, Option<Row>>,
     bytes: usize,
     /// Upper bound on the number of store operations that are needed to write the rows in `dirty`.
@@ -141,7 +143,7 @@ impl Rows {
         }
         shared.kv.batch(ops)?;
         shared.flusher.wait()?;
-        let head = RowsHeader {
+        let header = RowsHeader {
             generation: next,
             applied: state.clone(),
         };
@@ -149,8 +151,8 @@ impl Rows {
         parts::put(
             &*shared.kv,
             &mut switch,
-            APPLIED,
-            &encode(EnvelopeKind::Applied, &head)?,
+            HEADER_KEY,
+            &encode(EnvelopeKind::Applied, &header)?,
         )?;
         shared.kv.batch(switch)?;
         shared.flusher.wait()?;
@@ -175,8 +177,8 @@ impl Drop for Rows {
     }
 }
 
-fn head(kv: &dyn Kv) -> io::Result<RowsHeader> {
-    let bytes = parts::get(kv, APPLIED)?;
+fn read_header(kv: &dyn Kv) -> io::Result<RowsHeader> {
+    let bytes = parts::get(kv, HEADER_KEY)?;
     bytes.map_or_else(
         || Ok(RowsHeader::default()),
         |b| decode(EnvelopeKind::Applied, &b),
@@ -276,10 +278,10 @@ impl Shared {
     }
 
     fn write_pending(&self, flush: bool) -> io::Result<()> {
-        let mut written = None;
-        // segments that arrive during this round are written in the next one
-        let rounds = self.pending.lock().segments.len();
-        for _ in 0..rounds {
+        let mut written_index = None;
+        // segments that arrive during this call are written by the next one
+        let segment_count = self.pending.lock().segments.len();
+        for _ in 0..segment_count {
             let generation = self.generation.lock();
             let Some(segment) = self.pending.lock().segments.pop_front() else {
                 break;
@@ -288,12 +290,12 @@ impl Shared {
             let mut pending = self.pending.lock();
             pending.bytes = pending.bytes.saturating_sub(segment.bytes);
             evict_written(&mut pending, &segment);
-            written = Some(segment.state.index());
+            written_index = Some(segment.state.index());
         }
         if flush {
             self.flusher.wait()?;
-            advance(&self.durable, written.unwrap_or(0));
-        } else if let Some(index) = written {
+            advance(&self.durable, written_index.unwrap_or(0));
+        } else if let Some(index) = written_index {
             // the next log append flushes these rows, and the durable index advances then
             let durable = self.durable.clone();
             self.flusher.then(move |result| {
@@ -311,10 +313,10 @@ impl Shared {
         self.raise_format(segment.feature_level)?;
         let mut ops = Vec::new();
         let add = |ops: &mut Vec<Op>, key, row: &Option<Row>| {
-            let name = row_key(generation, key);
+            let kv_key = row_key(generation, key);
             match row {
-                Some(row) => parts::put(&*self.kv, ops, &name, &encode(EnvelopeKind::Row, row)?),
-                None => parts::remove(&*self.kv, ops, &name),
+                Some(row) => parts::put(&*self.kv, ops, &kv_key, &encode(EnvelopeKind::Row, row)?),
+                None => parts::remove(&*self.kv, ops, &kv_key),
             }
         };
         for (key, row) in &segment.puts {
@@ -329,15 +331,15 @@ impl Shared {
         for (key, row) in &segment.dirty {
             add(&mut ops, key, row)?;
         }
-        let head = RowsHeader {
+        let header = RowsHeader {
             generation,
             applied: segment.state.clone(),
         };
         parts::put(
             &*self.kv,
             &mut ops,
-            APPLIED,
-            &encode(EnvelopeKind::Applied, &head)?,
+            HEADER_KEY,
+            &encode(EnvelopeKind::Applied, &header)?,
         )?;
         self.kv.batch(ops)
     }
@@ -364,25 +366,25 @@ fn evict_written(pending: &mut PendingRows, segment: &Segment) {
 impl RowStore for Rows {
     fn load(&self) -> io::Result<LoadedState> {
         let kv = &*self.shared.kv;
-        let head = head(kv)?;
-        let from = generation_key(head.generation);
+        let header = read_header(kv)?;
+        let prefix = generation_key(header.generation);
         let mut rows = Vec::new();
-        let end = match head.generation.checked_add(1) {
+        let end = match header.generation.checked_add(1) {
             Some(next) => generation_key(next),
-            None => vec![ROWS + 1],
+            None => vec![ROWS_PREFIX + 1],
         };
-        for (first, to) in in_memory_ranges(&from, end) {
-            parts::walk(kv, &first, &to, |key, value| {
-                let name = key.get(from.len()..).unwrap_or_default();
-                let name = RowKey::from_bytes(name).ok_or_else(|| {
+        for (from, to) in in_memory_ranges(&prefix, end) {
+            parts::walk(kv, &from, &to, |kv_key, value| {
+                let key_bytes = kv_key.get(prefix.len()..).unwrap_or_default();
+                let key = RowKey::from_bytes(key_bytes).ok_or_else(|| {
                     io::Error::new(io::ErrorKind::InvalidData, "a row has an unknown key")
                 })?;
-                rows.push((name, decode(EnvelopeKind::Row, &value)?));
+                rows.push((key, decode(EnvelopeKind::Row, &value)?));
                 Ok(true)
             })?;
         }
         Ok(LoadedState {
-            state: head.applied,
+            state: header.applied,
             rows,
         })
     }
@@ -425,7 +427,7 @@ impl RowStore for Rows {
         self.shared.pending.lock().bytes / (PENDING_BYTES_MAX / 100)
     }
 
-    fn overloaded(&self) -> bool {
+    fn is_overloaded(&self) -> bool {
         self.shared.pending.lock().bytes > PENDING_BYTES_MAX
     }
 

@@ -12,7 +12,7 @@ use rustix::io::Errno;
 
 use crate::disk::{Disk, DiskState};
 use crate::flush::{FlushTimer, Flusher, untimed};
-use crate::format::{self, FORMAT_NAME, FORMAT_NEW};
+use crate::format::{self, FORMAT_PREFIX, FORMAT_TEMP_FILE};
 use crate::kv::{FatalErrorHandler, Kv, SledKv};
 use crate::log::Log;
 use crate::rows::Rows;
@@ -26,7 +26,7 @@ const LOCK_ATTEMPTS_MAX: u32 = 10_000;
 /// Options for opening a store.
 #[derive(Clone)]
 pub struct StoreOptions {
-    /// Free bytes below which writes are refused. `None` selects the default watermark.
+    /// Writes are refused while the disk has fewer free bytes than this. `None` selects the default.
     pub watermark_bytes: Option<u64>,
     /// Called after an error that makes further writes unsafe. The process should exit.
     pub on_fatal_error: FatalErrorHandler,
@@ -116,7 +116,7 @@ impl Store {
     /// Fails if the directory is in use, was not created by ampora, has a newer format, is damaged, or if the disk is
     /// almost full. The directory is unchanged then.
     pub fn open(path: &Path, options: &StoreOptions) -> Result<Self, OpenError> {
-        if is_unfinished(path) {
+        if has_restore_marker(path) {
             return Err(OpenError::Unfinished(path.to_owned()));
         }
         Self::open_for(path, options, OpenPurpose::Use)
@@ -218,8 +218,8 @@ impl Store {
     ///
     /// # Errors
     /// Fails if the directory cannot be read.
-    pub fn blobs(&self) -> io::Result<usize> {
-        self.kv.blobs()
+    pub fn blob_count(&self) -> io::Result<usize> {
+        self.kv.blob_count()
     }
 }
 
@@ -230,7 +230,7 @@ enum OpenPurpose {
     Restore,
 }
 
-fn is_unfinished(path: &Path) -> bool {
+fn has_restore_marker(path: &Path) -> bool {
     path.join(RESTORE_MARKER).symlink_metadata().is_ok()
 }
 
@@ -244,7 +244,7 @@ pub fn check_empty(path: &Path) -> Result<(), OpenError> {
         Ok(_) if is_unused(path) => return Ok(()),
         Ok(_) | Err(_) => {}
     }
-    if is_unfinished(path) {
+    if has_restore_marker(path) {
         return Err(OpenError::Unfinished(path.to_owned()));
     }
     Err(match lock_holder_pid(path) {
@@ -263,10 +263,10 @@ pub fn is_in_use(path: &Path) -> Option<bool> {
     Some(is_locked(&file))
 }
 
-/// Returns whether another process holds the lock. This briefly takes a shared lock, which [`try_lock`] tolerates.
+/// Returns whether another process holds the lock. Takes a shared lock to find out; [`try_lock`] waits for that.
 fn is_locked(file: &File) -> bool {
-    let locked = flock(file, FlockOperation::NonBlockingLockShared);
-    locked == Err(Errno::WOULDBLOCK)
+    let attempt = flock(file, FlockOperation::NonBlockingLockShared);
+    attempt == Err(Errno::WOULDBLOCK)
 }
 
 /// Takes the exclusive lock. Returns false if another process holds it exclusively. Retries while other processes hold
@@ -296,8 +296,8 @@ fn lock_holder_pid(path: &Path) -> Option<String> {
     Some(pid)
 }
 
-/// Checks the `format` file. Returns true if the directory was never used, and an error if this program cannot use
-/// it.
+/// Checks that this program can use the directory, by reading its `format` file. Returns true if it was never used.
+/// The format version is a feature level, so a version above this program's level comes from a newer program.
 fn check_format(path: &Path) -> Result<bool, OpenError> {
     let text = match std::fs::read_to_string(path.join("format")) {
         Ok(text) => text,
@@ -315,9 +315,9 @@ fn check_format(path: &Path) -> Result<bool, OpenError> {
             });
         }
     };
-    let found = text.trim_end().strip_prefix(FORMAT_NAME).map(str::trim);
-    let number = |found: &str| found.split(' ').next().unwrap_or_default().parse::<u16>();
-    match found.map(|found| (found, number(found))) {
+    let found = text.trim_end().strip_prefix(FORMAT_PREFIX).map(str::trim);
+    let parse_version = |found: &str| found.split(' ').next().unwrap_or_default().parse::<u16>();
+    match found.map(|found| (found, parse_version(found))) {
         Some((_, Ok(version))) if version <= FEATURE_LEVEL => Ok(false),
         Some((found, _)) => Err(OpenError::Newer {
             path: path.to_owned(),
@@ -335,7 +335,7 @@ fn is_unused(path: &Path) -> bool {
     };
     entries.all(|entry| {
         entry.is_ok_and(|entry| {
-            ["lock", FORMAT_NEW, "lost+found"]
+            ["lock", FORMAT_TEMP_FILE, "lost+found"]
                 .iter()
                 .any(|name| entry.file_name() == *name)
         })
@@ -443,7 +443,7 @@ mod tests {
         };
         let refused = Store::open(dir.path(), &full).expect_err("the disk should be full");
         assert!(matches!(refused, OpenError::DiskFull(_)), "{refused}");
-        std::fs::write(dir.path().join(FORMAT_NEW), "amp").expect("the write should succeed");
+        std::fs::write(dir.path().join(FORMAT_TEMP_FILE), "amp").expect("the write should succeed");
         std::fs::create_dir(dir.path().join("lost+found")).expect("mkdir should succeed");
         for _ in 0..3 {
             open_when_closed(dir.path());

@@ -28,7 +28,7 @@ impl EffectSink for NoopHooks {
 }
 
 impl Timings for NoopHooks {
-    fn proposed(&self, _took: Duration) {}
+    fn record_proposal(&self, _took: Duration) {}
 }
 
 impl Clock for NoopHooks {
@@ -126,9 +126,9 @@ fn a_snapshot_contains_the_audit_records() {
             .await
             .expect("a snapshot should be built");
         let (target, _flusher) = open_rows(&CrashKv::default());
-        let mut other = StateMachine::load(target.clone(), Arc::new(NoopHooks), 0)
+        let mut target_machine = StateMachine::load(target.clone(), Arc::new(NoopHooks), 0)
             .expect("loading should succeed");
-        let installed = other.install_snapshot(&snapshot.meta, snapshot.snapshot);
+        let installed = target_machine.install_snapshot(&snapshot.meta, snapshot.snapshot);
         installed.await.expect("the snapshot should be installed");
         assert_eq!(verify_chain(&target), 20);
     });
@@ -154,6 +154,7 @@ fn a_replay_writes_the_same_records() {
         let before = records(&consensus).await;
         consensus.shutdown().await;
         drop(consensus);
+        // Delete all rows, whose keys start with `r`, and the applied index.
         let row_pairs = kv
             .range(b"r", b"s", 10_000)
             .expect("the read should succeed");

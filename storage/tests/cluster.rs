@@ -126,7 +126,7 @@ async fn any_node_accepts_writes_and_can_read_them() {
     let (cluster, members) = start_cluster().await;
     let leader = leader_of(&members[0]).await;
     for member in members.iter().filter(|member| member.id != leader) {
-        // this node learns about commits later than the others
+        // the followers learn about commits later than the leader
         cluster.slow_down(member.id);
     }
     for (index, member) in members.iter().enumerate() {
@@ -192,12 +192,12 @@ async fn the_others_continue_without_their_leader() {
         isolated.consensus().view().fleet.group("after-1").is_some()
     })
     .await;
-    let fleets = members.iter().map(|member| {
+    let has_group = members.iter().map(|member| {
         let view = member.consensus().view();
         view.fleet.group("alone").is_some()
     });
     // the isolated node's proposal may or may not have been committed, but all nodes must agree
-    assert_eq!(fleets.collect::<BTreeSet<_>>().len(), 1);
+    assert_eq!(has_group.collect::<BTreeSet<_>>().len(), 1);
     put_group(isolated, "again").await;
 }
 
@@ -298,7 +298,7 @@ async fn nodes_that_do_not_renew_their_liveness_expire() {
             .expect("the proposal should commit");
         assert_eq!(registered.outcome, Outcome::Registered { epoch: Epoch(1) });
     }
-    let live = |id: u64| {
+    let is_live = |id: u64| {
         let view = members[0].consensus().view();
         view.fleet.node(NodeId(id)).is_some_and(|node| node.live)
     };
@@ -306,8 +306,8 @@ async fn nodes_that_do_not_renew_their_liveness_expire() {
     let renew = async |member: &Member| {
         loop {
             // a busy machine may have no leader for a moment
-            if let Ok(is_live) = member.consensus().renew(Epoch(1)).await {
-                assert!(is_live);
+            if let Ok(is_renewed) = member.consensus().renew(Epoch(1)).await {
+                assert!(is_renewed);
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -315,9 +315,9 @@ async fn nodes_that_do_not_renew_their_liveness_expire() {
     tokio::select! {
         () = renew(&members[0]) => {}
         () = renew(&members[1]) => {}
-        () = eventually("the third node has expired", || !live(3)) => {}
+        () = eventually("the third node has expired", || !is_live(3)) => {}
     }
-    assert!(live(1) && live(2));
+    assert!(is_live(1) && is_live(2));
     assert_eq!(members[2].consensus().renew(Epoch(1)).await, Ok(false));
 }
 
@@ -343,7 +343,7 @@ async fn make_leader(member: &Consensus, id: Option<NodeId>) -> MembershipBasis 
     transfer_leadership(member, id).await;
     let mut basis = None;
     eventually("the member leads", || {
-        basis = member.observe().1;
+        basis = member.status_and_basis().1;
         basis.is_some()
     })
     .await;
@@ -352,7 +352,7 @@ async fn make_leader(member: &Consensus, id: Option<NodeId>) -> MembershipBasis 
 
 /// Takes a membership step, and retries if an election interferes. Returns the state on which the step was based.
 async fn take_step(member: &Consensus, id: Option<NodeId>, step: MemberStep) -> MembershipBasis {
-    let result = async {
+    let retry = async {
         loop {
             let basis = make_leader(member, id).await;
             let result = member
@@ -363,7 +363,7 @@ async fn take_step(member: &Consensus, id: Option<NodeId>, step: MemberStep) -> 
             }
         }
     };
-    let result = tokio::time::timeout(DEADLINE, result).await;
+    let result = tokio::time::timeout(DEADLINE, retry).await;
     result.expect("the step should succeed in time")
 }
 
@@ -382,7 +382,7 @@ async fn a_step_is_rejected_if_the_state_it_was_based_on_is_outdated() {
         others.next().expect("the member should exist"),
     );
     assert!(
-        next.consensus().observe().1.is_none(),
+        next.consensus().status_and_basis().1.is_none(),
         "a follower should have no basis for membership changes"
     );
     let three_voters = || MemberStep::SetVoters(members.iter().map(|member| member.id).collect());
@@ -450,8 +450,8 @@ async fn a_leader_with_a_wrong_clock_uses_the_time_of_the_other_nodes() {
     );
 }
 
-/// The node that created a cluster is the only voter in the first log entries. While it rebuilds its lost state and has
-/// only those entries, it must not elect itself.
+/// The first log entries name the founder of a cluster as the only voter. If the founder loses its state, it may hold
+/// only those entries for a while during the rebuild. It must not elect itself then.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rebuilding_node_does_not_elect_itself_as_the_only_voter_of_its_log() {
     let (cluster, disk) = (Cluster::new(), Arc::new(CrashKv::default()));

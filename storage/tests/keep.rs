@@ -26,7 +26,7 @@ impl EffectSink for IgnoreEffects {
 }
 
 impl Timings for IgnoreEffects {
-    fn proposed(&self, _took: Duration) {}
+    fn record_proposal(&self, _took: Duration) {}
 }
 
 /// A clock that advances whenever it is read.
@@ -43,13 +43,13 @@ impl Clock for SteppingClock {
     }
 }
 
-async fn start(kv: &CrashKv, log: LogLimits) -> Consensus {
+async fn start(kv: &CrashKv, log_limits: LogLimits) -> Consensus {
     let kv: Arc<dyn Kv> = Arc::new(kv.clone());
     let flusher = Flusher::start(kv.clone(), untimed()).expect("the flusher should start");
     let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {}))
         .expect("the row store should start");
-    let config = ConsensusConfig::alone(NodeId(1), "a:1".to_owned(), 7, log);
-    let started = Consensus::start(
+    let config = ConsensusConfig::alone(NodeId(1), "a:1".to_owned(), 7, log_limits);
+    let startup = Consensus::start(
         config,
         Log::new(kv, flusher),
         rows,
@@ -57,7 +57,7 @@ async fn start(kv: &CrashKv, log: LogLimits) -> Consensus {
         Arc::new(IgnoreEffects),
         Arc::new(IgnoreEffects),
     );
-    started.await.expect("startup should succeed")
+    startup.await.expect("startup should succeed")
 }
 
 fn put_group(n: usize, selector_bytes: usize) -> Proposal {
@@ -84,7 +84,7 @@ async fn propose(consensus: &Consensus, proposal: Proposal) -> Outcome {
     committed.expect("the node should be the leader").outcome
 }
 
-async fn fill(consensus: &Consensus, entries: usize) {
+async fn fill_log(consensus: &Consensus, entries: usize) {
     for first in (0..entries).step_by(50) {
         let proposals = (first..first + 50).map(|n| propose(consensus, put_group(n, 10)));
         for outcome in futures_util::future::join_all(proposals).await {
@@ -107,7 +107,7 @@ async fn check_growth_and_restart() {
     let kv = CrashKv::default();
     let consensus = start(&kv, limits).await;
     let fill_and_purge = async {
-        fill(&consensus, 4_000).await;
+        fill_log(&consensus, 4_000).await;
         loop {
             let status = consensus.status();
             if status.last_log_index - status.purged_index <= ENTRIES {

@@ -61,10 +61,11 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 
 #[test]
 fn sled_passes_the_suite() {
-    let before = ampora_storage::barrier::barriers();
+    // the storage crate overrides `sync_file_range`, which sled calls, and counts each call as a barrier
+    let barriers_before = ampora_storage::barrier::barrier_count();
     block_on(Suite::test_all(OnSled)).expect("the suite should pass");
     assert!(
-        ampora_storage::barrier::barriers() > before,
+        ampora_storage::barrier::barrier_count() > barriers_before,
         "the override of `sync_file_range` is not linked in"
     );
 }

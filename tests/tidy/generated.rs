@@ -37,7 +37,10 @@ fn check(path: &str, part: &str) {
 
 #[test]
 fn configuration_reference_is_current() {
-    check("docs/configuration.md", &ampora::config::reference());
+    check(
+        "docs/configuration.md",
+        &ampora::config::format_key_reference(),
+    );
 }
 
 #[test]

@@ -22,7 +22,7 @@ pub(super) async fn perform(lease: LeaseGuard, handle: NodeHandle, oracle: Oracl
     loop {
         // this proposal changes nothing if no delivery has expired
         let proposal = Proposal::ExpireDeliveries { limit: 1 };
-        if lease.holds()
+        if lease.is_held()
             && let Ok(committed) = lease.propose(proposal).await
         {
             oracle.wrote_under_lease(handle.node, lease.fence(), committed.index);

@@ -33,8 +33,8 @@ impl RowStore for ObservedRows {
         self.rows.backlog_percent()
     }
 
-    fn overloaded(&self) -> bool {
-        self.rows.overloaded()
+    fn is_overloaded(&self) -> bool {
+        self.rows.is_overloaded()
     }
 
     fn refusal(&self) -> Option<String> {

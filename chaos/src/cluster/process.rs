@@ -85,7 +85,7 @@ pub struct Environment {
 struct IgnoreTimings;
 
 impl Timings for IgnoreTimings {
-    fn proposed(&self, _took: Duration) {}
+    fn record_proposal(&self, _took: Duration) {}
 }
 
 /// Runs the node until the task is dropped.

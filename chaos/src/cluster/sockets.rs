@@ -37,10 +37,10 @@ pub(super) async fn serve(
                         if incoming.to_agent.send(bytes).await.is_err() {
                             break CloseReason::Lost;
                         }
-                        socket.written();
+                        socket.on_written();
                     }
                     // a simulated agent is always responsive: a closed connection is detected by the closed channel
-                    Some(Push::Ping) => socket.pong(),
+                    Some(Push::Ping) => socket.on_pong(),
                     Some(Push::Close { .. }) => break CloseReason::ByUs,
                     None => {}
                 }
@@ -55,7 +55,7 @@ pub(super) async fn serve(
         if incoming.to_agent.send(response.bytes).await.is_err() {
             break CloseReason::Lost;
         }
-        socket.written();
+        socket.on_written();
     };
-    socket.closed(close_reason).await;
+    socket.on_closed(close_reason).await;
 }

@@ -41,7 +41,7 @@ pub(super) fn check_holders<'a>(trace: &Trace, running: impl Iterator<Item = &'a
     let holders: Vec<_> = running
         .filter_map(|handle| {
             let lease = handle.with(|process| process.lease.clone())?;
-            lease.holds().then(|| (handle.node, lease.fence()))
+            lease.is_held().then(|| (handle.node, lease.fence()))
         })
         .collect();
     if holders.len() > 1 {

@@ -1,16 +1,18 @@
 //! Conversion of attributes, health and components of all kinds and depths.
+//!
+//! Numbers such as C-107 refer to the checklist in `docs/conformance.md`.
 
 use bytes::Bytes;
 use prost::Message;
 
 use super::*;
 
-fn any(value: any_value::Value) -> wire::AnyValue {
+fn wrap(value: any_value::Value) -> wire::AnyValue {
     wire::AnyValue { value: Some(value) }
 }
 
 fn text_value(text: &str) -> wire::AnyValue {
-    any(any_value::Value::StringValue(text.to_owned()))
+    wrap(any_value::Value::StringValue(text.to_owned()))
 }
 
 fn pair(key: &str, value: wire::AnyValue) -> wire::KeyValue {
@@ -21,11 +23,11 @@ fn pair(key: &str, value: wire::AnyValue) -> wire::KeyValue {
 }
 
 fn list(values: Vec<wire::AnyValue>) -> wire::AnyValue {
-    any(any_value::Value::ArrayValue(wire::ArrayValue { values }))
+    wrap(any_value::Value::ArrayValue(wire::ArrayValue { values }))
 }
 
 fn map(values: Vec<wire::KeyValue>) -> wire::AnyValue {
-    any(any_value::Value::KvlistValue(wire::KeyValueList { values }))
+    wrap(any_value::Value::KvlistValue(wire::KeyValueList { values }))
 }
 
 /// C-107.
@@ -56,28 +58,28 @@ fn identifying_attributes_take_precedence_then_the_last_value() {
 #[test]
 fn every_kind_of_value_is_converted_to_text() {
     use any_value::Value as Any;
-    let check = |value: Option<wire::AnyValue>, expected: (&str, bool)| {
-        assert_eq!(text(value.as_ref()), (expected.0.to_owned(), expected.1));
+    let check = |value: Option<wire::AnyValue>, (text, is_scalar): (&str, bool)| {
+        assert_eq!(to_text(value.as_ref()), (text.to_owned(), is_scalar));
     };
     check(Some(text_value("x \"y\"")), ("x \"y\"", true));
-    check(Some(any(Any::BoolValue(true))), ("true", true));
+    check(Some(wrap(Any::BoolValue(true))), ("true", true));
     check(
-        Some(any(Any::IntValue(i64::MIN))),
+        Some(wrap(Any::IntValue(i64::MIN))),
         ("-9223372036854775808", true),
     );
-    check(Some(any(Any::DoubleValue(1.5))), ("1.5", true));
-    check(Some(any(Any::DoubleValue(f64::NAN))), ("NaN", true));
+    check(Some(wrap(Any::DoubleValue(1.5))), ("1.5", true));
+    check(Some(wrap(Any::DoubleValue(f64::NAN))), ("NaN", true));
     check(
-        Some(any(Any::BytesValue(Bytes::from_static(&[0, 255])))),
+        Some(wrap(Any::BytesValue(Bytes::from_static(&[0, 255])))),
         ("\"AP8=\"", false),
     );
     check(None, ("null", false));
     check(Some(wire::AnyValue { value: None }), ("null", false));
     let nested = list(vec![
-        any(Any::DoubleValue(f64::INFINITY)),
+        wrap(Any::DoubleValue(f64::INFINITY)),
         map(vec![pair(
             "k",
-            list(vec![any(Any::IntValue(1)), wire::AnyValue { value: None }]),
+            list(vec![wrap(Any::IntValue(1)), wire::AnyValue { value: None }]),
         )]),
     ]);
     check(Some(nested), (r#"["inf",{"k":[1,null]}]"#, false));
@@ -182,7 +184,7 @@ fn components_keep_their_tree() {
 /// rejected.
 #[test]
 fn the_deepest_message_is_converted_on_a_small_stack() {
-    let health = |depth: usize| {
+    let encode_nested = |depth: usize| {
         let mut health = wire::ComponentHealth::default();
         for _ in 0..depth {
             let map = [("c".to_owned(), health)].into();
@@ -198,10 +200,10 @@ fn the_deepest_message_is_converted_on_a_small_stack() {
         .encode_to_vec()
     };
     let deepest = (1..100)
-        .take_while(|depth| wire::AgentToServer::decode(health(*depth).as_slice()).is_ok())
+        .take_while(|depth| wire::AgentToServer::decode(encode_nested(*depth).as_slice()).is_ok())
         .last()
         .unwrap();
-    let bytes = health(deepest);
+    let bytes = encode_nested(deepest);
     let convert = move || {
         let message = wire::AgentToServer::decode(bytes.as_slice()).unwrap();
         health_json(&message.health.unwrap()).to_string().len()
@@ -211,5 +213,5 @@ fn the_deepest_message_is_converted_on_a_small_stack() {
         .spawn(convert)
         .unwrap();
     assert!(worker.join().unwrap() > deepest);
-    assert!(wire::AgentToServer::decode(health(200).as_slice()).is_err());
+    assert!(wire::AgentToServer::decode(encode_nested(200).as_slice()).is_err());
 }

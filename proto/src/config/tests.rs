@@ -1,4 +1,6 @@
 //! Limits, canonical encoding and hash of configuration files.
+//!
+//! Numbers such as C-120 refer to the checklist in `docs/conformance.md`.
 
 use proptest::prelude::*;
 
@@ -21,7 +23,7 @@ fn files(list: &[(&str, &str, &[u8])]) -> Files {
     .unwrap()
 }
 
-/// C-120: agents report this value back, so it must never change.
+/// C-120: agents report the hash back to the server, so the way it is computed must never change.
 #[test]
 fn the_hash_of_known_files_never_changes() {
     let hash = hash(&files(&[("", "text/yaml", b"receivers: {}\n")]));
@@ -52,23 +54,26 @@ fn every_part_of_a_file_affects_the_hash() {
 
 #[test]
 fn limits_are_exact() {
-    let names = |count: usize| (0..count).map(|n| file(&n.to_string(), "", b"")).collect();
-    assert!(Files::new(names(FILES_MAX)).is_ok());
-    assert_eq!(Files::new(names(FILES_MAX + 1)), Err(FilesError::TooMany));
-
-    let body =
-        |bytes: usize| Files::new(vec![file("a", "", &vec![b'x'; bytes]), file("b", "", b"y")]);
-    assert!(body(BODY_BYTES_MAX - 1).is_ok());
-    assert_eq!(body(BODY_BYTES_MAX), Err(FilesError::TooLarge));
-
-    let name = |bytes: usize| Files::new(vec![file(&"n".repeat(bytes), "", b"")]);
-    assert!(name(NAME_BYTES_MAX).is_ok());
-    assert_eq!(name(NAME_BYTES_MAX + 1), Err(FilesError::NameTooLong));
-
-    let content_type = |bytes: usize| Files::new(vec![file("", &"n".repeat(bytes), b"")]);
-    assert!(content_type(CONTENT_TYPE_BYTES_MAX).is_ok());
+    let empty_files = |count: usize| (0..count).map(|n| file(&n.to_string(), "", b"")).collect();
+    assert!(Files::new(empty_files(FILES_MAX)).is_ok());
     assert_eq!(
-        content_type(CONTENT_TYPE_BYTES_MAX + 1),
+        Files::new(empty_files(FILES_MAX + 1)),
+        Err(FilesError::TooMany)
+    );
+
+    let with_body =
+        |bytes: usize| Files::new(vec![file("a", "", &vec![b'x'; bytes]), file("b", "", b"y")]);
+    assert!(with_body(BODY_BYTES_MAX - 1).is_ok());
+    assert_eq!(with_body(BODY_BYTES_MAX), Err(FilesError::TooLarge));
+
+    let with_name = |bytes: usize| Files::new(vec![file(&"n".repeat(bytes), "", b"")]);
+    assert!(with_name(NAME_BYTES_MAX).is_ok());
+    assert_eq!(with_name(NAME_BYTES_MAX + 1), Err(FilesError::NameTooLong));
+
+    let with_type = |bytes: usize| Files::new(vec![file("", &"n".repeat(bytes), b"")]);
+    assert!(with_type(CONTENT_TYPE_BYTES_MAX).is_ok());
+    assert_eq!(
+        with_type(CONTENT_TYPE_BYTES_MAX + 1),
         Err(FilesError::ContentTypeTooLong)
     );
 }
@@ -112,8 +117,8 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_decoded_or_rejected(bytes in prop::collection::vec(any::<u8>(), 0..200), magic in any::<bool>()) {
-        let bytes = if magic { [MAGIC.as_slice(), &bytes].concat() } else { bytes };
+    fn any_bytes_are_decoded_or_rejected(bytes in prop::collection::vec(any::<u8>(), 0..200), has_magic in any::<bool>()) {
+        let bytes = if has_magic { [MAGIC.as_slice(), &bytes].concat() } else { bytes };
         if let Ok(files) = decode_files(Bytes::from(bytes.clone())) {
             prop_assert_eq!(encode_files(&files), bytes);
         }

@@ -8,22 +8,24 @@ const FACTOR: u64 = 0xD1B5_4A32_D192_ED03;
 
 /// Hashes `bytes`. The value is the same on every machine and in every version.
 pub fn digest(bytes: &[u8]) -> u64 {
-    let mut state = SEED ^ length(bytes);
+    let mut state = SEED ^ length_u64(bytes);
     let (words, rest) = bytes.as_chunks::<8>();
     for word in words {
-        state = fold(state ^ u64::from_le_bytes(*word));
+        state = mix(state ^ u64::from_le_bytes(*word));
     }
     let mut last = [0; 8];
     last.iter_mut().zip(rest).for_each(|(to, from)| *to = *from);
-    fold(fold(state ^ u64::from_le_bytes(last)))
+    mix(mix(state ^ u64::from_le_bytes(last)))
 }
 
-fn length(bytes: &[u8]) -> u64 {
+fn length_u64(bytes: &[u8]) -> u64 {
     u64::try_from(bytes.len()).unwrap_or(u64::MAX)
 }
 
-/// Combines both halves of the 128-bit product. The XOR with `SEED` prevents zero from mapping to zero.
-fn fold(word: u64) -> u64 {
+/// Multiplies `word` by `FACTOR` and XORs both halves of the 128-bit product.
+///
+/// The XOR with `SEED` prevents zero from mapping to zero.
+fn mix(word: u64) -> u64 {
     let (low, high) = word.carrying_mul(FACTOR, 0);
     low ^ high ^ SEED.rotate_left(17)
 }

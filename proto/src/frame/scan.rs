@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-/// The key of field 1, length-delimited.
+/// The protobuf key of `instance_uid`: field 1, length-delimited.
 const UID_KEY: u64 = 0x0A;
 
 /// Returns the last value of field 1 (`instance_uid`) that precedes the first invalid field. Returns empty bytes if
@@ -30,12 +30,13 @@ pub(super) fn uid(body: &Bytes) -> Bytes {
 /// Returns the start and end of the value that follows `key`.
 fn value_range(body: &Bytes, offset: usize, key: u64) -> Option<(usize, usize)> {
     let rest = body.get(offset..)?;
+    // The low three bits of a key are the wire type: 0 is a varint, 1 has 64 bits, 2 has a length, and 5 has 32 bits.
     let (start, length) = match key & 7 {
         0 => (offset, varint(rest)?.1),
         1 => (offset, 8),
         2 => {
-            let (length, prefix) = varint(rest)?;
-            (offset + prefix, usize::try_from(length).ok()?)
+            let (length, prefix_length) = varint(rest)?;
+            (offset + prefix_length, usize::try_from(length).ok()?)
         }
         5 => (offset, 4),
         _ => return None,

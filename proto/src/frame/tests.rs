@@ -1,4 +1,6 @@
 //! Headers, bodies and error replies, byte by byte.
+//!
+//! Numbers such as C-010 refer to the checklist in `docs/conformance.md`.
 
 use proptest::prelude::*;
 
@@ -7,7 +9,7 @@ use crate::config::File;
 
 const UID: InstanceUid = InstanceUid::from_u128(0x0190_0000_0000_7000_8000_0000_0000_0001);
 
-fn body(message: &wire::AgentToServer) -> Vec<u8> {
+fn encode_body(message: &wire::AgentToServer) -> Vec<u8> {
     message.encode_to_vec()
 }
 
@@ -20,11 +22,12 @@ fn heartbeat() -> wire::AgentToServer {
     }
 }
 
-fn websocket(parts: &[&[u8]]) -> Result<Incoming, Box<Malformed>> {
+/// Joins `parts` into one WebSocket message and decodes it.
+fn decode_ws(parts: &[&[u8]]) -> Result<Incoming, Box<Malformed>> {
     decode_websocket(Bytes::from(parts.concat()))
 }
 
-/// Checks for an error with this reason and uid. The reply contains nothing but a `BadRequest` (C-086, C-291).
+/// Asserts that decoding failed for `reason`, and that the reply has only `uid` and a `BadRequest` (C-086, C-291).
 fn assert_rejected(result: Result<Incoming, Box<Malformed>>, reason: MalformedReason, uid: &[u8]) {
     let rejection = result.unwrap_err();
     assert_eq!(rejection.reason, reason);
@@ -44,32 +47,32 @@ fn assert_rejected(result: Result<Incoming, Box<Malformed>>, reason: MalformedRe
 /// C-010, C-011, C-013.
 #[test]
 fn the_header_may_be_zero_or_padded_or_missing() {
-    let body = body(&heartbeat());
+    let body = encode_body(&heartbeat());
     let expected = Incoming {
         uid: UID,
         message: heartbeat(),
         digest: digest(&body),
     };
-    assert_eq!(websocket(&[&[0x00], &body]).as_ref(), Ok(&expected));
-    assert_eq!(websocket(&[&[0x80, 0x00], &body]).as_ref(), Ok(&expected));
+    assert_eq!(decode_ws(&[&[0x00], &body]).as_ref(), Ok(&expected));
+    assert_eq!(decode_ws(&[&[0x80, 0x00], &body]).as_ref(), Ok(&expected));
     let longest = [0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x00];
-    assert_eq!(websocket(&[&longest, &body]).as_ref(), Ok(&expected));
+    assert_eq!(decode_ws(&[&longest, &body]).as_ref(), Ok(&expected));
     assert_eq!(body[0], 0x0A);
-    assert_eq!(websocket(&[&body]).as_ref(), Ok(&expected));
+    assert_eq!(decode_ws(&[&body]).as_ref(), Ok(&expected));
     assert_eq!(decode_http(Bytes::from(body)).as_ref(), Ok(&expected));
 }
 
 /// C-012, C-294.
 #[test]
 fn an_unknown_header_is_rejected_with_the_uid_of_the_sender() {
-    let body = body(&heartbeat());
+    let body = encode_body(&heartbeat());
     assert_rejected(
-        websocket(&[&[0x01], &body]),
+        decode_ws(&[&[0x01], &body]),
         MalformedReason::UnknownHeader,
         UID.as_bytes(),
     );
     assert_rejected(
-        websocket(&[&[0x81, 0x01], &body]),
+        decode_ws(&[&[0x81, 0x01], &body]),
         MalformedReason::UnknownHeader,
         UID.as_bytes(),
     );
@@ -78,16 +81,16 @@ fn an_unknown_header_is_rejected_with_the_uid_of_the_sender() {
 /// C-015, C-016.
 #[test]
 fn empty_messages_and_incomplete_headers_are_rejected() {
-    assert_rejected(websocket(&[]), MalformedReason::Empty, &[]);
-    assert_rejected(websocket(&[&[0x80]]), MalformedReason::Header, &[]);
-    assert_rejected(websocket(&[&[0xFF; 10]]), MalformedReason::Header, &[]);
+    assert_rejected(decode_ws(&[]), MalformedReason::Empty, &[]);
+    assert_rejected(decode_ws(&[&[0x80]]), MalformedReason::Header, &[]);
+    assert_rejected(decode_ws(&[&[0xFF; 10]]), MalformedReason::Header, &[]);
     assert_rejected(
-        websocket(&[&[0x80; 11], &[0x00]]),
+        decode_ws(&[&[0x80; 11], &[0x00]]),
         MalformedReason::Header,
         &[],
     );
     assert_rejected(
-        websocket(&[&[0x80; 9], &[0x02]]),
+        decode_ws(&[&[0x80; 9], &[0x02]]),
         MalformedReason::Header,
         &[],
     );
@@ -96,7 +99,7 @@ fn empty_messages_and_incomplete_headers_are_rejected() {
 /// C-014, C-061, C-062, C-063.
 #[test]
 fn a_uid_has_sixteen_bytes_and_is_not_zero() {
-    assert_rejected(websocket(&[&[0x00]]), MalformedReason::Uid, &[]);
+    assert_rejected(decode_ws(&[&[0x00]]), MalformedReason::Uid, &[]);
     assert_rejected(decode_http(Bytes::new()), MalformedReason::Uid, &[]);
     for uid in [
         &[7; 15][..],
@@ -109,7 +112,7 @@ fn a_uid_has_sixteen_bytes_and_is_not_zero() {
             ..heartbeat()
         };
         assert_rejected(
-            websocket(&[&[0x00], &body(&message)]),
+            decode_ws(&[&[0x00], &encode_body(&message)]),
             MalformedReason::Uid,
             uid,
         );
@@ -119,7 +122,7 @@ fn a_uid_has_sixteen_bytes_and_is_not_zero() {
         ..heartbeat()
     };
     assert_rejected(
-        decode_http(Bytes::from(body(&huge))),
+        decode_http(Bytes::from(encode_body(&huge))),
         MalformedReason::Uid,
         &[],
     );
@@ -129,25 +132,29 @@ fn a_uid_has_sixteen_bytes_and_is_not_zero() {
 #[test]
 fn an_invalid_body_is_rejected_with_the_uid_of_the_sender() {
     // Field 5 (`health`) announces 127 bytes, but only one byte follows.
-    let truncated = [body(&heartbeat()), vec![0x2A, 0x7F, 0x01]].concat();
+    let truncated = [encode_body(&heartbeat()), vec![0x2A, 0x7F, 0x01]].concat();
     assert_rejected(
-        websocket(&[&[0x00], &truncated]),
+        decode_ws(&[&[0x00], &truncated]),
         MalformedReason::Protobuf,
         UID.as_bytes(),
     );
     // health.last_error = 0xFF, which is not valid UTF-8.
-    let invalid_utf8 = [body(&heartbeat()), vec![0x2A, 0x03, 0x1A, 0x01, 0xFF]].concat();
+    let invalid_utf8 = [
+        encode_body(&heartbeat()),
+        vec![0x2A, 0x03, 0x1A, 0x01, 0xFF],
+    ]
+    .concat();
     assert_rejected(
-        websocket(&[&[0x00], &invalid_utf8]),
+        decode_ws(&[&[0x00], &invalid_utf8]),
         MalformedReason::Protobuf,
         UID.as_bytes(),
     );
     assert_rejected(
-        websocket(&[&[0x00], &[0xFF; 40]]),
+        decode_ws(&[&[0x00], &[0xFF; 40]]),
         MalformedReason::Protobuf,
         &[],
     );
-    // Field 1 follows other fields of all wire types.
+    // The uid (field 1) is still found if it follows fields of other wire types.
     let uid_last = [
         &[
             0x10, 0x05, 0x41, 1, 2, 3, 4, 5, 6, 7, 8, 0x45, 1, 2, 3, 4, 0x0A, 16,
@@ -156,7 +163,7 @@ fn an_invalid_body_is_rejected_with_the_uid_of_the_sender() {
         &[0x2A, 0x7F],
     ];
     assert_rejected(
-        websocket(&[&[0x00], &uid_last.concat()]),
+        decode_ws(&[&[0x00], &uid_last.concat()]),
         MalformedReason::Protobuf,
         UID.as_bytes(),
     );
@@ -171,7 +178,8 @@ fn messages_that_nest_too_deeply_are_rejected() {
         prost::encode_length_delimiter(inner.len(), &mut out).unwrap();
         [out, inner].concat()
     };
-    let tree = nest(|inner| {
+    // The hexadecimal numbers are protobuf field keys.
+    let health_tree = nest(|inner| {
         let mut value = vec![0x12];
         prost::encode_length_delimiter(inner.len(), &mut value).unwrap();
         let entry = [value, inner].concat();
@@ -188,9 +196,9 @@ fn messages_that_nest_too_deeply_are_rejected() {
         [out, array].concat()
     });
     let attribute = field(0x1A, field(0x0A, field(0x12, list)));
-    for deep in [field(0x2A, tree), attribute] {
+    for deep in [field(0x2A, health_tree), attribute] {
         assert_rejected(
-            websocket(&[&[0x00], &body(&heartbeat()), &deep]),
+            decode_ws(&[&[0x00], &encode_body(&heartbeat()), &deep]),
             MalformedReason::Protobuf,
             UID.as_bytes(),
         );
@@ -215,7 +223,7 @@ fn a_component_tree_that_nests_too_deeply_is_rejected() {
             }),
             ..heartbeat()
         };
-        websocket(&[&[0x00], &body(&message)])
+        decode_ws(&[&[0x00], &encode_body(&message)])
     };
     assert!(decode(30).is_ok());
     assert_rejected(decode(200), MalformedReason::Protobuf, UID.as_bytes());
@@ -258,7 +266,12 @@ fn unknown_fields_unknown_values_and_any_order_are_accepted() {
         ..Default::default()
     };
     let merged = decode_http(Bytes::from(
-        [body(&heartbeat()), body(&partial), body(&partial)].concat(),
+        [
+            encode_body(&heartbeat()),
+            encode_body(&partial),
+            encode_body(&partial),
+        ]
+        .concat(),
     ))
     .unwrap();
     assert_eq!(
@@ -272,7 +285,8 @@ fn unknown_fields_unknown_values_and_any_order_are_accepted() {
     );
 }
 
-/// C-010: a zero byte, then a valid message. The offer is a field like any other (C-119, C-136, C-137).
+/// C-010: a WebSocket message is a zero byte followed by a valid body. An offer that was encoded separately and
+/// appended is decoded like any other field (C-119, C-136, C-137).
 #[test]
 fn an_encoded_offer_can_be_appended_to_any_message() {
     let files = Files::new(vec![
@@ -330,16 +344,16 @@ fn an_offer_without_files_contains_an_empty_map() {
 /// C-065.
 #[test]
 fn a_request_for_a_uid_is_recognized_among_other_flags() {
-    let requests_with = |flags: u64| {
+    let requests_uid = |flags: u64| {
         let message = wire::AgentToServer {
             flags,
             ..heartbeat()
         };
-        decode_http(Bytes::from(body(&message)))
+        decode_http(Bytes::from(encode_body(&message)))
             .unwrap()
             .requests_uid()
     };
-    assert_eq!([0, 1, 2, 3].map(requests_with), [false, true, false, true]);
+    assert_eq!([0, 1, 2, 3].map(requests_uid), [false, true, false, true]);
 }
 
 /// C-300, C-301.
@@ -356,7 +370,7 @@ fn the_retry_delay_under_overload_is_in_nanoseconds() {
     assert_eq!(info.retry_after_nanoseconds, 30_000_000_000);
 }
 
-/// The digest must distinguish similar messages.
+/// Repeated messages are recognized by their digest, so similar messages must have different digests.
 #[test]
 fn the_digest_depends_on_every_byte_and_the_length() {
     let base = vec![0_u8; 40];
@@ -388,10 +402,10 @@ proptest! {
     /// A recorded message of 376 bytes that is corrupted in one byte and truncated also yields a message or an error
     /// reply.
     #[test]
-    fn damaged_messages_yield_a_message_or_an_error_reply(at in 0_usize..376, to in any::<u8>(), cut in 0_usize..376) {
+    fn damaged_messages_yield_a_message_or_an_error_reply(at in 0_usize..376, new_byte in any::<u8>(), cut in 0_usize..376) {
         let vector = include_bytes!("../../tests/vectors/agent22-ws-in-01.bin");
         let mut bytes = vector.to_vec();
-        bytes[at] = to;
+        bytes[at] = new_byte;
         bytes.truncate(376 - cut / 4);
         match decode_websocket(Bytes::from(bytes)) {
             Ok(incoming) => prop_assert!(!incoming.uid.is_nil()),

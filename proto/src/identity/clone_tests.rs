@@ -19,16 +19,19 @@ struct ClonedAgent {
 /// A model of three nodes that transfer the agent's session between them, as real servers do.
 #[derive(Debug, Default)]
 struct TestCluster {
+    /// For each node, the state that decides which connection holds the shared uid.
     holders: [Holder; 3],
+    /// The index of the node that owns the session.
     owner: Option<usize>,
-    previous: Option<u64>,
+    /// The sequence number of the last message that was served under the shared uid.
+    last_sequence: Option<u64>,
     agents: Vec<ClonedAgent>,
     duplicate_warnings: usize,
     now_ms: u64,
 }
 
 impl TestCluster {
-    fn start(&mut self, node: usize, connection: ConnectionKey, fingerprint: u64) {
+    fn start_agent(&mut self, node: usize, connection: ConnectionKey, fingerprint: u64) {
         self.agents.push(ClonedAgent {
             node,
             connection,
@@ -39,13 +42,14 @@ impl TestCluster {
         self.send(self.agents.len() - 1, true);
     }
 
+    /// Sends the next message of the agent at `index`. If the message is served, the session moves to the agent's node.
     fn send(&mut self, index: usize, has_description: bool) {
         let agent = &mut self.agents[index];
         let sender = Sender {
             connection: agent.connection,
             fingerprint: has_description.then_some(agent.fingerprint),
             sequence: agent.sequence,
-            previous: self.previous,
+            previous: self.last_sequence,
         };
         agent.sequence += 1;
         let node = agent.node;
@@ -54,7 +58,7 @@ impl TestCluster {
         if agent.has_own_uid || verdict == Verdict::Bystander {
             return;
         }
-        self.previous = Some(sender.sequence);
+        self.last_sequence = Some(sender.sequence);
         if let Some(old_owner) = self
             .owner
             .replace(node)
@@ -69,7 +73,8 @@ impl TestCluster {
         }
     }
 
-    /// Sends `rounds` rounds of heartbeats in `order`. Returns the indices of the agents that still use the shared uid.
+    /// Lets the agents whose indices are in `order` take turns to send `rounds` heartbeats each. Returns the indices of
+    /// those that still use the shared uid.
     fn run_heartbeats(&mut self, rounds: usize, order: &[usize]) -> Vec<usize> {
         for _ in 0..rounds {
             self.now_ms += HEARTBEAT_MS;
@@ -101,7 +106,7 @@ proptest! {
         let mut cluster = TestCluster::default();
         for (key, (node, pause_s)) in (1..).zip(&starts[..order.len()]) {
             cluster.now_ms += pause_s * 1_000;
-            cluster.start(*node, ConnectionKey(key), if same_description { 0 } else { key });
+            cluster.start_agent(*node, ConnectionKey(key), if same_description { 0 } else { key });
         }
         prop_assert_eq!(cluster.run_heartbeats(6, &order), [0]);
     }
@@ -110,7 +115,7 @@ proptest! {
     fn only_the_first_polling_agent_keeps_the_uid(order in any_order()) {
         let mut cluster = TestCluster::default();
         for fingerprint in (1..).take(order.len()) {
-            cluster.start(0, POLLS, fingerprint);
+            cluster.start_agent(0, POLLS, fingerprint);
         }
         prop_assert_eq!(cluster.run_heartbeats(6, &order), [0]);
         prop_assert_eq!(cluster.duplicate_warnings, 0);
@@ -121,7 +126,7 @@ proptest! {
 fn clones_beyond_the_tracking_limit_get_new_uids_in_later_rounds() {
     let mut cluster = TestCluster::default();
     for key in 1..=500 {
-        cluster.start(0, ConnectionKey(key), key);
+        cluster.start_agent(0, ConnectionKey(key), key);
     }
     assert_eq!(cluster.run_heartbeats(20, &Vec::from_iter(0..500)), [0]);
 }
@@ -129,10 +134,10 @@ fn clones_beyond_the_tracking_limit_get_new_uids_in_later_rounds() {
 #[test]
 fn polling_agents_with_equal_descriptions_are_reported_once() {
     let mut cluster = TestCluster::default();
-    cluster.start(0, POLLS, 7);
+    cluster.start_agent(0, POLLS, 7);
     cluster.run_heartbeats(15, &[0]);
     assert_eq!(cluster.duplicate_warnings, 0);
-    cluster.start(0, POLLS, 7);
+    cluster.start_agent(0, POLLS, 7);
     assert_eq!(cluster.run_heartbeats(18, &[0, 1]), [0, 1]);
     assert_eq!(cluster.duplicate_warnings, 1);
 }
@@ -141,7 +146,7 @@ fn polling_agents_with_equal_descriptions_are_reported_once() {
 fn a_process_that_completes_its_description_after_each_start_keeps_its_uid() {
     let mut cluster = TestCluster::default();
     for index in 0..5 {
-        cluster.start(0, POLLS, 1);
+        cluster.start_agent(0, POLLS, 1);
         assert!(!cluster.agents[index].has_own_uid);
         cluster.agents[index].fingerprint = 2;
         cluster.send(index, true);

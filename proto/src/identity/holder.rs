@@ -2,15 +2,15 @@
 //!
 //! Decisions depend on connections, times, sequence numbers and fingerprints (`fp`) of descriptions, which the caller
 //! passes in. The *holder* is the agent that now uses the uid. Earlier holders are *displaced*, and are remembered in
-//! the order of their arrival. When one of them proves to be alive, it gets the uid back, and all that arrived after
-//! it are *newcomers*, which get uids of their own. So the first live agent ends up with the uid.
+//! the order of their arrival. A displaced agent that proves to be alive gets the uid back. The agents that arrived
+//! after it become *newcomers* and get uids of their own. The first live agent therefore ends up with the uid.
 //!
 //! | message from | condition | verdict |
 //! |---|---|---|
-//! | a newcomer | by its socket or its `fp` | `NewUid` (C-276) |
+//! | a newcomer | recognized by its socket or its `fp` | `NewUid` (C-276) |
 //! | the holder | `fp` is new and the sequence continues | `Serve`: the description changed |
 //! | the holder | `fp` is new and the sequence is broken | `Serve`, and the previous `fp` is displaced |
-//! | the holder | broken sequence, displaced `fp`, within 60 s or with a higher number | `Serve`: that agent returned |
+//! | the holder | as above, but `fp` was displaced in the last 60 s or at a lower number | `Serve`: its agent is back |
 //! | a displaced connection | both `fp` are known and differ | `Keep` |
 //! | a displaced connection | within 1 s of the takeover | `Bystander`: the message may have been in transit |
 //! | a displaced connection | later, the first time in 60 s | `Bystander` |
@@ -49,8 +49,8 @@ pub enum Verdict {
     Serve,
     /// Pass the message to the session and move the session to this connection. Detach the agent from `displaced`.
     ///
-    /// Keep the displaced socket open until it has been silent for one ping interval. If it were closed, a live
-    /// duplicate would reconnect as a new agent.
+    /// Keep the displaced socket open until it has been silent for one ping interval. If it were closed, an agent that
+    /// is still alive on it would reconnect and appear to be the later arrival.
     TakeOver {
         /// The connection that held the uid.
         displaced: ConnectionKey,
@@ -59,15 +59,14 @@ pub enum Verdict {
     Keep {
         /// The connection that loses the uid.
         newcomer: ConnectionKey,
-        /// The fingerprint of its description, if it differs from that of the other agent. It is used as a scope of
-        /// the alias.
+        /// The fingerprint of the newcomer's description, if that identifies it. It is used as a scope of the alias.
         fingerprint: Option<u64>,
     },
     /// Send a plain reply and ignore the content.
     Bystander,
     /// Give the sender a uid of its own, or the one that it was given before, and process the message under it.
     NewUid {
-        /// The fingerprint of its description, if that identifies it. It is used as a scope of the alias.
+        /// The fingerprint of the sender's description, if that identifies it. It is used as a scope of the alias.
         fingerprint: Option<u64>,
     },
 }
@@ -116,9 +115,10 @@ struct Seniority {
 struct Displaced {
     connection: ConnectionKey,
     fingerprint: Option<u64>,
-    /// The sequence number of its last description.
+    /// The sequence number of its last message with a description.
     sequence: u64,
     seniority: Seniority,
+    /// The time at which it was displaced.
     at_ms: u64,
     /// The time of its last sign of life since it was displaced.
     alive_ms: Option<u64>,
@@ -142,12 +142,13 @@ struct Contest {
     reused: u8,
     /// Until this time, repetitions of the last number do not count as reused.
     retries_until_ms: u64,
+    /// The time of the last activity.
     at_ms: u64,
 }
 
 impl Contest {
-    /// Makes a displaced agent a newcomer. It is later recognized by its socket or fingerprint, except for those that
-    /// it shares with `keeper` or with an agent that may still get the uid back.
+    /// Makes `agent` a newcomer, while `keeper` keeps the uid. Returns the fingerprint that identifies the newcomer,
+    /// or `None` if it cannot be told apart from that of `keeper` or of a displaced agent.
     fn require_new_uid(&mut self, agent: &Displaced, keeper: &Displaced) -> Option<u64> {
         let is_unique = |fingerprint: &u64| {
             let mut others = self.displaced.iter().chain([keeper]);
@@ -172,7 +173,7 @@ impl Contest {
 pub struct Holder {
     connection: Option<ConnectionKey>,
     fingerprint: Option<u64>,
-    /// The sequence number of the last description.
+    /// The sequence number of the last message that had a description or changed the holder.
     sequence: u64,
     /// The last message broke the sequence and had no description, so it may have come from another agent.
     is_interrupted: bool,
@@ -184,12 +185,12 @@ impl Holder {
     /// Decides what to do with a message, by the table in the module documentation.
     pub fn message(&mut self, sender: Sender, now_ms: u64) -> Verdict {
         self.expire_contest(now_ms);
-        if let Some(Newcomer { fingerprint, .. }) = self.newcomer(sender) {
-            self.contest(now_ms);
+        if let Some(Newcomer { fingerprint, .. }) = self.find_newcomer(sender) {
+            self.touch_contest(now_ms);
             return Verdict::NewUid { fingerprint };
         }
         match self.connection {
-            None => self.hold(sender),
+            None => self.set_holder(sender),
             Some(holder) if holder == sender.connection => {
                 self.handle_holder_message(sender, now_ms)
             }
@@ -202,12 +203,12 @@ impl Holder {
     pub fn pong(&mut self, connection: ConnectionKey, now_ms: u64) -> Option<Verdict> {
         self.expire_contest(now_ms);
         let sender = Sender::on(connection);
-        if let Some(Newcomer { fingerprint, .. }) = self.newcomer(sender) {
+        if let Some(Newcomer { fingerprint, .. }) = self.find_newcomer(sender) {
             return Some(Verdict::NewUid { fingerprint });
         }
         let holder = self.connection.filter(|holder| *holder != connection)?;
         let position = self.find(|agent| agent.connection == connection)?;
-        Some(self.sign_of_life(holder, position, None, now_ms))
+        Some(self.handle_sign_of_life(holder, position, None, now_ms))
             .filter(|verdict| *verdict != Verdict::Bystander)
     }
 
@@ -223,13 +224,13 @@ impl Holder {
         self.connection
     }
 
-    /// Notes that this node took the session from a live node. The agents here then count as late arrivals, unless that
-    /// node had earlier taken the session from this node.
+    /// Notes that this node took the session from another live node. The agents on this node then count as late
+    /// arrivals, unless this node is only taking the session back.
     pub fn record_remote_takeover(&mut self, now_ms: u64) {
         if self.has_reclaimed() || self.find(|agent| agent.connection == OTHER_NODE).is_some() {
             return;
         }
-        let contest = self.contest(now_ms);
+        let contest = self.touch_contest(now_ms);
         contest.seniority.is_late = true;
         for agent in &mut contest.displaced {
             agent.seniority.is_late |= agent.seniority.reclaims == 0;
@@ -243,8 +244,7 @@ impl Holder {
             .is_some_and(|contest| contest.seniority.reclaims > 0)
     }
 
-    /// Returns `true` if the last poll may have come from one of several agents, so that its sender should describe
-    /// itself.
+    /// Returns `true` if the last poll may have come from any of several agents, so that a description is needed.
     pub fn is_ambiguous(&self) -> bool {
         self.is_interrupted
             && self.connection == Some(POLLS)
@@ -258,7 +258,7 @@ impl Holder {
             })
     }
 
-    /// Returns `true` if polling agents with equal descriptions seem to share the uid, at most once per [`ALIAS_MS`].
+    /// Returns `true`, at most once per [`ALIAS_MS`], if polling agents with equal descriptions seem to share the uid.
     pub fn take_duplicate_warning(&mut self) -> bool {
         let Some(contest) = &mut self.contest else {
             return false;
@@ -277,7 +277,7 @@ impl Holder {
     }
 
     /// Returns the contest, creating it if necessary, and sets the time of its last activity.
-    fn contest(&mut self, now_ms: u64) -> &mut Contest {
+    fn touch_contest(&mut self, now_ms: u64) -> &mut Contest {
         let contest = self.contest.get_or_insert_default();
         contest.at_ms = now_ms;
         contest
@@ -288,7 +288,7 @@ impl Holder {
         self.contest.as_ref()?.displaced.iter().position(is_wanted)
     }
 
-    fn newcomer(&self, sender: Sender) -> Option<Newcomer> {
+    fn find_newcomer(&self, sender: Sender) -> Option<Newcomer> {
         self.contest
             .as_ref()?
             .newcomers
@@ -301,7 +301,7 @@ impl Holder {
     }
 
     /// Makes the sender the holder. A sender without a description inherits the fingerprint if the sequence continues.
-    fn hold(&mut self, sender: Sender) {
+    fn set_holder(&mut self, sender: Sender) {
         let inherited = self.fingerprint.filter(|_| !sender.breaks_sequence());
         self.connection = Some(sender.connection);
         self.fingerprint = sender.fingerprint.or(inherited);
@@ -309,7 +309,7 @@ impl Holder {
         self.is_interrupted = false;
     }
 
-    fn as_displaced(&self, connection: ConnectionKey, now_ms: u64) -> Displaced {
+    fn holder_as_displaced(&self, connection: ConnectionKey, now_ms: u64) -> Displaced {
         Displaced {
             connection,
             fingerprint: self.fingerprint,
@@ -326,8 +326,8 @@ impl Holder {
 
     /// Remembers the holder before another agent takes its place.
     fn displace(&mut self, holder: ConnectionKey, now_ms: u64) {
-        let agent = self.as_displaced(holder, now_ms);
-        let contest = self.contest(now_ms);
+        let agent = self.holder_as_displaced(holder, now_ms);
+        let contest = self.touch_contest(now_ms);
         contest.displaced.truncate(REMEMBERED_MAX - 1);
         contest.displaced.push(agent);
         contest.seniority = Seniority {
@@ -347,8 +347,8 @@ impl Holder {
             && Some(sender.sequence) <= sender.previous
             && !is_retry
         {
-            let since_ms = contest.map_or(now_ms, |contest| contest.at_ms);
-            let contest = self.contest(since_ms);
+            let last_active_ms = contest.map_or(now_ms, |contest| contest.at_ms);
+            let contest = self.touch_contest(last_active_ms);
             contest.retries_until_ms = now_ms.saturating_add(RETRY_WINDOW_MS);
             contest.reused = contest.reused.saturating_add(1);
         }
@@ -362,11 +362,11 @@ impl Holder {
             agent.fingerprint == sender.fingerprint && agent.sequence == self.sequence
         });
         if is_other && (self.is_interrupted || sender.breaks_sequence() || clone_index.is_some()) {
-            let returning = self.find(|agent| {
+            let returning_index = self.find(|agent| {
                 agent.fingerprint == sender.fingerprint
                     && (is_recent(agent.at_ms, now_ms) || sender.sequence > agent.sequence)
             });
-            if let Some(position) = returning {
+            if let Some(position) = returning_index {
                 self.restore_holder(sender.connection, position, sender.connection, now_ms);
             } else {
                 self.displace(sender.connection, now_ms);
@@ -378,7 +378,7 @@ impl Holder {
                 .displaced
                 .retain(|agent| (agent.connection, agent.fingerprint) != own);
         }
-        self.hold(sender);
+        self.set_holder(sender);
     }
 
     /// Handles a message from a connection that is not the holder.
@@ -396,31 +396,31 @@ impl Holder {
                 agent.connection == sender.connection
                     && (agent.connection != POLLS || is_recent(agent.at_ms, now_ms))
             }) {
-                return self.sign_of_life(holder, position, sender.fingerprint, now_ms);
+                return self.handle_sign_of_life(holder, position, sender.fingerprint, now_ms);
             }
-            let is_contested =
+            let alive_index =
                 self.find(|agent| agent.alive_ms.is_some_and(|at_ms| is_recent(at_ms, now_ms)));
-            let has_just_moved =
+            let just_displaced_index =
                 self.find(|agent| now_ms < agent.at_ms.saturating_add(TAKEOVER_MS));
-            if is_contested.and(has_just_moved).is_some() {
+            if alive_index.and(just_displaced_index).is_some() {
                 return Verdict::Bystander;
             }
         }
         self.displace(holder, now_ms);
-        self.hold(sender);
+        self.set_holder(sender);
         Verdict::TakeOver { displaced: holder }
     }
 
     /// Handles a sign of life from the displaced agent at `position`.
-    fn sign_of_life(
+    fn handle_sign_of_life(
         &mut self,
         holder: ConnectionKey,
         position: usize,
         fingerprint: Option<u64>,
         now_ms: u64,
     ) -> Verdict {
-        let previous_holder = self.as_displaced(holder, now_ms);
-        let contest = self.contest(now_ms);
+        let previous_holder = self.holder_as_displaced(holder, now_ms);
+        let contest = self.touch_contest(now_ms);
         let Some(agent) = contest.displaced.get_mut(position) else {
             return Verdict::Bystander;
         };
@@ -429,8 +429,8 @@ impl Holder {
             if now_ms < agent.at_ms.saturating_add(GRACE_MS) {
                 return Verdict::Bystander;
             }
-            let before_ms = agent.alive_ms.replace(now_ms);
-            if !before_ms.is_some_and(|at_ms| is_recent(at_ms, now_ms)) {
+            let last_alive_ms = agent.alive_ms.replace(now_ms);
+            if !last_alive_ms.is_some_and(|at_ms| is_recent(at_ms, now_ms)) {
                 return Verdict::Bystander;
             }
         }
@@ -459,16 +459,16 @@ impl Holder {
         connection: ConnectionKey,
         now_ms: u64,
     ) -> Verdict {
-        let previous_holder = self.as_displaced(holder, now_ms);
-        let contest = self.contest(now_ms);
-        let mut tail = contest.displaced.split_off(position).into_iter();
-        let Some(keeper) = tail.next().map(|agent| Displaced {
+        let previous_holder = self.holder_as_displaced(holder, now_ms);
+        let contest = self.touch_contest(now_ms);
+        let mut by_arrival = contest.displaced.split_off(position).into_iter();
+        let Some(keeper) = by_arrival.next().map(|agent| Displaced {
             connection,
             ..agent
         }) else {
             return Verdict::Bystander;
         };
-        for agent in tail {
+        for agent in by_arrival {
             contest.require_new_uid(&agent, &keeper);
         }
         let fingerprint = contest.require_new_uid(&previous_holder, &keeper);

@@ -1,4 +1,6 @@
 //! Tests of uid aliases, and of each row of the decision table in the documentation of the `holder` module.
+//!
+//! Numbers such as C-065 refer to the checklist in `docs/conformance.md`.
 
 use proptest::prelude::*;
 
@@ -24,7 +26,7 @@ fn in_sequence(connection: ConnectionKey, fingerprint: Option<u64>) -> Sender {
     }
 }
 
-/// A message that does not continue the last sequence of this uid.
+/// A message whose sequence number does not follow that of the previous message with this uid.
 fn out_of_sequence(connection: ConnectionKey, fingerprint: Option<u64>) -> Sender {
     Sender {
         connection,
@@ -108,7 +110,7 @@ fn the_least_recently_used_alias_is_removed_first() {
     assert_eq!((aliases.len(), is_present), (2, vec![true, false, true]));
 }
 
-/// C-272: a reconnect over a half-open connection never changes the uid.
+/// C-272: an agent keeps its uid if it reconnects while its old connection is still half-open.
 #[test]
 fn a_reconnect_takes_over_while_the_old_socket_is_silent() {
     let mut holder = Holder::default();
@@ -165,7 +167,7 @@ fn a_live_first_agent_with_another_description_keeps_the_uid() {
     assert_eq!(holder.connection(), Some(A));
 }
 
-/// The socket of the first agent was closed, and it reconnects.
+/// The first agent reconnects after its socket was closed.
 #[test]
 fn the_first_agent_is_recognized_by_its_description_on_another_connection() {
     let mut holder = Holder::default();
@@ -363,17 +365,17 @@ fn a_restart_with_another_description_is_not_a_conflict() {
 }
 
 proptest! {
-    /// An agent that reconnects over half-open connections keeps its uid, however often it does so, while its old
-    /// sockets are silent.
+    /// An agent keeps its uid however often it reconnects, even if its old sockets stay open, as long as they are
+    /// silent.
     #[test]
     fn a_single_agent_never_loses_its_uid(steps in prop::collection::vec((0_u64..100_000, any::<bool>(), any::<bool>()), 1..40)) {
         let mut holder = Holder::default();
-        let (mut now_ms, mut key) = (0, 0);
-        for (pause_ms, reconnects, described) in steps {
+        let (mut now_ms, mut connection_id) = (0, 0);
+        for (pause_ms, reconnects, has_description) in steps {
             now_ms += pause_ms;
-            key += u64::from(reconnects);
-            let fingerprint = if described { FINGERPRINT_A } else { None };
-            let sender = Sender { connection: ConnectionKey(key), fingerprint, sequence: pause_ms % 3, previous: Some(0) };
+            connection_id += u64::from(reconnects);
+            let fingerprint = if has_description { FINGERPRINT_A } else { None };
+            let sender = Sender { connection: ConnectionKey(connection_id), fingerprint, sequence: pause_ms % 3, previous: Some(0) };
             let verdict = holder.message(sender, now_ms);
             prop_assert!(matches!(verdict, Verdict::Serve | Verdict::TakeOver { .. }), "{:?}", verdict);
         }

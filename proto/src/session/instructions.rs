@@ -1,6 +1,6 @@
 //! Passes the desired configuration and operators' instructions (restart, push, custom message) to a session.
 //!
-//! These functions send nothing. Call [`Session::next_push`] afterwards to get the messages to send.
+//! These functions send nothing. Call [`Session::next_unsolicited`] afterwards to get the messages to send.
 
 use super::Session;
 use super::outgoing::SessionEvent;
@@ -37,8 +37,8 @@ impl Session {
         }
         let instructions = self.instructions.get_or_insert_default();
         instructions.queue_push(id)?;
-        if self.offers.is_discarded() && instructions.cancel(id) {
-            instructions.fail_push(id);
+        if self.offers.is_desired_too_large() && instructions.cancel(id) {
+            instructions.fail_oversized_push(id);
         }
         Ok(())
     }
@@ -70,6 +70,7 @@ impl Session {
     ) -> Result<(), InstructionError> {
         let announced = self.custom_capabilities.as_ref();
         let is_announced = announced.is_some_and(|names| names.contains(&message.capability));
+        // If the stored list is incomplete, the capability may be among those that were omitted.
         if !is_announced && !self.has_more_custom_capabilities {
             return Err(InstructionError::Unsupported);
         }
@@ -97,8 +98,8 @@ impl Session {
     /// `moved` means that the agent connected to another node. An agent may reconnect to any node after a restart, so a
     /// move counts as confirmation of the restart commands that were already sent.
     pub fn abandon_instructions(&mut self, moved: bool) -> Vec<SessionEvent> {
-        self.owned = false;
-        self.attached &= !moved;
+        self.is_owned = false;
+        self.is_attached &= !moved;
         self.full_state_due = false;
         self.offers.connection_lost();
         let mut events = Vec::new();
@@ -106,7 +107,7 @@ impl Session {
             if moved {
                 instructions.confirm_written_restarts();
             }
-            instructions.abandon_instructions();
+            instructions.abandon_unsent();
         }
         self.drain_events(&mut events);
         events

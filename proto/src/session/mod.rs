@@ -4,12 +4,14 @@
 //! data. The caller provides the time, the ownership of the agent and its desired configuration.
 //!
 //! ```text
-//! message ─▶ handle_message ─▶ reply · report · events          set_owned, set_desired, restart,
-//!            next_push ──────▶ server-initiated message          push_config ─▶ (no output, call next_push)
-//!            written ◀──────── what was written completely       poll_timeout ─▶ handle_timeout ─▶ events
+//! handle_message     takes a message; returns the reply, the report and events
+//! next_unsolicited   returns a message that is not a reply, such as an offer or a restart command
+//! record_written     notes that a message was written completely
+//! handle_timeout     returns events; call it at the time that `poll_timeout` returns
 //! ```
 //!
-//! After each call that returns nothing, call [`Session::next_push`] until it returns `None`.
+//! Methods such as `set_owned`, `set_desired`, `restart` and `push_config` send nothing. After each of them, call
+//! [`Session::next_unsolicited`] until it returns `None`.
 
 mod instructions;
 mod offers;
@@ -82,13 +84,13 @@ pub struct Session {
     connection: Option<ConnectionKey>,
     transport: Transport,
     /// The connection is open, and the agent has not sent a disconnect message on it.
-    attached: bool,
-    owned: bool,
+    is_attached: bool,
+    is_owned: bool,
     /// The reply to the newest message carried an offer. If the agent repeats that message, the offer is repeated too.
-    reply_offered: bool,
-    /// A request for the full state is waiting to be returned by `next_push`.
+    reply_had_offer: bool,
+    /// A request for the full state is waiting to be returned by `next_unsolicited`.
     full_state_due: bool,
-    /// Digest of the component hash whose list was requested on this connection (C-257).
+    /// Identifies the component list that was requested on this connection, by a digest of its hash (C-257).
     requested_components: Option<u64>,
     /// Capabilities for custom messages that the agent announced. Most agents announce none.
     #[expect(
@@ -102,7 +104,7 @@ pub struct Session {
         clippy::box_collection,
         reason = "the box takes 8 bytes per session instead of 24"
     )]
-    unhealthy: Option<Box<String>>,
+    health_error: Option<Box<String>>,
     sequence: SequenceTracker,
     offers: OfferState,
     /// Instructions that are queued or await their result. Most agents never have any.
@@ -117,14 +119,14 @@ impl Session {
             capabilities: stored.capabilities,
             connection: None,
             transport: Transport::WebSocket,
-            attached: false,
-            owned: false,
+            is_attached: false,
+            is_owned: false,
             full_state_due: false,
-            reply_offered: false,
+            reply_had_offer: false,
             requested_components: None,
             custom_capabilities: box_if_not_empty(&stored.custom_capabilities),
             has_more_custom_capabilities: stored.has_more_custom_capabilities,
-            unhealthy: stored.unhealthy.clone().map(Box::new),
+            health_error: stored.unhealthy.clone().map(Box::new),
             sequence: SequenceTracker::new(stored),
             offers: OfferState::new(stored),
             instructions: None,
@@ -147,26 +149,26 @@ impl Session {
         self.uid = uid;
         let reconnected = self.attach(context);
 
-        let described = message.agent_description.is_some();
+        let has_description = message.agent_description.is_some();
         if message.capabilities != 0 && message.capabilities != self.capabilities {
             self.change_capabilities(message.capabilities);
-        } else if !described {
-            // Capabilities are always reported with a description, because the fleet may not know the agent yet.
+        } else if !has_description {
+            // Unchanged capabilities are reported only with a description, which may come from an unknown agent.
             message.capabilities = 0;
         }
-        let complete = report::is_complete(&message, self.capabilities);
-        let last = self.sequence.last();
-        let step = self
-            .sequence
-            .step(message.sequence_num, digest, described, complete);
+        let is_complete = report::is_complete(&message, self.capabilities);
+        let last_number = self.sequence.last();
+        let step =
+            self.sequence
+                .advance(message.sequence_num, digest, has_description, is_complete);
         if step == SequenceStep::Gap {
             events.push(SessionEvent::GapSeen);
         }
-        let is_lower_or_equal = last.is_some_and(|last| message.sequence_num <= last);
-        if step == SequenceStep::Restart || step == SequenceStep::Gap && is_lower_or_equal {
+        let went_back = last_number.is_some_and(|last| message.sequence_num <= last);
+        if step == SequenceStep::Restart || step == SequenceStep::Gap && went_back {
             self.offers.process_restarted(self.recipient());
             let reports_status = self.capabilities & agent::REPORTS_REMOTE_CONFIG != 0;
-            if described && reports_status && self.offers.has_report() {
+            if has_description && reports_status && self.offers.has_reported_hash() {
                 // A restarted agent that omits its configuration status has no configuration.
                 message.remote_config_status.get_or_insert_default();
             }
@@ -181,7 +183,7 @@ impl Session {
         let instance_uid = std::mem::take(&mut message.instance_uid);
         let goodbye = message.agent_disconnect.is_some();
         let repeated = step == SequenceStep::Repeat;
-        let components = self.components_to_request(&message, context);
+        let components = self.components_digest_to_request(&message, context);
         let report = if repeated {
             None
         } else {
@@ -189,7 +191,7 @@ impl Session {
             self.apply_report(message, context.now_ms)
         };
         // The disconnect takes effect last. The rest of its message is processed as usual (C-264).
-        self.attached = !goodbye;
+        self.is_attached = !goodbye;
         let reply = self.reply(instance_uid, repeated, components, context, &mut events);
         self.drain_events(&mut events);
         MessageOutcome {
@@ -200,14 +202,14 @@ impl Session {
         }
     }
 
-    /// Returns the next server-initiated message, over WebSocket only. Commands precede offers, and
-    /// each is sent alone (C-240).
-    pub fn next_push(&mut self, now_ms: u64) -> Option<Outgoing> {
-        if !self.can_push() {
+    /// Returns the next server-initiated message, over WebSocket only. Restart commands precede offers, and each
+    /// command is sent in a message of its own (C-240).
+    pub fn next_unsolicited(&mut self, now_ms: u64) -> Option<Outgoing> {
+        if !self.can_initiate() {
             return None;
         }
         let uid = Bytes::copy_from_slice(self.uid.as_bytes());
-        if let Some(command) = self.next_command(&uid, now_ms) {
+        if let Some(command) = self.next_restart(&uid, now_ms) {
             return Some(command);
         }
         if let Some((id, custom)) = self.next_custom_message() {
@@ -216,37 +218,42 @@ impl Session {
             return Some(Outgoing {
                 message,
                 offer: None,
-                marks: vec![id],
+                instruction_ids: vec![id],
             });
         }
         if std::mem::take(&mut self.full_state_due) && self.sequence.needs_full_state() {
             return Some(outgoing::full_state_request(uid));
         }
         let hash = self.take_offer(now_ms)?;
-        let marks = self.attach_pushes(hash, now_ms);
+        let instruction_ids = self.attach_pushes(hash, now_ms);
         Some(Outgoing {
             message: outgoing::ack(uid),
             offer: Some(hash),
-            marks,
+            instruction_ids,
         })
     }
 
-    /// Queues a request for the full state, which [`Self::next_push`] returns. Returns `false` if the request is not
-    /// needed, was made recently, or is not allowed.
-    pub fn push_full_state(&mut self, now_ms: u64, allowed: &mut dyn FnMut() -> bool) -> bool {
-        let is_requested = self.can_push() && self.sequence.request_full_state(now_ms, allowed);
+    /// Queues a request for the full state, to be sent by [`Self::next_unsolicited`]. Returns `false` if the request
+    /// is not needed, was made recently, or is refused by `allowed`, which reserves it from the node's budget.
+    pub fn queue_full_state_request(
+        &mut self,
+        now_ms: u64,
+        allowed: &mut dyn FnMut() -> bool,
+    ) -> bool {
+        let is_requested =
+            self.can_initiate() && self.sequence.take_full_state_request(now_ms, allowed);
         self.full_state_due |= is_requested;
         is_requested
     }
 
     /// Sets whether this node owns the agent. Offers and commands are sent only to owned agents.
     pub fn set_owned(&mut self, owned: bool) {
-        self.owned = owned;
+        self.is_owned = owned;
     }
 
     /// Requests the full state with the next reply, because data that the agent sent was lost.
     pub fn request_full_state(&mut self) {
-        self.sequence.need_full_state();
+        self.sequence.note_missing_data();
     }
 
     /// Notes that an offer was omitted because it exceeds the outbound limit. This hash is not offered again.
@@ -257,13 +264,13 @@ impl Session {
         }
     }
 
-    /// Notes that a message was written completely. `offer` and `marks` are those of its [`Outgoing`].
-    pub fn written(&mut self, offer: Option<[u8; 32]>, marks: &[InstructionId], now_ms: u64) {
+    /// Notes that a message was written completely. `offer` and `ids` are those of its [`Outgoing`].
+    pub fn record_written(&mut self, offer: Option<[u8; 32]>, ids: &[InstructionId], now_ms: u64) {
         if let Some(hash) = offer {
-            self.offers.written(hash, now_ms);
+            self.offers.record_written(hash, now_ms);
         }
         if let Some(instructions) = &mut self.instructions {
-            instructions.written(marks, now_ms);
+            instructions.record_written(ids, now_ms);
         }
     }
 
@@ -272,7 +279,7 @@ impl Session {
         if self.connection != Some(connection) {
             return;
         }
-        self.attached = false;
+        self.is_attached = false;
         self.offers.connection_lost();
         if let Some(instructions) = &mut self.instructions {
             instructions.connection_lost();
@@ -280,17 +287,17 @@ impl Session {
         self.drop_unassigned_pushes();
     }
 
-    /// When to call [`Self::handle_timeout`] and then [`Self::next_push`]. A time in the past means immediately.
+    /// When to call [`Self::handle_timeout`] and then [`Self::next_unsolicited`]. A time in the past means immediately.
     pub fn poll_timeout(&self) -> Option<u64> {
         let instructions = self.instructions.as_ref();
         let has_push = instructions.is_some_and(|queue| queue.has_pushes());
-        let instructions = instructions.and_then(|queue| queue.next_deadline_ms());
-        let offer = if self.can_push() {
+        let instruction_ms = instructions.and_then(|queue| queue.next_deadline_ms());
+        let offer_ms = if self.can_initiate() {
             self.offers.due_at_ms(self.recipient(), has_push)
         } else {
             None
         };
-        instructions.into_iter().chain(offer).min()
+        instruction_ms.into_iter().chain(offer_ms).min()
     }
 
     /// Ends instructions whose deadline has passed.
@@ -298,8 +305,8 @@ impl Session {
         let mut events = Vec::new();
         if let Some(instructions) = &mut self.instructions {
             let reports_status = self.capabilities & agent::REPORTS_REMOTE_CONFIG != 0;
-            let in_use = |hash| !reports_status || self.offers.is_in_use(hash);
-            instructions.expire(now_ms, in_use, self.unhealthy.as_deref());
+            let is_in_use = |hash| !reports_status || self.offers.is_in_use(hash);
+            instructions.expire(now_ms, is_in_use, self.health_error.as_deref());
         }
         self.drain_events(&mut events);
         events
@@ -322,7 +329,7 @@ impl Session {
 
     /// The connection of the newest message, if it is open and the agent has not sent a disconnect message on it.
     pub fn connection(&self) -> Option<ConnectionKey> {
-        self.connection.filter(|_| self.attached)
+        self.connection.filter(|_| self.is_attached)
     }
 
     /// Returns `true` if no instruction is queued or awaits its result.
@@ -332,14 +339,14 @@ impl Session {
 
     /// Returns `true` if the session can be dropped: it has no connection and no open instruction.
     pub fn can_drop(&self) -> bool {
-        !self.attached && self.is_idle()
+        !self.is_attached && self.is_idle()
     }
 
     /// Notes the connection of a message. Returns `true` if the agent reconnected.
     fn attach(&mut self, context: &MessageContext<'_>) -> bool {
-        let before = self.connection.replace(context.connection);
+        let previous = self.connection.replace(context.connection);
         self.transport = context.transport;
-        let changed = before != self.connection;
+        let changed = previous != self.connection;
         if changed {
             self.requested_components = None;
             self.full_state_due = false;
@@ -349,7 +356,7 @@ impl Session {
             }
             self.drop_unassigned_pushes();
         }
-        changed && before.is_some()
+        changed && previous.is_some()
     }
 
     fn change_capabilities(&mut self, capabilities: u64) {
@@ -363,30 +370,30 @@ impl Session {
         &mut self,
         uid: Bytes,
         repeated: bool,
-        components: Option<u64>,
+        components_digest: Option<u64>,
         context: &mut MessageContext<'_>,
         events: &mut Vec<SessionEvent>,
     ) -> Outgoing {
         let now_ms = context.now_ms;
-        let may_instruct = self.owned && self.attached;
+        let may_instruct = self.is_owned && self.is_attached;
         let reply_may_instruct =
             may_instruct && self.transport == Transport::Http && context.new_uid.is_none();
-        if reply_may_instruct && let Some(command) = self.next_command(&uid, now_ms) {
-            self.reply_offered = false;
+        if reply_may_instruct && let Some(command) = self.next_restart(&uid, now_ms) {
+            self.reply_had_offer = false;
             return command;
         }
         let mut message = outgoing::ack(uid);
-        if self.attached
+        if self.is_attached
             && self
                 .sequence
-                .request_full_state(now_ms, context.full_state_allowed)
+                .take_full_state_request(now_ms, context.full_state_allowed)
         {
             message.flags |= outgoing::REPORT_FULL_STATE;
             events.push(SessionEvent::FullStateRequested);
-        } else if self.attached
-            && let Some(digest) = components
+        } else if self.is_attached
+            && let Some(digest) = components_digest
         {
-            // The full state includes the component list (C-260).
+            // The list is not requested together with the full state, which includes it (C-260).
             message.flags |= outgoing::REPORT_AVAILABLE_COMPONENTS;
             self.requested_components = Some(digest);
             events.push(SessionEvent::ComponentsRequested);
@@ -394,34 +401,35 @@ impl Session {
         message.agent_identification = context.new_uid.map(|new_uid| wire::AgentIdentification {
             new_instance_uid: Bytes::copy_from_slice(new_uid.as_bytes()),
         });
-        let mut marks = Vec::new();
+        let mut instruction_ids = Vec::new();
         if reply_may_instruct && let Some((id, custom)) = self.next_custom_message() {
             message.custom_message = Some(custom);
-            marks.push(id);
+            instruction_ids.push(id);
         }
         let offer = if !may_instruct {
             None
-        } else if repeated && self.reply_offered {
-            self.offers.repeat()
+        } else if repeated && self.reply_had_offer {
+            self.offers.hash_to_repeat()
         } else {
             self.take_offer(now_ms)
         };
-        self.reply_offered = offer.is_some();
+        self.reply_had_offer = offer.is_some();
         if let Some(hash) = offer {
-            marks.extend(self.attach_pushes(hash, now_ms));
+            instruction_ids.extend(self.attach_pushes(hash, now_ms));
         }
         Outgoing {
             message,
             offer,
-            marks,
+            instruction_ids,
         }
     }
 
-    fn can_push(&self) -> bool {
-        self.owned && self.attached && self.transport == Transport::WebSocket
+    /// Returns `true` if messages other than replies can be sent.
+    fn can_initiate(&self) -> bool {
+        self.is_owned && self.is_attached && self.transport == Transport::WebSocket
     }
 
-    fn next_command(&mut self, uid: &Bytes, now_ms: u64) -> Option<Outgoing> {
+    fn next_restart(&mut self, uid: &Bytes, now_ms: u64) -> Option<Outgoing> {
         let id = self.instructions.as_mut()?.next_restart(now_ms)?;
         let mut message = outgoing::ack(uid.clone());
         message.command = Some(wire::ServerToAgentCommand {
@@ -430,7 +438,7 @@ impl Session {
         Some(Outgoing {
             message,
             offer: None,
-            marks: vec![id],
+            instruction_ids: vec![id],
         })
     }
 
@@ -443,7 +451,7 @@ impl Session {
             .instructions
             .as_ref()
             .is_some_and(|queue| queue.has_pushes());
-        self.offers.take(now_ms, self.recipient(), has_push)
+        self.offers.take_due(now_ms, self.recipient(), has_push)
     }
 
     fn recipient(&self) -> Recipient {
@@ -463,7 +471,7 @@ impl Session {
     /// Moves the instruction queue's events to `events`, and frees the queue if it is empty.
     fn drain_events(&mut self, events: &mut Vec<SessionEvent>) {
         if let Some(instructions) = &mut self.instructions {
-            events.append(instructions.events());
+            events.append(instructions.events_mut());
             if instructions.is_empty() {
                 self.instructions = None;
             }

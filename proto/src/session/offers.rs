@@ -2,7 +2,8 @@
 //! the module never reads their content.
 //!
 //! The desired configuration is offered unless it is the one that the agent last reported (C-122), it failed on the
-//! agent (C-131), or it was already offered. An offer is repeated only in these cases:
+//! agent (C-131), or it was already offered. An offer is repeated only in the following cases.
+//! *Reporting* agents are those that report their configuration status.
 //!
 //! | case | agents | delay |
 //! |---|---|---|
@@ -12,9 +13,9 @@
 //! | the agent reported no status for it (C-139) | reporting | 60 s (polling agents: 10 s), then doubling to 1 h |
 //! | the reply may have been lost | polling, not reporting | 30 s, 60 s, then never |
 //! | a new process reports no configuration | all | none |
-//! | after a restart or after APPLIED, the agent reports another hash (C-121) | reporting | none, then as above |
+//! | after a restart or after APPLIED, the agent reports another hash (C-121) | reporting | none, then 60 s, doubling |
 //! | another offer was made in between, and its result is unknown | reporting | none |
-//! | it failed, and the agent has become healthy since (once) | reporting | 6 s of health |
+//! | it failed, and the agent has become healthy since (once) | reporting | after being healthy for 6 s |
 //! | it failed, and an operator requested a retry | all | none |
 //!
 //! For an agent that does not report its configuration status, the written hash counts as the reported one (C-124).
@@ -60,8 +61,8 @@ impl Recipient {
 /// State of the single retry after a failure.
 ///
 /// If a collector starts more slowly than its supervisor's timeout, the supervisor reports FAILED although the
-/// collector runs. When the supervisor is offered the same hash again, it reports APPLIED. It does so even if the
-/// collector keeps crashing, so the retry waits until the agent is healthy.
+/// collector runs. When the supervisor is offered the same hash again, it reports APPLIED. It reports APPLIED even
+/// if the collector keeps crashing, so the retry waits until the agent is healthy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Recovery {
     /// The agent has not been healthy since the failure.
@@ -130,7 +131,7 @@ struct LastOffer {
     /// The agent's process restarted after the offer.
     restarted: bool,
     /// The agent reported that it no longer uses the offered configuration.
-    stale: bool,
+    superseded: bool,
 }
 
 /// The desired, reported and offered configurations of an agent.
@@ -171,7 +172,7 @@ impl OfferState {
     }
 
     /// Returns `true` if the agent has reported a configuration.
-    pub(super) fn has_report(&self) -> bool {
+    pub(super) fn has_reported_hash(&self) -> bool {
         !matches!(self.reported, ReportedHash::Nothing)
     }
 
@@ -179,18 +180,18 @@ impl OfferState {
         self.desired
     }
 
-    /// Sets the desired hash. A change to another hash clears the failure; `None` does not.
+    /// Sets the desired hash. A hash other than the failed one clears the recorded failure; `None` keeps it.
     pub(super) fn set_desired(&mut self, hash: Option<[u8; 32]>) {
         self.desired = hash;
-        if hash.is_some() && hash != self.failed() {
+        if hash.is_some() && hash != self.failed_hash() {
             self.failure = None;
         }
     }
 
-    /// Notes a reported status. Returns the hash if it failed.
+    /// Notes a reported status. Returns the reported hash if the status is FAILED.
     ///
     /// APPLIED does not clear a failure while the agent is unhealthy.
-    pub(super) fn report(
+    pub(super) fn record_status(
         &mut self,
         status: &wire::RemoteConfigStatus,
         is_unhealthy: bool,
@@ -206,9 +207,9 @@ impl OfferState {
             if offered_hash == Some(self.reported) {
                 offered.answered = true;
                 offered.applied = applied;
-                offered.stale = false;
+                offered.superseded = false;
             } else if offered.reconnected || offered.applied {
-                offered.stale = true;
+                offered.superseded = true;
             }
         }
         let ReportedHash::Hash(hash) = self.reported else {
@@ -226,7 +227,7 @@ impl OfferState {
         {
             self.failure = Some(FailedConfig::new(offered.hash));
         }
-        let is_known_failure = self.failed() == Some(hash);
+        let is_known_failure = self.failed_hash() == Some(hash);
         if applied && is_known_failure && !is_unhealthy {
             self.failure = None;
         }
@@ -260,7 +261,7 @@ impl OfferState {
         }
     }
 
-    fn failed(&self) -> Option<[u8; 32]> {
+    fn failed_hash(&self) -> Option<[u8; 32]> {
         self.failure.as_ref().map(|failure| failure.hash)
     }
 
@@ -292,7 +293,7 @@ impl OfferState {
         }
     }
 
-    pub(super) fn written(&mut self, hash: [u8; 32], now_ms: u64) {
+    pub(super) fn record_written(&mut self, hash: [u8; 32], now_ms: u64) {
         if let Some(offered) = &mut self.offered
             && offered.hash == hash
         {
@@ -318,21 +319,22 @@ impl OfferState {
         self.offered = None;
     }
 
+    /// Notes that `hash` exceeds the limit for outgoing messages, so that it is not offered again.
     pub(super) fn discard(&mut self, hash: [u8; 32]) {
         self.discarded = Some(Box::new(hash));
         self.offered = self.offered.filter(|offered| offered.hash != hash);
     }
 
     /// Returns `true` if the desired configuration exceeds the outbound limit.
-    pub(super) fn is_discarded(&self) -> bool {
+    pub(super) fn is_desired_too_large(&self) -> bool {
         self.desired.is_some() && self.discarded.as_deref() == self.desired.as_ref()
     }
 
-    /// When to offer the desired hash: `None` for never, 0 for immediately.
+    /// When to offer the desired hash: `None` for never, 0 for immediately. `has_push` means that a push is waiting.
     pub(super) fn due_at_ms(&self, recipient: Recipient, has_push: bool) -> Option<u64> {
         let hash = self.desired?;
-        let accepts = recipient.capabilities & agent::ACCEPTS_REMOTE_CONFIG != 0;
-        if !accepts || self.is_discarded() {
+        let accepts_config = recipient.capabilities & agent::ACCEPTS_REMOTE_CONFIG != 0;
+        if !accepts_config || self.is_desired_too_large() {
             return None;
         }
         if has_push {
@@ -341,7 +343,7 @@ impl OfferState {
         if let Some(failure) = self.failure.as_ref().filter(|failure| failure.hash == hash) {
             return self.recovered_at_ms(failure);
         }
-        if self.reported == ReportedHash::Hash(hash) && !self.is_outdated(hash) {
+        if self.reported == ReportedHash::Hash(hash) && !self.is_status_outdated(hash) {
             return None;
         }
         match &self.offered {
@@ -350,7 +352,7 @@ impl OfferState {
         }
     }
 
-    /// Returns the time at which an agent that runs a failed configuration counts as recovered.
+    /// Returns the time at which the agent has been healthy for long enough to retry the failed configuration.
     fn recovered_at_ms(&self, failure: &FailedConfig) -> Option<u64> {
         let is_last_status =
             self.reported_failed && self.reported == ReportedHash::Hash(failure.hash);
@@ -366,7 +368,7 @@ impl OfferState {
     ///
     /// This is the case if another offer was made since and not answered, or if the hash had failed and is to be
     /// retried. After the hash is offered again, its status is current.
-    fn is_outdated(&self, hash: [u8; 32]) -> bool {
+    fn is_status_outdated(&self, hash: [u8; 32]) -> bool {
         match &self.offered {
             Some(offered) if offered.hash == hash => false,
             Some(offered) => self.reported_failed || !offered.answered && offered.tries > 0,
@@ -382,7 +384,7 @@ impl OfferState {
     }
 
     /// Returns the hash to offer with the next message, if an offer is due, and records the offer.
-    pub(super) fn take(
+    pub(super) fn take_due(
         &mut self,
         now_ms: u64,
         recipient: Recipient,
@@ -393,10 +395,12 @@ impl OfferState {
             return None;
         }
         let hash = self.desired?;
-        let before = self.offered.filter(|offered| offered.hash == hash);
+        let previous = self.offered.filter(|offered| offered.hash == hash);
         // Reset the retry count if the previous process applied the configuration and ran for a while.
-        let before = before.filter(|offered| !offered.ran_before_restart(now_ms));
-        let tries = before.map_or(0, |offered| offered.tries).saturating_add(1);
+        let previous = previous.filter(|offered| !offered.ran_before_restart(now_ms));
+        let tries = previous
+            .map_or(0, |offered| offered.tries)
+            .saturating_add(1);
         if let Some(failure) = &mut self.failure
             && failure.hash == hash
             && matches!(failure.recovery, Recovery::HealthySince(_))
@@ -410,12 +414,12 @@ impl OfferState {
         Some(hash)
     }
 
-    /// The offer to repeat because the reply was probably lost, if it is still desired.
-    pub(super) fn repeat(&self) -> Option<[u8; 32]> {
+    /// The hash to offer again because the reply that carried it was probably lost, if it is still desired.
+    pub(super) fn hash_to_repeat(&self) -> Option<[u8; 32]> {
         let hash = self.desired?;
-        let offered = self.offered.is_some_and(|offered| offered.hash == hash);
+        let was_offered = self.offered.is_some_and(|offered| offered.hash == hash);
         let is_in_use = self.is_in_use(hash);
-        (offered && !self.is_discarded() && !is_in_use).then_some(hash)
+        (was_offered && !self.is_desired_too_large() && !is_in_use).then_some(hash)
     }
 }
 
@@ -432,7 +436,7 @@ impl LastOffer {
             lost: false,
             reconnected: false,
             restarted: false,
-            stale: false,
+            superseded: false,
         }
     }
 
@@ -442,12 +446,13 @@ impl LastOffer {
         self.applied && self.restarted && age_ms >= OFFER_RETRY_FIRST_MS
     }
 
+    /// When to repeat this offer, by the table in the module documentation: `None` for never, 0 for immediately.
     fn due_at_ms(&self, recipient: Recipient) -> Option<u64> {
         let retry_at_ms = |tries: u8| self.at_ms.saturating_add(retry_delay_ms(tries));
         let is_polling = recipient.transport == Transport::Http;
         if !self.written {
             Some(retry_at_ms(self.tries))
-        } else if self.lost || self.stale && recipient.reports_status() {
+        } else if self.lost || self.superseded && recipient.reports_status() {
             Some(if self.tries <= 1 {
                 0
             } else {

@@ -18,9 +18,9 @@ pub struct Outgoing {
     pub message: wire::ServerToAgent,
     /// The hash of the offer to append to the message.
     pub offer: Option<[u8; 32]>,
-    /// The instructions that this message carries or that its offer fulfils. Pass them to [`super::Session::written`]
-    /// once the message is written.
-    pub marks: Vec<InstructionId>,
+    /// The instructions that this message carries or that its offer fulfils. Pass them to
+    /// [`super::Session::record_written`] once the message is written.
+    pub instruction_ids: Vec<InstructionId>,
 }
 
 /// The result of processing one message.
@@ -50,11 +50,11 @@ pub enum SessionEvent {
     RestartConfirmed(InstructionId),
     /// No sign of a restart was seen in time.
     RestartTimedOut(InstructionId),
-    /// The connection closed before the command was written completely, or another node acts for the agent.
+    /// The connection closed before the restart command was written completely, or another node acts for the agent.
     RestartUnconfirmed(InstructionId),
     /// The agent uses the pushed configuration.
     PushSucceeded(InstructionId),
-    /// The agent rejected the configuration, with an excerpt of its error, or the configuration is too large to send.
+    /// The agent rejected the configuration, or it is too large to send. The text is an excerpt of the error.
     PushFailed(InstructionId, String),
     /// The agent did not report a result in time.
     PushUnconfirmed(InstructionId),
@@ -84,6 +84,6 @@ pub fn full_state_request(uid: Bytes) -> Outgoing {
     Outgoing {
         message,
         offer: None,
-        marks: Vec::new(),
+        instruction_ids: Vec::new(),
     }
 }

@@ -43,8 +43,10 @@ pub enum InstructionError {
 #[derive(Debug)]
 struct SentRestart {
     id: InstructionId,
+    /// The time at which it was written, or taken from the queue if it is not written yet.
     since_ms: u64,
     written: bool,
+    /// The agent reported bad health after the command was written.
     unhealthy_seen: bool,
 }
 
@@ -52,6 +54,7 @@ struct SentRestart {
 struct SentPush {
     id: InstructionId,
     hash: [u8; 32],
+    /// The time at which it was written, or taken from the queue if it is not written yet.
     since_ms: u64,
     written: bool,
 }
@@ -111,7 +114,7 @@ impl InstructionQueue {
         self.messages.len() + self.unwritten_messages.len() < OUTSTANDING_MAX
     }
 
-    /// Takes the next message. It is never sent again, whatever happens (C-251).
+    /// Takes the next custom message. It is never sent again, whatever happens (C-251).
     pub(super) fn next_message(&mut self) -> Option<(InstructionId, wire::CustomMessage)> {
         let (id, message) = self.messages.pop_front()?;
         self.unwritten_messages.push(id);
@@ -130,10 +133,10 @@ impl InstructionQueue {
         });
     }
 
-    /// Queues a push. Events that were not fetched yet count towards the limit, so failed pushes cannot accumulate.
+    /// Queues a push. Unfetched events count towards the limit, so that the events of failed pushes cannot pile up.
     pub(super) fn queue_push(&mut self, id: InstructionId) -> Result<(), InstructionError> {
-        let open = self.pushes.len() + self.sent_pushes.len() + self.events.len();
-        if open >= OUTSTANDING_MAX {
+        let open_count = self.pushes.len() + self.sent_pushes.len() + self.events.len();
+        if open_count >= OUTSTANDING_MAX {
             return Err(InstructionError::MailboxFull);
         }
         self.pushes.push(id);
@@ -147,7 +150,7 @@ impl InstructionQueue {
     }
 
     /// Fails a push whose offer is too large for a message.
-    pub(super) fn fail_push(&mut self, id: InstructionId) {
+    pub(super) fn fail_oversized_push(&mut self, id: InstructionId) {
         self.events
             .push(SessionEvent::PushFailed(id, TOO_LARGE.to_owned()));
     }
@@ -156,11 +159,11 @@ impl InstructionQueue {
         let queued_len = |instructions: &Self| {
             instructions.restarts.len() + instructions.pushes.len() + instructions.messages.len()
         };
-        let before = queued_len(self);
+        let len_before = queued_len(self);
         self.restarts.retain(|queued| *queued != id);
         self.pushes.retain(|queued| *queued != id);
         self.messages.retain(|(queued, _)| *queued != id);
-        before != queued_len(self)
+        len_before != queued_len(self)
     }
 
     /// Takes the next restart. It is never sent again, whatever happens (C-242).
@@ -191,10 +194,10 @@ impl InstructionQueue {
         ids
     }
 
-    pub(super) fn written(&mut self, marks: &[InstructionId], now_ms: u64) {
+    pub(super) fn record_written(&mut self, ids: &[InstructionId], now_ms: u64) {
         let events = &mut self.events;
         self.unwritten_messages.retain(|id| {
-            let written = marks.contains(id);
+            let written = ids.contains(id);
             if written {
                 events.push(SessionEvent::MessageWritten(*id));
             }
@@ -203,7 +206,7 @@ impl InstructionQueue {
         for sent in self
             .sent_restarts
             .iter_mut()
-            .filter(|sent| marks.contains(&sent.id))
+            .filter(|sent| ids.contains(&sent.id))
         {
             sent.written = true;
             sent.since_ms = now_ms;
@@ -211,7 +214,7 @@ impl InstructionQueue {
         for sent in self
             .sent_pushes
             .iter_mut()
-            .filter(|sent| marks.contains(&sent.id))
+            .filter(|sent| ids.contains(&sent.id))
         {
             sent.written = true;
             sent.since_ms = now_ms;
@@ -244,7 +247,7 @@ impl InstructionQueue {
 
     /// Ends all waiting instructions and reports their results, because another node may act for the agent from now
     /// on.
-    pub(super) fn abandon_instructions(&mut self) {
+    pub(super) fn abandon_unsent(&mut self) {
         self.connection_lost();
         let events = &mut self.events;
         events.extend(
@@ -262,12 +265,13 @@ impl InstructionQueue {
 
     /// Confirms all written restarts. Called when a new connection or sequence shows that the agent restarted.
     pub(super) fn confirm_written_restarts(&mut self) {
-        self.confirm(|sent| sent.written);
+        self.confirm_restarts(|sent| sent.written);
     }
 
+    /// Notes a health report. A restart is confirmed when the agent becomes unhealthy and then healthy again.
     pub(super) fn record_health(&mut self, healthy: bool) {
         if healthy {
-            self.confirm(|sent| sent.unhealthy_seen);
+            self.confirm_restarts(|sent| sent.unhealthy_seen);
         } else {
             self.sent_restarts
                 .iter_mut()
@@ -275,7 +279,7 @@ impl InstructionQueue {
         }
     }
 
-    fn confirm(&mut self, is_confirmed: impl Fn(&SentRestart) -> bool) {
+    fn confirm_restarts(&mut self, is_confirmed: impl Fn(&SentRestart) -> bool) {
         let events = &mut self.events;
         self.sent_restarts.retain(|sent| {
             let confirmed = is_confirmed(sent);
@@ -286,6 +290,7 @@ impl InstructionQueue {
         });
     }
 
+    /// Fails the written pushes of `hash`, because the agent reported the error `text` for it.
     pub(super) fn config_failed(&mut self, hash: [u8; 32], text: &str) {
         self.fail_pushes(text, |sent| sent.written && sent.hash == hash);
     }
@@ -295,11 +300,11 @@ impl InstructionQueue {
         self.fail_pushes(TOO_LARGE, |sent| !sent.written && sent.hash == hash);
     }
 
-    fn fail_pushes(&mut self, text: &str, failed: impl Fn(&SentPush) -> bool) {
+    fn fail_pushes(&mut self, text: &str, has_failed: impl Fn(&SentPush) -> bool) {
         let events = &mut self.events;
         let text = excerpt(text, TEXT_BYTES_MAX);
         self.sent_pushes.retain(|sent| {
-            let failed = failed(sent);
+            let failed = has_failed(sent);
             if failed {
                 events.push(SessionEvent::PushFailed(sent.id, text.clone().into_owned()));
             }
@@ -321,13 +326,13 @@ impl InstructionQueue {
 
     /// Ends the sent restarts and pushes whose deadline has passed, and reports their results.
     ///
-    /// `in_use` returns whether the agent uses a hash. `unhealthy` is the agent's error text while it is unhealthy.
-    /// It is needed because a supervisor reports APPLIED for an unchanged hash even while its collector crashes.
+    /// `is_in_use` returns whether the agent uses a hash. `health_error` is the error text of an unhealthy agent.
+    /// Health matters because a supervisor reports APPLIED for an unchanged hash even while its collector crashes.
     pub(super) fn expire(
         &mut self,
         now_ms: u64,
-        in_use: impl Fn([u8; 32]) -> bool,
-        unhealthy: Option<&String>,
+        is_in_use: impl Fn([u8; 32]) -> bool,
+        health_error: Option<&String>,
     ) {
         let events = &mut self.events;
         self.sent_restarts.retain(|sent| {
@@ -340,8 +345,8 @@ impl InstructionQueue {
         self.sent_pushes.retain(|sent| {
             let is_expired = now_ms >= sent.since_ms.saturating_add(PUSH_CONFIRM_MS);
             if is_expired {
-                events.push(match unhealthy {
-                    _ if !sent.written || !in_use(sent.hash) => {
+                events.push(match health_error {
+                    _ if !sent.written || !is_in_use(sent.hash) => {
                         SessionEvent::PushUnconfirmed(sent.id)
                     }
                     Some(reason) => SessionEvent::PushFailed(sent.id, reason.clone()),
@@ -360,15 +365,15 @@ impl InstructionQueue {
         let restarts = self
             .sent_restarts
             .iter()
-            .map(|w| w.since_ms.saturating_add(RESTART_CONFIRM_MS));
+            .map(|sent| sent.since_ms.saturating_add(RESTART_CONFIRM_MS));
         let pushes = self
             .sent_pushes
             .iter()
-            .map(|w| w.since_ms.saturating_add(PUSH_CONFIRM_MS));
+            .map(|sent| sent.since_ms.saturating_add(PUSH_CONFIRM_MS));
         restarts.chain(pushes).min()
     }
 
-    pub(super) fn events(&mut self) -> &mut Vec<SessionEvent> {
+    pub(super) fn events_mut(&mut self) -> &mut Vec<SessionEvent> {
         &mut self.events
     }
 

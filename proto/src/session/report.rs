@@ -96,14 +96,15 @@ impl Session {
                 instructions.drop_unsupported_messages(&custom.capabilities);
             }
         }
-        let was_unhealthy = self.unhealthy.is_some();
+        let was_unhealthy = self.health_error.is_some();
         if let Some(health) = &message.health {
-            self.unhealthy = (!health.healthy)
+            self.health_error = (!health.healthy)
                 .then(|| Box::new(still_unhealthy(&health.last_error, &health.status)));
         }
         if let Some(status) = &message.remote_config_status {
-            let failed = self.offers.report(status, self.unhealthy.is_some());
-            if let (Some(hash), Some(instructions)) = (failed, &mut self.instructions) {
+            let is_unhealthy = self.health_error.is_some();
+            let failed_hash = self.offers.record_status(status, is_unhealthy);
+            if let (Some(hash), Some(instructions)) = (failed_hash, &mut self.instructions) {
                 instructions.config_failed(hash, &status.error_message);
             }
         }
@@ -120,21 +121,21 @@ impl Session {
         extract(message)
     }
 
-    /// Returns the digest of a component hash whose list must be requested.
+    /// Decides whether to request the agent's component list. If so, returns a 64-bit digest of the list's hash.
     ///
-    /// This is the case if the agent can report components, sent only their hash, and the list is neither stored nor
-    /// already requested on this connection.
-    pub(super) fn components_to_request(
+    /// The list is requested if the agent can report components but sent only their hash, unless the list is stored or
+    /// was already requested on this connection.
+    pub(super) fn components_digest_to_request(
         &self,
         message: &wire::AgentToServer,
         context: &MessageContext<'_>,
     ) -> Option<u64> {
         let components = message.available_components.as_ref()?;
-        let wanted = self.capabilities & agent::REPORTS_AVAILABLE_COMPONENTS != 0
+        let has_only_hash = self.capabilities & agent::REPORTS_AVAILABLE_COMPONENTS != 0
             && components.components.is_empty()
             && !components.hash.is_empty();
         let digest = crate::frame::digest(&components.hash);
-        let is_new = wanted && self.requested_components != Some(digest);
-        (is_new && !(context.components_known)(&components.hash)).then_some(digest)
+        let is_unrequested = has_only_hash && self.requested_components != Some(digest);
+        (is_unrequested && !(context.components_known)(&components.hash)).then_some(digest)
     }
 }

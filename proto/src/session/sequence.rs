@@ -5,7 +5,9 @@ use super::{Session, StoredState};
 /// The delay before a request for the full state is repeated. An agent answers within milliseconds, or with its next
 /// poll.
 pub const FULL_STATE_FIRST_MS: u64 = 5_000;
-/// The delay doubles up to this limit. An agent whose full report exceeds its own message limit never answers.
+/// The delay between requests doubles up to this limit.
+///
+/// Requests must become rare because an agent never answers if its full state exceeds its own message limit.
 pub const FULL_STATE_MAX_MS: u64 = 600_000;
 
 /// How a message relates to the previous one.
@@ -33,8 +35,10 @@ impl Session {
         self.set_desired(None);
     }
 
-    /// Requests the full state with the next reply, without a delay: the last request may have reached another agent.
-    pub fn identify_sender(&mut self) {
+    /// Requests the full state with the next reply, even if it was requested recently.
+    ///
+    /// Use this if several agents share the uid, because the last request may have reached another one.
+    pub fn request_full_state_without_delay(&mut self) {
         self.sequence.needs_full_state = true;
         self.sequence.wait_ms = 0;
     }
@@ -52,14 +56,17 @@ impl Session {
 /// The state of one message sequence.
 #[derive(Debug)]
 pub(super) struct SequenceTracker {
+    /// The sequence number of the newest message.
     last: Option<u64>,
-    /// Digest of the newest message, or 0 before the session's first message. If that message repeats one from the
-    /// previous session, it counts as a gap, which at worst causes one unnecessary full report.
+    /// The digest of the newest message, or 0 before the session's first message.
+    ///
+    /// The digest does not outlive the session. If an agent repeats its last message in a new session, the repetition
+    /// therefore counts as a gap. At worst, this causes one unnecessary full report.
     digest: u64,
     /// Data of the agent is missing, so its full state is needed.
     needs_full_state: bool,
     requested_at_ms: u64,
-    /// The current delay; 0 if no request is open.
+    /// How long after `requested_at_ms` the request may be repeated; 0 if no request is open.
     wait_ms: u64,
 }
 
@@ -78,7 +85,7 @@ impl SequenceTracker {
         self.last
     }
 
-    pub(super) fn need_full_state(&mut self) {
+    pub(super) fn note_missing_data(&mut self) {
         self.needs_full_state = true;
     }
 
@@ -95,25 +102,27 @@ impl SequenceTracker {
 
     /// Notes a message. After a gap, counting continues from the number just received, so that one gap causes only one
     /// request (C-099).
-    pub(super) fn step(
+    pub(super) fn advance(
         &mut self,
         number: u64,
         digest: u64,
-        described: bool,
-        complete: bool,
+        has_description: bool,
+        is_full_state: bool,
     ) -> SequenceStep {
         let step = match self.last {
             Some(last) if last.checked_add(1) == Some(number) => SequenceStep::Next,
             Some(last) if last == number && self.digest == digest => SequenceStep::Repeat,
-            Some(_) | None if number == 0 && described => SequenceStep::Restart,
+            Some(_) | None if number == 0 && has_description => SequenceStep::Restart,
             Some(_) => SequenceStep::Gap,
             None => SequenceStep::First,
         };
         self.last = Some(number);
         self.digest = digest;
         match step {
-            SequenceStep::Next | SequenceStep::Restart if described => self.full_state_received(),
-            SequenceStep::Gap | SequenceStep::First if complete => self.full_state_received(),
+            SequenceStep::Next | SequenceStep::Restart if has_description => {
+                self.full_state_received()
+            }
+            SequenceStep::Gap | SequenceStep::First if is_full_state => self.full_state_received(),
             SequenceStep::Gap | SequenceStep::First => self.needs_full_state = true,
             SequenceStep::Next | SequenceStep::Restart | SequenceStep::Repeat => {}
         }
@@ -125,15 +134,15 @@ impl SequenceTracker {
         self.wait_ms = 0;
     }
 
-    /// Returns `true` if the reply must request the full state: it is needed, the delay has passed, and the budget
-    /// allows it.
-    pub(super) fn request_full_state(
+    /// Returns `true` if the reply must request the full state: it is needed, the delay has passed, and
+    /// `try_reserve` grants a request from the node's budget. The request is then recorded as made.
+    pub(super) fn take_full_state_request(
         &mut self,
         now_ms: u64,
-        allowed: &mut dyn FnMut() -> bool,
+        try_reserve: &mut dyn FnMut() -> bool,
     ) -> bool {
         let is_too_soon = now_ms < self.requested_at_ms.saturating_add(self.wait_ms);
-        if !self.needs_full_state || is_too_soon && self.wait_ms != 0 || !allowed() {
+        if !self.needs_full_state || is_too_soon && self.wait_ms != 0 || !try_reserve() {
             return false;
         }
         self.requested_at_ms = now_ms;

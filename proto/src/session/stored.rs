@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::wire;
 
-/// The data about the agent that the cluster's replicated state (the fleet) holds when the session starts.
+/// The stored data about an agent at the start of its session. It comes from the fleet, the cluster's replicated state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredState {
     /// The fleet has a record of the agent.
@@ -27,6 +27,6 @@ pub struct StoredState {
     pub custom_capabilities: Vec<String>,
     /// The agent announced more custom capabilities than are stored.
     pub has_more_custom_capabilities: bool,
-    /// The agent's last health text, if it was unhealthy.
+    /// The agent's error text, if its last report said that it was unhealthy.
     pub unhealthy: Option<String>,
 }

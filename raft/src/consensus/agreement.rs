@@ -1,8 +1,10 @@
 //! Detects when the state of this node differs from the leader's.
 //!
-//! All nodes compute a digest (hash) of the replicated state, the fleet, after the same entry, and a later entry
-//! contains the leader's digest. A leader whose log contradicts the committed entries of this node is detected
-//! immediately. This happens if a site is restored from copies of its disks that were taken at different times.
+//! After applying the same entry, all nodes compute a digest (hash) of the fleet, which is the replicated state. The
+//! leader publishes its digest in a later entry, and each node compares that digest with its own.
+//!
+//! No digest is needed to detect a leader whose log contradicts the committed entries of this node. Such a log can
+//! result from restoring the nodes from disk copies that were taken at different times.
 
 use openraft::alias::LogIdOf;
 use openraft::entry::RaftEntry;
@@ -40,9 +42,9 @@ impl Default for DigestComparison {
 }
 
 impl DigestComparison {
-    /// Notes a digest computed by this node. Digests may complete out of order.
+    /// Notes a digest computed by this node. Computations may finish out of order, so an older digest is ignored.
     pub(super) fn record_own_digest(&self, digest: DigestAt) {
-        self.compare(|digests| {
+        self.update_and_compare(|digests| {
             if digests.own.is_none_or(|(index, _)| index < digest.0) {
                 digests.own = Some(digest);
             }
@@ -51,7 +53,7 @@ impl DigestComparison {
 
     /// Notes a digest of the leader.
     pub(super) fn record_leader_digest(&self, digest: DigestAt) {
-        self.compare(|digests| digests.leader = Some(digest));
+        self.update_and_compare(|digests| digests.leader = Some(digest));
     }
 
     /// Notes that the leader has a different entry at an index that this node has committed.
@@ -84,7 +86,7 @@ impl DigestComparison {
         }
     }
 
-    fn compare(&self, change: impl FnOnce(&mut Digests)) {
+    fn update_and_compare(&self, change: impl FnOnce(&mut Digests)) {
         let mut digests = self.digests.lock();
         change(&mut digests);
         if let (Some((own_index, own_digest)), Some((leader_index, leader_digest))) =

@@ -38,6 +38,7 @@ impl Consensus {
         let own_ms = self.clock.wall_ms();
         let is_alone =
             status.voters == [status.node] || mutants::is_active(Mutant::LeaderClockTrusted);
+        // Below `SAFETY_LEVEL`, the log cannot record a corrected time (see `clock_proposal`), so no voter is asked.
         if is_alone || view.fleet.meta().feature_level < SAFETY_LEVEL {
             return compare_clocks(own_ms, &[(status.node, own_ms)], 1);
         }
@@ -59,6 +60,9 @@ impl Consensus {
     }
 
     /// Builds the proposal that records wall time, using the corrected clock of this node.
+    ///
+    /// `begins` means that this leader was just elected. Below `SAFETY_LEVEL`, the older form of the proposal is used,
+    /// which has no field for a corrected time.
     pub fn clock_proposal(&self, begins: bool, correction_ms: i64) -> Proposal {
         if self.view().fleet.meta().feature_level < SAFETY_LEVEL {
             return Proposal::NoteWallTime { begins };
@@ -68,8 +72,8 @@ impl Consensus {
     }
 }
 
-/// Finds the time on which a majority of `voters` agrees. A voter that did not respond counts as disagreeing.
-fn compare_clocks(own_ms: u64, clocks: &[(NodeId, u64)], voters: usize) -> ClockComparison {
+/// Finds the time on which a majority of the voters agrees. A voter that did not respond counts as disagreeing.
+fn compare_clocks(own_ms: u64, clocks: &[(NodeId, u64)], voter_count: usize) -> ClockComparison {
     let is_near = |a: u64, b: u64| a.abs_diff(b) <= DIFFERENCE_MAX_MS;
     let count_agreeing = |reference: u64| {
         clocks
@@ -79,14 +83,14 @@ fn compare_clocks(own_ms: u64, clocks: &[(NodeId, u64)], voters: usize) -> Clock
     };
     let times = clocks.iter().map(|(_, clock)| *clock);
     let agreed_ms = times
-        .filter(|clock| count_agreeing(*clock) > voters / 2)
+        .filter(|clock| count_agreeing(*clock) > voter_count / 2)
         .min();
     let offset_ms = |clock: u64, reference: u64| {
         let difference = i128::from(clock) - i128::from(reference);
         i64::try_from(difference).unwrap_or(i64::MAX)
     };
     let reference_ms = agreed_ms.unwrap_or(own_ms);
-    // If too few voters responded for a majority, their clocks are reported only if they disagree.
+    // Without a majority, all clocks are reported as wrong if any of them differs from this node's clock.
     let is_disputed = count_agreeing(own_ms) < clocks.len();
     let wrong = clocks
         .iter()

@@ -1,7 +1,7 @@
 //! The handle to the replicated log.
 //!
-//! It stamps proposals (requested changes) with fleet time, the cluster's replicated monotonic clock. It also limits
-//! how long callers wait, and maps openraft's errors to the variants of [`super::ProposeError`].
+//! The handle stamps each proposed change with fleet time, which is the cluster's replicated monotonic time. It also
+//! limits how long callers wait, and maps openraft's errors to the variants of [`super::ProposeError`].
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -34,9 +34,11 @@ use crate::time::{Clock, Stamper};
 
 /// The maximum number of purge steps per [`STAMP_PERIOD`]. Each step removes 4 MiB or 512 entries, so purging outpaces
 /// the log's growth.
-const PURGE_STEPS: usize = 16;
+const PURGE_STEPS_MAX: usize = 16;
 
-/// How often fleet time advances without proposals. This distinguishes a stalled leader from an idle one.
+/// How often the leader advances fleet time even without proposals.
+///
+/// A long gap between two stamps therefore means that the leader was stalled, not merely idle.
 const STAMP_PERIOD: Duration = Duration::from_millis(500);
 
 /// The configuration of consensus on one node.
@@ -121,12 +123,14 @@ pub struct Consensus {
     pub(super) network: Arc<dyn PeerNetwork>,
     /// Renewals of liveness leases that wait for the next tick of this leader.
     pub(super) renewals: Arc<Renewals>,
+    /// The parts of a snapshot that have been received so far.
     pub(super) incoming: Arc<Mutex<IncomingSnapshot>>,
     /// Boot time of the last message from the leader, or of the last confirmation of this leader by a quorum; 0 if
     /// neither has happened.
     pub(super) contact_ms: Arc<AtomicU64>,
     pub(super) agreement: Arc<DigestComparison>,
     log_usage: Arc<Mutex<LogUsage>>,
+    /// The term in which this node leads, and the source of fleet time for that term.
     stamper: Arc<Mutex<Option<(u64, Stamper)>>>,
 }
 
@@ -157,10 +161,10 @@ impl Consensus {
         L: RaftLogStorage<TypeConfig>,
     {
         let state = log.get_log_state().await.map_err(StartError::Log)?;
-        let last = state.last_log_id.as_ref().map_or(0, |id| id.index);
+        let last_index = state.last_log_id.as_ref().map_or(0, |id| id.index);
         let is_log_empty = state.last_log_id.is_none();
         let mut machine =
-            StateMachine::load(store.clone(), sink, last).map_err(StartError::Load)?;
+            StateMachine::load(store.clone(), sink, last_index).map_err(StartError::Load)?;
         let log_usage = machine.limit_log(config.log);
         let (view, agreement) = (machine.view(), machine.agreement());
         let may_elect = config.begin != BootstrapMode::Rebuild;
@@ -251,9 +255,10 @@ impl Consensus {
     /// Advances fleet time even when there are no proposals, and keeps the log within its limits. Runs until consensus
     /// fails or the future is dropped.
     pub async fn drive_time(self) {
-        let mut period = tokio::time::interval(STAMP_PERIOD);
+        let mut interval = tokio::time::interval(STAMP_PERIOD);
         loop {
-            period.tick().await;
+            interval.tick().await;
+            // Reading fleet time also advances it.
             self.fleet_time_ms();
             if self.purge_surplus().await.is_err() {
                 // `Consensus::failed` reports the failure.
@@ -262,32 +267,34 @@ impl Consensus {
         }
     }
 
-    /// Purges in small steps, so that other work on the log is not delayed.
+    /// Removes the oldest entries while the log exceeds its limits. Works in small steps, so that other work on the log
+    /// is not delayed.
     ///
-    /// The flushed rows serve as the snapshot, so taking a snapshot costs at most a flush.
+    /// Only entries that a snapshot covers can be removed. The rows in the store serve as the snapshot, so taking one
+    /// costs at most a flush.
     async fn purge_surplus(&self) -> Result<(), Fatal<TypeConfig>> {
         if mutants::is_active(Mutant::LogKept) {
             return Ok(());
         }
         let status = self.status();
-        let mut purged = status.purged_index;
-        for _ in 0..PURGE_STEPS {
-            let purge_index = self.log_usage.lock().next_purge_index(purged);
+        let mut purged_index = status.purged_index;
+        for _ in 0..PURGE_STEPS_MAX {
+            let purge_index = self.log_usage.lock().next_purge_index(purged_index);
             let purge_index = if mutants::is_active(Mutant::PurgeBeyondRows) {
                 // This deliberate bug, used in tests, treats a snapshot as durable as soon as it is taken.
                 self.raft.trigger().snapshot().await?;
-                Some(status.snapshot_index).filter(|index| *index > purged)
+                Some(status.snapshot_index).filter(|index| *index > purged_index)
             } else {
                 purge_index
             };
-            let Some(upto) = purge_index else {
+            let Some(purge_index) = purge_index else {
                 return Ok(());
             };
-            if status.snapshot_index < upto {
+            if status.snapshot_index < purge_index {
                 return self.raft.trigger().snapshot().await;
             }
-            self.raft.trigger().purge_log(upto).await?;
-            purged = upto;
+            self.raft.trigger().purge_log(purge_index).await?;
+            purged_index = purge_index;
         }
         Ok(())
     }
@@ -310,10 +317,10 @@ impl Consensus {
 
     /// Shuts down after all acknowledged entries are durable.
     pub async fn shutdown(&self) {
-        let applied = self.view.load().applied_index;
-        let durable = self.store.wait_durable(applied);
+        let applied_index = self.view.load().applied_index;
+        let flush = self.store.wait_durable(applied_index);
         if !matches!(
-            tokio::time::timeout(PROPOSE_DEADLINE, durable).await,
+            tokio::time::timeout(PROPOSE_DEADLINE, flush).await,
             Ok(Ok(()))
         ) {
             tracing::warn!(

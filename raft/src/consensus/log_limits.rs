@@ -23,14 +23,15 @@ impl Default for LogLimits {
     }
 }
 
-/// The size of one purge step. The store needs a few milliseconds for a step.
+/// A purge step ends when it has reached this size or `STEP_ENTRIES`. The store needs a few milliseconds for a step.
 const STEP_BYTES: u64 = 4 * 1024 * 1024;
 const STEP_ENTRIES: u64 = 512;
 
-/// A position in the log: the index, and the bytes applied since the process started.
+/// A position in the log.
 #[derive(Clone, Copy, Debug, Default)]
 struct LogPosition {
     index: u64,
+    /// The total size of the entries that this process has applied up to `index`.
     bytes: u64,
 }
 
@@ -41,8 +42,9 @@ struct LogPosition {
 #[derive(Debug)]
 pub(super) struct LogUsage {
     limits: LogLimits,
-    /// The start and end of the counted part of the log.
+    /// The position just before the oldest counted entry that is still in the log.
     first: Option<LogPosition>,
+    /// The position of the last applied entry.
     last: LogPosition,
     /// The ends of purge steps, oldest first. Each is removed when its entries are purged, so the list is bounded.
     step_ends: VecDeque<LogPosition>,
@@ -78,7 +80,8 @@ impl LogUsage {
         }
     }
 
-    /// Returns the end of the next purge step if the log exceeds a limit.
+    /// Returns the last index of the next purge step if the log exceeds a limit. Entries up to the index `purged` have
+    /// already been removed.
     pub(super) fn next_purge_index(&mut self, purged: u64) -> Option<u64> {
         while let Some(end) = self.step_ends.front().filter(|end| end.index <= purged) {
             self.first = Some(*end);

@@ -1,7 +1,7 @@
 //! The state machine that openraft drives.
 //!
-//! It applies entries to the fleet (the replicated state) in memory, stages changed rows for the store, publishes the
-//! new state, and then responds.
+//! It applies entries to the fleet (the replicated state) in memory, queues changed rows for the store, publishes the
+//! new state, and then returns the outcome to the proposer.
 
 use std::fmt;
 use std::io;
@@ -49,16 +49,16 @@ pub struct StateMachine {
 const ENTRY_WITHOUT_PROPOSAL_BYTES: usize = 256;
 
 /// Builds a fleet from rows, and interns the strings of its records to save memory.
-fn load(
+fn load_fleet(
     rows: impl Iterator<Item = (RowKey, Row)>,
     interner: &mut StringInterner,
 ) -> io::Result<Fleet> {
     let rows = rows.map(|(key, mut row)| {
         if let Row::Agent(record) = &mut row {
-            interner.share_record(Arc::make_mut(record));
+            interner.intern_record(Arc::make_mut(record));
         }
         if let Row::Enrollment(enrollment) = &mut row {
-            interner.share_enrollment(Arc::make_mut(enrollment));
+            interner.intern_enrollment(Arc::make_mut(enrollment));
         }
         (key, row)
     });
@@ -74,7 +74,7 @@ fn install(
 ) -> io::Result<(Fleet, StringInterner)> {
     let rows = snapshot.rows()?;
     let in_memory = rows.iter().filter(|(key, _)| !key.is_disk_only());
-    let fleet = load(in_memory.cloned(), &mut interner)?;
+    let fleet = load_fleet(in_memory.cloned(), &mut interner)?;
     store.install(state, &rows)?;
     Ok((fleet, interner))
 }
@@ -88,7 +88,7 @@ fn intern_reports(entry: &mut Entry, interner: &mut StringInterner) {
         if let SessionOp::Report { update, .. } | SessionOp::ClaimDescribed { first: update, .. } =
             op
         {
-            interner.share_update(update);
+            interner.intern_update(update);
         }
     }
 }
@@ -113,7 +113,7 @@ impl StateMachine {
     ) -> io::Result<Self> {
         let loaded = store.load()?;
         let mut interner = StringInterner::default();
-        let fleet = load(loaded.rows.into_iter(), &mut interner)?;
+        let fleet = load_fleet(loaded.rows.into_iter(), &mut interner)?;
         let view = View {
             fleet: fleet.clone(),
             applied_index: loaded.state.index(),
@@ -131,7 +131,7 @@ impl StateMachine {
         })
     }
 
-    /// Sets the limits of the log, and starts counting applied entries.
+    /// Sets the limits of the log. Returns a new counter of applied entries, which tells when to purge the log.
     pub(super) fn limit_log(&mut self, limits: LogLimits) -> Arc<Mutex<LogUsage>> {
         self.log_usage = Arc::new(Mutex::new(LogUsage::new(limits)));
         self.log_usage.clone()
@@ -146,7 +146,8 @@ impl StateMachine {
         self.agreement.clone()
     }
 
-    /// Computes and compares digests if the applied entry requests it.
+    /// Handles the digests of a `NoteProgress` entry: records the leader's digest for comparison, and computes this
+    /// node's digest if the entry requests it.
     fn compare_digests(&self, index: u64, proposal: &Proposal) {
         let Proposal::NoteProgress(note) = proposal else {
             return;
@@ -221,7 +222,7 @@ impl StateMachine {
             last_log_id: self.state.last,
             last_membership: self.state.membership.clone(),
         };
-        let snapshot = SnapshotData::own(self.fleet.clone(), self.store.clone());
+        let snapshot = SnapshotData::from_fleet(self.fleet.clone(), self.store.clone());
         SnapshotOf::<TypeConfig, SnapshotData> { meta, snapshot }
     }
 
@@ -269,17 +270,17 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             last: meta.last_log_id,
             membership: meta.last_membership.clone(),
         };
-        let (store, interner, installed) =
+        let (store, interner, new_state) =
             (self.store.clone(), self.interner.clone(), state.clone());
         // This may take seconds, and consensus must stay responsive.
-        let work = move || install(&*store, interner, &installed, &snapshot);
+        let work = move || install(&*store, interner, &new_state, &snapshot);
         let (fleet, interner) = offload(work).await??;
         self.state = state;
         self.fleet = fleet;
         self.interner = interner;
         self.agreement.clear();
         self.publish_view(self.state.index());
-        self.sink.replaced(self.state.index());
+        self.sink.fleet_replaced(self.state.index());
         tracing::info!(index = self.state.index(), "a snapshot was installed");
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Reports to a starting node what the other members have recorded about it, and readmits a node that lost log entries.
+//! Tells a starting node what this member has recorded about it, and readmits a node that lost log entries.
 //!
 //! The starting node checks that no other process with its identity is renewing its liveness lease, and that its log
 //! has all entries that it confirmed. If entries are missing, it gives up its vote and rejoins with an empty log.
@@ -21,8 +21,8 @@ impl RaftRequest {
         Self(Request::MemberState)
     }
 
-    /// Reports that the sender lost entries that it had confirmed, and rejoins with an empty log. See
-    /// [`RaftResponse::into_rebuild_result`].
+    /// Asks the leader to let the sender rejoin with an empty log, because the sender lost entries that it had
+    /// confirmed. See [`RaftResponse::into_rebuild_result`].
     #[must_use]
     pub fn request_rebuild() -> Self {
         Self(Request::BeginAgain)
@@ -69,11 +69,12 @@ impl RaftResponse {
 }
 
 impl Consensus {
+    /// Returns what this member has recorded about `node`.
     pub(super) fn member_state(&self, node: NodeId) -> MemberState {
         let (status, view) = (self.status(), self.view());
         let fleet = &view.fleet;
         let matched = status.matched.iter().find(|(member, _)| *member == node);
-        // Confirmed entries that were never committed may have been removed from the log.
+        // Only committed entries count: the member may have rightly removed uncommitted ones from its log.
         let matched = matched.map_or(0, |(_, index)| (*index).min(status.committed_index));
         MemberState {
             has_leader: status.quorum,
@@ -87,9 +88,9 @@ impl Consensus {
 
     /// Removes a member, so that the leader adds it again with an empty log.
     ///
-    /// The node may have voted for entries that it no longer has. Giving up its vote is the only safe way to
+    /// The node may have confirmed entries that it no longer has. Giving up its vote is the only safe way to
     /// continue.
-    pub(super) async fn request_rebuild(&self, node: NodeId) -> Result<(), ProposeError> {
+    pub(super) async fn remove_for_rejoin(&self, node: NodeId) -> Result<(), ProposeError> {
         let status = self.status();
         if status.leader != Some(status.node) {
             return Err(ProposeError::NotLeader {
@@ -100,6 +101,7 @@ impl Consensus {
         can_commit_without(&status, &self.view().fleet, node)?;
         self.change_membership_as_leader(MemberStep::Remove(node))
             .await?;
+        // From this level on, the fleet records the confirmed index of each member. An index of 0 clears the record.
         if level >= SAFETY_LEVEL {
             let reset_progress = Proposal::NoteProgress(NoteProgress {
                 confirmed: vec![(node, 0)],

@@ -22,7 +22,8 @@ use crate::ids::NodeId;
 /// The time limit for a transfer of leadership.
 const TRANSFER_DEADLINE: Duration = Duration::from_secs(5);
 
-/// The leadership and membership on which a decision is based. The change is rejected if either has changed since.
+/// The leader and the membership at the time when a membership change was decided. The change is rejected if either is
+/// no longer current.
 #[derive(Clone, Debug)]
 pub struct MembershipBasis {
     leader: CommittedLeaderIdOf<TypeConfig>,
@@ -32,7 +33,7 @@ pub struct MembershipBasis {
 impl Consensus {
     /// Returns the state of the log and, if this node is the leader, the [`MembershipBasis`] to pass to
     /// [`Self::change_membership_if_current`].
-    pub fn observe(&self) -> (RaftStatus, Option<MembershipBasis>) {
+    pub fn status_and_basis(&self) -> (RaftStatus, Option<MembershipBasis>) {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let status = self.status_of(&metrics);
@@ -71,9 +72,9 @@ impl Consensus {
                 last_membership_log_id: basis.membership,
             },
         ];
-        let changed = self.raft.change_membership_if(change, true, conditions);
-        let changed = tokio::time::timeout(PROPOSE_DEADLINE, changed).await;
-        changed.map_or(Err(ProposeError::OutcomeUnknown), to_propose_result)
+        let pending = self.raft.change_membership_if(change, true, conditions);
+        let result = tokio::time::timeout(PROPOSE_DEADLINE, pending).await;
+        result.map_or(Err(ProposeError::OutcomeUnknown), to_propose_result)
     }
 
     /// Carries out a change through the leader. Returns when it is committed.
@@ -101,7 +102,7 @@ impl Consensus {
         &self,
         step: MemberStep,
     ) -> Result<(), ProposeError> {
-        let changed = async {
+        let change = async {
             match step {
                 MemberStep::AddLearner { node, address } => {
                     let added = self
@@ -117,10 +118,11 @@ impl Consensus {
                 MemberStep::TransferLeadership(to) => self.transfer(to).await,
             }
         };
-        let changed = tokio::time::timeout(PROPOSE_DEADLINE, changed).await;
-        changed.unwrap_or(Err(ProposeError::OutcomeUnknown))
+        let result = tokio::time::timeout(PROPOSE_DEADLINE, change).await;
+        result.unwrap_or(Err(ProposeError::OutcomeUnknown))
     }
 
+    /// Removes a voter or learner. Does nothing if `node` is not a member.
     async fn remove(&self, node: NodeId) -> Result<(), ProposeError> {
         let status = self.status();
         if status.voters.contains(&node) {
@@ -135,6 +137,7 @@ impl Consensus {
         to_propose_result(self.raft.change_membership(removal, false).await)
     }
 
+    /// Transfers leadership to `to` or, if it is `None`, to the other voter with the most complete log.
     async fn transfer(&self, to: Option<NodeId>) -> Result<(), ProposeError> {
         let status = self.status();
         let most_up_to_date = || {

@@ -31,16 +31,19 @@ use crate::rows::{Row, RowKey};
 /// The time limit for one part of a snapshot. If it expires, the whole snapshot is sent again.
 const PART_DEADLINE: Duration = Duration::from_secs(10);
 
-/// The extra time per row for the last part, whose response is sent after the snapshot is installed.
+/// The extra time that the last part gets for each row of the snapshot. The receiver responds to that part only after
+/// it has installed all rows.
 ///
-/// Installing a row takes about a twentieth of this time. If the last part or its response is lost, the sender waits
-/// for the whole time limit.
+/// Installing a row takes about a twentieth of this time. A larger margin would delay the retry if the last part or its
+/// response is lost, because the sender then waits for the whole time limit.
 const INSTALL_PER_ROW: Duration = Duration::from_millis(1);
-const INSTALL_DEADLINE: Duration = Duration::from_secs(300);
+
+/// The upper bound of the time limit for the last part.
+const INSTALL_DEADLINE_MAX: Duration = Duration::from_secs(300);
 
 /// The minimum time that a follower gets to write entries to its disk. openraft suggests 75 ms, which a busy disk
 /// exceeds.
-const APPEND_MIN: Duration = Duration::from_millis(500);
+const APPEND_TIME_MIN: Duration = Duration::from_millis(500);
 
 /// The time that a request gets for each KiB of its entries: a rate of 2 Mbit/s.
 const APPEND_PER_KIB: Duration = Duration::from_millis(4);
@@ -73,7 +76,7 @@ impl Connection {
         request: Request,
         time_limit: Duration,
     ) -> Result<Response, RPCError<TypeConfig>> {
-        // The limit applies even if the network waits longer.
+        // The limit is also enforced here, in case the network implementation exceeds it.
         let pending_call = self
             .network
             .call(self.target, RaftRequest(request), time_limit);
@@ -111,7 +114,7 @@ impl Connection {
         let rows = rows.map_err(|error| StreamingError::Network(NetworkError::new(&error)))?;
         let install_timeout = install_deadline(rows.len());
         let mut rows = rows.into_iter().peekable();
-        let mut number = 0;
+        let mut part_number = 0;
         loop {
             let mut bytes = 0;
             let mut batch: Vec<(RowKey, Row)> = Vec::new();
@@ -124,7 +127,7 @@ impl Connection {
             let part = SnapshotPart {
                 vote,
                 meta: meta.clone(),
-                number,
+                number: part_number,
                 rows: batch,
                 is_last: rows.peek().is_none(),
             };
@@ -135,7 +138,7 @@ impl Connection {
             if !matches!(reply, Response::SnapshotPart) {
                 return Err(unexpected_response_error(&reply).into());
             }
-            number += 1;
+            part_number += 1;
         }
     }
 }
@@ -156,7 +159,7 @@ fn transfer_time(request: &AppendEntriesRequest<TypeConfig>) -> Duration {
 /// The time limit for installing a snapshot with this number of rows.
 fn install_deadline(rows: usize) -> Duration {
     let rows = u32::try_from(rows).unwrap_or(u32::MAX);
-    (PART_DEADLINE + INSTALL_PER_ROW.saturating_mul(rows)).min(INSTALL_DEADLINE)
+    (PART_DEADLINE + INSTALL_PER_ROW.saturating_mul(rows)).min(INSTALL_DEADLINE_MAX)
 }
 
 fn unexpected_response_error(response: &Response) -> RPCError<TypeConfig> {
@@ -185,7 +188,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let time_limit = option.soft_ttl().max(APPEND_MIN) + transfer_time(&rpc);
+        let time_limit = option.soft_ttl().max(APPEND_TIME_MIN) + transfer_time(&rpc);
         let reply = self.call(Request::Append(rpc), time_limit).await?;
         if let Response::Append(response) = reply {
             return Ok(response);

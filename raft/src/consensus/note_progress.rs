@@ -1,7 +1,7 @@
 //! Records the progress of members in the log.
 //!
 //! Every ten seconds the leader records which entries each member has confirmed. From time to time, it also records a
-//! digest of the fleet, with which all nodes compare their state.
+//! digest of the fleet. Each node compares that digest with its own.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often to record progress. If a member loses entries that it confirmed after the last record, a new leader
 /// cannot detect the loss.
-const NOTE_PERIOD_MS: u64 = 10_000;
+const RECORD_PERIOD_MS: u64 = 10_000;
 
 /// How often to compute digests while the set of live nodes is unchanged. Each digest reads the whole fleet on every
 /// node.
@@ -28,16 +28,18 @@ const DIGEST_PERIOD_MS: u64 = 300_000;
 /// The progress that the leader has already recorded.
 #[derive(Debug, Default)]
 struct RecordedProgress {
-    noted_ms: Option<u64>,
+    /// Boot time at which progress was last recorded.
+    recorded_ms: Option<u64>,
     /// When the last digest was requested, and which nodes and epochs were live then.
     digest_request: Option<(u64, Vec<(NodeId, Epoch)>)>,
-    /// The index of the last recorded digest.
+    /// The log index at which the last recorded digest was computed.
     digest_index: u64,
 }
 
 impl RecordedProgress {
-    /// Returns the next record, if one is due.
-    fn next(
+    /// Returns the next record if one is due, and counts it as recorded. `own_digest` is this node's latest digest,
+    /// with the log index at which it was computed.
+    fn take_due(
         &mut self,
         now_ms: u64,
         status: &RaftStatus,
@@ -57,12 +59,12 @@ impl RecordedProgress {
         let takes_digest = !is_digest_current && all_run_same_version(fleet);
         let digest = own_digest.filter(|(index, _)| *index > self.digest_index);
         let is_due = self
-            .noted_ms
-            .is_none_or(|noted_ms| has_elapsed(noted_ms, NOTE_PERIOD_MS));
+            .recorded_ms
+            .is_none_or(|recorded_ms| has_elapsed(recorded_ms, RECORD_PERIOD_MS));
         if !is_due && !takes_digest && digest.is_none() {
             return None;
         }
-        self.noted_ms = Some(now_ms);
+        self.recorded_ms = Some(now_ms);
         if takes_digest {
             self.digest_request = Some((now_ms, live_epochs));
         }
@@ -70,7 +72,7 @@ impl RecordedProgress {
             self.digest_index = index;
         }
         Some(NoteProgress {
-            confirmed: confirmed(status),
+            confirmed: confirmed_indices(status),
             digest,
             takes_digest,
         })
@@ -89,7 +91,7 @@ fn all_run_same_version(fleet: &Fleet) -> bool {
 }
 
 /// The confirmed index of each member, voters first. Members without a known index are omitted.
-fn confirmed(status: &RaftStatus) -> Vec<(NodeId, u64)> {
+fn confirmed_indices(status: &RaftStatus) -> Vec<(NodeId, u64)> {
     let members = status.voters.iter().chain(&status.learners);
     let confirmed = members.filter_map(|member| {
         let (_, index) = status.matched.iter().find(|(node, _)| node == member)?;
@@ -114,11 +116,12 @@ impl Consensus {
                 continue;
             }
             let is_alone = status.voters.len() + status.learners.len() < 2;
+            // Below `SAFETY_LEVEL`, the cluster does not support `NoteProgress` entries.
             if is_alone || view.fleet.meta().feature_level < SAFETY_LEVEL {
                 continue;
             }
             let (now_ms, own_digest) = (self.clock.boot_ms(), self.agreement.own_digest());
-            let Some(note) = recorded.next(now_ms, &status, &view.fleet, own_digest) else {
+            let Some(note) = recorded.take_due(now_ms, &status, &view.fleet, own_digest) else {
                 continue;
             };
             match self.propose_as_leader(Proposal::NoteProgress(note)).await {
@@ -134,7 +137,7 @@ impl Consensus {
 
     /// Waits until the state of this node differs from the leader's at the same index, and returns the index. The
     /// node must then stop serving.
-    pub async fn differs(&self) -> u64 {
+    pub async fn wait_for_divergence(&self) -> u64 {
         self.agreement.wait_for_divergence().await
     }
 }
@@ -155,21 +158,24 @@ mod tests {
 
     #[test]
     fn only_known_and_committed_indices_are_recorded() {
-        assert_eq!(confirmed(&status()), [(NodeId(1), 90), (NodeId(2), 80)]);
+        assert_eq!(
+            confirmed_indices(&status()),
+            [(NodeId(1), 90), (NodeId(2), 80)]
+        );
     }
 
     #[test]
     fn a_new_leader_requests_a_digest_and_records_the_result_once() {
         let (mut recorded, fleet, status) =
             (RecordedProgress::default(), Fleet::default(), status());
-        let mut next = |now_ms, own_digest| recorded.next(now_ms, &status, &fleet, own_digest);
+        let mut next = |now_ms, own_digest| recorded.take_due(now_ms, &status, &fleet, own_digest);
         let first = next(0, None).expect("a new leader should record at once");
         assert!(first.takes_digest && first.digest.is_none());
         assert_eq!(next(1_000, None), None);
         let second = next(2_000, Some((7, 1))).expect("the digest should be recorded");
         assert_eq!((second.digest, second.takes_digest), (Some((7, 1)), false));
         assert_eq!(next(3_000, Some((7, 1))), None);
-        let third = next(2_000 + NOTE_PERIOD_MS, Some((7, 1))).expect("a record should be due");
+        let third = next(2_000 + RECORD_PERIOD_MS, Some((7, 1))).expect("a record should be due");
         assert_eq!((third.digest, third.takes_digest), (None, false));
         let later = next(DIGEST_PERIOD_MS, Some((7, 1))).expect("a record should be due");
         assert!(later.takes_digest);

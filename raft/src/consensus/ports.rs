@@ -1,5 +1,6 @@
-//! The interfaces that consensus needs: a store for rows (the persistent form of the replicated state), a receiver of
-//! effects (change notifications), metrics, and a network.
+//! The interfaces that consensus needs: a store for rows, a receiver of effects, metrics, and a network.
+//!
+//! Rows are the persistent form of the replicated state. Effects are notifications of changes to that state.
 
 use std::fmt;
 use std::io;
@@ -30,7 +31,8 @@ type LeaderId = <TypeConfig as RaftTypeConfig>::LeaderId;
 impl AppliedState {
     /// Returns the state of a new single-node cluster whose data was restored up to `index`.
     pub fn founded(node: NodeId, index: u64) -> Self {
-        let last = LogIdOf::<TypeConfig>::new(LeaderId::new_committed(Self::TERM, node.0), index);
+        let last =
+            LogIdOf::<TypeConfig>::new(LeaderId::new_committed(Self::FOUNDING_TERM, node.0), index);
         // There is no address: the listener is not open yet, and no other node needs it.
         let membership = Membership::new_with_defaults(vec![[node.0].into()], []);
         Self {
@@ -40,7 +42,7 @@ impl AppliedState {
     }
 
     /// The term of the state that [`Self::founded`] creates. The first election has a higher term.
-    pub const TERM: u64 = 1;
+    pub const FOUNDING_TERM: u64 = 1;
 
     /// The voters after the last applied entry.
     pub fn voters(&self) -> Vec<NodeId> {
@@ -61,13 +63,13 @@ impl AppliedState {
 /// The changes made by one entry.
 #[derive(Debug)]
 pub struct EntryChanges {
-    /// The state after the entry.
+    /// The log position and membership after the entry.
     pub state: AppliedState,
     /// The fleet after the entry. It holds the new values of the rows in `dirty`.
     pub fleet: Fleet,
     /// The keys of the in-memory rows that the entry changed or removed.
     pub dirty: Vec<RowKey>,
-    /// Changes to rows that are only on disk.
+    /// Changes to rows that are only on disk. `None` removes the row.
     pub puts: Vec<(RowKey, Option<Row>)>,
 }
 
@@ -92,7 +94,7 @@ pub trait RowStore: fmt::Debug + Send + Sync + 'static {
     fn stage(&self, change: EntryChanges);
 
     /// Returns `true` if the queue is so long that proposals must be rejected.
-    fn overloaded(&self) -> bool;
+    fn is_overloaded(&self) -> bool;
 
     /// Returns the length of the queue as a percentage of the length at which the store is overloaded.
     fn backlog_percent(&self) -> usize;
@@ -126,18 +128,18 @@ pub trait EffectSink: Send + Sync + 'static {
     fn publish(&self, index: u64, effects: Vec<Effect>);
 
     /// Notes that a snapshot replaced the fleet at `index`, so that anything may have changed. Must not block.
-    fn replaced(&self, _index: u64) {}
+    fn fleet_replaced(&self, _index: u64) {}
 }
 
 /// Receives durations for metrics.
 pub trait Timings: Send + Sync + 'static {
-    /// The time from a proposal to its outcome.
-    fn proposed(&self, took: Duration);
+    /// Records the time from a proposal to its outcome.
+    fn record_proposal(&self, took: Duration);
 }
 
 /// Sends Raft requests to other nodes.
 pub trait PeerNetwork: fmt::Debug + Send + Sync + 'static {
-    /// Sends a request and returns the response. Waits at most `within`.
+    /// Sends a request and returns the response. Gives up after `time_limit`.
     ///
     /// # Errors
     /// [`io::ErrorKind::NotConnected`] means that the request was not sent. After any other error it may have taken
@@ -146,7 +148,7 @@ pub trait PeerNetwork: fmt::Debug + Send + Sync + 'static {
         &self,
         target: NodeId,
         request: RaftRequest,
-        within: Duration,
+        time_limit: Duration,
     ) -> BoxFuture<'static, io::Result<RaftResponse>>;
 }
 
@@ -159,7 +161,7 @@ impl PeerNetwork for NoPeers {
         &self,
         _target: NodeId,
         _request: RaftRequest,
-        _within: Duration,
+        _time_limit: Duration,
     ) -> BoxFuture<'static, io::Result<RaftResponse>> {
         let error = io::Error::new(io::ErrorKind::NotConnected, "this node has no peers");
         Box::pin(std::future::ready(Err(error)))

@@ -24,8 +24,8 @@ pub(super) const PROPOSE_DEADLINE: Duration = Duration::from_secs(10);
 /// How long to keep waiting for the old leader after a leader change. Its response may be in transit.
 const LEADER_CHANGE_GRACE: Duration = Duration::from_secs(1);
 
-/// How long to retry a write while this node has no Raft leader lease yet, or is about to become the leader.
-const LEASE_DEADLINE: Duration = Duration::from_secs(2);
+/// How long to retry a write while this node is about to become the leader, or leads without a Raft leader lease yet.
+const LEADER_LEASE_DEADLINE: Duration = Duration::from_secs(2);
 
 /// How long a proposal waits for a leader. This covers an election and the new leader's first entry.
 const ELECTION_DEADLINE_MS: u64 = 4_000;
@@ -34,12 +34,12 @@ const ELECTION_DEADLINE_MS: u64 = 4_000;
 const RETRY_FIRST: Duration = Duration::from_millis(5);
 const RETRY_MAX: Duration = Duration::from_millis(200);
 
-/// The backlog of rows, in percent, above which a node stops proposing bursts of agent reports.
-const BEHIND_PERCENT: usize = 12;
+/// The value of [`super::RowStore::backlog_percent`] above which a node stops proposing bursts of agent reports.
+const STORE_BEHIND_PERCENT: usize = 12;
 
-/// The backlog of rows, in percent, above which the leader refuses batches of reports. The remaining capacity is kept
-/// for leases and operators.
-const REPORTS_PERCENT_MAX: usize = 50;
+/// The value of [`super::RowStore::backlog_percent`] above which the leader refuses batches of reports. The remaining
+/// capacity is kept for leases and operators.
+const REFUSE_REPORTS_PERCENT: usize = 50;
 
 /// Returns `true` if a proposal consists mostly of agents' reports. The sending node retries them, so they can wait.
 fn is_deferrable(proposal: &Proposal) -> bool {
@@ -53,7 +53,7 @@ fn is_deferrable(proposal: &Proposal) -> bool {
 impl Consensus {
     /// Returns `true` if this node applies entries faster than it writes their rows.
     pub fn is_store_behind(&self) -> bool {
-        self.store.backlog_percent() > BEHIND_PERCENT
+        self.store.backlog_percent() > STORE_BEHIND_PERCENT
     }
 
     /// Proposes a change, through the leader if necessary. Returns when this node has applied the entry.
@@ -72,7 +72,7 @@ impl Consensus {
                 Some(leader) => self.forward(leader, &origin, &proposal).await,
                 None => self.propose_locally(origin.clone(), proposal.clone()).await,
             };
-            // The proposal had no effect, so it is safe to try again after an election.
+            // After `NotLeader`, the proposal has had no effect, so it is safe to try again after an election.
             let is_transient = matches!(attempt, Err(ProposeError::NotLeader { .. }));
             let waited_ms = self.clock.boot_ms().saturating_sub(start_ms);
             if !is_transient || waited_ms >= ELECTION_DEADLINE_MS {
@@ -85,7 +85,7 @@ impl Consensus {
             self.wait_applied(committed.index).await;
         }
         let took_ms = self.clock.boot_ms().saturating_sub(start_ms);
-        self.timings.proposed(Duration::from_millis(took_ms));
+        self.timings.record_proposal(Duration::from_millis(took_ms));
         result
     }
 
@@ -116,18 +116,19 @@ impl Consensus {
         Err(unexpected_response(&response))
     }
 
-    /// Sends a request with side effects to the leader.
+    /// Sends a request to the leader. If it may have arrived but no response does, the error is
+    /// [`ProposeError::OutcomeUnknown`].
     pub(super) async fn call(
         &self,
         leader: NodeId,
         request: RaftRequest,
     ) -> Result<Response, ProposeError> {
-        let called = self.network.call(leader, request, PROPOSE_DEADLINE);
-        let called = tokio::select! {
-            called = tokio::time::timeout(PROPOSE_DEADLINE, called) => called,
+        let pending_call = self.network.call(leader, request, PROPOSE_DEADLINE);
+        let result = tokio::select! {
+            result = tokio::time::timeout(PROPOSE_DEADLINE, pending_call) => result,
             () = self.wait_for_other_leader(leader) => return Err(ProposeError::OutcomeUnknown),
         };
-        match called {
+        match result {
             Ok(Ok(response)) => Ok(response.0),
             Ok(Err(error)) if error.kind() == io::ErrorKind::NotConnected => {
                 Err(ProposeError::NotLeader { hint: None })
@@ -159,8 +160,8 @@ impl Consensus {
         origin: Origin,
         proposal: Proposal,
     ) -> Result<Committed, ProposeError> {
-        if self.store.overloaded()
-            || self.store.backlog_percent() > REPORTS_PERCENT_MAX && is_deferrable(&proposal)
+        if self.store.is_overloaded()
+            || self.store.backlog_percent() > REFUSE_REPORTS_PERCENT && is_deferrable(&proposal)
         {
             return Err(ProposeError::Overloaded);
         }
@@ -168,13 +169,14 @@ impl Consensus {
             return Err(ProposeError::Unavailable(reason));
         }
         let level = self.view.load().fleet.meta().feature_level;
+        // Proposals of level 1 are always allowed, even before the cluster has a feature level.
         if proposal.level() > level.max(1) {
             return Err(ProposeError::Unavailable(format!(
                 "the cluster is at feature level {level} and this needs {}: update every node, then run `ampora cluster finalize-upgrade`",
                 proposal.level()
             )));
         }
-        let entry = self.entry(origin, proposal);
+        let entry = self.new_entry(origin, proposal);
         if entry_bytes(&entry) > ENTRY_BYTES_MAX + ENTRY_HEAD_BYTES {
             // The log would reject the entry, and a rejected write is fatal for consensus.
             return Ok(Committed {
@@ -186,7 +188,8 @@ impl Consensus {
         result.unwrap_or(Err(ProposeError::OutcomeUnknown))
     }
 
-    fn entry(&self, origin: Origin, proposal: Proposal) -> Entry {
+    /// Creates an entry with the current fleet time and wall time.
+    fn new_entry(&self, origin: Origin, proposal: Proposal) -> Entry {
         Entry {
             time_ms: self.fleet_time_ms(),
             wall_ms: self.clock.wall_ms(),
@@ -195,11 +198,12 @@ impl Consensus {
         }
     }
 
+    /// Appends the entry to the log, and waits for its outcome. Each attempt gives the entry a new time.
     async fn write(&self, entry: Entry) -> Result<Committed, ProposeError> {
         let mut pause = RETRY_FIRST;
         let mut waited = Duration::ZERO;
         loop {
-            let entry = self.entry(entry.origin.clone(), entry.proposal.clone());
+            let entry = self.new_entry(entry.origin.clone(), entry.proposal.clone());
             let forward = match self.raft.client_write(entry).await {
                 Ok(response) => {
                     return Ok(Committed {
@@ -219,7 +223,7 @@ impl Consensus {
             let other_leader = forward.leader_id.filter(|leader| *leader != own_id);
             // Without a lease or during a transfer of leadership, this node may become the leader in a moment.
             let is_transient = forward.reason != ForwardReason::NotLeader && other_leader.is_none();
-            if !is_transient || waited >= LEASE_DEADLINE {
+            if !is_transient || waited >= LEADER_LEASE_DEADLINE {
                 return Err(ProposeError::NotLeader {
                     hint: other_leader.map(NodeId),
                 });

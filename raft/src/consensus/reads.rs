@@ -18,7 +18,7 @@ use crate::records::AuditRecord;
 use crate::rows::{Row, RowKey};
 
 impl Consensus {
-    /// Waits until this node has applied everything that was acknowledged anywhere before this call. Returns the log
+    /// Waits until this node has applied every change that any node acknowledged before this call. Returns the log
     /// index that it waited for.
     ///
     /// # Errors
@@ -37,9 +37,9 @@ impl Consensus {
         Ok(index)
     }
 
-    /// Returns an index that includes everything acknowledged anywhere before this call, confirmed by a quorum.
+    /// Returns a log index that covers every change that any node acknowledged before this call.
     ///
-    /// This node may not have applied it yet.
+    /// A quorum has confirmed the index, but this node may not have applied it yet.
     ///
     /// # Errors
     /// If no leader has a quorum. Reads have no side effects.
@@ -65,12 +65,12 @@ impl Consensus {
         }
     }
 
-    /// The index that a read must wait for, confirmed by a quorum.
+    /// Returns the index that a read must wait for, after a quorum has confirmed that this node is the leader.
     pub(super) async fn read_index(&self) -> Result<u64, ProposeError> {
         let result = self.raft.get_read_log_id(ReadPolicy::ReadIndex);
         let result = tokio::time::timeout(PROPOSE_DEADLINE, result).await;
         match result {
-            Ok(Ok((read, _))) => Ok(read.index()),
+            Ok(Ok((log_id, _))) => Ok(log_id.index()),
             Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
                 Err(ProposeError::NotLeader {
                     hint: forward.leader_id.map(NodeId),
@@ -116,8 +116,8 @@ impl Consensus {
     ) -> Vec<io::Result<Option<Arc<AuditRecord>>>> {
         let (store, to_read) = (self.store.clone(), numbers.clone());
         let read = move || to_read.map(|seq| read_record(&*store, seq)).collect();
-        let read = offload(read).await;
-        read.unwrap_or_else(|error| {
+        let results = offload(read).await;
+        results.unwrap_or_else(|error| {
             let failed = |_| Err(io::Error::other(error.to_string()));
             numbers.map(failed).collect()
         })

@@ -26,7 +26,7 @@ const GRACE_MS: u64 = 2_000;
 /// The maximum number of renewals waiting for an entry: several for each possible member.
 const PENDING_MAX: usize = 256;
 
-/// The feature level at which all members support leases.
+/// The lowest feature level that supports leases.
 const LEASES_LEVEL: u16 = 2;
 
 /// How long a renewal waits for its entry.
@@ -35,7 +35,9 @@ const RENEW_DEADLINE: Duration = Duration::from_secs(5);
 /// Renewals that wait for the next tick.
 #[derive(Debug)]
 pub(super) struct Renewals {
+    /// This node.
     node: NodeId,
+    /// How long a lease lasts after a renewal.
     ttl_ms: u64,
     pending: Mutex<Vec<PendingRenewal>>,
 }
@@ -56,7 +58,7 @@ impl Renewals {
         }
     }
 
-    /// Waits until a tick has renewed the lease of this epoch. Returns `false` if the epoch is over.
+    /// Queues a renewal, and waits until a tick has renewed the lease. Returns `false` if the epoch is over.
     pub(super) async fn add(&self, node: NodeId, epoch: Epoch) -> Result<bool, ProposeError> {
         let (reply, renewed) = oneshot::channel();
         {
@@ -75,13 +77,13 @@ impl Renewals {
     /// Takes the waiting renewals. Only each node's newest epoch is returned; older epochs are answered with `false`.
     fn take_newest(&self) -> Vec<PendingRenewal> {
         let pending = std::mem::take(&mut *self.pending.lock());
-        let mut newest: BTreeMap<NodeId, Epoch> = BTreeMap::new();
+        let mut newest_epochs: BTreeMap<NodeId, Epoch> = BTreeMap::new();
         for renewal in &pending {
-            let epoch = newest.entry(renewal.node).or_insert(renewal.epoch);
+            let epoch = newest_epochs.entry(renewal.node).or_insert(renewal.epoch);
             *epoch = renewal.epoch.max(*epoch);
         }
         let is_newest =
-            |renewal: &PendingRenewal| newest.get(&renewal.node) == Some(&renewal.epoch);
+            |renewal: &PendingRenewal| newest_epochs.get(&renewal.node) == Some(&renewal.epoch);
         let (newest, older): (Vec<_>, Vec<_>) = pending.into_iter().partition(is_newest);
         for renewal in older {
             drop(renewal.reply.send(Ok(false)));
@@ -119,11 +121,12 @@ impl Consensus {
         }
     }
 
-    /// Renews all leases twice a second while this node leads a cluster of several nodes. Never returns; drop the
-    /// future to stop it.
+    /// Proposes a tick with the waiting renewals twice a second while this node leads a cluster of several nodes.
+    /// Never returns; drop the future to stop it.
     pub async fn drive_leases(self) {
         let mut period = tokio::time::interval(TICK_PERIOD);
         period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        // The term in which this leader has begun to handle renewals.
         let mut started_term = None;
         loop {
             period.tick().await;
@@ -137,7 +140,7 @@ impl Consensus {
             }
             if started_term != Some(status.term) {
                 let start = Proposal::LeaderStart { grace_ms: GRACE_MS };
-                if self.has_peers() && self.propose_as_leader(start).await.is_err() {
+                if self.uses_leases() && self.propose_as_leader(start).await.is_err() {
                     continue;
                 }
                 started_term = Some(status.term);
@@ -148,14 +151,15 @@ impl Consensus {
 
     /// Returns `true` if the cluster has several nodes and supports leases. A single node's lease never expires,
     /// because no other node could take over.
-    fn has_peers(&self) -> bool {
+    fn uses_leases(&self) -> bool {
         let view = self.view.load();
         view.fleet.nodes().nth(1).is_some() && view.fleet.meta().feature_level >= LEASES_LEVEL
     }
 
+    /// Answers the waiting renewals. Proposes a tick for them if the cluster uses leases.
     async fn tick(&self) {
         let pending = self.renewals.take_newest();
-        if !self.has_peers() {
+        if !self.uses_leases() {
             let fleet = &self.view.load().fleet;
             for renewal in pending {
                 let live = fleet
@@ -184,7 +188,7 @@ impl Consensus {
         }
     }
 
-    /// Makes a proposal on behalf of this leader.
+    /// Makes a proposal with this node as its actor. This node must be the leader.
     pub(super) async fn propose_as_leader(
         &self,
         proposal: Proposal,

@@ -23,7 +23,8 @@ const SNAPSHOT_BYTES_MAX: usize = 4 * 1024 * 1024 * 1024;
 #[derive(Debug, Default)]
 pub(super) struct IncomingSnapshot {
     from: NodeId,
-    last_part: Option<SnapshotPart>,
+    /// The most recently received part, without its rows.
+    previous_part: Option<SnapshotPart>,
     rows: Vec<(RowKey, Row)>,
     bytes: usize,
 }
@@ -40,10 +41,10 @@ impl IncomingSnapshot {
             *self = Self::default();
             self.from = from;
         } else {
-            let is_next_part = self.last_part.as_ref().is_some_and(|last| {
-                last.number.checked_add(1) == Some(part.number)
-                    && last.meta == part.meta
-                    && last.vote == part.vote
+            let is_next_part = self.previous_part.as_ref().is_some_and(|previous| {
+                previous.number.checked_add(1) == Some(part.number)
+                    && previous.meta == part.meta
+                    && previous.vote == part.vote
                     && self.from == from
             });
             if !is_next_part {
@@ -66,7 +67,7 @@ impl IncomingSnapshot {
             let complete = std::mem::take(self);
             return Ok(Some(complete.rows));
         }
-        self.last_part = Some(part);
+        self.previous_part = Some(part);
         Ok(None)
     }
 }
@@ -95,7 +96,7 @@ impl Consensus {
             Request::PreVote(vote) => {
                 or_refused(self.raft.pre_vote(vote).await.map(Response::Vote))
             }
-            Request::Snapshot(part) => self.snapshot_part(from, part).await,
+            Request::Snapshot(part) => self.receive_snapshot_part(from, part).await,
             Request::TransferLeader(request) => {
                 match self.raft.handle_transfer_leader(request).await {
                     Ok(response) => Response::TransferLeader(response),
@@ -110,17 +111,18 @@ impl Consensus {
             Request::Member(step) => Response::Member(self.change_membership_as_leader(step).await),
             Request::Progress => Response::Progress(self.progress_if_leader()),
             Request::MemberState => Response::MemberState(self.member_state(from)),
-            Request::BeginAgain => Response::Member(self.request_rebuild(from).await),
+            Request::BeginAgain => Response::Member(self.remove_for_rejoin(from).await),
         }
     }
 
+    /// Returns the index at which `append` contradicts an entry that this node has committed.
     fn find_contradiction(&self, append: &AppendEntriesRequest<TypeConfig>) -> Option<u64> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         contradiction(append, metrics.local_committed.as_ref())
     }
 
-    async fn snapshot_part(&self, from: NodeId, part: SnapshotPart) -> Response {
+    async fn receive_snapshot_part(&self, from: NodeId, part: SnapshotPart) -> Response {
         let (vote, meta) = (part.vote, part.meta.clone());
         let assembled = self.incoming.lock().add_part(from, part);
         let rows = match assembled {

@@ -4,7 +4,9 @@ use openraft::{Config, SnapshotPolicy};
 
 use super::handle::StartError;
 
-/// Returns the configuration. All times are in milliseconds.
+/// Returns the openraft configuration. If `enable_elect` is `false`, the node starts no elections on its own.
+///
+/// All times are in milliseconds.
 pub(super) fn settings(enable_elect: bool) -> Result<Config, StartError> {
     Config {
         cluster_name: "ampora".to_owned(),

@@ -28,7 +28,7 @@ enum SnapshotSource {
 
 impl SnapshotData {
     /// Creates a snapshot of this node's fleet. Rows that are only on disk are read from `store` on demand.
-    pub(super) fn own(fleet: Fleet, store: Arc<dyn RowStore>) -> Self {
+    pub(super) fn from_fleet(fleet: Fleet, store: Arc<dyn RowStore>) -> Self {
         Self {
             source: SnapshotSource::Own {
                 fleet: Box::new(fleet),
@@ -73,8 +73,8 @@ impl SnapshotData {
                 }
             }
         }
-        let head = fleet.audit();
-        for seq in head.first.max(1)..=head.last {
+        let audit_head = fleet.audit();
+        for seq in audit_head.first.max(1)..=audit_head.last {
             let key = RowKey::Audit(seq);
             // Records that were removed in the meantime are not in the snapshot.
             if let Some(row) = store.read(&key)? {

@@ -12,8 +12,8 @@ use super::wire::{Progress, RaftRequest, RaftResponse, Request, Response};
 use crate::fleet::MEMBERS_LEVEL;
 use crate::ids::NodeId;
 
-/// How long a follower may be without contact with the leader, or the leader with a majority, before the quorum
-/// counts as lost.
+/// The quorum counts as lost if a follower has not heard from the leader for this long, or if the leader has not heard
+/// from a majority.
 pub const CONTACT_MAX_MS: u64 = 2_000;
 
 /// The state of the log on this node.
@@ -59,7 +59,7 @@ impl Consensus {
         let index = |id: &Option<openraft::alias::LogIdOf<TypeConfig>>| {
             id.as_ref().map_or(0, |id| id.index)
         };
-        let contact_ms = self.ms_since_contact(metrics);
+        let since_contact_ms = self.ms_since_contact(metrics);
         let progress = metrics.replication.iter().flatten();
         let matched = progress
             .map(|(id, log_id)| (NodeId(*id), index(log_id)))
@@ -77,28 +77,28 @@ impl Consensus {
             voters: membership.voter_ids().map(NodeId).collect(),
             learners: membership.learner_ids().map(NodeId).collect(),
             quorum: metrics.current_leader.is_some()
-                && contact_ms.is_some_and(|elapsed_ms| elapsed_ms <= CONTACT_MAX_MS),
-            leader_contact_ms: contact_ms,
+                && since_contact_ms.is_some_and(|elapsed_ms| elapsed_ms <= CONTACT_MAX_MS),
+            leader_contact_ms: since_contact_ms,
             matched,
         }
     }
 
     /// Asks the leader for the progress of all members. Returns `None` if there is no leader or no response in time.
-    pub async fn progress(&self, within: Duration) -> Option<Progress> {
+    pub async fn progress(&self, time_limit: Duration) -> Option<Progress> {
         let status = self.status();
         let leader = status.leader?;
         if leader == status.node {
             return Some(self.local_progress());
         }
-        // Older versions cannot decode this request.
+        // A leader whose program supports less than `MEMBERS_LEVEL` cannot decode this request.
         let view = self.view();
         view.fleet
             .peer(leader)
             .filter(|peer| peer.level >= MEMBERS_LEVEL)?;
         let response = self
             .network
-            .call(leader, RaftRequest(Request::Progress), within);
-        match tokio::time::timeout(within, response).await {
+            .call(leader, RaftRequest(Request::Progress), time_limit);
+        match tokio::time::timeout(time_limit, response).await {
             Ok(Ok(RaftResponse(Response::Progress(progress)))) => progress,
             Ok(Ok(_) | Err(_)) | Err(_) => None,
         }
@@ -131,7 +131,7 @@ impl Consensus {
                 metrics.last_quorum_acked.map(|acked| acked.elapsed())
             };
             // Right after a change of voters, openraft does not report the time of the last acknowledgement. The last
-            // known time is therefore stored. It is also used after this node has stopped leading.
+            // known time is therefore stored. The stored time is also used after this node has stopped leading.
             if let Some(elapsed) = elapsed {
                 let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
                 let acked_ms = now_ms.saturating_sub(elapsed_ms).max(1);

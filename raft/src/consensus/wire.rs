@@ -26,8 +26,8 @@ pub(super) const PART_BYTES: usize = 2 * 1024 * 1024;
 /// The maximum size of an encoded message: the largest batch of entries read from the log, plus overhead.
 pub const MESSAGE_BYTES_MAX: usize = 6 * 1024 * 1024;
 
-/// The maximum size of rows other than bodies.
-const RECORD_BYTES: usize = AgentRecord::BYTES_MAX;
+/// The maximum size of a row that is not a part of a body.
+const RECORD_BYTES_MAX: usize = AgentRecord::BYTES_MAX;
 
 /// A request to another node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -80,12 +80,14 @@ pub(super) enum Request {
     },
     /// Requests the index that a node must have applied for a linearizable read.
     ReadIndex,
+    /// Asks the leader to change the membership.
     Member(MemberStep),
     /// Requests the progress of all members.
     Progress,
     /// Requests the state that the receiver has recorded about the sender.
     MemberState,
-    /// The sender lost entries that it had confirmed. The response is [`Response::Member`].
+    /// Asks to rejoin with an empty log, because the sender lost entries that it had confirmed. The response is
+    /// [`Response::Member`].
     BeginAgain,
 }
 
@@ -176,14 +178,14 @@ pub enum MemberStep {
 pub struct Progress {
     /// The index of the last entry known to be committed.
     pub committed_index: u64,
-    /// The last index of each member: confirmed for followers, applied for the leader.
+    /// The last index that each follower has confirmed, and the last index that the leader has applied.
     pub reached: Vec<(NodeId, u64)>,
 }
 
 /// One member's view of another member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberState {
-    /// Whether the responding member has a leader with a quorum. That leader may be the member itself.
+    /// Whether the responding member knows a leader with a quorum. That leader may be the member itself.
     pub has_leader: bool,
     /// The highest log index that the requesting node has confirmed; 0 if unknown.
     pub confirmed_index: u64,
@@ -198,11 +200,11 @@ pub struct MemberState {
     pub address: Option<Arc<str>>,
 }
 
-/// An upper bound for the size of a row within a part.
+/// An upper bound for the size of a row in a [`SnapshotPart`].
 pub(super) fn row_bytes(row: &Row) -> usize {
     if let Row::BodyPart(bytes) = row {
-        bytes.len() + RECORD_BYTES
+        bytes.len() + RECORD_BYTES_MAX
     } else {
-        RECORD_BYTES
+        RECORD_BYTES_MAX
     }
 }

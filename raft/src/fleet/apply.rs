@@ -16,7 +16,7 @@ impl Fleet {
     /// The result depends only on the fleet and the entry. The function never fails: a rejection is an outcome, and a
     /// rejected entry only advances fleet time.
     pub fn apply(&mut self, index: u64, entry: &Entry) -> Applied {
-        let before = Arc::clone(&self.meta);
+        let meta_before = Arc::clone(&self.meta);
         if entry.time_ms > self.meta.time_ms {
             self.meta_mut().time_ms = entry.time_ms;
         }
@@ -27,7 +27,7 @@ impl Fleet {
         };
         // Write the `Meta` row even if only fleet time advanced. Otherwise a restarted node would have an older time
         // than the other nodes at the same index. The first entry always writes the row, because loading requires it.
-        if self.meta != before || *before == FleetMeta::default() {
+        if self.meta != meta_before || *meta_before == FleetMeta::default() {
             cx.dirty(RowKey::Meta);
         }
         cx.finish(outcome)
@@ -79,7 +79,7 @@ impl Fleet {
             Proposal::CancelDispatch { dispatch } => self.cancel_dispatch(cx, *dispatch),
             Proposal::ExpireDeliveries { limit } => Ok(self.expire_deliveries(cx, *limit)),
             Proposal::PutToken { token } => self.put_token(cx, token),
-            Proposal::ByOperator { from, proposal } => self.by_operator(cx, from, proposal),
+            Proposal::ByOperator { from, proposal } => self.perform_audited(cx, from, proposal),
             Proposal::NoteWallTime { begins } => Ok(self.note_wall_time(cx, *begins)),
             Proposal::TrimAudit { first, count } => Ok(self.trim_audit(cx, *first, *count)),
             Proposal::NoteRead(read) => self.note_read(cx, read),
@@ -144,13 +144,15 @@ impl Fleet {
             Proposal::StartRollout(start) => self.start_requested_rollout(cx, start),
             Proposal::ChangeRegion(change) => self.change_region(cx, change),
             Proposal::NoteRollouts(notes) => self.note_rollouts(cx, notes),
-            Proposal::SteerRollout { rollout, to } => self.steer_locally(cx, *rollout, *to),
+            Proposal::SteerRollout { rollout, to } => {
+                self.steer_as_local_operator(cx, *rollout, *to)
+            }
             Proposal::DeleteConfiguration { name } => self.delete_configuration(cx, name),
         }
     }
 
-    /// Performs an operator's proposal and appends the audit record of its changes.
-    fn by_operator<'a>(
+    /// Performs an operator's proposal and appends the audit record of its changes. `from` is the operator's address.
+    fn perform_audited<'a>(
         &mut self,
         cx: &mut Context<'a>,
         from: &'a Arc<str>,
@@ -179,9 +181,9 @@ impl Fleet {
             index: cx.index,
             at_ms: cx.time_ms,
         };
-        self.put_idempotency(cx, Arc::clone(&idempotency.key), row);
+        self.put_idempotency_key(cx, Arc::clone(&idempotency.key), row);
         if self.idempotency.len() > IDEMPOTENCY_MAX {
-            self.drop_oldest_idempotency(cx);
+            self.drop_oldest_idempotency_key(cx);
         }
     }
 }

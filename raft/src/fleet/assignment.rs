@@ -1,7 +1,7 @@
 //! Determines the state of a rollout after an operator changes a group.
 //!
-//! The new version is either settled at once (assigned to all members), rolled out gradually, held in quarantine
-//! because it failed before, or already assigned.
+//! Unless the new version is already assigned, it is given to all members at once, rolled out gradually, or held in
+//! quarantine because it failed before.
 
 use super::Fleet;
 use crate::records::{Assignment, Candidate, Pace, Rollout, VersionRef};
@@ -12,7 +12,7 @@ pub(super) struct DesiredAssignment {
     pub(super) version: Option<VersionRef>,
     /// How the version is rolled out.
     pub(super) pace: Pace,
-    /// Whether the version has a staged plan. Such a plan overrides `pace` and `restarts_rollout`.
+    /// Whether the version is rolled out in planned stages. If so, the plan overrides `pace` and `restarts_rollout`.
     pub(super) is_staged: bool,
     /// Whether the rollout starts again because the members of the group changed.
     pub(super) restarts_rollout: bool,
@@ -22,8 +22,9 @@ pub(super) struct DesiredAssignment {
 
 /// Returns the assignment that replaces `old`, and updates `rollout` to match.
 ///
-/// A newer version replaces one that is being rolled out. Agents that have the replaced version are offered the
-/// settled version, or the newer version once the rollout reaches them.
+/// If another version is being rolled out, the desired version takes its place. Agents that already have the other
+/// version are offered the settled version until the new rollout reaches them. If the desired version itself is
+/// being rolled out, its progress is kept unless the rollout restarts.
 pub(super) fn plan_assignment(
     old: Option<&Assignment>,
     rollout: &mut Rollout,
@@ -36,10 +37,10 @@ pub(super) fn plan_assignment(
         rollout.candidate = None;
         return None;
     };
-    let is_settled = settled
+    let is_already_settled = settled
         .as_ref()
         .is_some_and(|settled| settled.hash == version.hash);
-    if is_settled {
+    if is_already_settled {
         if next.is_some() {
             rollout.candidate = None;
         }
@@ -97,7 +98,7 @@ pub(super) fn is_quarantined(rollout: &Rollout, version: &VersionRef) -> bool {
 }
 
 impl Fleet {
-    /// The rollout state of a group, or the initial state.
+    /// Returns a copy of the rollout state of a group, or the initial state if none is stored.
     pub(super) fn rollout_of(&self, name: &std::sync::Arc<str>) -> Rollout {
         let stored = self.rollouts.get(name);
         stored.map_or_else(

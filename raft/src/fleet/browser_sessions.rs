@@ -17,8 +17,8 @@ impl Fleet {
     }
 
     /// Returns the browser sessions of the API token with this id.
-    pub fn browser_sessions(&self, token: &str) -> Option<&Arc<BrowserSessions>> {
-        self.browser_sessions.get(token)
+    pub fn browser_sessions(&self, token_id: &str) -> Option<&Arc<BrowserSessions>> {
+        self.browser_sessions.get(token_id)
     }
 
     pub(super) fn change_browser_sessions(
@@ -47,13 +47,13 @@ impl Fleet {
     }
 
     /// Ends the sessions of a token that is removed or replaced.
-    pub(super) fn end_browser_sessions(&mut self, cx: &mut Context<'_>, token: &Arc<str>) {
-        if self.browser_sessions.remove_cow(token).is_some() {
-            cx.dirty(RowKey::BrowserSessions(Arc::clone(token)));
+    pub(super) fn end_browser_sessions(&mut self, cx: &mut Context<'_>, token_id: &Arc<str>) {
+        if self.browser_sessions.remove_cow(token_id).is_some() {
+            cx.dirty(RowKey::BrowserSessions(Arc::clone(token_id)));
         }
     }
 
-    /// Ends all sessions after a restore, because their users may have signed out since the backup.
+    /// Ends all sessions after a restore. The backup may contain sessions whose users have since signed out.
     pub(super) fn end_all_browser_sessions(&mut self, cx: &mut Context<'_>) {
         self.browser_session_keys().for_each(|key| cx.dirty(key));
         self.browser_sessions = Default::default();
@@ -61,6 +61,6 @@ impl Fleet {
 
     pub(super) fn browser_session_keys(&self) -> impl Iterator<Item = RowKey> {
         let rows = (&self.browser_sessions).into_iter();
-        rows.map(|(token, _)| RowKey::BrowserSessions(Arc::clone(token)))
+        rows.map(|(token_id, _)| RowKey::BrowserSessions(Arc::clone(token_id)))
     }
 }

@@ -1,7 +1,7 @@
-//! `CancelDispatch`: cancels a dispatch, an operator's instruction to agents.
+//! `CancelDispatch`: cancels an operator's instruction to agents.
 //!
-//! Each entry cancels a limited number of queued deliveries (one per agent). No further deliveries are created, and
-//! those already sent are not affected.
+//! A dispatch has one delivery for each agent. Each entry cancels a limited number of queued deliveries. No further
+//! deliveries are created, and those already sent are not affected.
 
 use super::Fleet;
 use super::audit::Json;
@@ -23,13 +23,13 @@ impl Fleet {
             .dispatches
             .get(&id)
             .ok_or(Rejection::UnknownDispatch(id))?;
-        let expanding = matches!(dispatch.state, DispatchState::Expanding { .. });
+        let is_expanding = matches!(dispatch.state, DispatchState::Expanding { .. });
         let mut queued: Vec<_> = self.queued_agents(id).take(DELIVERIES_STEP + 1).collect();
-        let more = queued.len() > DELIVERIES_STEP;
+        let has_more = queued.len() > DELIVERIES_STEP;
         queued.truncate(DELIVERIES_STEP);
-        if expanding || !queued.is_empty() {
+        if is_expanding || !queued.is_empty() {
             let before = Json::object([
-                ("expanding", Json::from(expanding)),
+                ("expanding", Json::from(is_expanding)),
                 ("queued", Json::from(dispatch.counts.queued)),
             ]);
             cx.audit("dispatch.cancel", &id, before, Json::Null);
@@ -43,9 +43,9 @@ impl Fleet {
                 self.put_delivery(cx, cancelled);
             }
         }
-        if expanding {
+        if is_expanding {
             self.change_dispatch(cx, id, |dispatch| dispatch.state = DispatchState::Active);
         }
-        Ok(deliveries_outcome(queued.len(), more))
+        Ok(deliveries_outcome(queued.len(), has_more))
     }
 }

@@ -16,6 +16,7 @@ impl Fleet {
         &self.regions
     }
 
+    /// Returns the content of the `Regions` row. The row does not exist while the record has its default value.
     pub(super) fn regions_row(&self) -> Option<&Arc<Regions>> {
         (*self.regions != Regions::default()).then_some(&self.regions)
     }
@@ -83,14 +84,16 @@ impl Fleet {
 }
 
 impl Regions {
+    /// Applies `step` to the region or invitation `name`. An invitation with a roster has been accepted, and cannot be
+    /// replaced.
     fn perform(
         &mut self,
         cx: &mut Context<'_>,
         name: &Arc<str>,
         step: &RegionStep,
     ) -> Result<(), Rejection> {
-        let unknown = || RegionRejection::UnknownRegion(Arc::clone(name));
-        let uninvited = || RegionRejection::UnknownInvitation(Arc::clone(name));
+        let no_region = || RegionRejection::UnknownRegion(Arc::clone(name));
+        let no_invitation = || RegionRejection::UnknownInvitation(Arc::clone(name));
         match step {
             RegionStep::Invite(invitation) => {
                 let selector = invitation.selector.as_deref().unwrap_or_default();
@@ -104,7 +107,7 @@ impl Regions {
                 {
                     return Err(RegionRejection::NameTaken(Arc::clone(name)).into());
                 }
-                let before = Json::of(before.as_ref());
+                let before = Json::or_null(before.as_ref());
                 cx.audit("region.invite", name, before, invitation.into());
             }
             RegionStep::Accept(hash, roster) => {
@@ -112,28 +115,28 @@ impl Regions {
                     .invitations
                     .get_mut(name)
                     .filter(|stored| stored.hash == *hash);
-                accept_invitation(cx, name, invitation.ok_or_else(uninvited)?, roster)?;
+                accept_invitation(cx, name, invitation.ok_or_else(no_invitation)?, roster)?;
             }
-            RegionStep::Revoke => drop(self.invitations.remove(name).ok_or_else(uninvited)?),
+            RegionStep::Revoke => drop(self.invitations.remove(name).ok_or_else(no_invitation)?),
             RegionStep::StartRollout(_) | RegionStep::SteerRollout(..) => {}
             RegionStep::Add(region) => {
                 let mut added = self.added.iter();
-                let taken = added.find(|(other, stored)| {
+                let conflict = added.find(|(other, stored)| {
                     *other == name || stored.roster.lineage == region.roster.lineage
                 });
-                if let Some((taken, _)) = taken {
-                    return Err(RegionRejection::NameTaken(Arc::clone(taken)).into());
+                if let Some((taken_name, _)) = conflict {
+                    return Err(RegionRejection::NameTaken(Arc::clone(taken_name)).into());
                 }
                 self.added.insert(Arc::clone(name), region.clone());
                 cx.audit("region.add", name, Json::Null, region.into());
             }
             RegionStep::Remove => {
-                let before = self.added.remove(name).ok_or_else(unknown)?;
+                let before = self.added.remove(name).ok_or_else(no_region)?;
                 cx.audit("region.remove", name, Json::from(&before), Json::Null);
             }
             RegionStep::UpdateRegion(roster) => {
                 update_roster(
-                    &mut self.added.get_mut(name).ok_or_else(unknown)?.roster,
+                    &mut self.added.get_mut(name).ok_or_else(no_region)?.roster,
                     roster,
                 );
             }
@@ -142,10 +145,10 @@ impl Regions {
                     .invitations
                     .get_mut(name)
                     .and_then(|stored| stored.roster.as_mut());
-                update_roster(stored.ok_or_else(uninvited)?, roster);
+                update_roster(stored.ok_or_else(no_invitation)?, roster);
             }
             RegionStep::SendVersion(configuration, version) => {
-                self.added.get(name).ok_or_else(unknown)?;
+                self.added.get(name).ok_or_else(no_region)?;
                 let sent = Json::object([
                     ("configuration", configuration.into()),
                     ("version", (*version).into()),
@@ -156,7 +159,9 @@ impl Regions {
         Ok(())
     }
 
-    /// Checks that a region and an invitation with the same name are the same cluster, because removing one ends both.
+    /// Checks that the region and the invitation with this name refer to the same cluster.
+    ///
+    /// Removing one of them also ends the other, so the name must identify one cluster.
     fn check_same_cluster(&self, name: &Arc<str>) -> Result<(), RegionRejection> {
         let invitation = self.invitations.get(name);
         let invited = invitation.and_then(|invitation| invitation.roster.as_ref());
@@ -182,6 +187,7 @@ impl Regions {
         if self.added.contains_key(&name) || self.invitations.contains_key(&name) {
             return Err(RegionRejection::SameName(name));
         }
+        // The name is kept only while there is a region or an invitation.
         self.name = (!self.added.is_empty() || !self.invitations.is_empty()).then_some(name);
         Ok(())
     }
@@ -227,11 +233,11 @@ impl From<&Invitation> for Json {
         Self::object([
             (
                 "cluster_id",
-                Self::of(invitation.roster.as_ref().map(cluster_id)),
+                Self::or_null(invitation.roster.as_ref().map(cluster_id)),
             ),
             ("grant", invitation.grant.as_str().into()),
-            ("max_affected", Self::of(invitation.max_affected)),
-            ("selector", Self::of(invitation.selector.as_ref())),
+            ("max_affected", Self::or_null(invitation.max_affected)),
+            ("selector", Self::or_null(invitation.selector.as_ref())),
         ])
     }
 }

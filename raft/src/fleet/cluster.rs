@@ -15,7 +15,7 @@ use crate::rows::{Row, RowKey};
 const FIRST_JOINED_NODE_ID: u64 = 2;
 
 impl Fleet {
-    /// The liveness lease of a node; `None` in a cluster of one, and before the first `Tick` that included the node.
+    /// The liveness lease of a node; `None` on a standalone node, and before the first `Tick` that included the node.
     pub fn liveness(&self, node: NodeId) -> Option<&Arc<Liveness>> {
         self.liveness.get(&node)
     }
@@ -35,7 +35,7 @@ impl Fleet {
         self.leases.get(name)
     }
 
-    /// Returns `true` if the holder of the lease is live in the epoch that acquired it.
+    /// Returns `true` if the holder is still live in the epoch in which it acquired the lease.
     pub fn is_lease_held(&self, lease: &Lease) -> bool {
         self.is_live(lease.node, lease.epoch)
     }
@@ -61,30 +61,33 @@ impl Fleet {
         (&self.join_tokens).into_iter().map(|(_, token)| token)
     }
 
-    /// Counters of the cluster.
+    /// The cluster-wide record, which includes the next free node id and the ids of removed nodes.
     pub fn cluster_head(&self) -> &ClusterHead {
         &self.head
     }
 
     /// The id for the next node that does not request a specific one.
-    pub(super) fn next_node(&self) -> u64 {
-        let nodes = (&self.nodes).into_iter().next_back();
-        let peers = (&self.peers).into_iter().next_back();
-        let last = nodes.map(|(id, _)| *id).max(peers.map(|(id, _)| *id));
-        let after = last.map_or(0, |id| id.0.saturating_add(1));
-        after.max(self.head.next_node).max(FIRST_JOINED_NODE_ID)
+    pub(super) fn next_node_id(&self) -> u64 {
+        let last_node = (&self.nodes).into_iter().next_back();
+        let last_peer = (&self.peers).into_iter().next_back();
+        let last_id = last_node
+            .map(|(id, _)| *id)
+            .max(last_peer.map(|(id, _)| *id));
+        let next_id = last_id.map_or(0, |id| id.0.saturating_add(1));
+        next_id.max(self.head.next_node).max(FIRST_JOINED_NODE_ID)
     }
 
     /// Returns `true` if a node has this id, or had it in the past.
-    pub(super) fn is_taken(&self, node: NodeId) -> bool {
+    pub(super) fn is_node_id_taken(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some() || self.peers.get(&node).is_some() || self.is_removed(node)
     }
 
     /// Returns `true` if the node with this id was removed.
     pub fn is_removed(&self, node: NodeId) -> bool {
-        let unknown = self.nodes.get(&node).is_none() && self.peers.get(&node).is_none();
-        let is_below_floor = node.0 <= self.head.removed_below;
-        unknown && (is_below_floor || self.head.removed.binary_search(&node).is_ok())
+        let is_unknown = self.nodes.get(&node).is_none() && self.peers.get(&node).is_none();
+        // The list of removed ids is bounded. `removed_below` covers the ids that were dropped from it.
+        let is_old_id = node.0 <= self.head.removed_below;
+        is_unknown && (is_old_id || self.head.removed.binary_search(&node).is_ok())
     }
 
     pub(super) fn put_liveness(&mut self, cx: &mut Context<'_>, node: NodeId, liveness: Liveness) {
@@ -99,8 +102,8 @@ impl Fleet {
         self.liveness.insert_cow(node, Arc::new(liveness));
     }
 
-    /// Renews the liveness lease of a node that has just registered, for the duration of its last renewal. If no
-    /// `Tick` has included the node yet, its liveness record is removed instead.
+    /// Renews the liveness lease of a node that has just registered, with the same duration as its last renewal. If
+    /// no `Tick` has included the node yet, its liveness record is removed instead.
     pub(super) fn renew_liveness(&mut self, cx: &mut Context<'_>, node: NodeId) {
         let Some(stored) = self.liveness(node).map(|stored| **stored) else {
             return;
@@ -151,7 +154,7 @@ impl Fleet {
         }
     }
 
-    pub(super) fn put_head(&mut self, cx: &mut Context<'_>, head: ClusterHead) {
+    pub(super) fn put_cluster_head(&mut self, cx: &mut Context<'_>, head: ClusterHead) {
         if *self.head != head {
             cx.dirty(RowKey::ClusterHead);
             self.head = Arc::new(head);
@@ -159,7 +162,7 @@ impl Fleet {
     }
 
     /// Removes all rows of a node.
-    pub(super) fn forget_node(&mut self, cx: &mut Context<'_>, node: NodeId) {
+    pub(super) fn remove_node_rows(&mut self, cx: &mut Context<'_>, node: NodeId) {
         self.forget_confirmed(cx, node);
         if self.nodes.remove_cow(&node).is_some() {
             cx.dirty(RowKey::Node(node));
@@ -174,8 +177,8 @@ impl Fleet {
         }
     }
 
-    /// Removes all rows of the cluster tables except the counters.
-    pub(super) fn forget_cluster_rows(&mut self, cx: &mut Context<'_>) {
+    /// Removes all rows of the cluster tables except the [`ClusterHead`].
+    pub(super) fn remove_cluster_rows(&mut self, cx: &mut Context<'_>) {
         let keys: Vec<RowKey> = self.cluster_keys().collect();
         for key in keys.into_iter().filter(|key| *key != RowKey::ClusterHead) {
             cx.dirty(key);
@@ -202,7 +205,7 @@ impl Fleet {
     }
 
     /// Ends the leases of a node that failed. No other node can acquire them until their lock delay has passed.
-    pub(super) fn lose_leases(&mut self, cx: &mut Context<'_>, node: NodeId) {
+    pub(super) fn end_leases_after_failure(&mut self, cx: &mut Context<'_>, node: NodeId) {
         for name in self.leases_of(node) {
             let Some(lease) = self.lease(&name) else {
                 continue;
@@ -274,8 +277,8 @@ impl Fleet {
         let peers = (&self.peers).into_iter();
         let tokens = (&self.join_tokens).into_iter();
         let head = (*self.head != ClusterHead::default()).then_some(RowKey::ClusterHead);
-        let progress = *self.log_progress != LogProgress::default();
-        let progress = progress.then_some(RowKey::LogProgress);
+        let has_progress = *self.log_progress != LogProgress::default();
+        let progress = has_progress.then_some(RowKey::LogProgress);
         liveness
             .map(|(node, _)| RowKey::Liveness(*node))
             .chain(leases.map(|(name, _)| RowKey::Lease(Arc::clone(name))))

@@ -20,7 +20,8 @@ pub(super) struct Context<'a> {
     pub(super) index: u64,
     /// Fleet time, the replicated monotonic clock: the later of its current value and the entry's timestamp.
     pub(super) time_ms: u64,
-    /// Fleet time plus the periods without a leader. Deadlines set by operators are compared with it.
+    /// The current deadline time: fleet time plus the periods without a leader. Deadlines set by operators are
+    /// compared with it.
     pub(super) deadline_ms: u64,
     /// The leader's wall clock, for display.
     pub(super) wall_ms: u64,
@@ -33,10 +34,12 @@ pub(super) struct Context<'a> {
     /// The actor for the audit record, if it differs from `actor`.
     audit_actor: Option<Arc<str>>,
     change: Option<AuditedChange>,
+    /// The keys of the in-memory rows that were changed or removed.
     dirty: BTreeSet<RowKey>,
+    /// Changes to rows that are only on disk; `None` removes the row.
     puts: Vec<(RowKey, Option<Row>)>,
     effects: Vec<Effect>,
-    dispatches: BTreeSet<DispatchId>,
+    changed_dispatches: BTreeSet<DispatchId>,
 }
 
 impl<'a> Context<'a> {
@@ -54,7 +57,7 @@ impl<'a> Context<'a> {
             dirty: BTreeSet::new(),
             puts: Vec::new(),
             effects: Vec::new(),
-            dispatches: BTreeSet::new(),
+            changed_dispatches: BTreeSet::new(),
         }
     }
 
@@ -112,6 +115,7 @@ impl<'a> Context<'a> {
         self.client_address.zip(self.change.take())
     }
 
+    /// Adds an effect to the result of the entry.
     pub(super) fn effect(&mut self, effect: Effect) {
         self.effects.push(effect);
     }
@@ -119,18 +123,18 @@ impl<'a> Context<'a> {
     /// Marks a dispatch as changed. It causes one effect, however many of its deliveries changed.
     pub(super) fn dispatch_changed(&mut self, id: DispatchId) {
         self.dirty.insert(RowKey::Dispatch(id));
-        self.dispatches.insert(id);
+        self.changed_dispatches.insert(id);
     }
 
     /// How many more rows this entry may change.
     pub(super) fn rows_left(&self) -> usize {
-        let touched = self.dirty.len() + self.puts.len();
-        let audit = self.client_address.map_or(0, |_| AUDIT_ROWS);
-        (ROWS_MAX - ROWS_RESERVED - audit).saturating_sub(touched)
+        let changed_rows = self.dirty.len() + self.puts.len();
+        let audit_rows = self.client_address.map_or(0, |_| AUDIT_ROWS);
+        (ROWS_MAX - ROWS_RESERVED - audit_rows).saturating_sub(changed_rows)
     }
 
     pub(super) fn finish(mut self, outcome: Outcome) -> Applied {
-        let changed = self.dispatches.into_iter();
+        let changed = self.changed_dispatches.into_iter();
         self.effects
             .extend(changed.map(|dispatch| Effect::DispatchChanged { dispatch }));
         Applied {

@@ -72,7 +72,7 @@ impl Fleet {
             Target::Bulk(bulk) => return check_bulk(bulk),
         };
         let agent = self.agent(*uid).ok_or(Rejection::UnknownAgent(*uid))?;
-        if can_take(agent, &proposal.action, proposal.requires) {
+        if supports_action(agent, &proposal.action, proposal.requires) {
             Ok(())
         } else {
             Err(Rejection::LacksCapability)
@@ -95,9 +95,10 @@ impl Fleet {
     }
 }
 
-/// Returns `true` if the agent has the capability bits for the action and supports the custom message.
+/// Returns `true` if the agent has all capability bits in `requires`. For a custom message, the agent must also
+/// support the message's custom capability.
 #[must_use]
-pub fn can_take(agent: &AgentRecord, action: &Action, requires: u64) -> bool {
+pub fn supports_action(agent: &AgentRecord, action: &Action, requires: u64) -> bool {
     let is_supported = match action {
         Action::Restart | Action::PushConfig => true,
         Action::CustomMessage { capability, .. } => agent.may_support_custom_capability(capability),

@@ -55,6 +55,7 @@ impl Fleet {
         if !labels_fit(&token.labels) {
             return Err(Rejection::TooLarge("labels of a token".into()));
         }
+        // The id of a revoked token stays taken until all its enrollments have been removed.
         let has_old_enrollments = self.enrolled_agent_count(&token.id) > 0;
         if has_old_enrollments || self.enrollment_tokens.get(&token.id).is_some() {
             return Err(Rejection::TokenExists(Arc::clone(&token.id)));

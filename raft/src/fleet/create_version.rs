@@ -17,20 +17,20 @@ use crate::proposal::CreateVersion;
 use crate::records::{BodyMeta, Configuration, FileMeta, Version};
 
 impl Fleet {
-    /// Like [`Self::create_version`], but rejects the proposal if there is a newer version than the proposer
-    /// expected.
+    /// Like [`Self::create_version`], but rejects the proposal unless the number of the newest version is
+    /// `expected_newest`.
     pub(super) fn create_version_after(
         &mut self,
         cx: &mut Context<'_>,
-        newest: u32,
+        expected_newest: u32,
         proposal: &CreateVersion,
     ) -> Result<Outcome, Rejection> {
         let stored = self.configurations.get(&proposal.configuration);
         let current = stored.map_or(0, |stored| stored.newest);
-        if current != newest {
+        if current != expected_newest {
             return Err(Rejection::RevisionMismatch {
                 current: current.into(),
-                expected: newest.into(),
+                expected: expected_newest.into(),
             });
         }
         self.create_version(cx, proposal)
@@ -44,7 +44,7 @@ impl Fleet {
         check_limits(proposal)?;
         let stored = self.configurations.get(&proposal.configuration).cloned();
         if let Some(stored) = &stored
-            && let Some(version) = newest(stored).filter(|newest| newest.hash == proposal.hash)
+            && let Some(version) = newest_version(stored).filter(|v| v.hash == proposal.hash)
         {
             return Ok(Outcome::Version {
                 version: Arc::clone(version),
@@ -104,7 +104,7 @@ impl Fleet {
     }
 }
 
-fn newest(configuration: &Configuration) -> Option<&Arc<Version>> {
+fn newest_version(configuration: &Configuration) -> Option<&Arc<Version>> {
     let mut versions = configuration.versions.iter().rev();
     versions.find(|version| version.number == configuration.newest)
 }
@@ -129,7 +129,7 @@ fn next_number(configuration: &Configuration) -> Result<u32, Rejection> {
     configuration.newest.checked_add(1).ok_or_else(limit_error)
 }
 
-/// An upper bound for the size of an encoded list of files.
+/// An upper bound for the size of an encoded list of files. Each file needs at most 27 bytes besides its two texts.
 fn files_bytes(files: &[FileMeta]) -> usize {
     files
         .iter()

@@ -53,7 +53,7 @@ impl Fleet {
         Ok(Outcome::Done)
     }
 
-    /// Removes expired tokens in steps.
+    /// Removes up to `limit` expired API tokens, and up to `limit` enrollments of revoked enrollment tokens.
     pub(super) fn sweep_tokens(&mut self, cx: &mut Context<'_>, limit: u16) -> Outcome {
         let limit = usize::from(limit).min(SWEEP_STEP);
         for _ in 0..limit {
@@ -73,7 +73,8 @@ impl Fleet {
         first(&self.derived.token_expiry).is_some_and(|(at, _)| at <= now_ms) || self.has_orphans()
     }
 
-    /// Additional information about an API token; `None` for tokens that nodes created themselves.
+    /// Returns the creator of an API token and the wall time of its expiry; `None` for tokens that nodes created
+    /// themselves.
     pub fn token_note(&self, id: &str) -> Option<&Arc<TokenNote>> {
         self.token_notes.get(id)
     }
@@ -91,8 +92,8 @@ impl Fleet {
         }
     }
 
-    /// Removes the tokens that other nodes created for their own `admin.token`, because their cluster no longer
-    /// exists.
+    /// Removes the tokens that nodes other than `except` created for their own `admin.token`. This is needed when
+    /// the cluster of those nodes no longer exists.
     pub(super) fn remove_other_node_tokens(&mut self, cx: &mut Context<'_>, except: NodeId) {
         let nodes: Vec<NodeId> = self.tokens().filter_map(|token| token.node()).collect();
         for node in nodes.into_iter().filter(|node| *node != except) {

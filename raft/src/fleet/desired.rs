@@ -36,9 +36,9 @@ pub struct Desired {
 impl Fleet {
     /// Returns the group of an agent, and the version that the group assigns to it.
     ///
-    /// The agent belongs to the matching group with the highest priority. In a tie, groups with conditions
-    /// precede `*`, then the smallest name is used. If that group has no assignment, the agent gets nothing from
-    /// other groups.
+    /// The agent belongs to the matching group with the highest priority. In a tie, a group with conditions
+    /// wins over one with the selector `*`, and after that the smallest name wins. If the winning group has no
+    /// assignment, the agent gets nothing from other groups.
     pub fn desired(&self, agent: &AgentRecord) -> Desired {
         self.desired_in(self.group_of(agent).cloned(), agent)
     }
@@ -53,7 +53,7 @@ impl Fleet {
         let assignment = group.as_ref().and_then(|group| group.assignment.as_ref());
         let version = assignment
             .and_then(|assignment| self.choose_version(group.as_deref()?, assignment, agent))
-            .or_else(|| self.first_version(group.as_deref()?, agent))
+            .or_else(|| self.version_if_unconfigured(group.as_deref()?, agent))
             .cloned();
         Desired { group, version }
     }
@@ -62,9 +62,9 @@ impl Fleet {
     /// opened stage, and its [`placement`] otherwise.
     pub fn placement_in(&self, group: &str, agent: &AgentRecord, hash: ConfigHash) -> u64 {
         let uid = agent.uid;
-        let open = self.open_rollout_to(group, hash);
-        if open.is_some_and(|open| {
-            open.first_batch.binary_search(&uid).is_ok() || open.stage_of(agent).is_some()
+        let rollout = self.open_rollout_to(group, hash);
+        if rollout.is_some_and(|rollout| {
+            rollout.first_batch.binary_search(&uid).is_ok() || rollout.stage_of(agent).is_some()
         }) {
             0
         } else {
@@ -73,8 +73,12 @@ impl Fleet {
     }
 
     /// Returns the version being rolled out if the agent has no configuration yet. Such an agent does not wait for the
-    /// rollout, because it has no working configuration to lose.
-    fn first_version<'a>(&self, group: &'a Group, agent: &AgentRecord) -> Option<&'a VersionRef> {
+    /// rollout, because it has no working configuration to lose. It keeps the version once it has received it.
+    fn version_if_unconfigured<'a>(
+        &self,
+        group: &'a Group,
+        agent: &AgentRecord,
+    ) -> Option<&'a VersionRef> {
         let assignment = group.assignment.as_ref()?;
         let next = assignment.next.as_ref()?;
         let has_no_effective_config = agent
@@ -97,7 +101,7 @@ impl Fleet {
         agent: &AgentRecord,
     ) -> Option<&'a VersionRef> {
         let next = assignment.next.as_ref();
-        let reached = next.filter(|next| {
+        let next_if_reached = next.filter(|next| {
             let is_covered =
                 || self.placement_in(&group.name, agent, next.hash) < assignment.threshold;
             if agent.config.has_seen(next.hash) {
@@ -106,11 +110,13 @@ impl Fleet {
                 !self.are_offers_stopped(&group.name) && is_covered()
             }
         });
-        reached.or(assignment.settled.as_ref())
+        next_if_reached.or(assignment.settled.as_ref())
     }
 
-    /// Returns `true` if agents keep the next version when they leave their stage. This is needed because the version
-    /// itself may change the labels that a stage selects.
+    /// Returns `true` if agents that were sent the next version keep it, even if the rollout does not cover them.
+    ///
+    /// The version itself may change an agent's labels so that the agent leaves its stage. An agent may also have
+    /// received the version from an earlier rollout that this one replaced.
     fn keeps_sent_version(&self, group: &Group) -> bool {
         let is_quarantined = self.is_next_quarantined(group);
         if is_quarantined && mutants::is_active(Mutant::RollbackKeepsSent) {

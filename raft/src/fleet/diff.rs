@@ -20,7 +20,7 @@ pub fn changed_keys<K: Ord + Clone, V, const N: usize>(
     let mut new = Vec::from_iter(new.root().map(Unvisited::Tree));
     let mut keys = Vec::new();
     loop {
-        let (order, changed) = match (old.last(), new.last()) {
+        let (order, changed_key) = match (old.last(), new.last()) {
             (None, None) => return keys,
             (Some(Unvisited::Tree(a)), Some(Unvisited::Tree(b)))
                 if a.identity() == b.identity() =>
@@ -39,7 +39,7 @@ pub fn changed_keys<K: Ord + Clone, V, const N: usize>(
                 (a.cmp(b), (!is_same).then_some(*a.min(b)))
             }
         };
-        keys.extend(changed.cloned());
+        keys.extend(changed_key.cloned());
         if order.is_le() {
             old.pop();
         }
@@ -122,8 +122,8 @@ mod tests {
         ) {
             let old: Map<u8, Arc<bool>, 4> = keys.iter().map(|key| (*key, Arc::new(false))).collect();
             let mut new = old.clone();
-            for (key, inserts) in edits {
-                match inserts {
+            for (key, is_insertion) in edits {
+                match is_insertion {
                     true => new.insert_cow(key, Arc::new(true)),
                     false => new.remove_cow(&key),
                 };

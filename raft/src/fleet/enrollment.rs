@@ -7,7 +7,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
 use super::context::Context;
-use super::limits::{ENROLLMENTS_MAX, VACANT_MAX};
+use super::limits::{ENROLLMENTS_MAX, VACANT_ENROLLMENTS_MAX};
 use super::retention::never_configured;
 use super::{Fleet, SAFETY_LEVEL, first};
 use crate::effect::Effect;
@@ -67,8 +67,8 @@ impl Fleet {
         if !has_record && self.agent_records_len() >= limits.agents as usize {
             return refused(EnrollmentRefusal::AgentLimit);
         }
-        let present = self.present_len(&token.id);
-        let is_full = limits.per_token.is_some_and(|max| present >= max);
+        let present_count = self.present_agent_count(&token.id);
+        let is_full = limits.per_token.is_some_and(|max| present_count >= max);
         if is_same_token && is_full {
             return refused(EnrollmentRefusal::TokenLimit);
         }
@@ -78,8 +78,8 @@ impl Fleet {
         if token.expires_at_ms.is_some_and(|at| at <= now_ms) {
             return refused(EnrollmentRefusal::Expired);
         }
-        let enrolled = self.enrolled_agent_count(&token.id);
-        if token.uses.is_some_and(|uses| enrolled >= uses) {
+        let used = self.enrolled_agent_count(&token.id);
+        if token.uses.is_some_and(|uses| used >= uses) {
             return refused(EnrollmentRefusal::Spent);
         }
         if is_full {
@@ -91,20 +91,20 @@ impl Fleet {
         EnrollmentCheck::Eligible
     }
 
-    /// The number of agent records that are enrolled with a token. `agents.max_per_token` limits it.
-    pub fn present_len(&self, token: &str) -> u32 {
+    /// The number of agents that are enrolled with a token and were not removed. `agents.max_per_token` limits it.
+    pub fn present_agent_count(&self, token: &str) -> u32 {
         self.enrolled_agent_count(token)
-            .saturating_sub(self.vacant_len(token))
+            .saturating_sub(self.vacant_count(token))
     }
 
     /// Returns the enrollment token whose secret has this SHA-256.
     pub fn enrollment_token_by_hash(&self, hash: &[u8; 32]) -> Option<&Arc<EnrollmentToken>> {
         let from = Included((*hash, Arc::<str>::from("")));
-        let mut found = self
+        let mut entries = self
             .derived
             .enrollment_hashes
             .range::<([u8; 32], Arc<str>), _>((from, Unbounded));
-        let (_, id) = found.next().filter(|(found, _)| found == hash)?;
+        let (_, id) = entries.next().filter(|(found, _)| found == hash)?;
         self.enrollment_tokens.get(id)
     }
 
@@ -147,8 +147,8 @@ impl Fleet {
     }
 
     /// The number of enrollments of a token whose agents were removed.
-    fn vacant_len(&self, token: &str) -> u32 {
-        self.derived.vacant_len.get(token).map_or(0, |len| **len)
+    fn vacant_count(&self, token: &str) -> u32 {
+        self.derived.vacant_count.get(token).map_or(0, |len| **len)
     }
 
     /// Returns `true` if there are enrollments of revoked tokens, which a sweep must remove.
@@ -186,8 +186,8 @@ impl Fleet {
     /// Removes up to `limit` enrollments of revoked tokens.
     ///
     /// Agents that never had a configuration or a label from an operator are removed too. The others keep the labels
-    /// of the token until they enroll with another token. Enrolling removes these labels. Otherwise an agent with
-    /// any other token could obtain them by claiming the uid.
+    /// of the revoked token until they enroll with another token. If the labels were kept beyond that, an agent with
+    /// any other token could obtain them by using the same uid.
     pub(super) fn sweep_orphans(&mut self, cx: &mut Context<'_>, limit: usize) {
         for _ in 0..limit {
             let Some(token) = first(&self.derived.orphans) else {
@@ -200,6 +200,7 @@ impl Fleet {
                 return;
             }
             let binding = self.take_enrollment(cx, agent);
+            // From `SAFETY_LEVEL` on, a placeholder enrollment records which labels came from the revoked token.
             let keeps_labels =
                 self.meta.feature_level >= SAFETY_LEVEL && self.agent_record(agent).is_some();
             if let Some(binding) =
@@ -287,7 +288,7 @@ impl Fleet {
     ///
     /// It is kept, so that no agent with another token can take the uid. If there are too many vacant enrollments,
     /// one whose token has no use limit is removed.
-    pub(super) fn forget_enrollment(&mut self, cx: &mut Context<'_>, agent: InstanceUid) {
+    pub(super) fn vacate_enrollment(&mut self, cx: &mut Context<'_>, agent: InstanceUid) {
         let Some(enrollment) = self.enrollments.get(&agent).cloned() else {
             return;
         };
@@ -296,7 +297,7 @@ impl Fleet {
             return;
         }
         self.mark_vacant(&enrollment);
-        if self.derived.vacant.len() > VACANT_MAX
+        if self.derived.vacant.len() > VACANT_ENROLLMENTS_MAX
             && let Some(evicted) = self.evictable_enrollment()
         {
             self.take_enrollment(cx, evicted);
@@ -309,7 +310,7 @@ impl Fleet {
             let token = self.enrollment_tokens.get(token);
             token.is_none_or(|token| token.uses.is_none())
         };
-        let mut tokens = self.derived.vacant_len.into_iter();
+        let mut tokens = self.derived.vacant_count.into_iter();
         let (token, _) = tokens.find(|(token, _)| has_unlimited_uses(token))?;
         let from = Included((Arc::clone(token), InstanceUid::nil()));
         let mut bindings = self
@@ -324,9 +325,9 @@ impl Fleet {
         self.derived
             .vacant
             .insert_cow((Arc::clone(token), enrollment.agent));
-        let len = self.vacant_len(token).saturating_add(1);
+        let len = self.vacant_count(token).saturating_add(1);
         self.derived
-            .vacant_len
+            .vacant_count
             .insert_cow(Arc::clone(token), Arc::new(len));
     }
 
@@ -340,11 +341,11 @@ impl Fleet {
             return;
         }
         let token = key.0;
-        match self.vacant_len(&token).saturating_sub(1) {
-            0 => drop(self.derived.vacant_len.remove_cow(&token)),
+        match self.vacant_count(&token).saturating_sub(1) {
+            0 => drop(self.derived.vacant_count.remove_cow(&token)),
             remaining => drop(
                 self.derived
-                    .vacant_len
+                    .vacant_count
                     .insert_cow(token, Arc::new(remaining)),
             ),
         }
@@ -373,8 +374,8 @@ impl Fleet {
 
     /// Rebuilds the index of revoked tokens that still have enrollments.
     pub(super) fn index_orphans(&mut self) {
-        let revoked = self.derived.enrolled_agent_count.into_iter();
-        let revoked = revoked.filter(|(token, _)| {
+        let counts = self.derived.enrolled_agent_count.into_iter();
+        let revoked = counts.filter(|(token, _)| {
             ***token != *NO_TOKEN && self.enrollment_tokens.get(*token).is_none()
         });
         let revoked: Vec<_> = revoked.map(|(token, _)| Arc::clone(token)).collect();

@@ -1,8 +1,9 @@
-//! `ExpandDispatch`: creates deliveries, one per agent, for the next agents that match the selector of a dispatch (an
-//! operator's instruction).
+//! `ExpandDispatch`: creates deliveries for the next agents that match the selector of a dispatch.
+//!
+//! A dispatch is an operator's instruction. It has one delivery per agent.
 
 use super::context::Context;
-use super::create_dispatch::{can_take, new_delivery};
+use super::create_dispatch::{new_delivery, supports_action};
 use super::limits::{DELIVERIES_MAX, DELIVERIES_STEP, EXPAND_SCAN_MAX};
 use super::{Fleet, limit_reached};
 use crate::ids::{DispatchId, InstanceUid};
@@ -13,12 +14,14 @@ use crate::records::{DeliveryError, DeliveryState, Dispatch, DispatchState};
 struct ExpansionStep {
     /// Matching agents, and whether each has the capability.
     matching: Vec<(InstanceUid, bool)>,
+    /// The last agent that was examined.
     cursor: Option<InstanceUid>,
     /// Whether there are more agents after the cursor.
     more: bool,
 }
 
 impl Fleet {
+    /// Creates the next deliveries of a dispatch, unless its cursor has moved away from `expected_cursor`.
     pub(super) fn expand(
         &mut self,
         cx: &mut Context<'_>,
@@ -39,9 +42,9 @@ impl Fleet {
         }
         let dispatch = dispatch.clone();
         let capacity = self.make_room_for_deliveries(cx)?;
-        let step = self.scan(&dispatch, expected_cursor, capacity);
-        for (uid, capable) in &step.matching {
-            let state = if !capable {
+        let step = self.find_matching_agents(&dispatch, expected_cursor, capacity);
+        for (uid, is_capable) in &step.matching {
+            let state = if !is_capable {
                 DeliveryState::Failed(DeliveryError::LacksCapability)
             } else if dispatch.target.bulk().is_some() {
                 DeliveryState::Held
@@ -76,7 +79,7 @@ impl Fleet {
         Ok(free.min(DELIVERIES_STEP))
     }
 
-    fn scan(
+    fn find_matching_agents(
         &self,
         dispatch: &Dispatch,
         after: Option<InstanceUid>,
@@ -97,8 +100,8 @@ impl Fleet {
             let is_selected = selector.is_some_and(|selector| selector.matches(agent));
             // An agent that changed its uid may already have a delivery after the cursor.
             if is_selected && self.delivery(dispatch.id, agent.uid).is_none() {
-                let capable = can_take(agent, &dispatch.action, dispatch.requires);
-                step.matching.push((agent.uid, capable));
+                let is_capable = supports_action(agent, &dispatch.action, dispatch.requires);
+                step.matching.push((agent.uid, is_capable));
             }
         }
         step

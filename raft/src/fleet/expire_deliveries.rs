@@ -1,7 +1,6 @@
-//! `ExpireDeliveries`: ends queued deliveries whose deadline has passed, earliest first, and a limited number per log
-//! entry.
+//! `ExpireDeliveries`: ends queued deliveries whose deadline has passed, earliest first.
 //!
-//! If none is due, the entry only advances fleet time.
+//! One log entry ends a limited number of deliveries. If none is due, the entry only advances fleet time.
 
 use super::context::Context;
 use super::expand_dispatch::deliveries_outcome;

@@ -1,8 +1,10 @@
 //! Determines whether enough agents have failed to stop a rollout.
 //!
-//! Most groups select agents by labels that the agents report themselves. If an enrollment token gives its agents a
-//! label that puts them into a group, then agents with other tokens that only report this label are *guests* of the
-//! group. Each failed agent is one *vote* for stopping the rollout, but all guests with the same token share one vote.
+//! Most groups select agents by labels that the agents report themselves. An enrollment token is *dedicated* to a group
+//! if it gives its agents labels that put them into that group. If a group has such a token, members that merely report
+//! those labels are *guests* of the group.
+//!
+//! Each failed agent is one *vote* for stopping the rollout, but all guests with the same token share one vote.
 //! Otherwise three fake agents could take a working version away from the whole group.
 
 use std::collections::BTreeSet;
@@ -15,8 +17,8 @@ use crate::records::{
     Candidate, Gate, GateAction, Gates, Group, OpenedStage, RolloutRecord, RolloutRules,
 };
 
-/// The state of a gate, a limit on failed, unhealthy or disconnected agents. The gate stops the rollout when the count
-/// reaches the limit.
+/// The count and the limit of a gate. A gate counts failed, unhealthy or disconnected agents, and stops the rollout
+/// when the count reaches the limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GateReading {
     /// The agents that count toward the gate.
@@ -41,6 +43,7 @@ impl GateReading {
             .max(rules.quarantine_failures.into())
             .clamp(1, FAILURES_MAX as u64);
         let mut limit = u32::try_from(limit).unwrap_or(u32::MAX);
+        // In a stage with few agents, the first agent that counts toward the gate reaches the limit.
         if let Some(small_stage) = stages
             .last()
             .filter(|stage| stage.counts.agents < gates.min_agents)
@@ -69,9 +72,11 @@ impl RolloutRecord {
 }
 
 impl Fleet {
-    /// Returns the exceeded gate, if any, that stops a candidate's rollout. `members` counts the connected members.
+    /// Returns the exceeded gate, if any, that stops the rollout of `candidate`.
     ///
-    /// Default plans have one limit for failed and unhealthy agents together.
+    /// `members` is the number of connected agents in the group.
+    ///
+    /// A rollout without stages has one limit for failed and unhealthy agents together.
     pub fn exceeded_gate(
         &self,
         group: &Group,
@@ -88,6 +93,7 @@ impl Fleet {
                 .then_some(gate);
         };
         let plan = open.staged_plan()?;
+        // A rollout cannot be paused if a gate has already stopped it, or if its version has settled.
         let cannot_pause = open.gate.is_some() || candidate.settled_at_ms.is_some();
         if plan.on_gate == GateAction::Pause && cannot_pause {
             return None;
@@ -110,12 +116,12 @@ impl Fleet {
     pub fn has_non_guest_failure(&self, group: &Group, candidate: &Candidate) -> bool {
         let mut failed = candidate.failed.iter();
         failed.any(|uid| self.token_of_guest(group, *uid).is_none())
-            || !candidate.failed.is_empty() && !self.has_own_token(group)
+            || !candidate.failed.is_empty() && !self.has_dedicated_token(group)
     }
 
-    /// Returns `true` if the agent is a guest of a group that has its own enrollment token.
+    /// Returns `true` if the agent is a guest of a group that has a dedicated enrollment token.
     pub fn is_guest(&self, group: &Group, uid: InstanceUid) -> bool {
-        self.token_of_guest(group, uid).is_some() && self.has_own_token(group)
+        self.token_of_guest(group, uid).is_some() && self.has_dedicated_token(group)
     }
 
     /// Returns `true` if the failed agents have at least `needed` votes.
@@ -123,20 +129,25 @@ impl Fleet {
         if candidate.failed.len() < needed {
             return false;
         }
-        let mut tokens = BTreeSet::new();
+        let mut guest_tokens = BTreeSet::new();
         let mut votes = 0;
         for uid in &candidate.failed {
             match self.token_of_guest(group, *uid) {
-                Some(token) if !tokens.insert(token) => {}
+                Some(token) if !guest_tokens.insert(token) => {}
                 Some(_) | None => votes += 1,
             }
         }
-        votes >= needed || !self.has_own_token(group)
+        votes >= needed || !self.has_dedicated_token(group)
     }
 
     /// Returns `true` if an agent's failure should be added to the candidate's list of failures. Each agent counts
     /// once, and guests can only fill half of the list.
-    pub fn counts_failure(&self, group: &Group, candidate: &Candidate, uid: InstanceUid) -> bool {
+    pub fn should_count_failure(
+        &self,
+        group: &Group,
+        candidate: &Candidate,
+        uid: InstanceUid,
+    ) -> bool {
         let failures = candidate.failed.len();
         let guest_limit = FAILURES_MAX / 2;
         let guest_limit = guest_limit.max(self.rollout_rules().quarantine_failures as usize);
@@ -145,7 +156,9 @@ impl Fleet {
             && (failures < guest_limit || !self.is_guest(group, uid))
     }
 
-    /// Returns the enrollment token of a guest: an agent that is in the group only because of what it reports.
+    /// Returns the enrollment token of an agent that is in the group only because of what it reports.
+    ///
+    /// Below [`SAFETY_LEVEL`], no agent is treated as a guest.
     fn token_of_guest(&self, group: &Group, uid: InstanceUid) -> Option<&Arc<str>> {
         if self.meta.feature_level < SAFETY_LEVEL {
             return None;
@@ -158,7 +171,7 @@ impl Fleet {
 
     /// Returns `true` if an enrollment token has labels that put its agents into the group, whatever they report. If
     /// there is no such token, the failures of all agents count.
-    fn has_own_token(&self, group: &Group) -> bool {
+    fn has_dedicated_token(&self, group: &Group) -> bool {
         let mut tokens = self.enrollment_tokens(None);
         tokens.any(|token| group.selector.matches_by_server_labels(&token.labels))
     }

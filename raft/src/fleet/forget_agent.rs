@@ -16,6 +16,7 @@ const ROWS_PER_AGENT: usize = 2;
 const ROWS_PER_DELIVERY: usize = 2;
 
 impl Fleet {
+    /// Removes an agent. A connected agent is only removed if `fence` is that of its session, which then ends.
     pub(super) fn forget_agent(
         &mut self,
         cx: &mut Context<'_>,
@@ -41,10 +42,10 @@ impl Fleet {
             ("queued", Json::from(queued)),
         ]);
         cx.audit("agent.forget", &uid, before, Json::Null);
-        let removed = self.forget(cx, uid);
+        let is_removed = self.forget(cx, uid);
         Ok(Outcome::Removed {
-            count: u32::from(removed),
-            more: !removed,
+            count: u32::from(is_removed),
+            more: !is_removed,
         })
     }
 
@@ -68,7 +69,7 @@ impl Fleet {
         self.remove_agent(cx, uid);
         cx.effect(Effect::AgentChanged {
             uid,
-            placement: true,
+            may_change_group: true,
         });
         true
     }

@@ -30,7 +30,7 @@ impl Fleet {
             self.put_agent(cx, agent);
             cx.effect(Effect::AgentChanged {
                 uid: *uid,
-                placement: false,
+                may_change_group: false,
             });
             cx.effect(Effect::FailureForgotten {
                 uid: *uid,

@@ -35,13 +35,13 @@ pub(super) struct GroupIndex(Map<Vec<Key>, Map<u32, Candidates, CHUNK>, CHUNK>);
 
 impl GroupIndex {
     pub(super) fn insert(&mut self, group: &Arc<Group>) {
-        self.change(group, |candidates, rank| {
+        self.change_buckets(group, |candidates, rank| {
             candidates.insert(rank, Arc::clone(group))
         });
     }
 
     pub(super) fn remove(&mut self, group: &Group) {
-        self.change(group, |candidates, rank| candidates.remove(&rank));
+        self.change_buckets(group, |candidates, rank| candidates.remove(&rank));
     }
 
     /// Returns the matching group that takes precedence.
@@ -63,12 +63,12 @@ impl GroupIndex {
     ) -> impl Iterator<Item = &'a Candidates> {
         (&self.0).into_iter().filter_map(|(keys, by_values)| {
             let mut values = keys.iter().map(|key| selector::value(key, agent).flatten());
-            by_values.get(&values.try_fold(0, |sum, value| Some(hash(sum, value?)))?)
+            by_values.get(&values.try_fold(0, |sum, value| Some(add_to_hash(sum, value?)))?)
         })
     }
 
     /// Changes each bucket of a group. Empty buckets are removed, so that equal groups give equal indices.
-    fn change(
+    fn change_buckets(
         &mut self,
         group: &Group,
         change: impl Fn(&mut BTreeMap<Rank, Arc<Group>>, Rank) -> Option<Arc<Group>>,
@@ -76,12 +76,12 @@ impl GroupIndex {
         let rank = rank(group);
         for required in alternatives(group.selector.expr()) {
             let keys: Vec<Key> = required.keys().copied().cloned().collect();
-            let values = required.into_values().fold(0, hash);
+            let values_hash = required.into_values().fold(0, add_to_hash);
             let mut by_values = self.0.remove_cow(&keys).unwrap_or_default();
-            let mut candidates = by_values.remove_cow(&values).unwrap_or_default();
+            let mut candidates = by_values.remove_cow(&values_hash).unwrap_or_default();
             change(Arc::make_mut(&mut candidates), rank.clone());
             if !candidates.is_empty() {
-                by_values.insert_cow(values, candidates);
+                by_values.insert_cow(values_hash, candidates);
             }
             if by_values.len() > 0 {
                 self.0.insert_cow(keys, by_values);
@@ -98,7 +98,7 @@ fn rank(group: &Group) -> Rank {
     )
 }
 
-fn hash(sum: u32, value: &str) -> u32 {
+fn add_to_hash(sum: u32, value: &str) -> u32 {
     sum.rotate_left(5) ^ label_hash("", value)
 }
 
@@ -133,7 +133,7 @@ fn alternatives(expr: &Expr) -> Vec<RequiredValues<'_>> {
     }
 }
 
-/// Combines each set on the left with each on the right, unless there would be too many.
+/// Combines each set on the left with each on the right, or returns only `left` if there would be too many.
 fn combine<'a>(
     left: Vec<RequiredValues<'a>>,
     right: Vec<RequiredValues<'a>>,

@@ -1,5 +1,6 @@
-//! `Initialize`: creates the fleet (the replicated state) by assigning its lineage, a random id of the cluster's
-//! history. This module also defines the feature levels.
+//! `Initialize`: creates the fleet (the replicated state) by assigning its lineage.
+//!
+//! The lineage is a random id that identifies the cluster's log. This module also defines the feature levels.
 
 use super::Fleet;
 use super::context::Context;
@@ -16,7 +17,7 @@ pub const FEATURE_LEVEL: u16 = SCALE_LEVEL;
 /// From this level on, operators can promote and demote members, and the fleet remembers removed nodes.
 pub const MEMBERS_LEVEL: u16 = 3;
 
-/// From this level on, the log records which entries each member has confirmed, and digests of the fleet.
+/// From this level on, the log records digests of the fleet and the highest index that each member has confirmed.
 ///
 /// In addition, at this level:
 ///
@@ -40,8 +41,9 @@ pub const fn first_version(level: u16) -> Option<&'static str> {
 
 const _: () = assert!(first_version(FEATURE_LEVEL).is_some());
 
-/// The level of a new fleet, whatever version creates it. Later versions replay the log, so its first entry must keep
-/// its meaning. `SetFeatureLevel` then raises the level.
+/// The level of a new fleet, whatever version creates it. `SetFeatureLevel` raises it afterwards.
+///
+/// The value must not change, because later versions replay the first entry and must get the same result.
 const FIRST_LEVEL: u16 = 1;
 
 impl Fleet {

@@ -64,32 +64,32 @@ impl Fleet {
         cx: &mut Context<'_>,
         name: &Arc<str>,
         id: RolloutId,
-        to: RolloutCommand,
+        command: RolloutCommand,
     ) -> Result<Outcome, Rejection> {
         self.check_rollout_grant(name, Some(id))?;
-        self.steer_rollout(cx, id, to)
+        self.steer_rollout(cx, id, command)
     }
 
-    /// Steers a rollout for a local operator. A pause or a rollback takes control away from an invited cluster.
-    pub(super) fn steer_locally(
+    /// Applies a local operator's command. A pause or a rollback takes control away from an invited cluster.
+    pub(super) fn steer_as_local_operator(
         &mut self,
         cx: &mut Context<'_>,
         id: RolloutId,
-        to: RolloutCommand,
+        command: RolloutCommand,
     ) -> Result<Outcome, Rejection> {
         let mut regions = Regions::clone(&self.regions);
-        let stops = matches!(to, RolloutCommand::Pause | RolloutCommand::RollBack);
-        if stops
+        let is_stop_command = matches!(command, RolloutCommand::Pause | RolloutCommand::RollBack);
+        if is_stop_command
             && regions
                 .invitations
                 .values_mut()
                 .any(|invitation| invitation.rollouts.remove(&id))
         {
-            // The audit record of `steer_rollout` replaces this one, unless the other cluster had already given the
-            // same command.
+            // If the other cluster has already given the same command, `steer_rollout` changes nothing, and this
+            // audit record remains. Otherwise the record of `steer_rollout` replaces it.
             cx.audit("rollout.take_over", &id, Json::Null, Json::Null);
         }
-        let outcome = self.steer_rollout(cx, id, to)?;
+        let outcome = self.steer_rollout(cx, id, command)?;
         self.put_regions(cx, regions);
         Ok(outcome)
     }

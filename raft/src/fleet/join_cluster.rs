@@ -30,9 +30,11 @@ impl Fleet {
         {
             return Err(Rejection::TokenExists(Arc::clone(&new_token.id)));
         }
-        let full = self.join_tokens.len() >= JOIN_TOKENS_MAX;
-        let expired = full.then(|| self.oldest_expired(cx.deadline_ms)).flatten();
-        if full && expired.is_none() {
+        let is_full = self.join_tokens.len() >= JOIN_TOKENS_MAX;
+        let expired = is_full
+            .then(|| self.oldest_expired(cx.deadline_ms))
+            .flatten();
+        if is_full && expired.is_none() {
             return Err(limit_reached("join tokens", JOIN_TOKENS_MAX));
         }
         if let Some(expired) = expired {
@@ -94,6 +96,7 @@ impl Fleet {
             let level = joiner.level;
             return Err(Rejection::LevelTooLow { level, current });
         }
+        // The id 0 lets the fleet choose an id.
         let requested_id = (joiner.id != NodeId(0)).then_some(joiner.id);
         if let Some(node) = self.peer_with_key(&joiner.key) {
             return self.join_again(cx, node, joiner);
@@ -104,13 +107,13 @@ impl Fleet {
         if token.redeemed.len() >= token.uses as usize {
             return Err(Rejection::JoinTokenSpent);
         }
-        if let Some(duplicate) = requested_id.filter(|requested_id| self.is_taken(*requested_id)) {
+        if let Some(duplicate) = requested_id.filter(|id| self.is_node_id_taken(*id)) {
             return Err(Rejection::NodeIdTaken(duplicate));
         }
         if self.nodes.len().max(self.peers.len()) >= NODES_MAX {
             return Err(limit_reached("nodes", NODES_MAX));
         }
-        let node = requested_id.unwrap_or_else(|| NodeId(self.next_node()));
+        let node = requested_id.unwrap_or_else(|| NodeId(self.next_node_id()));
         if node.0 > NODE_ID_MAX {
             return Err(Rejection::TooLarge("id of a node".into()));
         }
@@ -129,8 +132,8 @@ impl Fleet {
         self.put_join_token(cx, token);
         self.put_peer_record(cx, peer);
         let mut head = (*self.head).clone();
-        head.next_node = self.next_node();
-        self.put_head(cx, head);
+        head.next_node = self.next_node_id();
+        self.put_cluster_head(cx, head);
         self.append_audit_record(cx);
         Ok(self.joined_outcome(node))
     }

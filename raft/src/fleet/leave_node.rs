@@ -42,9 +42,9 @@ impl Fleet {
         node: NodeId,
         epoch: Epoch,
     ) -> Result<Outcome, Rejection> {
-        let live = self.live_node(node, epoch).map(Arc::clone);
-        let live = live.ok_or(Rejection::Fenced(epoch))?;
-        self.mark_node_dead(cx, Arc::unwrap_or_clone(live));
+        let record = self.live_node(node, epoch).map(Arc::clone);
+        let record = record.ok_or(Rejection::Fenced(epoch))?;
+        self.mark_node_dead(cx, Arc::unwrap_or_clone(record));
         self.release_leases(cx, node);
         Ok(Outcome::Done)
     }
@@ -60,7 +60,10 @@ impl Fleet {
         }
         let name = self.nodes.get(&node).map(|record| &record.name);
         let address = self.peers.get(&node).map(|peer| &peer.address);
-        let before = Json::object([("address", Json::of(address)), ("name", Json::of(name))]);
+        let before = Json::object([
+            ("address", Json::or_null(address)),
+            ("name", Json::or_null(name)),
+        ]);
         cx.audit("node.remove", &node, before, Json::Null);
         self.retire_node(cx, node);
         Ok(Outcome::Done)
@@ -69,23 +72,24 @@ impl Fleet {
     /// Removes the rows of a node, and reserves its id.
     pub(super) fn retire_node(&mut self, cx: &mut Context<'_>, node: NodeId) {
         let mut head = (*self.head).clone();
-        head.next_node = self.next_node();
+        head.next_node = self.next_node_id();
         if let Err(index) = head.removed.binary_search(&node) {
             head.removed.insert(index, node);
         }
         if head.removed.len() > REMOVED_MAX {
             let oldest = head.removed.remove(0);
             // Never lower `removed_below`, so that all ids dropped from the list stay reserved.
+            // Below `MEMBERS_LEVEL` it is overwritten anyway, so that the result is the same as in older versions.
             let is_lower = oldest.0 < head.removed_below;
             if !is_lower || self.meta.feature_level < MEMBERS_LEVEL {
                 head.removed_below = oldest.0;
             }
             self.drop_member_note(cx, oldest);
         }
-        self.put_head(cx, head);
+        self.put_cluster_head(cx, head);
         self.record_node_removal(cx, node);
-        self.lose_leases(cx, node);
-        self.forget_node(cx, node);
+        self.end_leases_after_failure(cx, node);
+        self.remove_node_rows(cx, node);
         self.remove_node_token(cx, node);
     }
 }

@@ -8,8 +8,8 @@ pub const ROWS_MAX: usize = 512;
 
 /// The number of rows, out of [`ROWS_MAX`], that every entry reserves for bookkeeping.
 ///
-/// One row each is reserved for the fleet's metadata, for storing the outcome under an idempotency key, for removing
-/// the oldest such outcome, and for the proposing node.
+/// These rows are the fleet's metadata, the proposing node, a new idempotency key, and the oldest idempotency key,
+/// which may have to be removed.
 pub const ROWS_RESERVED: usize = 4;
 
 /// The additional rows that an operator's proposal needs: the head of the audit chain, the new audit record, and the
@@ -81,12 +81,13 @@ pub const BODY_PARTS_MAX: u16 = 64;
 /// The maximum size of one part of a body.
 pub const BODY_PART_BYTES_MAX: usize = 256 * 1024;
 
-/// The maximum size of one stored body: 1 MiB of content, and for each of 256 files a name and content type of 1 KiB
-/// each and 64 bytes of overhead.
+/// The maximum size of one stored body: 1 MiB of content, plus the metadata of 256 files.
+///
+/// Each file may have 1 KiB for its name, 1 KiB for its content type, and 64 bytes of overhead.
 pub const BODY_BYTES_MAX: usize = 1024 * 1024 + FILES_MAX * (2 * 1024 + 64);
 
 /// The maximum number of uploaded bodies that no version uses. Above the limit, the oldest upload is removed.
-pub const STAGED_MAX: usize = 1_024;
+pub const STAGED_BODIES_MAX: usize = 1_024;
 
 /// The maximum size of one selector, as counted by [`crate::selector::Selector::bytes`].
 ///
@@ -138,7 +139,7 @@ pub const PLAN_NAME_BYTES_MAX: usize = 64;
 /// The maximum total size of the selectors in a rollout plan; see [`SELECTOR_BYTES_MAX`].
 pub const PLAN_SELECTORS_BYTES_MAX: usize = 8 * 1024;
 
-/// The longest soak time, for which a stage is watched before the rollout continues: 30 days.
+/// The longest soak time: 30 days. During its soak time, a stage is watched before the rollout continues.
 pub const SOAK_SECONDS_MAX: u32 = 2_592_000;
 
 /// The maximum number of distinct error messages that one rollout stores. Further messages are counted together in the
@@ -151,7 +152,7 @@ pub const FAILURE_EXAMPLES_MAX: usize = 3;
 /// The maximum number of rollouts whose progress one entry can record.
 pub const ROLLOUT_NOTES_MAX: usize = 64;
 
-/// The maximum number of agents whose failures one entry can clear.
+/// The maximum number of agents whose failures one entry can clear, or that it can count as unhealthy.
 pub const FORGET_MAX: usize = 256;
 
 /// The maximum number of operations that a node actually puts into one batch.
@@ -174,7 +175,7 @@ pub const TOKEN_USES_MAX: u32 = 1_000_000;
 pub const ENROLLMENTS_MAX: usize = 1_000_000;
 
 /// The maximum number of enrollments that are retained for removed agents whose token has no use limit.
-pub const VACANT_MAX: usize = 250_000;
+pub const VACANT_ENROLLMENTS_MAX: usize = 250_000;
 
 /// The maximum number of tokens and enrollments that one `SweepTokens` entry removes.
 pub const SWEEP_STEP: usize = 128;
@@ -219,7 +220,7 @@ pub const AUDIT_RECORDS_MAX: u64 = 1_000_000;
 /// The maximum number of audit records that one entry can remove.
 pub const AUDIT_TRIM_MAX: u16 = 256;
 
-/// The maximum by which one period without a leader advances deadline time: 30 days.
+/// The longest period without a leader that is added to deadline time in full: 30 days.
 pub const DOWNTIME_MAX_MS: u64 = 2_592_000_000;
 
 /// The maximum size of an object in an audit record. Larger ones are replaced with their hash.

@@ -226,8 +226,8 @@ impl Fleet {
             }
         }
         for (hash, body) in &self.bodies {
-            let counted = references.remove(hash).unwrap_or(0);
-            if counted != body.references || counted > 0 && !body.is_complete() {
+            let version_count = references.remove(hash).unwrap_or(0);
+            if version_count != body.references || version_count > 0 && !body.is_complete() {
                 return Err(contradiction(
                     RowKey::BodyMeta(*hash),
                     "its references differ",
@@ -290,11 +290,11 @@ impl Fleet {
 
     fn check_deliveries(&self) -> Result<(), LoadError> {
         for dispatch in self.dispatches(None) {
-            let mut counted = Counts::default();
+            let mut actual = Counts::default();
             for delivery in self.deliveries(dispatch.id, None) {
-                *counted.counter_mut(&delivery.state) += 1;
+                *actual.counter_mut(&delivery.state) += 1;
             }
-            if dispatch.id.0 > self.meta.dispatch || !counts_agree(dispatch, counted) {
+            if dispatch.id.0 > self.meta.dispatch || !counts_agree(dispatch, actual) {
                 let key = RowKey::Dispatch(dispatch.id);
                 return Err(contradiction(key, "its counts differ from its deliveries"));
             }
@@ -309,7 +309,7 @@ impl Fleet {
     }
 }
 
-/// Returns `true` if the deliveries that were `counted` match the counters of the dispatch.
+/// Returns `true` if the `counted` numbers of deliveries match the counters of the dispatch.
 ///
 /// A finished dispatch may have fewer deliveries, because they are removed over several entries.
 pub(super) fn counts_agree(dispatch: &Dispatch, counted: Counts) -> bool {

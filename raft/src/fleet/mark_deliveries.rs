@@ -29,6 +29,7 @@ impl Fleet {
             return Err(Rejection::Fenced(proposal.epoch));
         }
         let proposer = (proposal.node, proposal.epoch);
+        // The positions of the marks that took effect.
         let mut taken = Vec::new();
         for (index, mark) in (0_u16..).zip(&proposal.marks) {
             if cx.rows_left() < ROWS_PER_MARK {
@@ -60,8 +61,8 @@ impl Fleet {
                     .then(|| sent(delivery, cx, sender, *hash))
             }
             (DeliveryState::Queued, MarkTo::Failed(error)) => {
-                let allowed = owner_fence.is_some() || self.agent_record(mark.agent).is_none();
-                allowed.then(|| finished(delivery, cx, failed(error)))
+                let may_fail = owner_fence.is_some() || self.agent_record(mark.agent).is_none();
+                may_fail.then(|| finished(delivery, cx, failed(error)))
             }
             (DeliveryState::Sent, MarkTo::Succeeded) => self
                 .may_finish(proposer, delivery, owner_fence)

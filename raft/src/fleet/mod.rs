@@ -11,7 +11,7 @@
 //! Proposals of operators are wrapped in `Proposal::ByOperator`, and each change leaves an [`audit`] record. To add a
 //! kind of proposal, classify it in `Proposal::proposer`. If operators can make it, call
 //! `cx.audit(action, &target, before, after)` once after all checks, unless nothing changes. The values are
-//! [`audit::Json`]: use `Json::of(option)`, `Json::object([..])`, or add a `From` implementation to
+//! [`audit::Json`]: use `Json::or_null(option)`, `Json::object([..])`, or add a `From` implementation to
 //! `audit/shapes.rs`.
 
 mod apply;
@@ -87,7 +87,7 @@ use std::sync::Arc;
 use immutable_chunkmap::map::Map;
 use immutable_chunkmap::set::Set;
 
-pub use create_dispatch::can_take;
+pub use create_dispatch::supports_action;
 pub use desired::{Desired, FIRST_BATCH_THRESHOLD, placement};
 pub use diff::changed_keys;
 pub use enrollment::{EnrollmentCheck, EnrollmentLimits};
@@ -110,8 +110,10 @@ use crate::records::{
 };
 use crate::rows::{IdempotencyRow, Row, RowKey};
 
-/// Elements per leaf of the persistent maps. Published states share the leaves, which are copied on write.
-/// With the default of 512, each changed agent would copy 12 KiB.
+/// The number of elements per leaf of the persistent maps.
+///
+/// Clones of the fleet share the leaves, which are copied on write. With the default of 512, each change of an agent
+/// would copy 12 KiB.
 const CHUNK: usize = 64;
 
 type Table<K, V> = Map<K, Arc<V>, CHUNK>;
@@ -132,6 +134,7 @@ pub struct Fleet {
     idempotency: Table<Arc<str>, IdempotencyRow>,
     audit: Arc<AuditHead>,
     downtime: Arc<Downtime>,
+    /// The rollout state of each group, by the name of the group. Individual rollouts are in `rollout_records`.
     rollouts: Table<Arc<str>, Rollout>,
     rollout_rules: Option<RolloutRules>,
     enrollment_tokens: Table<Arc<str>, EnrollmentToken>,
@@ -183,7 +186,7 @@ struct Derived {
     /// Bodies that no version uses, oldest first.
     staged: Index<(u64, ConfigHash)>,
     /// Pairs of a candidate version and its group. The candidate is the version of the group's current or latest
-    /// rollout, for which failures can be counted.
+    /// rollout. Failures are only counted for candidates.
     candidates: Index<(ConfigHash, Arc<str>)>,
     /// API tokens by deadline.
     token_expiry: Index<(u64, Arc<str>)>,
@@ -196,7 +199,7 @@ struct Derived {
     /// Enrollments of removed agents, by token.
     vacant: Index<(Arc<str>, InstanceUid)>,
     /// The number of entries in `vacant` for each token. Tokens without any are omitted.
-    vacant_len: Table<Arc<str>, u32>,
+    vacant_count: Table<Arc<str>, u32>,
     /// Revoked enrollment tokens that still have enrollments.
     orphans: Index<Arc<str>>,
     /// The open rollout of each group. Groups without one are omitted.

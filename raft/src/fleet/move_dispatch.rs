@@ -55,18 +55,19 @@ impl Fleet {
                 self.add_deliveries(cx, id, agents, missing as usize)
             }
             (DispatchMove::Release { batch, .. }, DispatchState::Active) => {
+                // A step may continue the current batch or open the next one.
                 let batches_ahead = batch.checked_sub(bulk.progress.batch);
                 if bulk.progress.stopped.is_some() || !matches!(batches_ahead, Some(0 | 1)) {
                     return Err(Rejection::CursorMoved);
                 }
                 if batches_ahead == Some(1) {
-                    let opened = BulkProgress {
+                    let new_progress = BulkProgress {
                         batch: *batch,
                         opened_at_ms: cx.time_ms,
                         unhealthy: unhealthy.to_vec(),
                         stopped: None,
                     };
-                    self.change_progress(cx, id, |progress| *progress = opened);
+                    self.change_progress(cx, id, |progress| *progress = new_progress);
                 }
                 Ok(self.release_deliveries(cx, id, agents))
             }
@@ -101,8 +102,9 @@ impl Fleet {
         });
     }
 
-    /// Creates at most `missing` held deliveries. If there is no room for all of them, the outcome has `more` set, and
-    /// the proposer must repeat the step.
+    /// Creates held deliveries, but no more than the `missing` number that the action still lacks.
+    ///
+    /// If there is no room for all of them, the outcome has `more` set, and the proposer must repeat the step.
     fn add_deliveries(
         &mut self,
         cx: &mut Context<'_>,

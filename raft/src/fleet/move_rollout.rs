@@ -24,11 +24,11 @@ impl Fleet {
         }
         let assignment = group.assignment.as_ref().ok_or_else(stale)?;
         let mut rollout = (**rollout).clone();
-        let next = assignment.next.as_ref().map(|next| next.hash);
+        let next_hash = assignment.next.as_ref().map(|next| next.hash);
         let candidate = rollout.candidate.as_mut().ok_or_else(stale)?;
-        let is_in_progress = candidate.settled_at_ms.is_none() && Some(candidate.hash) == next;
+        let is_in_progress = candidate.settled_at_ms.is_none() && Some(candidate.hash) == next_hash;
         if let RolloutMove::Count { unhealthy, members } = &request.to {
-            return self.count_failures(cx, &group, rollout, unhealthy, *members);
+            return self.count_unhealthy_agents(cx, &group, rollout, unhealthy, *members);
         }
         if request.to == RolloutMove::Fail {
             return self.fail_rollout(cx, &group, rollout).ok_or_else(stale);

@@ -1,7 +1,7 @@
 //! `AcquireLease`, `ReleaseLease` and `UnderLease`: ensure that only one node performs a task at a time.
 //!
 //! A named lease needs no renewals of its own. It is valid until its holder releases it, restarts or dies. Each new
-//! holder gets a higher number, the fence, and proposals with an older fence are rejected.
+//! holder gets a *fence*: a number that is higher than all earlier ones. Proposals with an older fence are rejected.
 
 use std::sync::Arc;
 

@@ -16,7 +16,7 @@ use crate::records::LogProgress;
 use crate::rows::RowKey;
 
 impl Fleet {
-    /// Returns the highest log index that a member has confirmed; 0 if unknown.
+    /// Returns the highest log index that a member has confirmed storing; 0 if unknown.
     pub fn confirmed(&self, node: NodeId) -> u64 {
         let indices = &self.log_progress.confirmed;
         let position = indices.binary_search_by_key(&node, |(node, _)| *node);
@@ -26,7 +26,8 @@ impl Fleet {
             .map_or(0, |(_, index)| *index)
     }
 
-    /// Updates the confirmed indices. They only grow, except for a member that starts again with an empty log.
+    /// Updates the confirmed indices. They only grow, except that an index of 0 resets a member that starts again with
+    /// an empty log.
     pub(super) fn note_progress(
         &mut self,
         cx: &mut Context<'_>,
@@ -41,9 +42,9 @@ impl Fleet {
             if *index == 0 {
                 confirmed.remove(node);
             } else if self.nodes.get(node).is_some() || self.peers.get(node).is_some() {
-                let entry = confirmed.entry(*node).or_default();
+                let highest = confirmed.entry(*node).or_default();
                 // A member cannot have confirmed an index beyond the entry that is being applied.
-                *entry = (*entry).max((*index).min(cx.index));
+                *highest = (*highest).max((*index).min(cx.index));
             }
         }
         self.put_confirmed(cx, confirmed.into_iter().take(CONFIRMED_MAX).collect());

@@ -1,6 +1,7 @@
-//! `NoteRead` and `NoteVersionRead`: audit an operator's access to unredacted data.
+//! `NoteRead` and `NoteVersionRead`: record that an operator has read unredacted data.
 //!
-//! The data is a report of an agent or a configuration version. The proposals only leave an audit record.
+//! `NoteRead` is for an agent's report, and `NoteVersionRead` for a version of a configuration. Their only effect is an
+//! audit record.
 
 use std::sync::Arc;
 
@@ -26,7 +27,7 @@ impl Fleet {
         };
         let details = Json::object([
             ("body", Json::from(body)),
-            ("hash", Json::of(note.hash.map(Json::text))),
+            ("hash", Json::or_null(note.hash.map(Json::text))),
         ]);
         cx.audit("agent.read_raw", &note.agent, Json::Null, details);
         Ok(Outcome::Done)
@@ -51,11 +52,12 @@ impl Fleet {
                 })
         };
         let details = Json::object([
-            ("compared_with", Json::of(note.compared_with)),
+            ("compared_with", Json::or_null(note.compared_with)),
             ("hash", Json::text(hash_of(note.version)?)),
             ("version", Json::from(note.version)),
         ]);
         if let Some(other) = note.compared_with {
+            // Only checks that the other version exists.
             hash_of(other)?;
         }
         cx.audit("configuration.read_raw", name, Json::Null, details);

@@ -55,12 +55,13 @@ impl Fleet {
             cx.dirty(RowKey::Silence(uid));
             cx.effect(Effect::AgentChanged {
                 uid,
-                placement: false,
+                may_change_group: false,
             });
         }
         Ok(Outcome::Done)
     }
 
+    /// Returns the fence of the agent's session, if a live node owns it.
     fn valid_fence(&self, uid: InstanceUid) -> Option<Fence> {
         Some(self.valid_session(self.agents.get(&uid)?)?.fence)
     }

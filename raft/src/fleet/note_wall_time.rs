@@ -1,7 +1,7 @@
 //! `NoteWallTime` and `NoteClock`: record how wall time relates to fleet time.
 //!
-//! Fleet time is the cluster's monotonic clock, which stops while there is no leader. By comparing both clocks, the
-//! next leader can determine how long the cluster had no leader. Fleet time plus these periods is called deadline time.
+//! Fleet time is the cluster's monotonic clock, which stops while there is no leader. Wall time continues, so the next
+//! leader can compare the two clocks to measure this downtime. Fleet time plus all downtime is called deadline time.
 
 use std::sync::Arc;
 
@@ -17,14 +17,19 @@ impl Fleet {
     ///
     /// A clock that moved backwards adds nothing, and one that jumped forwards adds at most [`DOWNTIME_MAX_MS`].
     pub(super) fn note_wall_time(&mut self, cx: &mut Context<'_>, is_new_leader: bool) -> Outcome {
-        let (begins, wall_ms) = (is_new_leader, cx.wall_ms);
-        self.note_clock(cx, NoteClock { begins, wall_ms })
+        let note = NoteClock {
+            begins: is_new_leader,
+            wall_ms: cx.wall_ms,
+        };
+        self.note_clock(cx, note)
     }
 
-    /// Like [`Self::note_wall_time`], but takes the wall time from `note`, where it is based on a majority of voters.
+    /// Like [`Self::note_wall_time`], but takes the wall time from `note`. That time is based on the clocks of a
+    /// majority of voters.
     pub(super) fn note_clock(&mut self, cx: &mut Context<'_>, note: NoteClock) -> Outcome {
         let previous = *self.downtime;
         let mut added_ms = 0;
+        // Downtime is measured when a new leader begins its term, provided that a wall time was recorded before.
         if note.begins && previous.wall_ms != 0 {
             let wall_elapsed_ms = note.wall_ms.saturating_sub(previous.wall_ms);
             let fleet_elapsed_ms = cx.time_ms.saturating_sub(previous.at_ms);
@@ -48,7 +53,7 @@ impl Fleet {
         fleet_ms.saturating_add(self.downtime.total_ms)
     }
 
-    /// The last recorded relation between wall time and fleet time.
+    /// The total time without a leader, and the most recently recorded pair of wall time and fleet time.
     pub fn downtime(&self) -> Downtime {
         *self.downtime
     }

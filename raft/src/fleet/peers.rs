@@ -19,7 +19,7 @@ impl Fleet {
             return Err(Rejection::UnknownNode(peer.id));
         }
         // A node that was down while the feature level was raised can still start with an old build, because its data
-        // directory does not record the new level.
+        // directory does not record the new level. Such a node is rejected here, from `SCALE_LEVEL` on.
         let (level, current) = (peer.level, self.meta.feature_level);
         if current >= SCALE_LEVEL && level < current {
             return Err(Rejection::LevelTooLow { level, current });

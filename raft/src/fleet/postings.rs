@@ -52,7 +52,7 @@ impl Postings {
         }
     }
 
-    /// Returns the first agent of a list that is equal to or greater than `from`.
+    /// Returns the first agent in the list of `term` whose uid is equal to or greater than `from`.
     pub(super) fn seek(&self, term: TermHash, from: InstanceUid) -> Option<InstanceUid> {
         self.lists.get(&term)?.seek(from)
     }
@@ -84,7 +84,7 @@ impl PostingList {
                 let pair = vec![uid.min(*existing), uid.max(*existing)];
                 *self = PostingList::Many(Arc::new(vec![Arc::new(pair)]));
             }
-            PostingList::Many(blocks) => insert(Arc::make_mut(blocks), uid),
+            PostingList::Many(blocks) => insert_into_blocks(Arc::make_mut(blocks), uid),
         }
     }
 
@@ -93,7 +93,7 @@ impl PostingList {
         match self {
             PostingList::One(existing) => *existing == uid,
             PostingList::Many(blocks) => {
-                remove(Arc::make_mut(blocks), uid);
+                remove_from_blocks(Arc::make_mut(blocks), uid);
                 blocks.is_empty()
             }
         }
@@ -110,12 +110,12 @@ impl PostingList {
     }
 }
 
-/// Returns the index of the block that contains `uid` or its successor.
+/// Returns the index of the block that contains `uid` or the next higher uid; `blocks.len()` if there is none.
 fn block_of(blocks: &[Block], uid: InstanceUid) -> usize {
     blocks.partition_point(|block| block.last().is_some_and(|last| *last < uid))
 }
 
-fn insert(blocks: &mut Vec<Block>, uid: InstanceUid) {
+fn insert_into_blocks(blocks: &mut Vec<Block>, uid: InstanceUid) {
     let block_index = block_of(blocks, uid).min(blocks.len().saturating_sub(1));
     let Some(block) = blocks.get_mut(block_index) else {
         return blocks.push(Arc::new(vec![uid]));
@@ -132,7 +132,7 @@ fn insert(blocks: &mut Vec<Block>, uid: InstanceUid) {
     }
 }
 
-fn remove(blocks: &mut Vec<Block>, uid: InstanceUid) {
+fn remove_from_blocks(blocks: &mut Vec<Block>, uid: InstanceUid) {
     let block_index = block_of(blocks, uid);
     let Some(block) = blocks.get_mut(block_index) else {
         return;

@@ -76,7 +76,7 @@ impl Fleet {
             changed_ms: old.map_or(cx.wall_ms, |group| group.changed_ms),
             changed_by: old.map_or(cx.actor, |group| &group.changed_by).clone(),
         };
-        let variables = self.plan_variables(&group, &rollout, rendered);
+        let variables = self.variables_after_change(&group, &rollout, rendered);
         let created = stored.is_none();
         if old == Some(&group) && variables.values == *self.variables(&group.name) {
             let group = Arc::new(group);
@@ -117,15 +117,16 @@ impl Fleet {
         found.transpose()
     }
 
+    /// Returns a version of the configuration `name`; the newest one if `number` is `None`.
     pub(super) fn find_version(
         &self,
         name: &Arc<str>,
         number: Option<u32>,
     ) -> Result<VersionRef, Rejection> {
-        let found = self.configurations.get(name);
-        let found = found.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
-        let number = number.unwrap_or(found.newest);
-        let version = found
+        let stored = self.configurations.get(name);
+        let stored = stored.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
+        let number = number.unwrap_or(stored.newest);
+        let version = stored
             .versions
             .iter()
             .find(|version| version.number == number);
@@ -134,7 +135,7 @@ impl Fleet {
             version: number,
         })?;
         Ok(VersionRef {
-            configuration: Arc::clone(&found.name),
+            configuration: Arc::clone(&stored.name),
             version: number,
             hash: version.hash,
         })

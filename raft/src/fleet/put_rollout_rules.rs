@@ -1,4 +1,5 @@
-//! `PutRolloutRules`: stores the settings for rollouts. `apply` needs them to count failures.
+//! `PutRolloutRules`: stores the settings for rollouts. They are replicated because every node needs the same
+//! settings to count failures when it applies an entry.
 
 use super::Fleet;
 use super::context::Context;
@@ -12,7 +13,7 @@ impl Fleet {
         rules: RolloutRules,
     ) -> Outcome {
         if self.rollout_rules != Some(rules) {
-            self.put_rules(cx, rules);
+            self.store_rollout_rules(cx, rules);
         }
         Outcome::Done
     }

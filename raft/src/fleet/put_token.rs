@@ -30,7 +30,7 @@ impl Fleet {
         cx.audit(
             "token.put",
             &token.id,
-            Json::of(stored.map(|stored| &**stored)),
+            Json::or_null(stored.map(|stored| &**stored)),
             Json::from(token),
         );
         self.put_token_record(cx, token.clone());

@@ -51,7 +51,8 @@ impl Fleet {
         self.agents.get(&uid)
     }
 
-    /// Iterates over the records of all agents after `after`, with or without a description, sorted by uid.
+    /// Iterates over the records of all agents, with or without a description, sorted by uid and starting after the
+    /// uid `after`.
     pub fn agent_records(
         &self,
         after: Option<InstanceUid>,
@@ -62,13 +63,13 @@ impl Fleet {
             .map(|(_, agent)| agent)
     }
 
-    /// The number of agent records, with or without a description. This is the number that `agents.max` limits.
+    /// The number of agent records, with or without a description. The setting `agents.max` limits this number.
     pub fn agent_records_len(&self) -> usize {
         self.agents.len()
     }
 
     /// Iterates over the records of agents without a description, sorted by uid.
-    pub fn undescribed(&self) -> impl Iterator<Item = &Arc<AgentRecord>> {
+    pub fn undescribed_agents(&self) -> impl Iterator<Item = &Arc<AgentRecord>> {
         let uids = (&self.derived.undescribed).into_iter();
         uids.filter_map(|uid| self.agents.get(uid))
     }
@@ -78,7 +79,7 @@ impl Fleet {
         self.configurations.get(name)
     }
 
-    /// Iterates over the configurations after `after`, sorted by name.
+    /// Iterates over the configurations, sorted by name and starting after the name `after`.
     pub fn configurations(&self, after: Option<&str>) -> impl Iterator<Item = &Arc<Configuration>> {
         let from = after.map_or(Unbounded, |name| Excluded(Arc::<str>::from(name)));
         self.configurations
@@ -96,7 +97,7 @@ impl Fleet {
         self.groups.get(name)
     }
 
-    /// Iterates over the groups after `after`, sorted by name.
+    /// Iterates over the groups, sorted by name and starting after the name `after`.
     pub fn groups(&self, after: Option<&str>) -> impl Iterator<Item = &Arc<Group>> {
         let from = after.map_or(Unbounded, |name| Excluded(Arc::<str>::from(name)));
         self.groups
@@ -114,7 +115,7 @@ impl Fleet {
         (&self.rollouts).into_iter().map(|(_, rollout)| rollout)
     }
 
-    /// Iterates over the groups with a running rollout, sorted by hash and name.
+    /// Iterates over the groups with a running rollout, sorted by the hash of the version and then by name.
     pub fn running_rollouts(
         &self,
     ) -> impl Iterator<Item = (&Arc<Group>, &Arc<Rollout>, &Candidate)> {
@@ -131,8 +132,9 @@ impl Fleet {
             })
     }
 
-    /// Iterates over the groups whose failures are counted: those of [`Self::running_rollouts`], and those whose
-    /// version settled recently.
+    /// Iterates over the groups with a candidate, which is a version whose failures are being counted.
+    ///
+    /// A version is a candidate during its rollout, and for `confirm_timeout_ms` after it has settled.
     pub fn candidates(
         &self,
         time_ms: u64,
@@ -180,7 +182,7 @@ impl Fleet {
         self.dispatches.get(&id)
     }
 
-    /// Iterates over the dispatches before `before`, newest first.
+    /// Iterates over the dispatches, newest first. If `before` is set, only lower ids are included.
     pub fn dispatches(&self, before: Option<DispatchId>) -> impl Iterator<Item = &Arc<Dispatch>> {
         let to = before.map_or(Unbounded, Excluded);
         self.dispatches
@@ -228,12 +230,12 @@ impl Fleet {
     }
 
     /// All sent deliveries, oldest dispatch first.
-    pub fn sent(&self) -> impl Iterator<Item = (DispatchId, InstanceUid)> {
+    pub fn sent_deliveries(&self) -> impl Iterator<Item = (DispatchId, InstanceUid)> {
         (&self.derived.sent).into_iter().copied()
     }
 
     /// All dispatches whose deliveries are still being created from a selector, oldest first.
-    pub fn expanding(&self) -> impl Iterator<Item = DispatchId> {
+    pub fn expanding_dispatches(&self) -> impl Iterator<Item = DispatchId> {
         (&self.derived.expanding).into_iter().copied()
     }
 
@@ -261,7 +263,7 @@ impl Fleet {
         (&self.tokens).into_iter().map(|(_, token)| token)
     }
 
-    /// Iterates over the API tokens after `after`, sorted by id.
+    /// Iterates over the API tokens, sorted by id and starting after the id `after`.
     pub fn tokens_after(&self, after: Option<&str>) -> impl Iterator<Item = &Arc<Token>> {
         let from = after.map_or(Unbounded, |id| Excluded(Arc::<str>::from(id)));
         self.tokens
@@ -416,7 +418,7 @@ impl Fleet {
             .chain(self.rollout_record_keys())
             .chain(self.browser_session_keys())
             .chain(self.silences().map(|(uid, _)| RowKey::Silence(uid)))
-            .chain(self.variable_keys())
+            .chain(self.variable_row_keys())
             .chain(self.regions_row().map(|_| RowKey::Regions))
             .chain(self.last_backup.map(|_| RowKey::LastBackup))
     }

@@ -53,7 +53,7 @@ impl Fleet {
         };
         self.put_node(cx, node);
         self.renew_liveness(cx, proposal.node);
-        self.lose_leases(cx, proposal.node);
+        self.end_leases_after_failure(cx, proposal.node);
         cx.effect(Effect::NodeChanged {
             node: proposal.node,
         });

@@ -1,8 +1,8 @@
-//! Creates a new cluster from a backup, or from the last survivor of a cluster.
+//! Creates a new cluster from a backup, or from the state of one surviving member of a cluster.
 //!
 //! It is unknown what the old cluster did after the backup. Therefore:
 //!
-//! - The fleet gets a new lineage (the random identity of its history).
+//! - The fleet gets a new lineage (the random identifier of its log).
 //! - Fences and epochs (counters that invalidate earlier owners) skip all values that the old cluster may have used.
 //! - All sessions become invalid, and every agent is asked for its full state.
 //! - Queued instructions that must not reach an agent twice, such as restarts, are marked as failed.
@@ -95,9 +95,9 @@ impl Fleet {
         let (time_ms, downtime_ms) = (self.meta.time_ms, self.downtime.total_ms);
         let mut cx = Context::new(restore.index, time_ms, downtime_ms, &entry);
         cx.by_operator(&no_address);
-        let lineage = |lineage: u128| Json::text(format_args!("{lineage:032x}"));
-        let before = Json::object([("lineage", lineage(self.meta.lineage))]);
-        let after = Json::object([("lineage", lineage(restore.lineage))]);
+        let to_json = |lineage: u128| Json::text(format_args!("{lineage:032x}"));
+        let before = Json::object([("lineage", to_json(self.meta.lineage))]);
+        let after = Json::object([("lineage", to_json(restore.lineage))]);
         cx.audit(action, &restore.source, before, after);
         self.start_lineage(restore.lineage);
         self.end_node_epochs(&mut cx);
@@ -134,15 +134,15 @@ impl Fleet {
     /// Removes the peers and leases. The ids of future nodes are higher than any that the old cluster can have
     /// assigned.
     ///
-    /// If the backup contains no cluster rows, as for a standalone node, none are created.
+    /// The backup of a standalone node may contain no rows about membership. In that case, none are created.
     fn reset_membership(&mut self, cx: &mut Context<'_>) {
         let mut head = (*self.head).clone();
-        head.next_node = self.next_node().saturating_add(RESTORE_OFFSET);
+        head.next_node = self.next_node_id().saturating_add(RESTORE_OFFSET);
         head.floor_ms = 0;
         let had_cluster_rows = self.cluster_keys().next().is_some();
-        self.forget_cluster_rows(cx);
+        self.remove_cluster_rows(cx);
         if had_cluster_rows {
-            self.put_head(cx, head);
+            self.put_cluster_head(cx, head);
         }
     }
 
@@ -176,15 +176,15 @@ impl Fleet {
             Action::Restart | Action::CustomMessage { .. } => true,
             Action::PushConfig => false,
         };
-        let ids: Vec<(DispatchId, bool)> = self
+        let dispatches: Vec<(DispatchId, bool)> = self
             .dispatches(None)
             .filter(|dispatch| is_at_most_once(&dispatch.action))
             .map(|dispatch| {
-                let expanding = matches!(dispatch.state, DispatchState::Expanding { .. });
-                (dispatch.id, expanding)
+                let is_expanding = matches!(dispatch.state, DispatchState::Expanding { .. });
+                (dispatch.id, is_expanding)
             })
             .collect();
-        for (id, expanding) in ids {
+        for (id, is_expanding) in dispatches {
             let queued: Vec<_> = self.queued_agents(id).collect();
             for uid in queued {
                 if let Some(delivery) = self.delivery(id, uid) {
@@ -193,7 +193,7 @@ impl Fleet {
                     self.put_delivery(cx, failed);
                 }
             }
-            if expanding {
+            if is_expanding {
                 self.change_dispatch(cx, id, |dispatch| dispatch.state = DispatchState::Active);
             }
         }

@@ -6,13 +6,14 @@ use super::context::Context;
 use super::limits::{DELIVERIES_MAX, DELIVERIES_STEP, DISPATCHES_MAX};
 use super::{Fleet, first};
 
-/// Rows that the proposal itself still needs: the deliveries of one step and their dispatch.
-const PROPOSAL_ROWS: usize = DELIVERIES_STEP + 1;
+/// The rows that the entry must still be able to change after the removal: a dispatch and its new deliveries.
+const RESERVED_ROWS: usize = DELIVERIES_STEP + 1;
 
 impl Fleet {
-    /// Makes space for one more dispatch and one step of deliveries, unless this entry reaches its row limit first.
+    /// Makes space for one more dispatch and [`DELIVERIES_STEP`] more deliveries, unless this entry reaches its row
+    /// limit first.
     pub(super) fn retire_oldest_dispatches(&mut self, cx: &mut Context<'_>) {
-        while self.is_over_limit() && cx.rows_left() > PROPOSAL_ROWS {
+        while self.lacks_space_for_dispatch() && cx.rows_left() > RESERVED_ROWS {
             let Some(oldest) = first(&self.derived.finished) else {
                 return;
             };
@@ -29,7 +30,7 @@ impl Fleet {
         }
     }
 
-    fn is_over_limit(&self) -> bool {
+    fn lacks_space_for_dispatch(&self) -> bool {
         self.dispatches.len() >= DISPATCHES_MAX
             || self.deliveries.len() + DELIVERIES_STEP > DELIVERIES_MAX
     }

@@ -26,7 +26,7 @@ impl Fleet {
         })
     }
 
-    /// Reverts a group for an operator. Rolls back the open rollout, or starts one to the previous version.
+    /// Reverts a group at an operator's request. Rolls back the open rollout, or starts one to the previous version.
     ///
     /// `action` is the name under which the change is audited, such as `group.revert`.
     pub(super) fn revert_to_previous(
@@ -39,11 +39,11 @@ impl Fleet {
         let old_target = self.target_version(stored).cloned();
         let mut rollout = self.rollout_of(name);
         let assignment = stored.assignment.as_ref();
-        let is_in_progress = assignment.is_some_and(|assignment| assignment.next.is_some());
+        let has_next_version = assignment.is_some_and(|assignment| assignment.next.is_some());
         let is_rolling_back = self
             .open_rollout(name)
             .is_some_and(|open| open.state == RolloutState::RollingBack);
-        let settled = if is_in_progress {
+        let settled = if has_next_version {
             assignment.and_then(|assignment| assignment.settled.clone())
         } else if is_rolling_back {
             return Err(Rejection::NothingToRevert(Arc::clone(name)));
@@ -83,6 +83,7 @@ impl Fleet {
         self.revert_variables(cx, &group);
         let reason = format!("rolled back by {}", cx.actor);
         let hash = old_target.as_ref().map(|version| version.hash);
+        // If there is no open rollout to roll back, the revert is recorded like any other change of the version.
         if !hash.is_some_and(|hash| self.start_rollback(cx, &group, hash, &reason)) {
             self.record_target_change(cx, Some(stored), old_target, &group);
         }

@@ -5,16 +5,18 @@
 //! a group fail during the rollout, the log entry that exceeds the limit also quarantines the version, so that no
 //! further agent is offered it.
 //!
+//! A version whose failures are being counted is called the candidate of its group.
+//!
 //! Once the version has settled (its rollout is complete), all agents may have it, and other causes of bad health
-//! become more likely, such as rebooting hosts. The failure limit then grows with the group. `apply` does not track the
-//! size of the group, so the background task `rollout` includes the size in its proposal.
+//! become more likely, such as rebooting hosts. The failure limit then depends on the size of the group. The fleet does
+//! not store that size, so the background task `rollout` includes it in its proposal.
 
 use std::sync::Arc;
 
 use super::audit::{AuditedChange, Json};
 use super::context::Context;
 use super::limits::{AUDIT_ROWS, DETAIL_BYTES_MAX, FAILURES_MAX, FORGET_MAX, QUARANTINED_MAX};
-use super::rollout_records::{ACTOR, CountedFailure};
+use super::rollout_records::{CountedFailure, ROLLOUT_ACTOR};
 use super::{Fleet, SAFETY_LEVEL};
 use crate::ids::{ConfigHash, InstanceUid};
 use crate::outcome::{Outcome, Rejection};
@@ -23,8 +25,9 @@ use crate::records::{
     RolloutRecord, RolloutState,
 };
 
-/// Rows that one failure may change: the group, its rollout, and the audit record of a quarantine. From
-/// [`SAFETY_LEVEL`] on, the rollout record needs one more row.
+/// The number of rows that one failure may change: the group, its [`Rollout`], and the audit record of a quarantine.
+///
+/// From the feature level [`SAFETY_LEVEL`] on, the [`RolloutRecord`] needs one more row.
 const ROWS_PER_FAILURE: usize = 2 + AUDIT_ROWS;
 
 /// A failure reported by an agent.
@@ -46,7 +49,7 @@ impl Fleet {
         uid: InstanceUid,
         failure: &ReportedFailure,
     ) {
-        self.record_late_failure(cx, uid, failure);
+        self.record_failure_during_rollback(cx, uid, failure);
         let hash = failure.hash;
         if !self.is_candidate(hash) {
             return;
@@ -67,8 +70,11 @@ impl Fleet {
         let is_too_late = candidate.settled_at_ms.is_some_and(|settled_at_ms| {
             cx.time_ms > settled_at_ms.saturating_add(rules.confirm_timeout_ms)
         });
-        let rows = ROWS_PER_FAILURE + usize::from(self.meta.feature_level >= SAFETY_LEVEL);
-        if is_too_late || !self.counts_failure(&group, candidate, uid) || cx.rows_left() < rows {
+        let rows_needed = ROWS_PER_FAILURE + usize::from(self.meta.feature_level >= SAFETY_LEVEL);
+        if is_too_late
+            || !self.should_count_failure(&group, candidate, uid)
+            || cx.rows_left() < rows_needed
+        {
             return;
         }
         candidate.failed.push(uid);
@@ -83,7 +89,7 @@ impl Fleet {
 
     /// Adds a failure to a rollout that is already rolling back. Such failures come from offers that were in flight
     /// when the rollout was stopped.
-    fn record_late_failure(
+    fn record_failure_during_rollback(
         &mut self,
         cx: &mut Context<'_>,
         uid: InstanceUid,
@@ -105,8 +111,10 @@ impl Fleet {
         }
     }
 
-    /// Stops counting the failure of an agent that now runs the version and is healthy, such as a collector that
-    /// started only after its supervisor timed out. The rollout keeps the error message.
+    /// Stops counting the failure of an agent that now runs the version and is healthy.
+    ///
+    /// This happens, for example, if a collector starts only after its supervisor has timed out. The rollout record
+    /// keeps the error message.
     pub(super) fn withdraw_failure(
         &mut self,
         cx: &mut Context<'_>,
@@ -150,7 +158,7 @@ impl Fleet {
 
     /// Counts agents that stay unhealthy as failed. The failure limit depends on `members`, the number of connected
     /// agents in the group.
-    pub(super) fn count_failures(
+    pub(super) fn count_unhealthy_agents(
         &mut self,
         cx: &mut Context<'_>,
         group: &Group,
@@ -164,16 +172,16 @@ impl Fleet {
         let Some(candidate) = rollout.candidate.as_mut() else {
             return Err(Rejection::StaleRollout(Arc::clone(&rollout.group)));
         };
-        let mut counted = Vec::new();
+        let mut newly_failed = Vec::new();
         for uid in unhealthy {
-            if self.counts_failure(group, candidate, *uid) {
+            if self.should_count_failure(group, candidate, *uid) {
                 candidate.failed.push(*uid);
-                counted.push(*uid);
+                newly_failed.push(*uid);
             }
         }
         let hash = candidate.hash;
-        let last = candidate.failed.last().copied();
-        for uid in counted {
+        let last_failed = candidate.failed.last().copied();
+        for uid in newly_failed {
             let text = &self.error_text(Some(uid), hash);
             let counted = CountedFailure {
                 hash,
@@ -184,7 +192,7 @@ impl Fleet {
             self.add_failure(cx, &group.name, &counted);
         }
         if let Some(gate) = self.exceeded_gate(group, candidate, members) {
-            let text = self.error_text(last, hash);
+            let text = self.error_text(last_failed, hash);
             self.stop_at_gate(cx, group, &mut rollout, gate, &text);
         }
         self.put_rollout(cx, rollout);
@@ -276,6 +284,7 @@ impl Fleet {
         text.unwrap_or_else(|| "unhealthy".into())
     }
 
+    /// Returns `true` if the version with this hash is the candidate of any group.
     fn is_candidate(&self, hash: ConfigHash) -> bool {
         let from = (hash, Arc::<str>::from(""));
         let mut found = self
@@ -322,7 +331,7 @@ impl Fleet {
         if rollout.quarantined.len() >= QUARANTINED_MAX {
             rollout.quarantined.remove(0);
         }
-        let after = Group {
+        let new_group = Group {
             assignment: Some(Assignment {
                 settled,
                 next: Some(version.clone()),
@@ -335,28 +344,28 @@ impl Fleet {
             target: Arc::clone(&group.name),
             before: Json::from(group),
             after: Json::object([
-                ("group", Json::from(&after)),
+                ("group", Json::from(&new_group)),
                 ("reason", Json::from(&reason)),
             ]),
         };
-        self.append_record(cx, ACTOR.into(), "".into(), change);
+        self.append_to_audit_chain(cx, ROLLOUT_ACTOR.into(), "".into(), change);
         rollout.quarantined.push(Quarantined {
             version,
             reason: Arc::clone(&reason),
             failures,
             since_ms: cx.wall_ms,
         });
-        let after = Arc::new(after);
-        self.put_group_record(cx, Arc::clone(&after));
-        self.start_rollback(cx, &after, candidate.hash, &reason);
+        let new_group = Arc::new(new_group);
+        self.put_group_record(cx, Arc::clone(&new_group));
+        self.start_rollback(cx, &new_group, candidate.hash, &reason);
     }
 }
 
 impl ReportedFailure {
     /// Returns the new failure, if any, that a report added to the agent's record.
     ///
-    /// A version has failed if the agent reported FAILED for it, or returned to another version. A repeated report is
-    /// not a new failure.
+    /// A version has failed if the agent reported FAILED for it, or went back to another version instead of applying
+    /// it. A repeated report is not a new failure.
     pub(super) fn of(before: &AgentRecord, after: &AgentRecord) -> Option<Self> {
         let (old, new) = (&before.config, &after.config);
         let hash = new.failed_hash?;

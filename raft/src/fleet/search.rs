@@ -19,6 +19,7 @@ pub struct Search<'a> {
     fleet: &'a Fleet,
     /// An agent must match at least one of these selectors. `None` matches every agent.
     selectors: Option<Vec<&'a Selector>>,
+    /// `None` if the search cannot use the index and has to check all agents.
     plan: Option<SearchPlan>,
 }
 
@@ -81,8 +82,8 @@ impl<'a> Search<'a> {
         self.plan.is_some()
     }
 
-    /// Returns matching agents after `after`. Examines at most `scan_limit` records.
-    pub fn stride(&self, after: Option<InstanceUid>, scan_limit: usize) -> SearchStep<'a> {
+    /// Performs one step of the search, starting after the uid `after`. Examines at most `scan_limit` records.
+    pub fn step(&self, after: Option<InstanceUid>, scan_limit: usize) -> SearchStep<'a> {
         match &self.plan {
             Some(plan) => self.scan_index(plan, after, scan_limit),
             None => self.scan_all(after, scan_limit),
@@ -141,7 +142,7 @@ fn successor(uid: InstanceUid) -> Option<InstanceUid> {
 }
 
 impl SearchPlan {
-    /// Returns `None` if the index might miss matching agents.
+    /// Returns the plan for a selector expression; `None` if the index might miss matching agents.
     fn of(expr: &Expr) -> Option<SearchPlan> {
         match expr {
             Expr::Everyone | Expr::Not(_) => None,
@@ -194,13 +195,13 @@ impl SearchPlan {
 }
 
 impl Derived {
-    /// Updates the indices after an agent changed. `old` is `None` for a new agent, and `new` for a removed one.
+    /// Updates the indices after an agent changed. `old` is `None` if it was added; `new` is `None` if it was removed.
     pub(super) fn index_agent(&mut self, old: Option<&AgentRecord>, new: Option<&AgentRecord>) {
-        let undescribed = |record: Option<&AgentRecord>| {
+        let uid_if_undescribed = |record: Option<&AgentRecord>| {
             let record = record.filter(|record| !record.is_described());
             record.map(|record| record.uid)
         };
-        match (undescribed(old), undescribed(new)) {
+        match (uid_if_undescribed(old), uid_if_undescribed(new)) {
             (Some(uid), None) => {
                 self.undescribed.remove_cow(&uid);
             }
@@ -268,8 +269,9 @@ pub(super) fn label_hash(key: &str, value: &str) -> TermHash {
     hash_term(0, key, value)
 }
 
-/// Hashes a search term: FNV-1a over a tag, the key, a byte that does not occur in UTF-8, and the value. The 64-bit
-/// result is folded to 32 bits with XOR.
+/// Hashes a search term with FNV-1a, and folds the 64-bit result to 32 bits with XOR.
+///
+/// The byte `0xff` separates the key from the value, because it cannot occur in UTF-8.
 fn hash_term(tag: u8, key: &str, value: &str) -> TermHash {
     let bytes = [tag].into_iter().chain(key.bytes());
     let sum = bytes

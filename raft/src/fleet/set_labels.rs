@@ -54,7 +54,7 @@ impl Fleet {
         self.put_agent(cx, agent);
         cx.effect(Effect::AgentChanged {
             uid: proposal.agent,
-            placement: true,
+            may_change_group: true,
         });
         Ok(Outcome::Done)
     }

@@ -11,12 +11,12 @@ use crate::outcome::{Outcome, Rejection};
 use crate::records::{MemberNote, MemberRole};
 
 impl Fleet {
-    /// Sets the role. `before` is the role that the proposer read; it is only used for the audit record.
+    /// Sets the role. `old_role` is the role that the proposer read; it is only used for the audit record.
     pub(super) fn set_member_role(
         &mut self,
         cx: &mut Context<'_>,
         node: NodeId,
-        before: MemberRole,
+        old_role: MemberRole,
         role: MemberRole,
     ) -> Result<Outcome, Rejection> {
         if self.nodes.get(&node).is_none() && self.peers.get(&node).is_none() {
@@ -29,7 +29,7 @@ impl Fleet {
                 ("role", Json::from(role.as_str())),
             ])
         };
-        if before != role || was_demoted != is_demoted {
+        if old_role != role || was_demoted != is_demoted {
             let action = match role {
                 MemberRole::Voter => "node.promote",
                 MemberRole::Learner => "node.demote",
@@ -37,7 +37,7 @@ impl Fleet {
             cx.audit(
                 action,
                 &node,
-                to_json(was_demoted, before),
+                to_json(was_demoted, old_role),
                 to_json(is_demoted, role),
             );
         }

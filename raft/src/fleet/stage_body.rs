@@ -1,8 +1,9 @@
-//! `StageBody`: stores one part of a body (the uploaded content of a configuration version). Parts can arrive in any
-//! order, and are kept on disk, not in memory.
+//! `StageBody`: stores one part of the uploaded content (the *body*) of a configuration version.
+//!
+//! Parts can arrive in any order, and are kept on disk, not in memory.
 
 use super::context::Context;
-use super::limits::{BODY_BYTES_MAX, BODY_PART_BYTES_MAX, BODY_PARTS_MAX, STAGED_MAX};
+use super::limits::{BODY_BYTES_MAX, BODY_PART_BYTES_MAX, BODY_PARTS_MAX, STAGED_BODIES_MAX};
 use super::{Fleet, first};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::StageBody;
@@ -36,8 +37,8 @@ impl Fleet {
                 staged_index: cx.index,
             },
         };
-        let bit = 1 << proposal.part;
-        if body.present & bit != 0 {
+        let part_bit = 1 << proposal.part;
+        if body.present & part_bit != 0 {
             return Ok(Outcome::Done);
         }
         let size = body.size as usize + proposal.bytes.len();
@@ -45,13 +46,13 @@ impl Fleet {
             .ok()
             .filter(|_| size <= BODY_BYTES_MAX)
             .ok_or_else(|| Rejection::TooLarge("body".into()))?;
-        body.present |= bit;
+        body.present |= part_bit;
         self.put_body(cx, proposal.hash, body);
         cx.put(
             RowKey::BodyPart(proposal.hash, proposal.part),
             Some(Row::BodyPart(proposal.bytes.clone())),
         );
-        if self.derived.staged.len() > STAGED_MAX
+        if self.derived.staged.len() > STAGED_BODIES_MAX
             && let Some((_, oldest)) = first(&self.derived.staged)
         {
             self.remove_body(cx, oldest);

@@ -39,7 +39,7 @@ impl Fleet {
         cx.dirty(RowKey::Agent(uid));
         let old = self.agents.remove_cow(&uid);
         self.derived.index_agent(old.as_deref(), None);
-        self.forget_enrollment(cx, uid);
+        self.vacate_enrollment(cx, uid);
     }
 
     pub(super) fn put_configuration(&mut self, cx: &mut Context<'_>, value: Configuration) {
@@ -124,7 +124,7 @@ impl Fleet {
         };
     }
 
-    /// Stores a rollout. Its revision is set to the index of the current log entry.
+    /// Stores the rollout state of a group. Its revision is set to the index of the current log entry.
     pub(super) fn put_rollout(&mut self, cx: &mut Context<'_>, mut rollout: Rollout) {
         rollout.revision = cx.index;
         let name = Arc::clone(&rollout.group);
@@ -140,11 +140,12 @@ impl Fleet {
         self.rollouts.insert_cow(name, Arc::new(rollout));
     }
 
-    pub(super) fn put_rules(&mut self, cx: &mut Context<'_>, rules: RolloutRules) {
+    pub(super) fn store_rollout_rules(&mut self, cx: &mut Context<'_>, rules: RolloutRules) {
         cx.dirty(RowKey::RolloutRules);
         self.rollout_rules = Some(rules);
     }
 
+    /// Stores an API token. If it replaces a token with the same id, the browser sessions of that token end.
     pub(super) fn put_token_record(&mut self, cx: &mut Context<'_>, token: Token) {
         let id = Arc::clone(&token.id);
         if let Some(old) = self.tokens.get(&id) {
@@ -158,7 +159,7 @@ impl Fleet {
         self.tokens.insert_cow(id, Arc::new(token));
     }
 
-    pub(super) fn put_idempotency(
+    pub(super) fn put_idempotency_key(
         &mut self,
         cx: &mut Context<'_>,
         key: Arc<str>,
@@ -171,7 +172,7 @@ impl Fleet {
         self.idempotency.insert_cow(key, Arc::new(row));
     }
 
-    pub(super) fn drop_oldest_idempotency(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn drop_oldest_idempotency_key(&mut self, cx: &mut Context<'_>) {
         let Some(oldest) = first(&self.derived.idempotency_order) else {
             return;
         };
@@ -208,8 +209,8 @@ impl Fleet {
         };
         let dispatch = Arc::make_mut(shared);
         change(dispatch);
-        let open = dispatch.counts.queued + dispatch.counts.sent;
-        if open == 0 && dispatch.state == DispatchState::Active {
+        let unfinished = dispatch.counts.queued + dispatch.counts.sent;
+        if unfinished == 0 && dispatch.state == DispatchState::Active {
             dispatch.state = DispatchState::Done {
                 finished_ms: cx.wall_ms,
                 finished_at_ms: cx.time_ms,
@@ -327,20 +328,24 @@ impl Derived {
 
     pub(super) fn index_dispatch(&mut self, dispatch: &Dispatch) {
         let deadline = (dispatch.expires_at_ms, dispatch.id);
-        let expanding = matches!(dispatch.state, DispatchState::Expanding { .. });
-        let done = matches!(dispatch.state, DispatchState::Done { .. });
+        let is_expanding = matches!(dispatch.state, DispatchState::Expanding { .. });
+        let is_done = matches!(dispatch.state, DispatchState::Done { .. });
         update_index(&mut self.expiry, deadline, dispatch.counts.queued > 0);
         let has_selector = dispatch.target.selector().is_some();
         let is_bulk = dispatch.target.bulk().is_some();
-        update_index(&mut self.expanding, dispatch.id, expanding && has_selector);
-        update_index(&mut self.open_bulk, dispatch.id, is_bulk && !done);
-        update_index(&mut self.finished, dispatch.id, done);
+        update_index(
+            &mut self.expanding,
+            dispatch.id,
+            is_expanding && has_selector,
+        );
+        update_index(&mut self.open_bulk, dispatch.id, is_bulk && !is_done);
+        update_index(&mut self.finished, dispatch.id, is_done);
     }
 
     pub(super) fn index_delivery(&mut self, key: (DispatchId, InstanceUid), state: &DeliveryState) {
-        let queued = state.is_pending();
-        update_index(&mut self.queued, (key.1, key.0), queued);
-        update_index(&mut self.queued_by_dispatch, key, queued);
+        let is_pending = state.is_pending();
+        update_index(&mut self.queued, (key.1, key.0), is_pending);
+        update_index(&mut self.queued_by_dispatch, key, is_pending);
         update_index(&mut self.sent, key, *state == DeliveryState::Sent);
     }
 
@@ -351,12 +356,12 @@ impl Derived {
     }
 }
 
-/// Inserts the key if `present` is `true`, and removes it otherwise.
-fn update_index<K: Ord + Clone>(index: &mut super::Index<K>, key: K, present: bool) {
-    if present == index.contains(&key) {
+/// Inserts the key if `is_wanted` is `true`, and removes it otherwise.
+fn update_index<K: Ord + Clone>(index: &mut super::Index<K>, key: K, is_wanted: bool) {
+    if is_wanted == index.contains(&key) {
         return;
     }
-    if present {
+    if is_wanted {
         index.insert_cow(key);
     } else {
         index.remove_cow(&key);

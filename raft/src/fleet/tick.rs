@@ -14,8 +14,9 @@ use crate::ids::{Epoch, NodeId};
 use crate::outcome::{Outcome, Rejection};
 use crate::records::Liveness;
 
-/// The number of rows that change when a node is marked dead: the node and its liveness. Named leases are extra.
-const DEATH_ROWS: usize = 2;
+/// The number of rows that change when a node is marked dead: the node and its liveness. Each named lease of the node
+/// adds one more.
+const ROWS_PER_DEAD_NODE: usize = 2;
 
 impl Fleet {
     pub(super) fn tick(
@@ -36,6 +37,7 @@ impl Fleet {
             }
         }
         self.create_missing_leases(cx, ttl_ms);
+        // No node is marked dead during the grace period after an election.
         if cx.time_ms >= self.head.floor_ms {
             self.mark_expired_nodes_dead(cx);
         }
@@ -45,18 +47,18 @@ impl Fleet {
     /// Renews a node's lease. The expiry never moves earlier, even if a new leader uses a shorter TTL.
     fn renew(&mut self, cx: &mut Context<'_>, node: NodeId, ttl_ms: u64) {
         let lease = self.liveness(node).filter(|lease| lease.ttl_ms > 0);
-        let granted = cx.time_ms.saturating_add(ttl_ms);
+        let until_ms = cx.time_ms.saturating_add(ttl_ms);
         let liveness = Liveness {
             ttl_ms,
-            expires_ms: lease.map_or(granted, |lease| lease.expires_ms.max(granted)),
+            expires_ms: lease.map_or(until_ms, |lease| lease.expires_ms.max(until_ms)),
             draining: self.is_draining(node),
             lost_ms: None,
         };
         self.put_liveness(cx, node, liveness);
     }
 
-    /// Creates leases for live nodes without one. Such a node has just registered, or has been the only node of the
-    /// cluster.
+    /// Creates liveness leases for live nodes without one. Such a node has just registered, or has been the only node
+    /// of the cluster.
     fn create_missing_leases(&mut self, cx: &mut Context<'_>, ttl_ms: u64) {
         let lacks_lease = |node: &&NodeId| {
             let lease = self.liveness(**node);
@@ -84,17 +86,18 @@ impl Fleet {
             let Some(node) = live.map(Arc::clone) else {
                 continue;
             };
+            // From `SAFETY_LEVEL` on, marking a node dead leaves an audit record.
             let audit_rows = if self.meta.feature_level < SAFETY_LEVEL {
                 0
             } else {
                 AUDIT_ROWS
             };
-            if cx.rows_left() < DEATH_ROWS + audit_rows + self.leases_of(id).len() {
+            if cx.rows_left() < ROWS_PER_DEAD_NODE + audit_rows + self.leases_of(id).len() {
                 return;
             }
             let name = Arc::clone(&node.name);
             self.mark_node_dead(cx, Arc::unwrap_or_clone(node));
-            self.lose_leases(cx, id);
+            self.end_leases_after_failure(cx, id);
             let after = Json::object([("node", Json::from(id.0))]);
             self.record_event(cx, "cluster", ("node.down", &name), after);
         }

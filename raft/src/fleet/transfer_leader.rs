@@ -10,10 +10,12 @@ use crate::ids::NodeId;
 use crate::outcome::{Outcome, Rejection};
 
 impl Fleet {
+    /// Records a request to transfer leadership from the node `from` to the node `to`, or to any node if `to` is
+    /// `None`.
     pub(super) fn transfer(
         &mut self,
         cx: &mut Context<'_>,
-        before: Option<NodeId>,
+        from: Option<NodeId>,
         to: Option<NodeId>,
         term: u64,
     ) -> Result<Outcome, Rejection> {
@@ -22,13 +24,13 @@ impl Fleet {
         if let Some(unknown) = to.filter(is_unknown) {
             return Err(Rejection::UnknownNode(unknown));
         }
-        if to.is_none() || to != before {
-            let leader = |node: Option<NodeId>| {
+        if to.is_none() || to != from {
+            let to_json = |node: Option<NodeId>| {
                 let node = node.map_or(Json::Null, |node| Json::from(node.0));
                 Json::object([("leader", node)])
             };
             let target = to.map_or_else(|| "any".to_owned(), |node| node.to_string());
-            cx.audit("leader.transfer", &target, leader(before), leader(to));
+            cx.audit("leader.transfer", &target, to_json(from), to_json(to));
         }
         Ok(Outcome::LeaderAsked { term })
     }

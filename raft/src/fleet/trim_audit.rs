@@ -13,8 +13,8 @@ impl Fleet {
         if head.last == 0 || head.first != first {
             return Outcome::Done;
         }
-        let retained = (head.last + 1).saturating_sub(first);
-        let count = u64::from(count.min(AUDIT_TRIM_MAX)).min(retained);
+        let stored_count = (head.last + 1).saturating_sub(first);
+        let count = u64::from(count.min(AUDIT_TRIM_MAX)).min(stored_count);
         if count == 0 {
             return Outcome::Done;
         }

@@ -1,4 +1,7 @@
-//! Stores the variables of groups. *Rendering* replaces them in the files of a version, which is the *template*.
+//! Stores the variables of groups.
+//!
+//! The files of a version may refer to variables. *Rendering* replaces these references with the values of a group. The
+//! unrendered version is called the *template*.
 //!
 //! An assignment refers to a version by the hash of its rendered files. Rollouts, quarantines and agents therefore
 //! treat a changed value like any other new version.
@@ -47,18 +50,20 @@ impl Fleet {
 
     /// Returns `true` if the version still exists, and the group has what is needed to render it.
     pub(super) fn can_offer(&self, group: &str, version: &VersionRef) -> bool {
-        self.template_of(version) == Some(version.hash)
+        // If the hashes are equal, rendering changed nothing, and the stored files are offered as they are.
+        self.template_hash_of(version) == Some(version.hash)
             || self.rendering_of(group, version).is_some()
     }
 
-    fn template_of(&self, version: &VersionRef) -> Option<ConfigHash> {
+    /// Returns the hash of the version before rendering, or `None` if the version no longer exists.
+    fn template_hash_of(&self, version: &VersionRef) -> Option<ConfigHash> {
         let found = self.find_version(&version.configuration, Some(version.version));
         found.ok().map(|found| found.hash)
     }
 
     fn rendering_of(&self, group: &str, version: &VersionRef) -> Option<&Rendering> {
         let mut renderings = self.variables.get(group)?.renderings.iter();
-        let template = self.template_of(version)?;
+        let template = self.template_hash_of(version)?;
         renderings
             .find(|rendering| rendering.hash == version.hash && rendering.template == template)
     }
@@ -84,10 +89,11 @@ impl Fleet {
         }
     }
 
-    /// Returns the row for a changed group, without the renderings that the group no longer refers to.
+    /// Returns the variables and renderings to store for a changed group.
     ///
-    /// Until the next change, rollouts and reverts only switch between the versions that the group refers to now.
-    pub(super) fn plan_variables(
+    /// Only the renderings of the next, settled and previous versions are kept. No others are needed, because
+    /// rollouts and reverts only switch between these versions until the group is changed again.
+    pub(super) fn variables_after_change(
         &self,
         group: &Group,
         rollout: &Rollout,
@@ -95,14 +101,15 @@ impl Fleet {
     ) -> GroupVariables {
         let values = rendered.map_or(self.variables(&group.name), |rendered| &rendered.values);
         let hashes = rendered.and_then(|rendered| rendered.hashes);
-        let new = hashes
-            .filter(|(template, hash)| template != hash)
-            .map(|(template, hash)| Rendering {
-                hash,
-                template,
-                values: values.clone(),
-            });
-        let mut renderings = Vec::from_iter(new);
+        let new_rendering =
+            hashes
+                .filter(|(template, hash)| template != hash)
+                .map(|(template, hash)| Rendering {
+                    hash,
+                    template,
+                    values: values.clone(),
+                });
+        let mut renderings = Vec::from_iter(new_rendering);
         let assignment = group.assignment.iter();
         let versions =
             assignment.flat_map(|assignment| assignment.next.iter().chain(&assignment.settled));
@@ -139,21 +146,24 @@ impl Fleet {
     pub(super) fn audit_put_group(&self, cx: &mut Context<'_>, group: &Group, values: &Variables) {
         let old = self.variables(&group.name);
         let removed = old.keys().filter(|name| !values.contains_key(*name));
-        let set = values
+        let added_or_updated = values
             .keys()
             .filter(|name| old.get(*name) != values.get(*name));
-        let changed: Vec<&str> = set.chain(removed).map(|name| &**name).collect();
+        let changed: Vec<&str> = added_or_updated
+            .chain(removed)
+            .map(|name| &**name)
+            .collect();
         let mut after = Json::from(group);
         if let Json::Object(fields) = &mut after
             && !changed.is_empty()
         {
             fields.insert("changed_variables", Json::Text(changed.join(", ")));
         }
-        let before = Json::of(self.group(&group.name).map(|old| &**old));
+        let before = Json::or_null(self.group(&group.name).map(|old| &**old));
         cx.audit("group.put", &group.name, before, after);
     }
 
-    pub(super) fn variable_keys(&self) -> impl Iterator<Item = RowKey> {
+    pub(super) fn variable_row_keys(&self) -> impl Iterator<Item = RowKey> {
         let rows = (&self.variables).into_iter();
         rows.map(|(name, _)| RowKey::Variables(Arc::clone(name)))
     }

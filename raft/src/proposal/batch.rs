@@ -28,8 +28,8 @@ pub struct NodeBatch {
 impl NodeBatch {
     /// The lowest feature level at which every voter can apply this batch.
     pub(super) fn level(&self) -> u16 {
-        let is_described = |op: &SessionOp| matches!(op, SessionOp::ClaimDescribed { .. });
-        if self.ops.iter().any(is_described) {
+        let is_described_claim = |op: &SessionOp| matches!(op, SessionOp::ClaimDescribed { .. });
+        if self.ops.iter().any(is_described_claim) {
             SAFETY_LEVEL
         } else {
             1
@@ -67,7 +67,7 @@ pub enum SessionOp {
         /// The changes.
         update: Box<AgentUpdate>,
     },
-    /// Changes the uid of an agent (C-068).
+    /// Changes the uid of an agent (C-068 in `docs/conformance.md`).
     ///
     /// The record, its labels and its queued deliveries move. Deliveries that were already sent keep the old uid. The
     /// result is `Done`, `NotOwner` or `TooLarge`.

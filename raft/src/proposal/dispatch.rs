@@ -56,14 +56,14 @@ pub enum MarkTo {
     Failed(DeliveryError),
 }
 
-/// A step of a bulk action. Variants are only appended.
+/// A step of a bulk action. New variants must be added at the end.
 ///
 /// A step changes at most [`crate::fleet::limits::DELIVERIES_STEP`] deliveries, and can be repeated safely.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DispatchMove {
     /// Creates held deliveries for these agents, until the dispatch has one for each eligible agent.
     Add(Vec<InstanceUid>),
-    /// Queues held deliveries.
+    /// Moves held deliveries to the queue, so that they can be sent.
     Release {
         /// The number of the batch. The current number extends the current batch; the next number opens a new batch.
         batch: u32,

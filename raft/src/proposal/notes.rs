@@ -1,4 +1,4 @@
-//! Proposals that only record something: data shown to operators, and observations of the leader.
+//! Proposals that only record a fact, such as an operator's access to unredacted data or an observation of the leader.
 
 use std::sync::Arc;
 
@@ -74,7 +74,7 @@ pub struct NoteProgress {
 /// See [`super::Proposal::NoteClock`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoteClock {
-    /// The leader was just elected. The time without a leader since the last record is added to deadline time.
+    /// Whether the leader was just elected. If so, the time without a leader is added to deadline time.
     pub begins: bool,
     /// The latest wall time that the clocks of a majority of voters have reached.
     pub wall_ms: u64,
@@ -85,6 +85,6 @@ pub struct NoteClock {
 pub enum SilenceNote {
     /// The agent is silent.
     Silent(Silence),
-    /// The agent sent a message in the session with this fence, or that session has ended.
+    /// The silence is over: the agent sent a message in the session with this fence, or that session has ended.
     Ended(Fence),
 }

@@ -47,7 +47,7 @@ impl Proposal {
             | Self::PutRenderedGroup(..)
             | Self::StartRollout(_)
             | Self::DeleteConfiguration { .. } => ProposerKind::Operator,
-            Self::ChangeRegion(change) if change.step.is_update() => ProposerKind::System,
+            Self::ChangeRegion(change) if change.step.is_roster_update() => ProposerKind::System,
             Self::ChangeRegion(_) => ProposerKind::Operator,
             Self::StageBody(_) => ProposerKind::Preparation,
             Self::Initialize { .. }

@@ -1,4 +1,6 @@
-//! Changes to the links to other clusters, which are called *regions*. Variants are only appended.
+//! Changes to the links to other clusters, which are called *regions*.
+//!
+//! New variants must be added at the end of an enum, because proposals are stored.
 
 use std::sync::Arc;
 
@@ -61,8 +63,8 @@ impl RegionStep {
         }
     }
 
-    /// Returns `true` if the step updates a roster, which nodes propose without an operator.
-    pub(super) fn is_update(&self) -> bool {
+    /// Returns `true` if the step updates a roster. Nodes propose such steps without an operator.
+    pub(super) fn is_roster_update(&self) -> bool {
         matches!(self, Self::UpdateRegion(_) | Self::UpdateInvited(_))
     }
 }

@@ -65,7 +65,7 @@ pub enum RolloutMove {
         /// The number of group members below it, for display.
         size: u32,
     },
-    /// Settles the next version.
+    /// Ends the rollout: the next version becomes the settled one, which all members should run.
     Settle,
     /// Counts failures without advancing the rollout. If there are too many, the version is quarantined. Requires
     /// [`crate::fleet::SAFETY_LEVEL`].
@@ -125,7 +125,7 @@ pub struct RolloutNote {
     pub seen: RolloutState,
     /// The counters. `failed` and `unhealthy` are ignored, because the entries that report the failures update them.
     pub counts: RolloutCounts,
-    /// The rollout has finished: a running one has succeeded, and one that is rolling back has been rolled back.
+    /// Whether the rollout has finished. If so, a running rollout has succeeded, and a rollback is complete.
     pub is_over: bool,
     /// The progress of the opened stages, in order.
     pub stages: Vec<StageNote>,
@@ -136,16 +136,16 @@ pub struct RolloutNote {
 pub struct StageNote {
     /// The counters; see [`RolloutNote::counts`].
     pub counts: RolloutCounts,
-    /// Agents that count toward [`crate::records::Gate::Disconnected`].
+    /// The number of agents that count toward [`crate::records::Gate::Disconnected`].
     pub disconnected: u32,
 }
 
-/// An operator's action on a rollout. Variants are only appended.
+/// An operator's action on a rollout. New variants must be added at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RolloutCommand {
     /// Makes no further offers. Only agents that were already sent the version run it.
     Pause,
-    /// Continues. Failures are counted from zero.
+    /// Continues a paused rollout. Failures are counted from zero.
     Resume,
     /// Returns all agents that were sent the version to the previous one.
     RollBack,

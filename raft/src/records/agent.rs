@@ -16,7 +16,8 @@ pub struct AgentRecord {
     pub uid: InstanceUid,
     /// The agent's description; empty until it sends one.
     pub description: Arc<Description>,
-    /// Labels given by operators, sorted by key. They take precedence over reported labels with the same key.
+    /// Labels given by operators or by the enrollment token, sorted by key. They take precedence over reported labels
+    /// with the same key.
     pub server_labels: Vec<(Arc<str>, Arc<str>)>,
     /// The most recent nonzero capability bits that the agent reported.
     pub capabilities: u64,
@@ -38,9 +39,9 @@ pub struct AgentRecord {
     pub session: Option<Session>,
     /// How the last session ended; `None` while there is a session.
     pub released: Option<Released>,
-    /// Wall time of the first contact, for display.
+    /// Wall time at which the agent first connected, for display.
     pub first_seen_ms: u64,
-    /// Wall time of the last change, except to the session, for display.
+    /// Wall time of the last change, for display. Changes to the session do not count.
     pub last_change_ms: u64,
     /// Names of the custom capabilities that the agent announced.
     pub custom_capabilities: Vec<Arc<str>>,
@@ -72,8 +73,8 @@ impl AgentRecord {
 
     /// Returns `true` if the agent has sent a description.
     ///
-    /// Without one, the record only holds a session. The agent is then in no group, list or count, because an agent
-    /// without labels would match `env!=prod`.
+    /// Without one, the record only holds a session. The agent is then in no group, list or count. Otherwise it would
+    /// match selectors such as `env!=prod` merely because its labels are not known yet.
     pub fn is_described(&self) -> bool {
         // The name of a description is never empty: it is the host, the instance or the uid.
         !self.description.name.is_empty()
@@ -91,8 +92,8 @@ pub struct Description {
     pub agent_version: Arc<str>,
     /// Identifying and non-identifying attributes, merged and sorted by key. Identifying ones take precedence.
     pub labels: Vec<Label>,
-    /// Whether attributes were cut (dropped) because the record would have been too large. `labels` contains the keys
-    /// of the first attributes that were cut.
+    /// Whether attributes were *cut*: their values were dropped because the record would have been too large.
+    /// `labels` still contains the keys of the first few of them.
     pub truncated: bool,
 }
 
@@ -104,8 +105,8 @@ impl Description {
 
     /// The keys of attributes that were cut. The list is incomplete if many were cut.
     pub fn cut_keys(&self) -> impl Iterator<Item = &Arc<str>> {
-        let truncated = self.labels.iter().filter(|label| label.is_cut());
-        truncated.map(|label| &label.key)
+        let cut_labels = self.labels.iter().filter(|label| label.is_cut());
+        cut_labels.map(|label| &label.key)
     }
 }
 
@@ -130,7 +131,9 @@ impl Label {
         }
     }
 
-    /// Returns `true` if the value was cut. JSON values are never empty, so they cannot be mistaken for a cut value.
+    /// Returns `true` if the value was cut.
+    ///
+    /// A cut label is non-scalar and empty. Other non-scalar values are JSON, which is never empty.
     pub fn is_cut(&self) -> bool {
         !self.scalar && self.value.is_empty()
     }
@@ -167,7 +170,7 @@ pub struct ConfigState {
 }
 
 impl ConfigState {
-    /// Returns `true` if this is the configuration that the agent was last sent, or that it reports.
+    /// Returns `true` if `hash` is the hash that was last sent to the agent, or the one that the agent reports.
     pub fn has_seen(&self, hash: ConfigHash) -> bool {
         self.sent_hash == Some(hash) || self.reported_hash.as_deref() == Some(&hash.0)
     }

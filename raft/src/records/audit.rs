@@ -50,7 +50,7 @@ pub struct AuditRecord {
 }
 
 impl AuditRecord {
-    /// The maximum size of a stored record, so that it is one small value in the store.
+    /// The maximum size of a stored record. The limit keeps each record a small value in the store.
     pub const BYTES_MAX: usize = 4096;
 
     /// Computes the hash of the record.

@@ -29,7 +29,7 @@ pub struct LoginLink {
     pub session_expires_at_ms: u64,
 }
 
-/// A change to the browser sessions of a token. Variants are only appended.
+/// A change to the browser sessions of a token. New variants must be added at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BrowserChange {
     /// Starts a session.
@@ -72,22 +72,22 @@ impl BrowserSessions {
         (self.links.iter()).find(|link| link.hash == *hash && now_ms < link.expires_at_ms)
     }
 
-    /// Returns the state after a change, or `None` if it has no effect: it was already made, or it refers to a
-    /// session or link that has ended.
+    /// Returns the state after a change, or `None` if the change was already made or refers to a session or link
+    /// that has ended.
     pub fn with_change(&self, change: BrowserChange, now_ms: u64) -> Option<Self> {
         let mut next = self.clone();
         next.sessions.retain(|item| now_ms < item.expires_at_ms);
         next.links.retain(|item| now_ms < item.expires_at_ms);
         match change {
-            BrowserChange::SignIn(session) => push(&mut next.sessions, session, SESSIONS_MAX)?,
-            BrowserChange::CreateLink(link) => push(&mut next.links, link, LINKS_MAX)?,
+            BrowserChange::SignIn(session) => add_new(&mut next.sessions, session, SESSIONS_MAX)?,
+            BrowserChange::CreateLink(link) => add_new(&mut next.links, link, LINKS_MAX)?,
             BrowserChange::RedeemLink { link, session } => {
                 let session = BrowserSession {
                     hash: session,
                     expires_at_ms: self.link(&link, now_ms)?.session_expires_at_ms,
                 };
                 next.links.retain(|item| item.hash != link);
-                push(&mut next.sessions, session, SESSIONS_MAX)?;
+                add_new(&mut next.sessions, session, SESSIONS_MAX)?;
             }
             BrowserChange::SignOut(hash) => {
                 self.session(&hash, now_ms)?;
@@ -99,7 +99,7 @@ impl BrowserSessions {
 }
 
 /// Appends an item, and removes the oldest if there are more than `max`. Returns `None` if the item is already present.
-fn push<T: PartialEq>(items: &mut Vec<T>, item: T, max: usize) -> Option<()> {
+fn add_new<T: PartialEq>(items: &mut Vec<T>, item: T, max: usize) -> Option<()> {
     if items.contains(&item) {
         return None;
     }

@@ -9,20 +9,20 @@ use crate::selector::Selector;
 
 /// The target and progress of a dispatch whose deliveries are held until they are released.
 ///
-/// The agents are not listed here, because the row of a dispatch is written whenever one of its deliveries changes.
+/// The agents are not listed here, to keep the row small: it is rewritten whenever one of the deliveries changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bulk {
     /// How the operator chose the agents.
     pub selection: Selection,
     /// The number of agents that the action could reach when it was requested.
     pub eligible: u32,
-    /// Chosen agents that were skipped because they were not connected.
+    /// The number of chosen agents that were skipped because they were not connected.
     pub offline: u32,
-    /// Chosen agents that were skipped because they lack the capability.
+    /// The number of chosen agents that were skipped because they lack the capability.
     pub incapable: u32,
     /// Whether deliveries are released in batches instead of all at once.
     pub in_batches: bool,
-    /// The progress. It must be the default in a proposal.
+    /// The progress. A proposal that creates the dispatch must leave it at its default value.
     pub progress: BulkProgress,
 }
 
@@ -56,7 +56,7 @@ pub struct BulkProgress {
     pub stopped: Option<StopReason>,
 }
 
-/// Why a bulk action was stopped. Variants are only appended.
+/// Why a bulk action was stopped. New variants must be added at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StopReason {
     /// An operator cancelled it.

@@ -1,10 +1,12 @@
-//! Counters of the whole cluster.
+//! State that belongs to the whole cluster instead of one node.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::NodeId;
 
-/// Counters of the cluster. The row does not exist while all values are 0.
+/// The node ids that have been used, and the grace period after an election.
+///
+/// The row does not exist while all values are 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterHead {
     /// The next free node id. No node ever had this id or a higher one. It is 0 before the first node joined.

@@ -155,7 +155,8 @@ pub struct Delivery {
 pub enum DeliveryState {
     /// Waiting for the agent.
     Queued,
-    /// Sent. Restarts and custom messages enter this state before they are written to the agent, pushes afterwards.
+    /// Sent. Restarts and custom messages enter this state before they are written to the agent.
+    /// Pushes enter it afterwards.
     Sent,
     /// Completed successfully.
     Succeeded,

@@ -1,7 +1,7 @@
 //! The difference between deadline time and fleet time.
 //!
-//! Fleet time is the replicated monotonic clock. It stops while the cluster has no leader. Deadline time adds these
-//! periods, so that tokens and dispatches also expire during an outage.
+//! Fleet time is the replicated monotonic clock. It stops while the cluster has no leader. Deadline time is fleet time
+//! plus these periods, so that tokens and dispatches also expire during an outage.
 
 use serde::{Deserialize, Serialize};
 

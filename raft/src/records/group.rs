@@ -24,7 +24,7 @@ pub struct Group {
     pub assignment: Option<Assignment>,
     /// How a new version is rolled out.
     pub pace: Pace,
-    /// The log index of the last change by an operator, used as the entity tag.
+    /// The log index of the last change by an operator, used as the HTTP `ETag`.
     ///
     /// It always grows, even if the group is deleted and created again. The progress of a rollout does not change it.
     pub revision: u64,

@@ -27,63 +27,64 @@ impl Default for StringInterner {
 }
 
 impl StringInterner {
-    /// Shares the strings of a record loaded from the store.
-    pub fn share_record(&mut self, record: &mut AgentRecord) {
-        self.share_description(&mut record.description);
+    /// Interns the strings of a record loaded from the store.
+    pub fn intern_record(&mut self, record: &mut AgentRecord) {
+        self.intern_description(&mut record.description);
         for (key, value) in &mut record.server_labels {
-            self.share(key);
-            self.share(value);
+            self.intern(key);
+            self.intern(value);
         }
         if let Some(health) = &mut record.health {
-            self.share(&mut health.status);
-            self.share(&mut health.last_error);
+            self.intern(&mut health.status);
+            self.intern(&mut health.last_error);
         }
-        self.share(&mut record.config.error);
+        self.intern(&mut record.config.error);
         for name in &mut record.custom_capabilities {
-            self.share(name);
+            self.intern(name);
         }
     }
 
-    /// Shares the strings of an enrollment loaded from the store. Many agents use the same token.
-    pub fn share_enrollment(&mut self, enrollment: &mut Enrollment) {
-        self.share(&mut enrollment.token);
+    /// Interns the strings of an enrollment loaded from the store. Many agents use the same token.
+    pub fn intern_enrollment(&mut self, enrollment: &mut Enrollment) {
+        self.intern(&mut enrollment.token);
         for (key, value) in &mut enrollment.labels {
-            self.share(key);
-            self.share(value);
+            self.intern(key);
+            self.intern(value);
         }
     }
 
-    /// Shares the strings of a report before it is applied.
-    pub fn share_update(&mut self, update: &mut AgentUpdate) {
+    /// Interns the strings of a report before it is applied.
+    pub fn intern_update(&mut self, update: &mut AgentUpdate) {
         if let Some(description) = &mut update.description {
-            self.share_description(description);
+            self.intern_description(description);
         }
         if let Some(health) = &mut update.health {
-            self.share(&mut health.status);
-            self.share(&mut health.last_error);
+            self.intern(&mut health.status);
+            self.intern(&mut health.last_error);
         }
         if let Some(report) = &mut update.config {
-            self.share(&mut report.error);
+            self.intern(&mut report.error);
         }
         for name in update.custom_capabilities.iter_mut().flatten() {
-            self.share(name);
+            self.intern(name);
         }
     }
 
-    fn share_description(&mut self, description: &mut Arc<Description>) {
+    fn intern_description(&mut self, description: &mut Arc<Description>) {
         let description = Arc::make_mut(description);
         for label in &mut description.labels {
-            self.share(&mut label.key);
-            self.share(&mut label.value);
+            self.intern(&mut label.key);
+            self.intern(&mut label.value);
         }
         description.labels.shrink_to_fit();
         // Intern these fields after the labels, because each usually equals a label's value.
-        self.share(&mut description.name);
-        self.share(&mut description.agent_type);
-        self.share(&mut description.agent_version);
+        self.intern(&mut description.name);
+        self.intern(&mut description.agent_type);
+        self.intern(&mut description.agent_version);
     }
 
-    fn share(&mut self, text: &mut Arc<str>) {
+    /// Replaces `text` with an equal cached string, or caches it if there is none.
+    fn intern(&mut self, text: &mut Arc<str>) {
         if text.len() > BYTES_MAX {
             return;
         }
@@ -127,20 +128,20 @@ mod tests {
         })
     }
 
-    fn intern_description(interner: &mut StringInterner, name: &str) -> Arc<Description> {
+    fn interned_description(interner: &mut StringInterner, name: &str) -> Arc<Description> {
         let mut update = AgentUpdate {
             description: Some(description(name)),
             ..AgentUpdate::default()
         };
-        interner.share_update(&mut update);
+        interner.intern_update(&mut update);
         update.description.unwrap()
     }
 
     #[test]
     fn repeated_strings_are_shared_and_records_stay_equal() {
         let mut interner = StringInterner::default();
-        let one = intern_description(&mut interner, "a");
-        let two = intern_description(&mut interner, "b");
+        let one = interned_description(&mut interner, "a");
+        let two = interned_description(&mut interner, "b");
         assert_eq!(*two, *description("b"));
         assert!(Arc::ptr_eq(&one.agent_type, &two.agent_type));
         assert!(Arc::ptr_eq(&one.labels[0].key, &two.labels[0].key));
@@ -151,11 +152,11 @@ mod tests {
     fn memory_is_bounded_by_the_number_of_slots() {
         let mut interner = StringInterner::default();
         for number in 0..3 * SLOTS {
-            intern_description(&mut interner, &format!("host-{number}"));
+            interned_description(&mut interner, &format!("host-{number}"));
         }
         assert_eq!(interner.slots.len(), SLOTS);
         let long = "x".repeat(BYTES_MAX + 1);
-        intern_description(&mut interner, &long);
+        interned_description(&mut interner, &long);
         assert!(
             interner
                 .slots

@@ -9,7 +9,8 @@ pub struct Liveness {
     pub ttl_ms: u64,
     /// When the lease expires. Without a renewal, the node is then marked dead.
     pub expires_ms: u64,
-    /// Whether the node is shutting down. A draining node keeps unreleased sessions but acquires no leases.
+    /// Whether the node is shutting down. A draining node keeps its sessions until it releases them, but acquires no
+    /// named leases.
     pub draining: bool,
     /// When the node was marked dead; `None` while it is live.
     pub lost_ms: Option<u64>,

@@ -24,7 +24,7 @@ impl MemberRole {
     }
 }
 
-/// An exceptional state of a node. Most nodes have none. Variants are only appended.
+/// An exceptional state of a node. Most nodes have none. New variants must be added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberNote {
     /// An operator demoted the node. It does not vote until an operator promotes it.

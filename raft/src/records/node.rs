@@ -13,11 +13,11 @@ pub struct Node {
     pub id: NodeId,
     /// The display name.
     pub name: Arc<str>,
-    /// The registered epoch.
+    /// The epoch that the node got when it last registered.
     pub epoch: Epoch,
     /// Whether this epoch is live and can own sessions.
     pub live: bool,
-    /// The number of the last applied batch of this epoch.
+    /// The number of the last batch of session operations that was applied in this epoch.
     pub batch: u64,
     /// The version of the program.
     pub version: Arc<str>,
@@ -32,7 +32,7 @@ pub struct Node {
 /// The identity and counters of the fleet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FleetMeta {
-    /// Identifies one continuous history of the fleet; 0 before the fleet was created.
+    /// Identifies one continuous log; 0 before the fleet was created.
     pub lineage: u128,
     /// Fleet time: replicated monotonic time in milliseconds.
     pub time_ms: u64,

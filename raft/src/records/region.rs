@@ -10,16 +10,16 @@ use crate::ids::RolloutId;
 /// The links to other clusters. The row does not exist while it is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Regions {
-    /// The name of this cluster. It is fixed until the last region and invitation is removed.
+    /// The name of this cluster. It cannot change while there is any region or invitation.
     pub name: Option<Arc<str>>,
-    /// The clusters that have invited this one, by name.
+    /// The regions, by name: clusters whose invitation this one has accepted.
     pub added: BTreeMap<Arc<str>, Region>,
     /// The clusters that this one has invited, by name.
     pub invitations: BTreeMap<Arc<str>, Invitation>,
 }
 
 impl Regions {
-    /// The maximum number of regions, and of invitations.
+    /// The maximum number of regions. The same limit applies to invitations.
     pub const MAX: usize = 16;
     /// The maximum length of the name of a cluster.
     pub const NAME_BYTES_MAX: usize = 63;
@@ -44,7 +44,7 @@ impl Roster {
     /// The maximum number of addresses.
     pub const ADDRESSES_MAX: usize = 5;
 
-    /// Returns `true` if the roster has a key, stays within the limits, and its addresses are printable.
+    /// Returns `true` if the roster has at least one key, stays within the limits, and has only printable addresses.
     pub fn is_valid(&self) -> bool {
         let is_address =
             |text: &Arc<str>| text.len() <= 255 && text.bytes().all(|byte| byte.is_ascii_graphic());

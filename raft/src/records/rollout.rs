@@ -56,7 +56,8 @@ impl Candidate {
         }
     }
 
-    /// Opens the batch above the threshold `base`, at this fleet time and wall time.
+    /// Opens the next batch. `base` is the threshold of the previous batch, and `now_ms` holds the current fleet time
+    /// and wall time.
     pub(crate) fn open_batch(&mut self, base: u64, size: u32, now_ms: (u64, u64)) {
         (self.base, self.size) = (base, size);
         (self.opened_at_ms, self.opened_ms) = now_ms;
@@ -68,7 +69,7 @@ impl Candidate {
 pub struct Quarantined {
     /// The version.
     pub version: VersionRef,
-    /// The number of failed agents and the last error, at most 512 bytes.
+    /// A text that states the number of failed agents and the last error, at most 512 bytes.
     pub reason: Arc<str>,
     /// The number of agents that failed.
     pub failures: u32,
@@ -87,13 +88,13 @@ impl Quarantined {
     }
 }
 
-/// When a rollout fails, and how long it waits for an agent. The settings apply to the whole cluster.
+/// The settings that decide when a rollout fails and how long it waits for an agent. They apply to the whole cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RolloutRules {
     /// How many agents of a group must fail to quarantine a version (`rollout.quarantine_failures`).
     pub quarantine_failures: u32,
-    /// How long an agent may take to confirm a version, and how long failures are counted after it settled
-    /// (`rollout.confirm_timeout_seconds`).
+    /// How long an agent may take to confirm a version (`rollout.confirm_timeout_seconds`). Failures are counted for
+    /// the same time after the version has settled.
     pub confirm_timeout_ms: u64,
 }
 

@@ -1,5 +1,6 @@
-//! The plan of a staged rollout: its stages, its schedule, and its *gates*, which are limits on failures that stop the
-//! rollout.
+//! The plan of a staged rollout: its stages, its schedule and its gates.
+//!
+//! A *gate* is a limit on failures. When it is reached, the rollout stops.
 
 use std::sync::Arc;
 
@@ -31,9 +32,9 @@ pub struct StagedPlan {
 pub struct Stage {
     /// The display name, at most [`PLAN_NAME_BYTES_MAX`] bytes.
     pub name: Option<Arc<str>>,
-    /// The agents that it covers.
+    /// The agents that the stage covers.
     pub scope: StageScope,
-    /// How long it stays open after its agents have answered, at most [`SOAK_SECONDS_MAX`].
+    /// How long the stage is watched after its agents have answered, at most [`SOAK_SECONDS_MAX`].
     pub soak_seconds: u32,
     /// Whether the stage waits for an operator after its soak time.
     pub is_manual: bool,
@@ -66,7 +67,7 @@ impl Stage {
     }
 }
 
-/// A condition that stops a rollout. Variants are only appended.
+/// A condition that stops a rollout. New variants must be added at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Gate {
     /// Too many agents reported that the version failed.

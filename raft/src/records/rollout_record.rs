@@ -1,7 +1,9 @@
 //! The records of rollouts: each describes one change of the version that a group runs.
 //!
-//! [`super::Rollout`] and the group's threshold determine which agents get a version. A record lists the agents that
-//! get the version first, and its state can suspend offers. Records are kept when their agents and groups are removed.
+//! [`super::Rollout`] and the group's threshold determine which agents get a version. A record affects this in two
+//! ways: it lists the agents that get the version first, and its state can suspend offers.
+//!
+//! Records are kept when their agents and groups are removed.
 
 use std::sync::Arc;
 
@@ -49,7 +51,7 @@ pub struct RolloutRecord {
     pub held_until_ms: Option<u64>,
     /// The gate that paused the rollout or rolled it back.
     pub gate: Option<Gate>,
-    /// Whether it replaced a rollout that had already offered the same version.
+    /// Whether this rollout replaced one that had already offered the same version.
     pub inherits_offers: bool,
 }
 
@@ -74,7 +76,7 @@ impl RolloutRecord {
     }
 }
 
-/// How a version is rolled out. Variants are only appended.
+/// How a version is rolled out. New variants must be added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RolloutPlan {
     /// To ten agents first, then to more as they confirm.
@@ -101,19 +103,22 @@ pub struct OpenedStage {
     pub counts: RolloutCounts,
     /// The number of its agents that count toward each gate.
     pub counted: PerGate,
-    /// Fleet time since which disconnected agents are counted: the opening of the stage, or the last resumption.
+    /// Fleet time since which disconnected agents are counted. It is set when the stage opens or the rollout resumes.
     pub counted_since_at_ms: u64,
-    /// Wall time since which unhealthy agents are counted: the latest stage opening, window opening or resumption.
+    /// Wall time since which unhealthy agents are counted. It is set when the stage or the change window opens, and
+    /// when the rollout resumes.
     pub counted_since_ms: u64,
-    /// Whether the stage may restart its soak time because a pause or the change window kept the version from some
-    /// agents. Allowed once, plus once per pause; otherwise a soak time longer than the change window would never end.
+    /// Whether the stage may restart its soak time for agents that were not sent the version in time.
+    ///
+    /// Such agents were held back by a pause or by the change window. One restart is allowed, and one more after each
+    /// pause. Without this limit, a soak time longer than the change window would never end.
     pub may_reopen: bool,
     /// The failed and unhealthy agents in `counted`, each with its gate. At most
     /// [`crate::fleet::limits::FAILURES_MAX`].
     pub counted_agents: Vec<(InstanceUid, Gate)>,
 }
 
-/// The state of an opened stage. Variants are only appended.
+/// The state of an opened stage. New variants must be added at the end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StageState {
     /// Some of its agents have not answered.
@@ -133,7 +138,7 @@ pub enum StageState {
     },
 }
 
-/// The state of a rollout. Variants are only appended.
+/// The state of a rollout. New variants must be added at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RolloutState {
     /// The version is being offered to agents, or the version has settled but failures are still being counted.

@@ -4,10 +4,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::Fence;
 
-/// Records that an agent which normally sends heartbeats or polls has sent nothing for over one heartbeat window.
+/// Records that an agent has sent nothing for longer than its heartbeat window.
+///
+/// This only applies to agents that poll or normally send heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Silence {
-    /// The session in which the agent fell silent. The row has no meaning after this session has ended.
+    /// The fence of the session in which the agent fell silent. The row has no meaning after this session has ended.
     pub fence: Fence,
     /// Wall time of the agent's last message, for display.
     pub since_ms: u64,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::NodeId;
 
-/// The prefix of ids of tokens that nodes create themselves. Other ids are random hexadecimal numbers.
+/// The id of a token that a node creates itself starts with this prefix. Other ids are random hexadecimal numbers.
 const NODE_PREFIX: &str = "admin-";
 
 /// The permissions of a token. Each role includes the previous ones.

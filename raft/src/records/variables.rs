@@ -1,4 +1,4 @@
-//! Variables of groups, and the versions that were rendered with them.
+//! Variables of groups. *Rendering* replaces the references to them in the files of a version with their values.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ pub type Variables = BTreeMap<Arc<str>, Arc<str>>;
 pub struct GroupVariables {
     /// The values for the assigned version and for later assignments.
     pub values: Variables,
-    /// One rendering for each of the group's next, settled and previous versions that uses variables.
+    /// The renderings of the group's next, settled and previous versions. A version without variables has none.
     pub renderings: Vec<Rendering>,
 }
 

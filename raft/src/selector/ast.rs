@@ -15,7 +15,7 @@ pub const DEPTH_MAX: usize = 32;
 pub const TERMS_MAX: usize = 64;
 /// The maximum number of values in a list.
 pub const VALUES_MAX: usize = 256;
-/// The maximum length of a pattern. Matching takes at most pattern × value steps.
+/// The maximum length of a pattern. The cost of matching is the product of this and the value's length.
 pub const PATTERN_BYTES_MAX: usize = 128;
 /// The maximum number of nodes in a tree. It allows every term to be nested to the maximum depth.
 const NODES_MAX: usize = TERMS_MAX * DEPTH_MAX;
@@ -93,11 +93,11 @@ pub enum EncodedNode {
     Everyone,
     /// See [`Expr::Term`].
     Term(Term),
-    /// One child follows.
+    /// See [`Expr::Not`]. One child follows.
     Not,
-    /// Followed by this number of children.
+    /// See [`Expr::And`]. This number of children follows.
     And(u32),
-    /// Followed by this number of children.
+    /// See [`Expr::Or`]. This number of children follows.
     Or(u32),
 }
 
@@ -119,8 +119,8 @@ fn flatten(expr: Expr, nodes: &mut Vec<EncodedNode>) {
         Expr::Everyone => (EncodedNode::Everyone, Vec::new()),
         Expr::Term(term) => (EncodedNode::Term(term), Vec::new()),
         Expr::Not(child) => (EncodedNode::Not, vec![*child]),
-        Expr::And(children) => (EncodedNode::And(count(&children)), children),
-        Expr::Or(children) => (EncodedNode::Or(count(&children)), children),
+        Expr::And(children) => (EncodedNode::And(child_count(&children)), children),
+        Expr::Or(children) => (EncodedNode::Or(child_count(&children)), children),
     };
     nodes.push(node);
     for child in children {
@@ -128,7 +128,7 @@ fn flatten(expr: Expr, nodes: &mut Vec<EncodedNode>) {
     }
 }
 
-fn count(children: &[Expr]) -> u32 {
+fn child_count(children: &[Expr]) -> u32 {
     u32::try_from(children.len()).unwrap_or(u32::MAX)
 }
 
@@ -160,6 +160,7 @@ impl Term {
                 values.iter().map(|value| value.len() + 3).sum()
             }
         };
+        // One tag each for the key and the test, and the count of a list.
         7 + key + values
     }
 }
@@ -268,8 +269,8 @@ impl fmt::Display for Expr {
                 // A bare key needs no parentheses after `!`. Other terms do, because `!key=value` could be read as
                 // `(!key)=value`.
                 let is_unambiguous = matches!(**child, Self::Everyone | Self::Not(_));
-                let exists = matches!(&**child, Self::Term(term) if term.test == Test::Exists);
-                if is_unambiguous || exists {
+                let is_bare_key = matches!(&**child, Self::Term(term) if term.test == Test::Exists);
+                if is_unambiguous || is_bare_key {
                     child.fmt(f)
                 } else {
                     write!(f, "({child})")

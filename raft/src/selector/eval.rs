@@ -11,9 +11,10 @@ use super::ast::{Expr, Field, Key, Term, Test};
 use crate::records::AgentRecord;
 
 impl Expr {
-    /// Returns `true` if the expression holds, given the result of each comparison. `None` means unknown.
-    pub fn holds(&self, term: &impl Fn(&Term) -> Option<bool>) -> bool {
-        evaluate(self, term) == Some(true)
+    /// Returns `true` if the expression holds. `term_result` returns the result of a comparison, or `None` if it is
+    /// unknown.
+    pub fn holds(&self, term_result: &impl Fn(&Term) -> Option<bool>) -> bool {
+        evaluate(self, term_result) == Some(true)
     }
 }
 
@@ -42,7 +43,7 @@ pub(super) fn is_everyone(expr: &Expr) -> bool {
 
 /// Returns whether the expression matches an agent with these server labels, or `None` if that depends on what the
 /// agent reports.
-pub(super) fn by_server_labels(
+pub(super) fn evaluate_with_server_labels(
     expr: &Expr,
     server_labels: &[(Arc<str>, Arc<str>)],
 ) -> Option<bool> {
@@ -58,14 +59,21 @@ pub(super) fn by_server_labels(
 }
 
 /// Evaluates an expression. `None` means unknown.
-fn evaluate(expr: &Expr, term: &impl Fn(&Term) -> Option<bool>) -> Option<bool> {
+fn evaluate(expr: &Expr, term_result: &impl Fn(&Term) -> Option<bool>) -> Option<bool> {
     match expr {
         Expr::Everyone => Some(true),
-        Expr::Term(item) => term(item),
-        Expr::Not(child) => evaluate(child, term).map(|result| !result),
-        Expr::And(children) => conjunction(children.iter().map(|child| evaluate(child, term))),
+        Expr::Term(term) => term_result(term),
+        Expr::Not(child) => evaluate(child, term_result).map(|result| !result),
+        Expr::And(children) => {
+            conjunction(children.iter().map(|child| evaluate(child, term_result)))
+        }
         Expr::Or(children) => {
-            let negated = conjunction(children.iter().map(|child| Some(!evaluate(child, term)?)));
+            // `a || b` equals `!(!a && !b)`.
+            let negated = conjunction(
+                children
+                    .iter()
+                    .map(|child| Some(!evaluate(child, term_result)?)),
+            );
             negated.map(|result| !result)
         }
     }
@@ -142,7 +150,7 @@ fn reported_label<'a>(key: &str, agent: &'a AgentRecord) -> Option<Option<&'a st
 
 /// Matches a glob pattern: `*` matches any text, `?` one character.
 ///
-/// It backtracks only to the last `*`, so it takes at most pattern × text steps.
+/// It backtracks only to the last `*`, so the number of steps is at most the product of the two lengths.
 fn matches_glob(pattern: &Arc<str>, text: &str) -> bool {
     let (mut pattern, mut text) = (pattern.chars(), text.chars());
     let mut last_star = None;
@@ -160,14 +168,14 @@ fn matches_glob(pattern: &Arc<str>, text: &str) -> bool {
             }
             (None, None) => return true,
             (_, _) => {
-                let Some((after, mut from)) = last_star else {
+                let Some((after_star, mut retry_text)) = last_star else {
                     return false;
                 };
-                if from.next().is_none() {
+                if retry_text.next().is_none() {
                     return false;
                 }
-                (pattern, text) = (after.clone(), from.clone());
-                last_star = Some((after, from));
+                (pattern, text) = (after_star.clone(), retry_text.clone());
+                last_star = Some((after_star, retry_text));
             }
         }
     }

@@ -70,12 +70,12 @@ impl Selector {
     /// Returns `true` if these server labels alone do not decide whether an agent matches, so that its reported
     /// description matters.
     pub fn depends_on_reports(&self, server_labels: &[(Arc<str>, Arc<str>)]) -> bool {
-        eval::by_server_labels(&self.expr, server_labels).is_none()
+        eval::evaluate_with_server_labels(&self.expr, server_labels).is_none()
     }
 
     /// Returns `true` if the selector matches every agent with these server labels, whatever it reports.
     pub fn matches_by_server_labels(&self, server_labels: &[(Arc<str>, Arc<str>)]) -> bool {
-        eval::by_server_labels(&self.expr, server_labels) == Some(true)
+        eval::evaluate_with_server_labels(&self.expr, server_labels) == Some(true)
     }
 
     /// An upper bound for the size of the encoded selector.

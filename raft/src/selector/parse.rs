@@ -1,7 +1,7 @@
 //! Parses selectors: a tokenizer built with winnow, then recursive descent.
 //!
-//! `,` and `&&` are equivalent and bind more tightly than `||`. A `,` next to `||` is rejected without parentheses,
-//! because its precedence would be ambiguous to people.
+//! `,` and `&&` are equivalent and bind more tightly than `||`. Mixing `,` and `||` requires parentheses,
+//! because the precedence of a comma is not obvious.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -130,9 +130,13 @@ pub(super) fn is_key_char(character: char) -> bool {
 
 struct ExprParser {
     tokens: Vec<(Lexeme, Range<usize>)>,
+    /// The index of the next token.
     position: usize,
+    /// The length of the text in bytes.
     end: usize,
+    /// The number of comparisons and `*` parsed so far.
     terms: usize,
+    /// An upper bound for the number of tree levels that the enclosing `!` and parentheses create.
     depth: usize,
 }
 
@@ -149,7 +153,7 @@ impl ExprParser {
     }
 
     /// Consumes the next token if it equals `wanted`. Returns whether it did.
-    fn take(&mut self, wanted: &Lexeme) -> bool {
+    fn consume(&mut self, wanted: &Lexeme) -> bool {
         let found = self.peek() == Some(wanted);
         self.position += usize::from(found);
         found
@@ -157,31 +161,31 @@ impl ExprParser {
 
     /// Parses `a || b`.
     fn disjunction(&mut self) -> Result<Expr, SelectorError> {
-        let mut comma = None;
-        let mut children = vec![self.conjunction(&mut comma)?];
+        let mut comma_offset = None;
+        let mut children = vec![self.conjunction(&mut comma_offset)?];
         let mut or_offset = None;
         while self.peek() == Some(&Lexeme::Or) {
             or_offset = Some(self.offset());
             self.position += 1;
-            children.push(self.conjunction(&mut comma)?);
+            children.push(self.conjunction(&mut comma_offset)?);
         }
-        if let (Some(comma), Some(_)) = (comma, or_offset) {
+        if let (Some(offset), Some(_)) = (comma_offset, or_offset) {
             return fail(
-                comma,
+                offset,
                 "`,` beside `||` can be read in two ways; use parentheses",
             );
         }
         Ok(combine_if_several(children, Expr::Or))
     }
 
-    /// Parses `a && b` or `a, b`. Stores the offset of the first comma in `comma`.
-    fn conjunction(&mut self, comma: &mut Option<usize>) -> Result<Expr, SelectorError> {
+    /// Parses `a && b` or `a, b`. Stores the offset of the first comma in `comma_offset`.
+    fn conjunction(&mut self, comma_offset: &mut Option<usize>) -> Result<Expr, SelectorError> {
         let mut children = vec![self.unary()?];
         loop {
             let offset = self.offset();
-            if self.take(&Lexeme::Comma) {
-                *comma = comma.or(Some(offset));
-            } else if !self.take(&Lexeme::And) {
+            if self.consume(&Lexeme::Comma) {
+                *comma_offset = comma_offset.or(Some(offset));
+            } else if !self.consume(&Lexeme::And) {
                 return Ok(combine_if_several(children, Expr::And));
             }
             children.push(self.unary()?);
@@ -191,20 +195,21 @@ impl ExprParser {
     fn unary(&mut self) -> Result<Expr, SelectorError> {
         let offset = self.offset();
         // Each level of nesting in the text creates at most two levels in the tree: an `||` with an `&&` as a child.
+        // The 3 stands for the two levels of the outermost expression and one for the term.
         if self.depth + 3 > DEPTH_MAX {
             return fail(offset, "nested too deeply");
         }
-        if self.take(&Lexeme::Not) {
+        if self.consume(&Lexeme::Not) {
             self.depth += 1;
             let child = self.negated()?;
             self.depth -= 1;
             return Ok(Expr::Not(Box::new(child)));
         }
-        if self.take(&Lexeme::Open) {
+        if self.consume(&Lexeme::Open) {
             self.depth += 2;
             let inner = self.disjunction()?;
             self.depth -= 2;
-            if !self.take(&Lexeme::Close) {
+            if !self.consume(&Lexeme::Close) {
                 return fail(self.offset(), "expected `)`");
             }
             return Ok(inner);
@@ -215,11 +220,11 @@ impl ExprParser {
     /// Parses the operand of `!`: a key that must be absent, or an expression in parentheses.
     fn negated(&mut self) -> Result<Expr, SelectorError> {
         let offset = self.offset();
-        let parenthesised = self.peek() == Some(&Lexeme::Open);
+        let is_parenthesized = self.peek() == Some(&Lexeme::Open);
         let child = self.unary()?;
         if let Expr::Term(term) = &child
             && term.test != Test::Exists
-            && !parenthesised
+            && !is_parenthesized
         {
             return fail(
                 offset,
@@ -274,14 +279,15 @@ impl ExprParser {
         }
     }
 
+    /// Parses the operator and the values after a key. Without an operator, the key only has to exist.
     fn test(&mut self) -> Result<Test, SelectorError> {
-        if self.take(&Lexeme::Is) {
+        if self.consume(&Lexeme::Is) {
             return self.value().map(Test::Is);
         }
-        if self.take(&Lexeme::IsNot) {
+        if self.consume(&Lexeme::IsNot) {
             return self.value().map(Test::IsNot);
         }
-        if self.take(&Lexeme::Like) {
+        if self.consume(&Lexeme::Like) {
             let offset = self.offset();
             let pattern = self.value()?;
             if pattern.len() > PATTERN_BYTES_MAX {
@@ -312,17 +318,17 @@ impl ExprParser {
     /// Parses `in (a, b)`, starting with the word before the parenthesis.
     fn list(&mut self) -> Result<Vec<Arc<str>>, SelectorError> {
         self.position += 1;
-        if !self.take(&Lexeme::Open) {
+        if !self.consume(&Lexeme::Open) {
             return fail(self.offset(), "expected `(` and a list of values");
         }
         let mut values = vec![self.value()?];
-        while self.take(&Lexeme::Comma) {
+        while self.consume(&Lexeme::Comma) {
             if values.len() >= VALUES_MAX {
                 return fail(self.offset(), "a list has at most 256 values");
             }
             values.push(self.value()?);
         }
-        if !self.take(&Lexeme::Close) {
+        if !self.consume(&Lexeme::Close) {
             return fail(self.offset(), "expected `,` or `)`");
         }
         Ok(values)

@@ -6,6 +6,7 @@ use super::*;
 use crate::ids::{InstanceUid, NodeId};
 use crate::records::{ConfigState, Description, Label};
 
+/// Returns the record of an agent with these reported labels and server labels.
 fn agent(reported: &[(&str, &str)], server: &[(&str, &str)]) -> AgentRecord {
     let label = |(key, value): &(&str, &str)| Label {
         key: (*key).into(),
@@ -284,7 +285,7 @@ fn errors_contain_the_offset() {
 #[test]
 fn exceeded_limits_are_reported_with_the_offset() {
     let parse = |text: &str| Selector::parse(text).map(drop).map_err(|e| e.message);
-    let repeated = |count: usize, one: &str| vec![one; count].join("&&");
+    let repeated = |count: usize, term: &str| vec![term; count].join("&&");
     assert_eq!(parse(&repeated(TERMS_MAX, "a")), Ok(()));
     assert!(parse(&repeated(TERMS_MAX + 1, "a")).is_err());
     assert!(parse(&repeated(TERMS_MAX + 1, "*")).is_err(), "`*` counts");
@@ -330,13 +331,13 @@ fn term() -> impl Strategy<Value = String> {
 
 fn selector_text() -> impl Strategy<Value = String> {
     term().prop_recursive(12, 60, 4, |inner| {
-        let several = prop::collection::vec(inner.clone(), 1..4);
+        let operand_lists = prop::collection::vec(inner.clone(), 1..4);
         prop_oneof![
-            (several, 0..3_usize).prop_map(|(all, kind)| {
+            (operand_lists, 0..3_usize).prop_map(|(operands, kind)| {
                 let separator = ["||", "&&", ","][kind];
-                format!("({})", all.join(separator))
+                format!("({})", operands.join(separator))
             }),
-            inner.prop_map(|one| format!("!({one})")),
+            inner.prop_map(|operand| format!("!({operand})")),
         ]
     })
 }
@@ -393,8 +394,8 @@ fn the_largest_selectors_fit_into_a_log_entry() {
     );
     let values = vec!["b"; VALUES_MAX].join(",");
     let lists = vec![format!("a in({values})"); 7].join(",");
-    let nots = vec![format!("{}a", "!".repeat(29)); TERMS_MAX].join(",");
-    for text in [lists, nots] {
+    let negations = vec![format!("{}a", "!".repeat(29)); TERMS_MAX].join(",");
+    for text in [lists, negations] {
         let selector = Selector::parse(&text).expect("the selector should be within the limits");
         assert!(selector.bytes() <= crate::fleet::limits::SELECTOR_BYTES_MAX);
         let decoded = Expr::try_from(encode(selector.expr()));

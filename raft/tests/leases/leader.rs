@@ -15,8 +15,10 @@ pub(crate) enum Waiter {
     NoCaller,
     Renewals(Vec<(usize, Epoch, RenewalStart)>),
     Registration(usize),
+    /// A batch of session operations, with the numbers of the agents that it claims.
     Claims(usize, Epoch, Vec<u64>),
     Lease(usize, Epoch, &'static str),
+    /// A write under a named lease, with the name and fence of that lease.
     Write(&'static str, u64),
 }
 
@@ -24,7 +26,7 @@ pub(crate) enum Waiter {
 #[derive(Debug)]
 pub(crate) struct Pending {
     pub(crate) commit_at: u64,
-    /// True time at which the entry was stamped.
+    /// The true time of the simulation at which the entry was stamped.
     pub(crate) stamped_at: u64,
     pub(crate) entry: Entry,
     pub(crate) waiter: Waiter,
@@ -40,7 +42,8 @@ enum TimeSource {
         base_wall_ms: u64,
         last_ms: u64,
     },
-    /// Without a rebase: after a stall, fleet time runs too fast until it has caught up.
+    /// Limits each step of fleet time, but keeps the base. After a stall, fleet time therefore runs too fast until it
+    /// has caught up with the clock.
     Clamped {
         base_ms: u64,
         base_boot_ms: u64,

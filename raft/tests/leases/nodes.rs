@@ -1,5 +1,6 @@
-//! The local state of a simulated node: its epoch (the number of its registration), its lease, and the resources that
-//! it considers its own.
+//! The local state of a simulated node: its epoch, its lease, and the resources that it considers its own.
+//!
+//! Each registration of a node starts a new *epoch*.
 
 use std::collections::BTreeMap;
 
@@ -28,8 +29,8 @@ pub(crate) struct Node {
     pub(crate) registering_until: u64,
     lease: LeaseClock,
     /// The end of the lease if it is counted from the response. Only used with `DisabledRule::CountFromRequest`.
-    valid_from_response_until_ms: u64,
-    pub(crate) owns: BTreeMap<Resource, Fence>,
+    late_lease_end_ms: u64,
+    pub(crate) resources: BTreeMap<Resource, Fence>,
     pub(crate) next_renewal_ms: u64,
     pub(crate) next_claim_ms: u64,
 }
@@ -44,8 +45,8 @@ impl Node {
             registration_count: 0,
             registering_until: 0,
             lease: LeaseClock::default(),
-            valid_from_response_until_ms: 0,
-            owns: BTreeMap::new(),
+            late_lease_end_ms: 0,
+            resources: BTreeMap::new(),
             next_renewal_ms: 0,
             next_claim_ms: 0,
         }
@@ -70,38 +71,34 @@ impl Node {
     }
 
     pub(crate) fn start_renewal(&self, disabled_rule: DisabledRule) -> RenewalStart {
-        self.lease.sent(self.lease_clock_ms(disabled_rule))
+        self.lease.start_renewal(self.lease_clock_ms(disabled_rule))
     }
 
     pub(crate) fn finish_renewal(&mut self, sent: RenewalStart, disabled_rule: DisabledRule) {
         match disabled_rule {
             DisabledRule::Margin => {
-                // The smallest TTL that yields the full duration after the margin is subtracted.
-                self.lease.answered(sent, (TTL_MS * 10).div_ceil(9));
+                // `extend` subtracts a margin of 10 %. This inflated TTL cancels it.
+                self.lease.extend(sent, (TTL_MS * 10).div_ceil(9));
             }
             DisabledRule::CountFromRequest => {
                 let now_ms = self.lease_clock_ms(disabled_rule);
-                let mut late = LeaseClock::default();
-                late.answered(late.sent(now_ms), TTL_MS);
-                self.valid_from_response_until_ms =
-                    self.valid_from_response_until_ms.max(late.valid_until_ms());
+                let mut late_lease = LeaseClock::default();
+                late_lease.extend(late_lease.start_renewal(now_ms), TTL_MS);
+                self.late_lease_end_ms = self.late_lease_end_ms.max(late_lease.valid_until_ms());
             }
             DisabledRule::Nothing
             | DisabledRule::LeaderBootTime
             | DisabledRule::Rebase
             | DisabledRule::HolderBootTime
             | DisabledRule::Fences => {
-                self.lease.answered(sent, TTL_MS);
+                self.lease.extend(sent, TTL_MS);
             }
         }
     }
 
     /// Returns `true` if the node may act according to its own clock.
     pub(crate) fn may_act(&self, disabled_rule: DisabledRule) -> bool {
-        let until = self
-            .lease
-            .valid_until_ms()
-            .max(self.valid_from_response_until_ms);
+        let until = self.lease.valid_until_ms().max(self.late_lease_end_ms);
         self.epoch.is_some() && self.lease_clock_ms(disabled_rule) < until
     }
 
@@ -110,8 +107,8 @@ impl Node {
         self.registration_count += u64::from(epoch.is_none());
         self.epoch = epoch;
         self.lease = LeaseClock::default();
-        self.valid_from_response_until_ms = 0;
-        self.owns.clear();
+        self.late_lease_end_ms = 0;
+        self.resources.clear();
         self.next_renewal_ms = 0;
     }
 }

@@ -33,6 +33,7 @@ const END_MS: u64 = 90_000;
 /// The safety rule that a simulation disables. Each variant describes the rule as it holds in production.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DisabledRule {
+    /// No rule is disabled.
     Nothing,
     /// Fleet time follows the leader's boot time, not its wall clock.
     LeaderBootTime,
@@ -70,6 +71,7 @@ pub(crate) enum Violation {
 enum Message {
     Renew(usize, Epoch, RenewalStart),
     Propose(Proposal, Waiter),
+    /// Claims or releases the sessions of agents.
     Claim(usize, Epoch, Vec<SessionOp>),
     Registered(usize, Epoch),
     /// The response to a renewal. The flag is `false` if the node was fenced.
@@ -91,7 +93,8 @@ pub(crate) struct World {
     rng: Rng,
     drift_ppm: u64,
     disabled_rule: DisabledRule,
-    /// Scales the probability of each failure, in tenths. A low rate lets leases expire before the next failure.
+    /// The factor for the probability of each failure, in tenths.
+    /// A low rate lets leases expire before the next failure.
     fault_rate: u64,
     /// True time in milliseconds, which no node can observe.
     now: u64,
@@ -109,8 +112,8 @@ pub(crate) struct World {
     replica: Fleet,
     /// Committed entries that `replica` has not applied yet.
     replica_backlog: VecDeque<(u64, Entry)>,
-    /// The minimum so far of fleet time minus the time on the fastest possible clock. A later value above this minimum
-    /// means that fleet time runs too fast.
+    /// The smallest offset so far of fleet time from the fastest possible clock. The offset can only grow if fleet time
+    /// runs faster than that clock.
     min_time_offset_us: i64,
     /// The fence of the last accepted write under each named lease.
     last_write_fences: BTreeMap<&'static str, u64>,
@@ -188,7 +191,7 @@ impl World {
         }
     }
 
-    fn reachable(&self) -> Vec<usize> {
+    fn reachable_nodes(&self) -> Vec<usize> {
         let reachable = (0..NODES).filter(|node| self.nodes[*node].is_reachable(self.now));
         reachable.collect()
     }
@@ -269,7 +272,7 @@ impl World {
                 let node = &mut self.nodes[to];
                 if node.epoch == Some(epoch) {
                     let is_held = |grant: &(Resource, Fence)| !self.released.contains(grant);
-                    node.owns.extend(granted.into_iter().filter(is_held));
+                    node.resources.extend(granted.into_iter().filter(is_held));
                 }
             }
         }
@@ -312,7 +315,7 @@ impl World {
     /// Commits and applies the entries that are due, if the leader reaches a majority.
     fn commit_due_entries(&mut self) {
         loop {
-            let reachable = self.reachable();
+            let reachable = self.reachable_nodes();
             let has_majority = reachable.len() * 2 > NODES;
             let Some(leader) = self.leader.as_mut().filter(|_| has_majority) else {
                 return;

@@ -1,7 +1,8 @@
 //! Slows down gateways that introduce agents faster than the log commits their claims.
 //!
 //! A *gateway* is a socket that carries many agents. A pending claim holds the agent's first report in memory, and
-//! history cannot record that report until the claim is granted. While a gateway waits, its messages stay in the network.
+//! history cannot record that report until the claim is granted. While a gateway waits, its messages stay in the
+//! network.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -28,7 +29,8 @@ impl Batcher {
         backlog
     }
 
-    /// Waits until it is the caller's turn, or for at most five seconds.
+    /// Waits until the queue has room for the caller, but for at most five seconds. Returns at once if the queue is
+    /// not congested.
     pub async fn wait_for_room(&self) {
         let mut has_room = std::pin::pin!(self.has_room.notified());
         // Register first, so that the last batch cannot be taken unnoticed between the check and the wait.
@@ -39,7 +41,7 @@ impl Batcher {
     }
 
     /// Wakes one waiting gateway for each free place in the queue, after `taken` operations were taken from it. Wakes
-    /// all of them if there is nothing to propose, because no later batch would.
+    /// all of them if there is nothing to propose, because no later batch would wake them.
     pub(super) fn wake_gateways(&self, taken: usize) {
         let backlog = self.update_congestion(&self.queue.lock());
         if taken + backlog == 0 {

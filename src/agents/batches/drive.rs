@@ -38,10 +38,11 @@ impl Batcher {
 pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let batches = &server.batches;
     let (mut epoch, mut number) = (server.liveness.epoch(), 1);
+    // Stays empty unless `Mutant::ReportsOutOfOrder` is active.
     let mut withheld = Vec::new();
     loop {
-        let stopping = stop.is_cancelled();
-        let now_ms = if stopping {
+        let is_stopping = stop.is_cancelled();
+        let now_ms = if is_stopping {
             SHUTDOWN_MS
         } else {
             server.clock.boot_ms()
@@ -49,7 +50,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         let batch = batches.next_batch(now_ms, !server.consensus.is_store_behind());
         batches.wake_gateways(batch.ops.len());
         if batch.ops.is_empty() {
-            if stopping {
+            if is_stopping {
                 return;
             }
             batches.wait(&*server.clock, &stop).await;
@@ -78,7 +79,10 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                 batches.mark_committed(&completed);
                 request_full_states(
                     &server,
-                    completed.iter().filter_map(Completion::reported).collect(),
+                    completed
+                        .iter()
+                        .filter_map(Completion::reporting_agent)
+                        .collect(),
                 );
             }
             BatchResult::Stopped => return,
@@ -102,7 +106,10 @@ enum BatchResult {
 /// Supports [`Mutant::ReportsOutOfOrder`]: returns the withheld reports that newer ones have
 /// overtaken.
 fn overtaken_reports(completed: &[Completion], withheld: &mut Vec<QueuedOp>) -> Vec<QueuedOp> {
-    let newer: BTreeSet<_> = completed.iter().filter_map(Completion::reported).collect();
+    let newer: BTreeSet<_> = completed
+        .iter()
+        .filter_map(Completion::reporting_agent)
+        .collect();
     let is_due = |op: &mut QueuedOp| op.reporting_agent().is_some_and(|uid| newer.contains(&uid));
     withheld.extract_if(.., is_due).collect()
 }
@@ -125,8 +132,8 @@ async fn commit(
             agents_max: proposer.agents_max,
             ops: batch.ops.iter().map(|queued| queued.op.clone()).collect(),
         });
-        let proposed = consensus.propose(origin::of_node(proposer.node), proposal);
-        match proposed.await {
+        let attempt = consensus.propose(origin::of_node(proposer.node), proposal);
+        match attempt.await {
             Ok(committed) => {
                 if retry_delay != RETRY_FIRST {
                     tracing::info!(batch = number, "session batches are being committed again");
@@ -149,7 +156,7 @@ async fn commit(
                 };
                 let completed = completions(&batch);
                 let ignored = ignored_reports(&batch, &outcomes);
-                let senders = batch.ops.into_iter().map(|queued| queued.answer);
+                let senders = batch.ops.into_iter().map(|queued| queued.outcome_sender);
                 send_outcomes(senders, outcomes);
                 return BatchResult::Committed(completed, ignored);
             }

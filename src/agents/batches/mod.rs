@@ -67,13 +67,13 @@ struct OpQueue {
     /// The epoch in which queued operations are proposed.
     epoch: Epoch,
     /// Whether `epoch` has ended and the next one has not begun.
-    suspended: bool,
+    is_suspended: bool,
     session_ops: VecDeque<QueuedOp>,
     /// Outstanding enrollments and renames, so that each is queued only once.
     requests: BTreeSet<RequestKey>,
     reports: PendingReports,
     /// Agents whose reports were dropped at the end of an epoch and must be requested again.
-    dropped: BTreeSet<InstanceUid>,
+    needing_full_state: BTreeSet<InstanceUid>,
     limiter: ReportLimiter,
 }
 
@@ -95,18 +95,18 @@ impl Batcher {
     /// Stops proposing until [`Self::resume`] is called with a new epoch.
     pub fn suspend(&self) {
         let mut queue = self.queue.lock();
-        queue.suspended = true;
-        queue.purge();
+        queue.is_suspended = true;
+        queue.drop_ops_of_ended_epoch();
     }
 
     /// Resumes proposing in a new epoch. The caller must first have cleared the fences of all agents. Returns the
     /// agents whose reports were dropped.
     pub fn resume(&self, epoch: Epoch) -> BTreeSet<InstanceUid> {
         let mut queue = self.queue.lock();
-        queue.purge();
+        queue.drop_ops_of_ended_epoch();
         queue.epoch = epoch;
-        queue.suspended = false;
-        let dropped = std::mem::take(&mut queue.dropped);
+        queue.is_suspended = false;
+        let dropped = std::mem::take(&mut queue.needing_full_state);
         drop(queue);
         self.wake.notify_one();
         dropped
@@ -114,36 +114,36 @@ impl Batcher {
 
     /// Drops the queued reports of an agent whose session has moved. Returns whether there were
     /// any.
-    pub fn forget(&self, uid: InstanceUid) -> bool {
+    pub fn drop_reports(&self, uid: InstanceUid) -> bool {
         let mut queue = self.queue.lock();
         let dropped = queue.retain_ops(|queued| {
             queued.survives_epoch() || (queued.reporting_agent() != Some(uid))
         });
-        queue.reports.forget(uid);
+        queue.reports.reset_throttling(uid);
         queue.reports.drop_pending(uid) || dropped.contains(&uid)
     }
 
     /// Queues a claim. The receiver fails if the node stops first.
     ///
-    /// The agent's reports are held until [`Self::claim_settled`]. If the agent disconnects before the claim is
+    /// The agent's reports are held until [`Self::finish_claim`]. If the agent disconnects before the claim is
     /// granted, they may be outdated and must be discarded.
     pub fn claim(
         &self,
         uid: InstanceUid,
-        expect: Option<Fence>,
+        expected_fence: Option<Fence>,
         (transport, first_report): (Transport, Option<Box<AgentUpdate>>),
     ) -> oneshot::Receiver<OpOutcome> {
-        let (answer, outcome) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let op = match first_report {
             Some(first_report) => SessionOp::ClaimDescribed {
                 uid,
-                expect,
+                expect: expected_fence,
                 transport,
                 first: first_report,
             },
             None => SessionOp::Claim {
                 uid,
-                expect,
+                expect: expected_fence,
                 transport,
             },
         };
@@ -151,17 +151,17 @@ impl Batcher {
         queue.reports.hold(uid);
         queue.session_ops.push_back(QueuedOp {
             op,
-            answer: Some(answer),
+            outcome_sender: Some(sender),
         });
         self.update_congestion(&queue);
         drop(queue);
         self.wake.notify_one();
-        outcome
+        receiver
     }
 
     /// Releases the reports that were held during the agent's claim, except those that the agent's record already
     /// contains.
-    pub fn claim_settled(
+    pub fn finish_claim(
         &self,
         uid: InstanceUid,
         record: impl FnOnce() -> Option<Arc<AgentRecord>>,
@@ -174,9 +174,11 @@ impl Batcher {
         self.wake.notify_one();
     }
 
-    /// Drops the pending report of an agent that disconnected before its claim was granted, since
-    /// another node may get newer data. Returns whether there was one.
-    pub fn discard_pending(&self, uid: InstanceUid) -> bool {
+    /// Drops the pending report of an agent that disconnected before its claim was granted. Returns whether there was
+    /// one.
+    ///
+    /// The agent may send newer data to another node, and the old report must not overwrite it.
+    pub fn discard_pending_report(&self, uid: InstanceUid) -> bool {
         self.queue.lock().reports.drop_pending(uid)
     }
 
@@ -192,10 +194,10 @@ impl Batcher {
         while let Some(update) = queue.reports.take(uid) {
             queue.session_ops.push_back(QueuedOp {
                 op: report(uid, update),
-                answer: None,
+                outcome_sender: None,
             });
         }
-        queue.reports.forget(uid);
+        queue.reports.reset_throttling(uid);
         queue.session_ops.push_back(QueuedOp {
             op: SessionOp::Release {
                 uid,
@@ -203,7 +205,7 @@ impl Batcher {
                 reason,
                 last_sequence,
             },
-            answer: None,
+            outcome_sender: None,
         });
         drop(queue);
         self.wake.notify_one();
@@ -216,26 +218,26 @@ impl Batcher {
         token: Arc<str>,
         per_token_max: Option<u32>,
     ) -> oneshot::Receiver<OpOutcome> {
-        let (answer, outcome) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         self.push(QueuedOp {
             op: SessionOp::Enroll {
                 uid,
                 token,
                 per_token_max,
             },
-            answer: Some(answer),
+            outcome_sender: Some(sender),
         });
-        outcome
+        receiver
     }
 
     /// Queues a rename, which moves an agent's record to its newly assigned uid.
     pub fn rename(&self, from: InstanceUid, to: InstanceUid) -> oneshot::Receiver<OpOutcome> {
-        let (answer, outcome) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         self.push(QueuedOp {
             op: SessionOp::Rename { from, to },
-            answer: Some(answer),
+            outcome_sender: Some(sender),
         });
-        outcome
+        receiver
     }
 
     /// Merges an update into the agent's pending report.
@@ -270,7 +272,7 @@ impl Batcher {
     /// Pauses or resumes proposing, to simulate a slow log.
     #[cfg(test)]
     pub(super) fn set_paused(&self, is_paused: bool) {
-        self.queue.lock().suspended = is_paused;
+        self.queue.lock().is_suspended = is_paused;
         self.wake.notify_one();
     }
 
@@ -292,7 +294,7 @@ impl Batcher {
         let due_ms = {
             let queue = self.queue.lock();
             let due_ms = queue.reports.next_due_ms();
-            due_ms.filter(|_| !queue.suspended)
+            due_ms.filter(|_| !queue.is_suspended)
         };
         let now_ms = clock.boot_ms();
         record_lag(due_ms, now_ms);
@@ -313,10 +315,12 @@ impl Batcher {
     }
 
     /// Takes the next batch: session operations in arrival order, then due reports.
+    ///
+    /// If `may_burst` is set, reports may also use the reserve of the rate limit.
     fn next_batch(&self, now_ms: u64, may_burst: bool) -> OpBatch {
         let mut queue = self.queue.lock();
         let mut batch = Vec::new();
-        if queue.suspended {
+        if queue.is_suspended {
             return OpBatch {
                 epoch: queue.epoch,
                 ops: batch,
@@ -365,24 +369,24 @@ impl Batcher {
             queue.session_ops.push_front(queued);
         }
         if queue.epoch == batch.epoch {
-            queue.suspended = true;
+            queue.is_suspended = true;
         }
         let dropped = queue.retain_ops(QueuedOp::survives_epoch);
-        queue.dropped.extend(dropped);
-        if queue.suspended {
+        queue.needing_full_state.extend(dropped);
+        if queue.is_suspended {
             BTreeSet::new()
         } else {
-            std::mem::take(&mut queue.dropped)
+            std::mem::take(&mut queue.needing_full_state)
         }
     }
 }
 
 impl OpQueue {
     /// Drops the operations that do not survive a new epoch.
-    fn purge(&mut self) {
+    fn drop_ops_of_ended_epoch(&mut self) {
         let mut dropped = self.retain_ops(QueuedOp::survives_epoch);
         dropped.extend(self.reports.drop_all());
-        self.dropped.append(&mut dropped);
+        self.needing_full_state.append(&mut dropped);
     }
 
     /// Keeps only the operations that satisfy `keep`. Returns the agents whose reports were
@@ -390,15 +394,15 @@ impl OpQueue {
     fn retain_ops(&mut self, keep: impl Fn(&QueuedOp) -> bool) -> BTreeSet<InstanceUid> {
         let mut dropped = BTreeSet::new();
         self.session_ops.retain(|queued| {
-            let keep = keep(queued);
-            if let Some(uid) = queued.reporting_agent().filter(|_| !keep) {
+            let is_kept = keep(queued);
+            if let Some(uid) = queued.reporting_agent().filter(|_| !is_kept) {
                 self.reports.mark_committed(uid);
                 dropped.insert(uid);
             }
-            if let Some(request_key) = queued.request_key().filter(|_| !keep) {
+            if let Some(request_key) = queued.request_key().filter(|_| !is_kept) {
                 self.requests.remove(&request_key);
             }
-            keep
+            is_kept
         });
         dropped
     }
@@ -411,7 +415,10 @@ impl OpQueue {
         let (uid, update) = self.reports.take_next_due(now_ms)?;
         let op = report(uid, update);
         self.limiter.charge(op_bytes(&op), now_ms);
-        Some(QueuedOp { op, answer: None })
+        Some(QueuedOp {
+            op,
+            outcome_sender: None,
+        })
     }
 }
 

@@ -16,7 +16,7 @@ pub(super) enum RequestKey {
 #[derive(Debug)]
 pub(super) struct QueuedOp {
     pub(super) op: SessionOp,
-    pub(super) answer: Option<oneshot::Sender<OpOutcome>>,
+    pub(super) outcome_sender: Option<oneshot::Sender<OpOutcome>>,
 }
 
 impl QueuedOp {
@@ -58,12 +58,14 @@ impl QueuedOp {
 
 /// The bookkeeping to do once an operation is committed.
 pub(super) enum Completion {
+    /// A report of this agent is no longer in flight.
     Reported(InstanceUid),
+    /// This enrollment or rename is no longer outstanding.
     Requested(RequestKey),
 }
 
 impl Completion {
-    pub(super) fn reported(&self) -> Option<InstanceUid> {
+    pub(super) fn reporting_agent(&self) -> Option<InstanceUid> {
         match self {
             Self::Reported(uid) => Some(*uid),
             Self::Requested(_) => None,

@@ -6,13 +6,13 @@ use super::*;
 
 #[test]
 fn batches_stay_within_the_entry_limits() {
-    let batches = Batcher::default();
+    let batcher = Batcher::default();
     let uid = |n: u16| InstanceUid::from_u128(u128::from(n) + 1);
     for n in 0..2_000 {
         if n % 3 == 0 {
-            drop(batches.rename(uid(n), uid(n + 10_000)));
+            drop(batcher.rename(uid(n), uid(n + 10_000)));
         } else {
-            drop(batches.claim(uid(n), None, (Transport::WebSocket, None)));
+            drop(batcher.claim(uid(n), None, (Transport::WebSocket, None)));
         }
     }
     let large = || AgentUpdate {
@@ -21,12 +21,15 @@ fn batches_stay_within_the_entry_limits() {
     };
     for n in 0..300 {
         let op = report(uid(n), large());
-        let mut queue = batches.queue.lock();
-        queue.session_ops.push_back(QueuedOp { op, answer: None });
+        let mut queue = batcher.queue.lock();
+        queue.session_ops.push_back(QueuedOp {
+            op,
+            outcome_sender: None,
+        });
     }
-    let (mut ops, mut batch_count) = (0, 0);
+    let (mut op_count, mut batch_count) = (0, 0);
     loop {
-        let batch = batches.next_batch(u64::MAX, false).ops;
+        let batch = batcher.next_batch(u64::MAX, false).ops;
         if batch.is_empty() {
             break;
         }
@@ -39,16 +42,16 @@ fn batches_stay_within_the_entry_limits() {
         );
         let bytes: usize = batch.iter().map(|queued| op_bytes(&queued.op)).sum();
         assert!(bytes <= ENTRY_BYTES_MAX, "{bytes} bytes");
-        ops += batch.len();
+        op_count += batch.len();
         batch_count += 1;
     }
-    assert_eq!(ops, 2_300);
+    assert_eq!(op_count, 2_300);
     assert!(batch_count > 4, "{batch_count} batches");
 }
 
 #[test]
 fn reports_are_held_while_a_claim_is_pending() {
-    let batches = Batcher::new(Epoch(1));
+    let batcher = Batcher::new(Epoch(1));
     let (claimed, owned) = (InstanceUid::from_u128(1), InstanceUid::from_u128(2));
     let add_report = |uid, status: &str| {
         let health = Health {
@@ -63,17 +66,17 @@ fn reports_are_held_while_a_claim_is_pending() {
             health: Some(health),
             ..AgentUpdate::default()
         };
-        let mut queue = batches.queue.lock();
+        let mut queue = batcher.queue.lock();
         queue.reports.add(uid, update, None, 1_000);
     };
-    let next_ops = || batches.next_batch(20_000, false).ops;
+    let next_ops = || batcher.next_batch(20_000, false).ops;
     add_report(claimed, "before");
-    drop(batches.claim(claimed, None, (Transport::WebSocket, None)));
+    drop(batcher.claim(claimed, None, (Transport::WebSocket, None)));
     add_report(claimed, "after");
     add_report(owned, "healthy");
-    let reports: Vec<_> = next_ops().iter().map(QueuedOp::reporting_agent).collect();
-    assert_eq!(reports, [None, Some(owned)]);
-    batches.claim_settled(claimed, || None);
+    let reporters: Vec<_> = next_ops().iter().map(QueuedOp::reporting_agent).collect();
+    assert_eq!(reporters, [None, Some(owned)]);
+    batcher.finish_claim(claimed, || None);
     let ops = next_ops();
     let [
         QueuedOp {
@@ -89,11 +92,11 @@ fn reports_are_held_while_a_claim_is_pending() {
         .as_ref()
         .expect("the report should contain health");
     assert_eq!(&*health.status, "after");
-    assert!(!batches.discard_pending(claimed));
-    drop(batches.claim(claimed, None, (Transport::WebSocket, None)));
+    assert!(!batcher.discard_pending_report(claimed));
+    drop(batcher.claim(claimed, None, (Transport::WebSocket, None)));
     add_report(claimed, "gone");
-    assert!(batches.discard_pending(claimed));
-    batches.claim_settled(claimed, || None);
+    assert!(batcher.discard_pending_report(claimed));
+    batcher.finish_claim(claimed, || None);
     assert_eq!(
         next_ops().len(),
         1,

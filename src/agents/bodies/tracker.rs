@@ -1,8 +1,8 @@
 //! Rate-limits the bodies (large reports) of each agent, and tracks which files are still referenced.
 //!
-//! For each kind of body, the tracker keeps the body in the agent's record and the newest two, which may not be
-//! committed yet. Files from before this process started are left to the sweep, because other
-//! records may refer to them. This module does no I/O.
+//! For each agent and kind of body, the tracker keeps up to three bodies: the one that the agent's record refers to,
+//! and the two newest, whose reports may not be committed yet. Files from before this process started are left to the
+//! periodic sweep, because other records may refer to them. This module does no I/O.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -77,7 +77,8 @@ pub(super) struct BodyTracker {
 #[derive(Debug, Default)]
 struct TrackedBody {
     references: u32,
-    /// Whether this process stored the body, and no record of a departed agent can refer to it.
+    /// Whether the file may be deleted once it is unreferenced. This is the case if this process created it, and no
+    /// agent that has left this node referred to it.
     is_deletable: bool,
 }
 
@@ -85,7 +86,7 @@ struct TrackedBody {
 #[derive(Debug, Default)]
 struct AgentBodies {
     /// The time until which the accepted bodies have used up the agent's allowance. Each new body moves it forward.
-    paid_until_ms: u64,
+    charged_until_ms: u64,
     /// Oldest first.
     bodies: Vec<(BodyKind, BodyHash)>,
 }
@@ -124,8 +125,7 @@ impl BodyTracker {
         self.bodies.entry(hash).or_default().is_deletable = true;
     }
 
-    /// Stops tracking a file if this process created it and it is unreferenced. Returns whether it
-    /// may be deleted.
+    /// Stops tracking a body if it is unreferenced. Returns `true` if it was unreferenced and its file may be deleted.
     pub(super) fn take_unreferenced(&mut self, hash: BodyHash) -> bool {
         match self.bodies.entry(hash) {
             Entry::Occupied(body) if body.get().references == 0 => body.remove().is_deletable,
@@ -169,12 +169,12 @@ impl AgentBodies {
     /// Charges a body to the rate limit and returns whether it is allowed. A body larger than a
     /// minute's allowance is accepted, but delays later ones.
     fn try_charge(&mut self, bytes: u64, now_ms: u64) -> bool {
-        let from_ms = self.paid_until_ms.max(now_ms);
+        let from_ms = self.charged_until_ms.max(now_ms);
         if from_ms - now_ms >= MINUTE_MS {
             return false;
         }
         let cost_ms = bytes.saturating_mul(MINUTE_MS) / BYTES_PER_MINUTE;
-        self.paid_until_ms = from_ms + cost_ms.max(MINUTE_MS / FILES_PER_MINUTE);
+        self.charged_until_ms = from_ms + cost_ms.max(MINUTE_MS / FILES_PER_MINUTE);
         true
     }
 
@@ -188,12 +188,12 @@ impl AgentBodies {
             .bodies
             .iter()
             .filter(|(body_kind, _)| *body_kind == kind);
-        let mut older = of_kind.count().saturating_sub(NEWEST_KEPT);
+        let mut older_count = of_kind.count().saturating_sub(NEWEST_KEPT);
         let replaced = self.bodies.extract_if(.., |(body_kind, hash)| {
-            if *body_kind != kind || older == 0 {
+            if *body_kind != kind || older_count == 0 {
                 return false;
             }
-            older -= 1;
+            older_count -= 1;
             Some(*hash) != recorded
         });
         replaced.collect()

@@ -13,12 +13,16 @@ use crate::agents::testing::{TestAgent, TestNodes, run, until};
 use crate::agents::transitions;
 use crate::agents::wake::Wakeup;
 
+/// The flag with which a reply requests the full state of the agent.
+const FULL_STATE: u64 = 1;
+
 /// Returns the uid that a reply assigns, if any.
 fn new_uid(reply: &ampora_proto::wire::ServerToAgent) -> Option<Vec<u8>> {
     let identification = reply.agent_identification.as_ref()?;
     Some(identification.new_instance_uid.to_vec())
 }
 
+/// Returns the state that `server` keeps for `client`.
 fn agent(server: &AgentServer, client: &TestAgent) -> std::sync::Arc<Agent> {
     server
         .registry
@@ -157,7 +161,7 @@ fn node_declared_dead_starts_a_new_epoch_and_reclaims_its_agents() {
         );
         staying.connect().await;
         moving.connect().await;
-        let before = nodes.node(2).liveness.epoch();
+        let old_epoch = nodes.node(2).liveness.epoch();
         nodes.expire_lease(2).await;
         assert_eq!(nodes.owner(staying.uid), None);
         assert!(!nodes.node(2).may_act());
@@ -165,10 +169,10 @@ fn node_declared_dead_starts_a_new_epoch_and_reclaims_its_agents() {
         let mut elsewhere = moving.reconnect_to(nodes.node(1), 30);
         elsewhere.connect().await;
         assert_eq!(nodes.owner(moving.uid), Some(1));
-        nodes.reconnect(2);
+        nodes.resume_renewals(2);
         until(|| nodes.owner(staying.uid) == Some(2)).await;
         let epoch = nodes.node(2).liveness.epoch();
-        assert!(epoch > before, "{epoch:?}");
+        assert!(epoch > old_epoch, "{epoch:?}");
         assert_eq!(nodes.session(staying.uid).map(|s| s.epoch), Some(epoch));
         until(|| nodes.node(2).may_act()).await;
         assert_eq!(nodes.owner(moving.uid), Some(1));
@@ -219,7 +223,11 @@ fn pending_reports_are_dropped_when_the_session_moves() {
         until(|| nodes.session(first.uid).is_none()).await;
         let mut third = first.reconnect_to(nodes.node(1), 11);
         let reply = third.heartbeat().await;
-        assert_eq!(reply.flags & 1, 1, "the full state is requested");
+        assert_eq!(
+            reply.flags & FULL_STATE,
+            FULL_STATE,
+            "the full state is requested"
+        );
         until(|| nodes.owner(first.uid) == Some(1)).await;
         nodes.advance(120_000);
         // A new agent triggers a batch, which includes all due reports.
@@ -248,7 +256,7 @@ fn a_node_with_an_expired_lease_acknowledges_messages_but_sends_no_instructions(
         let nodes = TestNodes::start(2).await;
         let mut client = TestAgent::new(nodes.node(2), 1, 10);
         client.connect().await;
-        nodes.cut_off(2).await;
+        nodes.stop_renewals(2).await;
         nodes.advance(9_500);
         assert!(!nodes.node(2).may_act());
         assert!(nodes.node(1).liveness.epoch().0 > 0);
@@ -272,7 +280,7 @@ fn a_node_with_an_expired_lease_acknowledges_messages_but_sends_no_instructions(
         };
         hand_over(nodes.node(2), client.uid).await;
         assert_eq!(state(), Some(DeliveryState::Queued));
-        nodes.reconnect(2);
+        nodes.resume_renewals(2);
         until(|| nodes.node(2).may_act()).await;
         until(|| state() == Some(DeliveryState::Sent)).await;
         assert_eq!(
@@ -319,16 +327,24 @@ fn reports_ignored_before_the_grant_are_requested_again() {
         second.send_description().await;
         until(|| server.batches.is_idle()).await;
         let reply = second.send_description().await;
-        assert_eq!(reply.flags & 1, 0, "the agent has just sent its full state");
+        assert_eq!(
+            reply.flags & FULL_STATE,
+            0,
+            "the agent has just sent its full state"
+        );
         second.report_health("sent too early").await;
         until(|| server.batches.is_idle()).await;
         assert_eq!(nodes.owner(first.uid), Some(1));
         let reply = second.heartbeat().await;
-        assert_eq!(reply.flags & 1, 1, "the fleet ignored the report");
+        assert_eq!(
+            reply.flags & FULL_STATE,
+            FULL_STATE,
+            "the fleet ignored the report"
+        );
     });
 }
 
-fn health(nodes: &TestNodes, client: &TestAgent) -> Option<String> {
+fn health_status(nodes: &TestNodes, client: &TestAgent) -> Option<String> {
     let view = nodes.consensus.view();
     let record = view.fleet.agent_record(client.uid)?;
     record.health.as_ref().map(|h| h.status.to_string())
@@ -354,11 +370,11 @@ fn late_grant_drops_reports_from_a_closed_connection() {
             ReleaseReason::Lost,
         );
         live.report_health("new").await;
-        until(|| health(&nodes, &dead).as_deref() == Some("new")).await;
+        until(|| health_status(&nodes, &dead).as_deref() == Some("new")).await;
         slow_node.batches.set_paused(false);
         until(|| server_side.with(|state| !state.ownership.is_claiming())).await;
         until(|| nodes.session(dead.uid).is_none()).await;
-        assert_eq!(health(&nodes, &dead).as_deref(), Some("new"));
+        assert_eq!(health_status(&nodes, &dead).as_deref(), Some("new"));
     });
 }
 
@@ -391,8 +407,12 @@ fn next_owner_requests_full_state_after_reports_were_dropped() {
         until(|| nodes.session(client.uid).is_none()).await;
         let mut client = client.reconnect_to(nodes.node(3), 30);
         let reply = client.heartbeat().await;
-        assert_eq!(reply.flags & 1, 1, "the full state is requested");
-        assert_eq!(health(&nodes, &client), None);
+        assert_eq!(
+            reply.flags & FULL_STATE,
+            FULL_STATE,
+            "the full state is requested"
+        );
+        assert_eq!(health_status(&nodes, &client), None);
     });
 }
 
@@ -406,7 +426,7 @@ fn held_reports_are_committed_after_a_late_grant() {
         client.send_description().await;
         client.report_health("early").await;
         slow_node.batches.set_paused(false);
-        until(|| health(&nodes, &client).as_deref() == Some("early")).await;
+        until(|| health_status(&nodes, &client).as_deref() == Some("early")).await;
     });
 }
 
@@ -440,6 +460,10 @@ fn reports_dropped_when_an_earlier_session_moves_are_requested_again() {
         slow_node.batches.set_paused(false);
         until(|| nodes.owner(client.uid) == Some(1)).await;
         let reply = returned.heartbeat().await;
-        assert_eq!(reply.flags & 1, 1, "the full state is requested");
+        assert_eq!(
+            reply.flags & FULL_STATE,
+            FULL_STATE,
+            "the full state is requested"
+        );
     });
 }

@@ -13,9 +13,9 @@ use crate::agents::server::AgentServer;
 use crate::telemetry::dispatches;
 
 /// The maximum number of tracked dispatches. Further ones are not counted.
-const ACCEPTED_MAX: usize = 4_096;
+const TRACKED_DISPATCHES_MAX: usize = 4_096;
 
-/// The last counted agent of each tracked dispatch.
+/// The dispatches that are still being expanded, each with the agent of its last counted delivery.
 #[derive(Debug, Default)]
 pub struct AcceptedDispatches(Mutex<BTreeMap<DispatchId, Option<InstanceUid>>>);
 
@@ -23,25 +23,25 @@ impl AcceptedDispatches {
     /// Starts tracking a dispatch that this node accepted.
     pub fn add(&self, dispatch: DispatchId) {
         let mut accepted = self.0.lock();
-        if accepted.len() < ACCEPTED_MAX {
+        if accepted.len() < TRACKED_DISPATCHES_MAX {
             accepted.entry(dispatch).or_insert(None);
         }
     }
 }
 
 /// Counts the deliveries created since the last call.
-pub(super) fn count(server: &AgentServer) {
+pub(super) fn count_new_deliveries(server: &AgentServer) {
     let mut accepted = server.accepted.0.lock();
     let view = server.consensus.view();
-    accepted.retain(|dispatch, after| {
-        for delivery in view.fleet.deliveries(*dispatch, *after) {
-            *after = Some(delivery.agent);
+    accepted.retain(|dispatch, last_counted| {
+        for delivery in view.fleet.deliveries(*dispatch, *last_counted) {
+            *last_counted = Some(delivery.agent);
             if delivery.state == DeliveryState::Failed(DeliveryError::LacksCapability) {
                 continue;
             }
             let record = view.fleet.agent_record(delivery.agent);
             let session = record.and_then(|record| view.fleet.valid_session(record));
-            dispatches::accepted(session.map(|session| session.node), server.proposer.node);
+            dispatches::count_accepted(session.map(|session| session.node), server.proposer.node);
         }
         let record = view.fleet.dispatch(*dispatch);
         record.is_some_and(|record| matches!(record.state, DispatchState::Expanding { .. }))

@@ -18,7 +18,9 @@ pub(super) struct InDoubt(Mutex<InDoubtSets>);
 
 #[derive(Debug, Default)]
 struct InDoubtSets {
+    /// Deliveries for which a [`MarkAttempt`] exists.
     in_progress: BTreeSet<(InstanceUid, DispatchId)>,
+    /// Deliveries whose last attempt ended without a known outcome.
     unknown: BTreeSet<(InstanceUid, DispatchId)>,
 }
 
@@ -96,12 +98,14 @@ pub(super) enum MarkStatus {
     Queued,
     /// The current session marked the delivery as sent.
     SentHere,
-    /// The delivery must not be written any more.
+    /// The delivery must no longer be sent to the agent.
     Finished,
 }
 
 /// Looks up a delivery in the fleet. Marks the delivery as failed if this node marked it as sent in a session that has
 /// since ended.
+///
+/// `fence` identifies the session that this node currently owns for the agent, if any.
 pub(super) fn check(
     server: &AgentServer,
     dispatch: DispatchId,

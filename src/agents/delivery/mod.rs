@@ -79,7 +79,7 @@ pub(super) fn finish(
     state: &ConnectionState,
     events: Vec<SessionEvent>,
 ) {
-    let events = explain_restarts(server, uid, events);
+    let events = fail_timed_out_restarts(server, uid, events);
     if events.is_empty() {
         return;
     }
@@ -110,7 +110,7 @@ pub(super) fn finish(
 }
 
 /// Marks timed-out restarts as failed, with an explanation, and returns all other events.
-fn explain_restarts(
+fn fail_timed_out_restarts(
     server: &AgentServer,
     agent: InstanceUid,
     mut events: Vec<SessionEvent>,
@@ -119,7 +119,7 @@ fn explain_restarts(
         matches!(event, SessionEvent::RestartTimedOut(_))
     }) {
         let view = server.consensus.view();
-        let error = restarts::error(&view.fleet, agent, server.clock.wall_ms());
+        let error = restarts::timeout_error(&view.fleet, agent, server.clock.wall_ms());
         if let Some(mark) = mark_for_event(agent, event) {
             server.pending_marks.add(Mark {
                 to: MarkTo::Failed(error),
@@ -140,7 +140,7 @@ fn mark_for_event(agent: InstanceUid, event: SessionEvent) -> Option<Mark> {
         | SessionEvent::RestartUnconfirmed(id)
         | SessionEvent::PushUnconfirmed(id) => (id, MarkTo::Failed(DeliveryError::Unconfirmed)),
         SessionEvent::PushFailed(id, text) => {
-            let text = super::convert::clip(&text);
+            let text = super::convert::clip_error(&text);
             (id, MarkTo::Failed(DeliveryError::AgentFailed(text)))
         }
         SessionEvent::PushUnassigned(id) => (id, MarkTo::Failed(DeliveryError::NothingAssigned)),
@@ -157,29 +157,29 @@ fn mark_for_event(agent: InstanceUid, event: SessionEvent) -> Option<Mark> {
 }
 
 /// Converts a session's refusal of an instruction into a delivery error.
-fn to_delivery_error(refused: &InstructionError) -> DeliveryError {
-    match refused {
+fn to_delivery_error(error: &InstructionError) -> DeliveryError {
+    match error {
         InstructionError::Unsupported => DeliveryError::LacksCapability,
         InstructionError::NothingDesired => DeliveryError::NothingAssigned,
         InstructionError::MailboxFull => DeliveryError::MailboxFull,
     }
 }
 
-/// Runs until `stop`: hands deliveries over as the fleet changes.
+/// Hands deliveries to the sessions of WebSocket agents whenever the fleet changes, until `stop` is cancelled.
 pub async fn drive_deliveries(server: Arc<AgentServer>, stop: CancellationToken) {
     loop {
-        let is_in_doubt = !server.pending_marks.in_doubt.is_empty();
-        let (agents, dispatches) = tokio::select! {
-            taken = server.changes.next_deliveries() => taken,
-            () = tokio::time::sleep(MARK_RETRY_INTERVAL), if is_in_doubt => {
+        let any_in_doubt = !server.pending_marks.in_doubt.is_empty();
+        let (agents, dispatches_changed) = tokio::select! {
+            changes = server.changes.next_deliveries() => changes,
+            () = tokio::time::sleep(MARK_RETRY_INTERVAL), if any_in_doubt => {
                 in_doubt::resolve_departed(&server);
                 let unresolved = server.pending_marks.in_doubt.all().into_iter();
                 (AgentSet::Named(unresolved.map(|(uid, _)| uid).collect()), false)
             }
             () = stop.cancelled() => return,
         };
-        if dispatches {
-            accepted::count(&server);
+        if dispatches_changed {
+            accepted::count_new_deliveries(&server);
         }
         let uids = match agents {
             AgentSet::Named(uids) => uids.into_iter().collect(),
@@ -271,7 +271,7 @@ pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
                     }
                 }
             }
-            Action::PushConfig => push(server, &view.fleet, dispatch, &agent, fence).await,
+            Action::PushConfig => push_config(server, &view.fleet, dispatch, &agent, fence).await,
             Action::CustomMessage {
                 capability,
                 message_type,
@@ -315,7 +315,7 @@ async fn acquire_right_to_write(
                 attempt.resolve();
                 return true;
             }
-            // The mark may still be committed: a proposal that reaches the leader twice has no effect the second time.
+            // The proposal may have reached the leader twice, in which case its first copy took effect.
             Some(false) => {}
             None => return false,
         }
@@ -325,7 +325,8 @@ async fn acquire_right_to_write(
     is_unwritten && in_doubt::check(server, dispatch, uid, Some(fence)) == MarkStatus::SentHere
 }
 
-async fn push(
+/// Tells the session to offer the desired configuration again, and then marks the delivery as sent.
+async fn push_config(
     server: &AgentServer,
     fleet: &Fleet,
     dispatch: DispatchId,
@@ -354,11 +355,11 @@ async fn push(
     match agent.push_config(InstructionId(dispatch.0)) {
         // After a crash between the write and the mark, the push is repeated.
         Ok(()) => {
-            let taken = mark_sent(server, dispatch, uid, fence, Some(version.hash)).await;
-            if taken == Some(true) {
+            let took_effect = mark_sent(server, dispatch, uid, fence, Some(version.hash)).await;
+            if took_effect == Some(true) {
                 record_dispatch_age(server, dispatch);
             }
-            if taken.is_some() {
+            if took_effect.is_some() {
                 attempt.resolve();
             }
         }
@@ -369,6 +370,7 @@ async fn push(
     }
 }
 
+/// Queues a mark that fails the delivery with `error`.
 fn fail(server: &AgentServer, dispatch: DispatchId, agent: InstanceUid, error: DeliveryError) {
     server.pending_marks.add(Mark {
         dispatch,
@@ -377,7 +379,7 @@ fn fail(server: &AgentServer, dispatch: DispatchId, agent: InstanceUid, error: D
     });
 }
 
-/// Returns whether the mark took effect, or `None` if that is unknown.
+/// Proposes a `Sent` mark. Returns whether it took effect, or `None` if that is unknown.
 async fn mark_sent(
     server: &AgentServer,
     dispatch: DispatchId,
@@ -390,8 +392,8 @@ async fn mark_sent(
         agent,
         to: MarkTo::Sent { fence, hash },
     };
-    let taken = propose_marks(server, vec![mark]).await?;
-    Some(!taken.is_empty())
+    let effective_indices = propose_marks(server, vec![mark]).await?;
+    Some(!effective_indices.is_empty())
 }
 
 fn record_dispatch_age(server: &AgentServer, dispatch: DispatchId) {
@@ -441,11 +443,11 @@ pub(crate) fn infer_outcome(fleet: &Fleet, delivery: &Delivery) -> MarkTo {
         return MarkTo::Failed(DeliveryError::AgentForgotten);
     };
     let config = &record.config;
-    let health = record.health.as_ref().filter(|health| !health.healthy);
+    let bad_health = record.health.as_ref().filter(|health| !health.healthy);
     if config.status == ConfigStatus::Failed {
         MarkTo::Failed(DeliveryError::AgentFailed(config.error.clone()))
     } else if config.reported_hash.as_deref() == Some(&hash.0[..]) {
-        health.map_or(MarkTo::Succeeded, |health| {
+        bad_health.map_or(MarkTo::Succeeded, |health| {
             let text = still_unhealthy(&health.last_error, &health.status);
             MarkTo::Failed(DeliveryError::AgentFailed(text.into()))
         })

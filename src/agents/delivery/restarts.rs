@@ -5,21 +5,22 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{AgentRecord, DeliveryError};
 
-use crate::agents::convert::clip;
+use crate::agents::convert::clip_error;
 
-/// How long before the recorded time of the restart command a new agent may appear and still count as its result.
+/// A new agent still counts as the result of a restart if it appeared up to this long before the estimated time of the
+/// restart command.
 const EARLY_START_TOLERANCE_MS: u64 = 2_000;
 
 /// The maximum number of agents with the same name to examine.
 const SAME_NAME_MAX: usize = 64;
 
 /// Returns the error for a restart that was not confirmed within [`RESTART_CONFIRM_MS`].
-pub(super) fn error(fleet: &Fleet, uid: InstanceUid, wall_ms: u64) -> DeliveryError {
+pub(super) fn timeout_error(fleet: &Fleet, uid: InstanceUid, wall_ms: u64) -> DeliveryError {
     let Some(agent) = fleet.agent(uid) else {
         return DeliveryError::Unconfirmed;
     };
     let seconds = RESTART_CONFIRM_MS / 1000;
-    let health = agent.health.as_ref().filter(|health| !health.healthy);
+    let bad_health = agent.health.as_ref().filter(|health| !health.healthy);
     let text = if !fleet.session_valid(agent) {
         match find_successor(fleet, agent, wall_ms) {
             Some(new) => format!(
@@ -28,7 +29,7 @@ pub(super) fn error(fleet: &Fleet, uid: InstanceUid, wall_ms: u64) -> DeliveryEr
             ),
             None => format!("the agent did not connect again within {seconds} s"),
         }
-    } else if let Some(health) = health {
+    } else if let Some(health) = bad_health {
         let errors = [&health.last_error, &health.status].into_iter();
         let error = errors.map(|text| &**text).find(|text| !text.is_empty());
         let error = error.unwrap_or("it gives no reason");
@@ -43,7 +44,7 @@ pub(super) fn error(fleet: &Fleet, uid: InstanceUid, wall_ms: u64) -> DeliveryEr
     } else {
         format!("no restart was seen within {seconds} s: the agent stayed connected")
     };
-    DeliveryError::AgentFailed(clip(&text))
+    DeliveryError::AgentFailed(clip_error(&text))
 }
 
 /// Finds an agent with the same name and type that first appeared after the restart.
@@ -75,7 +76,7 @@ mod tests {
             let (mut old, mut new) = (TestAgent::new(server, 1, 1), TestAgent::new(server, 2, 2));
             old.connect().await;
             new.connect().await;
-            let error = error(
+            let error = timeout_error(
                 &server.consensus.view().fleet,
                 old.uid,
                 server.clock.wall_ms(),

@@ -9,7 +9,7 @@ use prost::Message as _;
 use super::*;
 use crate::agents::connection::AgentEndpoint;
 use crate::agents::testing::{TestNodes, run, until};
-use crate::agents::timers::release_silent_polls;
+use crate::agents::timers::release_silent_polling_agents;
 use crate::opamp::AgentHandler as _;
 
 /// An in-memory link to another node.
@@ -47,6 +47,7 @@ impl RemoteNodes for TestLink {
     }
 }
 
+/// An agent that polls over plain HTTP.
 struct Poller {
     uid: InstanceUid,
     sequence: u64,
@@ -64,13 +65,13 @@ impl Poller {
         if self.sequence == 0 {
             message.agent_description = Some(wire::AgentDescription::default());
         }
-        let peer = ClientInfo {
+        let client = ClientInfo {
             client: IpAddr::V4(Ipv4Addr::LOCALHOST),
             connection: 1,
             token: None,
         };
         let endpoint = AgentEndpoint::new(server.clone());
-        let polled = endpoint.poll(peer, message.encode_to_vec().into());
+        let polled = endpoint.poll(client, message.encode_to_vec().into());
         let reply = polled.await.ok()?;
         self.sequence += 1;
         Some(wire::ServerToAgent::decode(reply.bytes).expect("the reply should decode"))
@@ -98,12 +99,13 @@ fn new_poller() -> Poller {
     }
 }
 
-/// Polls that alternate between two nodes stay with the first owner (C-051, C-101).
+/// The session stays with its first owner while polls alternate between two nodes. See C-051 and C-101 in
+/// `docs/conformance.md`.
 #[test]
 fn polls_to_different_nodes_share_one_session() {
     run(async {
         let nodes = TestNodes::start(2).await;
-        let [link, _back] = link_nodes(&nodes);
+        let [link, _reverse_link] = link_nodes(&nodes);
         let mut agent = new_poller();
         for iteration in 0..20 {
             let server = nodes.node(if iteration % 2 == 0 { 2 } else { 1 });
@@ -119,24 +121,27 @@ fn polls_to_different_nodes_share_one_session() {
     });
 }
 
-/// A new agent's second poll reaches a node that has not seen the first claim yet. On a stalled
-/// machine the second claim may win, so one success among several agents is enough.
+/// A new agent's second poll reaches a node that has not seen the first claim yet.
+///
+/// That node should forward the poll. On a stalled machine, its own claim may win instead, so the test tries several
+/// agents and needs one success.
 #[test]
 fn poll_that_races_with_the_first_claim_joins_its_session() {
     run(async {
         let nodes = TestNodes::start(2).await;
-        let [link, _back] = link_nodes(&nodes);
+        let [link, _reverse_link] = link_nodes(&nodes);
         for number in 0..5 {
             let uid = InstanceUid::from_u128(new_poller().uid.as_u128() + number);
             let [mut first, mut second] = [0, 1].map(|sequence| Poller { uid, sequence });
-            let forwarded_polls = link.forwarded_polls.load(Ordering::Relaxed);
-            let polls = tokio::join!(first.poll(nodes.node(2)), second.poll(nodes.node(1)));
+            let forwarded_before = link.forwarded_polls.load(Ordering::Relaxed);
+            let replies = tokio::join!(first.poll(nodes.node(2)), second.poll(nodes.node(1)));
             // `None` means that the agent was told to retry because the claim was slow.
-            let flags = [polls.0, polls.1].map(|reply| reply.map_or(u64::MAX, |reply| reply.flags));
+            let flags =
+                [replies.0, replies.1].map(|reply| reply.map_or(u64::MAX, |reply| reply.flags));
             if flags == [0, 0] && nodes.owner(uid) == Some(2) {
                 assert_eq!(
                     link.forwarded_polls.load(Ordering::Relaxed),
-                    forwarded_polls + 1
+                    forwarded_before + 1
                 );
                 assert!(nodes.node(1).registry.get(uid).is_none());
                 return;
@@ -218,7 +223,7 @@ fn agent_that_polls_every_ten_minutes_times_out_only_once() {
             assert!(agent.poll(server).await.is_some());
             until(|| nodes.owner(agent.uid) == Some(1)).await;
             nodes.advance(600_000);
-            release_silent_polls(server);
+            release_silent_polling_agents(server);
             let presence = server.presence(agent.uid);
             let is_connected =
                 presence.is_some_and(|presence| presence.connected && presence.silent_ms < 90_000);
@@ -233,7 +238,7 @@ fn agent_that_polls_every_ten_minutes_times_out_only_once() {
         }
         // The agent does time out after three of its intervals, which is 30 minutes.
         nodes.advance(1_300_000);
-        release_silent_polls(server);
+        release_silent_polling_agents(server);
         until(|| nodes.owner(agent.uid).is_none()).await;
     });
 }

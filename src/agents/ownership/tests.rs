@@ -38,7 +38,7 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
 /// The log's view of the agent, derived only from events and actions.
 #[derive(Default)]
 struct LogModel {
-    has_claim: bool,
+    has_pending_claim: bool,
     holds_reports: bool,
     session: Option<Fence>,
 }
@@ -46,13 +46,13 @@ struct LogModel {
 impl LogModel {
     fn observe(&mut self, event: Event, actions: &[Action]) {
         match event {
-            Event::Granted(grant) if self.has_claim => {
-                self.has_claim = false;
+            Event::Granted(grant) if self.has_pending_claim => {
+                self.has_pending_claim = false;
                 self.session = Some(grant.fence);
             }
-            Event::ClaimFailed | Event::ClaimOvertaken(_) => self.has_claim = false,
+            Event::ClaimFailed | Event::ClaimOvertaken(_) => self.has_pending_claim = false,
             Event::SessionEnded(fence, _) => {
-                self.session = self.session.filter(|own| *own != fence)
+                self.session = self.session.filter(|current| *current != fence)
             }
             Event::OwnedElsewhere(_) | Event::EpochEnded => self.session = None,
             Event::Granted(_)
@@ -63,10 +63,10 @@ impl LogModel {
         for action in actions {
             if *action == Action::Claim {
                 assert!(
-                    !self.has_claim && self.session.is_none(),
+                    !self.has_pending_claim && self.session.is_none(),
                     "the agent was claimed twice"
                 );
-                (self.has_claim, self.holds_reports) = (true, true);
+                (self.has_pending_claim, self.holds_reports) = (true, true);
             } else if *action == Action::SettleClaim {
                 self.holds_reports = false;
             } else if let Action::Release(fence, _) = action {
@@ -126,21 +126,24 @@ fn each_way_of_ending_a_session_returns_the_expected_actions() {
         actions_for(Event::EpochEnded),
         [ResetLastReported, AbandonInstructions { moved: false }]
     );
-    let yield_actions = |last| {
+    let takeover_actions = |last_action| {
         vec![
             ResetLastReported,
             AbandonInstructions { moved: true },
             RequestFullState,
-            last,
+            last_action,
         ]
     };
     for (end, mut expected) in [
         (SessionEnd::Vacant, vec![RequestFullState, Claim]),
         (SessionEnd::Forgotten, vec![ConnectionLost(socket), Detach]),
-        (SessionEnd::Taken(Takeover::Moved), yield_actions(Displace)),
+        (
+            SessionEnd::Taken(Takeover::Moved),
+            takeover_actions(Displace),
+        ),
         (
             SessionEnd::Taken(Takeover::TakenBack),
-            yield_actions(Dismiss(socket)),
+            takeover_actions(Dismiss(socket)),
         ),
     ] {
         expected.insert(0, RecordEnd(fence, end));
@@ -155,8 +158,8 @@ proptest! {
         replay(&events, |before, event, actions, after| {
             log.observe(event, actions);
             assert_eq!(after.fence(), log.session);
-            assert_eq!(after.is_claiming(), log.has_claim);
-            assert_eq!(log.holds_reports, log.has_claim);
+            assert_eq!(after.is_claiming(), log.has_pending_claim);
+            assert_eq!(log.holds_reports, log.has_pending_claim);
             assert!(after.is_connected() || !after.is_owned());
             if let Some(fence) = after.fence() {
                 assert_eq!(actions.contains(&Action::Begin(fence)), !before.is_owned());
@@ -203,10 +206,10 @@ proptest! {
     fn state_can_be_dropped_once_connections_and_claims_have_ended(mut events in events()) {
         events.extend(CONNECTIONS.map(|key| Event::Disconnected(key, ReleaseReason::Lost)));
         events.push(Event::ClaimFailed);
-        let last = replay(&events, |_, _, actions, after| {
+        let final_state = replay(&events, |_, _, actions, after| {
             assert!(!(actions.contains(&Action::Displace) && after.can_drop()));
         });
-        prop_assert!(last.can_drop());
+        prop_assert!(final_state.can_drop());
     }
 
     #[test]

@@ -27,18 +27,18 @@ fn take_disconnect_reasons(server: &AgentServer) -> Vec<DisconnectReason> {
     ends.collect()
 }
 
-fn health(status: &str, at: u64) -> wire::AgentToServer {
+fn health(status: &str, time_ns: u64) -> wire::AgentToServer {
     let child = wire::ComponentHealth {
         status: status.to_owned(),
-        status_time_unix_nano: at,
+        status_time_unix_nano: time_ns,
         ..Default::default()
     };
     wire::AgentToServer {
         health: Some(wire::ComponentHealth {
             healthy: true,
             status: "StatusOK".to_owned(),
-            start_time_unix_nano: at,
-            status_time_unix_nano: at,
+            start_time_unix_nano: time_ns,
+            status_time_unix_nano: time_ns,
             component_health_map: [("pipeline:logs".to_owned(), child)].into(),
             ..Default::default()
         }),
@@ -57,7 +57,7 @@ fn config_status(status: wire::RemoteConfigStatuses, error: &str) -> wire::Agent
     }
 }
 
-fn effective(body: &'static str) -> wire::AgentToServer {
+fn effective_config(body: &'static str) -> wire::AgentToServer {
     let file = wire::AgentConfigFile {
         body: Bytes::from_static(body.as_bytes()),
         ..Default::default()
@@ -102,12 +102,12 @@ fn merge_messages(parts: [wire::AgentToServer; 4]) -> wire::AgentToServer {
     }
 }
 
-fn typical_report(at: u64) -> wire::AgentToServer {
+fn typical_report(time_ns: u64) -> wire::AgentToServer {
     let applied = wire::RemoteConfigStatuses::Applied;
     merge_messages([
-        health("StatusOK", at),
+        health("StatusOK", time_ns),
         config_status(applied, ""),
-        effective("x: 1"),
+        effective_config("x: 1"),
         packages("1", 0.5),
     ])
 }
@@ -156,7 +156,7 @@ fn repeated_reports_are_recorded_once() {
             agent.send(config_status(failed, error)).await;
             assert_eq!(take_kinds(server), [ConfigStatus]);
         }
-        agent.send(effective("x: 2")).await;
+        agent.send(effective_config("x: 2")).await;
         assert_eq!(take_kinds(server), [EffectiveConfig]);
         agent.send(packages("2", 0.5)).await;
         assert_eq!(take_kinds(server), [Packages]);
@@ -231,7 +231,7 @@ fn reconnect_with_unchanged_state_records_only_the_connection() {
                 "{connection}"
             );
         }
-        agent.send(effective("x: 2")).await;
+        agent.send(effective_config("x: 2")).await;
         assert_eq!(take_kinds(nodes.node(1)), [EventKind::EffectiveConfig]);
     });
 }
@@ -242,20 +242,20 @@ fn baseline_follows_changes_made_on_another_node() {
         let nodes = TestNodes::start(2).await;
         let mut first = TestAgent::new(nodes.node(1), 1, 10);
         first.connect().await;
-        first.send(effective("x: 1")).await;
+        first.send(effective_config("x: 1")).await;
         let mut second = first.reconnect_to(nodes.node(2), 20);
         second.connect().await;
-        second.send(effective("x: 2")).await;
+        second.send(effective_config("x: 2")).await;
         until(|| take_disconnect_reasons(nodes.node(1)) == [DisconnectReason::Moved]).await;
         until(|| nodes.node(2).batches.is_idle()).await;
         let mut third = second.reconnect_to(nodes.node(1), 30);
         third.send_description().await;
-        // The baseline from this node's earlier session no longer applies.
-        third.send(effective("x: 1")).await;
+        // Node 1 saw `x: 1` in its earlier session, but it must compare the report with `x: 2` from node 2.
+        third.send(effective_config("x: 1")).await;
         until(|| nodes.owner(third.uid) == Some(1)).await;
         until(|| {
-            let recorded = nodes.node(1).history.len();
-            recorded == 2
+            let event_count = nodes.node(1).history.len();
+            event_count == 2
         })
         .await;
         let expected = [EventKind::Connected, EventKind::EffectiveConfig];
@@ -345,7 +345,7 @@ fn reports_during_a_claim_are_recorded_after_the_grant() {
         let recorded: Vec<_> = events.iter().map(|pending| pending.event.kind()).collect();
         use EventKind::{Connected, Description, Health};
         assert_eq!(recorded, [Connected, Description, Health]);
-        // The newest held report has become the baseline.
+        // Later reports are compared with the newest one that arrived during the claim.
         agent.send(health("StatusRecoverableError", 2)).await;
         assert_eq!(take_kinds(server), []);
         assert_eq!(server.history.reserved_bytes(), 0);
@@ -360,7 +360,7 @@ fn held_reports_are_dropped_on_disconnect() {
         server.batches.set_paused(true);
         let mut agent = TestAgent::new(server, 1, 10);
         agent.send_description().await;
-        agent.send(effective("x: 1")).await;
+        agent.send(effective_config("x: 1")).await;
         assert!(server.history.reserved_bytes() > 0);
         let registered_agent = server
             .registry

@@ -48,7 +48,7 @@ fn health_update(health: Health) -> AgentUpdate {
     }
 }
 
-fn status(status: ConfigStatus) -> AgentUpdate {
+fn status_update(status: ConfigStatus) -> AgentUpdate {
     AgentUpdate {
         config: Some(ConfigReport {
             hash: vec![1],
@@ -103,7 +103,7 @@ fn first_change_is_immediate_and_the_next_waits_five_seconds() {
 #[test]
 fn turning_unhealthy_is_immediate_and_recovery_is_throttled() {
     let (mut reports, record) = (PendingReports::default(), record());
-    reports.add(UID, status(ConfigStatus::Applied), Some(&record), 0);
+    reports.add(UID, status_update(ConfigStatus::Applied), Some(&record), 0);
     assert!(reports.take_next_due(0).is_some());
     reports.add(UID, health_update(health(false, "")), Some(&record), 1);
     assert!(
@@ -155,9 +155,9 @@ fn text_changes_are_proposed_once_a_minute() {
 #[test]
 fn configuration_status_never_waits() {
     let (mut reports, record) = (PendingReports::default(), record());
-    reports.add(UID, status(ConfigStatus::Applying), Some(&record), 0);
+    reports.add(UID, status_update(ConfigStatus::Applying), Some(&record), 0);
     assert!(reports.take_next_due(0).is_some());
-    reports.add(UID, status(ConfigStatus::Applied), Some(&record), 1);
+    reports.add(UID, status_update(ConfigStatus::Applied), Some(&record), 1);
     assert!(reports.take_next_due(1).is_some());
 }
 
@@ -182,17 +182,22 @@ fn status_that_reverts_an_update_in_flight_is_proposed() {
     let mut applied = record;
     applied.config.reported_hash = Some(vec![1]);
     applied.config.status = ConfigStatus::Applied;
-    reports.add(UID, status(ConfigStatus::Applying), Some(&applied), 0);
+    reports.add(
+        UID,
+        status_update(ConfigStatus::Applying),
+        Some(&applied),
+        0,
+    );
     assert!(reports.take_next_due(0).is_some());
     // The second status reverts the first, which is still in flight.
-    reports.add(UID, status(ConfigStatus::Applied), Some(&applied), 1);
+    reports.add(UID, status_update(ConfigStatus::Applied), Some(&applied), 1);
     assert!(
         reports.take_next_due(1).is_some(),
         "the reverting status should not be dropped as unchanged"
     );
     reports.mark_committed(UID);
     reports.mark_committed(UID);
-    reports.add(UID, status(ConfigStatus::Applied), Some(&applied), 2);
+    reports.add(UID, status_update(ConfigStatus::Applied), Some(&applied), 2);
     assert!(reports.take_next_due(u64::MAX).is_none());
 }
 
@@ -204,7 +209,7 @@ fn failure_is_not_hidden_by_the_next_status() {
         ConfigStatus::Failed,
         ConfigStatus::Applied,
     ] {
-        reports.add(UID, status(reported), Some(&record), 0);
+        reports.add(UID, status_update(reported), Some(&record), 0);
     }
     let statuses: Vec<_> = std::iter::from_fn(|| reports.take_next_due(0))
         .filter_map(|(_, update)| update.config)
@@ -242,7 +247,7 @@ fn bad_health_is_proposed_separately_only_if_it_preceded_the_offer() {
         ..AgentUpdate::default()
     };
     let both = merge(unhealthy.clone(), offer.clone());
-    let proposed = |updates: [&AgentUpdate; 2]| {
+    let proposals_for = |updates: [&AgentUpdate; 2]| {
         let mut reports = PendingReports::default();
         for update in updates {
             reports.add(UID, update.clone(), Some(&record()), 0);
@@ -250,10 +255,10 @@ fn bad_health_is_proposed_separately_only_if_it_preceded_the_offer() {
         Vec::from_iter(std::iter::from_fn(|| Some(reports.take_next_due(0)?.1)))
     };
     assert_eq!(
-        proposed([&unhealthy, &offer]),
+        proposals_for([&unhealthy, &offer]),
         [unhealthy.clone(), both.clone()]
     );
-    assert_eq!(proposed([&offer, &unhealthy]), [both]);
+    assert_eq!(proposals_for([&offer, &unhealthy]), [both]);
 }
 
 #[test]
@@ -274,7 +279,17 @@ fn a_recovery_is_urgent_only_after_an_offer() {
 #[test]
 fn an_overdue_update_keeps_its_due_time_when_the_agent_reports_again() {
     let mut reports = PendingReports::default();
-    reports.add(UID, status(ConfigStatus::Applying), Some(&record()), 1_000);
-    reports.add(UID, status(ConfigStatus::Applied), Some(&record()), 9_000);
+    reports.add(
+        UID,
+        status_update(ConfigStatus::Applying),
+        Some(&record()),
+        1_000,
+    );
+    reports.add(
+        UID,
+        status_update(ConfigStatus::Applied),
+        Some(&record()),
+        9_000,
+    );
     assert_eq!(reports.next_due_ms(), Some(1_000));
 }

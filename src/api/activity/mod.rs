@@ -114,7 +114,7 @@ pub(crate) async fn list(
     let view = api.backend.view();
     let is_admin = reader.caller.role == Role::Admin;
     let mut items = Vec::new();
-    let next = audit::scan_page(&api, &view, (&page, after), |read| {
+    let next_token = audit::scan_page(&api, &view, (&page, after), |read| {
         // Skip unreadable records; `/audit` reports them.
         let Ok(Some(record)) = read.row else {
             return ScanStep::Skip;
@@ -138,7 +138,7 @@ pub(crate) async fn list(
     .await?;
     Ok(Json(ActivityList {
         applied_index: view.applied_index,
-        r#continue: next,
+        r#continue: next_token,
         items,
     }))
 }
@@ -146,21 +146,21 @@ pub(crate) async fn list(
 impl Activity {
     fn of(record: &AuditRecord, is_admin: bool) -> Activity {
         let mut events = EVENT_ACTIONS.iter();
-        let event = events.find(|(recorded, _)| **recorded == *record.action);
+        let event_names = events.find(|(audit_name, _)| **audit_name == *record.action);
         let redacted_state = |text: &str| {
             let mut state = audit::parse_state(text);
             redact::json(&mut state);
             state
         };
         let after = redacted_state(&record.after);
-        let message = event.and_then(|_| after["reason"].as_str());
+        let message = event_names.and_then(|_| after["reason"].as_str());
         let message = message.map(str::to_owned);
         Activity {
-            action: event.map_or_else(
+            action: event_names.map_or_else(
                 || Arc::clone(&record.action),
-                |(_, action_name)| (*action_name).into(),
+                |(_, api_name)| (*api_name).into(),
             ),
-            actor: event.is_none().then(|| Arc::clone(&record.actor)),
+            actor: event_names.is_none().then(|| Arc::clone(&record.actor)),
             at: rfc3339(record.at_ms),
             before: is_admin.then(|| redacted_state(&record.before)),
             from: is_admin.then(|| Arc::clone(&record.from)),

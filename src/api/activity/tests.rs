@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 
 use crate::api::testing::{TestApp, TestResponse};
 
-async fn send_request(app: &TestApp, role: &str, query: &str) -> TestResponse {
+async fn get_activity(app: &TestApp, role: &str, query: &str) -> TestResponse {
     let path = format!("/api/v1/activity{query}");
     app.request(Method::GET, &path).role(role).send().await
 }
 
 async fn items(app: &TestApp, role: &str, query: &str) -> Vec<Value> {
-    let list = send_request(app, role, query).await.ok(200);
+    let list = get_activity(app, role, query).await.ok(200);
     list["items"]
         .as_array()
         .expect("the field should be an array")
@@ -45,8 +45,8 @@ async fn app_with_quarantine() -> TestApp {
             ..RolloutRules::default()
         },
     });
-    let uid = app.agent(1, &[("env", "prod")]);
-    let version = app.version("edge", "a: 1\n").await;
+    let uid = app.add_agent(1, &[("env", "prod")]);
+    let version = app.upload_version("edge", "a: 1\n").await;
     let configuration = json!({"name": "edge"});
     put_group(
         &app,
@@ -82,15 +82,15 @@ async fn changes_and_events_are_listed_in_one_order() {
             .await
             .is_empty()
     );
-    let first = send_request(&app, "viewer", "?limit=3").await.ok(200);
+    let first = get_activity(&app, "viewer", "?limit=3").await.ok(200);
     let next = first["continue"]
         .as_str()
         .expect("there should be a next page");
     let rest = actions(&app, &format!("?limit=3&continue={next}")).await;
     assert_eq!(rest, &all_actions[3..]);
-    let other_filter = send_request(&app, "viewer", &format!("?kind=group&continue={next}")).await;
+    let other_filter = get_activity(&app, "viewer", &format!("?kind=group&continue={next}")).await;
     other_filter.problem(400, "continue_invalid");
-    let invalid_time = send_request(&app, "viewer", "?since=yesterday").await;
+    let invalid_time = get_activity(&app, "viewer", "?since=yesterday").await;
     invalid_time.problem(400, "invalid_parameter");
 }
 

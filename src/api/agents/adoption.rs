@@ -10,7 +10,7 @@ use axum::extract::State;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::{body_ref, find, not_reported, unavailable};
+use super::{body_ref, body_unavailable, find_agent, not_reported};
 use crate::api::Api;
 use crate::api::backend::ReportedFile;
 use crate::api::extract::PathParams;
@@ -71,21 +71,21 @@ pub(crate) async fn adoption(
     State(api): State<Api>,
     PathParams(uid): PathParams<String>,
 ) -> Result<Json<Adoption>, Problem> {
-    let record = find(&api.backend.view(), &uid)?;
+    let record = find_agent(&api.backend.view(), &uid)?;
     let no_config_error = || not_reported("an effective configuration");
     let hash = record.effective.ok_or_else(no_config_error)?;
     let files = api.backend.reported_files(body_ref(&record, hash)).await;
     let files = files
         .map_err(|error| read_error(&error))?
-        .ok_or_else(|| unavailable(hash))?;
-    let bytes: usize = files
+        .ok_or_else(|| body_unavailable(hash))?;
+    let total_bytes: usize = files
         .iter()
         .map(|file| file.name.len() + file.body.len())
         .sum();
-    if bytes == 0 {
+    if total_bytes == 0 {
         return Err(no_config_error());
     }
-    if bytes > BODY_BYTES_MAX || files.len() > FILES_MAX {
+    if total_bytes > BODY_BYTES_MAX || files.len() > FILES_MAX {
         let detail = format!(
             "the effective configuration exceeds {BODY_BYTES_MAX} bytes or {FILES_MAX} files"
         );

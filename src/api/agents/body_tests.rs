@@ -10,7 +10,7 @@ use crate::api::testing::TestApp;
 #[tokio::test]
 async fn effective_configuration_is_redacted_or_reported_as_missing() {
     let app = TestApp::new();
-    let uid = app.agent(1, &[]);
+    let uid = app.add_agent(1, &[]);
     let path = format!("/agents/{uid}/effective-config");
     app.get(&path).await.problem(404, "not_reported");
     let hash = app.store_files(&[("", "a: 1\npassword: hunter2\n")]);
@@ -43,7 +43,7 @@ async fn effective_configuration_is_redacted_or_reported_as_missing() {
 #[tokio::test]
 async fn health_and_components_come_from_their_bodies() {
     let app = TestApp::new();
-    let uid = app.agent(1, &[]);
+    let uid = app.add_agent(1, &[]);
     app.get(&format!("/agents/{uid}/health"))
         .await
         .problem(404, "not_reported");

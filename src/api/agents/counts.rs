@@ -1,5 +1,5 @@
-//! `GET /agents/counts` counts agents by the values of keys, and `GET /agents/suggestions` completes a partly typed
-//! filter.
+//! `GET /agents/counts` counts agents, grouped by filter keys such as `state`. `GET /agents/suggestions` completes a
+//! partly typed filter.
 
 use std::collections::BTreeMap;
 

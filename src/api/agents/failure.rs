@@ -134,8 +134,10 @@ mod tests {
 
     #[test]
     fn truncated_error_hint_names_the_command_for_details() {
-        let cut = format!("Agent exited unexpectedly\n{CUT}\naddress already in use");
-        assert!(health_hint(UID, &cut).contains(&format!("agents show {UID} --health")));
-        assert!(config_hint(UID, &cut).contains(&format!("agents history {UID}")));
+        let truncated_error = format!("Agent exited unexpectedly\n{CUT}\naddress already in use");
+        assert!(
+            health_hint(UID, &truncated_error).contains(&format!("agents show {UID} --health"))
+        );
+        assert!(config_hint(UID, &truncated_error).contains(&format!("agents history {UID}")));
     }
 }

@@ -52,7 +52,7 @@ impl FaultCache {
             .collect()
     }
 
-    /// Loads as many trees as can be read in a short time.
+    /// Reads `trees` and caches their failing components. Gives up after [`READ_TIMEOUT`].
     pub(crate) async fn load(&self, api: &Api, trees: Vec<ReportedBodyRef>) {
         let reads = stream::iter(trees).for_each_concurrent(CONCURRENT_READS, |tree| async move {
             let Ok(Some(health)) = api.backend.reported_json(ReportedKind::Health, tree).await
@@ -83,7 +83,7 @@ fn unhealthy_tree_hash(record: &AgentRecord) -> Option<BodyHash> {
 /// `pipeline:traces` and `exporter:otlp` as names.
 fn failing_component(mut tree: &Value) -> Option<Arc<str>> {
     let (mut pipeline, mut component) = (None, None::<&str>);
-    while let Some((name, child)) = first_unhealthy(tree) {
+    while let Some((name, child)) = first_unhealthy_child(tree) {
         pipeline = component
             .and_then(|parent| parent.strip_prefix("pipeline:"))
             .or(pipeline);
@@ -96,7 +96,7 @@ fn failing_component(mut tree: &Value) -> Option<Arc<str>> {
     })
 }
 
-fn first_unhealthy(tree: &Value) -> Option<(&String, &Value)> {
+fn first_unhealthy_child(tree: &Value) -> Option<(&String, &Value)> {
     let mut components = tree["components"].as_object()?.iter();
     components.find(|(name, child)| child["healthy"] == false && name.len() <= NAME_BYTES_MAX)
 }

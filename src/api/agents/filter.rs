@@ -14,7 +14,7 @@ use crate::view::redact;
 /// The maximum number of items in `uids`.
 const UIDS_MAX: usize = 200;
 
-/// Parses a filter. If `text` is `None`, all agents match.
+/// Parses a filter. If `text` is `None`, all agents match. Errors name `pointer` as the location in the request.
 ///
 /// # Errors
 /// 422 if the filter is invalid, and 403 if a viewer names a label whose value is hidden from viewers.

@@ -14,8 +14,8 @@ use crate::api::problem::{Code, Problem};
 use crate::api::reject::outcome_error;
 use crate::live::state::AgentState;
 
-/// Maximum number of log entries per request. Each entry ends about 250 deliveries, and an agent has at
-/// most one delivery per dispatch.
+/// The maximum number of log entries per request. Forgetting an agent ends its deliveries, about 250 per entry, and an
+/// agent has at most one delivery per dispatch.
 const STEPS_MAX: usize = 64;
 
 /// `DELETE /agents/{uid}`.
@@ -43,7 +43,7 @@ pub(crate) async fn forget(
     Err(Rejection::AgentConnected(uid).into())
 }
 
-/// Builds the proposal according to the agent state that the API reports.
+/// Builds the proposal that forgets an agent, based on the state that the API shows for it.
 ///
 /// A stale agent is rejected because it may reconnect. An agent that has been silent for too long counts as
 /// disconnected even if its socket is open, so the proposal also ends its session. Unknown and connected agents are not

@@ -125,8 +125,8 @@ pub(crate) async fn history(
     let items = found.page.items;
     let is_empty = items.is_empty() && found.page.next.is_none() && below.is_none();
     // An unreachable store might have events of the agent, so only a complete result justifies a 404.
-    let is_conclusive = is_empty && found.complete;
-    if is_conclusive && view.fleet.agent(agent).is_none() && !has_history(&api, agent).await? {
+    let is_certainly_empty = is_empty && found.complete;
+    if is_certainly_empty && view.fleet.agent(agent).is_none() && !has_history(&api, agent).await? {
         let text = format_args!("there is no agent {agent} in the fleet or in history");
         return Err(Problem::new(Code::AgentNotFound, text));
     }
@@ -162,13 +162,13 @@ async fn has_history(api: &Api, agent: InstanceUid) -> Result<bool, Problem> {
 
 /// Parses `since` and `until` and checks their order.
 fn parse_time_range(query: &HistoryQuery) -> Result<(Option<u64>, Option<u64>), Problem> {
-    let time = |text: &Option<String>, pointer| {
+    let parse_time = |text: &Option<String>, pointer| {
         let text = text.as_deref();
         text.map(|text| parse_time_parameter(text, pointer))
             .transpose()
     };
-    let since = time(&query.since, "/query/since")?;
-    let until = time(&query.until, "/query/until")?;
+    let since = parse_time(&query.since, "/query/since")?;
+    let until = parse_time(&query.until, "/query/until")?;
     if since
         .zip(until)
         .is_some_and(|(since, until)| since >= until)

@@ -22,7 +22,7 @@ use crate::api::Api;
 use crate::api::backend::View;
 use crate::api::extract::{PathParams, QueryParams, WriteRequest};
 use crate::api::groups::dry_run::apply_to_copy;
-use crate::api::groups::{WouldChange, changes};
+use crate::api::groups::{WouldChange, agent_would_change};
 use crate::api::problem::{Code, Problem, ProblemDetail};
 use crate::api::reject::outcome_error;
 
@@ -77,9 +77,10 @@ async fn set_labels(
         let before = api.backend.view();
         let (after, _) = apply_to_copy(api, &before, write.step_origin(), &proposal)?;
         let record = after.fleet.agent(uid);
-        let is_changed = record.is_some_and(|record| changes(&before.fleet, &after.fleet, record));
+        let is_config_changed =
+            record.is_some_and(|record| agent_would_change(&before.fleet, &after.fleet, record));
         let is_connected = record.is_some_and(|record| after.fleet.session_valid(record));
-        if is_changed && is_connected && query.max_affected == Some(0) {
+        if is_config_changed && is_connected && query.max_affected == Some(0) {
             return Err(Problem::at(
                 Code::TooManyAffected,
                 "/query/max_affected",
@@ -88,13 +89,13 @@ async fn set_labels(
         }
         if dry_run {
             let mut body = agent_response(api, &after, uid)?;
-            let changed = (is_changed && is_connected).then_some(uid);
-            let agents: Vec<InstanceUid> = changed.into_iter().collect();
+            let affected_uid = (is_config_changed && is_connected).then_some(uid);
+            let agents: Vec<InstanceUid> = affected_uid.into_iter().collect();
             body.dry_run = Some(true);
             body.would_change = Some(WouldChange {
                 count: agents.len(),
                 agents,
-                disconnected: usize::from(is_changed && !is_connected),
+                disconnected: usize::from(is_config_changed && !is_connected),
             });
             return Ok(Json(body));
         }
@@ -107,7 +108,7 @@ async fn set_labels(
 }
 
 fn agent_response(api: &Api, view: &View, uid: InstanceUid) -> Result<Agent, Problem> {
-    let record = super::find(view, &uid.to_string())?;
+    let record = super::find_agent(view, &uid.to_string())?;
     Ok(AgentPresenter::new(api, view).agent(&record))
 }
 
@@ -131,7 +132,7 @@ fn validate(requested: BTreeMap<String, String>) -> Result<BTreeMap<Arc<str>, Ar
         ));
     }
     for (key, value) in &requested {
-        let pointer = pointer(key);
+        let pointer = label_pointer(key);
         violations.extend(key_error(key).map(|why| (pointer.clone(), why)));
         violations.extend(value_error(value).map(|why| (pointer, why)));
     }
@@ -140,7 +141,8 @@ fn validate(requested: BTreeMap<String, String>) -> Result<BTreeMap<Arc<str>, Ar
     Ok(requested.into_iter().map(pair).collect())
 }
 
-/// Rejects changes to labels from the enrollment token. Omitted token labels are preserved.
+/// Rejects new values for the labels that the agent's enrollment token sets. A request may omit these labels, because
+/// the agent keeps them anyway.
 fn protect_token_labels(
     view: &View,
     uid: InstanceUid,
@@ -149,12 +151,12 @@ fn protect_token_labels(
     let token_labels = view.fleet.token_labels(uid).iter();
     let changed =
         token_labels.filter(|(key, value)| requested.get(key).is_some_and(|new| new != value));
-    let changed = changed.map(|(key, value)| {
+    let violations = changed.map(|(key, value)| {
         let detail =
             format!("the agent's enrollment token sets {key}={value}, which cannot be changed");
-        (pointer(key), detail)
+        (label_pointer(key), detail)
     });
-    reject_violations(changed.collect())
+    reject_violations(violations.collect())
 }
 
 /// Returns a validation error if there are violations, each given as a pointer and a message.
@@ -174,7 +176,7 @@ fn reject_violations(violations: Vec<(String, String)>) -> Result<(), Problem> {
 }
 
 /// Returns the JSON pointer of a label in the request body.
-fn pointer(key: &str) -> String {
+fn label_pointer(key: &str) -> String {
     format!("/{}", key.replace('~', "~0").replace('/', "~1"))
 }
 
@@ -192,9 +194,9 @@ fn key_error(key: &str) -> Option<String> {
              '-', and begin with a letter or digit"
         ));
     }
-    let prefixed = key.starts_with("reported.") || key.starts_with("server.");
-    let is_field = matches!(key, "name" | "agent_type" | "agent_version");
-    (prefixed || is_field).then(|| "this key is reserved in selectors".to_owned())
+    let has_reserved_prefix = key.starts_with("reported.") || key.starts_with("server.");
+    let is_field_name = matches!(key, "name" | "agent_type" | "agent_version");
+    (has_reserved_prefix || is_field_name).then(|| "this key is reserved in selectors".to_owned())
 }
 
 fn value_error(value: &str) -> Option<String> {

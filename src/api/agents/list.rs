@@ -26,7 +26,7 @@ use crate::live::query::{AgentFilter, Order, SortKey, contains_ignoring_case, re
 use crate::live::row::AgentRow;
 use crate::live::state::AgentState;
 
-/// The maximum number of labels in a row.
+/// The maximum number of label keys in the query parameter `labels`.
 const LABELS_MAX: usize = 32;
 
 /// The query of `GET /agents`. An agent is listed if it meets all conditions.
@@ -133,8 +133,8 @@ struct Criteria {
     role: Role,
     filter: AgentFilter,
     uids: Option<BTreeSet<InstanceUid>>,
-    /// A selector that cannot be a part of `filter`, because it refers to labels whose names, such as `state`, have a
-    /// special meaning in filters.
+    /// The requested selector, if it uses a label name such as `state` that has a special meaning in filters. Any other
+    /// selector is merged into `filter`.
     selector: Option<Selector>,
     /// The search text, in lower case.
     text: Option<String>,
@@ -152,9 +152,9 @@ impl Criteria {
             .as_deref()
             .map(|text| parse_selector(text, "/query/selector"));
         let mut selector = selector.transpose()?;
-        if let Some(plain) = selector.take_if(|selector| reserved_key(selector).is_none()) {
+        if let Some(mergeable) = selector.take_if(|selector| reserved_key(selector).is_none()) {
             filter = filter
-                .and(plain.expr())
+                .and(mergeable.expr())
                 .map_err(|rule| invalid_parameter("selector", &rule))?;
         }
         let state = query.state.as_deref().map(|name| {
@@ -193,7 +193,7 @@ impl Criteria {
     }
 
     /// Checks the conditions other than `filter` and `uids`.
-    fn accepts(&self, agent: &IndexedAgent) -> bool {
+    fn meets_other_conditions(&self, agent: &IndexedAgent) -> bool {
         let record = agent.visible_to(self.role);
         let contains = |part: &str| {
             let description = &record.description;
@@ -218,6 +218,7 @@ impl Criteria {
             && self.text.as_deref().is_none_or(contains)
     }
 
+    /// Returns the first `limit` matching agents that follow the key `after` in `order`.
     fn find(
         &self,
         index: &AgentIndex,
@@ -225,15 +226,16 @@ impl Criteria {
         after: Option<&SortKey>,
         limit: usize,
     ) -> Vec<Arc<IndexedAgent>> {
-        let matches =
-            |agent: &&Arc<IndexedAgent>| self.filter.matches(agent) && self.accepts(agent);
+        let matches = |agent: &&Arc<IndexedAgent>| {
+            self.filter.matches(agent) && self.meets_other_conditions(agent)
+        };
         if let Some(uids) = &self.uids {
             let selected = uids.iter().filter_map(|uid| index.agent(*uid));
             order.first(index, selected.filter(matches), after, limit)
         } else if order.is_by_uid() {
             self.filter
                 .first(index, after.map(|key| key.uid), limit, |agent| {
-                    self.accepts(agent)
+                    self.meets_other_conditions(agent)
                 })
         } else {
             order.first(index, index.agents(None).filter(matches), after, limit)
@@ -288,16 +290,16 @@ async fn list_current(
     let is_unfiltered = criteria.is_empty() && query.selector.is_none();
     let scan = api.scan(move |index| {
         let found = criteria.find(&index, &order, after.as_ref(), page.limit + 1);
-        let key = |agent: &Arc<IndexedAgent>| order.key(agent);
-        let (agents, next) = take(found.into_iter(), &page, |agent| key(agent).to_bytes());
+        let key_of = |agent: &Arc<IndexedAgent>| order.key(agent);
+        let (agents, next_token) = take(found.into_iter(), &page, |agent| key_of(agent).to_bytes());
         let keys = agents
             .iter()
-            .map(key)
+            .map(key_of)
             .map(|key| (key.to_ordered_bytes(), key.to_bytes()))
             .collect();
-        (agents, next, keys, index)
+        (agents, next_token, keys, index)
     });
-    let (agents, next, keys, index) = scan.await?;
+    let (agents, next_token, keys, index) = scan.await?;
     let view = View::from(&*index);
     let mut presenter = AgentPresenter::new(api, &view);
     let records: Vec<_> = agents
@@ -320,7 +322,7 @@ async fn list_current(
     });
     let list = AgentList {
         items: items.collect(),
-        r#continue: next,
+        r#continue: next_token,
         applied_index: index.applied_index,
         total: is_unfiltered.then(|| index.total()),
     };

@@ -25,10 +25,10 @@ fn uid(number: u128) -> InstanceUid {
 async fn app_with_agents() -> TestApp {
     let app = TestApp::upgraded(Settings::default());
     for (number, env) in (1..).zip(["prod", "prod", "prod", "prod", "pro"]) {
-        app.agent(number, &[("env", env)]);
+        app.add_agent(number, &[("env", env)]);
     }
-    app.agent(6, &[("state", "texas")]);
-    let version = app.version("edge", "a: 1\n").await;
+    app.add_agent(6, &[("state", "texas")]);
+    let version = app.upload_version("edge", "a: 1\n").await;
     let group =
         json!({"selector": "env=prod", "configuration": {"name": "edge"}, "pace": "all-at-once"});
     app.set_group("prod", group).await;
@@ -163,10 +163,11 @@ async fn sorted_pages_list_each_agent_once() {
 #[tokio::test]
 async fn rows_have_the_requested_labels_and_the_failing_component() {
     let app = TestApp::new();
-    let agent = app.agent(1, &[("env", "prod"), ("zone", "a")]);
-    let parts =
+    let agent = app.add_agent(1, &[("env", "prod"), ("zone", "a")]);
+    let exporters =
         json!({"exporter:debug": {"healthy": true}, "exporter:otlp/tempo": {"healthy": false}});
-    let tree = json!({"components": {"pipeline:traces": {"healthy": false, "components": parts}}});
+    let tree =
+        json!({"components": {"pipeline:traces": {"healthy": false, "components": exporters}}});
     let body = Some(app.store_json(tree));
     let health = Health {
         healthy: false,
@@ -214,7 +215,7 @@ async fn facets_ignore_their_own_condition_and_rare_values_are_summed() {
     );
     assert_eq!(facets["total"], 1);
     for number in 10..70 {
-        app.agent(number, &[("env", &number.to_string())]);
+        app.add_agent(number, &[("env", &number.to_string())]);
     }
     // `env` now has 62 values. The 12 that are not among the 50 most frequent have one agent each.
     let many = &app.get("/agents/counts?by=env").await.ok(200)["by"]["env"];
@@ -226,7 +227,7 @@ async fn keys_with_unique_values_are_suggested_only_when_typed() {
     let app = TestApp::new();
     for number in 1..=6 {
         let env = if number < 5 { "prod" } else { "preview" };
-        app.agent(number, &[("env", env), ("pod", &format!("pr-{number}"))]);
+        app.add_agent(number, &[("env", env), ("pod", &format!("pr-{number}"))]);
     }
     let value = |key, value, count| json!({"key": key, "value": value, "count": count});
     for (query, expected) in [
@@ -259,7 +260,7 @@ async fn summary_groups_similar_errors_with_a_filter_for_their_agents() {
             "dial \"10.0.0.{number}:4317\":\n{} bad token after {number}s",
             "é ".repeat(90)
         );
-        app.report_health(app.agent(number, &[]), &error);
+        app.report_health(app.add_agent(number, &[]), &error);
     }
     let summary = app.get("/summary").await.ok(200);
     let agents = json!({"total": 9, "healthy": 1, "unhealthy": 4, "unknown": 2, "stale": 1, "disconnected": 1});
@@ -286,10 +287,10 @@ async fn silence_reports_from_an_earlier_session_are_ignored() {
     let old = app.report_silence(uid(5), true);
     assert_eq!(app.filter_agents("state=disconnected").await, [4, 5]);
     app.release(uid(5), ReleaseReason::Lost);
-    app.agent(5, &[]);
+    app.add_agent(5, &[]);
     assert_eq!(app.filter_agents("state!=connected").await, [4]);
     let new = app.report_silence(uid(5), false);
-    for (note, stale) in [
+    for (note, stale_count) in [
         (SilenceNote::Silent(old), 1),
         (SilenceNote::Ended(old.fence), 1),
         (SilenceNote::Ended(new.fence), 0),
@@ -297,7 +298,7 @@ async fn silence_reports_from_an_earlier_session_are_ignored() {
         app.apply(Proposal::NoteSilence(vec![(uid(5), note)]));
         assert_eq!(
             app.filter_agents("state=stale").await.len(),
-            stale,
+            stale_count,
             "{note:?}"
         );
     }
@@ -313,17 +314,21 @@ async fn agents_of_a_stopped_node_are_stale_during_the_grace_period() {
         node: NodeId(1),
         epoch: Epoch(1),
     });
-    for (ms, stale) in [(0, 5), (29_000, 5), (1_000, 4), (10_000, 0)] {
+    for (ms, stale_count) in [(0, 5), (29_000, 5), (1_000, 4), (10_000, 0)] {
         app.advance_fleet_time(ms);
-        assert_eq!(app.filter_agents("state=stale").await.len(), stale, "{ms}");
+        assert_eq!(
+            app.filter_agents("state=stale").await.len(),
+            stale_count,
+            "{ms}"
+        );
     }
 }
 
 /// Makes one random change. Some of the requests are refused.
 async fn make_random_change(app: &TestApp, rng: &mut StdRng) {
     let fleet = app.memory.view().fleet;
-    let (number, pick) = (rng.random_range(1..12), rng.random_range(0..3_usize));
-    let (agent, env) = (uid(number), ["a", "b", "token=c"][pick]);
+    let (number, choice) = (rng.random_range(1..12), rng.random_range(0..3_usize));
+    let (agent, env) = (uid(number), ["a", "b", "token=c"][choice]);
     let (group, agent_path) = (
         format!("/groups/g{}", number % 3),
         format!("/agents/{agent}"),
@@ -333,26 +338,26 @@ async fn make_random_change(app: &TestApp, rng: &mut StdRng) {
         .is_some_and(|record| record.session.is_some());
     let request = match (rng.random_range(0..10), is_connected) {
         (0 | 1, _) => app.write(Method::PUT, &group).json(&json!({
-            "selector": (["env=a", "env!=a", "*"][pick]), "priority": rng.random_range(0..2), "max_affected": 99,
+            "selector": (["env=a", "env!=a", "*"][choice]), "priority": rng.random_range(0..2), "max_affected": 99,
             "configuration": {"name": "edge", "version": rng.random_range(1..3)},
             "pace": (["slow-start", "all-at-once"][rng.random_range(0..2)]),
         })),
         (2, false) => app.write(Method::DELETE, &group),
         (2 | 3, _) => {
             let id = fleet.open_rollouts().next().map_or(0, |open| open.id.0);
-            app.write(Method::POST, &format!("/rollouts/{id}/{}", ["pause", "resume", "rollback"][pick]))
+            app.write(Method::POST, &format!("/rollouts/{id}/{}", ["pause", "resume", "rollback"][choice]))
         }
         (4, _) => app.write(Method::PUT, &format!("{agent_path}/labels")).json(&json!({"env": env})),
         (5, false) => app.write(Method::DELETE, &agent_path),
-        (_, false) => return app.report_health(app.agent(number, &[("env", env)]), ""),
-        (5, true) => return app.release(agent, [ReleaseReason::Lost, ReleaseReason::Drained][pick % 2]),
-        (6, true) => return app.report_health(agent, ["", "lost 1", "password=2"][pick]),
+        (_, false) => return app.report_health(app.add_agent(number, &[("env", env)]), ""),
+        (5, true) => return app.release(agent, [ReleaseReason::Lost, ReleaseReason::Drained][choice % 2]),
+        (6, true) => return app.report_health(agent, ["", "lost 1", "password=2"][choice]),
         (7, true) => {
-            app.report_silence(agent, pick == 0);
+            app.report_silence(agent, choice == 0);
             return app.advance_fleet_time(20_000);
         }
         (_, true) => {
-            let hash = fleet.configuration("edge").unwrap().versions[pick % 2].hash.to_string();
+            let hash = fleet.configuration("edge").unwrap().versions[choice % 2].hash.to_string();
             let status = [ConfigStatus::Applied, ConfigStatus::Failed][rng.random_range(0..2)];
             return app.report_config(agent, &hash, status, "no");
         }
@@ -363,7 +368,7 @@ async fn make_random_change(app: &TestApp, rng: &mut StdRng) {
 #[tokio::test]
 async fn an_updated_index_equals_a_rebuilt_one() {
     let app = app_with_agents().await;
-    app.version("edge", "a: 2\n").await;
+    app.upload_version("edge", "a: 2\n").await;
     let mut rng = StdRng::seed_from_u64(16);
     for step in 0..400 {
         for _ in 0..rng.random_range(1..4) {
@@ -403,12 +408,12 @@ async fn no_response_to_a_viewer_depends_on_a_secret() {
         "url!=\"http://u:aaaa1111@h/\"",
         "error=~*aaa*",
     ] {
-        for call in [
+        for prefix in [
             "/agents?filter",
             "/agents?selector",
             "/agents/counts?filter",
         ] {
-            paths.push(format!("{call}={}", encoded(guess)));
+            paths.push(format!("{prefix}={}", encoded(guess)));
         }
     }
     for key in ["db.password", "reported.db.password", "url", "error"] {
@@ -420,7 +425,7 @@ async fn no_response_to_a_viewer_depends_on_a_secret() {
     let apps = [["aaaa1111", "bbbb2222"], ["dddd4444", "cccc3333"]].map(|secrets| {
         let app = TestApp::new();
         for (number, secret) in (1..).zip(secrets) {
-            let agent = app.agent(
+            let agent = app.add_agent(
                 number,
                 &[
                     ("db.password", secret),

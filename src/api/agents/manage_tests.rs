@@ -13,16 +13,16 @@ async fn put_labels(app: &TestApp, uid: InstanceUid, query: &str, labels: &Value
     app.write(Method::PUT, &path).json(labels).send().await
 }
 
-async fn forget(app: &TestApp, uid: InstanceUid, key: &str) -> TestResponse {
+async fn forget(app: &TestApp, uid: InstanceUid, idempotency_key: &str) -> TestResponse {
     app.write(Method::DELETE, &format!("/agents/{uid}"))
-        .header("idempotency-key", key)
+        .header("idempotency-key", idempotency_key)
         .send()
         .await
 }
 
 /// Creates a group for `env=prod` with a configuration.
 async fn create_prod_group(app: &TestApp) {
-    app.version("edge", "a: 1\n").await;
+    app.upload_version("edge", "a: 1\n").await;
     let body =
         json!({"selector": "env=prod", "configuration": {"name": "edge"}, "pace": "all-at-once"});
     let put = app.write(Method::PUT, "/groups/prod").json(&body);
@@ -32,7 +32,7 @@ async fn create_prod_group(app: &TestApp) {
 #[tokio::test]
 async fn server_labels_are_replaced_and_override_reported_labels() {
     let app = TestApp::new();
-    let uid = app.agent(1, &[("env", "dev"), ("zone", "a")]);
+    let uid = app.add_agent(1, &[("env", "dev"), ("zone", "a")]);
     create_prod_group(&app).await;
     let labels = json!({"env": "prod", "team": "core"});
     let agent = put_labels(&app, uid, "", &labels).await.ok(200);
@@ -86,8 +86,8 @@ async fn server_labels_are_replaced_and_override_reported_labels() {
 #[tokio::test]
 async fn invalid_labels_are_rejected_with_a_pointer() {
     let app = TestApp::new();
-    let uid = app.agent(1, &[]);
-    let (long_key, long) = ("k".repeat(65), "v".repeat(129));
+    let uid = app.add_agent(1, &[]);
+    let (long_key, long_value) = ("k".repeat(65), "v".repeat(129));
     let invalid_labels = [
         ("", "v"),
         ("-a", "v"),
@@ -100,7 +100,7 @@ async fn invalid_labels_are_rejected_with_a_pointer() {
         ("server.a", "v"),
         ("reported.a", "v"),
         ("a", "x\ny"),
-        ("a", &long),
+        ("a", &long_value),
     ];
     for (key, value) in invalid_labels {
         let problem = put_labels(&app, uid, "", &json!({key: value})).await;
@@ -122,13 +122,13 @@ async fn invalid_labels_are_rejected_with_a_pointer() {
     put_labels(&app, uid, "", &Value::Object(too_large))
         .await
         .problem(422, "validation_failed");
-    for shape in [
+    for malformed in [
         json!({"a": 1}),
         json!({"a": null}),
         json!([["a", "b"]]),
         json!("a"),
     ] {
-        put_labels(&app, uid, "", &shape)
+        put_labels(&app, uid, "", &malformed)
             .await
             .problem(422, "validation_failed");
     }
@@ -144,7 +144,7 @@ async fn invalid_labels_are_rejected_with_a_pointer() {
 #[tokio::test]
 async fn token_labels_are_preserved_and_listed_separately() {
     let app = TestApp::new();
-    let uid = app.agent(1, &[("env", "dev")]);
+    let uid = app.add_agent(1, &[("env", "dev")]);
     let token_labels_json = json!({"env": "prod"});
     app.enroll(uid, &[("env", "prod")]);
     for query in ["", "?dry_run=true"] {
@@ -171,7 +171,7 @@ async fn token_labels_are_preserved_and_listed_separately() {
 #[tokio::test]
 async fn dry_run_reports_whether_the_agent_would_change() {
     let app = TestApp::new();
-    let uid = app.agent(1, &[("env", "dev")]);
+    let uid = app.add_agent(1, &[("env", "dev")]);
     create_prod_group(&app).await;
     let prod = json!({"env": "prod"});
     let dry_run = put_labels(&app, uid, "?dry_run=true", &prod).await.ok(200);
@@ -213,7 +213,7 @@ async fn dry_run_reports_whether_the_agent_would_change() {
 #[tokio::test]
 async fn an_agent_is_forgotten_only_when_it_is_disconnected() {
     let app = TestApp::new();
-    let uid = app.agent(1, &[]);
+    let uid = app.add_agent(1, &[]);
     forget(&app, uid, "a").await.problem(409, "agent_connected");
     let restart = json!({"action": {"restart": {}}, "target": {"agent": uid}});
     let restart = app
@@ -241,7 +241,7 @@ async fn an_agent_is_forgotten_only_when_it_is_disconnected() {
     assert_eq!(dispatch["state"], "done");
     assert_eq!(dispatch["deliveries"][0]["error"], "agent_forgotten");
     forget(&app, uid, "d").await.problem(404, "agent_not_found");
-    app.agent(1, &[]);
+    app.add_agent(1, &[]);
     let replay = forget(&app, uid, "c").await;
     assert_eq!(replay.status, 204, "a replay returns the original response");
     app.get(&format!("/agents/{uid}")).await.ok(200);
@@ -250,7 +250,7 @@ async fn an_agent_is_forgotten_only_when_it_is_disconnected() {
 #[tokio::test]
 async fn silent_agent_can_be_forgotten_while_its_socket_is_open() {
     let app = TestApp::upgraded(Default::default());
-    let uid = app.agent(1, &[]);
+    let uid = app.add_agent(1, &[]);
     app.report_silence(uid, false);
     forget(&app, uid, "a").await.problem(409, "agent_connected");
     app.report_silence(uid, true);
@@ -260,7 +260,7 @@ async fn silent_agent_can_be_forgotten_while_its_socket_is_open() {
 #[tokio::test]
 async fn an_agent_with_very_many_deliveries_is_forgotten_in_one_call() {
     let app = TestApp::new();
-    let uid = app.agent(1, &[]);
+    let uid = app.add_agent(1, &[]);
     // One log entry ends about 250 deliveries, so 600 of them need several entries.
     for number in 0..600 {
         let restart = json!({"action": {"restart": {}}, "target": {"agent": uid}});
@@ -289,7 +289,7 @@ async fn an_agent_with_very_many_deliveries_is_forgotten_in_one_call() {
 #[tokio::test]
 async fn changes_to_agents_are_audited() {
     let app = TestApp::new();
-    let uid = app.agent(1, &[]);
+    let uid = app.add_agent(1, &[]);
     put_labels(&app, uid, "", &json!({"team": "core"}))
         .await
         .ok(200);

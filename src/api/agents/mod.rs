@@ -98,7 +98,7 @@ fn parse_uid(text: &str) -> Result<InstanceUid, Problem> {
     })
 }
 
-fn find(view: &View, uid: &str) -> Result<Arc<AgentRecord>, Problem> {
+fn find_agent(view: &View, uid: &str) -> Result<Arc<AgentRecord>, Problem> {
     let uid = parse_uid(uid)?;
     view.fleet
         .agent(uid)
@@ -113,7 +113,7 @@ pub(crate) async fn show(
     reader: ReadRequest,
 ) -> Result<Json<Agent>, Problem> {
     let view = api.backend.view();
-    let record = find(&view, &uid)?;
+    let record = find_agent(&view, &uid)?;
     let mut presenter = AgentPresenter::new(&api, &view);
     presenter
         .fetch_live_details(std::slice::from_ref(&record))
@@ -123,6 +123,7 @@ pub(crate) async fn show(
     ))
 }
 
+/// Describes an unredacted read of `body` for its audit record.
 fn raw_read_note(record: &AgentRecord, body: RawBody, hash: Option<BodyHash>) -> NoteRead {
     NoteRead {
         agent: record.uid,
@@ -131,7 +132,7 @@ fn raw_read_note(record: &AgentRecord, body: RawBody, hash: Option<BodyHash>) ->
     }
 }
 
-/// Returns a reference to a reported body on the agent's home node, which is the node that stores its bodies.
+/// Returns a reference to a body that the agent reported. It names the agent's home node, which stores the body.
 pub(crate) fn body_ref(record: &AgentRecord, hash: BodyHash) -> ReportedBodyRef {
     ReportedBodyRef {
         hash,
@@ -146,7 +147,7 @@ fn not_reported(what: &str) -> Problem {
     )
 }
 
-fn unavailable(hash: BodyHash) -> Problem {
+fn body_unavailable(hash: BodyHash) -> Problem {
     Problem::new(
         Code::BodyUnavailable,
         format_args!(
@@ -162,26 +163,26 @@ pub(crate) async fn effective_config(
     QueryParams(query): QueryParams<BodyQuery>,
     reader: ReadRequest,
 ) -> Result<Json<EffectiveConfig>, Problem> {
-    let raw = query.authorize_raw(&reader)?;
-    let record = find(&api.backend.view(), &uid)?;
+    let access = query.authorize_raw(&reader)?;
+    let record = find_agent(&api.backend.view(), &uid)?;
     let hash = record
         .effective
         .ok_or_else(|| not_reported("an effective configuration"))?;
-    let read = raw_read_note(&record, RawBody::EffectiveConfig, Some(hash));
-    raw.audit(&api, &reader, read).await?;
+    let note = raw_read_note(&record, RawBody::EffectiveConfig, Some(hash));
+    access.audit(&api, &reader, note).await?;
     let files = api
         .backend
         .reported_files(body_ref(&record, hash))
         .await
         .map_err(|error| read_error(&error))?;
     let Some(files) = files else {
-        return from_history(&api, raw, hash).await.map(Json);
+        return from_history(&api, access, hash).await.map(Json);
     };
-    let files = heavy(move || files.iter().map(|file| raw.file(file)).collect());
+    let files = heavy(move || files.iter().map(|file| access.present_file(file)).collect());
     Ok(Json(EffectiveConfig {
         files: files.await.map_err(|error| read_error(&error))?,
         hash: hash.to_string(),
-        redacted: !raw.0,
+        redacted: !access.is_raw(),
     }))
 }
 
@@ -189,41 +190,41 @@ pub(crate) async fn effective_config(
 /// only the redacted form.
 async fn from_history(
     api: &Api,
-    raw: RawAccess,
+    access: RawAccess,
     hash: BodyHash,
 ) -> Result<EffectiveConfig, Problem> {
-    if raw.0 {
-        return Err(unavailable(hash));
+    if access.is_raw() {
+        return Err(body_unavailable(hash));
     }
     let stored = api.backend.history_document(hash).await;
-    let stored = stored.ok_or_else(|| unavailable(hash))?;
-    let read = heavy(move || {
-        let read = serde_json::from_str(&stored).ok();
-        read.map(EffectiveConfig::redacted_again)
+    let stored = stored.ok_or_else(|| body_unavailable(hash))?;
+    let parsing = heavy(move || {
+        let config = serde_json::from_str(&stored).ok();
+        config.map(EffectiveConfig::redacted_again)
     });
-    let read = read.await.map_err(|error| read_error(&error))?;
-    read.ok_or_else(|| unavailable(hash))
+    let config = parsing.await.map_err(|error| read_error(&error))?;
+    config.ok_or_else(|| body_unavailable(hash))
 }
 
-/// Returns a reported body as JSON, redacted unless `raw` is set, and whether it was truncated.
+/// Returns a reported body as JSON, redacted unless `access` is raw, and whether it was truncated.
 async fn read_reported_json(
     api: &Api,
     kind: ReportedKind,
     body: ReportedBodyRef,
-    raw: RawAccess,
+    access: RawAccess,
 ) -> Result<(Value, bool), Problem> {
     let mut value = api
         .backend
         .reported_json(kind, body)
         .await
         .map_err(|error| read_error(&error))?
-        .ok_or_else(|| unavailable(body.hash))?;
-    let rendered = heavy(move || {
+        .ok_or_else(|| body_unavailable(body.hash))?;
+    let task = heavy(move || {
         let is_truncated = tree::truncate(&mut value);
-        raw.json(&mut value);
+        access.redact_unless_raw(&mut value);
         (value, is_truncated)
     });
-    rendered.await.map_err(|error| read_error(&error))
+    task.await.map_err(|error| read_error(&error))
 }
 
 /// `GET /agents/{uid}/health`.
@@ -233,19 +234,19 @@ pub(crate) async fn health(
     QueryParams(query): QueryParams<BodyQuery>,
     reader: ReadRequest,
 ) -> Result<Json<Value>, Problem> {
-    let raw = query.authorize_raw(&reader)?;
-    let record = find(&api.backend.view(), &uid)?;
+    let access = query.authorize_raw(&reader)?;
+    let record = find_agent(&api.backend.view(), &uid)?;
     let health = record
         .health
         .as_ref()
         .ok_or_else(|| not_reported("its health"))?;
-    let read = raw_read_note(&record, RawBody::Health, health.body);
-    raw.audit(&api, &reader, read).await?;
+    let note = raw_read_note(&record, RawBody::Health, health.body);
+    access.audit(&api, &reader, note).await?;
     let value = match health.body {
         Some(hash) => {
             let body = body_ref(&record, hash);
             let (mut tree, is_truncated) =
-                read_reported_json(&api, ReportedKind::Health, body, raw).await?;
+                read_reported_json(&api, ReportedKind::Health, body, access).await?;
             if is_truncated {
                 tree["truncated"] = true.into();
             }
@@ -258,7 +259,7 @@ pub(crate) async fn health(
                 status: health.status.clone(),
                 ..HealthTree::default()
             });
-            raw.json(&mut value);
+            access.redact_unless_raw(&mut value);
             value
         }
     };
@@ -272,16 +273,22 @@ pub(crate) async fn components(
     QueryParams(query): QueryParams<BodyQuery>,
     reader: ReadRequest,
 ) -> Result<Json<Components>, Problem> {
-    let raw = query.authorize_raw(&reader)?;
-    let record = find(&api.backend.view(), &uid)?;
+    let access = query.authorize_raw(&reader)?;
+    let record = find_agent(&api.backend.view(), &uid)?;
     if record.components_hash.is_none() && record.components.is_none() {
         return Err(not_reported("its components"));
     }
-    let read = raw_read_note(&record, RawBody::Components, record.components);
-    raw.audit(&api, &reader, read).await?;
+    let note = raw_read_note(&record, RawBody::Components, record.components);
+    access.audit(&api, &reader, note).await?;
     let (components, is_truncated) = match record.components {
         Some(hash) => {
-            read_reported_json(&api, ReportedKind::Components, body_ref(&record, hash), raw).await?
+            read_reported_json(
+                &api,
+                ReportedKind::Components,
+                body_ref(&record, hash),
+                access,
+            )
+            .await?
         }
         None => (Value::Null, false),
     };

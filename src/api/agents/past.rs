@@ -61,7 +61,7 @@ pub(crate) struct PastAgent {
 
 impl PastAgent {
     fn of(snapshot: AgentSnapshot) -> Self {
-        let last = snapshot.items.iter().map(|item| item.position.at_ms).max();
+        let last_change_ms = snapshot.items.iter().map(|item| item.position.at_ms).max();
         // Events are in order, so the last connect or disconnect determines the state.
         let mut kinds = snapshot.items.iter().rev().map(|item| item.kind);
         let last_connection_event =
@@ -71,41 +71,44 @@ impl PastAgent {
         for item in snapshot.items {
             by_kind.insert(item.kind, item);
         }
-        let connected = by_kind
+        let connect_event = by_kind
             .remove(&EventKind::Connected)
             .filter(|_| is_connected);
-        let owner_node = connected.as_ref().map(|connected| connected.node.0);
-        let mut body = |kind| by_kind.remove(&kind).map(parse_body);
-        let mut description = body(EventKind::Description).unwrap_or_default();
-        let mut text_field =
+        let owner_node = connect_event
+            .as_ref()
+            .map(|connect_event| connect_event.node.0);
+        let mut take_body = |kind| by_kind.remove(&kind).map(parse_body);
+        let mut description = take_body(EventKind::Description).unwrap_or_default();
+        let mut take_text =
             |field: &str| Some(description.get_mut(field)?.take().as_str()?.to_owned());
         Self {
             instance_uid: snapshot.agent,
-            name: text_field("name"),
-            agent_type: text_field("agent_type"),
-            agent_version: text_field("agent_version"),
+            name: take_text("name"),
+            agent_type: take_text("agent_type"),
+            agent_version: take_text("agent_version"),
             state: if is_connected {
                 "connected"
             } else {
                 "disconnected"
             },
-            transport: connected
+            transport: connect_event
                 .map(parse_body)
-                .and_then(|connected| Some(connected["transport"].as_str()?.to_owned())),
+                .and_then(|connect_event| Some(connect_event["transport"].as_str()?.to_owned())),
             owner_node,
             labels: match description.get_mut("labels").map(Value::take) {
                 Some(labels @ Value::Object(_)) => labels,
                 Some(_) | None => Value::Object(serde_json::Map::new()),
             },
-            health: body(EventKind::Health),
-            config_status: body(EventKind::ConfigStatus),
-            effective_config: body(EventKind::EffectiveConfig),
-            packages: body(EventKind::Packages),
-            last_change: rfc3339(last.unwrap_or(0)),
+            health: take_body(EventKind::Health),
+            config_status: take_body(EventKind::ConfigStatus),
+            effective_config: take_body(EventKind::EffectiveConfig),
+            packages: take_body(EventKind::Packages),
+            last_change: rfc3339(last_change_ms.unwrap_or(0)),
         }
     }
 }
 
+/// Parses and redacts the JSON of a history event.
 fn parse_body(item: Item) -> Value {
     let mut body =
         serde_json::from_str(&item.body).unwrap_or_else(|_| json!({"unreadable": item.body}));
@@ -128,8 +131,8 @@ pub(super) async fn list(
     }
     let page = PageRequest::new(ListKind::PastAgents, query.limit.as_deref(), &[Some(at)])?;
     let after = page.after(query.r#continue.as_deref())?;
-    let uid = |key: Vec<u8>| InstanceUid::from_slice(&key).map_err(|_| page.invalid_token());
-    let after = after.map(uid).transpose()?;
+    let parse_uid = |key: Vec<u8>| InstanceUid::from_slice(&key).map_err(|_| page.invalid_token());
+    let after = after.map(parse_uid).transpose()?;
     let view = api.backend.view();
     let limit = u16::try_from(page.limit).unwrap_or(u16::MAX);
     let response = api.backend.fleet_at(at_ms, after, limit);

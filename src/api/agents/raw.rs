@@ -1,5 +1,6 @@
-//! Response types for an agent's effective configuration, health tree and components. Admins may read these without
-//! redaction (raw), which is audited.
+//! Response types for an agent's effective configuration, health tree and components.
+//!
+//! A *raw* read returns them without redaction. It requires the admin role and is audited.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -100,7 +101,7 @@ pub(crate) struct Components {
 
 /// Whether a body is returned without redaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct RawAccess(pub(super) bool);
+pub(super) struct RawAccess(bool);
 
 impl BodyQuery {
     /// Returns whether the raw body is requested, and checks that the caller may read it.
@@ -109,16 +110,20 @@ impl BodyQuery {
     ///
     /// Returns 403 if a caller other than an admin requests the raw body.
     pub(super) fn authorize_raw(&self, reader: &ReadRequest) -> Result<RawAccess, Problem> {
-        let raw = self.raw == Some(true);
-        if raw {
+        let is_raw = self.raw == Some(true);
+        if is_raw {
             auth::authorize(&reader.caller, Role::Admin)?;
         }
-        Ok(RawAccess(raw))
+        Ok(RawAccess(is_raw))
     }
 }
 
 impl RawAccess {
-    /// Commits the audit record of a raw read. Must be called before any data is returned.
+    pub(super) fn is_raw(self) -> bool {
+        self.0
+    }
+
+    /// Commits an audit record if this is a raw read. Must be called before any data is returned.
     ///
     /// # Errors
     ///
@@ -127,12 +132,12 @@ impl RawAccess {
         self,
         api: &Api,
         reader: &ReadRequest,
-        read: NoteRead,
+        note: NoteRead,
     ) -> Result<(), Problem> {
-        if !self.0 {
+        if !self.is_raw() {
             return Ok(());
         }
-        let committed = reader.audit(api, Proposal::NoteRead(read)).await?;
+        let committed = reader.audit(api, Proposal::NoteRead(note)).await?;
         if committed.outcome == Outcome::Done {
             Ok(())
         } else {
@@ -142,8 +147,8 @@ impl RawAccess {
 
     /// Converts a reported file. Invalid UTF-8 is returned as base64 in a raw read, and with
     /// replacement characters otherwise.
-    pub(super) fn file(self, file: &ReportedFile) -> EffectiveFile {
-        let (body, body_base64) = match (self.0, std::str::from_utf8(&file.body)) {
+    pub(super) fn present_file(self, file: &ReportedFile) -> EffectiveFile {
+        let (body, body_base64) = match (self.is_raw(), std::str::from_utf8(&file.body)) {
             (false, _) => (Some(redact::body(&file.body)), None),
             (true, Ok(text)) => (Some(text.to_owned()), None),
             (true, Err(_)) => (None, Some(STANDARD.encode(&file.body))),
@@ -152,7 +157,7 @@ impl RawAccess {
             body,
             body_base64,
             content_type: file.content_type.clone(),
-            name: if self.0 {
+            name: if self.is_raw() {
                 file.name.clone()
             } else {
                 redact::shared(&file.name)
@@ -161,8 +166,8 @@ impl RawAccess {
     }
 
     /// Redacts a JSON value unless this is a raw read.
-    pub(super) fn json(self, value: &mut Value) {
-        if !self.0 {
+    pub(super) fn redact_unless_raw(self, value: &mut Value) {
+        if !self.is_raw() {
             redact::json(value);
         }
     }

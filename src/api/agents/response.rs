@@ -137,18 +137,22 @@ impl<'a> AgentPresenter<'a> {
         }
     }
 
-    /// Fetches the last-seen times and failing components of these agents, which are not replicated.
+    /// Fetches the details that are not replicated: each agent's last-seen time and failing component.
     pub(crate) async fn fetch_live_details(&mut self, records: &[Arc<AgentRecord>]) {
-        let mut owners: BTreeMap<NodeId, Vec<InstanceUid>> = BTreeMap::new();
+        let mut agents_by_owner: BTreeMap<NodeId, Vec<InstanceUid>> = BTreeMap::new();
         for record in records {
             let session = self.view.fleet.valid_session(record);
             if let Some(session) = session.filter(|session| session.node != self.local_node) {
-                owners.entry(session.node).or_default().push(record.uid);
+                agents_by_owner
+                    .entry(session.node)
+                    .or_default()
+                    .push(record.uid);
             }
         }
         let faults = &self.api.live.faults;
-        let trees = faults.load(self.api, faults.missing(records.iter()));
-        (self.remote_last_seen, ()) = tokio::join!(self.api.backend.last_seen(owners), trees);
+        let load_faults = faults.load(self.api, faults.missing(records.iter()));
+        (self.remote_last_seen, ()) =
+            tokio::join!(self.api.backend.last_seen(agents_by_owner), load_faults);
     }
 
     /// Returns the agent's entry in the registry, if this node owns the agent.
@@ -162,20 +166,21 @@ impl<'a> AgentPresenter<'a> {
 
     /// Returns the time of the agent's last message, and whether it is exact.
     pub(super) fn last_seen(&self, record: &AgentRecord) -> (String, bool) {
-        let local = self.presence(record).map(|presence| presence.last_seen_ms);
+        let local_ms = self.presence(record).map(|presence| presence.last_seen_ms);
         let remote_ms = self
             .remote_last_seen
             .get(&record.uid)
             .map(|remote| remote.last_seen_ms);
+        // The time at which the session ended also counts as exact, unless it ended because the owner died.
         let released = record.released.filter(|released| {
             record.session.is_none() && released.reason != ReleaseReason::OwnerDied
         });
-        let exact = local
+        let exact_ms = local_ms
             .or(remote_ms)
             .or(released.map(|released| released.wall_ms));
         (
-            rfc3339(exact.unwrap_or(record.last_change_ms)),
-            exact.is_some(),
+            rfc3339(exact_ms.unwrap_or(record.last_change_ms)),
+            exact_ms.is_some(),
         )
     }
 
@@ -307,8 +312,8 @@ fn redact_labels(labels: BTreeMap<Arc<str>, Arc<str>>) -> BTreeMap<Arc<str>, Arc
 }
 
 impl Agent {
-    /// Redacts the agent for viewers. Operators see unredacted labels because they edit labels and would otherwise save
-    /// the redacted text.
+    /// Redacts the agent for viewers. Other roles may edit labels, so they get the original values. Otherwise, an edit
+    /// would save the redacted text.
     pub(super) fn redacted_for(self, role: Role) -> Agent {
         if role > Role::Viewer {
             return self;

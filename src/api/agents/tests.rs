@@ -20,13 +20,13 @@ const CONTEXT: StateContext = StateContext {
     fleet_ms: 500_000,
     wall_ms: 1_000_000,
     ttl_ms: 10_000,
-    starting: None,
+    starting_node: None,
 };
 
 /// Returns the record of a new agent, without a session.
 fn record() -> AgentRecord {
     let app = TestApp::new();
-    let uid = app.agent(1, &[]);
+    let uid = app.add_agent(1, &[]);
     let fleet: Fleet = crate::api::backend::Backend::view(&*app.memory).fleet;
     let mut record = AgentRecord::clone(fleet.agent(uid).unwrap());
     record.session = None;
@@ -59,20 +59,20 @@ fn released_agent_is_stale_only_after_a_drain() {
 fn drift_follows_the_latest_status_report() {
     use Condition::{Applying, Current, Failed, NoCapability, Offline};
 
-    let wanted = ConfigHash([1; 32]);
+    let desired_hash = ConfigHash([1; 32]);
     let other = vec![2; 32];
-    let wanted_bytes = vec![1; 32];
+    let desired_bytes = vec![1; 32];
     let reported = |hash: &[u8], status| ConfigState {
         reported_hash: Some(hash.to_vec()),
         status,
         ..ConfigState::default()
     };
     let failed = ConfigState {
-        failed_hash: Some(wanted),
+        failed_hash: Some(desired_hash),
         ..reported(&other, ConfigStatus::Applied)
     };
     let sent = ConfigState {
-        sent_hash: Some(wanted),
+        sent_hash: Some(desired_hash),
         ..ConfigState::default()
     };
     let unreported = ConfigState::default;
@@ -88,7 +88,7 @@ fn drift_follows_the_latest_status_report() {
             version: Some(VersionRef {
                 configuration: Arc::from("edge"),
                 version: 1,
-                hash: wanted,
+                hash: desired_hash,
             }),
         };
         let (fleet, unassigned) = (Fleet::default(), Desired::default());
@@ -102,12 +102,12 @@ fn drift_follows_the_latest_status_report() {
         );
     };
     let applied = |hash: &[u8]| reported(hash, ConfigStatus::Applied);
-    let applying = reported(&wanted_bytes, ConfigStatus::Applying);
+    let applying = reported(&desired_bytes, ConfigStatus::Applying);
     let (all, gone) = (CAPABILITIES, AgentState::Disconnected);
     // Without the capability `AcceptsRemoteConfig`.
     let incapable = CAPABILITIES & !0x2;
     for (capabilities, config, state, is_drifted, expected) in [
-        (all, applied(&wanted_bytes), connected, false, Current),
+        (all, applied(&desired_bytes), connected, false, Current),
         (all, applying, connected, true, Applying),
         (all, applied(&other), connected, true, Applying),
         (all, unreported(), connected, true, Applying),
@@ -149,8 +149,8 @@ fn unhealthy_report(app: &TestApp) -> AgentUpdate {
 #[tokio::test]
 async fn agent_response_has_every_documented_field() {
     let app = TestApp::new();
-    let uid = app.agent(1, &[("env", "prod"), ("service.name", "otelcol")]);
-    let hash = app.version("edge", "a: 1\n").await["hash"]
+    let uid = app.add_agent(1, &[("env", "prod"), ("service.name", "otelcol")]);
+    let hash = app.upload_version("edge", "a: 1\n").await["hash"]
         .as_str()
         .unwrap()
         .to_owned();
@@ -164,7 +164,7 @@ async fn agent_response_has_every_documented_field() {
     app.report(uid, unhealthy_report(&app));
     app.report_config(uid, &hash, ConfigStatus::Failed, "no such receiver");
     let agent = app.get(&format!("/agents/{uid}")).await.ok(200);
-    let wall = "2023-11-14T22:13:20.000Z";
+    let wall_time = "2023-11-14T22:13:20.000Z";
     let expected = json!({
         "instance_uid": "00000000-0000-0000-0000-000000000001",
         "name": "host-1",
@@ -190,7 +190,7 @@ async fn agent_response_has_every_documented_field() {
             "status": "StatusRecoverableError",
             "last_error": "GET http://u:[REDACTED]@h failed",
             "hint": "",
-            "since": wall
+            "since": wall_time
         },
         "config": {
             "desired_hash": hash,
@@ -205,10 +205,10 @@ async fn agent_response_has_every_documented_field() {
         },
         "packages": {"offered_hash": "ab", "installed": 1, "pending": 2, "failed": 3},
         "group": "all",
-        "first_seen": wall,
+        "first_seen": wall_time,
         "last_seen": "2023-11-14T22:13:20.005Z",
         "last_seen_exact": true,
-        "last_change": wall,
+        "last_change": wall_time,
     });
     assert_eq!(agent, expected);
     let text = |field: &str| agent["config"][field].as_str().unwrap();
@@ -219,7 +219,7 @@ async fn agent_response_has_every_documented_field() {
 #[tokio::test]
 async fn agents_of_the_previous_epoch_are_stale_during_startup() {
     let app = TestApp::new();
-    let uid = app.agent(1, &[]);
+    let uid = app.add_agent(1, &[]);
     app.clear_presence(uid);
     for (started, state) in [(false, "stale"), (true, "connected")] {
         app.set_health(NodeHealth {
@@ -237,7 +237,7 @@ async fn agents_of_the_previous_epoch_are_stale_during_startup() {
 #[tokio::test]
 async fn disconnected_agent_has_no_owner() {
     let app = TestApp::new();
-    let uid = app.agent(1, &[]);
+    let uid = app.add_agent(1, &[]);
     app.release(uid, ReleaseReason::Goodbye);
     let agent = app.get(&format!("/agents/{uid}")).await.ok(200);
     assert_eq!(agent["state"], "disconnected");
@@ -272,9 +272,9 @@ fn uids(list: &Value) -> Vec<u128> {
 #[tokio::test]
 async fn lists_are_filtered_by_selector_text_state_and_group() {
     let app = TestApp::new();
-    app.agent(3, &[("env", "prod")]);
-    app.agent(1, &[("env", "prod"), ("team", "core")]);
-    let gone = app.agent(2, &[("env", "dev")]);
+    app.add_agent(3, &[("env", "prod")]);
+    app.add_agent(1, &[("env", "prod"), ("team", "core")]);
+    let gone = app.add_agent(2, &[("env", "dev")]);
     app.release(gone, ReleaseReason::Lost);
     let body = json!({"selector": "team=core"});
     app.write(Method::PUT, "/groups/core")
@@ -308,7 +308,7 @@ async fn lists_are_filtered_by_selector_text_state_and_group() {
 async fn pages_return_each_agent_once_and_continue_tokens_are_bound_to_filters() {
     let app = TestApp::new();
     for number in 1..=7 {
-        app.agent(
+        app.add_agent(
             number,
             &[("env", if number % 2 == 0 { "even" } else { "odd" })],
         );

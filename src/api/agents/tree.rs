@@ -25,6 +25,7 @@ pub(super) fn truncate(tree: &mut Value) -> bool {
     }
 }
 
+/// Keeps components, depth first, until `bytes_left` is used up. Returns whether any were removed.
 fn retain_within_budget(components: &mut Map<String, Value>, bytes_left: &mut usize) -> bool {
     let mut is_truncated = false;
     components.retain(|name, component| {
@@ -33,8 +34,8 @@ fn retain_within_budget(components: &mut Map<String, Value>, bytes_left: &mut us
             return false;
         }
         *bytes_left = bytes_left.saturating_sub(name.len() + own_bytes(component));
-        if let Some(Value::Object(inner)) = component.get_mut(COMPONENTS) {
-            is_truncated |= retain_within_budget(inner, bytes_left);
+        if let Some(Value::Object(children)) = component.get_mut(COMPONENTS) {
+            is_truncated |= retain_within_budget(children, bytes_left);
         }
         true
     });
@@ -44,9 +45,9 @@ fn retain_within_budget(components: &mut Map<String, Value>, bytes_left: &mut us
 /// Estimates the size of a component without its children.
 fn own_bytes(component: &Value) -> usize {
     let fields = component.as_object().into_iter().flatten();
-    let own = fields.filter(|(name, _)| *name != COMPONENTS);
-    let texts = own.map(|(_, value)| value.to_string().len());
-    COMPONENT_BYTES + texts.sum::<usize>()
+    let own_fields = fields.filter(|(name, _)| *name != COMPONENTS);
+    let field_sizes = own_fields.map(|(_, value)| value.to_string().len());
+    COMPONENT_BYTES + field_sizes.sum::<usize>()
 }
 
 #[cfg(test)]

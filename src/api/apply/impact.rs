@@ -8,13 +8,14 @@ use std::sync::Arc;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::Group;
 
-use crate::api::groups::{AgentScan, changes};
+use crate::api::groups::{AgentScan, agent_would_change};
 
 /// The effect of all changes together.
 #[derive(Debug, Default)]
 pub(super) struct Impact {
     /// The number of connected agents whose configuration changes, by the group that they will belong to.
     pub(super) affected: BTreeMap<Arc<str>, usize>,
+    /// The number of disconnected agents whose configuration changes.
     pub(super) disconnected: usize,
     /// For each group, the groups to which it loses agents.
     moves: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
@@ -26,18 +27,22 @@ impl Impact {
         let mut scan = AgentScan::of_change(before, after, None);
         while let Some(agents) = scan.next().await {
             for record in agents {
-                let Some(to) = after.group_of(record).map(|group| &group.name) else {
+                let Some(new_group) = after.group_of(record).map(|group| &group.name) else {
                     continue;
                 };
-                if let Some(from) = before.group_of(record).filter(|from| from.name != *to) {
-                    let targets = impact.moves.entry(Arc::clone(&from.name)).or_default();
-                    targets.insert(Arc::clone(to));
+                if let Some(old_group) = before
+                    .group_of(record)
+                    .filter(|old_group| old_group.name != *new_group)
+                {
+                    let gaining_groups =
+                        impact.moves.entry(Arc::clone(&old_group.name)).or_default();
+                    gaining_groups.insert(Arc::clone(new_group));
                 }
-                if !changes(before, after, record) {
+                if !agent_would_change(before, after, record) {
                     continue;
                 }
                 if before.session_valid(record) {
-                    *impact.affected.entry(Arc::clone(to)).or_default() += 1;
+                    *impact.affected.entry(Arc::clone(new_group)).or_default() += 1;
                 } else {
                     impact.disconnected += 1;
                 }
@@ -54,27 +59,30 @@ impl Impact {
     pub(super) fn order(&self, after: &Fleet) -> BTreeMap<Arc<str>, usize> {
         let mut groups: Vec<_> = after.groups(None).collect();
         groups.sort_by_key(|group| precedence(group));
+        // A depth-first search. A group is ready for its number once the groups that gain its agents have theirs.
         let mut stack: Vec<_> = groups
             .iter()
             .rev()
             .map(|group| (&group.name, false))
             .collect();
         let (mut seen, mut order) = (BTreeSet::new(), BTreeMap::new());
-        while let Some((name, are_targets_done)) = stack.pop() {
-            if are_targets_done {
+        while let Some((name, is_ready)) = stack.pop() {
+            if is_ready {
                 order.insert(Arc::clone(name), order.len());
             } else if seen.insert(name) {
                 stack.push((name, true));
-                let targets = self.moves.get(name).into_iter().flatten();
-                stack.extend(targets.map(|target| (target, false)));
+                let gaining_groups = self.moves.get(name).into_iter().flatten();
+                stack.extend(gaining_groups.map(|name| (name, false)));
             }
         }
         order
     }
 }
 
-/// The sort key that puts the group with the highest precedence first. To break ties by name, apply a stable sort to
-/// groups that are already in name order.
+/// The sort key that puts the group with the highest precedence first: a higher priority wins, and at equal priority
+/// the selector `*` loses.
+///
+/// To break ties by name, apply a stable sort to groups that are already in name order.
 pub(super) fn precedence(group: &Group) -> (Reverse<i32>, bool) {
     (Reverse(group.priority), group.selector.source.trim() == "*")
 }

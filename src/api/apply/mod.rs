@@ -105,7 +105,7 @@ pub(super) async fn apply(
     request: Request,
 ) -> Result<Json<ApplyResult>, Problem> {
     let bytes_max = BODY_LIMIT_FACTOR * api.settings.limits.body_bytes;
-    let write = WriteRequest::read(request, &api, bytes_max).await?;
+    let write = WriteRequest::receive(request, &api, bytes_max).await?;
     let mut declared_state: ApplyRequest = write.json()?;
     if declared_state.prune
         && declared_state.configurations.is_empty()
@@ -114,12 +114,12 @@ pub(super) async fn apply(
         let detail = "nothing is listed, so pruning would delete everything";
         return Err(Problem::at(Code::ValidationFailed, "/prune", detail));
     }
-    let planned = declared_state.planned.take();
+    let planned_ids = declared_state.planned.take();
     api.backend.read_barrier().await?;
     let (steps, mut result) = plan::plan(&api, write.step_origin(), declared_state).await?;
     query.check(result.affected)?;
     let is_unplanned = |step: &&ApplyStep| {
-        planned
+        planned_ids
             .as_ref()
             .is_some_and(|ids| !ids.contains(&step.change.id))
     };
@@ -133,18 +133,18 @@ pub(super) async fn apply(
     }
     result.dry_run = query.is_dry_run();
     let total = steps.len();
-    for (done, step) in steps.into_iter().enumerate() {
+    for (steps_done, step) in steps.into_iter().enumerate() {
         if !result.dry_run
-            && let Err(problem) = perform(&api, &write, &step).await
+            && let Err(problem) = propose_step(&api, &write, &step).await
         {
-            return Err(interruption_error(problem, done, total));
+            return Err(interruption_error(problem, steps_done, total));
         }
         result.changes.push(step.change);
     }
     Ok(Json(result))
 }
 
-async fn perform(api: &Api, request: &WriteRequest, step: &ApplyStep) -> Result<(), Problem> {
+async fn propose_step(api: &Api, request: &WriteRequest, step: &ApplyStep) -> Result<(), Problem> {
     let mut write = request.clone();
     let key = request.origin.idempotency.as_ref();
     write.origin.idempotency = key.map(|key| idempotency::key_for_step(key, &step.change.id));
@@ -166,7 +166,9 @@ async fn perform(api: &Api, request: &WriteRequest, step: &ApplyStep) -> Result<
     Ok(())
 }
 
-/// Converts an error to `outcome_unknown` if a change was already made, because other codes mean that nothing changed.
+/// Returns the error for a request that failed after `done` of `total` changes.
+///
+/// If any change was made, the code becomes `outcome_unknown`, because other codes mean that nothing changed.
 fn interruption_error(problem: Problem, done: usize, total: usize) -> Problem {
     if done == 0 {
         return problem;

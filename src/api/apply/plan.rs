@@ -18,14 +18,16 @@ use super::response::{
 use crate::api::Api;
 use crate::api::backend::View;
 use crate::api::configurations::upload::{NewVersion, Upload};
-use crate::api::configurations::{check, file_metadata, parts, placeholders, read_files};
+use crate::api::configurations::{
+    check, file_metadata, placeholders, read_files, staging_proposals,
+};
 use crate::api::groups::PutGroupBody;
 use crate::api::groups::dry_run::{ChangeQuery, apply_to_copy};
 use crate::api::groups::render::GroupChange;
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::validate_name;
 
-/// The maximum total size of the files of changed groups. All of them are parsed, so this limits the work per request.
+/// The maximum total size of the files that the changed groups get. Each is parsed, so this bounds the work.
 const CHECKED_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// A change and the proposals that make it.
@@ -34,12 +36,13 @@ pub(super) struct ApplyStep {
     pub(super) proposals: Vec<Proposal>,
 }
 
-/// The change of a group, with the checks that depend on the other groups.
+/// The change of a group, with the input for the checks that can run only after all groups are planned.
 struct GroupStep {
     step: ApplyStep,
+    /// The group's own limit on the number of affected agents.
     limit: ChangeQuery,
-    /// The requested change, if the group's members must still be checked for missing components. That check renders
-    /// the files again, because they are too large to keep in memory.
+    /// The requested change, if the group's members must still be checked for missing components. The rendered files
+    /// are too large to keep, so that check renders them again from this request.
     request_to_check: Option<GroupChange>,
 }
 
@@ -51,6 +54,7 @@ struct Planner<'a> {
     after: View,
     /// The files of the listed configurations.
     files: BTreeMap<ConfigHash, Files>,
+    /// The size of the groups' files so far; see [`CHECKED_BYTES_MAX`].
     checked_bytes: usize,
     warnings: Vec<String>,
 }
@@ -59,7 +63,7 @@ struct Planner<'a> {
 pub(super) async fn plan(
     api: &Api,
     origin: Origin,
-    form: ApplyRequest,
+    declared_state: ApplyRequest,
 ) -> Result<(Vec<ApplyStep>, ApplyResult), Problem> {
     let view = View::clone(&api.backend.view());
     let mut planner = Planner {
@@ -71,33 +75,35 @@ pub(super) async fn plan(
         checked_bytes: 0,
         warnings: Vec::new(),
     };
-    let listed_configurations: BTreeSet<_> = form.configurations.keys().cloned().collect();
-    let listed_groups: BTreeSet<_> = form.groups.keys().cloned().collect();
-    let (mut steps, mut groups) = (Vec::new(), Vec::new());
-    for (name, version) in form.configurations {
+    let listed_configurations: BTreeSet<_> =
+        declared_state.configurations.keys().cloned().collect();
+    let listed_groups: BTreeSet<_> = declared_state.groups.keys().cloned().collect();
+    let (mut steps, mut group_steps) = (Vec::new(), Vec::new());
+    for (name, version) in declared_state.configurations {
         let step = planner
-            .configuration(&name, version, form.allow_errors)
+            .plan_configuration(&name, version, declared_state.allow_errors)
             .await;
         steps.extend(step.map_err(locate_error(PlannedKind::Configuration, &name))?);
     }
     // This copy has the new versions but no group changes, so each group's files are rendered from the same state as
     // when its change is proposed.
     let fleet_with_versions = planner.after.fleet.clone();
-    for (name, group) in form.groups {
-        let step = planner.group(&name, group).await;
-        groups.extend(step.map_err(locate_error(PlannedKind::Group, &name))?);
+    for (name, group) in declared_state.groups {
+        let step = planner.plan_group(&name, group).await;
+        group_steps.extend(step.map_err(locate_error(PlannedKind::Group, &name))?);
         tokio::task::yield_now().await;
     }
-    let unchanged = listed_configurations.len() + listed_groups.len() - steps.len() - groups.len();
+    let unchanged =
+        listed_configurations.len() + listed_groups.len() - steps.len() - group_steps.len();
     let mut deletions = Vec::new();
-    if form.prune {
+    if declared_state.prune {
         deletions.extend(planner.prune_groups(&listed_groups)?);
         deletions.extend(planner.prune_configurations(&listed_configurations)?);
     }
     let impact = Impact::between(&planner.before, &planner.after.fleet).await;
     let order = impact.order(&planner.after.fleet);
-    groups.sort_by_key(|group| order.get(&group.step.change.name));
-    for group in groups {
+    group_steps.sort_by_key(|group| order.get(&group.step.change.name));
+    for group in group_steps {
         let name = Arc::clone(&group.step.change.name);
         let step = planner
             .check_members(group, &fleet_with_versions, &impact)
@@ -115,11 +121,13 @@ pub(super) async fn plan(
     Ok((steps, result))
 }
 
+/// Returns a function that prefixes the pointers of an error with the location of the object in the request.
 fn locate_error(kind: PlannedKind, name: &str) -> impl FnOnce(Problem) -> Problem {
     move |problem| problem.within(&kind.pointer(name))
 }
 
-fn object_name(name: &str) -> Result<Arc<str>, Problem> {
+/// Validates the name of a configuration or group. The error has no pointer, because [`locate_error`] adds one.
+fn validate_object_name(name: &str) -> Result<Arc<str>, Problem> {
     validate_name(name).map_err(|problem| Problem::new(problem.code(), problem.detail()))
 }
 
@@ -142,13 +150,13 @@ impl Planner<'_> {
     }
 
     /// Plans a new version, unless the newest version has files with the same names and contents.
-    async fn configuration(
+    async fn plan_configuration(
         &mut self,
         name: &str,
         form: NewVersion,
         allow_errors: bool,
     ) -> Result<Option<ApplyStep>, Problem> {
-        let name = object_name(name)?;
+        let name = validate_object_name(name)?;
         let Upload {
             files,
             comment,
@@ -180,9 +188,9 @@ impl Planner<'_> {
             let problem = Problem::new(Code::ValidationFailed, detail);
             return Err(errors.into_iter().fold(problem, Problem::with));
         }
-        placeholders::reject(self.api, &name, &files).await?;
+        placeholders::reject_redacted(self.api, &name, &files).await?;
         let hash = ConfigHash(config::hash(&files));
-        let mut proposals = parts(hash, &files)?;
+        let mut proposals = staging_proposals(hash, &files)?;
         let version = CreateVersion {
             configuration: name,
             hash,
@@ -195,16 +203,16 @@ impl Planner<'_> {
     }
 
     /// Plans the change of a group, unless the group already matches the request.
-    async fn group(
+    async fn plan_group(
         &mut self,
         name: &str,
         form: PutGroupBody,
     ) -> Result<Option<GroupStep>, Problem> {
-        let name = object_name(name)?;
+        let name = validate_object_name(name)?;
         let revision = self.before.group(&name).map_or(0, |group| group.revision);
         let limit = ChangeQuery::default().with_max_affected(form.max_affected);
         let allow_missing = form.allow_missing;
-        let request = with_defaults(form.read(Arc::clone(&name), Some(revision))?)?;
+        let request = with_defaults(form.into_change(Arc::clone(&name), Some(revision))?)?;
         let version = self.after.fleet.version_to_assign(&request.group);
         let version = version.map_err(|unknown| Problem::from(unknown).within("/configuration"))?;
         let prepared = request

@@ -111,8 +111,7 @@ pub(super) fn file_differences(before: &Files, after: &Files) -> Vec<String> {
         });
         bodies.collect()
     });
-    let differences = differences(&before, &after);
-    differences
+    differences(&before, &after)
         .map(|(file, how)| format!("{file} {how}"))
         .collect()
 }
@@ -151,14 +150,15 @@ fn group_settings(group: &Group) -> [(&'static str, String); 4] {
     ]
 }
 
+/// Lists the keys that differ between two maps, each with the word `added`, `changed` or `removed`.
 fn differences<'a, K: Ord, V: PartialEq>(
     before: &'a BTreeMap<K, V>,
     after: &'a BTreeMap<K, V>,
 ) -> impl Iterator<Item = (&'a K, &'static str)> {
-    let present = after.iter().filter_map(|(key, new)| match before.get(key) {
+    let added_or_changed = after.iter().filter_map(|(key, new)| match before.get(key) {
         None => Some((key, "added")),
         Some(old) => (old != new).then_some((key, "changed")),
     });
     let removed = before.keys().filter(|key| !after.contains_key(key));
-    present.chain(removed.map(|key| (key, "removed")))
+    added_or_changed.chain(removed.map(|key| (key, "removed")))
 }

@@ -24,13 +24,14 @@ fn group(selector: &str, configuration: &str) -> Value {
     json!({"selector": selector, "configuration": {"name": configuration}, "pace": "all-at-once"})
 }
 
-fn change_fields(result: &Value, field: &str) -> Vec<Value> {
+/// Returns the value of `field` for each change in the response.
+fn field_of_changes(result: &Value, field: &str) -> Vec<Value> {
     let changes = result["changes"].as_array().unwrap().iter();
     changes.map(|change| change[field].clone()).collect()
 }
 
 /// Creates the groups `a` and `b` with one agent each. The only component that the agents report is the exporter
-/// `debug`.
+/// `debug`. Also returns the request body that created the groups.
 async fn app() -> (TestApp, Value) {
     let app = TestApp::new();
     app.apply(Proposal::SetFeatureLevel {
@@ -38,7 +39,7 @@ async fn app() -> (TestApp, Value) {
     });
     let components = Some(app.store_json(json!({"exporters": {"components": {"debug": {}}}})));
     for (number, env) in [(1, "a"), (2, "b")] {
-        let uid = app.agent(number, &[("env", env)]);
+        let uid = app.add_agent(number, &[("env", env)]);
         app.report(
             uid,
             AgentUpdate {
@@ -58,7 +59,7 @@ async fn app() -> (TestApp, Value) {
 #[tokio::test]
 async fn a_refused_request_and_a_dry_run_propose_nothing() {
     let (app, mut body) = app().await;
-    let index = app.memory.view().applied_index;
+    let index_before = app.memory.view().applied_index;
     assert_eq!(apply(&app, "", &body).await.ok(200)["unchanged"], 3);
     body["configurations"]["edge"] = version("exporters: {kafka: {}}");
     body["groups"]["a"]["allow_missing"] = json!(true);
@@ -74,7 +75,7 @@ async fn a_refused_request_and_a_dry_run_propose_nothing() {
     let plan = apply(&app, "?dry_run=true&max_affected=2", &body)
         .await
         .ok(200);
-    assert_eq!(change_fields(&plan, "affected"), [0, 1, 1]);
+    assert_eq!(field_of_changes(&plan, "affected"), [0, 1, 1]);
     body["groups"]["b"]["max_affected"] = json!(0);
     apply(&app, "", &body)
         .await
@@ -82,7 +83,7 @@ async fn a_refused_request_and_a_dry_run_propose_nothing() {
     apply(&app, "", &json!({"prune": true}))
         .await
         .problem(422, "validation_failed");
-    assert_eq!(app.memory.view().applied_index, index);
+    assert_eq!(app.memory.view().applied_index, index_before);
 }
 
 #[tokio::test]
@@ -90,10 +91,10 @@ async fn resumes_a_partly_applied_plan_and_rejects_unplanned_changes() {
     let (app, mut body) = app().await;
     body["configurations"]["edge"] = version("a: 2");
     body["planned"] =
-        change_fields(&apply(&app, "?dry_run=true", &body).await.ok(200), "id").into();
-    app.version("edge", "a: 2").await;
+        field_of_changes(&apply(&app, "?dry_run=true", &body).await.ok(200), "id").into();
+    app.upload_version("edge", "a: 2").await;
     assert_eq!(
-        change_fields(&apply(&app, "", &body).await.ok(200), "name"),
+        field_of_changes(&apply(&app, "", &body).await.ok(200), "name"),
         ["a", "b"]
     );
     app.write(Method::POST, "/groups/b/revert")
@@ -110,7 +111,7 @@ async fn the_group_that_gains_agents_is_changed_before_the_group_that_loses_them
     let (app, mut body) = app().await;
     body["groups"] = json!({"a": group("env=x", "edge"), "b": group("env=a", "edge"), "c": group("env=b", "edge")});
     let result = apply(&app, "", &body).await.ok(200);
-    assert_eq!(change_fields(&result, "name"), ["c", "b", "a"]);
+    assert_eq!(field_of_changes(&result, "name"), ["c", "b", "a"]);
     assert_eq!(result["affected"], 0);
 }
 
@@ -123,9 +124,9 @@ async fn pruning_keeps_a_configuration_that_agents_still_need() {
         .problem(409, "configuration_in_use");
     body["groups"]["a"] = json!({"selector": "env=a", "configuration": {"name": "new"}});
     let result = apply(&app, "", &body).await.ok(200);
-    assert_eq!(change_fields(&result, "name"), ["new", "a", "b"]);
+    assert_eq!(field_of_changes(&result, "name"), ["new", "a", "b"]);
     assert_eq!(
-        change_fields(&result, "action"),
+        field_of_changes(&result, "action"),
         ["create", "update", "delete"]
     );
     assert!(result["warnings"].to_string().contains("edge is kept"));

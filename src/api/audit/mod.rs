@@ -74,7 +74,7 @@ struct AuditFilter {
 
 impl AuditFilter {
     fn parse(query: &AuditQuery) -> Result<AuditFilter, Problem> {
-        let time = |text: &Option<String>, pointer| {
+        let parse_time = |text: &Option<String>, pointer| {
             let text = text.as_deref();
             text.map(|text| parse_time_parameter(text, pointer))
                 .transpose()
@@ -83,8 +83,8 @@ impl AuditFilter {
             actor: query.actor.clone(),
             action: query.action.clone(),
             target: query.target.clone(),
-            since_ms: time(&query.since, "/query/since")?,
-            until_ms: time(&query.until, "/query/until")?,
+            since_ms: parse_time(&query.since, "/query/since")?,
+            until_ms: parse_time(&query.until, "/query/until")?,
         })
     }
 
@@ -102,9 +102,9 @@ impl AuditFilter {
 /// Reads the records from `first` to `last` inclusive, with a separate result for each.
 async fn read_rows(api: &Api, first: u64, last: u64) -> Vec<AuditRow> {
     let numbers = first..=last;
-    let read = api.backend.read_audit(numbers.clone()).await;
+    let results = api.backend.read_audit(numbers.clone()).await;
     numbers
-        .zip(read)
+        .zip(results)
         .map(|(seq, row)| AuditRow { seq, row })
         .collect()
 }
@@ -138,7 +138,7 @@ pub(crate) async fn list(
     let view = api.backend.view();
     let after = page.after(query.r#continue.as_deref())?;
     let mut items = Vec::new();
-    let next = scan_page(&api, &view, (&page, after), |AuditRow { seq, row }| {
+    let next_token = scan_page(&api, &view, (&page, after), |AuditRow { seq, row }| {
         items.push(match row {
             Ok(Some(record)) if filter.matches(&record) => AuditItem::of(&record),
             Ok(Some(_)) => return ScanStep::Skip,
@@ -152,7 +152,7 @@ pub(crate) async fn list(
     .await?;
     Ok(Json(AuditList {
         applied_index: view.applied_index,
-        r#continue: next,
+        r#continue: next_token,
         items,
     }))
 }
@@ -175,30 +175,35 @@ pub(super) async fn scan_page(
     mut visit: impl FnMut(AuditRow) -> ScanStep,
 ) -> Result<Option<String>, Problem> {
     let head = view.fleet.audit();
-    let mut next = match after {
+    let mut next_seq = match after {
         None => head.last,
         Some(key) => decode_seq(page, key)?.saturating_sub(1).min(head.last),
     };
     let first = head.first.max(1);
-    let (mut returned, mut scanned) = (0, 0);
-    while next >= first && scanned < SCANNED_MAX && returned < page.limit {
-        let from = next.saturating_sub(RECORDS_PER_READ - 1).max(first);
-        for record in read_rows(api, from, next).await.into_iter().rev() {
-            if returned == page.limit {
+    let (mut taken, mut scanned) = (0, 0);
+    while next_seq >= first && scanned < SCANNED_MAX && taken < page.limit {
+        let batch_start = next_seq.saturating_sub(RECORDS_PER_READ - 1).max(first);
+        for record in read_rows(api, batch_start, next_seq)
+            .await
+            .into_iter()
+            .rev()
+        {
+            if taken == page.limit {
                 break;
             }
-            (next, scanned) = (record.seq - 1, scanned + 1);
+            (next_seq, scanned) = (record.seq - 1, scanned + 1);
             match visit(record) {
-                ScanStep::Take => returned += 1,
+                ScanStep::Take => taken += 1,
                 ScanStep::Skip => {}
                 ScanStep::End => return Ok(None),
             }
         }
     }
-    let more = next >= first;
-    Ok(more.then(|| page.token(&(next + 1).to_be_bytes())))
+    let has_more = next_seq >= first;
+    Ok(has_more.then(|| page.token(&(next_seq + 1).to_be_bytes())))
 }
 
+/// Decodes the sequence number in the key of a `continue` token.
 fn decode_seq(page: &PageRequest, key: Vec<u8>) -> Result<u64, Problem> {
     let bytes = key.try_into().map_err(|_| page.invalid_token())?;
     Ok(u64::from_be_bytes(bytes))

@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 use crate::api::backend::ProposeError;
 use crate::api::testing::{TestApp, TestResponse, WALL_MS};
 
-async fn send_request(app: &TestApp, path: &str) -> TestResponse {
+async fn get_as_admin(app: &TestApp, path: &str) -> TestResponse {
     let path = format!("/api/v1{path}");
     app.request(Method::GET, &path).role("admin").send().await
 }
 
 async fn items(app: &TestApp, path: &str) -> Vec<Value> {
-    let response = send_request(app, path).await.ok(200);
+    let response = get_as_admin(app, path).await.ok(200);
     response["items"]
         .as_array()
         .expect("the field should be an array")
@@ -99,21 +99,21 @@ async fn filters_and_pagination_work_during_writes() {
             .await
             .is_empty()
     );
-    let first = send_request(&app, "/audit?target=a&limit=2").await.ok(200);
+    let first = get_as_admin(&app, "/audit?target=a&limit=2").await.ok(200);
     put_group(&app, "a", 77).await;
     let token = first["continue"]
         .as_str()
         .expect("there should be a next page");
-    let rest = send_request(&app, &format!("/audit?target=a&limit=2&continue={token}")).await;
+    let rest = get_as_admin(&app, &format!("/audit?target=a&limit=2&continue={token}")).await;
     let rest = rest.ok(200);
     assert_eq!(
         (&rest["items"][0]["seq"], &rest["continue"]),
         (&json!(1), &Value::Null)
     );
-    let other_filter = send_request(&app, &format!("/audit?target=b&continue={token}")).await;
+    let other_filter = get_as_admin(&app, &format!("/audit?target=b&continue={token}")).await;
     other_filter.problem(400, "continue_invalid");
     for bad in ["since=yesterday", "until=2023-11-14", "limit=0", "who=me"] {
-        let response = send_request(&app, &format!("/audit?{bad}")).await;
+        let response = get_as_admin(&app, &format!("/audit?{bad}")).await;
         response.problem(400, "invalid_parameter");
     }
 }
@@ -121,12 +121,12 @@ async fn filters_and_pagination_work_during_writes() {
 #[tokio::test]
 async fn chain_verifies_before_and_after_trimming() {
     let app = TestApp::new();
-    let none = send_request(&app, "/audit/verify").await.ok(200);
-    assert_eq!((&none["ok"], &none["records"]), (&json!(true), &json!(0)));
+    let empty = get_as_admin(&app, "/audit/verify").await.ok(200);
+    assert_eq!((&empty["ok"], &empty["records"]), (&json!(true), &json!(0)));
     for priority in 0..600 {
         put_group(&app, "edge", priority).await;
     }
-    let untrimmed = send_request(&app, "/audit/verify").await.ok(200);
+    let untrimmed = get_as_admin(&app, "/audit/verify").await.ok(200);
     assert_eq!(untrimmed["ok"], true, "{untrimmed}");
     assert_eq!(
         (
@@ -140,10 +140,10 @@ async fn chain_verifies_before_and_after_trimming() {
         first: 1,
         count: 100,
     });
-    let rest = send_request(&app, "/audit/verify").await.ok(200);
-    assert_eq!(rest["ok"], true, "{rest}");
+    let trimmed = get_as_admin(&app, "/audit/verify").await.ok(200);
+    assert_eq!(trimmed["ok"], true, "{trimmed}");
     assert_eq!(
-        (&rest["first"], &rest["records"]),
+        (&trimmed["first"], &trimmed["records"]),
         (&json!(101), &json!(500))
     );
     let all = items(&app, "/audit?limit=1000").await;
@@ -158,7 +158,7 @@ async fn verification_locates_tampering() {
             put_group(&app, "edge", priority).await;
         }
         change(&app);
-        let verified = send_request(&app, "/audit/verify").await.ok(200);
+        let verified = get_as_admin(&app, "/audit/verify").await.ok(200);
         assert_eq!(verified["ok"], false, "{verified}");
         (
             verified["broken_at"].clone(),
@@ -169,7 +169,7 @@ async fn verification_locates_tampering() {
         )
     };
     // A modified record.
-    let (at, why) = verify_after(|app| {
+    let (broken_at, why) = verify_after(|app| {
         app.tamper(3, |mut record| {
             record.actor = "intruder".into();
             Some(record)
@@ -177,11 +177,11 @@ async fn verification_locates_tampering() {
     })
     .await;
     assert_eq!(
-        (at, &*why),
+        (broken_at, &*why),
         (json!(3), "the record's content does not match its hash")
     );
     // A modified record with a recomputed hash breaks the link from the next one.
-    let (at, why) = verify_after(|app| {
+    let (broken_at, why) = verify_after(|app| {
         app.tamper(3, |mut record| {
             record.actor = "intruder".into();
             record.hash = record.digest();
@@ -190,11 +190,11 @@ async fn verification_locates_tampering() {
     })
     .await;
     assert_eq!(
-        (at, &*why),
+        (broken_at, &*why),
         (json!(4), "the record does not link to the previous one")
     );
     // The newest record is checked against the hash in the fleet.
-    let (at, _) = verify_after(|app| {
+    let (broken_at, _) = verify_after(|app| {
         app.tamper(5, |mut record| {
             record.after = "null".into();
             record.hash = record.digest();
@@ -202,11 +202,11 @@ async fn verification_locates_tampering() {
         });
     })
     .await;
-    assert_eq!(at, json!(5));
-    let (at, why) = verify_after(|app| app.tamper(2, |_| None)).await;
-    assert_eq!((at, &*why), (json!(2), "the record is missing"));
+    assert_eq!(broken_at, json!(5));
+    let (broken_at, why) = verify_after(|app| app.tamper(2, |_| None)).await;
+    assert_eq!((broken_at, &*why), (json!(2), "the record is missing"));
     // The first record must have no predecessor.
-    let (at, _) = verify_after(|app| {
+    let (broken_at, _) = verify_after(|app| {
         app.tamper(1, |mut record| {
             record.previous = [1; 32];
             record.hash = record.digest();
@@ -214,7 +214,7 @@ async fn verification_locates_tampering() {
         });
     })
     .await;
-    assert_eq!(at, json!(1));
+    assert_eq!(broken_at, json!(1));
 }
 
 #[tokio::test]
@@ -233,7 +233,7 @@ async fn missing_record_is_listed_as_damaged() {
 #[tokio::test]
 async fn raw_reads_require_an_admin_and_are_audited_first() {
     let app = TestApp::new();
-    let uid = app.agent(1, &[]);
+    let uid = app.add_agent(1, &[]);
     let secret = "a: 1\npassword: hunter2\n";
     let effective = app.store_files(&[("", secret)]);
     let child = json!({
@@ -265,20 +265,20 @@ async fn raw_reads_require_an_admin_and_are_audited_first() {
         let request = app.request(Method::GET, &format!("/api/v1{path}?raw=true"));
         request.role(role).send().await.problem(403, "forbidden");
     }
-    assert!(send_request(&app, &path).await.ok(200)["redacted"] == true);
+    assert!(get_as_admin(&app, &path).await.ok(200)["redacted"] == true);
     app.set_error(Some(ProposeError::Unavailable("no quorum".to_owned())));
-    let refused = send_request(&app, &format!("{path}?raw=true")).await;
+    let refused = get_as_admin(&app, &format!("{path}?raw=true")).await;
     refused.problem(503, "unavailable");
     app.set_error(None);
     assert!(items(&app, "/audit").await.is_empty());
-    let raw = send_request(&app, &format!("{path}?raw=true"))
+    let raw = get_as_admin(&app, &format!("{path}?raw=true"))
         .await
         .ok(200);
     assert_eq!(
         (&raw["files"][0]["body"], &raw["redacted"]),
         (&json!(secret), &json!(false))
     );
-    let raw = send_request(&app, &format!("/agents/{uid}/health?raw=true"))
+    let raw = get_as_admin(&app, &format!("/agents/{uid}/health?raw=true"))
         .await
         .ok(200);
     assert_eq!(raw, tree);
@@ -296,10 +296,10 @@ async fn raw_reads_require_an_admin_and_are_audited_first() {
 async fn downtime_counts_toward_token_expiry() {
     const HOUR_MS: u64 = 3_600_000;
     let app = TestApp::new();
-    // Tokens expire by deadline time, which each new leader advances by the duration of the preceding outage.
+    // Tokens expire by *deadline time*. Each new leader advances that time by the duration of the preceding outage.
     let new_leader = || Proposal::NoteWallTime { begins: true };
     app.apply(new_leader());
-    app.token("short", Role::Viewer, Some(5_000 + HOUR_MS));
+    app.add_token("short", Role::Viewer, Some(5_000 + HOUR_MS));
     let request = || {
         app.request(Method::GET, "/api/v1/groups")
             .role("short")

@@ -43,10 +43,10 @@ pub(crate) struct AuditVerification {
 
 /// The progress of a verification.
 struct VerifyProgress {
-    /// The number of the next record.
-    next: u64,
+    /// The sequence number of the next record to verify.
+    next_seq: u64,
     /// The hash of the previous record, if known.
-    previous: Option<[u8; 32]>,
+    previous_hash: Option<[u8; 32]>,
     /// The number of verified records.
     records: u64,
 }
@@ -63,69 +63,71 @@ pub(crate) async fn verify(
     QueryParams(query): QueryParams<VerifyQuery>,
 ) -> Result<Json<AuditVerification>, Problem> {
     let page = PageRequest::new(ListKind::AuditVerify, None, &[])?;
-    let from = match page.after(query.r#continue.as_deref())? {
+    let resume_at = match page.after(query.r#continue.as_deref())? {
         None => 0,
         Some(key) => decode_seq(&page, key)?,
     };
     let view = api.backend.view();
     let head = view.fleet.audit();
     let first = head.first.max(1);
-    let mut progress = initial_progress(&api, first, from).await;
-    let end = head.last.min(progress.next.saturating_add(CHECKED_MAX - 1));
-    let mut broken = None;
-    while progress.next <= end && broken.is_none() {
-        let last = end.min(progress.next + RECORDS_PER_READ - 1);
-        for audit_row in read_rows(&api, progress.next, last).await {
+    let mut progress = initial_progress(&api, first, resume_at).await;
+    let end = head
+        .last
+        .min(progress.next_seq.saturating_add(CHECKED_MAX - 1));
+    let mut chain_break = None;
+    while progress.next_seq <= end && chain_break.is_none() {
+        let batch_end = end.min(progress.next_seq + RECORDS_PER_READ - 1);
+        for audit_row in read_rows(&api, progress.next_seq, batch_end).await {
             if let Err(found) = verify_record(&api, &mut progress, audit_row) {
-                broken = Some(found);
+                chain_break = Some(found);
                 break;
             }
         }
     }
-    let reached_head = progress.next > head.last;
-    if broken.is_none()
+    let reached_head = progress.next_seq > head.last;
+    if chain_break.is_none()
         && reached_head
         && head.last > 0
-        && progress.previous.is_some_and(|h| h != head.hash)
+        && progress.previous_hash.is_some_and(|h| h != head.hash)
     {
-        broken = Some(ChainBreak {
+        chain_break = Some(ChainBreak {
             seq: head.last,
             why: "the record's hash does not match the head of the chain".to_owned(),
         });
     }
-    let next =
-        (!reached_head && broken.is_none()).then(|| page.token(&progress.next.to_be_bytes()));
+    let next_token = (!reached_head && chain_break.is_none())
+        .then(|| page.token(&progress.next_seq.to_be_bytes()));
     Ok(Json(AuditVerification {
         applied_index: view.applied_index,
-        broken_at: broken.as_ref().map(|found| found.seq),
-        r#continue: next,
+        broken_at: chain_break.as_ref().map(|found| found.seq),
+        r#continue: next_token,
         first,
         hash: hex::encode(head.hash),
         last: head.last,
-        ok: broken.is_none(),
+        ok: chain_break.is_none(),
         records: progress.records,
-        why: broken.map(|found| found.why),
+        why: chain_break.map(|found| found.why),
     }))
 }
 
-/// Starts at the oldest record, or resumes where an earlier request stopped.
-async fn initial_progress(api: &Api, first: u64, from: u64) -> VerifyProgress {
-    if from <= first {
+/// Starts at the oldest retained record, `first`, or at `resume_at` if an earlier request got further.
+async fn initial_progress(api: &Api, first: u64, resume_at: u64) -> VerifyProgress {
+    if resume_at <= first {
         return VerifyProgress {
-            next: first,
-            // Record 1 has no predecessor; after trimming, the predecessor is unknown.
-            previous: (first == 1).then_some([0; 32]),
+            next_seq: first,
+            // Record 1 links to a hash of zeros. If retention has removed the predecessor, its hash is unknown.
+            previous_hash: (first == 1).then_some([0; 32]),
             records: 0,
         };
     }
-    let before = read_rows(api, from - 1, from - 1).await;
+    let before = read_rows(api, resume_at - 1, resume_at - 1).await;
     let predecessor = before
         .into_iter()
         .next()
         .and_then(|audit_row| audit_row.row.ok());
     VerifyProgress {
-        next: from,
-        previous: predecessor.flatten().map(|record| record.hash),
+        next_seq: resume_at,
+        previous_hash: predecessor.flatten().map(|record| record.hash),
         records: 0,
     }
 }
@@ -136,7 +138,7 @@ fn verify_record(
     audit_row: AuditRow,
 ) -> Result<(), ChainBreak> {
     let seq = audit_row.seq;
-    let broken = |why: &str| ChainBreak {
+    let chain_break = |why: &str| ChainBreak {
         seq,
         why: why.to_owned(),
     };
@@ -144,25 +146,25 @@ fn verify_record(
         Ok(Some(record)) => record,
         Ok(None) if seq < api.backend.view().fleet.audit().first => {
             // Retention removed the record during the scan.
-            (progress.next, progress.previous) = (seq + 1, None);
+            (progress.next_seq, progress.previous_hash) = (seq + 1, None);
             return Ok(());
         }
-        Ok(None) => return Err(broken("the record is missing")),
-        Err(error) => return Err(broken(&error.to_string())),
+        Ok(None) => return Err(chain_break("the record is missing")),
+        Err(error) => return Err(chain_break(&error.to_string())),
     };
     if record.seq != seq {
-        return Err(broken("the record has the wrong sequence number"));
+        return Err(chain_break("the record has the wrong sequence number"));
     }
     if progress
-        .previous
+        .previous_hash
         .is_some_and(|hash| hash != record.previous)
     {
-        return Err(broken("the record does not link to the previous one"));
+        return Err(chain_break("the record does not link to the previous one"));
     }
     if record.digest() != record.hash {
-        return Err(broken("the record's content does not match its hash"));
+        return Err(chain_break("the record's content does not match its hash"));
     }
-    (progress.next, progress.previous) = (seq + 1, Some(record.hash));
+    (progress.next_seq, progress.previous_hash) = (seq + 1, Some(record.hash));
     progress.records += 1;
     Ok(())
 }

@@ -155,11 +155,11 @@ pub(crate) async fn create_token(
     let ttl_ms = token_ttl_ms(form.ttl_seconds)?;
     api.backend.open_peer_listener().await?;
     let (view, now) = (api.backend.view(), api.backend.now());
-    let join_token = generate_token(&api, &view);
-    let hash = join_token.key().map(|key| key.key_hash());
+    let new_token = generate_token(&api, &view);
+    let hash = new_token.key().map(|key| key.key_hash());
     let hash = hash.map_err(|error| Problem::new(Code::Internal, error))?;
     let id: Arc<str> = hex::encode(&api.backend.random()[..8]).into();
-    let token = records::JoinToken {
+    let record = records::JoinToken {
         id: id.clone(),
         hash,
         uses,
@@ -169,23 +169,20 @@ pub(crate) async fn create_token(
         redeemed: Vec::new(),
     };
     let committed = write
-        .propose(&api, Proposal::CreateJoinToken { token })
+        .propose(&api, Proposal::CreateJoinToken { token: record })
         .await?;
     let Outcome::JoinToken(stored_id) = committed.outcome else {
         return Err(outcome_error(committed.outcome));
     };
-    // Make sure that this node accepts the new token immediately.
+    // The listener is already open. Calling this again makes it accept the new token immediately.
     api.backend.open_peer_listener().await?;
     let fleet = api.backend.view().fleet;
     let stored = fleet.join_tokens().find(|token| token.id == stored_id);
     // If a request is replayed after its token was removed, report the token as expiring now.
     let expires_at = rfc3339(stored.map_or(now.wall_ms, |token| token.created_ms + ttl_ms));
     // A replayed request returns the original token, whose secret is not stored.
-    let secret = (stored_id == id).then(|| join_token.encode());
-    let first_address = join_token
-        .addresses
-        .first()
-        .map_or("", |address| &**address);
+    let secret = (stored_id == id).then(|| new_token.encode());
+    let first_address = new_token.addresses.first().map_or("", |address| &**address);
     let commands = secret
         .as_deref()
         .map(|token| join_commands(token, first_address, &view, uses));
@@ -245,11 +242,12 @@ const TOKEN_FILE: &str = "ampora-join.token";
 ///
 /// A cluster on loopback gets one command for each node that may join, with unused ports. Any other
 /// cluster gets a single command that listens on all interfaces.
-fn join_commands(token: &str, peer: &str, view: &View, uses: u32) -> Vec<String> {
+fn join_commands(token: &str, peer_address: &str, view: &View, uses: u32) -> Vec<String> {
     // `printf` is a shell builtin, so the token appears in no process's arguments.
     let save_token = format!("(umask 077; printf '%s\\n' {token} > {TOKEN_FILE}) &&");
-    let join = format!("--set cluster.join={peer} --set cluster.join_token_file={TOKEN_FILE}");
-    let address: Option<SocketAddr> = peer.parse().ok();
+    let join =
+        format!("--set cluster.join={peer_address} --set cluster.join_token_file={TOKEN_FILE}");
+    let address: Option<SocketAddr> = peer_address.parse().ok();
     let loopback = address.filter(|address| address.ip().is_loopback());
     let Some(loopback) = loopback else {
         let wildcard = if address.is_some_and(|address| address.is_ipv6()) {
@@ -263,17 +261,18 @@ fn join_commands(token: &str, peer: &str, view: &View, uses: u32) -> Vec<String>
     };
     let next_node_id = view.fleet.peers().map(|peer| peer.id.0).max().unwrap_or(1) + 1;
     let used_ports = ports_in_use(view);
-    let defaults = [("opamp", 4320), ("admin", 4321), ("peer", PEER_PORT)];
+    let default_ports = [("opamp", 4320), ("admin", 4321), ("peer", PEER_PORT)];
     let is_free = |offset: u16| {
-        defaults
+        default_ports
             .iter()
             .all(|(_, port)| !used_ports.contains(&(port + offset)))
     };
-    // Each local node gets a slot, which determines its ports. The first slot is normally computed from the next node
-    // ID. In a restored cluster, IDs start at a high number, so the number of members is used instead.
-    let members = view.fleet.peers().count() as u64;
+    // Each local node gets a slot, which determines its ports. Slot 0 has the default ports. The first slot to try
+    // normally follows from the next node ID. In a restored cluster, IDs start too high for that, so the number of
+    // members is used instead.
+    let member_count = view.fleet.peers().count() as u64;
     let first_slot = if next_node_id > LOCAL_NODES_MAX {
-        members
+        member_count
     } else {
         next_node_id - 1
     };
@@ -282,7 +281,7 @@ fn join_commands(token: &str, peer: &str, view: &View, uses: u32) -> Vec<String>
         is_free(offset).then_some((slot + 1, offset))
     });
     let lines = candidates.take(uses as usize).map(|(number, offset)| {
-        let listeners = defaults.map(|(listener, port)| {
+        let listeners = default_ports.map(|(listener, port)| {
             format!(
                 "--set {listener}.listen={}",
                 SocketAddr::new(loopback.ip(), port + offset)
@@ -312,13 +311,13 @@ pub(crate) async fn join(State(api): State<Api>, write: WriteRequest) -> Result<
         return Err(Problem::at(Code::ValidationFailed, "/token", error));
     }
     let (view, status) = (api.backend.view(), api.backend.status());
-    let is_alone = status.voters == [status.node]
+    let is_standalone = status.voters == [status.node]
         && status.learners.is_empty()
         && view
             .fleet
             .nodes()
             .all(|node| node.id == status.node || !node.live);
-    if !is_alone {
+    if !is_standalone {
         return Err(Problem::new(
             Code::AlreadyMember,
             "this node already belongs to a cluster: remove it there, and start it with an empty \

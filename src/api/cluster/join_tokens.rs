@@ -18,7 +18,7 @@ use crate::api::openapi::Operation;
 use crate::api::paging::{ListKind, PageRequest, take};
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::outcome_error;
-use crate::api::tokens::{TokenListQuery, after};
+use crate::api::tokens::{TokenListQuery, decode_after_id};
 use crate::view::timestamp::rfc3339;
 
 /// A page of join tokens, sorted by ID.
@@ -74,17 +74,17 @@ pub(crate) async fn list(
     QueryParams(query): QueryParams<TokenListQuery>,
 ) -> Result<Json<JoinTokenList>, Problem> {
     let page = PageRequest::new(ListKind::JoinTokens, query.limit.as_deref(), &[])?;
-    let after = after(&page, query.r#continue.as_deref())?;
+    let after = decode_after_id(&page, query.r#continue.as_deref())?;
     let (view, now) = (api.backend.view(), api.backend.now());
     let tokens = view.fleet.join_tokens();
     let tokens = tokens.filter(|token| after.as_deref().is_none_or(|after| &*token.id > after));
-    let (items, next) = take(tokens, &page, |token| token.id.as_bytes());
+    let (items, next_token) = take(tokens, &page, |token| token.id.as_bytes());
     Ok(Json(JoinTokenList {
         applied_index: view.applied_index,
-        r#continue: next,
+        r#continue: next_token,
         items: items
             .into_iter()
-            .map(|token| to_body(&view, now, token))
+            .map(|token| summarize(&view, now, token))
             .collect(),
     }))
 }
@@ -103,17 +103,17 @@ pub(crate) async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn to_body(view: &View, now: Now, token: &records::JoinToken) -> JoinTokenSummary {
-    let deadline_ms = view.fleet.deadline_ms(now.fleet_ms);
+fn summarize(view: &View, now: Now, token: &records::JoinToken) -> JoinTokenSummary {
+    let now_deadline_ms = view.fleet.deadline_ms(now.fleet_ms);
     let is_spent = token.redeemed.len() >= token.uses as usize;
     JoinTokenSummary {
         created_at: rfc3339(token.created_ms),
         created_by: token.created_by.clone(),
         // The expiry is stored on the cluster's own clock (deadline time). Convert it to the time of day.
-        expires_at: rfc3339((now.wall_ms + token.expires_ms).saturating_sub(deadline_ms)),
+        expires_at: rfc3339((now.wall_ms + token.expires_ms).saturating_sub(now_deadline_ms)),
         id: token.id.clone(),
         nodes: token.redeemed.iter().map(|(_, node)| node.0).collect(),
-        state: match token.expires_ms <= deadline_ms {
+        state: match token.expires_ms <= now_deadline_ms {
             true => "expired",
             false if is_spent => "spent",
             false => "active",

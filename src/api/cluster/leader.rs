@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use utoipa::{IntoParams, ToSchema};
 
-use super::members::{require_member, stored_result, stores_roles_in_log, voters};
+use super::members::{current_voters, require_member, stored_result, stores_roles_in_log};
 use crate::api::Api;
 use crate::api::backend::{MemberStep, RaftStatus, View};
 use crate::api::extract::{QueryParams, WriteRequest};
@@ -100,43 +100,46 @@ pub(crate) async fn transfer(
 ) -> Result<Json<Leader>, Problem> {
     let form: NewLeader = write.json()?;
     let (view, status) = (api.backend.view(), api.backend.status());
-    let to = form.node_id.map(NodeId);
+    let target = form.node_id.map(NodeId);
     let earlier_result = stored_result(&view, &write);
     if earlier_result.is_none() {
-        check_transfer(&view, &status, to)?;
+        check_transfer(&view, &status, target)?;
     }
-    let mut must_transfer = to.is_none() || to != status.leader;
+    let mut must_transfer = target.is_none() || target != status.leader;
     if stores_roles_in_log(&view) {
         let proposal = Proposal::TransferLeader {
             before: status.leader,
-            to,
+            to: target,
             term: status.term,
         };
         let committed = write.propose(&api, proposal).await?;
         let Outcome::LeaderAsked { term } = committed.outcome else {
             return Err(outcome_error(committed.outcome));
         };
-        // If the client repeats the request, retry the transfer only if no election has happened since the first attempt.
+        // `term` is the term of the first attempt. A repeated request retries the transfer only if no election has
+        // happened since.
         must_transfer &= earlier_result.is_none() || api.backend.status().term == term;
     }
     if must_transfer {
         api.backend
-            .change_membership(MemberStep::TransferLeadership(to))
+            .change_membership(MemberStep::TransferLeadership(target))
             .await?;
     }
-    let leader = to.filter(|_| must_transfer).or(api.backend.status().leader);
+    let leader = target
+        .filter(|_| must_transfer)
+        .or(api.backend.status().leader);
     Ok(Json(Leader {
         leader_id: leader.map(|leader| leader.0),
     }))
 }
 
 /// Checks that the target is a live voter and that enough voters are live to elect it.
-fn check_transfer(view: &View, status: &RaftStatus, to: Option<NodeId>) -> Result<(), Problem> {
-    if let Some(node) = to {
+fn check_transfer(view: &View, status: &RaftStatus, target: Option<NodeId>) -> Result<(), Problem> {
+    if let Some(node) = target {
         require_member(view, status, node)?;
     }
-    let checked = voters(view, status).check_leader_transfer(to, status.leader);
-    checked.map_err(|error| Problem::new(Code::QuorumWouldBeLost, error))
+    let result = current_voters(view, status).check_leader_transfer(target, status.leader);
+    result.map_err(|error| Problem::new(Code::QuorumWouldBeLost, error))
 }
 
 /// `POST /cluster/feature-level`.
@@ -172,11 +175,11 @@ pub(crate) async fn finalize(
         let text = format!("the level must be between {previous_level} and {max_level}");
         return Err(Problem::new(Code::LevelRefused, text));
     }
-    let version = first_version(level).filter(|_| level > previous_level);
+    let first_release = first_version(level).filter(|_| level > previous_level);
     Ok(Json(FeatureLevel {
         feature_level: level,
         previous_level,
-        irreversible: version.map(consequences).unwrap_or_default(),
+        irreversible: first_release.map(consequences).unwrap_or_default(),
         dry_run,
     }))
 }

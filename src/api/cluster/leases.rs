@@ -49,7 +49,7 @@ pub(super) fn operation() -> Operation {
         .response::<LeaseList>(200, "All leases, by name")
 }
 
-/// `GET /cluster/leases`; there are at most [`ampora_raft::fleet::limits::LEASES_MAX`].
+/// `GET /cluster/leases`. It is not paginated, because there are at most [`ampora_raft::fleet::limits::LEASES_MAX`].
 pub(crate) async fn list(
     State(api): State<Api>,
     QueryParams(NoQuery {}): QueryParams<NoQuery>,
@@ -60,13 +60,14 @@ pub(crate) async fn list(
     Ok(Json(LeaseList {
         applied_index: view.applied_index,
         items: leases
-            .map(|lease| to_body(&view.fleet, lease, now_ms))
+            .map(|lease| describe_lease(&view.fleet, lease, now_ms))
             .collect(),
     }))
 }
 
-fn to_body(fleet: &Fleet, lease: &Lease, now_ms: u64) -> NamedLease {
+fn describe_lease(fleet: &Fleet, lease: &Lease, now_ms: u64) -> NamedLease {
     let held = fleet.is_lease_held(lease);
+    // A named lease expires with its holder's liveness lease. While `ttl_ms` is 0, that lease has no expiry.
     let liveness = fleet
         .liveness(lease.node)
         .filter(|liveness| held && liveness.ttl_ms > 0);

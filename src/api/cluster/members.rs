@@ -118,18 +118,18 @@ pub(crate) async fn set_role(
     let is_done =
         !is_still_requested || is_immediate && api.backend.wait_for_role(node, role).await;
     let membership = membership(&api.backend.status());
-    let code = if is_done {
+    let status_code = if is_done {
         StatusCode::OK
     } else {
         StatusCode::ACCEPTED
     };
-    Ok((code, Json(membership)))
+    Ok((status_code, Json(membership)))
 }
 
 /// Validates a role change and returns whether it can take effect immediately.
 ///
-/// If an operator demoted the learner earlier, its promotion is never rejected because of the number of voters.
-/// Instead, the promotion is deferred until that number allows it.
+/// A promotion is normally rejected if the number of voters would become even or too high. If the node is a learner
+/// because an operator demoted it, the promotion is instead deferred until the number of voters allows it.
 fn check_role_change(
     api: &Api,
     view: &View,
@@ -140,21 +140,21 @@ fn check_role_change(
     if role_of(status, node) == role {
         return Ok(true);
     }
-    let voters = voters(view, status);
+    let voters = current_voters(view, status);
     if role == MemberRole::Learner {
         require_quorum(voters.check_removal(node, &format!("demoting node {node}")))?;
         return Ok(true);
     }
-    let mut after = voters.voters.clone();
-    after.insert(node);
-    if let Err(problem) = check_voter_count(&voters, &after, api.settings.voters_max) {
+    let mut new_voters = voters.voters.clone();
+    new_voters.insert(node);
+    if let Err(problem) = check_voter_count(&voters, &new_voters, api.settings.voters_max) {
         return if view.fleet.is_demoted(node) {
             Ok(false)
         } else {
             Err(problem)
         };
     }
-    require_quorum(voters.check_new_voters(&after, &format!("promoting node {node}")))?;
+    require_quorum(voters.check_new_voters(&new_voters, &format!("promoting node {node}")))?;
     Ok(voters.live.contains(&node))
 }
 
@@ -169,12 +169,12 @@ async fn set_role_directly(
     if role_of(status, node) == role {
         return Ok(());
     }
-    let mut after: BTreeSet<NodeId> = status.voters.iter().copied().collect();
+    let mut new_voters: BTreeSet<NodeId> = status.voters.iter().copied().collect();
     match role {
-        MemberRole::Voter => after.insert(node),
-        MemberRole::Learner => after.remove(&node),
+        MemberRole::Voter => new_voters.insert(node),
+        MemberRole::Learner => new_voters.remove(&node),
     };
-    change_voters(api, status, node, after).await
+    change_voters(api, status, node, new_voters).await
 }
 
 /// `DELETE /cluster/members/{id}`: demotes the node if it is a voter, then removes it.
@@ -187,7 +187,7 @@ pub(crate) async fn remove(
     let (view, status) = (api.backend.view(), api.backend.status());
     if !is_replay(&view, &write) {
         require_member(&view, &status, node)?;
-        let voters = voters(&view, &status);
+        let voters = current_voters(&view, &status);
         require_quorum(voters.check_removal(node, &format!("removing node {node}")))?;
         if voters.voters.contains(&node) {
             demote_before_removal(&api, &write, node).await?;
@@ -235,16 +235,16 @@ async fn change_voters(
     api: &Api,
     status: &RaftStatus,
     node: NodeId,
-    after: BTreeSet<NodeId>,
+    new_voters: BTreeSet<NodeId>,
 ) -> Result<(), Problem> {
-    if status.leader == Some(node) && !after.contains(&node) {
+    if status.leader == Some(node) && !new_voters.contains(&node) {
         api.backend
             .change_membership(MemberStep::TransferLeadership(None))
             .await?;
     }
     Ok(api
         .backend
-        .change_membership(MemberStep::SetVoters(after))
+        .change_membership(MemberStep::SetVoters(new_voters))
         .await?)
 }
 
@@ -289,11 +289,11 @@ pub(super) fn require_member(
 }
 
 /// Converts a failed quorum check into 409 `quorum_would_be_lost`.
-fn require_quorum(checked: Result<(), crate::cluster::quorum::QuorumError>) -> Result<(), Problem> {
-    checked.map_err(|error| Problem::new(Code::QuorumWouldBeLost, error))
+fn require_quorum(result: Result<(), crate::cluster::quorum::QuorumError>) -> Result<(), Problem> {
+    result.map_err(|error| Problem::new(Code::QuorumWouldBeLost, error))
 }
 
-/// Checks that the number of voters is within the limit and odd. An even number tolerates no more
+/// Checks that the number of voters `after` a promotion is within the limit and odd. An even number tolerates no more
 /// failures than the odd number below it.
 fn check_voter_count(current: &Voters, after: &BTreeSet<NodeId>, max: u32) -> Result<(), Problem> {
     let (before, after) = (current.voters.len(), after.len());
@@ -313,7 +313,8 @@ fn check_voter_count(current: &Voters, after: &BTreeSet<NodeId>, max: u32) -> Re
     Ok(())
 }
 
-pub(super) fn voters(view: &View, status: &RaftStatus) -> Voters {
+/// Returns the voters and the live nodes, as input for the quorum checks.
+pub(super) fn current_voters(view: &View, status: &RaftStatus) -> Voters {
     let live = view.fleet.nodes().filter(|node| node.live);
     Voters {
         voters: status.voters.iter().copied().collect(),

@@ -28,20 +28,20 @@ impl TestApp {
         &self,
         method: Method,
         path: &str,
-        form: Option<Value>,
+        body: Option<Value>,
         key: &str,
     ) -> TestResponse {
         let request = self.request(method, &format!("/api/v1/cluster{path}"));
         let request = request.role("admin").header("idempotency-key", key);
-        match form {
-            Some(form) => request.json(&form).send().await,
+        match body {
+            Some(body) => request.json(&body).send().await,
             None => request.send().await,
         }
     }
 
     async fn set_member_role(&self, node: u64, role: &str, key: &str) -> TestResponse {
-        let form = json!({"node_id": node, "role": role});
-        self.send_with_key(Method::POST, "/members", Some(form), key)
+        let body = json!({"node_id": node, "role": role});
+        self.send_with_key(Method::POST, "/members", Some(body), key)
             .await
     }
 
@@ -131,10 +131,10 @@ async fn removal_can_be_replayed_after_the_node_is_gone() {
 async fn leadership_transfer_is_audited_and_not_repeated() {
     let app = TestApp::new();
     app.add_members(3, 0);
-    let form = || Some(json!({"node_id": 2}));
+    let to_node_2 = || Some(json!({"node_id": 2}));
     for _ in 0..2 {
         let leader = app
-            .send_with_key(Method::POST, "/leader", form(), "k")
+            .send_with_key(Method::POST, "/leader", to_node_2(), "k")
             .await
             .ok(200);
         assert_eq!(leader["leader_id"], 2);
@@ -154,18 +154,18 @@ async fn leadership_transfer_is_audited_and_not_repeated() {
         .await
         .ok(200);
     let late = app
-        .send_with_key(Method::POST, "/leader", form(), "k")
+        .send_with_key(Method::POST, "/leader", to_node_2(), "k")
         .await
         .ok(200);
     assert_eq!(late["leader_id"], 1, "the later transfer remains in effect");
     assert_eq!(app.membership_steps().len(), 2);
     app.stop_node(2);
     let to_stopped_node = app
-        .send_with_key(Method::POST, "/leader", form(), "new")
+        .send_with_key(Method::POST, "/leader", to_node_2(), "new")
         .await;
     to_stopped_node.problem(409, "quorum_would_be_lost");
     let late = app
-        .send_with_key(Method::POST, "/leader", form(), "k")
+        .send_with_key(Method::POST, "/leader", to_node_2(), "k")
         .await;
     assert_eq!(late.ok(200)["leader_id"], 1);
 }
@@ -175,11 +175,12 @@ async fn promotion_of_a_demoted_learner_is_deferred_until_it_can_vote() {
     let app = TestApp::new();
     app.add_members(1, 2);
     for (node, key) in [(2, "h2"), (3, "h3")] {
-        let held = app.set_member_role(node, "learner", key).await.ok(200);
-        assert_eq!(held["voters"], json!([1]));
+        let membership = app.set_member_role(node, "learner", key).await.ok(200);
+        assert_eq!(membership["voters"], json!([1]));
         assert!(app.is_demoted(node));
     }
     let body = app.get("/cluster").await.ok(200);
+    // A demoted node is *held*: it is excluded from automatic promotion.
     let held = |node: usize| body["nodes"][node]["held"].clone();
     assert_eq!(
         [held(0), held(1), held(2)],

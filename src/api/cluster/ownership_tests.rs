@@ -51,7 +51,7 @@ async fn leases_report_holder_and_remaining_time() {
 #[tokio::test]
 async fn sessions_are_paginated_and_report_validity() {
     let app = TestApp::new();
-    let uids: Vec<_> = (1..=5).map(|n| app.agent(n, &[]).to_string()).collect();
+    let uids: Vec<_> = (1..=5).map(|n| app.add_agent(n, &[]).to_string()).collect();
     let first_page = app.get("/cluster/sessions?limit=3").await.ok(200);
     let uids_of = |page: &Value| {
         let items = page["items"]
@@ -100,7 +100,7 @@ async fn sessions_are_paginated_and_report_validity() {
 #[tokio::test]
 async fn agents_of_a_dead_node_are_stale_before_they_are_disconnected() {
     let app = TestApp::new();
-    let uid = app.agent(1, &[]);
+    let uid = app.add_agent(1, &[]);
     app.apply(Proposal::LeaveNode {
         node: NodeId(1),
         epoch: Epoch(1),

@@ -109,7 +109,7 @@ pub(crate) async fn list(
             }
             after = Some(record.uid);
             last_listed = after;
-            items.push(to_body(&view.fleet, record, session));
+            items.push(describe_session(&view.fleet, record, session));
         }
         if has_more || visited < STRIDE {
             break;
@@ -124,7 +124,7 @@ pub(crate) async fn list(
     }))
 }
 
-fn to_body(fleet: &Fleet, record: &AgentRecord, session: Session) -> AgentSession {
+fn describe_session(fleet: &Fleet, record: &AgentRecord, session: Session) -> AgentSession {
     AgentSession {
         agent: record.uid.to_string(),
         epoch: session.epoch.0,

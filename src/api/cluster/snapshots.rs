@@ -40,7 +40,7 @@ use crate::view::timestamp::rfc3339;
 /// Number of chunks buffered per download, of about 256 KiB each.
 const CHUNKS_BUFFERED: usize = 4;
 
-/// The interval at which a full download buffer is polled.
+/// The time between two attempts to add a chunk to a full download buffer.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The interval at which expired snapshots are dropped.
@@ -56,7 +56,7 @@ pub(crate) struct Snapshots {
 struct RetainedSnapshot {
     header: Header,
     fleet: Fleet,
-    agents: usize,
+    agent_count: usize,
     expires_boot_ms: u64,
     expires_wall_ms: u64,
 }
@@ -92,11 +92,11 @@ impl Snapshots {
 
 /// Periodically drops expired snapshots until `stop` is cancelled.
 pub(crate) async fn sweep(api: Api, stop: CancellationToken) {
-    let mut tick = tokio::time::interval(SWEEP_INTERVAL);
+    let mut interval = tokio::time::interval(SWEEP_INTERVAL);
     loop {
         tokio::select! {
             // Any lookup drops the expired snapshots.
-            _ = tick.tick() => drop(api.snapshots.get("", api.backend.now().boot_ms)),
+            _ = interval.tick() => drop(api.snapshots.get("", api.backend.now().boot_ms)),
             () = stop.cancelled() => return,
         }
     }
@@ -191,7 +191,7 @@ pub(crate) async fn take(
         }
     };
     let location = format!("/api/v1/cluster/snapshots/{}", retained.header.id);
-    let mut response = (StatusCode::CREATED, Json(to_body(&retained))).into_response();
+    let mut response = (StatusCode::CREATED, Json(describe_snapshot(&retained))).into_response();
     if let Ok(location) = HeaderValue::from_str(&location) {
         response.headers_mut().insert(header::LOCATION, location);
     }
@@ -222,17 +222,17 @@ fn capture(api: &Api, id: String) -> RetainedSnapshot {
             api.backend.status().node,
             now.wall_ms,
         ),
-        agents: view.fleet.agents_len(),
+        agent_count: view.fleet.agents_len(),
         fleet: view.fleet,
         expires_boot_ms: now.boot_ms.saturating_add(lifetime_ms),
         expires_wall_ms: now.wall_ms.saturating_add(lifetime_ms),
     }
 }
 
-fn to_body(retained: &RetainedSnapshot) -> Snapshot {
+fn describe_snapshot(retained: &RetainedSnapshot) -> Snapshot {
     let header = &retained.header;
     Snapshot {
-        agents: retained.agents,
+        agents: retained.agent_count,
         applied_index: header.applied_index,
         created_at: rfc3339(header.created_ms),
         expires_at: rfc3339(retained.expires_wall_ms),
@@ -274,7 +274,7 @@ pub(crate) async fn read(
     if committed.outcome != Outcome::Done {
         return Err(outcome_error(committed.outcome));
     }
-    let name = format!(
+    let disposition = format!(
         "attachment; filename=\"ampora-{:08x}-{}.backup\"",
         snapshot.header.lineage >> 96,
         snapshot.header.applied_index
@@ -288,7 +288,7 @@ pub(crate) async fn read(
     ));
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
-        (header::CONTENT_DISPOSITION, name),
+        (header::CONTENT_DISPOSITION, disposition),
     ];
     Ok((headers, body).into_response())
 }
@@ -310,7 +310,7 @@ fn stream_backup(
 ) -> impl Stream<Item = io::Result<Bytes>> {
     let (sender, receiver) = mpsc::channel(CHUNKS_BUFFERED);
     drop(tokio::task::spawn_blocking(move || {
-        let read = |key: &_| backend.row(key);
+        let read_row = |key: &_| backend.row(key);
         let write_chunk = |chunk| {
             send_chunk(
                 &sender,
@@ -318,14 +318,18 @@ fn stream_backup(
                 stall_timeout,
             )
         };
-        let last_chunk = match backup::export(&retained.fleet, &retained.header, read, write_chunk)
-        {
+        let last_chunk = match backup::export(
+            &retained.fleet,
+            &retained.header,
+            read_row,
+            write_chunk,
+        ) {
             Ok(()) => BackupChunk::End,
             Err(error) => {
-                let moved = error
+                let is_body_removed = error
                     .get_ref()
                     .is_some_and(|inner| inner.is::<BodyRemoved>());
-                tracing::warn!(%error, snapshot.id = retained.header.id, moved, "snapshot download failed");
+                tracing::warn!(%error, snapshot.id = retained.header.id, moved = is_body_removed, "snapshot download failed");
                 BackupChunk::Failed(error)
             }
         };

@@ -16,9 +16,9 @@ impl TestApp {
             .role("admin")
     }
 
-    async fn post_cluster(&self, path: &str, form: Value) -> TestResponse {
+    async fn post_cluster(&self, path: &str, body: Value) -> TestResponse {
         self.admin_request(Method::POST, path)
-            .json(&form)
+            .json(&body)
             .send()
             .await
     }
@@ -141,13 +141,13 @@ async fn join_tokens_are_listed_without_secrets_and_revoked() {
 #[tokio::test]
 async fn join_tokens_are_validated_and_require_the_peer_listener() {
     let app = TestApp::new();
-    for form in [
+    for body in [
         json!({"uses": 0}),
         json!({"uses": 65}),
         json!({"ttl_seconds": 0}),
         json!({"ttl_seconds": 2_592_001}),
     ] {
-        app.post_cluster("/join-tokens", form)
+        app.post_cluster("/join-tokens", body)
             .await
             .problem(422, "validation_failed");
     }
@@ -234,8 +234,8 @@ async fn removal_demotes_the_node_and_then_deletes_its_record() {
 #[tokio::test]
 async fn a_leader_transfers_leadership_before_it_is_demoted() {
     let app = TestApp::new();
-    // Before the upgrade, roles are not stored in the log, so the handler performs the membership steps itself.
-    app.members_before_upgrade(3, 0);
+    // At a low feature level, roles are not stored in the log, so the handler performs the membership steps itself.
+    app.add_members_before_upgrade(3, 0);
     app.post_cluster("/members", json!({"node_id": 1, "role": "learner"}))
         .await
         .ok(200);
@@ -319,9 +319,9 @@ async fn only_a_standalone_node_can_join_and_existing_data_requires_the_discard_
     let invalid = app.post_cluster("/join", json!({"token": "ampj_x"})).await;
     invalid.problem(422, "validation_failed");
     // The API tokens that `TestApp` creates count as user data.
-    let form = json!({"peer_address": "h:1", "token": token});
+    let body = json!({"peer_address": "h:1", "token": token});
     let refused = app
-        .post_cluster("/join", form.clone())
+        .post_cluster("/join", body.clone())
         .await
         .problem(409, "holds_data");
     assert!(
@@ -371,8 +371,8 @@ async fn feature_level_cannot_decrease_or_exceed_the_supported_level() {
 #[tokio::test]
 async fn finalizing_lists_its_consequences_and_requires_all_nodes_to_be_live() {
     let app = TestApp::new();
-    app.members_before_upgrade(3, 0);
-    let before = app.get("/cluster").await.ok(200)["feature_level"].clone();
+    app.add_members_before_upgrade(3, 0);
+    let old_level = app.get("/cluster").await.ok(200)["feature_level"].clone();
     let plan = app
         .post_cluster("/feature-level?dry_run=true", json!({}))
         .await
@@ -385,13 +385,16 @@ async fn finalizing_lists_its_consequences_and_requires_all_nodes_to_be_live() {
     app.post_cluster("/feature-level", json!({}))
         .await
         .problem(409, "level_refused");
-    assert_eq!(app.get("/cluster").await.ok(200)["feature_level"], before);
+    assert_eq!(
+        app.get("/cluster").await.ok(200)["feature_level"],
+        old_level
+    );
 }
 
 #[tokio::test]
 async fn agents_without_a_description_are_not_counted() {
     let app = TestApp::new();
-    app.agent(1, &[]);
+    app.add_agent(1, &[]);
     let before = app.get("/cluster").await.ok(200);
     app.batch(SessionOp::Claim {
         uid: InstanceUid::from_u128(2),
@@ -405,9 +408,9 @@ async fn agents_without_a_description_are_not_counted() {
 #[tokio::test]
 async fn an_agent_that_rolled_back_counts_as_failed() {
     let app = TestApp::new();
-    let uid = app.agent(1, &[]);
-    let old = app.version("edge", "a: 1").await;
-    let new = app.version("edge", "a: 2").await;
+    let uid = app.add_agent(1, &[]);
+    let old = app.upload_version("edge", "a: 1").await;
+    let new = app.upload_version("edge", "a: 2").await;
     let group = json!({"selector": "*", "configuration": {"name": "edge"}, "pace": "all-at-once"});
     app.write(Method::PUT, "/groups/all")
         .json(&group)

@@ -31,20 +31,22 @@ pub(crate) async fn validate_files(
     allow_empty: bool,
 ) -> Result<Vec<Finding>, Problem> {
     let files = files.clone();
-    let checked = Tasks::new().spawn_blocking(move || check(&files, allow_empty));
-    checked.await.map_err(|error| {
+    let task = Tasks::new().spawn_blocking(move || validate_blocking(&files, allow_empty));
+    task.await.map_err(|error| {
         tracing::error!(%error, "the check of a configuration panicked");
         Problem::new(Code::Internal, "the files could not be checked")
     })?
 }
 
 /// The blocking part of [`validate_files`].
-fn check(files: &Files, allow_empty: bool) -> Result<Vec<Finding>, Problem> {
+fn validate_blocking(files: &Files, allow_empty: bool) -> Result<Vec<Finding>, Problem> {
     let mut empty_files = Vec::new();
     for (index, file) in files.iter().enumerate() {
-        let is_empty = is_blank(&file.body) && !allow_empty;
-        if is_empty
-            || !parse(file).map_err(|(code, error)| syntax_problem(code, index, file, error))?
+        // A forbidden blank file is not parsed, so that it is reported as empty rather than as a syntax error.
+        let is_forbidden_blank = is_blank(&file.body) && !allow_empty;
+        if is_forbidden_blank
+            || !parses_with_content(file)
+                .map_err(|(code, error)| syntax_problem(code, index, file, error))?
         {
             empty_files.push(file);
         }
@@ -62,13 +64,15 @@ fn check(files: &Files, allow_empty: bool) -> Result<Vec<Finding>, Problem> {
 pub(crate) fn first_unreadable(files: &Files) -> Option<(&File, usize)> {
     files
         .iter()
-        .find_map(|file| Some((file, parse(file).err()?.1.line)))
+        .find_map(|file| Some((file, parses_with_content(file).err()?.1.line)))
 }
 
-/// Runs the collector checks on a thread for CPU-heavy work.
-pub(super) async fn report(files: Files) -> Result<(CheckReport, Vec<Finding>), Problem> {
-    let checked = heavy(move || check_merged(&files)).await;
-    checked.map_err(|error| {
+/// Runs [`check_merged`] on a thread for CPU-heavy work.
+pub(super) async fn run_collector_checks(
+    files: Files,
+) -> Result<(CheckReport, Vec<Finding>), Problem> {
+    let result = heavy(move || check_merged(&files)).await;
+    result.map_err(|error| {
         tracing::error!(%error, "the check of a configuration failed");
         Problem::new(Code::Internal, "the files could not be checked")
     })
@@ -95,12 +99,12 @@ pub(super) fn check_merged(files: &Files) -> (CheckReport, Vec<Finding>) {
 }
 
 /// Parses a file according to its format, and returns whether it has content.
-fn parse(file: &File) -> Result<bool, (Code, SyntaxError)> {
+fn parses_with_content(file: &File) -> Result<bool, (Code, SyntaxError)> {
     match FileFormat::of(&file.content_type) {
         FileFormat::Yaml => {
-            let read = yaml::read(&file.body);
-            let read = read.map_err(|error| (Code::InvalidYaml, error))?;
-            Ok(read.has_content)
+            let parsed = yaml::read(&file.body);
+            let parsed = parsed.map_err(|error| (Code::InvalidYaml, error))?;
+            Ok(parsed.has_content)
         }
         FileFormat::Json => {
             let value = serde_json::from_slice::<Value>(&file.body);
@@ -108,7 +112,7 @@ fn parse(file: &File) -> Result<bool, (Code, SyntaxError)> {
             Ok(has_content(&value))
         }
         // A file with only comments or `null` counts as empty in any format.
-        FileFormat::Other => Ok(yaml::read(&file.body).map_or(true, |read| read.has_content)),
+        FileFormat::Other => Ok(yaml::read(&file.body).map_or(true, |parsed| parsed.has_content)),
     }
 }
 
@@ -154,10 +158,10 @@ fn json_error(error: &serde_json::Error) -> SyntaxError {
     }
 }
 
-fn empty_problem(empty_files: &[&File], count: usize) -> Problem {
+fn empty_problem(empty_files: &[&File], file_count: usize) -> Problem {
     let message = match empty_files {
-        [file] if count > 1 => format!("the file {:?} has no content", file.name),
-        _ if count == 0 => {
+        [file] if file_count > 1 => format!("the file {:?} has no content", file.name),
+        _ if file_count == 0 => {
             "there are no files: every collector would run without pipelines".to_owned()
         }
         _ => "there is no content: every collector would run without pipelines".to_owned(),

@@ -12,8 +12,8 @@ use crate::api::extract::{PathParams, WriteRequest};
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::outcome_error;
 
-/// Maximum number of log entries per request. This is enough, because a configuration has at most 1000 versions
-/// and each entry removes about seven or more.
+/// Maximum number of log entries per request. Each entry removes about seven or more versions, and a configuration has
+/// at most 1000, so this is enough.
 const STEPS_MAX: usize = 256;
 
 /// `DELETE /configurations/{name}`.
@@ -23,10 +23,10 @@ pub(crate) async fn delete(
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
     let name: Arc<str> = name.into();
-    let step = || Proposal::DeleteConfiguration {
+    let proposal = || Proposal::DeleteConfiguration {
         name: Arc::clone(&name),
     };
-    let mut committed = write.propose(&api, step()).await?;
+    let mut committed = write.propose(&api, proposal()).await?;
     for _ in 0..STEPS_MAX {
         let Outcome::Removed { more, .. } = committed.outcome else {
             return Err(outcome_error(committed.outcome));
@@ -35,7 +35,7 @@ pub(crate) async fn delete(
             return Ok(StatusCode::NO_CONTENT);
         }
         // Only the first step creates an audit record.
-        committed = api.backend.propose(write.step_origin(), step()).await?;
+        committed = api.backend.propose(write.step_origin(), proposal()).await?;
         if matches!(
             committed.outcome,
             Outcome::Rejected(Rejection::UnknownConfiguration(_))

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use similar::TextDiff;
 use utoipa::{IntoParams, ToSchema};
 
-use super::{audit_raw_read, authorize_raw, find, find_version, read_files};
+use super::{audit_raw_read, authorize_raw, find_configuration, find_version, read_files};
 use crate::api::Api;
 use crate::api::extract::{PathParams, QueryParams, ReadRequest};
 use crate::api::problem::{Code, Problem};
@@ -83,15 +83,15 @@ pub(crate) async fn diff(
     QueryParams(query): QueryParams<DiffQuery>,
     reader: ReadRequest,
 ) -> Result<Json<VersionDiff>, Problem> {
-    let raw = authorize_raw(query.raw, &reader)?;
-    let (configuration, _) = find(&api, &name)?;
-    let parse_version = |text: Option<String>, pointer: &str| {
+    let is_raw = authorize_raw(query.raw, &reader)?;
+    let (configuration, _) = find_configuration(&api, &name)?;
+    let look_up_version = |text: Option<String>, pointer: &str| {
         let missing = || Problem::at(Code::InvalidParameter, pointer, "from and to are required");
         find_version(&configuration, &text.ok_or_else(missing)?, pointer)
     };
-    let from = parse_version(query.from, "/query/from")?;
-    let to = parse_version(query.to, "/query/to")?;
-    if raw {
+    let from = look_up_version(query.from, "/query/from")?;
+    let to = look_up_version(query.to, "/query/to")?;
+    if is_raw {
         audit_raw_read(&api, &reader, &configuration, to, Some(from.number)).await?;
     }
     let (old, new) = (
@@ -99,8 +99,8 @@ pub(crate) async fn diff(
         read_files(&api, to.hash).await?,
     );
     let labels = [from, to].map(|version| format!("{name}@{}", version.number));
-    let compared = Tasks::new().spawn_blocking(move || compare(&labels, &old, &new, raw));
-    let files = compared.await.map_err(|error| {
+    let task = Tasks::new().spawn_blocking(move || compare(&labels, &old, &new, is_raw));
+    let files = task.await.map_err(|error| {
         tracing::error!(%error, "a comparison of versions panicked");
         Problem::new(Code::Internal, "the versions could not be compared")
     })?;
@@ -108,13 +108,13 @@ pub(crate) async fn diff(
         files,
         from: from.number,
         name,
-        redacted: !raw,
+        redacted: !is_raw,
         to: to.number,
     }))
 }
 
-/// Compares all files of either version, in name order.
-fn compare(labels: &[String; 2], old: &Files, new: &Files, raw: bool) -> Vec<FileDiff> {
+/// Compares all files of either version, in name order. `labels` name the old and the new version in the diff headers.
+fn compare(labels: &[String; 2], old: &Files, new: &Files, is_raw: bool) -> Vec<FileDiff> {
     let mut sides_by_name: BTreeMap<&str, [Option<&File>; 2]> = BTreeMap::new();
     for (side, files) in [old, new].into_iter().enumerate() {
         for file in files.iter() {
@@ -129,7 +129,7 @@ fn compare(labels: &[String; 2], old: &Files, new: &Files, raw: bool) -> Vec<Fil
             "" => label.clone(),
             name => format!("{label}/{name}"),
         });
-        compare_file(name, sides, &paths, (timeout, raw), &mut bytes_left)
+        compare_file(name, sides, &paths, (timeout, is_raw), &mut bytes_left)
     });
     files.collect()
 }
@@ -139,7 +139,7 @@ fn compare_file(
     name: &str,
     sides: [Option<&File>; 2],
     paths: &[String; 2],
-    (timeout, raw): (Duration, bool),
+    (timeout, is_raw): (Duration, bool),
     bytes_left: &mut usize,
 ) -> FileDiff {
     let change = match sides {
@@ -153,7 +153,7 @@ fn compare_file(
     let (diff, omitted) = match texts {
         _ if change == "same" => (Some(String::new()), None),
         [Ok(old), Ok(new)] => {
-            let text = if raw {
+            let text = if is_raw {
                 unified_diff([old, new], paths, timeout)
             } else {
                 let output = redacted_diff([old, new], paths, timeout);
@@ -185,6 +185,7 @@ fn compare_file(
 /// A diff without secrets.
 struct RedactedDiff {
     text: String,
+    /// Whether the texts differ, but only in their secrets.
     only_secrets: bool,
 }
 
@@ -194,14 +195,16 @@ struct RedactedDiff {
 /// the resulting diff, the markers are replaced with `[REDACTED]`.
 fn redacted_diff(texts: [&str; 2], paths: &[String; 2], timeout: Duration) -> RedactedDiff {
     let mut markers = redact::SecretMarkers::default();
-    let marked = texts.map(|text| redact::marked(text, &mut markers));
-    let [old, new] = marked.each_ref().map(|text| redact::unmarked(text, |_| ""));
-    let old_secrets: BTreeSet<&str> = redact::numbers(&marked[0]).collect();
+    let marked = texts.map(|text| redact::with_markers(text, &mut markers));
+    let [old_redacted, new_redacted] = marked
+        .each_ref()
+        .map(|text| redact::replace_markers(text, |_| ""));
+    let old_secret_numbers: BTreeSet<&str> = redact::marker_numbers(&marked[0]).collect();
     let diff = unified_diff(marked.each_ref().map(String::as_str), paths, timeout);
     let lines = diff.split_inclusive('\n').map(|line| {
         let is_added = line.starts_with('+');
-        redact::unmarked(line, |secret| {
-            if is_added && !old_secrets.contains(secret) {
+        redact::replace_markers(line, |number| {
+            if is_added && !old_secret_numbers.contains(number) {
                 NEW_SECRET_SUFFIX
             } else {
                 ""
@@ -210,7 +213,7 @@ fn redacted_diff(texts: [&str; 2], paths: &[String; 2], timeout: Duration) -> Re
     });
     RedactedDiff {
         text: lines.collect(),
-        only_secrets: old == new && marked[0] != marked[1],
+        only_secrets: old_redacted == new_redacted && marked[0] != marked[1],
     }
 }
 
@@ -240,8 +243,8 @@ mod tests {
 
     fn diff_files(old: &[(&str, &[u8])], new: &[(&str, &[u8])]) -> Vec<Value> {
         let labels = ["edge@1".to_owned(), "edge@2".to_owned()];
-        let compared = compare(&labels, &files(old), &files(new), false);
-        compared.iter().map(|file| json!(file)).collect()
+        let diffs = compare(&labels, &files(old), &files(new), false);
+        diffs.iter().map(|file| json!(file)).collect()
     }
 
     #[test]

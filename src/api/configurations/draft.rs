@@ -81,10 +81,10 @@ pub(crate) async fn check_draft(
     reader: ReadRequest,
     write: WriteRequest,
 ) -> Result<Json<CheckedConfiguration>, Problem> {
-    let Draft { files, agents } = Draft::parse(&write, query)?;
-    let (report, mut findings) = check::report(files.clone()).await?;
+    let Draft { files, scope } = Draft::parse(&write, query)?;
+    let (report, mut findings) = check::run_collector_checks(files.clone()).await?;
     let view = api.backend.view();
-    let survey = match (agents.group, agents.selector) {
+    let survey = match (scope.group, scope.selector) {
         (None, None) => ComponentSurvey::default(),
         (Some(name), None) => {
             let group = view.fleet.group(&name).cloned().ok_or_else(|| {
@@ -96,12 +96,13 @@ pub(crate) async fn check_draft(
             let undefined = undefined_variables(&files, &name, view.fleet.variables(&name));
             let undefined = undefined.take(FINDINGS_MAX.saturating_sub(findings.len()));
             findings.extend(undefined.map(|found| Finding::of(&files, found)));
-            missing::of_group(&api, &view.fleet, &group, &report.needs).await
+            missing::survey_group(&api, &view.fleet, &group, &report.required_components).await
         }
         (None, Some(text)) => {
             probing::authorize(&view.fleet, Some(&text), reader.caller.role, "/selector").await?;
             let selector = parse_selector(&text, "/selector")?;
-            missing::of_selected(&api, &view.fleet, &selector, &report.needs).await
+            missing::survey_selected(&api, &view.fleet, &selector, &report.required_components)
+                .await
         }
         (Some(_), Some(_)) => {
             let detail = "specify either a group or a selector";

@@ -58,13 +58,13 @@ pub(crate) struct MissingComponent {
 
 /// The connected agents that reported the same component list.
 struct AgentsWithList {
-    agents: usize,
+    count: usize,
     examples: Vec<InstanceUid>,
     list: ReportedBodyRef,
 }
 
-/// Returns the required components that members of a group lack.
-pub(super) async fn of_group(
+/// Finds the components that the connected members of a group have, and the `required` ones that they lack.
+pub(super) async fn survey_group(
     api: &Api,
     fleet: &Fleet,
     group: &Group,
@@ -75,21 +75,22 @@ pub(super) async fn of_group(
         desired.group.is_some_and(|found| found.name == group.name)
     };
     let by_list = group_by_list(fleet, &group.selector, is_member).await;
-    find_missing(api, by_list, required).await
+    survey_lists(api, by_list, required).await
 }
 
-/// Returns the required components that are missing on the agents that match `selector`.
-pub(super) async fn of_selected(
+/// Like [`survey_group`], but for the connected agents that match `selector`.
+pub(super) async fn survey_selected(
     api: &Api,
     fleet: &Fleet,
     selector: &Selector,
     required: &[Component],
 ) -> ComponentSurvey {
     let by_list = group_by_list(fleet, selector, |_| true).await;
-    find_missing(api, by_list, required).await
+    survey_lists(api, by_list, required).await
 }
 
-/// Groups the connected agents that match `selector` and `is_included` by the component list that they reported.
+/// Groups connected agents by the component list that they reported. An agent must match both `selector` and
+/// `is_included`.
 async fn group_by_list(
     fleet: &Fleet,
     selector: &Selector,
@@ -99,8 +100,8 @@ async fn group_by_list(
     let mut lists: BTreeMap<BodyHash, AgentsWithList> = BTreeMap::new();
     let mut after = None;
     loop {
-        let stride = search.stride(after, STRIDE);
-        for record in stride.agents {
+        let step = search.step(after, STRIDE);
+        for record in step.agents {
             let Some(hash) = record.components.filter(|_| fleet.session_valid(record)) else {
                 continue;
             };
@@ -109,16 +110,16 @@ async fn group_by_list(
                 continue;
             }
             let entry = lists.entry(hash).or_insert_with(|| AgentsWithList {
-                agents: 0,
+                count: 0,
                 examples: Vec::new(),
                 list: body_ref(record, hash),
             });
-            entry.agents += 1;
+            entry.count += 1;
             if entry.examples.len() < EXAMPLES_MAX {
                 entry.examples.push(record.uid);
             }
         }
-        match stride.next {
+        match step.next {
             Some(next) => after = Some(next),
             None => return lists.into_values().collect(),
         }
@@ -126,7 +127,8 @@ async fn group_by_list(
     }
 }
 
-async fn find_missing(
+/// Reads each component list and compares it with `required`. Stops after [`READ_TIMEOUT`].
+async fn survey_lists(
     api: &Api,
     by_list: Vec<AgentsWithList>,
     required: &[Component],
@@ -140,14 +142,14 @@ async fn find_missing(
             .backend
             .reported_json(ReportedKind::Components, entry.list);
         let list = tokio::select! {
-            read = read => read.ok().flatten(),
+            result = read => result.ok().flatten(),
             () = &mut deadline => break,
         };
         let Some(list) = list else { continue };
         add_missing(
             &mut survey.missing,
             &entry.examples,
-            entry.agents,
+            entry.count,
             (&list, required),
         );
         for section in ComponentKind::ALL.map(ComponentKind::section) {
@@ -163,11 +165,13 @@ async fn find_missing(
     survey
 }
 
-/// Adds each required component that `list` lacks to `missing`. `agents` is the number of agents with that list.
+/// Adds each required component that `list` lacks to `missing`.
+///
+/// `agent_count` agents reported that list, and `examples` are some of them.
 fn add_missing(
     missing: &mut Vec<MissingComponent>,
     examples: &[InstanceUid],
-    agents: usize,
+    agent_count: usize,
     (list, required): (&Value, &[Component]),
 ) {
     for component in required
@@ -179,12 +183,12 @@ fn add_missing(
             .iter_mut()
             .find(|existing| existing.kind == kind && existing.r#type == component.name);
         if let Some(existing) = existing {
-            existing.agents += agents;
+            existing.agents += agent_count;
             let free_slots = EXAMPLES_MAX - existing.examples.len();
             existing.examples.extend(examples.iter().take(free_slots));
         } else {
             missing.push(MissingComponent {
-                agents,
+                agents: agent_count,
                 examples: examples.to_vec(),
                 kind,
                 r#type: component.name.clone(),
@@ -205,8 +209,10 @@ pub(crate) async fn require_components(
     version: &VersionRef,
     files: Files,
 ) -> Result<(), Problem> {
-    let (report, _) = check::report(files).await?;
-    let missing = of_group(api, fleet, group, &report.needs).await.missing;
+    let (report, _) = check::run_collector_checks(files).await?;
+    let missing = survey_group(api, fleet, group, &report.required_components)
+        .await
+        .missing;
     if missing.is_empty() {
         return Ok(());
     }

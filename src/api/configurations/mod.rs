@@ -92,40 +92,43 @@ pub(crate) async fn list(
     let index = api.index().await?;
     let found = index.fleet.configurations(after.as_deref());
     let found = found.filter(|item| name_contains(&item.name, text));
-    let (items, next) = take(found, &page, |item| item.name.as_bytes());
-    let mut users = users_by_configuration(&index);
+    let (items, next_token) = take(found, &page, |item| item.name.as_bytes());
+    let mut groups = groups_by_configuration(&index);
     let items = items.into_iter().map(|item| {
-        let used_by = users.remove(&item.name).unwrap_or_default();
+        let used_by = groups.remove(&item.name).unwrap_or_default();
         ConfigurationSummary::of(item, used_by)
     });
     Ok(Json(ConfigurationList {
         applied_index: index.applied_index,
-        r#continue: next,
+        r#continue: next_token,
         items: items.collect(),
     }))
 }
 
 /// Maps each configuration name to the groups that use it.
-pub(super) fn users_by_configuration(
+pub(super) fn groups_by_configuration(
     index: &AgentIndex,
 ) -> BTreeMap<Arc<str>, Vec<ConfigurationUser>> {
-    let mut users: BTreeMap<Arc<str>, Vec<ConfigurationUser>> = BTreeMap::new();
+    let mut groups: BTreeMap<Arc<str>, Vec<ConfigurationUser>> = BTreeMap::new();
     for group in index.fleet.groups(None) {
         if let Some(version) = group.assigned() {
-            let user = ConfigurationUser {
+            let usage = ConfigurationUser {
                 agents: index.count_members(&group.name),
                 group: Arc::clone(&group.name),
                 version: version.version,
             };
-            let entry = users.entry(Arc::clone(&version.configuration));
-            entry.or_default().push(user);
+            let entry = groups.entry(Arc::clone(&version.configuration));
+            entry.or_default().push(usage);
         }
     }
-    users
+    groups
 }
 
 /// Returns the configuration `name` and the applied log index at which it was read, or 404.
-pub(super) fn find(api: &Api, name: &str) -> Result<(Arc<Configuration>, u64), Problem> {
+pub(super) fn find_configuration(
+    api: &Api,
+    name: &str,
+) -> Result<(Arc<Configuration>, u64), Problem> {
     let view = api.backend.view();
     let found = view.fleet.configuration(name).cloned().ok_or_else(|| {
         Problem::new(
@@ -142,7 +145,7 @@ pub(crate) async fn show(
     PathParams(name): PathParams<String>,
     QueryParams(query): QueryParams<VersionListQuery>,
 ) -> Result<Response, Problem> {
-    let (configuration, applied_index) = find(&api, &name)?;
+    let (configuration, applied_index) = find_configuration(&api, &name)?;
     let page = PageRequest::new(ListKind::Versions, query.limit.as_deref(), &[Some(&name)])?;
     let before = match page.after(query.r#continue.as_deref())? {
         None => u32::MAX,
@@ -153,19 +156,20 @@ pub(crate) async fn show(
         .iter()
         .rev()
         .filter(|version| version.number < before || before == u32::MAX);
-    let (versions, next) = take(older, &page, |version| version.number.to_be_bytes());
+    let (versions, next_token) = take(older, &page, |version| version.number.to_be_bytes());
     let versions = versions
         .into_iter()
         .map(|version| VersionBody::of(&configuration.name, version))
         .collect();
-    let body = ConfigurationHead::of(&configuration).with_versions(versions, next, applied_index);
+    let body =
+        ConfigurationHead::of(&configuration).with_versions(versions, next_token, applied_index);
     Ok(with_etag(StatusCode::OK, body, configuration.newest))
 }
 
 /// Builds a response whose `ETag` is the number of the newest version.
 fn with_etag<T: Serialize>(status: StatusCode, body: T, newest: u32) -> Response {
     let mut response = (status, Json(body)).into_response();
-    if let Some(tag) = precondition::tag(newest.into()) {
+    if let Some(tag) = precondition::etag(newest.into()) {
         response.headers_mut().insert(header::ETAG, tag);
     }
     response
@@ -178,18 +182,18 @@ pub(crate) async fn version(
     QueryParams(query): QueryParams<RawQuery>,
     reader: ReadRequest,
 ) -> Result<Json<VersionWithFiles>, Problem> {
-    let raw = query.authorize_raw(&reader)?;
-    let (configuration, _) = find(&api, &name)?;
+    let is_raw = query.authorize_raw(&reader)?;
+    let (configuration, _) = find_configuration(&api, &name)?;
     let version = find_version(&configuration, &number, "/path/version")?;
-    if raw {
+    if is_raw {
         audit_raw_read(&api, &reader, &configuration, version, None).await?;
     }
     let mut files = read_files(&api, version.hash).await?;
     let mut metadata = VersionBody::of(&configuration.name, version);
-    let rendering = query.rendering(&api, version)?;
+    let rendering = query.find_rendering(&api, version)?;
     let body = heavy(move || {
         if let Some(mut rendering) = rendering {
-            if !raw {
+            if !is_raw {
                 secret_variables::mask(&files, &mut rendering.values);
             }
             if let Ok(rendered) = variables::render(&files, &rendering.values) {
@@ -197,7 +201,7 @@ pub(crate) async fn version(
                 metadata.hash = rendering.hash.to_string();
             }
         }
-        metadata.with_files(&files, raw)
+        metadata.with_files(&files, is_raw)
     })
     .await;
     body.map(Json).map_err(|error| read_error(&error))
@@ -218,7 +222,7 @@ pub(crate) struct RawQuery {
 
 impl RawQuery {
     /// Returns the variable values that produce the requested `hash` from `version`, if a group still stores them.
-    fn rendering(&self, api: &Api, version: &Version) -> Result<Option<Rendering>, Problem> {
+    fn find_rendering(&self, api: &Api, version: &Version) -> Result<Option<Rendering>, Problem> {
         let Some(text) = &self.hash else {
             return Ok(None);
         };
@@ -244,11 +248,11 @@ impl RawQuery {
 }
 
 fn authorize_raw(raw: Option<bool>, reader: &ReadRequest) -> Result<bool, Problem> {
-    let raw = raw == Some(true);
-    if raw {
+    let is_raw = raw == Some(true);
+    if is_raw {
         auth::authorize(&reader.caller, Role::Operator)?;
     }
-    Ok(raw)
+    Ok(is_raw)
 }
 
 /// Commits the audit record of an unredacted read. Without a quorum, this fails and no secret is returned.
@@ -259,12 +263,12 @@ async fn audit_raw_read(
     version: &Version,
     compared_with: Option<u32>,
 ) -> Result<(), Problem> {
-    let read = Proposal::NoteVersionRead(NoteVersionRead {
+    let note = Proposal::NoteVersionRead(NoteVersionRead {
         configuration: Arc::clone(&configuration.name),
         version: version.number,
         compared_with,
     });
-    let committed = reader.audit(api, read).await?;
+    let committed = reader.audit(api, note).await?;
     if committed.outcome == Outcome::Done {
         Ok(())
     } else {
@@ -343,13 +347,14 @@ pub(crate) async fn create(
         allow_empty,
     } = Upload::parse(&write, query.comment, query.allow_empty)?;
     let findings = check::validate_files(&files, allow_empty).await?;
-    placeholders::reject(&api, &name, &files).await?;
-    let current = find(&api, &name)
+    placeholders::reject_redacted(&api, &name, &files).await?;
+    let current_newest = find_configuration(&api, &name)
         .ok()
         .map(|(existing, _)| existing.newest.into());
-    let newest = precondition::revision(&write.headers, current)?;
+    let expected_newest = precondition::expected_revision(&write.headers, current_newest)?;
     let hash = ConfigHash(config::hash(&files));
     let stored = api.backend.view().fleet.body(&hash).cloned();
+    // The body needs no staging if a version already refers to it.
     let is_stored = stored.is_some_and(|body| body.references > 0);
     if !is_stored {
         stage(&api, &write, hash, &files).await?;
@@ -360,7 +365,7 @@ pub(crate) async fn create(
         files: file_metadata(&files),
         comment: Arc::from(comment),
     };
-    let proposal = match newest {
+    let proposal = match expected_newest {
         None => Proposal::CreateVersion(version),
         // An out-of-range `If-Match` value never matches the newest version.
         Some(newest) => Proposal::CreateVersionAfter {
@@ -377,7 +382,7 @@ pub(crate) async fn create(
     } else {
         StatusCode::OK
     };
-    let (configuration, _) = find(&api, &name)?;
+    let (configuration, _) = find_configuration(&api, &name)?;
     let body = CreatedVersion::of(&configuration, &version, findings);
     Ok(with_etag(status, body, configuration.newest))
 }
@@ -389,7 +394,7 @@ async fn stage(
     hash: ConfigHash,
     files: &Files,
 ) -> Result<(), Problem> {
-    for proposal in parts(hash, files)? {
+    for proposal in staging_proposals(hash, files)? {
         let committed = api.backend.propose(write.step_origin(), proposal).await?;
         if committed.outcome != Outcome::Done {
             return Err(outcome_error(committed.outcome));
@@ -399,7 +404,7 @@ async fn stage(
 }
 
 /// Returns the proposals that stage the files.
-pub(super) fn parts(hash: ConfigHash, files: &Files) -> Result<Vec<Proposal>, Problem> {
+pub(super) fn staging_proposals(hash: ConfigHash, files: &Files) -> Result<Vec<Proposal>, Problem> {
     let encoded = config::encode_files(files);
     let count = encoded.len().div_ceil(PART_BYTES);
     let too_large = || {
@@ -410,12 +415,12 @@ pub(super) fn parts(hash: ConfigHash, files: &Files) -> Result<Vec<Proposal>, Pr
     };
     let parts = u16::try_from(count).map_err(|_| too_large())?;
     let proposals = (0..parts).map(|part| {
-        let from = usize::from(part) * PART_BYTES;
+        let start = usize::from(part) * PART_BYTES;
         Proposal::StageBody(StageBody {
             hash,
             part,
             parts,
-            bytes: encoded.slice(from..encoded.len().min(from + PART_BYTES)),
+            bytes: encoded.slice(start..encoded.len().min(start + PART_BYTES)),
         })
     });
     Ok(proposals.collect())

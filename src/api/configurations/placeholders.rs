@@ -2,7 +2,7 @@
 
 use ampora_proto::config::{File, Files};
 
-use super::{find, find_version, read_files};
+use super::{find_configuration, find_version, read_files};
 use crate::api::Api;
 use crate::api::problem::{Code, Problem, ProblemDetail};
 use crate::api::reject::read_error;
@@ -17,14 +17,14 @@ use crate::view::redact::{self, REPLACEMENT};
 /// # Errors
 ///
 /// Returns 422 with the number of the first line that has `[REDACTED]` in place of a secret.
-pub(crate) async fn reject(api: &Api, name: &str, files: &Files) -> Result<(), Problem> {
+pub(crate) async fn reject_redacted(api: &Api, name: &str, files: &Files) -> Result<(), Problem> {
     if !files
         .iter()
         .any(|file| body_text(file).contains(REPLACEMENT))
     {
         return Ok(());
     }
-    let newest = match find(api, name) {
+    let newest_files = match find_configuration(api, name) {
         Ok((existing, _)) => {
             Some(read_files(api, find_version(&existing, "newest", "")?.hash).await?)
         }
@@ -33,9 +33,12 @@ pub(crate) async fn reject(api: &Api, name: &str, files: &Files) -> Result<(), P
     let files = files.clone();
     let found = heavy(move || {
         files.iter().enumerate().find_map(|(index, file)| {
-            let line = redact::placeholder(body_text(file)).or_else(|| {
-                let original = newest.as_ref()?.iter().find(|old| old.name == file.name)?;
-                redact::copied_placeholder(body_text(file), &original.body)
+            let line = redact::placeholder_line(body_text(file)).or_else(|| {
+                let original = newest_files
+                    .as_ref()?
+                    .iter()
+                    .find(|old| old.name == file.name)?;
+                redact::copied_placeholder_line(body_text(file), &original.body)
             });
             Some((index, line?))
         })

@@ -154,16 +154,16 @@ impl ConfigurationSummary {
         configuration: &Configuration,
         used_by: Vec<ConfigurationUser>,
     ) -> ConfigurationSummary {
-        let summary = ConfigurationHead::of(configuration);
+        let head = ConfigurationHead::of(configuration);
         ConfigurationSummary {
-            comment: summary.comment,
-            hash: summary.hash,
-            name: summary.name,
-            newest: summary.newest,
-            updated_at: summary.updated_at,
-            updated_by: summary.updated_by,
+            comment: head.comment,
+            hash: head.hash,
+            name: head.name,
+            newest: head.newest,
+            updated_at: head.updated_at,
+            updated_by: head.updated_by,
             used_by,
-            versions_count: summary.versions_count,
+            versions_count: head.versions_count,
         }
     }
 }
@@ -221,18 +221,18 @@ impl VersionBody {
     }
 
     /// Adds the file contents.
-    pub(super) fn with_files(self, files: &config::Files, raw: bool) -> VersionWithFiles {
+    pub(super) fn with_files(self, files: &config::Files, is_raw: bool) -> VersionWithFiles {
         VersionWithFiles {
             comment: self.comment,
             created_at: self.created_at,
             created_by: self.created_by,
             files: files
                 .iter()
-                .map(|file| FileWithBody::of(file, raw))
+                .map(|file| FileWithBody::of(file, is_raw))
                 .collect(),
             hash: self.hash,
             name: self.name,
-            redacted: !raw,
+            redacted: !is_raw,
             version: self.version,
         }
     }
@@ -244,9 +244,9 @@ impl CreatedVersion {
         version: &Version,
         findings: Vec<Finding>,
     ) -> CreatedVersion {
-        let mut earlier = configuration.versions.iter().rev();
+        let mut newest_first = configuration.versions.iter().rev();
         let earlier =
-            earlier.find(|other| other.number < version.number && other.hash == version.hash);
+            newest_first.find(|other| other.number < version.number && other.hash == version.hash);
         CreatedVersion {
             version: VersionBody::of(&configuration.name, version),
             same_bytes_as: earlier.map(|earlier| earlier.number),
@@ -266,8 +266,8 @@ impl FileSummary {
 }
 
 impl FileWithBody {
-    fn of(file: &config::File, raw: bool) -> FileWithBody {
-        let (body, body_base64) = match (raw, std::str::from_utf8(&file.body)) {
+    fn of(file: &config::File, is_raw: bool) -> FileWithBody {
+        let (body, body_base64) = match (is_raw, std::str::from_utf8(&file.body)) {
             (false, _) => (Some(redact::body(&file.body)), None),
             (true, Ok(text)) => (Some(text.to_owned()), None),
             (true, Err(_)) => (None, Some(STANDARD.encode(&file.body))),

@@ -9,7 +9,8 @@ use ampora_raft::records::Variables;
 use crate::collector::variables;
 use crate::view::redact;
 
-/// Masks each value that contains special characters and is used where the files expect a secret.
+/// Masks each value that contains special characters and is used where the files expect a secret. Other secret values
+/// are left to the redaction of the rendered files.
 pub(super) fn mask(files: &Files, values: &mut Variables) {
     // Render the files with a unique marker for each variable. A variable is secret if redaction removes its marker.
     let names = values.keys().enumerate();
@@ -18,15 +19,16 @@ pub(super) fn mask(files: &Files, values: &mut Variables) {
         .collect();
     let marked = variables::render(files, &markers);
     let bodies = marked.iter().flat_map(Files::iter).map(|file| &file.body);
-    let texts: Vec<_> = bodies
+    let texts_with_redactions: Vec<_> = bodies
         .map(|body| (String::from_utf8_lossy(body), redact::body(body)))
         .collect();
     for (value, marker) in values.values_mut().zip(markers.values()) {
-        let count = |text: &str| text.matches(&**marker).count();
+        let count_markers = |text: &str| text.matches(&**marker).count();
+        // If the files cannot be rendered, every variable counts as a secret.
         let is_secret = marked.is_err()
-            || texts
+            || texts_with_redactions
                 .iter()
-                .any(|(text, redacted)| count(redacted) < count(text));
+                .any(|(text, redacted)| count_markers(redacted) < count_markers(text));
         let is_plain = value
             .bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte));

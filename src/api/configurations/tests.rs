@@ -93,8 +93,8 @@ async fn text_and_binary_files_round_trip() {
 #[tokio::test]
 async fn upload_is_deduplicated_only_against_the_newest_version() {
     let app = TestApp::new();
-    app.version("edge", "a: 1\n").await;
-    let second = app.version("edge", "a: 2\n").await;
+    app.upload_version("edge", "a: 1\n").await;
+    let second = app.upload_version("edge", "a: 2\n").await;
     assert_eq!(
         (&second["version"], &second["same_bytes_as"]),
         (&json!(2), &json!(null))
@@ -136,8 +136,8 @@ async fn upload_is_deduplicated_only_against_the_newest_version() {
 #[tokio::test]
 async fn concurrent_identical_uploads_create_one_version() {
     let app = TestApp::new();
-    app.version("edge", "a: 1\n").await;
-    app.version("edge", "a: 2\n").await;
+    app.upload_version("edge", "a: 1\n").await;
+    app.upload_version("edge", "a: 2\n").await;
     let upload = || {
         upload_request(&app, "edge")
             .raw("text/yaml", "a: 1\n")
@@ -167,7 +167,7 @@ async fn replay_returns_the_original_response() {
     };
     let first = upload("a: 1\n").await;
     assert_eq!(first.status, 201);
-    app.version("edge", "a: 2\n").await;
+    app.upload_version("edge", "a: 2\n").await;
     let second = upload("a: 1\n").await;
     assert_eq!((second.status, second.json()), (first.status, first.json()));
     upload("a: 3\n")
@@ -237,7 +237,7 @@ async fn unknown_resources_are_404_and_lists_are_paginated() {
         .await
         .problem(404, "configuration_not_found");
     for name in ["b", "a", "c"] {
-        app.version(name, "a: 1\n").await;
+        app.upload_version(name, "a: 1\n").await;
     }
     app.get("/configurations/a/versions/2")
         .await
@@ -265,7 +265,7 @@ async fn unknown_resources_are_404_and_lists_are_paginated() {
     app.get(&format!("/groups?continue={token}"))
         .await
         .problem(400, "continue_invalid");
-    app.version("a", "a: 2\n").await;
+    app.upload_version("a", "a: 2\n").await;
     let newest = app.get("/configurations/a?limit=1").await.ok(200);
     let token = newest["continue"].as_str().unwrap();
     let older = app
@@ -281,19 +281,19 @@ async fn unknown_resources_are_404_and_lists_are_paginated() {
 #[tokio::test]
 async fn failed_preconditions_create_no_version() {
     let app = TestApp::new();
-    let with_header = |header: &'static str, value: &str, body: &'static str| {
+    let upload_with = |header: &'static str, value: &str, body: &'static str| {
         upload_request(&app, "edge")
             .header(header, value)
             .raw("text/yaml", body)
             .send()
     };
-    with_header("if-match", "*", YAML)
+    upload_with("if-match", "*", YAML)
         .await
         .problem(412, "precondition_failed");
-    with_header("if-match", "\"1\"", YAML)
+    upload_with("if-match", "\"1\"", YAML)
         .await
         .problem(412, "precondition_failed");
-    let first = with_header("if-none-match", "*", YAML).await;
+    let first = upload_with("if-none-match", "*", YAML).await;
     first.ok(201);
     assert_eq!(first.header("etag"), "\"1\"");
     assert_eq!(
@@ -301,14 +301,14 @@ async fn failed_preconditions_create_no_version() {
         "\"1\""
     );
     for body in [YAML, "a: 1\n"] {
-        with_header("if-none-match", "*", body)
+        upload_with("if-none-match", "*", body)
             .await
             .problem(412, "precondition_failed");
     }
-    let second = with_header("if-match", "\"1\"", "a: 1\n").await;
+    let second = upload_with("if-match", "\"1\"", "a: 1\n").await;
     second.ok(201);
     assert_eq!(second.header("etag"), "\"2\"");
-    with_header("if-match", "\"1\"", "a: 2\n")
+    upload_with("if-match", "\"1\"", "a: 2\n")
         .await
         .problem(412, "precondition_failed");
     let put = |tag: &'static str| {
@@ -323,10 +323,10 @@ async fn failed_preconditions_create_no_version() {
         .problem(412, "precondition_failed");
     put("2").await.problem(400, "invalid_parameter");
     assert_eq!(put("*").await.ok(201)["version"], 3);
-    let old = with_header("if-match", "\"3\"", YAML).await;
+    let old = upload_with("if-match", "\"3\"", YAML).await;
     assert_eq!(old.ok(201)["version"], 4, "old content gets a new number");
     assert_eq!(old.header("etag"), "\"4\"");
-    with_header("if-match", "\"3\"", YAML)
+    upload_with("if-match", "\"3\"", YAML)
         .await
         .problem(412, "precondition_failed");
 }

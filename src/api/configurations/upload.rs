@@ -123,11 +123,11 @@ impl Upload {
     }
 }
 
-/// A parsed request to check files.
+/// A parsed request to check files without storing them.
 #[derive(Debug)]
 pub(super) struct Draft {
     pub(super) files: Files,
-    pub(super) agents: CheckScope,
+    pub(super) scope: CheckScope,
 }
 
 /// The agents to check for missing components.
@@ -167,17 +167,17 @@ impl Draft {
     /// # Errors
     ///
     /// Returns 415 for another content type, and another 4xx status for invalid content.
-    pub(super) fn parse(write: &WriteRequest, agents: CheckScope) -> Result<Draft, Problem> {
+    pub(super) fn parse(write: &WriteRequest, scope: CheckScope) -> Result<Draft, Problem> {
         if write.media_type() != "application/json" {
             let files = Upload::parse(write, None, None)?.files;
-            return Ok(Draft { files, agents });
+            return Ok(Draft { files, scope });
         }
         let form: ConfigurationDraft = write.json()?;
         Ok(Draft {
             files: decode_files(form.files)?,
-            agents: CheckScope {
-                group: agents.group.or(form.group),
-                selector: agents.selector.or(form.selector),
+            scope: CheckScope {
+                group: scope.group.or(form.group),
+                selector: scope.selector.or(form.selector),
             },
         })
     }

@@ -14,7 +14,7 @@ fn restart(target: Value) -> Value {
 
 fn add_agents(app: &TestApp, count: u128) -> Vec<InstanceUid> {
     (1..=count)
-        .map(|n| app.agent(n, &[("env", "prod")]))
+        .map(|n| app.add_agent(n, &[("env", "prod")]))
         .collect()
 }
 
@@ -22,7 +22,7 @@ fn add_agents(app: &TestApp, count: u128) -> Vec<InstanceUid> {
 async fn only_connected_and_capable_agents_get_a_delivery() {
     let app = TestApp::new();
     let uids = add_agents(&app, 4);
-    app.agent(5, &[("env", "test")]);
+    app.add_agent(5, &[("env", "test")]);
     app.release(uids[1], ReleaseReason::Lost);
     app.report(
         uids[2],
@@ -38,15 +38,15 @@ async fn only_connected_and_capable_agents_get_a_delivery() {
         json!({"agents": [uids[0], uids[1], uids[2], uids[0]]}),
         json!({"filter": "env=prod, config=unmanaged", "except": [uids[3]]}),
     ] {
-        let mut form = restart(target);
-        form["max_affected"] = json!(0);
-        post_dispatch(&app, form.clone())
+        let mut request_body = restart(target);
+        request_body["max_affected"] = json!(0);
+        post_dispatch(&app, request_body.clone())
             .await
             .problem(409, "too_many_affected");
-        form["max_affected"] = json!(1);
+        request_body["max_affected"] = json!(1);
         let dry_run = app.write(Method::POST, "/dispatches?dry_run=true");
-        let dry_run = dry_run.json(&form).send().await.ok(200);
-        let created = post_dispatch(&app, form).await.ok(202);
+        let dry_run = dry_run.json(&request_body).send().await.ok(200);
+        let created = post_dispatch(&app, request_body).await.ok(202);
         for body in [&dry_run, &created] {
             assert_eq!(body["eligible"], 1);
             assert_eq!(body["skipped"], skipped);
@@ -62,14 +62,14 @@ async fn only_connected_and_capable_agents_get_a_delivery() {
 async fn replaying_a_large_dispatch_ignores_agents_that_connected_since() {
     let app = TestApp::new();
     add_agents(&app, 600);
-    let mut form = restart(json!({"filter": "env=prod"}));
-    form["max_affected"] = json!(600);
+    let mut request_body = restart(json!({"filter": "env=prod"}));
+    request_body["max_affected"] = json!(600);
     for new_agent in [601, 602] {
-        let request = app.write(Method::POST, "/dispatches").json(&form);
+        let request = app.write(Method::POST, "/dispatches").json(&request_body);
         let created = request.header("idempotency-key", "k").send().await.ok(202);
         assert_eq!(created["counts"]["queued"], 600);
         assert_eq!(created["expanding"], false);
-        app.agent(new_agent, &[("env", "prod")]);
+        app.add_agent(new_agent, &[("env", "prod")]);
     }
     let audit = app.request(Method::GET, "/api/v1/audit").role("admin");
     let audit = audit.send().await.ok(200);
@@ -81,7 +81,7 @@ async fn only_restarts_of_more_than_ten_agents_have_batches() {
     let app = TestApp::new();
     let uids = add_agents(&app, 11);
     let all_agents = json!({"filter": "*"});
-    for (form, has_batches) in [
+    for (request_body, has_batches) in [
         (restart(all_agents.clone()), true),
         (restart(json!({"selector": "*"})), true),
         (restart(json!({"agents": uids[..10]})), false),
@@ -94,7 +94,7 @@ async fn only_restarts_of_more_than_ten_agents_have_batches() {
             false,
         ),
     ] {
-        let created = post_dispatch(&app, form).await.ok(202);
+        let created = post_dispatch(&app, request_body).await.ok(202);
         assert_eq!(created["progress"]["batch"] == 0, has_batches, "{created}");
     }
 }

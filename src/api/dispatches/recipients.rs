@@ -1,6 +1,6 @@
 //! Determines which of the chosen agents an instruction reaches, for `dry_run`, `max_affected` and bulk actions.
 
-use ampora_raft::fleet::can_take;
+use ampora_raft::fleet::supports_action;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Action;
 use serde::Serialize;
@@ -53,7 +53,7 @@ enum SkipReason {
 }
 
 /// Returns the number of skipped agents for each reason that applies to at least one agent.
-pub(super) fn skipped(offline: u32, incapable: u32) -> Vec<SkippedAgents> {
+pub(super) fn skipped_by_reason(offline: u32, incapable: u32) -> Vec<SkippedAgents> {
     [
         (offline, SkipReason::Offline),
         (incapable, SkipReason::LacksCapability),
@@ -71,16 +71,18 @@ impl Recipients {
         chosen: &[InstanceUid],
         waits_for_disconnected: bool,
         action: &Action,
-        requires: u64,
+        required_capabilities: u64,
     ) -> Self {
         let mut recipients = Self::default();
-        for stride in chosen.chunks(STRIDE) {
-            for uid in stride {
+        for chunk in chosen.chunks(STRIDE) {
+            for uid in chunk {
                 let agent = index.agent(*uid);
                 let is_connected = agent.is_some_and(|agent| agent.state == AgentState::Connected);
                 match agent.filter(|_| is_connected || waits_for_disconnected) {
                     None => recipients.offline += 1,
-                    Some(agent) if can_take(&agent.record, action, requires) => {
+                    Some(agent)
+                        if supports_action(&agent.record, action, required_capabilities) =>
+                    {
                         recipients.agents.push(*uid);
                         recipients.disconnected += u32::from(!is_connected);
                     }
@@ -109,12 +111,12 @@ impl Recipients {
         }
     }
 
-    pub(super) fn dry_run(&self) -> DispatchDryRun {
+    pub(super) fn to_dry_run(&self) -> DispatchDryRun {
         DispatchDryRun {
             disconnected: self.disconnected,
             dry_run: true,
             eligible: self.agents.len(),
-            skipped: skipped(self.offline, self.incapable),
+            skipped: skipped_by_reason(self.offline, self.incapable),
         }
     }
 }

@@ -9,7 +9,7 @@ use ampora_raft::records::{
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::recipients::{SkippedAgents, skipped};
+use super::recipients::{SkippedAgents, skipped_by_reason};
 use crate::api::backend::View;
 use crate::api::paging::{self, PageRequest};
 use crate::view::names::{delivery_error, delivery_state};
@@ -231,7 +231,7 @@ impl DispatchSummary {
             target: target_body(&dispatch.target),
             progress: bulk.map(DispatchProgress::of),
             eligible: bulk.map(|bulk| bulk.eligible),
-            skipped: bulk.map(|bulk| skipped(bulk.offline, bulk.incapable)),
+            skipped: bulk.map(|bulk| skipped_by_reason(bulk.offline, bulk.incapable)),
         }
     }
 }
@@ -284,25 +284,26 @@ fn target_body(target: &Target) -> DispatchTarget {
 }
 
 /// Builds the representation of a dispatch with one page of its deliveries, starting after the agent `after`.
-pub(super) fn with_deliveries(
+pub(super) fn describe_dispatch(
     view: &View,
     dispatch: &Arc<Dispatch>,
     page: &PageRequest,
     after: Option<InstanceUid>,
 ) -> DispatchBody {
     let deliveries = view.fleet.deliveries(dispatch.id, after);
-    let (deliveries, next) = paging::take(deliveries, page, |delivery| *delivery.agent.as_bytes());
+    let (deliveries, next_token) =
+        paging::take(deliveries, page, |delivery| *delivery.agent.as_bytes());
     let summary = DispatchSummary::of(dispatch);
     DispatchBody {
         action: summary.action,
         applied_index: view.applied_index,
-        r#continue: next,
+        r#continue: next_token,
         counts: summary.counts,
         created_at: summary.created_at,
         created_by: summary.created_by,
         deliveries: deliveries
             .into_iter()
-            .map(|item| delivery(view, item))
+            .map(|item| describe_delivery(view, item))
             .collect(),
         expanding: summary.expanding,
         expires_at: summary.expires_at,
@@ -316,7 +317,7 @@ pub(super) fn with_deliveries(
     }
 }
 
-pub(crate) fn delivery(view: &View, delivery: &Delivery) -> DeliveryBody {
+pub(crate) fn describe_delivery(view: &View, delivery: &Delivery) -> DeliveryBody {
     let owner = delivery.sent_by.map(|(node, _, _)| node).or_else(|| {
         let record = view.fleet.agent(delivery.agent)?;
         let session = record.session?;

@@ -1,4 +1,6 @@
-//! Parses the target of a new dispatch, finds the matching agents, and adds a fixed set of agents to the dispatch.
+//! Parses the target of a new dispatch and finds the agents that it selects.
+//!
+//! If the target is a fixed set of agents, further proposals add them to the dispatch after it has been created.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,7 +34,7 @@ const EXCEPT_MAX: usize = 1_000;
 const CONCURRENT_ADDS: usize = 16;
 
 /// Maximum number of attempts to add one chunk of agents. If the fleet is at its limit of deliveries, each attempt
-/// evicts about 250 old ones.
+/// evicts about 250 old deliveries to make room.
 const ADD_ATTEMPTS: usize = 8;
 
 /// The agents that receive the instruction. Exactly one of `agent`, `selector`, `agents` and `filter` must be set.
@@ -106,11 +108,11 @@ impl NewTarget {
                 let except = parse_uids(&except.unwrap_or_default(), EXCEPT_MAX, "/target/except")?;
                 // Only operators and administrators can create dispatches, and filters work the same for both roles.
                 let filter = parse_filter(Some(&text), "/target/filter", Role::Operator)?;
-                let matching = api.scan(move |index| {
+                let scan = api.scan(move |index| {
                     let agents = index.agents(None).filter(|agent| filter.matches(agent));
                     agents.map(|agent| agent.uid).collect::<Vec<_>>()
                 });
-                let mut chosen = matching.await?;
+                let mut chosen = scan.await?;
                 chosen.retain(|uid| !except.contains(uid));
                 let selection = Selection::Filter {
                     text: text.into(),
@@ -133,7 +135,8 @@ impl TargetChoice {
         matches!(self, Self::One(_) | Self::Many(Selection::Selector(_)))
     }
 
-    /// Builds the target of the proposal. Uses batches if `is_paced` and there are more than `FIRST_BATCH` agents.
+    /// Builds the target of the proposal. The instruction is sent in batches if `is_paced` is `true` and there are
+    /// more than `FIRST_BATCH` recipients.
     pub(super) fn into_target(self, recipients: &Recipients, is_paced: bool) -> Target {
         let eligible = u32::try_from(recipients.agents.len()).unwrap_or(u32::MAX);
         let in_batches = is_paced && eligible > FIRST_BATCH;
@@ -177,14 +180,15 @@ fn parse_uids(
         .collect()
 }
 
+/// Returns the UIDs of the agents that match `selector`. Yields to the runtime regularly during the search.
 async fn matching_agents(api: &Api, selector: &Selector) -> Vec<InstanceUid> {
     let view = api.backend.view();
     let search = view.fleet.search(Some(selector));
     let (mut found, mut after) = (Vec::new(), None);
     loop {
-        let stride = search.stride(after, STRIDE);
-        found.extend(stride.agents.iter().map(|agent| agent.uid));
-        after = stride.next;
+        let step = search.step(after, STRIDE);
+        found.extend(step.agents.iter().map(|agent| agent.uid));
+        after = step.next;
         if after.is_none() {
             return found;
         }
@@ -194,12 +198,13 @@ async fn matching_agents(api: &Api, selector: &Selector) -> Vec<InstanceUid> {
 
 /// Adds a fixed set of agents to a dispatch, and returns the updated dispatch.
 ///
-/// A retry with the same idempotency key resumes an interrupted request. If the request had finished, it adds nothing.
+/// Does nothing if the dispatch targets one agent or a selector. A retry with the same idempotency key resumes an
+/// interrupted request, and adds nothing if the request had finished.
 ///
 /// # Errors
 ///
-/// Fails if a proposal is rejected or its commit is not confirmed. The dispatch then reaches no agent, unless it was
-/// the last proposal and took effect despite the error.
+/// Fails if a proposal is rejected or its commit is not confirmed. The dispatch then reaches no agent, because it
+/// starts only once all agents are added. The exception is a last proposal that took effect despite the error.
 pub(super) async fn add_agents(
     api: &Api,
     write: &WriteRequest,
@@ -209,7 +214,7 @@ pub(super) async fn add_agents(
     if created.target.bulk().is_none() || created.target.selector().is_some() {
         return Ok(created);
     }
-    let current = || {
+    let current_dispatch = || {
         Arc::clone(
             api.backend
                 .view()
@@ -219,15 +224,16 @@ pub(super) async fn add_agents(
         )
     };
     for chunk in agents.chunks(DELIVERIES_STEP * CONCURRENT_ADDS) {
-        if !matches!(current().state, DispatchState::Expanding { .. }) {
+        if !matches!(current_dispatch().state, DispatchState::Expanding { .. }) {
             break;
         }
         let steps = chunk.chunks(DELIVERIES_STEP);
         try_join_all(steps.map(|step| propose_add(api, write, created.id, step))).await?;
     }
-    Ok(current())
+    Ok(current_dispatch())
 }
 
+/// Proposes adding `agents` to a dispatch, and repeats the proposal while the fleet is making room for them.
 async fn propose_add(
     api: &Api,
     write: &WriteRequest,

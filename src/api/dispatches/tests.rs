@@ -18,7 +18,7 @@ pub(super) async fn post_dispatch(app: &TestApp, body: Value) -> TestResponse {
 #[tokio::test]
 async fn restart_of_one_agent_is_accepted_with_a_location() {
     let app = TestApp::new();
-    let uid = app.agent(1, &[]);
+    let uid = app.add_agent(1, &[]);
     let response = post_dispatch(
         &app,
         json!({"action": {"restart": {}}, "target": {"agent": uid}}),
@@ -66,7 +66,7 @@ async fn restart_of_one_agent_is_accepted_with_a_location() {
 #[tokio::test]
 async fn invalid_dispatches_are_rejected() {
     let app = TestApp::new();
-    let uid = app.agent(1, &[]);
+    let uid = app.add_agent(1, &[]);
     let restart = |target: Value| json!({"action": {"restart": {}}, "target": target});
     let unknown = InstanceUid::from_u128(9);
     post_dispatch(&app, restart(json!({"agent": unknown})))
@@ -134,9 +134,9 @@ async fn invalid_dispatches_are_rejected() {
 async fn a_dry_run_or_exceeding_max_affected_creates_no_dispatch() {
     let app = TestApp::new();
     for agent in 1..=3 {
-        app.agent(agent, &[]);
+        app.add_agent(agent, &[]);
     }
-    let incapable = app.agent(4, &[]);
+    let incapable = app.add_agent(4, &[]);
     app.report(
         incapable,
         AgentUpdate {
@@ -176,7 +176,7 @@ fn expand(app: &TestApp, body: &Value) {
 #[tokio::test]
 async fn dispatch_without_matches_is_done_and_failures_have_codes() {
     let app = TestApp::new();
-    let incapable = app.agent(1, &[]);
+    let incapable = app.add_agent(1, &[]);
     app.report(
         incapable,
         AgentUpdate {
@@ -222,7 +222,7 @@ async fn dispatch_without_matches_is_done_and_failures_have_codes() {
 async fn deliveries_are_paged_and_cancelled() {
     let app = TestApp::new();
     for number in 1..=300 {
-        app.agent(number, &[]);
+        app.add_agent(number, &[]);
     }
     let body = post_dispatch(
         &app,
@@ -257,7 +257,7 @@ async fn deliveries_are_paged_and_cancelled() {
 #[tokio::test]
 async fn dispatches_are_listed_newest_first() {
     let app = TestApp::new();
-    let uid = app.agent(1, &[]);
+    let uid = app.add_agent(1, &[]);
     for _ in 0..3 {
         post_dispatch(
             &app,

@@ -14,7 +14,7 @@ use crate::api::{Api, cluster, configurations, dispatches, groups, rollouts};
 use crate::live::events::{AgentChange, EventBatch, EventId, LiveEvent, LiveKind, Subject};
 use crate::live::index::AgentIndex;
 
-/// A snapshot of all state from which events are derived.
+/// The state of the cluster as this node sees it at one moment. Events are the differences between two observations.
 pub(super) struct Observation {
     pub(super) index: Arc<AgentIndex>,
     pub(super) now: Now,
@@ -35,13 +35,14 @@ impl Observation {
         }
     }
 
+    /// Returns the event ID that identifies this state.
     pub(super) fn id(&self) -> EventId {
         EventId::of(&self.index, self.leadership().map_or(0, |(_, term)| term))
     }
 
     /// Returns `true` if there can be no event between the two observations.
     pub(super) fn is_same_as(&self, other: &Self) -> bool {
-        let [a, b] = [self, other].map(|state| {
+        let [own_raft_state, other_raft_state] = [self, other].map(|state| {
             (
                 state.leadership(),
                 &state.status.voters,
@@ -49,7 +50,7 @@ impl Observation {
             )
         });
         Arc::ptr_eq(&self.index, &other.index)
-            && a == b
+            && own_raft_state == other_raft_state
             && !self.summary.differs_from(&other.summary)
     }
 
@@ -74,14 +75,16 @@ impl Observation {
     }
 }
 
-/// Returns the events that describe the changes from `old` to `new`.
+/// Returns the events that describe the changes from `old` to `new`. The caller has already compared the agents, and
+/// passes the result as `agent_changes`.
 pub(super) fn between(
     api: &Api,
     old: &Observation,
     new: &Observation,
-    agents: Vec<AgentChange>,
+    agent_changes: Vec<AgentChange>,
 ) -> EventBatch {
     let (from, id) = (old.id(), new.id());
+    // The journal lists the objects that log entries have changed. It returns `None` if it lacks part of the range.
     let changed_subjects = api.journal.take(from.index, id.index);
     let is_journal_complete = changed_subjects.is_some();
     let mut builder = BatchBuilder {
@@ -91,21 +94,22 @@ pub(super) fn between(
         unreported: changed_subjects.unwrap_or_default(),
     };
     // Tracks whether the batch has changes that no log entry caused, such as an agent becoming stale.
-    let mut has_unlogged = from.index == id.index;
-    builder.add_cluster();
-    has_unlogged |= !builder.events.is_empty();
-    builder.add_configurations();
-    builder.add_groups();
-    for mut change in agents {
+    let mut has_unlogged_changes = from.index == id.index;
+    builder.add_cluster_events();
+    has_unlogged_changes |= !builder.events.is_empty();
+    builder.add_configuration_events();
+    builder.add_group_events();
+    for mut change in agent_changes {
         change.component = api.live.faults.get(&change.agent.record);
         change.first_index = builder.unreported.remove(&Subject::Agent(change.agent.uid));
-        has_unlogged |= change.first_index.is_none();
+        has_unlogged_changes |= change.first_index.is_none();
         builder.events.push(change.into());
     }
-    builder.add_dispatches();
+    builder.add_dispatch_events();
     if new.summary.differs_from(&old.summary) {
         builder.add(LiveKind::SummaryChanged, &new.summary);
     }
+    // An agent without a description is not listed, so its changes need no event.
     let is_unlisted_agent = |subject: &Subject| {
         let Subject::Agent(uid) = subject else {
             return false;
@@ -119,12 +123,13 @@ pub(super) fn between(
         from,
         id,
         wall_ms: new.now.wall_ms,
-        has_unlogged: has_unlogged && !builder.events.is_empty(),
-        hides_changes: !is_journal_complete || !builder.unreported.keys().all(is_unlisted_agent),
+        has_unlogged_changes: has_unlogged_changes && !builder.events.is_empty(),
+        may_omit_changes: !is_journal_complete || !builder.unreported.keys().all(is_unlisted_agent),
         events: builder.events,
     }
 }
 
+/// Collects the events between two observations.
 struct BatchBuilder<'a> {
     old: &'a Observation,
     new: &'a Observation,
@@ -139,7 +144,7 @@ impl BatchBuilder<'_> {
             .push(LiveEvent::new(kind, self.new.now.wall_ms, object));
     }
 
-    fn add_cluster(&mut self) {
+    fn add_cluster_events(&mut self) {
         let Self { old, new, .. } = *self;
         let [before, after] =
             [old, new].map(|state| cluster::member_ids(&state.view, &state.status));
@@ -174,9 +179,10 @@ impl BatchBuilder<'_> {
         }
     }
 
-    fn add_configurations(&mut self) {
+    fn add_configuration_events(&mut self) {
         let (old, new) = (&self.old.view.fleet, &self.new.view.fleet);
-        let mut users = None;
+        // The groups that use each configuration, computed when first needed.
+        let mut using_groups = None;
         for name in new.changed_configurations(old) {
             let [before, after] = [old, new].map(|fleet| fleet.configuration(&name));
             match after {
@@ -186,12 +192,12 @@ impl BatchBuilder<'_> {
                     if before
                         .is_some_and(|before| before.versions.last() == after.versions.last()) => {}
                 Some(after) => {
-                    let users = users.get_or_insert_with(|| {
-                        configurations::users_by_configuration(&self.new.index)
+                    let using_groups = using_groups.get_or_insert_with(|| {
+                        configurations::groups_by_configuration(&self.new.index)
                     });
                     let item = configurations::response::ConfigurationSummary::of(
                         after,
-                        users.remove(&name).unwrap_or_default(),
+                        using_groups.remove(&name).unwrap_or_default(),
                     );
                     self.add(LiveKind::ConfigurationCreated, &item);
                 }
@@ -200,7 +206,7 @@ impl BatchBuilder<'_> {
         }
     }
 
-    fn add_groups(&mut self) {
+    fn add_group_events(&mut self) {
         let (old, new, now) = (&self.old.view.fleet, &self.new.view.fleet, self.new.now);
         let names = new.changed_groups(old);
         let mut member_counts = groups::count_members_by_group(&self.new.index, &names);
@@ -231,11 +237,11 @@ impl BatchBuilder<'_> {
         }
     }
 
-    fn add_dispatches(&mut self) {
+    fn add_dispatch_events(&mut self) {
         let (old, new) = (&self.old.view.fleet, &self.new.view.fleet);
         for (id, agent) in new.changed_deliveries(old) {
             if let Some(delivery) = new.delivery(id, agent) {
-                let item = dispatches::response::delivery(&self.new.view, delivery);
+                let item = dispatches::response::describe_delivery(&self.new.view, delivery);
                 self.events
                     .push(LiveEvent::delivery(id, self.new.now.wall_ms, &item));
             }

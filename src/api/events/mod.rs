@@ -111,7 +111,7 @@ pub(crate) async fn subscribe(
     request: Request,
 ) -> Result<Response, Problem> {
     let mut request = request.map(drop);
-    // Streams have their own limit and do not count as concurrent requests.
+    // Release the permit for concurrent requests, because streams have their own limit.
     request
         .extensions_mut()
         .remove::<super::request_layer::RequestPermit>();
@@ -121,14 +121,16 @@ pub(crate) async fn subscribe(
         selection.kinds.retain(|kind| is_shared(kind.as_str()));
     }
     let bus = &api.live.bus;
-    let slot = Arc::clone(&api.streams).try_acquire_owned().map_err(|_| {
-        Problem::new(
-            Code::Overloaded,
-            "this node has reached its limit of event streams",
-        )
-    })?;
-    // Event IDs contain the lineage (identity) of the cluster. A new node's first published state predates its
-    // lineage, so publish again if the lineage has changed.
+    let slot = Arc::clone(&api.stream_permits)
+        .try_acquire_owned()
+        .map_err(|_| {
+            Problem::new(
+                Code::Overloaded,
+                "this node has reached its limit of event streams",
+            )
+        })?;
+    // Event IDs contain the lineage, which identifies the cluster's log. A new node publishes its first state before
+    // it knows the lineage, so publish again if the latest ID has a different one.
     let lineage = api.backend.view().fleet.meta().lineage;
     if bus.head().is_none_or(|head| head.lineage != lineage) {
         api.publish().await?;
@@ -140,31 +142,30 @@ pub(crate) async fn subscribe(
         .chain(query.after)
         .find(|id| !id.is_empty());
     // The first chunk makes proxies flush the headers. Its ID lets a client resume even if it got no event.
-    let opening = match bus.head().filter(|_| after.is_none()) {
+    let first_chunk = match bus.head().filter(|_| after.is_none()) {
         Some(id) => format!(": open\nid: {id}\n\n"),
         None => ": open\n\n".to_owned(),
     };
-    let regions = selection
+    let region_watch = selection
         .kinds
         .contains(&LiveKind::RegionChanged)
         .then(|| RegionWatch::new(&api, after.is_some()));
     let subscription = Subscription::new(bus.ring.subscribe(), selection);
     let last_write_ms = api.backend.now().boot_ms;
-    let open = OpenStream {
+    let state = OpenStream {
         api,
         request,
         role,
         subscription,
-        regions,
+        region_watch,
         after,
         last_write_ms,
         _slot: slot,
     };
-    let chunks = stream::unfold(
-        open,
-        |mut open| async move { Some((open.next().await?, open)) },
-    );
-    let chunks = stream::iter([opening]).chain(chunks);
+    let chunks = stream::unfold(state, |mut state| async move {
+        Some((state.next().await?, state))
+    });
+    let chunks = stream::iter([first_chunk]).chain(chunks);
     let headers = [("content-type", MEDIA_TYPE), ("x-accel-buffering", "no")];
     Ok((headers, Body::from_stream(chunks.map(Ok::<_, Infallible>))).into_response())
 }
@@ -176,11 +177,13 @@ struct OpenStream {
     request: http::Request<()>,
     role: Role,
     subscription: Subscription,
-    regions: Option<RegionWatch>,
+    /// The source of `region.changed` events, if the client has selected them.
+    region_watch: Option<RegionWatch>,
     /// The event id after which the stream resumes. It is `None` once the stream has resumed.
     after: Option<String>,
     /// The time at which the last chunk was sent, in milliseconds since boot.
     last_write_ms: u64,
+    /// Counts this stream toward the limit of open streams until it is dropped.
     _slot: OwnedSemaphorePermit,
 }
 
@@ -197,14 +200,15 @@ impl OpenStream {
                 return None;
             }
             let now = self.api.backend.now();
-            let due_ms = (self.last_write_ms + KEEP_ALIVE_MS).saturating_sub(now.boot_ms);
-            let regions = self
-                .regions
+            // The time until the next keep-alive is due.
+            let wait_ms = (self.last_write_ms + KEEP_ALIVE_MS).saturating_sub(now.boot_ms);
+            let region_events = self
+                .region_watch
                 .as_mut()
-                .and_then(|watch| watch.changes(&self.api, now.wall_ms));
-            let chunk = match regions.or_else(|| self.subscription.read(now.wall_ms)) {
+                .and_then(|watch| watch.take_changes(&self.api, now.wall_ms));
+            let chunk = match region_events.or_else(|| self.subscription.read(now.wall_ms)) {
                 Some(chunk) if !chunk.is_empty() => chunk,
-                _ if due_ms == 0 => ": keep-alive\n\n".to_owned(),
+                _ if wait_ms == 0 => ": keep-alive\n\n".to_owned(),
                 Some(_) => {
                     tokio::task::yield_now().await;
                     continue;
@@ -213,7 +217,7 @@ impl OpenStream {
                     tokio::select! {
                         () = self.subscription.changed() => {}
                         () = closed.cancelled() => {}
-                        () = tokio::time::sleep(Duration::from_millis(due_ms.min(AUTH_CHECK_PERIOD_MS))) => {}
+                        () = tokio::time::sleep(Duration::from_millis(wait_ms.min(AUTH_CHECK_PERIOD_MS))) => {}
                     }
                     continue;
                 }
@@ -225,19 +229,23 @@ impl OpenStream {
         }
     }
 
-    /// Resumes after an event id. The node that issued the id may be ahead of this node.
+    /// Resumes the stream after the event `id`. If the node that issued `id` is ahead, first waits briefly for this
+    /// node to catch up.
     async fn resume(&mut self, id: Option<EventId>) {
         let bus = &self.api.live.bus;
         let is_behind =
             |(head, id): (EventId, EventId)| head.lineage == id.lineage && head.index < id.index;
-        let caught_up = async {
+        let catch_up = async {
             while bus.head().zip(id).is_some_and(is_behind) && !bus.closed.is_cancelled() {
                 tokio::time::sleep(CATCH_UP_PERIOD).await;
             }
         };
         // If this node has not caught up in time, the ID is unknown here, and the client receives a `resync` event.
-        let _ =
-            tokio::time::timeout(CATCH_UP_TIMEOUT + self.api.settings.coalesce, caught_up).await;
+        let _ = tokio::time::timeout(
+            CATCH_UP_TIMEOUT + self.api.settings.event_batch_interval,
+            catch_up,
+        )
+        .await;
         self.subscription.resume(id);
     }
 }

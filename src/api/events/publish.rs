@@ -21,7 +21,7 @@ pub(in crate::api) struct EventBus {
     /// Cancelled to end all streams.
     pub(super) closed: CancellationToken,
     /// The state from which the last batch was computed. The next batch describes the changes since then.
-    published: Mutex<Option<Arc<Observation>>>,
+    last_published: Mutex<Option<Arc<Observation>>>,
 }
 
 impl EventBus {
@@ -29,7 +29,7 @@ impl EventBus {
         Self {
             ring: watch::Sender::default(),
             closed: CancellationToken::new(),
-            published: Mutex::default(),
+            last_published: Mutex::default(),
         }
     }
 
@@ -42,10 +42,11 @@ impl EventBus {
 impl Api {
     /// Publishes events and records the health trend of the agents until `stop` is cancelled, then ends all streams.
     ///
-    /// This task also runs without subscribers, because a client of another node may resume its stream on this node.
+    /// Events are published even without subscribers. A client of another node may resume its stream on this node, and
+    /// then needs the events that it has missed.
     pub async fn publish_events(self, stop: CancellationToken) {
-        let _close = self.live.bus.closed.clone().drop_guard();
-        let mut ticks = tokio::time::interval(self.settings.coalesce);
+        let _close_on_exit = self.live.bus.closed.clone().drop_guard();
+        let mut ticks = tokio::time::interval(self.settings.event_batch_interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while stop.run_until_cancelled(ticks.tick()).await.is_some() {
             if let Err(problem) = self.publish().await {
@@ -57,7 +58,7 @@ impl Api {
     /// Publishes the changes since the last call as one batch.
     pub(in crate::api) async fn publish(&self) -> Result<(), Problem> {
         let bus = &self.live.bus;
-        let mut published = bus.published.lock().await;
+        let mut last_published = bus.last_published.lock().await;
         let new = Arc::new(Observation::new(self, self.index().await?));
         let (id, wall_ms) = (new.id(), new.now.wall_ms);
         let sample = HealthSample {
@@ -66,7 +67,7 @@ impl Api {
             disconnected: new.index.count(Condition::Disconnected),
         };
         self.live.trend.lock().record(wall_ms, sample);
-        let batch = match &*published {
+        let batch = match &*last_published {
             Some(old) if old.id().lineage == id.lineage => self.compare(old, &new).await?,
             Some(_) | None => {
                 bus.ring.send_modify(|ring| ring.reset(id));
@@ -74,13 +75,13 @@ impl Api {
             }
         };
         // Holds the trimmed batches, so that they are dropped after the lock of the ring is released.
-        let mut removed = Vec::new();
+        let mut trimmed = Vec::new();
         bus.ring.send_if_modified(|ring| {
             let has_events = batch.is_some_and(|batch| ring.push(batch));
-            removed = ring.trim(wall_ms, self.settings.limits.event_bytes);
+            trimmed = ring.trim(wall_ms, self.settings.limits.event_bytes);
             has_events
         });
-        *published = Some(new);
+        *last_published = Some(new);
         Ok(())
     }
 
@@ -95,6 +96,7 @@ impl Api {
         }
         let (before, after) = (Arc::clone(&old.index), Arc::clone(&new.index));
         let agents = blocking(move || AgentChange::between(&before, &after)).await?;
+        // The event of an unhealthy agent names its failing component. Read the health reports only for open streams.
         if self.live.bus.ring.receiver_count() > 0 {
             let health_trees = self
                 .live

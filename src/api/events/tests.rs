@@ -1,4 +1,4 @@
-//! Tests of the event stream through the router. The tests decide when a node publishes a batch.
+//! Tests of the event stream through the router. The tests decide when a node publishes a batch of events.
 
 use std::task::Poll;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::api::testing::live::number_of;
 struct Client {
     body: BodyDataStream,
     /// The last event ID that was received.
-    id: String,
+    last_id: String,
     /// Everything that was received.
     text: String,
 }
@@ -46,7 +46,7 @@ impl Client {
         assert_eq!(response.status(), 200);
         Self {
             body: response.into_body().into_data_stream(),
-            id: String::new(),
+            last_id: String::new(),
             text: String::new(),
         }
     }
@@ -62,15 +62,15 @@ impl Client {
             }
             tokio::task::yield_now().await;
         }
-        let field = |name| {
+        let field_values = |name| {
             self.text[start..]
                 .lines()
                 .filter_map(move |line| line.strip_prefix(name))
         };
-        if let Some(id) = field("id: ").next_back() {
-            id.clone_into(&mut self.id);
+        if let Some(id) = field_values("id: ").next_back() {
+            id.clone_into(&mut self.last_id);
         }
-        field("data: ")
+        field_values("data: ")
             .map(|data| serde_json::from_str(data).unwrap())
             .collect()
     }
@@ -119,7 +119,7 @@ async fn delete(app: &TestApp, path: &str) {
 async fn two_nodes() -> (TestApp, TestApp) {
     let a = TestApp::upgraded(Settings::default());
     let b = TestApp::with_backend(&a.memory, Settings::default());
-    a.agent(99, &[]);
+    a.add_agent(99, &[]);
     publish(&a).await;
     publish(&b).await;
     (a, b)
@@ -130,7 +130,7 @@ async fn changes_are_merged_and_only_the_last_event_of_a_batch_has_an_id() {
     let app = TestApp::new();
     let mut client = Client::open(&app, "kinds=agent.*").await;
     for number in 1..=600 {
-        app.report_health(app.agent(number, &[]), "line\n\nid: forged");
+        app.report_health(app.add_agent(number, &[]), "line\n\nid: forged");
     }
     publish(&app).await;
     let events = client.events().await;
@@ -145,7 +145,11 @@ async fn changes_are_merged_and_only_the_last_event_of_a_batch_has_an_id() {
         2,
         "there should be one ID at the start and one for the batch"
     );
-    assert!(client.text.ends_with(&format!("}}\nid: {}\n\n", client.id)));
+    assert!(
+        client
+            .text
+            .ends_with(&format!("}}\nid: {}\n\n", client.last_id))
+    );
     let mut row = app.get("/agents?fields=row").await.ok(200)["items"][0].take();
     row.as_object_mut().unwrap().remove("last_seen");
     assert_eq!(
@@ -157,10 +161,10 @@ async fn changes_are_merged_and_only_the_last_event_of_a_batch_has_an_id() {
 #[tokio::test]
 async fn each_kind_of_resource_produces_events() {
     let app = TestApp::upgraded(Settings::default());
-    let uid = app.agent(1, &[]);
+    let uid = app.add_agent(1, &[]);
     let mut client = Client::open(&app, "").await;
     let mut deliveries = Client::open(&app, "kinds=dispatch.*&dispatch=1").await;
-    app.version("edge", "a: 1\n").await;
+    app.upload_version("edge", "a: 1\n").await;
     app.set_group(
         "all",
         json!({"selector": "*", "configuration": {"name": "edge"}}),
@@ -215,7 +219,7 @@ async fn each_kind_of_resource_produces_events() {
 #[tokio::test]
 async fn an_agent_that_stops_matching_is_sent_once_more() {
     let app = TestApp::new();
-    let [one, two] = [1, 2].map(|number| app.agent(number, &[]));
+    let [one, two] = [1, 2].map(|number| app.add_agent(number, &[]));
     let mut filtered = Client::open(&app, "kinds=agent.*&filter=error%3Dfull").await;
     let mut by_uid = Client::open(&app, &format!("kinds=agent.*&uids={two}")).await;
     for (uid, error) in [(one, "full"), (two, "slow"), (one, ""), (one, "slow")] {
@@ -234,20 +238,20 @@ async fn a_client_resumes_on_another_node_from_an_id_in_the_middle_of_a_batch() 
     let (a, b) = two_nodes().await;
     let query = "kinds=agent.*&filter=state%3Dunhealthy";
     let mut client = Client::open(&a, query).await;
-    let one = a.agent(1, &[]);
+    let one = a.add_agent(1, &[]);
     a.report_health(one, "full");
     publish(&a).await;
     assert_eq!(client.summaries().await, ["agent.connected host-1"]);
     a.report_health(one, "");
-    a.report_health(a.agent(2, &[]), "full");
-    a.agent(3, &[]);
+    a.report_health(a.add_agent(2, &[]), "full");
+    a.add_agent(3, &[]);
     publish(&b).await;
-    let mut client = Client::open(&b, &format!("{query}&after={}", client.id)).await;
+    let mut client = Client::open(&b, &format!("{query}&after={}", client.last_id)).await;
     assert_eq!(
         client.summaries().await,
         ["agent.connected host-1 left", "agent.connected host-2"]
     );
-    let mut again = Client::open(&b, &format!("after={}", client.id)).await;
+    let mut again = Client::open(&b, &format!("after={}", client.last_id)).await;
     assert_eq!(again.summaries().await, [""; 0]);
 }
 
@@ -260,7 +264,7 @@ async fn a_client_resyncs_if_it_received_an_object_that_this_node_never_publishe
     assert_eq!(client.summaries().await, ["group.changed brief"]);
     delete(&a, "/groups/brief").await;
     publish(&b).await;
-    let mut client = Client::open(&b, &format!("after={}", client.id)).await;
+    let mut client = Client::open(&b, &format!("after={}", client.last_id)).await;
     assert_eq!(client.summaries().await, ["resync expired"]);
 }
 
@@ -268,20 +272,20 @@ async fn a_client_resyncs_if_it_received_an_object_that_this_node_never_publishe
 async fn a_change_without_a_log_entry_is_not_missed() {
     let (a, b) = two_nodes().await;
     let mut client = Client::open(&a, "kinds=agent.*").await;
-    a.release(a.agent(1, &[]), ReleaseReason::Drained);
+    a.release(a.add_agent(1, &[]), ReleaseReason::Drained);
     publish(&a).await;
     publish(&b).await;
     assert_eq!(client.summaries().await, ["agent.changed host-1"]);
     a.advance_fleet_time(40_000);
     publish(&b).await;
-    let mut client = Client::open(&b, &format!("kinds=agent.*&after={}", client.id)).await;
+    let mut client = Client::open(&b, &format!("kinds=agent.*&after={}", client.last_id)).await;
     assert_eq!(client.summaries().await, ["agent.disconnected host-1"]);
 }
 
 #[tokio::test]
 async fn resuming_from_an_id_with_a_later_time_still_delivers_a_leader_change() {
     let (a, b) = two_nodes().await;
-    a.agent(1, &[]);
+    a.add_agent(1, &[]);
     publish(&b).await;
     a.advance_fleet_time(200);
     publish(&a).await;
@@ -290,7 +294,7 @@ async fn resuming_from_an_id_with_a_later_time_still_delivers_a_leader_change() 
     b.memory.apply_step(MemberStep::TransferLeadership(None));
     publish(&b).await;
     for expected in [&["leader.changed"][..], &[]] {
-        client = Client::open(&b, &format!("kinds=leader.*&after={}", client.id)).await;
+        client = Client::open(&b, &format!("kinds=leader.*&after={}", client.last_id)).await;
         assert_eq!(client.summaries().await, expected);
     }
 }
@@ -302,14 +306,14 @@ async fn slow_clients_and_unusable_ids_get_a_resync() {
     let app = TestApp::with(settings);
     let mut client = Client::open(&app, "kinds=agent.*").await;
     for number in 1..10 {
-        app.agent(number, &[]);
+        app.add_agent(number, &[]);
         publish(&app).await;
         if number == 1 {
             client.events().await;
         }
     }
     for (id, expected) in [
-        (&*client.id, "resync expired"),
+        (&*client.last_id, "resync expired"),
         ("17", "resync expired"),
         ("b2-9-0-1", "resync restored"),
     ] {
@@ -322,7 +326,7 @@ async fn slow_clients_and_unusable_ids_get_a_resync() {
         );
     }
     assert_eq!(client.summaries().await, ["resync slow"]);
-    app.agent(10, &[]);
+    app.add_agent(10, &[]);
     publish(&app).await;
     assert_eq!(client.summaries().await, ["agent.connected host-10"]);
 }
@@ -330,13 +334,13 @@ async fn slow_clients_and_unusable_ids_get_a_resync() {
 #[tokio::test]
 async fn a_stream_is_kept_alive_and_ends_when_its_token_is_revoked() {
     let app = TestApp::new();
-    app.token("guest", Role::Viewer, None);
+    app.add_token("guest", Role::Viewer, None);
     let mut client = Client::with_token(&app, "", "guest").await;
     client.chunk().await;
     app.advance_boot_time(15_000);
     assert_eq!(client.chunk().await.unwrap(), ": keep-alive\n\n");
     delete(&app, "/tokens/guest").await;
-    app.agent(1, &[]);
+    app.add_agent(1, &[]);
     publish(&app).await;
     assert_eq!(client.chunk().await, None);
 }
@@ -354,14 +358,14 @@ async fn a_stream_ends_when_its_user_signs_out() {
         .await;
     let (cookie, _) = signed_in.header("set-cookie").split_once(';').unwrap();
     let mut client = Client::with_header(&app, "kinds=agent.*", "cookie", cookie).await;
-    app.agent(1, &[]);
+    app.add_agent(1, &[]);
     publish(&app).await;
     assert_eq!(client.summaries().await, ["agent.connected host-1"]);
     session(Method::DELETE)
         .header("cookie", cookie)
         .send()
         .await;
-    app.agent(2, &[]);
+    app.add_agent(2, &[]);
     publish(&app).await;
     assert_eq!(client.chunk().await, None);
 }
@@ -386,7 +390,7 @@ async fn viewers_cannot_read_secrets_or_probe_them_with_filters() {
     let mut operator = Client::with_token(&app, "", "operator").await;
     let mut viewer = Client::open(&app, "").await;
     let mut guesser = Client::open(&app, "kinds=agent.*&filter=name%3D~*S3C*").await;
-    let uid = app.agent(1, &[]);
+    let uid = app.add_agent(1, &[]);
     let description = Description {
         name: "http://u:S3CRET@h/".into(),
         ..Description::default()
@@ -402,15 +406,15 @@ async fn viewers_cannot_read_secrets_or_probe_them_with_filters() {
     app.set_group("g", json!({"selector": "password=S3CRET"}))
         .await;
     publish(&app).await;
-    for (client, events, secrets) in [
+    for (client, event_count, secret_count) in [
         (&mut operator, 3, 2),
         (&mut viewer, 3, 0),
         (&mut guesser, 0, 0),
     ] {
-        assert_eq!(client.events().await.len(), events);
+        assert_eq!(client.events().await.len(), event_count);
         assert_eq!(
             client.text.matches("S3CRET").count(),
-            secrets,
+            secret_count,
             "{}",
             client.text
         );
@@ -422,8 +426,8 @@ async fn a_stream_that_breaks_before_its_first_event_misses_nothing() {
     let (a, b) = two_nodes().await;
     let mut first = Client::open(&a, "kinds=agent.*").await;
     assert!(first.events().await.is_empty());
-    a.agent(1, &[]);
+    a.add_agent(1, &[]);
     publish(&b).await;
-    let mut resumed = Client::open(&b, &format!("kinds=agent.*&after={}", first.id)).await;
+    let mut resumed = Client::open(&b, &format!("kinds=agent.*&after={}", first.last_id)).await;
     assert_eq!(resumed.events().await.len(), 1);
 }

@@ -12,12 +12,12 @@ use ampora_raft::records::{AgentRecord, Group, VersionRef};
 use super::scan::AgentScan;
 use crate::api::backend::View;
 use crate::live::index::AgentIndex;
-use crate::view::confirmed::{accepts, is_confirmed, running};
+use crate::view::confirmed::{accepts_config, is_confirmed, running_hash};
 
 /// Maximum number of UIDs listed in a dry run. The count is always exact.
 const WOULD_CHANGE_MAX: usize = 1000;
 
-/// Maximum number of groups listed in `taken_by`.
+/// Maximum number of groups listed in the `taken_by` field of a response.
 const TAKEN_BY_MAX: usize = 5;
 
 /// The progress of a group's members toward its target version. Only connected members count as
@@ -28,14 +28,14 @@ pub(crate) struct MemberCounts {
     pub(super) matched: usize,
     /// Members that are not connected.
     pub(super) disconnected: usize,
-    /// Members that accept remote configuration but do not run the target version.
+    /// Connected members that accept remote configuration but do not run the target version.
     pub(super) affected: usize,
     /// Members that have confirmed the target version.
     pub(super) confirmed: usize,
     /// Members on which the assigned version failed.
     pub(super) failed: usize,
     /// The number of connected members that run each configuration hash.
-    running: BTreeMap<ConfigHash, usize>,
+    running_by_hash: BTreeMap<ConfigHash, usize>,
 }
 
 /// The agents that match a group's selector but belong to other groups, as a count for each of those groups.
@@ -43,7 +43,7 @@ pub(crate) struct MemberCounts {
 pub(super) struct OverlapCounts(BTreeMap<Arc<str>, usize>);
 
 impl OverlapCounts {
-    /// Counts an agent that matches the selector of the group `name`, if it belongs to another group.
+    /// Counts an agent that matches the selector of the group `name`, if `desired` places it in another group.
     pub(super) fn add(&mut self, name: &str, desired: &Desired) {
         let other = desired.group.as_ref();
         if let Some(other) = other.filter(|other| *other.name != *name) {
@@ -65,7 +65,7 @@ impl OverlapCounts {
 pub(super) fn is_outdated(fleet: &Fleet, desired: &Desired, record: &AgentRecord) -> bool {
     let group = desired.group.as_deref();
     let version = group.and_then(|group| fleet.target_version(group));
-    version.is_some_and(|version| accepts(record) && !is_confirmed(record, version.hash))
+    version.is_some_and(|version| accepts_config(record) && !is_confirmed(record, version.hash))
 }
 
 /// Returns the member counts of the named groups. This scans all agents once, unless none of the groups has members.
@@ -112,8 +112,8 @@ impl GroupCounts {
     /// Counts an agent that matches the selector of `group`.
     fn add(&mut self, fleet: &Fleet, group: &Group, record: &AgentRecord) {
         let desired = fleet.desired(record);
-        let found = desired.group.as_ref();
-        if found.is_some_and(|found| found.name == group.name) {
+        let actual_group = desired.group.as_ref();
+        if actual_group.is_some_and(|actual| actual.name == group.name) {
             self.members.add(fleet, group, &desired, record);
         }
         self.taken_by.add(&group.name, &desired);
@@ -142,8 +142,8 @@ impl MemberCounts {
             self.disconnected += 1;
             return;
         }
-        if let Some(hash) = running(record) {
-            *self.running.entry(hash).or_default() += 1;
+        if let Some(hash) = running_hash(record) {
+            *self.running_by_hash.entry(hash).or_default() += 1;
         }
         self.affected += usize::from(is_affected);
         let has_failed = has_failed(fleet, group, record);
@@ -155,7 +155,7 @@ impl MemberCounts {
     }
 }
 
-/// Maximum number of versions listed in `running`.
+/// Maximum number of versions listed in the `running` field of a response.
 const RUNNING_MAX: usize = 5;
 
 impl MemberCounts {
@@ -166,7 +166,7 @@ impl MemberCounts {
         fleet: &Fleet,
         group: &Group,
     ) -> Vec<(VersionRef, usize)> {
-        let mut running: Vec<_> = self.running.iter().collect();
+        let mut running: Vec<_> = self.running_by_hash.iter().collect();
         // The sort is stable, so ties stay in hash order.
         running.sort_by_key(|(_, agents)| std::cmp::Reverse(**agents));
         let versions = running.into_iter().filter_map(|(hash, agents)| {
@@ -184,18 +184,18 @@ fn version_of(fleet: &Fleet, group: &Group, hash: ConfigHash) -> Option<VersionR
     let assigned =
         assignment.flat_map(|assignment| assignment.next.iter().chain(&assignment.settled));
     let rollout = fleet.rollout(&group.name);
-    let earlier = rollout.into_iter().flat_map(|rollout| {
+    let earlier_versions = rollout.into_iter().flat_map(|rollout| {
         let quarantined = rollout
             .quarantined
             .iter()
             .map(|quarantine| &quarantine.version);
         rollout.previous.iter().chain(quarantined)
     });
-    let mut own_versions = assigned.chain(earlier);
+    let mut own_versions = assigned.chain(earlier_versions);
     if let Some(version) = own_versions.find(|version| version.hash == hash) {
         return Some(version.clone());
     }
-    // Without a stored body no version can match, so skip the search.
+    // The files of every version are stored as a referenced body. Without one for this hash, skip the search.
     fleet.body(&hash).filter(|body| body.references > 0)?;
     fleet.configurations(None).find_map(|configuration| {
         let mut versions = configuration.versions.iter().rev();
@@ -214,6 +214,7 @@ fn has_failed(fleet: &Fleet, group: &Group, record: &AgentRecord) -> bool {
     let assigned =
         assignment.and_then(|assignment| assignment.next.as_ref().or(assignment.settled.as_ref()));
     let rollout = fleet.rollout(&group.name);
+    // The candidate is the version on trial in a rollout. It lists the agents on which it has failed.
     let candidate = rollout.and_then(|rollout| rollout.candidate.as_ref());
     assigned.is_some_and(|version| record.config.failed_hash == Some(version.hash))
         || candidate.is_some_and(|candidate| candidate.failed.contains(&record.uid))
@@ -223,16 +224,16 @@ fn has_failed(fleet: &Fleet, group: &Group, record: &AgentRecord) -> bool {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AffectedAgents {
     /// Connected agents whose target changes to a version that they do not run yet.
-    pub(crate) agents: usize,
+    pub(crate) connected: usize,
     /// Disconnected agents that would change when they reconnect.
     pub(crate) disconnected: usize,
-    /// The lowest UIDs among the agents counted in `agents`, at most `WOULD_CHANGE_MAX`.
-    pub(crate) first: Vec<InstanceUid>,
+    /// The lowest UIDs among the agents counted in `connected`, at most `WOULD_CHANGE_MAX`.
+    pub(crate) first_uids: Vec<InstanceUid>,
 }
 
 /// Compares two states of the fleet and returns the agents that would eventually change.
 ///
-/// Also returns the counts of `group` in the later state, because most of the cost is in visiting the same agents.
+/// Also returns the counts of `group` in `after`. This saves a second scan over mostly the same agents.
 pub(super) async fn of_change(
     before: &Fleet,
     after: &Fleet,
@@ -245,26 +246,27 @@ pub(super) async fn of_change(
             if let Some(group) = group.filter(|group| group.selector.matches(record)) {
                 counts.add(after, group, record);
             }
-            if !changes(before, after, record) {
+            if !agent_would_change(before, after, record) {
                 continue;
             }
             if !before.session_valid(record) {
                 affected.disconnected += 1;
                 continue;
             }
-            affected.agents += 1;
-            if affected.first.len() < WOULD_CHANGE_MAX {
-                affected.first.push(record.uid);
+            affected.connected += 1;
+            if affected.first_uids.len() < WOULD_CHANGE_MAX {
+                affected.first_uids.push(record.uid);
             }
         }
     }
     (affected, counts)
 }
 
-/// Returns whether an agent's target changes to a version that it does not run yet.
+/// Returns whether the change from `before` to `after` moves an agent to a target version that it does not run yet.
 ///
-/// When a rollout is reverted, this includes the agents that it had already reached.
-pub(crate) fn changes(before: &Fleet, after: &Fleet, record: &AgentRecord) -> bool {
+/// This is the case if the target version changes. It is also the case if the target version stays the same, and the
+/// agent's desired configuration switches to it from another version.
+pub(crate) fn agent_would_change(before: &Fleet, after: &Fleet, record: &AgentRecord) -> bool {
     // Look up the old record, because the agent's labels may have changed too.
     let previous = before.agent(record.uid);
     let previous = previous.map_or_else(Desired::default, |record| before.desired(record));

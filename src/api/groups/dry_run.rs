@@ -29,7 +29,7 @@ impl ChangeQuery {
     }
 
     /// Returns the maximum number of agents that may change.
-    pub(crate) fn max(self) -> Option<usize> {
+    pub(crate) fn max_affected(self) -> Option<usize> {
         self.max_affected
     }
 
@@ -45,7 +45,7 @@ impl ChangeQuery {
         }
     }
 
-    /// Adds the limit from the request body. If the query has one too, the lower one applies.
+    /// Sets the limit to `max_affected` from the request body, unless the query has a lower limit.
     pub(crate) fn with_max_affected(self, max_affected: Option<usize>) -> ChangeQuery {
         ChangeQuery {
             max_affected: self.max_affected.into_iter().chain(max_affected).min(),
@@ -61,7 +61,7 @@ pub(crate) struct DryRun {
     /// The outcome of applying the proposal.
     pub(crate) outcome: Outcome,
     /// The affected agents.
-    pub(crate) change: AffectedAgents,
+    pub(crate) affected: AffectedAgents,
     /// The counts of the group in `outcome`; empty if the outcome is not a group.
     pub(super) counts: GroupCounts,
 }
@@ -83,7 +83,7 @@ pub(crate) async fn run_if_requested(
     run_on_view(api, &api.backend.view(), query, write, proposal).await
 }
 
-/// Like [`run_if_requested`], but uses the view that the proposal was prepared for.
+/// Like [`run_if_requested`], but starts from `view`, the state from which the proposal was prepared.
 pub(crate) async fn run_on_view(
     api: &Api,
     view: &View,
@@ -96,7 +96,7 @@ pub(crate) async fn run_on_view(
     }
     let origin = write.step_origin();
     let dry_run = run(api, view, origin, proposal).await?;
-    query.check(dry_run.change.agents)?;
+    query.check(dry_run.affected.connected)?;
     Ok(Some(dry_run))
 }
 
@@ -117,11 +117,11 @@ pub(super) async fn run(
     } else {
         None
     };
-    let (change, counts) = counts::of_change(&view.fleet, &after.fleet, group).await;
+    let (affected, counts) = counts::of_change(&view.fleet, &after.fleet, group).await;
     Ok(DryRun {
         view: after,
         outcome,
-        change,
+        affected,
         counts,
     })
 }

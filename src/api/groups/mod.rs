@@ -26,7 +26,7 @@ use http::{StatusCode, header};
 use serde::{Deserialize, Deserializer};
 use utoipa::{IntoParams, ToSchema};
 
-pub(crate) use self::counts::{changes, count_members_by_group};
+pub(crate) use self::counts::{agent_would_change, count_members_by_group};
 pub(crate) use self::preview::preview;
 pub(crate) use self::response::{GroupBody, GroupVersion, WouldChange, pace_name};
 pub(crate) use self::rollback::{lift, revert};
@@ -50,7 +50,7 @@ use super::reject::{outcome_error, validate_name};
 /// Maximum number of attempts to substitute the variables of a group and propose the change.
 ///
 /// A proposal is rejected if it was prepared from outdated state. By the time this node sees the rejection, it has
-/// caught up, so few attempts are needed.
+/// applied all earlier entries, so the next attempt starts from current state and usually succeeds.
 pub(super) const RENDER_ATTEMPTS: usize = 3;
 
 /// The query of `GET /groups`.
@@ -104,7 +104,7 @@ pub(crate) async fn list(
     Ok((Extension(PageKeys { page, keys }), Json(list)))
 }
 
-/// Returns whether a lowercase name contains the search text, ignoring the text's case.
+/// Returns whether `name`, which must be lowercase, contains `text` in any case. Returns `true` if `text` is `None`.
 pub(crate) fn name_contains(name: &str, text: Option<&str>) -> bool {
     text.is_none_or(|text| name.contains(&*text.to_lowercase()))
 }
@@ -135,7 +135,7 @@ async fn group_response(api: &Api, status: StatusCode, group: &Arc<Group>, role:
     body.warnings = Some(warnings::of(api, &view.fleet, group).await);
     body.applied_index = Some(view.applied_index);
     let mut response = (status, Json(body)).into_response();
-    if let Some(tag) = precondition::tag(group.revision) {
+    if let Some(tag) = precondition::etag(group.revision) {
         response.headers_mut().insert(header::ETAG, tag);
     }
     response
@@ -195,7 +195,7 @@ fn deserialize_present<'de, D: Deserializer<'de>>(
 
 impl PutGroupBody {
     /// Validates the request and converts it into a change of the group `name`.
-    pub(super) fn read(
+    pub(super) fn into_change(
         self,
         name: Arc<str>,
         revision: Option<u64>,
@@ -251,11 +251,11 @@ pub(crate) async fn put(
     let body: PutGroupBody = write.json()?;
     let query = query.with_max_affected(body.max_affected);
     let allow_missing = body.allow_missing;
-    let revision = precondition::revision(&write.headers, current_revision(&api, &name))?;
+    let revision = precondition::expected_revision(&write.headers, current_revision(&api, &name))?;
     let is_new = current_revision(&api, &name).is_none();
-    let mut change = body.read(Arc::clone(&name), revision)?;
+    let mut change = body.into_change(Arc::clone(&name), revision)?;
     change.group.pace = change.group.pace.or(is_new.then_some(Pace::SlowStart));
-    let outdated = Outcome::Rejected(Rejection::RenderingOutdated(Arc::clone(&name)));
+    let outdated_rejection = Outcome::Rejected(Rejection::RenderingOutdated(Arc::clone(&name)));
     for _ in 0..RENDER_ATTEMPTS {
         let view = api.backend.view();
         let prepared = change
@@ -263,9 +263,9 @@ pub(crate) async fn put(
             .prepare(&api, &view.fleet, &BTreeMap::new())
             .await?;
         // Ignore a rejection by the local copy, which may be outdated. Only the committed outcome counts.
-        let applied_copy =
+        let simulation =
             dry_run::apply_to_copy(&api, &view, write.step_origin(), &prepared.proposal);
-        if !allow_missing && let Ok((after, _)) = applied_copy {
+        if !allow_missing && let Ok((after, _)) = simulation {
             prepared.check_components(&api, &after.fleet, &name).await?;
         }
         let dry_run = dry_run::run_on_view(&api, &view, query, &write, &prepared.proposal).await?;
@@ -273,12 +273,12 @@ pub(crate) async fn put(
             return dry_run_response(&api, dry_run).await;
         }
         let outcome = write.propose(&api, prepared.proposal).await?.outcome;
-        if outcome != outdated {
-            return changed_response(&api, outcome).await;
+        if outcome != outdated_rejection {
+            return committed_response(&api, outcome).await;
         }
         change.pin_version(&api.backend.view().fleet);
     }
-    Err(outcome_error(outdated))
+    Err(outcome_error(outdated_rejection))
 }
 
 /// Proposes or dry-runs a change to a group, and responds with the group.
@@ -292,11 +292,11 @@ async fn change_group(
     if let Some(dry_run) = dry_run.filter(|_| query.is_dry_run()) {
         return dry_run_response(api, dry_run).await;
     }
-    changed_response(api, write.propose(api, proposal).await?.outcome).await
+    committed_response(api, write.propose(api, proposal).await?.outcome).await
 }
 
 /// Builds the response to a committed change of a group.
-async fn changed_response(api: &Api, outcome: Outcome) -> Result<Response, Problem> {
+async fn committed_response(api: &Api, outcome: Outcome) -> Result<Response, Problem> {
     let Outcome::Group { group, created } = outcome else {
         return Err(outcome_error(outcome));
     };
@@ -316,7 +316,7 @@ async fn dry_run_response(api: &Api, dry_run: DryRun) -> Result<Response, Proble
     body.taken_by = Some(GroupAgents::of(dry_run.counts.taken_by));
     body.warnings = Some(warnings::of(api, &dry_run.view.fleet, &group).await);
     body.dry_run = Some(true);
-    body.would_change = Some(WouldChange::of(dry_run.change));
+    body.would_change = Some(WouldChange::of(dry_run.affected));
     Ok(Json(body).into_response())
 }
 
@@ -327,7 +327,7 @@ pub(crate) async fn delete(
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
 ) -> Result<Response, Problem> {
-    let revision = precondition::revision(&write.headers, current_revision(&api, &name))?;
+    let revision = precondition::expected_revision(&write.headers, current_revision(&api, &name))?;
     let name: Arc<str> = Arc::from(name);
     let proposal = Proposal::DeleteGroup {
         name: Arc::clone(&name),
@@ -338,7 +338,7 @@ pub(crate) async fn delete(
         let body = DeleteDryRun {
             dry_run: true,
             name,
-            would_change: WouldChange::of(dry_run.change),
+            would_change: WouldChange::of(dry_run.affected),
         };
         return Ok(Json(body).into_response());
     }

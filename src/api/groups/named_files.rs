@@ -18,8 +18,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// Returns a warning if members may ignore an unnamed file in the group's version.
 pub(super) async fn warning(api: &Api, fleet: &Fleet, group: &Group) -> Option<String> {
     let version = target_with_unnamed_file(fleet, group)?;
-    let reported = tokio::time::timeout(READ_TIMEOUT, reported_file_name(api, fleet, group)).await;
-    let name = reported.ok().flatten()?;
+    let lookup = tokio::time::timeout(READ_TIMEOUT, reported_file_name(api, fleet, group)).await;
+    let name = lookup.ok().flatten()?;
     let (configuration, number) = (&version.configuration, version.version);
     Some(format!(
         "agents of this group use named files, such as {name:?}, and may ignore the file without a \
@@ -33,21 +33,21 @@ fn target_with_unnamed_file<'a>(fleet: &Fleet, group: &'a Group) -> Option<&'a V
     let version = fleet.target_version(group)?;
     let configuration = fleet.configuration(&version.configuration)?;
     let mut versions = configuration.versions.iter();
-    let found = versions.find(|stored| stored.number == version.version)?;
-    let mut files = found.files.iter();
+    let stored = versions.find(|stored| stored.number == version.version)?;
+    let mut files = stored.files.iter();
     files.any(|file| file.name.is_empty()).then_some(version)
 }
 
-/// Returns a file name from a member whose effective configuration has only named files.
+/// Looks among a few members for an effective configuration with only named files, and returns its first file name.
 async fn reported_file_name(api: &Api, fleet: &Fleet, group: &Group) -> Option<String> {
-    let stride = fleet.search(Some(&group.selector)).stride(None, STRIDE);
+    let step = fleet.search(Some(&group.selector)).step(None, STRIDE);
     let mut read_hashes = Vec::new();
-    for record in stride.agents {
+    for record in step.agents {
         let Some(hash) = record.effective.filter(|hash| !read_hashes.contains(hash)) else {
             continue;
         };
         let desired = fleet.desired(record);
-        if desired.group.is_none_or(|found| found.name != group.name) {
+        if desired.group.is_none_or(|actual| actual.name != group.name) {
             continue;
         }
         if read_hashes.len() == SAMPLE_SIZE {

@@ -14,7 +14,7 @@ use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::counts::{OverlapCounts, changes, is_outdated};
+use super::counts::{OverlapCounts, agent_would_change, is_outdated};
 use super::render::GroupChange;
 use super::response::{GroupAgents, GroupVersion};
 use super::scan::AgentScan;
@@ -49,7 +49,8 @@ pub(crate) struct PreviewQuery {
 }
 
 impl PreviewQuery {
-    /// Returns the proposed change, or `None` to preview the current group.
+    /// Returns the proposed change, or `None` to preview the current group. `exists` is whether the group `name`
+    /// exists already.
     fn proposed_change(&self, name: &Arc<str>, exists: bool) -> Result<Option<PutGroup>, Problem> {
         let is_change =
             self.selector.is_some() || self.priority.is_some() || self.configuration.is_some();
@@ -73,6 +74,7 @@ impl PreviewQuery {
     }
 }
 
+/// Parses `NAME` or `NAME@VERSION`. An empty string removes the assignment.
 fn parse_assignment(text: &str) -> Result<Assign, Problem> {
     if text.is_empty() {
         return Ok(Assign::Nothing);
@@ -137,6 +139,7 @@ pub(crate) struct PreviewAgent {
 struct FleetComparison {
     before: Fleet,
     after: Fleet,
+    /// The name of the previewed group.
     name: Arc<str>,
     /// Whether the query proposes a change. If not, `before` and `after` are equal.
     is_change: bool,
@@ -148,15 +151,16 @@ impl FleetComparison {
         let desired = self.after.desired(record);
         let group = desired.group.as_deref();
         let is_member = group.is_some_and(|group| group.name == self.name);
-        let changes = if self.is_change {
-            changes(&self.before, &self.after, record)
+        let is_affected = if self.is_change {
+            agent_would_change(&self.before, &self.after, record)
         } else {
             is_member && is_outdated(&self.after, &desired, record)
         };
-        (is_member, changes)
+        (is_member, is_affected)
     }
 
-    fn item(&self, record: &AgentRecord, (is_member, changes): (bool, bool)) -> PreviewAgent {
+    /// Builds the list item for an agent from the result of [`Self::classify`].
+    fn item(&self, record: &AgentRecord, (is_member, is_affected): (bool, bool)) -> PreviewAgent {
         let (old, new) = (self.before.desired(record), self.after.desired(record));
         let version = |fleet: &Fleet, group: Option<&Group>| {
             group
@@ -164,7 +168,7 @@ impl FleetComparison {
                 .map(GroupVersion::of)
         };
         PreviewAgent {
-            changes,
+            changes: is_affected,
             from: version(&self.before, old.group.as_deref()),
             group: old.group.as_ref().map(|group| group.name.clone()),
             instance_uid: record.uid,
@@ -194,7 +198,7 @@ pub(crate) async fn preview(
             query.configuration.as_deref(),
         ],
     )?;
-    let after = page
+    let after_uid = page
         .after(query.r#continue.as_deref())?
         .map(|key| InstanceUid::from_slice(&key).map_err(|_| page.invalid_token()))
         .transpose()?;
@@ -204,7 +208,7 @@ pub(crate) async fn preview(
     let fleets = compare_fleets(&api, &view, &query, &name).await?;
     let (mut matched, mut would_change, mut disconnected) = (0, 0, 0);
     let mut items = Vec::new();
-    let (mut last, mut has_more) = (None, false);
+    let (mut last_uid, mut has_more) = (None, false);
     let mut scan = AgentScan::of_change(&fleets.before, &fleets.after, Some(&name));
     let mut overlap = OverlapCounts::default();
     let group = fleets.after.group(&name);
@@ -219,13 +223,13 @@ pub(crate) async fn preview(
             would_change += usize::from(is_affected && is_connected);
             disconnected += usize::from(is_affected && !is_connected);
             let is_listed =
-                (is_member || is_affected) && after.is_none_or(|after| record.uid > after);
+                (is_member || is_affected) && after_uid.is_none_or(|uid| record.uid > uid);
             if !is_listed {
                 continue;
             }
             if items.len() < page.limit {
                 items.push(fleets.item(record, (is_member, is_affected)));
-                last = Some(record.uid);
+                last_uid = Some(record.uid);
             } else {
                 has_more = true;
             }
@@ -237,7 +241,7 @@ pub(crate) async fn preview(
     };
     Ok(Json(Preview {
         applied_index: view.applied_index,
-        r#continue: last
+        r#continue: last_uid
             .filter(|_| has_more)
             .map(|uid| page.token(uid.as_bytes())),
         disconnected,

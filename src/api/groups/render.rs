@@ -29,14 +29,18 @@ pub(crate) struct GroupChange {
 /// A change that is ready to be proposed.
 pub(crate) struct PreparedChange {
     pub(crate) proposal: Proposal,
-    /// The rendered files, or `None` if the group's target version does not change.
+    /// The new target version and its rendered files, or `None` if the group's target version does not change.
     new_files: Option<(VersionRef, Files)>,
 }
 
 /// Checks the variables of a request.
+///
+/// Rejects the value `[REDACTED]`, which a client sends if it writes back a group that it has read as a viewer.
 pub(super) fn validate(values: &Variables) -> Result<(), Problem> {
     if let Some((name, _)) = values.iter().find(|(_, value)| ***value == *REPLACEMENT) {
-        let detail = format!("the value of {name} is {REPLACEMENT}: read the group as an operator");
+        let detail = format!(
+            "the value of {name} is the redaction marker {REPLACEMENT}: read the group with an operator token to get the real value"
+        );
         return Err(Problem::at(Code::ValidationFailed, "/variables", detail));
     }
     variables::validate(values)
@@ -44,17 +48,17 @@ pub(super) fn validate(values: &Variables) -> Result<(), Problem> {
 }
 
 impl GroupChange {
-    /// Builds the proposal. Files in `loaded` are used instead of reading them from the store.
+    /// Builds the proposal. Takes the files of the version from `preloaded` if present, and otherwise from the store.
     ///
     /// # Errors
     ///
     /// Returns 409 `variables_missing`, or 422 if the rendered files are invalid. An unknown version is not an error
-    /// here, because this node may be behind. It is detected when the proposal is applied.
+    /// here, because this node may not have received it yet. Applying the proposal checks that the version exists.
     pub(crate) async fn prepare(
         self,
         api: &Api,
         fleet: &Fleet,
-        loaded: &BTreeMap<ConfigHash, Files>,
+        preloaded: &BTreeMap<ConfigHash, Files>,
     ) -> Result<PreparedChange, Problem> {
         let GroupChange { group, variables } = self;
         let sets_values = variables.is_some();
@@ -62,7 +66,7 @@ impl GroupChange {
         let values = variables.unwrap_or_else(|| fleet.variables(&group.name).clone());
         let (mut hashes, mut new_files) = (None, None);
         if needs_rendering && let Ok(Some(version)) = fleet.version_to_assign(&group) {
-            let template = match loaded.get(&version.hash) {
+            let template = match preloaded.get(&version.hash) {
                 Some(files) => files.clone(),
                 None => read_files(api, version.hash).await?,
             };
@@ -81,8 +85,8 @@ impl GroupChange {
             }
         }
         // Older nodes cannot apply `PutRenderedGroup`, so during an upgrade, groups without variables use `PutGroup`.
-        let is_supported = fleet.meta().feature_level >= SAFETY_LEVEL;
-        let proposal = if needs_rendering && (is_supported || !values.is_empty()) {
+        let supports_rendering = fleet.meta().feature_level >= SAFETY_LEVEL;
+        let proposal = if needs_rendering && (supports_rendering || !values.is_empty()) {
             let rendered = Rendered {
                 values,
                 sets_values,
@@ -98,7 +102,10 @@ impl GroupChange {
         })
     }
 
-    /// Pins an unspecified version to the newest one, so that concurrent uploads cannot cause a retry to be rejected.
+    /// If the change names no version number, sets it to that of the newest version.
+    ///
+    /// Without a number, a proposal is rejected if a newer version is uploaded between rendering and applying it. With
+    /// a number, further uploads cannot make the retry fail too.
     pub(super) fn pin_version(&mut self, fleet: &Fleet) {
         if let Assign::Version {
             configuration,
@@ -113,7 +120,7 @@ impl GroupChange {
 }
 
 impl PreparedChange {
-    /// Returns the size of the files that have to be checked.
+    /// Returns the total size of the rendered files, or 0 if the target version does not change.
     pub(crate) fn new_bytes(&self) -> usize {
         let files = self.new_files.iter().flat_map(|(_, files)| files.iter());
         files.map(|file| file.body.len()).sum()
@@ -140,13 +147,13 @@ impl PreparedChange {
 
 /// Checks the syntax of rendered files. The parser's message is omitted, because it may quote a secret variable value.
 async fn check_syntax(version: &VersionRef, files: Files) -> Result<(), Problem> {
-    let found = heavy(move || {
+    let find_error = heavy(move || {
         check::first_unreadable(&files).map(|(file, line)| match &*file.name {
             "" => format!("line {line}"),
             name => format!("line {line} of {name}"),
         })
     });
-    let Some(location) = found.await.map_err(|error| read_error(&error))? else {
+    let Some(location) = find_error.await.map_err(|error| read_error(&error))? else {
         return Ok(());
     };
     let detail = format!(

@@ -238,7 +238,7 @@ impl GroupBody {
     pub(crate) fn redacted_for(mut self, role: Role) -> GroupBody {
         if role == Role::Viewer {
             self.selector = redact::selector(&self.selector);
-            // Any variable can be used as a password, whatever its name.
+            // Redact all values, because any variable may hold a password, whatever its name.
             for value in self.variables.values_mut() {
                 *value = redact::REPLACEMENT.into();
             }
@@ -287,15 +287,16 @@ impl GroupVersion {
 
 impl WouldChange {
     /// Converts the affected agents into their API representation.
-    pub(crate) fn of(change: AffectedAgents) -> WouldChange {
+    pub(crate) fn of(affected: AffectedAgents) -> WouldChange {
         WouldChange {
-            agents: change.first,
-            count: change.agents,
-            disconnected: change.disconnected,
+            agents: affected.first_uids,
+            count: affected.connected,
+            disconnected: affected.disconnected,
         }
     }
 }
 
+/// Returns the name of a pace in the API.
 pub(crate) fn pace_name(pace: Pace) -> &'static str {
     match pace {
         Pace::SlowStart => "slow-start",

@@ -19,7 +19,7 @@ pub(crate) async fn lift(
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
 ) -> Result<Response, Problem> {
-    let revision = precondition::revision(&write.headers, current_revision(&api, &name))?;
+    let revision = precondition::expected_revision(&write.headers, current_revision(&api, &name))?;
     let name = Arc::from(name);
     let proposal = Proposal::LiftQuarantine { name, revision };
     change_group(&api, query, write, proposal).await
@@ -32,7 +32,7 @@ pub(crate) async fn revert(
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
 ) -> Result<Response, Problem> {
-    let revision = precondition::revision(&write.headers, current_revision(&api, &name))?;
+    let revision = precondition::expected_revision(&write.headers, current_revision(&api, &name))?;
     let name = Arc::from(name);
     let proposal = Proposal::RevertGroup { name, revision };
     change_group(&api, query, write, proposal).await

@@ -9,13 +9,15 @@ use ampora_raft::records::AgentRecord;
 
 use crate::api::agents::STRIDE;
 
-/// With more selectors than this, visiting every agent is cheaper than merging their lists in the search index.
+/// Maximum number of selectors to look up in the search index. With more, visiting every agent is cheaper than merging
+/// the results.
 const SELECTORS_MAX: usize = 8;
 
 /// A scan over agents, in UID order.
 pub(crate) struct AgentScan<'a> {
     search: Search<'a>,
-    after: Option<InstanceUid>,
+    /// The UID after which the next chunk starts.
+    cursor: Option<InstanceUid>,
     is_done: bool,
 }
 
@@ -23,7 +25,7 @@ impl<'a> AgentScan<'a> {
     pub(crate) fn new(search: Search<'a>) -> Self {
         Self {
             search,
-            after: None,
+            cursor: None,
             is_done: false,
         }
     }
@@ -44,6 +46,7 @@ impl<'a> AgentScan<'a> {
             .flat_map(|name| [before.group(name), after.group(name)]);
         let mut selectors: Vec<_> = groups.flatten().map(|group| &group.selector).collect();
         selectors.dedup();
+        // An agent whose own record has changed may match none of these selectors, so it needs a scan of all agents.
         if selectors.len() <= SELECTORS_MAX && after.changed_agents(before).is_empty() {
             Self::new(after.search_any(selectors))
         } else {
@@ -56,11 +59,11 @@ impl<'a> AgentScan<'a> {
         if self.is_done {
             return None;
         }
-        if self.after.is_some() {
+        if self.cursor.is_some() {
             tokio::task::yield_now().await;
         }
-        let step = self.search.stride(self.after, STRIDE);
-        (self.after, self.is_done) = (step.next, step.next.is_none());
+        let step = self.search.step(self.cursor, STRIDE);
+        (self.cursor, self.is_done) = (step.next, step.next.is_none());
         Some(step.agents)
     }
 }

@@ -11,7 +11,7 @@ mod changes;
 mod components;
 mod variables;
 
-async fn put(app: &TestApp, name: &str, body: Value) -> TestResponse {
+async fn put_group(app: &TestApp, name: &str, body: Value) -> TestResponse {
     app.write(Method::PUT, &format!("/groups/{name}"))
         .json(&body)
         .send()
@@ -22,12 +22,12 @@ async fn put(app: &TestApp, name: &str, body: Value) -> TestResponse {
 async fn group_has_all_fields_and_current_counts() {
     let app = TestApp::new();
     let agents: Vec<_> = (1..=4)
-        .map(|number| app.agent(number, &[("env", "prod")]))
+        .map(|number| app.add_agent(number, &[("env", "prod")]))
         .collect();
-    app.agent(9, &[("env", "dev")]);
-    let version = app.version("edge", "a: 1\n").await;
+    app.add_agent(9, &[("env", "dev")]);
+    let version = app.upload_version("edge", "a: 1\n").await;
     let hash = version["hash"].as_str().unwrap();
-    let response = put(&app, "prod", json!({"selector": "env=prod", "priority": 10, "pace": "all-at-once", "configuration": {"name": "edge", "version": 1}})).await;
+    let response = put_group(&app, "prod", json!({"selector": "env=prod", "priority": 10, "pace": "all-at-once", "configuration": {"name": "edge", "version": 1}})).await;
     assert_eq!(response.ok(201)["affected"], 4);
     app.report_config(agents[0], hash, ConfigStatus::Applied, "");
     app.report_config(agents[1], hash, ConfigStatus::Failed, "bad");
@@ -76,11 +76,11 @@ async fn group_has_all_fields_and_current_counts() {
 async fn group_lists_higher_priority_groups_that_take_its_agents() {
     let app = TestApp::new();
     for number in 1..=3 {
-        app.agent(number, &[("env", "prod")]);
+        app.add_agent(number, &[("env", "prod")]);
     }
     let everyone = json!({"selector": "env", "priority": 1});
-    put(&app, "everyone", everyone).await.ok(201);
-    let response = put(&app, "prod", json!({"selector": "env=prod"})).await;
+    put_group(&app, "everyone", everyone).await.ok(201);
+    let response = put_group(&app, "prod", json!({"selector": "env=prod"})).await;
     let overlap = json!([{"name": "everyone", "agents": 3}]);
     let response = response.ok(201);
     assert_eq!(
@@ -100,15 +100,15 @@ async fn selector_on_reported_labels_causes_a_warning() {
         ..Settings::default()
     });
     let warnings = async |selector: &str| {
-        let group = put(&app, "prod", json!({"selector": selector})).await;
+        let group = put_group(&app, "prod", json!({"selector": selector})).await;
         let group = group.json();
         let preview = format!("/groups/other/preview?selector={selector}");
         let preview = app.get(&preview).await.ok(200);
         assert_eq!(preview["warnings"], group["warnings"], "{selector}");
         group["warnings"].clone()
     };
-    let warned = warnings("env=prod").await;
-    let text = warned[0].as_str().unwrap();
+    let found_warnings = warnings("env=prod").await;
+    let text = found_warnings[0].as_str().unwrap();
     assert!(text.contains("create enrollment tokens"), "{text}");
     assert_eq!(warnings("server.env=prod").await, json!([]));
     for (name, labels) in [("labelled", json!({"env": "dev"})), ("bare", json!({}))] {
@@ -117,8 +117,8 @@ async fn selector_on_reported_labels_causes_a_warning() {
         let token = token.json(&json!({"name": name, "labels": labels}));
         token.send().await.ok(201);
     }
-    let warned = warnings("env=prod").await;
-    let text = warned[0].as_str().unwrap();
+    let found_warnings = warnings("env=prod").await;
+    let text = found_warnings[0].as_str().unwrap();
     assert!(
         text.contains("token bare decide") && text.contains("server.KEY"),
         "{text}"
@@ -130,41 +130,43 @@ async fn selector_on_reported_labels_causes_a_warning() {
 #[tokio::test]
 async fn omitted_fields_are_unchanged_and_null_unassigns() {
     let app = TestApp::new();
-    app.version("edge", "a: 1\n").await;
-    app.version("edge", "a: 2\n").await;
-    put(
+    app.upload_version("edge", "a: 1\n").await;
+    app.upload_version("edge", "a: 2\n").await;
+    put_group(
         &app,
         "g",
         json!({"selector": "a=b", "configuration": {"name": "edge"}}),
     )
     .await
     .ok(201);
-    let updated = put(&app, "g", json!({"priority": -5})).await.ok(200);
+    let updated = put_group(&app, "g", json!({"priority": -5})).await.ok(200);
     assert_eq!(
         (&updated["priority"], &updated["selector"]),
         (&json!(-5), &json!("a=b"))
     );
     assert_eq!(updated["configuration"]["version"], 2);
-    let unassigned = put(&app, "g", json!({"configuration": null})).await.ok(200);
+    let unassigned = put_group(&app, "g", json!({"configuration": null}))
+        .await
+        .ok(200);
     assert_eq!(unassigned["configuration"], Value::Null);
-    put(&app, "new", json!({"priority": 1}))
+    put_group(&app, "new", json!({"priority": 1}))
         .await
         .problem(422, "validation_failed");
-    put(&app, "g", json!({"configuration": {"name": "none"}}))
+    put_group(&app, "g", json!({"configuration": {"name": "none"}}))
         .await
         .problem(404, "configuration_not_found");
-    put(
+    put_group(
         &app,
         "g",
         json!({"configuration": {"name": "edge", "version": 9}}),
     )
     .await
     .problem(404, "version_not_found");
-    let problem = put(&app, "g", json!({"selector": ""}))
+    let problem = put_group(&app, "g", json!({"selector": ""}))
         .await
         .problem(422, "invalid_selector");
     assert_eq!(problem["errors"][0]["pointer"], "/selector");
-    put(&app, "Upper", json!({"selector": "*"}))
+    put_group(&app, "Upper", json!({"selector": "*"}))
         .await
         .problem(422, "validation_failed");
 }
@@ -172,19 +174,19 @@ async fn omitted_fields_are_unchanged_and_null_unassigns() {
 #[tokio::test]
 async fn failed_preconditions_prevent_changes() {
     let app = TestApp::new();
-    let with_header = |method: Method, header: &'static str, value: String| {
+    let send_with = |method: Method, header: &'static str, value: String| {
         app.write(method, "/groups/g")
             .header(header, &value)
             .json(&json!({"selector": "*"}))
             .send()
     };
-    with_header(Method::PUT, "if-match", "*".to_owned())
+    send_with(Method::PUT, "if-match", "*".to_owned())
         .await
         .problem(412, "precondition_failed");
-    let first = with_header(Method::PUT, "if-none-match", "*".to_owned()).await;
+    let first = send_with(Method::PUT, "if-none-match", "*".to_owned()).await;
     first.ok(201);
     let tag = first.header("etag").to_owned();
-    with_header(Method::PUT, "if-none-match", "*".to_owned())
+    send_with(Method::PUT, "if-none-match", "*".to_owned())
         .await
         .problem(412, "precondition_failed");
     let second = app
@@ -195,18 +197,18 @@ async fn failed_preconditions_prevent_changes() {
         .await;
     second.ok(200);
     assert_ne!(second.header("etag"), tag);
-    with_header(Method::PUT, "if-match", tag.clone())
+    send_with(Method::PUT, "if-match", tag.clone())
         .await
         .problem(412, "precondition_failed");
-    with_header(Method::DELETE, "if-match", tag)
+    send_with(Method::DELETE, "if-match", tag)
         .await
         .problem(412, "precondition_failed");
     for invalid in ["7", "W/\"7\"", "\"a\"", "\"1\", \"2\"", "\"0\""] {
-        with_header(Method::PUT, "if-match", invalid.to_owned())
+        send_with(Method::PUT, "if-match", invalid.to_owned())
             .await
             .problem(400, "invalid_parameter");
     }
-    with_header(Method::DELETE, "if-match", second.header("etag").to_owned()).await;
+    send_with(Method::DELETE, "if-match", second.header("etag").to_owned()).await;
     app.get("/groups/g").await.problem(404, "group_not_found");
     app.write(Method::DELETE, "/groups/g")
         .send()
@@ -217,10 +219,10 @@ async fn failed_preconditions_prevent_changes() {
 #[tokio::test]
 async fn dry_run_reports_affected_agents_and_changes_nothing() {
     let app = TestApp::new();
-    let up_to_date = app.agent(1, &[("env", "prod")]);
-    app.agent(2, &[("env", "prod")]);
-    app.agent(3, &[("env", "dev")]);
-    let version = app.version("edge", "a: 1\n").await;
+    let up_to_date = app.add_agent(1, &[("env", "prod")]);
+    app.add_agent(2, &[("env", "prod")]);
+    app.add_agent(3, &[("env", "dev")]);
+    let version = app.upload_version("edge", "a: 1\n").await;
     app.report_config(
         up_to_date,
         version["hash"].as_str().unwrap(),
@@ -243,12 +245,12 @@ async fn dry_run_reports_affected_agents_and_changes_nothing() {
     app.get("/groups/g").await.problem(404, "group_not_found");
     let mut with_limit = body.clone();
     with_limit["max_affected"] = json!(0);
-    put(&app, "g", with_limit.clone())
+    put_group(&app, "g", with_limit.clone())
         .await
         .problem(409, "too_many_affected");
     app.get("/groups/g").await.problem(404, "group_not_found");
     with_limit["max_affected"] = json!(1);
-    put(&app, "g", with_limit).await.ok(201);
+    put_group(&app, "g", with_limit).await.ok(201);
 }
 
 #[tokio::test]
@@ -261,7 +263,7 @@ async fn replayed_put_returns_the_group_and_changes_nothing() {
             .send()
     };
     let first = send_put().await.ok(201);
-    put(&app, "g", json!({"priority": 5})).await.ok(200);
+    put_group(&app, "g", json!({"priority": 5})).await.ok(200);
     let second = send_put().await.ok(201);
     assert_eq!(first["revision"], second["revision"]);
     assert_eq!(app.get("/groups/g").await.ok(200)["priority"], 5);
@@ -270,12 +272,12 @@ async fn replayed_put_returns_the_group_and_changes_nothing() {
 #[tokio::test]
 async fn unnamed_file_for_agents_with_named_files_causes_a_warning() {
     let app = TestApp::new();
-    let uid = app.agent(1, &[("env", "prod")]);
-    app.agent(2, &[("env", "dev")]);
-    app.version("edge", "a: 1\n").await;
+    let uid = app.add_agent(1, &[("env", "prod")]);
+    app.add_agent(2, &[("env", "dev")]);
+    app.upload_version("edge", "a: 1\n").await;
     let body = json!({"selector": "env=prod", "configuration": {"name": "edge"}});
     let warnings =
-        async |body: &Value| put(&app, "prod", body.clone()).await.json()["warnings"].clone();
+        async |body: &Value| put_group(&app, "prod", body.clone()).await.json()["warnings"].clone();
     assert_eq!(
         warnings(&body).await,
         json!([]),

@@ -31,10 +31,11 @@ fn reported_labels_warning(fleet: &Fleet, group: &Group) -> Option<String> {
                 .to_owned(),
         );
     }
+    // The tokens whose labels do not decide whether an agent matches the selector.
     let mut permissive = tokens.filter(|token| group.selector.depends_on_reports(&token.labels));
-    let mut names: Vec<_> = permissive.by_ref().take(LISTED_TOKENS_MAX).collect();
-    names.sort_by(|a, b| a.name.cmp(&b.name));
-    let names: Vec<&str> = names.iter().map(|token| &*token.name).collect();
+    let mut listed: Vec<_> = permissive.by_ref().take(LISTED_TOKENS_MAX).collect();
+    listed.sort_by(|a, b| a.name.cmp(&b.name));
+    let names: Vec<&str> = listed.iter().map(|token| &*token.name).collect();
     let suffix = if permissive.next().is_some() {
         " and others"
     } else {

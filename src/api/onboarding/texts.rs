@@ -14,7 +14,7 @@ pub(crate) enum Kind {
 
 const SUPERVISOR_CONFIG: &str = include_str!("supervisor.yaml");
 
-const ADOPT: &str = "\
+const ADOPT_COMMANDS: &str = "\
 ampora agents adopt AGENT edge
 ampora groups put edge --selector host.name=AGENT --config edge";
 
@@ -35,6 +35,7 @@ header       Authorization: Bearer {{token}}
 attributes   {{labels}}";
 
 impl Kind {
+    /// Returns a short introduction to this kind of agent.
     pub(super) fn about(self) -> &'static str {
         match self {
             Kind::Supervisor => {
@@ -71,7 +72,7 @@ impl Kind {
                 ),
                 (
                     "To manage its existing configuration, adopt and assign it, then remove config_files",
-                    ADOPT,
+                    ADOPT_COMMANDS,
                 ),
             ],
             Kind::Extension => &[

@@ -49,20 +49,21 @@ const TAGS: &[(&str, &str)] = &[
 
 /// Builds the OpenAPI document.
 pub(crate) fn document() -> Value {
-    let mut described = super::operations();
+    let mut unmatched_operations = super::operations();
     let mut paths: Map<String, Value> = Map::new();
     let mut schemas = BTreeMap::new();
     add_schemas(&mut schemas, problem_schemas(), false);
     for route in routes() {
-        let position = described
+        let position = unmatched_operations
             .iter()
             .position(|candidate| candidate.path == route.path && candidate.method == route.method);
-        let operation = position.map(|at| described.swap_remove(at));
+        let operation = position.map(|at| unmatched_operations.swap_remove(at));
         let item = paths.entry(route.path).or_insert_with(|| json!({}));
         let method = route.method.as_str().to_ascii_lowercase();
-        item[method] = operation
-            .as_ref()
-            .map_or_else(|| security(&route), |operation| describe(&route, operation));
+        item[method] = operation.as_ref().map_or_else(
+            || security_fields(&route),
+            |operation| describe_operation(&route, operation),
+        );
         if let Some(operation) = operation {
             add_schemas(&mut schemas, operation.request_schemas, false);
             add_schemas(&mut schemas, operation.response_schemas, true);
@@ -134,15 +135,15 @@ fn mark_nullable_as_required(schema: &mut Value) {
 }
 
 /// Returns the security fields of an operation, which depend only on its route.
-fn security(route: &Route) -> Value {
+fn security_fields(route: &Route) -> Value {
     match route.access {
         Access::Open => json!({"security": [], "x-open": true}),
         Access::Needs(role) => json!({"security": [{"bearer": []}], "x-role": role_name(role)}),
     }
 }
 
-fn describe(route: &Route, operation: &Operation) -> Value {
-    let mut described = security(route);
+fn describe_operation(route: &Route, operation: &Operation) -> Value {
+    let mut object = security_fields(route);
     let access = match route.access {
         Access::Open => "Open: needs no token.".to_owned(),
         Access::Needs(role) => format!("Needs the role `{}`.", role_name(role)),
@@ -151,33 +152,33 @@ fn describe(route: &Route, operation: &Operation) -> Value {
         "" => access,
         text => format!("{text}\n\n{access}"),
     };
-    described["operationId"] = json!(operation.id);
-    described["tags"] = json!([operation.tag]);
-    described["summary"] = json!(operation.summary);
-    described["description"] = json!(text);
-    let mut all_parameters = parameters(operation);
-    if is_read(route) {
-        all_parameters.push(parameters::consistent());
+    object["operationId"] = json!(operation.id);
+    object["tags"] = json!([operation.tag]);
+    object["summary"] = json!(operation.summary);
+    object["description"] = json!(text);
+    let mut all_parameters = describe_parameters(operation);
+    if is_authenticated_read(route) {
+        all_parameters.push(parameters::describe_consistent());
     }
-    described["parameters"] = Value::from(all_parameters);
+    object["parameters"] = Value::from(all_parameters);
     if !operation.body.is_empty() {
         let content: Map<String, Value> = operation
             .body
             .iter()
             .map(|(media, content)| ((*media).to_owned(), content.clone()))
             .collect();
-        described["requestBody"] = json!({"required": true, "content": content});
+        object["requestBody"] = json!({"required": true, "content": content});
     }
-    described["responses"] = responses(route, operation);
-    described
+    object["responses"] = describe_responses(route, operation);
+    object
 }
 
-/// Returns whether a route is an authenticated read, which has freshness headers.
-fn is_read(route: &Route) -> bool {
+/// Returns whether a route is a `GET` that needs a token. Its responses have the [`FRESHNESS_HEADERS`].
+fn is_authenticated_read(route: &Route) -> bool {
     route.method == Method::GET && matches!(route.access, Access::Needs(_))
 }
 
-fn parameters(operation: &Operation) -> Vec<Value> {
+fn describe_parameters(operation: &Operation) -> Vec<Value> {
     let path_parameters = operation
         .path
         .split('/')
@@ -197,20 +198,20 @@ fn parameters(operation: &Operation) -> Vec<Value> {
         .collect()
 }
 
-fn responses(route: &Route, operation: &Operation) -> Value {
+fn describe_responses(route: &Route, operation: &Operation) -> Value {
     let mut responses = Map::new();
     for (status, response) in &operation.responses {
         let mut response = success_response(response);
-        if is_read(route) {
+        if is_authenticated_read(route) {
             for (name, text) in FRESHNESS_HEADERS {
                 response["headers"][name] = parameters::response_header(optional_header(text));
             }
         }
         responses.insert(status.to_string(), response);
     }
-    let mut failures = operation.errors_by_status();
+    let mut codes_by_status = operation.errors_by_status();
     let mut add = |code: Code| {
-        let codes = failures.entry(code.status()).or_default();
+        let codes = codes_by_status.entry(code.status()).or_default();
         if !codes.contains(&code) {
             codes.push(code);
             codes.sort_unstable();
@@ -219,7 +220,7 @@ fn responses(route: &Route, operation: &Operation) -> Value {
     for code in middleware_errors(route) {
         add(*code);
     }
-    if is_read(route) {
+    if is_authenticated_read(route) {
         for code in [
             Code::InvalidParameter,
             Code::NodeStopping,
@@ -229,7 +230,7 @@ fn responses(route: &Route, operation: &Operation) -> Value {
             add(code);
         }
     }
-    for (status, codes) in failures {
+    for (status, codes) in codes_by_status {
         responses
             .entry(status.as_str())
             .or_insert_with(|| error_response(status, &codes));
@@ -312,7 +313,7 @@ fn optional_header(text: &'static str) -> HeaderSpec {
     HeaderSpec { text, required }
 }
 
-/// The freshness headers of read responses.
+/// The response headers that show how up to date the node's copy of the fleet is.
 const FRESHNESS_HEADERS: [(&str, &str); 3] = [
     (
         "Ampora-Applied-Index",

@@ -21,6 +21,7 @@ pub(crate) struct Operation {
     pub(super) id: &'static str,
     pub(super) tag: &'static str,
     pub(super) summary: &'static str,
+    /// The long description.
     pub(super) text: &'static str,
     /// Query parameters. Common pagination details are added when the document is built.
     pub(super) query: Vec<Value>,
@@ -28,6 +29,7 @@ pub(crate) struct Operation {
     /// Request bodies by media type.
     pub(super) body: BTreeMap<&'static str, Value>,
     pub(super) responses: BTreeMap<u16, ResponseSpec>,
+    /// The error codes that the operation can return, apart from those of the middleware.
     pub(super) codes: BTreeSet<Code>,
     pub(super) request_schemas: Schemas,
     pub(super) response_schemas: Schemas,
@@ -36,6 +38,7 @@ pub(crate) struct Operation {
 /// A response whose body is not an RFC 9457 problem document.
 pub(super) struct ResponseSpec {
     pub(super) text: &'static str,
+    /// The media type and schema of the body.
     pub(super) content: Option<(&'static str, Value)>,
     pub(super) headers: BTreeMap<&'static str, HeaderSpec>,
 }
@@ -79,8 +82,8 @@ impl Operation {
         Operation::new(Method::GET, path, id, summary)
     }
 
-    /// Describes a mutating operation, which accepts an idempotency key and can fail while its change is written to the
-    /// Raft log.
+    /// Describes an operation that changes the fleet. It accepts an idempotency key, and includes the errors that
+    /// submitting a proposal can cause.
     pub(crate) fn write(
         method: Method,
         path: &'static str,
@@ -246,15 +249,18 @@ impl Operation {
 
     /// Returns the error codes grouped by status.
     pub(super) fn errors_by_status(&self) -> BTreeMap<StatusCode, Vec<Code>> {
-        let mut failures: BTreeMap<StatusCode, Vec<Code>> = BTreeMap::new();
+        let mut codes_by_status: BTreeMap<StatusCode, Vec<Code>> = BTreeMap::new();
         for code in &self.codes {
-            failures.entry(code.status()).or_default().push(*code);
+            codes_by_status
+                .entry(code.status())
+                .or_default()
+                .push(*code);
         }
-        failures
+        codes_by_status
     }
 }
 
-/// Removes `null` from the type of an optional parameter, because a query cannot express it.
+/// Removes `null` from the type of an optional parameter, because a query string cannot express `null`.
 fn remove_null_type(schema: &mut Value) {
     if let Some(types) = schema["type"].as_array() {
         let mut types = types.clone();

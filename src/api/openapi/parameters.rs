@@ -66,7 +66,7 @@ pub(super) fn describe_path_parameter(path: &str, name: &str) -> Option<Value> {
 }
 
 /// Describes the `consistent` parameter of reads.
-pub(super) fn consistent() -> Value {
+pub(super) fn describe_consistent() -> Value {
     json!({
         "name": CONSISTENT,
         "in": "query",

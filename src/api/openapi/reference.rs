@@ -14,7 +14,7 @@ pub fn reference() -> String {
         for (method, operation) in fields(item) {
             let method = method.to_ascii_uppercase();
             let role = operation["x-role"].as_str().unwrap_or("open");
-            let parameters = parameters(operation);
+            let parameters = list_parameters(operation);
             let statuses: Vec<&str> = fields(&operation["responses"])
                 .map(|(status, _)| status.as_str())
                 .collect();
@@ -39,14 +39,14 @@ fn fields(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
 }
 
 /// Lists the query parameters, headers and request media types of an operation.
-fn parameters(operation: &Value) -> String {
+fn list_parameters(operation: &Value) -> String {
     let parameters = operation["parameters"].as_array().into_iter().flatten();
     let names = parameters
         .filter(|parameter| parameter["in"] != "path")
         .filter_map(|parameter| parameter["name"].as_str());
-    let bodies = fields(&operation["requestBody"]["content"]).map(|(media, _)| media.as_str());
+    let media_types = fields(&operation["requestBody"]["content"]).map(|(media, _)| media.as_str());
     let words: Vec<String> = names
-        .chain(bodies)
+        .chain(media_types)
         .map(|word| format!("`{word}`"))
         .collect();
     words.join(" ")

@@ -36,7 +36,7 @@ fn operations_match_the_routes_exactly() {
 #[test]
 fn every_operation_documents_the_access_rule_of_its_route() {
     let document = document();
-    let mut open = BTreeSet::new();
+    let mut public_paths = BTreeSet::new();
     let mut route_count = 0;
     for route in routes() {
         let method = route.method.as_str().to_ascii_lowercase();
@@ -45,7 +45,7 @@ fn every_operation_documents_the_access_rule_of_its_route() {
             Access::Open => {
                 assert_eq!(operation["x-open"], true, "{}", route.path);
                 assert_eq!(operation["security"], serde_json::json!([]));
-                open.insert(route.path);
+                public_paths.insert(route.path);
             }
             Access::Needs(role) => {
                 assert_eq!(operation["x-role"], role_name(role), "{}", route.path);
@@ -66,7 +66,7 @@ fn every_operation_documents_the_access_rule_of_its_route() {
         "/health/startup",
         "/metrics",
     ];
-    assert_eq!(open.into_iter().collect::<Vec<_>>(), expected);
+    assert_eq!(public_paths.into_iter().collect::<Vec<_>>(), expected);
 }
 
 /// Returns all operations with their paths and methods.
@@ -100,17 +100,17 @@ fn every_operation_is_fully_described() {
             );
             assert!(parameter["schema"].is_object(), "{path} {parameter}");
         }
-        let in_path: Vec<&str> = path
+        let names_in_path: Vec<&str> = path
             .split('/')
             .filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'))
             .collect();
         let parameters = operation["parameters"].as_array().unwrap();
-        let described: Vec<&str> = parameters
+        let documented_names: Vec<&str> = parameters
             .iter()
             .filter(|entry| entry["in"] == "path")
             .map(|entry| entry["name"].as_str().unwrap())
             .collect();
-        assert_eq!(in_path, described, "{path}");
+        assert_eq!(names_in_path, documented_names, "{path}");
         let tag = &operation["tags"][0];
         let tags = document["tags"].as_array().unwrap();
         assert!(tags.iter().any(|entry| entry["name"] == *tag), "{tag}");

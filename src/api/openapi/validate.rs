@@ -6,15 +6,20 @@ use http::HeaderMap;
 use serde_json::Value;
 
 /// Finds the operation that matches a method and path.
-pub(crate) fn operation<'a>(document: &'a Value, method: &str, path: &str) -> Option<&'a Value> {
+pub(crate) fn find_operation<'a>(
+    document: &'a Value,
+    method: &str,
+    path: &str,
+) -> Option<&'a Value> {
     let segments: Vec<&str> = path.split('?').next()?.split('/').collect();
     let paths = document["paths"].as_object()?;
     let is_match = |template: &str| {
-        let parts: Vec<&str> = template.split('/').collect();
-        let segment_matches = |(part, segment): (&&str, &&str)| {
-            part == segment || (part.starts_with('{') && !segment.is_empty())
+        let template_segments: Vec<&str> = template.split('/').collect();
+        let segment_matches = |(expected, segment): (&&str, &&str)| {
+            expected == segment || (expected.starts_with('{') && !segment.is_empty())
         };
-        parts.len() == segments.len() && parts.iter().zip(&segments).all(segment_matches)
+        template_segments.len() == segments.len()
+            && template_segments.iter().zip(&segments).all(segment_matches)
     };
     // Like the router, prefer literal segments to parameters.
     let mut found: Vec<_> = paths.iter().filter(|(path, _)| is_match(path)).collect();
@@ -120,6 +125,7 @@ fn check_object(
     value: &Value,
     location: &str,
 ) -> Result<(), String> {
+    // A schema without a type accepts any value.
     let (Some(fields), false) = (value.as_object(), schema["type"].is_null()) else {
         return Ok(());
     };

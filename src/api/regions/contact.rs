@@ -11,7 +11,7 @@ use http::Method;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use super::change;
+use super::region_proposal;
 use super::remote::Remote;
 use crate::api::Api;
 use crate::cluster::origin;
@@ -38,7 +38,12 @@ pub(super) fn own_roster(api: &Api) -> Roster {
         .collect();
     if keys.is_empty() {
         // A standalone node has no peer record until its listener opens.
-        keys.extend(api.regions.started.get().map(|(key, _)| key.key_hash()));
+        keys.extend(
+            api.regions
+                .key_and_tasks
+                .get()
+                .map(|(key, _)| key.key_hash()),
+        );
     }
     let addresses = peers.iter().take(Roster::ADDRESSES_MAX);
     Roster {
@@ -49,8 +54,8 @@ pub(super) fn own_roster(api: &Api) -> Roster {
     }
 }
 
-/// Contacts a region until the future is dropped.
-pub(super) fn keep_contact(api: Api, remote: Arc<Remote>) -> BoxFuture<'static, ()> {
+/// Contacts a region repeatedly, until the future is dropped. Records each result, and any newer roster.
+pub(super) fn contact_periodically(api: Api, remote: Arc<Remote>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         loop {
             let began_ms = api.backend.now().wall_ms;
@@ -84,7 +89,7 @@ async fn attempt_contact(api: &Api, remote: &Remote) -> Result<Contact, CallErro
     let contact: Contact = wire::parse(answer.body())?;
     remote
         .link
-        .learn(&contact.roster_of(remote.link.roster().lineage)?);
+        .update_roster(&contact.roster_of(remote.link.roster().lineage)?);
     if !contact.summary.cluster.quorum {
         // The node that answered has no quorum, but another node of the region may have one.
         remote.link.disconnect();
@@ -92,10 +97,12 @@ async fn attempt_contact(api: &Api, remote: &Remote) -> Result<Contact, CallErro
     Ok(contact)
 }
 
-/// Writes the roster of another cluster to the log.
+/// Writes the roster of another cluster to the log, by proposing the `step` that contains it.
 pub(super) async fn record_roster(api: &Api, region: &str, step: RegionStep) {
     let origin = origin::of_node(api.backend.status().node);
-    let proposing = api.backend.propose(origin, change(region, None, step));
+    let proposing = api
+        .backend
+        .propose(origin, region_proposal(region, None, step));
     if let Ok(Ok(_)) = timeout(ROSTER_WRITE_TIMEOUT, proposing).await {
         tracing::info!(
             region,

@@ -46,6 +46,7 @@ impl RegionWatch {
     /// A new stream begins with an event for each unreachable region. A resumed stream begins with an event for
     /// every region, because these events have no id and the client may have missed some.
     pub(in crate::api) fn new(api: &Api, is_resumed: bool) -> Self {
+        // Treat these regions as already reported, so that they cause no initial event.
         let reachable = api
             .remotes()
             .into_iter()
@@ -58,7 +59,7 @@ impl RegionWatch {
     }
 
     /// Returns the events for the changes since the last call, if there are any.
-    pub(in crate::api) fn changes(&mut self, api: &Api, wall_ms: u64) -> Option<String> {
+    pub(in crate::api) fn take_changes(&mut self, api: &Api, wall_ms: u64) -> Option<String> {
         let (mut previous, mut objects) = (std::mem::take(&mut self.0), Vec::new());
         for remote in api.remotes() {
             let was_reachable = previous.remove(&remote.link.name);
@@ -85,30 +86,35 @@ struct RegionEventReader {
     remote: Arc<Remote>,
     target: RequestTarget,
     /// The last event id received from the region.
-    after: Option<String>,
+    last_id: Option<String>,
     /// Whether events may have been lost because there was no id to resume from.
     has_gap: bool,
-    open: Option<(RegionEvents, FrameParser)>,
+    /// The stream and its parser, while the stream is open.
+    connection: Option<(RegionEvents, FrameParser)>,
 }
 
 impl RegionEventReader {
     async fn connect(&mut self) -> Result<(), CallError> {
         self.remote.check_reachable()?;
-        let target = self.target.with("after", self.after.as_deref()).to_string();
+        let target = self
+            .target
+            .with("after", self.last_id.as_deref())
+            .to_string();
         let request = self.remote.request(Method::GET, &target, String::new())?;
         let body = self.remote.link.open(request, READ_TIMEOUT).await?;
-        self.open = Some((body, FrameParser::default()));
+        self.connection = Some((body, FrameParser::default()));
         Ok(())
     }
 
-    async fn read(&mut self) -> Option<Vec<Frame>> {
-        let (body, parser) = self.open.as_mut()?;
+    /// Returns the frames that the next chunk completes, or `None` if the stream is closed, idle or invalid.
+    async fn read_frames(&mut self) -> Option<Vec<Frame>> {
+        let (body, parser) = self.connection.as_mut()?;
         let chunk = timeout(IDLE_TIMEOUT, body.chunk()).await.ok()??;
         let parsed = parser.push(&chunk);
         if let Err(error) = &parsed {
             tracing::debug!(region = %self.remote.link.name, "an event stream was closed: {error}");
             // Resuming from the last id would return the same invalid event again.
-            self.after = None;
+            self.last_id = None;
         }
         parsed.ok()
     }
@@ -116,13 +122,14 @@ impl RegionEventReader {
     /// Waits for the next frames, and keeps reconnecting for as long as the region is unreachable.
     async fn next(&mut self) -> Vec<Frame> {
         loop {
-            let Some(mut frames) = self.read().await else {
-                (self.open, self.has_gap) = (None, self.after.is_none());
+            let Some(mut frames) = self.read_frames().await else {
+                (self.connection, self.has_gap) = (None, self.last_id.is_none());
                 sleep(REOPEN_PAUSE).await;
-                // `region.changed` reports outages but not refusals, so tell the client to reload its data.
+                // The client learns of an outage from `region.changed`, but not of a refusal. So tell it to reload its
+                // data.
                 if let Err(CallError::Refused { .. } | CallError::Busy) = self.connect().await {
                     sleep(REFUSED_PAUSE).await;
-                    return vec![self.resync()];
+                    return vec![self.resync_frame()];
                 }
                 continue;
             };
@@ -130,13 +137,13 @@ impl RegionEventReader {
                 frame.data.take_if(|data| !is_shared(&data.kind));
                 frame.data.is_some() || frame.id.is_some()
             });
-            self.after = frames
+            self.last_id = frames
                 .iter()
                 .rev()
                 .find_map(|frame| frame.id.clone())
-                .or(self.after.take());
+                .or(self.last_id.take());
             if std::mem::take(&mut self.has_gap) {
-                frames.insert(0, self.resync());
+                frames.insert(0, self.resync_frame());
             }
             // Yield, so that a busy stream does not delay the agent connections on this runtime.
             tokio::task::yield_now().await;
@@ -147,7 +154,7 @@ impl RegionEventReader {
     }
 
     /// Builds a `resync` event, which tells the client to reload its data because it may have missed events.
-    fn resync(&self) -> Frame {
+    fn resync_frame(&self) -> Frame {
         let data = EventData {
             at: rfc3339(self.api.backend.now().wall_ms),
             kind: LiveKind::Resync.as_str().to_owned(),
@@ -177,7 +184,7 @@ pub(super) async fn merged(
         .find(|id| !id.is_empty());
     let mut cursor = after.and_then(Cursor::parse).unwrap_or_default();
     let permit = local.request.extensions().get::<RequestPermit>().cloned();
-    let own = local
+    let own_response = local
         .run(api, &own_target(&scope, after.map(|_| &cursor)))
         .await?;
     permit.inspect(RequestPermit::release);
@@ -189,14 +196,14 @@ pub(super) async fn merged(
             remote: Arc::clone(remote),
             target: scope.target.with("dispatch", None),
             has_gap: after.is_some() && position.is_none(),
-            after: position,
-            open: None,
+            last_id: position,
+            connection: None,
         });
     }
     // The client loads its lists once the response begins, so subscribe before responding, or it could miss changes.
     let opening: Vec<_> = readers.iter_mut().map(RegionEventReader::connect).collect();
-    for (opened, remote) in join_all(opening).await.into_iter().zip(&scope.remotes) {
-        match opened {
+    for (result, remote) in join_all(opening).await.into_iter().zip(&scope.remotes) {
+        match result {
             Err(CallError::Busy) => {
                 return Err(Problem::new(
                     Code::Overloaded,
@@ -212,7 +219,7 @@ pub(super) async fn merged(
             Ok(()) | Err(_) => {}
         }
     }
-    let (head, body) = own.into_parts();
+    let (head, body) = own_response.into_parts();
     let mut sources = vec![own_source(api.clone(), scope, body)];
     for reader in readers {
         let frames = stream::unfold(reader, |mut reader| async move {
@@ -234,7 +241,7 @@ pub(super) async fn merged(
 }
 
 /// Returns the request for this cluster's part of a merged stream, which always includes `region.changed`.
-fn own_target(scope: &Scope, resumed: Option<&Cursor>) -> RequestTarget {
+fn own_target(scope: &Scope, resume_cursor: Option<&Cursor>) -> RequestTarget {
     let changed = LiveKind::RegionChanged.as_str();
     let target = match (scope.named_region(), scope.target.get("kinds")) {
         (Some(_), _) => scope
@@ -249,7 +256,7 @@ fn own_target(scope: &Scope, resumed: Option<&Cursor>) -> RequestTarget {
     // If the cursor has no id for this cluster, the invalid id `unknown` makes the local stream send a resync.
     target.with(
         "after",
-        resumed.map(|cursor| cursor.get(&scope.own_name).unwrap_or("unknown")),
+        resume_cursor.map(|cursor| cursor.get(&scope.own_name).unwrap_or("unknown")),
     )
 }
 

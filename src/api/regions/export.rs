@@ -19,8 +19,8 @@ use url::form_urlencoded::byte_serialize;
 use super::read::OBJECT_BYTES_MAX;
 use super::remote::Remote;
 use super::target::RequestTarget;
-use super::{change, expect_done, grant};
-use crate::api::configurations::{find, find_version, read_files};
+use super::{grant, region_proposal, require_done};
+use crate::api::configurations::{find_configuration, find_version, read_files};
 use crate::api::extract::{TOKEN_SEPARATOR, WriteRequest};
 use crate::api::groups::NewAssignment;
 use crate::api::groups::dry_run::ChangeQuery;
@@ -60,7 +60,8 @@ pub(super) fn with_operator_headers(
     request
 }
 
-async fn post(
+/// Sends an operator's write request to a region. Returns the answer with the additional field `region`.
+async fn post_to_region(
     api: &Api,
     remote: &Remote,
     write: &WriteRequest,
@@ -69,7 +70,7 @@ async fn post(
 ) -> Result<Map<String, Value>, Problem> {
     let region = &remote.link.name;
     if remote.grant == Grant::Read {
-        return Err(grant::read_only(&api.own_region()));
+        return Err(grant::read_only_error(&api.own_region()));
     }
     let posting = async {
         let request = with_operator_headers(remote.request(Method::POST, target, json)?, write);
@@ -102,7 +103,10 @@ pub(super) async fn send_rollout_command(
     request: Request,
 ) -> Result<Response, Problem> {
     let write = WriteRequest::from_request(request, api).await?;
-    Ok(Json(post(api, remote, &write, &target.to_string(), String::new()).await?).into_response())
+    Ok(
+        Json(post_to_region(api, remote, &write, &target.to_string(), String::new()).await?)
+            .into_response(),
+    )
 }
 
 /// Starts or previews a rollout in another region, using a version from this cluster.
@@ -118,8 +122,8 @@ pub(in crate::api) async fn start_rollout(
     let remote = api.remote(region)?;
     remote
         .check_reachable()
-        .map_err(|error| remote.missing(api, &error))?;
-    let (configuration, _) = find(api, &assignment.name)?;
+        .map_err(|error| remote.to_missing_region(api, &error))?;
+    let (configuration, _) = find_configuration(api, &assignment.name)?;
     let number = assignment.version.unwrap_or(configuration.newest);
     let version = find_version(
         &configuration,
@@ -128,7 +132,7 @@ pub(in crate::api) async fn start_rollout(
     )?;
     let mut rollout: Value = write.json()?;
     rollout["configuration"] = json!({"name": assignment.name, "version": number});
-    rollout["max_affected"] = json!(query.max());
+    rollout["max_affected"] = json!(query.max_affected());
     let target = format!("{ROLLOUT_PATH}?dry_run={}", query.is_dry_run());
     let send = |files| {
         let body = json!(ExportedRollout {
@@ -136,18 +140,19 @@ pub(in crate::api) async fn start_rollout(
             hash: version.hash.to_string(),
             files
         });
-        post(api, &remote, write, &target, body.to_string())
+        post_to_region(api, &remote, write, &target, body.to_string())
     };
     let answer = match send(None).await {
         Err(problem) if problem.code() == Code::VersionNotFound => {
             let files = STANDARD.encode(encode_files(&read_files(api, version.hash).await?));
-            let send_proposal = change(
+            let note = region_proposal(
                 region,
                 None,
                 RegionStep::SendVersion(configuration.name.clone(), number),
             );
-            let audited = send_proposal.by_operator(write.client.0.to_string().into());
-            expect_done(api.backend.propose(write.step_origin(), audited).await?)?;
+            let audited = note.by_operator(write.client.0.to_string().into());
+            require_done(api.backend.propose(write.step_origin(), audited).await?)?;
+            // A request with files only stores the version and previews the rollout. One without files starts it.
             let preview = send(Some(files)).await?;
             if query.is_dry_run() {
                 preview

@@ -131,16 +131,16 @@ pub(in crate::api) fn identify<B>(
         InvitedCluster::of(api, request.headers(), request.extensions().get())?;
     let is_change = !request.method().is_safe();
     if is_change && invitation.grant == Grant::Read {
-        return Err(read_only(&name));
+        return Err(read_only_error(&name));
     }
-    let operator = operator(request.headers());
+    let operator = operator_name(request.headers());
     Ok(Caller {
         role: if is_change && operator.is_some() {
             Role::Operator
         } else {
             Role::Viewer
         },
-        actor: actor(operator, &name),
+        actor: actor_name(operator, &name),
         token: format!("{TOKEN_PREFIX}{name}").into(),
         credential: Credential::Region,
     })
@@ -153,7 +153,7 @@ pub(in crate::api) fn calling_cluster(caller: &Caller) -> Option<Arc<str>> {
 }
 
 /// Returns the name of the operator for whom another cluster makes a request.
-pub(super) fn operator(headers: &HeaderMap) -> Option<String> {
+pub(super) fn operator_name(headers: &HeaderMap) -> Option<String> {
     let (name, _) = url::form_urlencoded::parse(headers.get(OPERATOR_HEADER)?.as_bytes()).next()?;
     Some(printable(
         &name[..name.floor_char_boundary(OPERATOR_BYTES_MAX)],
@@ -161,12 +161,12 @@ pub(super) fn operator(headers: &HeaderMap) -> Option<String> {
 }
 
 /// Returns the name under which another cluster's operator appears in logs and audit records.
-pub(super) fn actor(operator: Option<String>, cluster: &str) -> Arc<str> {
+pub(super) fn actor_name(operator: Option<String>, cluster: &str) -> Arc<str> {
     format!("{}@{cluster}", operator.unwrap_or_default()).into()
 }
 
 /// Returns the error for a change requested by a cluster whose invitation allows only reads.
-pub(super) fn read_only(cluster: &str) -> Problem {
+pub(super) fn read_only_error(cluster: &str) -> Problem {
     Problem::new(
         Code::RegionReadOnly,
         format_args!("the invitation of {cluster} has the grant `read`, which allows no changes"),

@@ -1,5 +1,7 @@
 //! Serves requests from the clusters that this cluster has invited. They arrive on the peer listener, which also
 //! accepts the connections of this cluster's own nodes.
+//!
+//! A *roster* lists the keys and addresses of a cluster's nodes.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -27,7 +29,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tower::ServiceExt;
 
 use super::grant::{self, CrossRegionRoute, InvitedCluster, RegionKey};
-use super::{change, check_name, contact, expect_done};
+use super::{check_name, contact, region_proposal, require_done};
 use crate::api::auth::Access;
 use crate::api::extract::{self, ClientAddr, RequestId};
 use crate::api::groups::dry_run::apply_to_copy;
@@ -45,8 +47,7 @@ use crate::tasks::Tasks;
 
 /// How often a node looks for new regions, and for connections whose key is no longer trusted.
 const CHECK_PERIOD: Duration = Duration::from_millis(500);
-/// The time limit for receiving a request body when a caller accepts an invitation or sends its roster (the keys and
-/// addresses of its nodes).
+/// The time limit for receiving a request body when a caller accepts an invitation or sends its roster.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The minimum interval at which this node writes an invited cluster's roster to the log.
 const ROSTER_WRITE_INTERVAL: Duration = Duration::from_secs(2);
@@ -77,7 +78,7 @@ impl Api {
     pub fn connect_regions(&self, peering: &Peering, tasks: &Tasks) {
         drop(
             self.regions
-                .started
+                .key_and_tasks
                 .set((Arc::clone(&peering.key), tasks.clone())),
         );
         let server: Arc<dyn RegionHandler> = Arc::new(RegionServer {
@@ -87,18 +88,20 @@ impl Api {
             },
             routers: Arc::default(),
             // Use a separate task group, so that shutdown does not wait for the connections of other clusters.
-            tasks: tasks.group(),
+            tasks: tasks.child_group(),
             runtime: Handle::current(),
         });
         peering.set_region_handler(&server);
         let (api, stop) = (self.clone(), tasks.stopping());
         tasks.spawn(async move {
+            // Keep the handler alive for as long as this task runs.
             let _server = server;
             while stop
                 .run_until_cancelled(sleep(CHECK_PERIOD))
                 .await
                 .is_some()
             {
+                // Starts contacting new regions and stops contacting removed ones.
                 api.remotes();
             }
         });
@@ -119,15 +122,15 @@ impl RegionServer {
             hash.is_none_or(|hash| invitations.values().any(|stored| stored.hash == hash))
         });
         let entry = routers.entry(invited.ok().map(|invited| invited.invitation.hash));
-        entry.or_insert_with(|| router(&self.api)).clone()
+        entry.or_insert_with(|| build_router(&self.api)).clone()
     }
 }
 
 /// Builds a router with limits of its own, so that one cluster cannot lock out local operators or other clusters.
-fn router(shared: &Api) -> Router {
+fn build_router(shared: &Api) -> Router {
     let api = &Api {
-        calls: Arc::new(Semaphore::new(shared.settings.limits.concurrent_calls)),
-        streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+        request_permits: Arc::new(Semaphore::new(shared.settings.limits.concurrent_calls)),
+        stream_permits: Arc::new(Semaphore::new(STREAMS_MAX)),
         body_limiter: Arc::default(),
         ..shared.clone()
     };
@@ -169,14 +172,14 @@ impl RegionHandler for RegionServer {
         key: KeyHash,
         peer: SocketAddr,
     ) -> BoxFuture<'static, ()> {
-        let (server, routing) = (self.clone(), self.clone());
+        let (server, server_for_requests) = (self.clone(), self.clone());
         let handler = move |request: http::Request<Incoming>| {
             let mut request = request.map(Body::new);
             request.extensions_mut().insert(RegionKey(key));
             request
                 .extensions_mut()
                 .insert(ClientAddr(peer.ip().to_canonical()));
-            routing
+            server_for_requests
                 .router_for(&request)
                 .oneshot(request)
                 .map(|Ok(response)| response)
@@ -221,10 +224,10 @@ async fn accept(
     let own_name = api
         .cluster_name(&view.fleet)
         .unwrap_or_else(|| Arc::clone(&acceptance.region));
-    let proposal = change(
+    let proposal = region_proposal(
         name,
         Some(Arc::clone(&own_name)),
-        RegionStep::Accept(key, read_roster(&acceptance.roster)?),
+        RegionStep::Accept(key, validate_roster(&acceptance.roster)?),
     );
     // Apply the proposal to a copy first, so that a used or expired token causes no write to the Raft log.
     apply_to_copy(&api, &view, origin(&parts, name), &proposal)?;
@@ -240,6 +243,7 @@ async fn accept(
             format_args!("the invitation is for {name}, not for {other}"),
         ));
     }
+    // An invitation that has a roster is already accepted.
     if invitation.roster.is_none() {
         propose(&api, &parts, name, proposal).await?;
     }
@@ -253,14 +257,14 @@ async fn exchange_rosters(
     Extension(RosterWriteLock(write_lock)): Extension<RosterWriteLock>,
     request: Request,
 ) -> Result<Json<Contact>, Problem> {
-    let roster = read_roster(&read_message(request).await?.1)?;
+    let roster = validate_roster(&read_message(request).await?.1)?;
     if invitation
         .roster
         .as_ref()
         .is_some_and(|stored| stored.lineage != roster.lineage)
     {
-        // A recovered cluster keeps its trusted key but gets a new identity (lineage). Reject it, because its rosters
-        // would never be recorded.
+        // A recovered cluster keeps its trusted key but gets a new lineage. A roster of another lineage never replaces
+        // the stored one, so reject the caller instead of letting its roster become outdated.
         return Err(Problem::new(
             Code::Unauthenticated,
             "the cluster was restored and needs a new invitation",
@@ -288,19 +292,25 @@ async fn leave(
     InvitedCluster { name, .. }: InvitedCluster,
     parts: Parts,
 ) -> Result<StatusCode, Problem> {
-    propose(&api, &parts, &name, change(&name, None, RegionStep::Revoke)).await?;
+    propose(
+        &api,
+        &parts,
+        &name,
+        region_proposal(&name, None, RegionStep::Revoke),
+    )
+    .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 async fn read_message<T: DeserializeOwned>(request: Request) -> Result<(Parts, T), Problem> {
     let (parts, body) = request.into_parts();
-    let body = extract::read(&parts.headers, body, MESSAGE_BYTES_MAX, MESSAGE_TIMEOUT).await?;
+    let body = extract::read_body(&parts.headers, body, MESSAGE_BYTES_MAX, MESSAGE_TIMEOUT).await?;
     let message = extract::json(&parts.headers, &body)?;
     Ok((parts, message))
 }
 
-fn read_roster(roster: &WireRoster) -> Result<Roster, Problem> {
-    roster.read().ok_or_else(|| {
+fn validate_roster(roster: &WireRoster) -> Result<Roster, Problem> {
+    roster.to_roster().ok_or_else(|| {
         Problem::new(
             Code::ValidationFailed,
             "the keys or addresses are malformed or too many",
@@ -310,7 +320,7 @@ fn read_roster(roster: &WireRoster) -> Result<Roster, Problem> {
 
 fn origin(parts: &Parts, cluster: &str) -> Origin {
     Origin {
-        actor: grant::actor(grant::operator(&parts.headers), cluster),
+        actor: grant::actor_name(grant::operator_name(&parts.headers), cluster),
         request_id: parts
             .extensions
             .get()
@@ -320,20 +330,22 @@ fn origin(parts: &Parts, cluster: &str) -> Origin {
     }
 }
 
+/// Proposes a change on behalf of the invited `cluster`, with an audit record.
 async fn propose(
     api: &Api,
     parts: &Parts,
     cluster: &str,
     proposal: Proposal,
 ) -> Result<(), Problem> {
-    let from = parts
+    let client_address = parts
         .extensions
         .get()
         .map(|ClientAddr(address)| address.to_string());
-    let audited = proposal.by_operator(from.unwrap_or_default().into());
-    expect_done(api.backend.propose(origin(parts, cluster), audited).await?)
+    let audited = proposal.by_operator(client_address.unwrap_or_default().into());
+    require_done(api.backend.propose(origin(parts, cluster), audited).await?)
 }
 
+/// Builds the answer to the cluster called `invited`: its grant, and this cluster's roster and summary.
 async fn contact_response(
     api: &Api,
     invited: Arc<str>,

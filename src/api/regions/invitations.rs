@@ -10,7 +10,7 @@ use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{change, check_name, expect_done};
+use super::{check_name, region_proposal, require_done};
 use crate::api::Api;
 use crate::api::agents::filter::parse_group_selector;
 use crate::api::cluster::NoQuery;
@@ -106,15 +106,15 @@ pub(super) async fn create(
         rollouts: [].into(),
     });
     let own_name = api.cluster_name(&view.fleet);
-    expect_done(
+    require_done(
         write
-            .propose(&api, change(&form.name, own_name.clone(), step))
+            .propose(&api, region_proposal(&form.name, own_name.clone(), step))
             .await?,
     )?;
     // On a replay, the stored invitation is the original one. Only its hash is stored, so no token can be returned.
     let fleet = api.backend.view().fleet;
     let stored = fleet.regions().invitations.get(&*form.name);
-    let text = stored
+    let token_text = stored
         .filter(|stored| stored.hash == hash)
         .map(|_| token.encode_invitation());
     let remaining_ms = stored.map_or(0, |stored| {
@@ -125,10 +125,10 @@ pub(super) async fn create(
     let own_name = own_name.as_deref().unwrap_or("NAME");
     let body = CreatedInvitation {
         // `printf` is a shell builtin, so the token appears in no process's arguments.
-        command: text
+        command: token_text
             .as_ref()
             .map(|text| format!("printf %s {text} | ampora regions add {own_name} --token-file -")),
-        token: text,
+        token: token_text,
         addresses: token.addresses,
         expires_at: rfc3339(now.wall_ms + remaining_ms),
     };
@@ -171,9 +171,9 @@ pub(super) async fn revoke(
     PathParams(name): PathParams<String>,
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
-    expect_done(
+    require_done(
         write
-            .propose(&api, change(&name, None, RegionStep::Revoke))
+            .propose(&api, region_proposal(&name, None, RegionStep::Revoke))
             .await?,
     )?;
     Ok(StatusCode::NO_CONTENT)

@@ -15,7 +15,7 @@ use utoipa::ToSchema;
 
 use super::export::with_operator_headers;
 use super::remote::{self, READ_TIMEOUT, RegionBody};
-use super::{change, check_name, contact, expect_done};
+use super::{check_name, contact, region_proposal, require_done};
 use crate::api::Api;
 use crate::api::cluster::NoQuery;
 use crate::api::extract::{PathParams, QueryParams, WriteRequest};
@@ -84,6 +84,7 @@ pub(super) async fn add(
     api.backend.read_barrier().await?;
     let view = api.backend.view();
     if write.earlier_outcome(&view.fleet)?.is_none() {
+        // Regions were introduced with this feature level.
         if view.fleet.meta().feature_level < SCALE_LEVEL {
             return Err(Problem::new(
                 Code::LevelRefused,
@@ -94,7 +95,7 @@ pub(super) async fn add(
         }
         let own_name = api.cluster_name(&view.fleet);
         let add_region = |own_name, grant, roster| {
-            change(&name, own_name, RegionStep::Add(Region { grant, roster }))
+            region_proposal(&name, own_name, RegionStep::Add(Region { grant, roster }))
         };
         apply_to_copy(
             &api,
@@ -106,7 +107,7 @@ pub(super) async fn add(
         let (contact, roster) = accept(&api, &write, &link, own_name)
             .await
             .map_err(|error| acceptance_error(&name, &error))?;
-        expect_done(
+        require_done(
             write
                 .propose(
                     &api,
@@ -120,17 +121,16 @@ pub(super) async fn add(
     Ok((StatusCode::CREATED, Json(api.remote(&name)?.body())))
 }
 
-/// Accepts the invitation in the other cluster. Returns that cluster's response and its roster (the keys and addresses
-/// of its nodes).
+/// Accepts the invitation in the other cluster. Returns that cluster's response and its roster.
 async fn accept(
     api: &Api,
     write: &WriteRequest,
     link: &Link,
-    invited: Option<Arc<str>>,
+    own_name: Option<Arc<str>>,
 ) -> Result<(Contact, Roster), CallError> {
     let acceptance = Acceptance {
         region: Arc::clone(&link.name),
-        invited,
+        invited: own_name,
         roster: contact::own_roster(api).into(),
     };
     let request = remote::request("", Method::POST, ACCEPT_PATH, json!(acceptance).to_string())?;
@@ -160,7 +160,7 @@ fn acceptance_error(region: &str, error: &CallError) -> Problem {
             format_args!("{region} does not know this invitation: it was removed or replaced"),
         );
     }
-    remote::refusal(region, error)
+    remote::refusal_problem(region, error)
         .unwrap_or_else(|| Problem::new(Code::RegionUnreachable, format_args!("{region}: {error}")))
 }
 
@@ -171,12 +171,13 @@ pub(super) async fn remove(
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
     let remote = api.remote(&name);
-    expect_done(
+    require_done(
         write
-            .propose(&api, change(&name, None, RegionStep::Remove))
+            .propose(&api, region_proposal(&name, None, RegionStep::Remove))
             .await?,
     )?;
-    // Notify the region only if it is gone now. If this request is a replay, the region may have been added again.
+    // Notify the region only if it is no longer listed here. If this request is a replay, the region may have been
+    // added again since the original request.
     if let (Ok(remote), Err(_)) = (remote, api.remote(&name)) {
         let notify_region = async {
             remote.check_reachable()?;

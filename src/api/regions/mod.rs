@@ -30,7 +30,7 @@ pub(super) use self::grant::{InvitedCluster, RegionKey, calling_cluster, identif
 pub(super) use self::read::PageKeys;
 pub(super) use self::remote::RegionRegistry;
 pub(super) use self::spec::{describe_fields, describe_parameter, operations};
-pub(super) use self::target::dispatch;
+pub(super) use self::target::route_by_region;
 use super::Api;
 use super::auth::Access;
 use super::backend::Committed;
@@ -75,7 +75,7 @@ pub(super) fn routes() -> [Route; 6] {
 }
 
 impl Api {
-    /// Returns this cluster's name: the one stored in the log or, before the first invitation, `cluster.name`.
+    /// Returns this cluster's name. Until an invitation stores a name in the log, the setting `cluster.name` is used.
     pub(super) fn cluster_name(&self, fleet: &Fleet) -> Option<Arc<str>> {
         fleet
             .regions()
@@ -92,8 +92,13 @@ impl Api {
     }
 }
 
-/// Builds the Raft proposal that applies `step` to the region or invitation called `name`.
-pub(super) fn change(name: &str, own_name: Option<Arc<str>>, step: RegionStep) -> Proposal {
+/// Builds the Raft proposal that applies `step` to the region or invitation called `name`. `own_name` is the
+/// name of this cluster.
+pub(super) fn region_proposal(
+    name: &str,
+    own_name: Option<Arc<str>>,
+    step: RegionStep,
+) -> Proposal {
     Proposal::ChangeRegion(Box::new(ChangeRegion {
         name: name.into(),
         own_name,
@@ -101,7 +106,8 @@ pub(super) fn change(name: &str, own_name: Option<Arc<str>>, step: RegionStep) -
     }))
 }
 
-fn expect_done(committed: Committed) -> Result<(), Problem> {
+/// Converts any outcome other than `Done` to an error.
+fn require_done(committed: Committed) -> Result<(), Problem> {
     if committed.outcome == Outcome::Done {
         Ok(())
     } else {

@@ -10,7 +10,7 @@ use http::{HeaderMap, HeaderValue, header};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::remote::{MissingRegion, Remote, refusal};
+use super::remote::{MissingRegion, Remote, refusal_problem};
 use super::target::{LocalCall, RequestTarget, Scope};
 use crate::api::Api;
 use crate::api::freshness::{CONSISTENT, STALE};
@@ -38,16 +38,17 @@ pub(in crate::api) struct PageKeys {
     pub(in crate::api) keys: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
-/// Adds the field `positions` to a page. Other responses are returned unchanged.
+/// Adds the field `positions` to a page: the sort key and `continue` token of each item. Responses without
+/// [`PageKeys`] are returned unchanged.
 pub(super) async fn with_positions(mut response: Response) -> Result<Response, Problem> {
     let Some(PageKeys { page, keys }) = response.extensions_mut().remove() else {
         return Ok(response);
     };
     let positions: Vec<_> = keys
         .iter()
-        .map(|(order, key)| Position(hex::encode(order), page.token(key)))
+        .map(|(sort_key, token_key)| Position(hex::encode(sort_key), page.token(token_key)))
         .collect();
-    let mut response = buffered(response).await?;
+    let mut response = read_whole_answer(response).await?;
     response.headers_mut().remove(header::CONTENT_LENGTH);
     Ok(response.map(|body| {
         Body::from(pages::with_field(
@@ -61,7 +62,7 @@ pub(super) async fn with_positions(mut response: Response) -> Result<Response, P
 /// The complete answer of a cluster.
 type Answer = Response<Bytes>;
 
-async fn buffered(response: Response) -> Result<Answer, Problem> {
+async fn read_whole_answer(response: Response) -> Result<Answer, Problem> {
     let (head, body) = response.into_parts();
     let body = to_bytes(body, usize::MAX)
         .await
@@ -76,8 +77,8 @@ struct ClusterAnswers {
     others: Vec<(Arc<Remote>, Result<Answer, CallError>)>,
 }
 
-/// The parsed answer of each cluster, with this cluster's first, and the regions that gave no valid answer.
-type Parsed<T> = (Vec<(Arc<str>, T)>, Vec<MissingRegion>);
+/// Two lists: the parsed answers by cluster name, starting with this cluster, and the regions without a valid answer.
+type ParsedAnswers<T> = (Vec<(Arc<str>, T)>, Vec<MissingRegion>);
 
 impl ClusterAnswers {
     /// Sends the request to all clusters concurrently. `target_of` maps a cluster's name to the request for that
@@ -95,7 +96,7 @@ impl ClusterAnswers {
                 Some(_) => None,
                 None => match local.run(api, &target_of(&scope.own_name)).await {
                     Err(problem) if problem.code() == Code::AgentNotFound && scope.is_all() => None,
-                    answer => Some(buffered(with_positions(answer?).await?).await?),
+                    answer => Some(read_whole_answer(with_positions(answer?).await?).await?),
                 },
             };
             // Release the permit, so that a slow region cannot block local requests. Each region has its own limit.
@@ -109,7 +110,7 @@ impl ClusterAnswers {
         }
         let (own, others) = tokio::try_join!(own, async { Ok(join_all(calls).await) })?;
         if let (Some(remote), [(_, Err(error))]) = (scope.named_region(), &others[..])
-            && let Some(problem) = refusal(&remote.link.name, error)
+            && let Some(problem) = refusal_problem(&remote.link.name, error)
         {
             return Err(problem);
         }
@@ -129,21 +130,22 @@ impl ClusterAnswers {
 
     fn parse<'a, T>(
         &'a self,
-        parse: impl Fn(&'a [u8]) -> Result<T, CallError>,
-    ) -> Result<Parsed<T>, Problem> {
+        parse_body: impl Fn(&'a [u8]) -> Result<T, CallError>,
+    ) -> Result<ParsedAnswers<T>, Problem> {
         let (mut parsed, mut missing) = (Vec::new(), Vec::new());
         if let Some((name, answer)) = &self.own {
-            let own = parse(answer.body()).map_err(|error| Problem::new(Code::Internal, error))?;
+            let own =
+                parse_body(answer.body()).map_err(|error| Problem::new(Code::Internal, error))?;
             parsed.push((Arc::clone(name), own));
         }
         for (remote, answer) in &self.others {
             match answer
                 .as_ref()
                 .map_err(CallError::clone)
-                .and_then(|answer| parse(answer.body()))
+                .and_then(|answer| parse_body(answer.body()))
             {
                 Ok(value) => parsed.push((Arc::clone(&remote.link.name), value)),
-                Err(error) => missing.push(remote.missing(&self.api, &error)),
+                Err(error) => missing.push(remote.to_missing_region(&self.api, &error)),
             }
         }
         Ok((parsed, missing))
@@ -189,7 +191,7 @@ impl ClusterAnswers {
     }
 }
 
-/// Merges a page of agents, groups or rollouts.
+/// Merges the clusters' pages of agents, groups or rollouts into one page.
 pub(super) async fn list(api: &Api, scope: &Scope, local: LocalCall) -> Result<Response, Problem> {
     let target = &scope.target;
     let filters = target
@@ -205,10 +207,11 @@ pub(super) async fn list(api: &Api, scope: &Scope, local: LocalCall) -> Result<R
     let mut cursor = match target.get("continue") {
         None => Cursor::default(),
         Some(token) => {
-            let (binding, cursor) = token
+            // The first part ties the token to these filters. The second holds each region's own `continue` token.
+            let (filter_token, cursor) = token
                 .split_once(SEPARATOR)
                 .ok_or_else(|| page.invalid_token())?;
-            page.after(Some(binding))?;
+            page.after(Some(filter_token))?;
             Cursor::parse(cursor).ok_or_else(|| page.invalid_token())?
         }
     };
@@ -218,10 +221,10 @@ pub(super) async fn list(api: &Api, scope: &Scope, local: LocalCall) -> Result<R
     })
     .await?;
     let merge = move |answers: &ClusterAnswers| {
-        let (parts, missing) = answers.parse(|body| RegionPage::parse(body, page.limit))?;
-        let (items, has_more) = pages::merge(&parts, page.limit, &mut cursor);
+        let (parsed, missing) = answers.parse(|body| RegionPage::parse(body, page.limit))?;
+        let (items, has_more) = pages::merge(&parsed, page.limit, &mut cursor);
         let mut body = json!({"continue": has_more.then(|| format!("{}{SEPARATOR}{cursor}", page.token(&[])))});
-        if let Some(total) = parts
+        if let Some(total) = parsed
             .iter()
             .filter_map(|(_, part)| part.total)
             .reduce(u64::saturating_add)
@@ -244,9 +247,9 @@ pub(super) async fn counts(
     local: LocalCall,
 ) -> Result<Response, Problem> {
     let merge = |answers: &ClusterAnswers| {
-        let (parts, missing) = answers.parse(wire::parse)?;
+        let (parsed, missing) = answers.parse(wire::parse)?;
         Ok(answers.render(
-            CountTotals::sum(parts.into_iter().map(|(_, part)| part)),
+            CountTotals::sum(parsed.into_iter().map(|(_, part)| part)),
             &missing,
         ))
     };
@@ -263,10 +266,10 @@ pub(super) async fn summary(
     local: LocalCall,
 ) -> Result<Response, Problem> {
     let merge = |answers: &ClusterAnswers| {
-        let (parts, mut missing) = answers.parse(wire::parse)?;
-        match missing.pop_if(|_| parts.is_empty()) {
+        let (parsed, mut missing) = answers.parse(wire::parse)?;
+        match missing.pop_if(|_| parsed.is_empty()) {
             Some(region) => Err(region.into()),
-            None => Ok(answers.render(SummaryTotals::sum(parts.into_iter()), &missing)),
+            None => Ok(answers.render(SummaryTotals::sum(parsed.into_iter()), &missing)),
         }
     };
     ClusterAnswers::gather_totals(api, scope, local)

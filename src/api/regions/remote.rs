@@ -1,5 +1,7 @@
-//! This node's state for each region (another Ampora cluster): the connection, and the result of the last *contact*,
-//! the periodic call that detects outages.
+//! This node's connection to each region, and whether the region is reachable.
+//!
+//! A *region* is another Ampora cluster. To detect outages, the node calls each region periodically. Such a call is a
+//! *contact*.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -34,10 +36,11 @@ const READS_MAX: usize = 32;
 /// The regions that this node is calling.
 #[derive(Default)]
 pub(in crate::api) struct RegionRegistry {
-    /// The key of this node, and the tasks that contact regions.
-    pub(super) started: OnceLock<(Arc<NodeKey>, Tasks)>,
+    /// The key of this node, and the tasks that contact regions. Until they are set, no region is called.
+    pub(super) key_and_tasks: OnceLock<(Arc<NodeKey>, Tasks)>,
     remotes: Mutex<BTreeMap<Arc<str>, Arc<Remote>>>,
-    /// Allows only one merge at a time, because merging needs several times as much memory as the answers themselves.
+    /// Held while the answers of several clusters are merged. Only one merge runs at a time, because it needs several
+    /// times as much memory as the answers themselves.
     pub(super) merge_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -48,8 +51,9 @@ pub(super) struct Remote {
     /// Cancelled when the region is removed or the node stops.
     pub(super) ended: CancellationToken,
     lineage: u128,
+    /// The name of this cluster, which is sent with every request.
     own_name: Arc<str>,
-    reads: Arc<Semaphore>,
+    read_permits: Arc<Semaphore>,
     health: Mutex<RemoteHealth>,
 }
 
@@ -59,8 +63,8 @@ struct RemoteHealth {
     failure: Option<CallError>,
     /// Wall time of the last change between reachable and unreachable.
     since_ms: u64,
-    /// The last successful contact and its wall time.
-    last: Option<(u64, Contact)>,
+    /// The wall time of the last successful contact, and the region's answer.
+    last_success: Option<(u64, Contact)>,
 }
 
 /// The state of a region, as observed by the responding node since that node started.
@@ -97,7 +101,7 @@ pub(super) struct MissingRegion {
 impl Api {
     /// Returns all regions, sorted by name. Also starts contacting new regions and stops contacting removed ones.
     pub(super) fn remotes(&self) -> Vec<Arc<Remote>> {
-        let Some((key, tasks)) = self.regions.started.get() else {
+        let Some((key, tasks)) = self.regions.key_and_tasks.get() else {
             return Vec::new();
         };
         let mut remotes = self.regions.remotes.lock();
@@ -124,21 +128,22 @@ impl Api {
                     ended: tasks.stopping().child_token(),
                     lineage: region.roster.lineage,
                     own_name: regions.name.clone().unwrap_or_default(),
-                    reads: Arc::new(Semaphore::new(READS_MAX)),
+                    read_permits: Arc::new(Semaphore::new(READS_MAX)),
                     health: Mutex::new(RemoteHealth {
                         since_ms: self.backend.now().wall_ms,
                         ..RemoteHealth::default()
                     }),
                 });
-                let contacts = contact::keep_contact(self.clone(), Arc::clone(&remote));
+                let contacts = contact::contact_periodically(self.clone(), Arc::clone(&remote));
                 tasks.spawn(remote.ended.clone().run_until_cancelled_owned(contacts));
                 remote
             });
-            remote.link.learn(&region.roster);
+            remote.link.update_roster(&region.roster);
         }
         remotes.values().cloned().collect()
     }
 
+    /// Returns the region with this name.
     pub(super) fn remote(&self, name: &str) -> Result<Arc<Remote>, Problem> {
         let found = self
             .remotes()
@@ -186,7 +191,7 @@ impl Remote {
         bytes_max: usize,
     ) -> Result<Response<Bytes>, CallError> {
         self.check_reachable()?;
-        let permit = Arc::clone(&self.reads)
+        let permit = Arc::clone(&self.read_permits)
             .try_acquire_owned()
             .map_err(|_| CallError::Busy)?;
         let request = self.request(Method::GET, target, String::new())?;
@@ -210,22 +215,25 @@ impl Remote {
             }
         }
         health.failure = result
-            .map(|contact| health.last = Some((wall_ms, contact)))
+            .map(|contact| health.last_success = Some((wall_ms, contact)))
             .err();
     }
 
     /// Returns whether the last contact succeeded, or `None` until the first contact has ended.
     pub(super) fn is_reachable(&self) -> Option<bool> {
         let health = self.health.lock();
-        (health.last.is_some() || health.failure.is_some()).then_some(health.failure.is_none())
+        (health.last_success.is_some() || health.failure.is_some())
+            .then_some(health.failure.is_none())
     }
 
+    /// Returns the API representation of this region.
     pub(super) fn body(&self) -> RegionBody {
         let health = self.health.lock();
-        let last = health.last.as_ref();
+        let last_success = health.last_success.as_ref();
         let reason = health.failure.as_ref().map(CallError::to_string);
         let reason = reason.or_else(|| {
-            last.is_none()
+            last_success
+                .is_none()
                 .then(|| "the first contact is in progress".to_owned())
         });
         RegionBody {
@@ -237,16 +245,16 @@ impl Remote {
             },
             since: rfc3339(health.since_ms),
             reason,
-            last_contact: last.map(|(wall_ms, _)| rfc3339(*wall_ms)),
-            version: last.map(|(_, contact)| printable(&contact.version)),
+            last_contact: last_success.map(|(wall_ms, _)| rfc3339(*wall_ms)),
+            version: last_success.map(|(_, contact)| printable(&contact.version)),
             grant: self.grant.as_str(),
             addresses: self.link.roster().addresses,
-            summary: last.map(|(_, contact)| contact.summary.clone()),
+            summary: last_success.map(|(_, contact)| contact.summary.clone()),
         }
     }
 
     /// Describes this region for the `incomplete` list of a response.
-    pub(super) fn missing(&self, api: &Api, error: &CallError) -> MissingRegion {
+    pub(super) fn to_missing_region(&self, api: &Api, error: &CallError) -> MissingRegion {
         let (now_ms, health) = (api.backend.now().wall_ms, self.health.lock());
         MissingRegion {
             region: Arc::clone(&self.link.name),
@@ -257,12 +265,13 @@ impl Remote {
 
     /// Converts a failed call to the problem that is returned to the operator.
     pub(super) fn problem(&self, api: &Api, error: &CallError) -> Problem {
-        refusal(&self.link.name, error).unwrap_or_else(|| self.missing(api, error).into())
+        refusal_problem(&self.link.name, error)
+            .unwrap_or_else(|| self.to_missing_region(api, error).into())
     }
 }
 
 /// Converts a region's error response to a [`Problem`], if this version of Ampora knows the error code.
-pub(super) fn refusal(region: &str, error: &CallError) -> Option<Problem> {
+pub(super) fn refusal_problem(region: &str, error: &CallError) -> Option<Problem> {
     let CallError::Refused { code, detail } = error else {
         return None;
     };

@@ -74,16 +74,16 @@ pub(in crate::api) fn describe_parameter(
     path: &str,
 ) -> Option<(Value, Vec<Code>)> {
     let route_kind = CrossRegionRoute::of(method, path)?;
-    let name = "[a-z0-9][a-z0-9-]{0,30}";
-    let (text, pattern) = if route_kind.allows_all_regions() {
+    let name_pattern = "[a-z0-9][a-z0-9-]{0,30}";
+    let (description, pattern) = if route_kind.allows_all_regions() {
         (
             "The name of a cluster, or `*` for this one and all its regions. Waits at most 2 s for them.",
-            format!("^(\\*|{name})$"),
+            format!("^(\\*|{name_pattern})$"),
         )
     } else {
         (
             "The name of the cluster. Defaults to this one.",
-            format!("^{name}$"),
+            format!("^{name_pattern}$"),
         )
     };
     let mut codes = vec![
@@ -96,19 +96,19 @@ pub(in crate::api) fn describe_parameter(
     }
     let schema = json!({"type": "string", "pattern": pattern});
     Some((
-        json!({"name": "region", "in": "query", "required": false, "description": text, "schema": schema}),
+        json!({"name": "region", "in": "query", "required": false, "description": description, "schema": schema}),
         codes,
     ))
 }
 
 /// Adds the response fields that are present only if the request has the parameter `region`.
 pub(in crate::api) fn describe_fields(schemas: &mut BTreeMap<String, Value>) {
-    let missing = MissingRegion::name();
+    let missing_region_schema_name = MissingRegion::name();
     let region =
         json!({"type": "string", "description": "With `region`: the name of the cluster."});
     let incomplete = json!({
         "type": "array",
-        "items": {"$ref": format!("#/components/schemas/{missing}")},
+        "items": {"$ref": format!("#/components/schemas/{missing_region_schema_name}")},
         "description": "With `region`: the regions whose data is missing.",
     });
     for (names, field, schema) in [
@@ -120,5 +120,8 @@ pub(in crate::api) fn describe_fields(schemas: &mut BTreeMap<String, Value>) {
             schemas.entry((*name).to_owned()).or_default()["properties"][field] = schema.clone();
         }
     }
-    schemas.insert(missing.into_owned(), json!(MissingRegion::schema()));
+    schemas.insert(
+        missing_region_schema_name.into_owned(),
+        json!(MissingRegion::schema()),
+    );
 }

@@ -34,6 +34,7 @@ impl RequestTarget {
         }
     }
 
+    /// Returns the first value of a query parameter.
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         self.query
             .iter()
@@ -88,11 +89,13 @@ impl LocalCall {
 
 /// The clusters to which a request is addressed.
 pub(super) struct Scope {
-    /// The value of `region`.
+    /// The value of the query parameter `region`: the name of a cluster, or `*` for all.
     pub(super) region: String,
-    /// The request without `region`.
+    /// The path and query of the request, without the parameter `region`.
     pub(super) target: RequestTarget,
+    /// The name of this cluster.
     pub(super) own_name: Arc<str>,
+    /// The other clusters to call. Empty if the request names this cluster.
     pub(super) remotes: Vec<Arc<Remote>>,
 }
 
@@ -108,7 +111,7 @@ impl Scope {
 }
 
 /// Routes an authorized request according to its parameter `region`.
-pub(in crate::api) async fn dispatch(
+pub(in crate::api) async fn route_by_region(
     api: &Api,
     request: Request,
     next: Next,
@@ -119,13 +122,15 @@ pub(in crate::api) async fn dispatch(
     );
     let route_kind =
         matched_path(&request).and_then(|path| CrossRegionRoute::of(request.method(), path));
+    // Only requests from other clusters have a `RegionKey`.
     if request.extensions().get::<RegionKey>().is_some() {
         return serve_other_cluster(api, LocalCall { request, next }, &target).await;
     }
     let Some(region) = target.get("region").map(str::to_owned) else {
         return Ok(freshness::serve_read(api, request, next).await);
     };
-    // Some handlers ignore their query, and would act on this cluster instead of the named one.
+    // Reject `region` on routes that do not support it. Some handlers ignore their query, and would otherwise act on
+    // this cluster instead of the named one.
     let route_kind =
         route_kind.ok_or_else(|| invalid_parameter("region", "is not a parameter of this call"))?;
     if target

@@ -1,7 +1,8 @@
 //! Starts a rollout for an operator of another cluster, within the limits set by that cluster's invitation.
 //!
-//! The version is stored in the configuration `CLUSTER.NAME`. Without the calling cluster's name as a prefix, it would
-//! become the newest version of a local configuration, and could reach groups that the invitation does not cover.
+//! The version is stored in the configuration `CLUSTER.NAME`, where `CLUSTER` is the name of the calling cluster.
+//! Without this prefix, the version could become the newest one of a local configuration with the same name, and so
+//! reach groups that the invitation does not cover.
 
 use std::collections::BTreeMap;
 
@@ -19,10 +20,10 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::plan::invalid;
 use super::preview::{RolloutPreview, visit_members};
-use super::start::{NewRollout, RolloutStarter, created};
+use super::start::{NewRollout, RolloutStarter, created_response};
 use crate::api::Api;
 use crate::api::agents::parse_selector;
-use crate::api::configurations::{check, file_metadata, parts};
+use crate::api::configurations::{check, file_metadata, staging_proposals};
 use crate::api::extract::{QueryParams, WriteRequest};
 use crate::api::groups::dry_run::{ChangeQuery, apply_to_copy};
 use crate::api::problem::{Code, Problem};
@@ -35,6 +36,8 @@ use crate::view::redact;
 const CONFIGURATIONS_MAX: usize = 100;
 
 /// `POST /region/v1/rollouts`.
+///
+/// A request with `files` only stores the version. A request without them starts the rollout of a stored version.
 pub(in crate::api) async fn import(
     State(api): State<Api>,
     invited: InvitedCluster,
@@ -47,7 +50,7 @@ pub(in crate::api) async fn import(
         files,
     } = write.json()?;
     let query = query.with_max_affected(rollout.max_affected);
-    if query.max().is_none() && !query.is_dry_run() {
+    if query.max_affected().is_none() && !query.is_dry_run() {
         return Err(invalid(
             "/max_affected",
             "a rollout in another region needs max_affected",
@@ -56,7 +59,7 @@ pub(in crate::api) async fn import(
     api.backend.read_barrier().await?;
     let fleet = api.backend.view().fleet;
     if let Some(outcome) = write.earlier_outcome(&fleet)? {
-        return created(&api, outcome);
+        return created_response(&api, outcome);
     }
     let mut start = rollout.to_proposal(api.backend.now().wall_ms)?;
     check_plan(&start, rollout.allow_missing)?;
@@ -88,21 +91,21 @@ pub(in crate::api) async fn import(
             .and_then(|bytes| config::decode_files(bytes.into()).ok());
         let files = files.filter(|files| hex::encode(config::hash(files)) == hash);
         let files = files.ok_or_else(|| invalid("/files", "the files do not have this hash"))?;
-        return store(&starter, start, files, &comment).await;
+        return store_version(&starter, start, files, &comment).await;
     }
-    let stored = fleet.configuration(&name).and_then(|stored| {
+    let version = fleet.configuration(&name).and_then(|stored| {
         stored
             .versions
             .iter()
             .rfind(|version| version.hash.to_string() == hash)
     });
-    let stored = stored.ok_or_else(|| {
+    let version = version.ok_or_else(|| {
         Problem::new(
             Code::VersionNotFound,
             format_args!("{name} has no version with this hash"),
         )
     })?;
-    start.version = Some(stored.number);
+    start.version = Some(version.number);
     starter.run(start).await
 }
 
@@ -199,9 +202,12 @@ async fn check_members(
     }
 }
 
-/// Checks that no local operator has created a version of `name`, and that `cluster` may store the configuration.
+/// Checks that `cluster` may add a version to the configuration `name`.
+///
+/// If the configuration exists, all its versions must come from `cluster`. Otherwise, `cluster` must have stored fewer
+/// than [`CONFIGURATIONS_MAX`] configurations.
 fn check_destination(fleet: &Fleet, cluster: &str, name: &str) -> Result<(), Problem> {
-    let (prefix, suffix) = (format!("{cluster}."), format!("@{cluster}"));
+    let (prefix, author_suffix) = (format!("{cluster}."), format!("@{cluster}"));
     let stored_count = fleet
         .configurations(Some(&prefix))
         .take_while(|existing| existing.name.starts_with(&prefix))
@@ -211,7 +217,7 @@ fn check_destination(fleet: &Fleet, cluster: &str, name: &str) -> Result<(), Pro
             if !existing
                 .versions
                 .iter()
-                .all(|version| version.created_by.ends_with(&suffix)) =>
+                .all(|version| version.created_by.ends_with(&author_suffix)) =>
         {
             format!("{name} has versions of local operators")
         }
@@ -228,7 +234,7 @@ fn check_destination(fleet: &Fleet, cluster: &str, name: &str) -> Result<(), Pro
 }
 
 /// Stores a version if its rollout passes all checks, and responds with a rollout preview. A dry run stores nothing.
-async fn store(
+async fn store_version(
     starter: &RolloutStarter<'_>,
     mut start: StartRollout,
     files: Files,
@@ -247,7 +253,7 @@ async fn store(
     let mut proposals = if is_stored {
         Vec::new()
     } else {
-        parts(hash, &files)?
+        staging_proposals(hash, &files)?
     };
     proposals.push(Proposal::CreateVersion(CreateVersion {
         configuration: start.configuration.clone(),

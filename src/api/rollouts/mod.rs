@@ -60,7 +60,7 @@ pub(crate) async fn list(
     }
     let filters = [query.group.as_deref(), state_filter];
     let page = PageRequest::new(ListKind::Rollouts, query.limit.as_deref(), &filters)?;
-    let before = match page.after(query.r#continue.as_deref())? {
+    let before_id = match page.after(query.r#continue.as_deref())? {
         None => None,
         Some(key) => {
             let bytes = key.try_into().map_err(|_| page.invalid_token())?;
@@ -69,7 +69,7 @@ pub(crate) async fn list(
     };
     let view = api.backend.view();
     let now = api.backend.now();
-    let rollouts = view.fleet.rollout_records(before);
+    let rollouts = view.fleet.rollout_records(before_id);
     let rollouts = rollouts
         .filter(|record| {
             query
@@ -82,8 +82,9 @@ pub(crate) async fn list(
             Some("open") => record.is_open(),
             Some(state) => state == phase::state(&view.fleet, record),
         });
-    let (items, next) = take(rollouts, &page, |record| record.id.0.to_be_bytes());
-    // Ids of different regions are unrelated, so their lists are merged by start time. `!` puts the newest first.
+    let (items, continue_token) = take(rollouts, &page, |record| record.id.0.to_be_bytes());
+    // Ids of different regions are unrelated, so their lists are merged by start time. Inverting the bits of the
+    // time makes the newest rollout sort first.
     let keys = items
         .iter()
         .map(|record| {
@@ -94,7 +95,7 @@ pub(crate) async fn list(
         .collect();
     let list = RolloutList {
         applied_index: view.applied_index,
-        r#continue: next,
+        r#continue: continue_token,
         items: items
             .into_iter()
             .map(|record| RolloutBody::of(&view.fleet, record, now))
@@ -176,19 +177,25 @@ pub(crate) async fn cancel(
 async fn propose_command(
     api: &Api,
     id: &str,
-    to: RolloutCommand,
+    command: RolloutCommand,
     write: &WriteRequest,
 ) -> Result<Json<RolloutBody>, Problem> {
     let rollout = parse_id(id)?;
-    let proposal = match &write.invited {
-        Some(cluster) => regions::change(cluster, None, RegionStep::SteerRollout(rollout, to)),
-        None => Proposal::SteerRollout { rollout, to },
+    let proposal = match &write.calling_cluster {
+        Some(cluster) => {
+            regions::region_proposal(cluster, None, RegionStep::SteerRollout(rollout, command))
+        }
+        None => Proposal::SteerRollout {
+            rollout,
+            to: command,
+        },
     };
     let committed = write.propose(api, proposal).await?;
-    respond(api, committed.outcome)
+    rollout_response(api, committed.outcome)
 }
 
-fn respond(api: &Api, outcome: Outcome) -> Result<Json<RolloutBody>, Problem> {
+/// Responds with the rollout in `outcome`, or converts any other outcome to a problem.
+fn rollout_response(api: &Api, outcome: Outcome) -> Result<Json<RolloutBody>, Problem> {
     let Outcome::Rollout(record) = outcome else {
         return Err(outcome_error(outcome));
     };

@@ -183,14 +183,14 @@ fn all_days() -> Vec<String> {
 impl RolloutWindow {
     pub(super) fn of(window: &ChangeWindow) -> Self {
         let days = all_days().into_iter().zip(window.days);
-        let time = |minute: u16| format!("{:02}:{:02}", minute / 60, minute % 60);
+        let format_time = |minute: u16| format!("{:02}:{:02}", minute / 60, minute % 60);
         Self {
             days: days
                 .filter_map(|(day, opens)| opens.then_some(day))
                 .collect(),
-            from: time(window.from_minute),
+            from: format_time(window.from_minute),
             time_zone: Arc::clone(&window.time_zone),
-            to: time(window.to_minute),
+            to: format_time(window.to_minute),
         }
     }
 
@@ -201,10 +201,11 @@ impl RolloutWindow {
                 &format!("days must be one or more of {}", DAYS.join(", ")),
             ));
         }
-        let from_minute = parse_minute(&self.from).filter(|minute| *minute < MINUTES_PER_DAY);
+        let from_minute =
+            parse_minute_of_day(&self.from).filter(|minute| *minute < MINUTES_PER_DAY);
         let from_minute = from_minute
             .ok_or_else(|| invalid("/window/from", "expected a time from 00:00 to 23:59"))?;
-        let to_minute = parse_minute(&self.to).filter(|minute| *minute <= MINUTES_PER_DAY);
+        let to_minute = parse_minute_of_day(&self.to).filter(|minute| *minute <= MINUTES_PER_DAY);
         let to_minute = to_minute
             .ok_or_else(|| invalid("/window/to", "expected a time from 00:00 to 24:00"))?;
         if from_minute == to_minute {
@@ -229,7 +230,7 @@ impl RolloutWindow {
 }
 
 /// Parses `HH:MM` to minutes after midnight.
-fn parse_minute(text: &str) -> Option<u16> {
+fn parse_minute_of_day(text: &str) -> Option<u16> {
     let (hour, minute) = text
         .split_once(':')
         .filter(|(_, minute)| minute.len() == 2)?;
@@ -237,6 +238,7 @@ fn parse_minute(text: &str) -> Option<u16> {
     (minute < 60).then(|| u16::from(hour) * 60 + u16::from(minute))
 }
 
+/// Returns a validation error for the request field at the JSON pointer `pointer`.
 pub(super) fn invalid(pointer: &str, detail: &str) -> Problem {
     Problem::at(Code::ValidationFailed, pointer, detail)
 }

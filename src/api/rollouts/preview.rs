@@ -15,11 +15,13 @@ use crate::api::groups::{AgentScan, GroupVersion, WouldChange};
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::outcome_error;
 use crate::rollouts::coverage::{Coverage, UncoveredAgent};
-use crate::view::confirmed::accepts;
+use crate::view::confirmed::accepts_config;
 use crate::view::redact;
 use crate::view::timestamp::rfc3339;
 
+/// The maximum number of uids that a preview lists per stage.
 const UIDS_MAX: usize = 1_000;
+/// The maximum number of agents that a preview lists by name per stage.
 const EXAMPLES_MAX: usize = 10;
 
 /// A rollout as it would be if all its stages opened now.
@@ -85,16 +87,16 @@ impl RolloutPreview {
             stages: stages.collect(),
             starts_at: record.held_until_ms.map(rfc3339),
             to: GroupVersion::of(&record.to),
-            would_change: WouldChange::of(dry_run.change),
+            would_change: WouldChange::of(dry_run.affected),
         })
     }
 }
 
 impl StagePreview {
-    fn of(fleet: &Fleet, stage: &Stage, mut added: Vec<UncoveredAgent>) -> Self {
-        added.sort_unstable_by_key(|agent| (!agent.is_connected, agent.uid));
-        let agents = added.partition_point(|agent| agent.is_connected);
-        let examples = added
+    fn of(fleet: &Fleet, stage: &Stage, mut added_agents: Vec<UncoveredAgent>) -> Self {
+        added_agents.sort_unstable_by_key(|agent| (!agent.is_connected, agent.uid));
+        let connected_count = added_agents.partition_point(|agent| agent.is_connected);
+        let examples = added_agents
             .iter()
             .take(EXAMPLES_MAX)
             .filter_map(|agent| fleet.agent(agent.uid));
@@ -104,21 +106,25 @@ impl StagePreview {
             percent: stage.percent(),
             selector: selector_text(stage),
             soak_seconds: stage.soak_seconds,
-            agents,
-            disconnected: added.len() - agents,
+            agents: connected_count,
+            disconnected: added_agents.len() - connected_count,
             examples: examples
                 .map(|agent| StageExample {
                     name: redact::shared(&agent.description.name),
                     uid: agent.uid,
                 })
                 .collect(),
-            uids: added.iter().take(UIDS_MAX).map(|agent| agent.uid).collect(),
+            uids: added_agents
+                .iter()
+                .take(UIDS_MAX)
+                .map(|agent| agent.uid)
+                .collect(),
         }
     }
 }
 
 /// Returns 422 `stage_empty` if the group exists and a stage's selector matches none of its members.
-pub(super) async fn require_members(
+pub(super) async fn check_stages_have_members(
     fleet: &Fleet,
     group: &str,
     plan: &StagedPlan,
@@ -150,7 +156,8 @@ pub(super) async fn visit_members(fleet: &Fleet, group: &str, mut visit: impl Fn
     let mut scan = AgentScan::new(fleet.search(selector));
     while let Some(agents) = scan.next().await {
         for agent in agents {
-            if accepts(agent) && fleet.group_of(agent).is_some_and(|own| *own.name == *group) {
+            if accepts_config(agent) && fleet.group_of(agent).is_some_and(|own| *own.name == *group)
+            {
                 visit(agent);
             }
         }

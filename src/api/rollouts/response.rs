@@ -134,7 +134,7 @@ impl RolloutBody {
             stages: stages::of(
                 record,
                 fleet.rollout_rules(),
-                wall_ms(phase::soaks_until_ms(record), now),
+                future_wall_ms(phase::soaks_until_ms(record), now),
             ),
             stage: record.stages.len().checked_sub(1),
             gates: plan.map(|plan| RolloutGates::of(plan.gates)),
@@ -168,14 +168,15 @@ impl RolloutFailureBody {
 }
 
 /// Converts a time on the cluster's replicated clock to wall time. Returns `None` if the time has passed.
-fn wall_ms(fleet_ms: Option<u64>, now: Now) -> Option<u64> {
+fn future_wall_ms(fleet_ms: Option<u64>, now: Now) -> Option<u64> {
     Some(
         now.wall_ms
             .saturating_add(fleet_ms?.checked_sub(now.fleet_ms)?),
     )
 }
 
-/// Returns the reason for the state of a rollout, and the wall time at which that state ends.
+/// Returns the reason for the state of a rollout, and the wall time at which that state ends. An empty reason means
+/// that there is none.
 fn explain_state(fleet: &Fleet, record: &RolloutRecord, now: Now) -> (String, Option<u64>) {
     if record.state != RolloutState::Running {
         let reason = redact::text(&record.reason);
@@ -190,11 +191,11 @@ fn explain_state(fleet: &Fleet, record: &RolloutRecord, now: Now) -> (String, Op
         }
         return (reason.into_owned(), None);
     }
-    let stage = record
+    let current_stage = record
         .stages
         .last()
         .map(|stage| (stage.state, stage.counts));
-    let (reason, until_ms) = match (stage, record.held_until_ms) {
+    let (reason, until_ms) = match (current_stage, record.held_until_ms) {
         (Some((StageState::Waiting, _)), _) => ("the stage waits for an operator to advance", None),
         (Some(_), Some(until_ms)) => ("the change window is closed", Some(until_ms)),
         (None, Some(until_ms)) => ("", Some(until_ms)),
@@ -204,7 +205,7 @@ fn explain_state(fleet: &Fleet, record: &RolloutRecord, now: Now) -> (String, Op
         (_, None) => {
             let until_ms =
                 phase::soaks_until_ms(record).or_else(|| phase::watched_until_ms(fleet, record));
-            ("", wall_ms(until_ms, now))
+            ("", future_wall_ms(until_ms, now))
         }
     };
     (reason.to_owned(), until_ms)

@@ -76,11 +76,11 @@ pub(crate) fn operations() -> Vec<Operation> {
             "Cancel a rollout that has made no offer",
         )
         .errors(&[Code::RolloutStarted]),
-        start(),
+        start_operation(),
     ]
 }
 
-fn start() -> Operation {
+fn start_operation() -> Operation {
     Operation::write(
         Method::POST,
         "/api/v1/rollouts",

@@ -53,14 +53,14 @@ struct GateValue {
 
 impl StageGates {
     fn of(gates: Gates, stages: &[OpenedStage], rules: RolloutRules) -> Self {
-        let value = |gate| {
+        let gate_value = |gate| {
             let GateReading { count, limit } = GateReading::of(gate, gates, stages, rules);
             GateValue { count, limit }
         };
         Self {
-            disconnected: value(Gate::Disconnected),
-            failed: value(Gate::Failed),
-            unhealthy: value(Gate::Unhealthy),
+            disconnected: gate_value(Gate::Disconnected),
+            failed: gate_value(Gate::Failed),
+            unhealthy: gate_value(Gate::Unhealthy),
         }
     }
 }

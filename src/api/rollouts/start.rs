@@ -16,8 +16,8 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::plan::{NewStage, OnGate, RolloutGates, RolloutWindow, invalid};
-use super::preview::{RolloutPreview, require_members};
-use super::respond;
+use super::preview::{RolloutPreview, check_stages_have_members};
+use super::rollout_response;
 use crate::api::backend::View;
 use crate::api::extract::{QueryParams, WriteRequest};
 use crate::api::groups::dry_run::{self, ChangeQuery, DryRun};
@@ -61,16 +61,16 @@ pub(super) struct NewRollout {
 impl NewRollout {
     /// Validates the request and builds the proposal. The group's variables are substituted into the version later.
     pub(super) fn to_proposal(&self, wall_ms: u64) -> Result<StartRollout, Problem> {
-        let name = |text, pointer| {
+        let checked_name = |text, pointer| {
             validate_name(text).map_err(|problem| invalid(pointer, problem.detail()))
         };
         let replaces = self.replaces.as_deref().map(str::parse).transpose();
         let replaces =
             replaces.map_err(|_| invalid("/replaces", "the rollout ID must be a number"))?;
-        let plan = self.plan(wall_ms)?;
+        let plan = self.to_plan(wall_ms)?;
         Ok(StartRollout {
-            group: name(&self.group, "/group")?,
-            configuration: name(&self.configuration.name, "/configuration/name")?,
+            group: checked_name(&self.group, "/group")?,
+            configuration: checked_name(&self.configuration.name, "/configuration/name")?,
             version: self.configuration.version,
             rendered: Rendered::default(),
             held_until_ms: plan
@@ -81,7 +81,7 @@ impl NewRollout {
         })
     }
 
-    fn plan(&self, wall_ms: u64) -> Result<Option<StagedPlan>, Problem> {
+    fn to_plan(&self, wall_ms: u64) -> Result<Option<StagedPlan>, Problem> {
         let Some(stages) = &self.stages else {
             if self.gates.is_some()
                 || self.on_gate.is_some()
@@ -127,17 +127,20 @@ pub(crate) async fn start(
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
 ) -> Result<Response, Problem> {
-    let form: NewRollout = write.json()?;
-    let query = query.with_max_affected(form.max_affected);
-    let start = form.to_proposal(api.backend.now().wall_ms)?;
-    if let Some(region) = form.region.filter(|region| **region != *api.own_region()) {
-        return regions::start_rollout(&api, &region, &form.configuration, query, &write).await;
+    let request: NewRollout = write.json()?;
+    let query = query.with_max_affected(request.max_affected);
+    let start = request.to_proposal(api.backend.now().wall_ms)?;
+    if let Some(region) = request
+        .region
+        .filter(|region| **region != *api.own_region())
+    {
+        return regions::start_rollout(&api, &region, &request.configuration, query, &write).await;
     }
     let starter = RolloutStarter {
         api: &api,
         write: &write,
         query,
-        allow_missing: form.allow_missing,
+        allow_missing: request.allow_missing,
     };
     starter.run(start).await
 }
@@ -147,11 +150,14 @@ pub(super) struct RolloutStarter<'a> {
     pub(super) api: &'a Api,
     pub(super) write: &'a WriteRequest,
     pub(super) query: ChangeQuery,
+    /// Whether to start even if connected agents lack some components of the version.
     pub(super) allow_missing: bool,
 }
 
 impl RolloutStarter<'_> {
     /// Starts the rollout, or previews it in a dry run.
+    ///
+    /// Tries again if the rendering is outdated by the time the proposal is applied.
     pub(super) async fn run(&self, mut start: StartRollout) -> Result<Response, Problem> {
         let outdated = Outcome::Rejected(Rejection::RenderingOutdated(Arc::clone(&start.group)));
         for _ in 0..RENDER_ATTEMPTS {
@@ -162,35 +168,39 @@ impl RolloutStarter<'_> {
             }
             let outcome = self.write.propose(self.api, proposal).await?.outcome;
             if outcome != outdated {
-                return created(self.api, outcome);
+                return created_response(self.api, outcome);
             }
         }
         Err(outcome_error(outdated))
     }
 
-    /// Renders the version and checks the rollout against `view`. `loaded` holds the files that are not stored yet.
+    /// Renders the version and checks the rollout against `view`. `new_files` holds the files that are not stored yet.
+    ///
+    /// Returns the proposal, and its dry run if the query asks for one or sets `max_affected`.
     pub(super) async fn prepare(
         &self,
         view: &View,
         start: &mut StartRollout,
-        loaded: &BTreeMap<ConfigHash, Files>,
+        new_files: &BTreeMap<ConfigHash, Files>,
     ) -> Result<(Proposal, Option<DryRun>), Problem> {
         let Self { api, write, .. } = *self;
         if let Some(plan) = &start.plan {
-            require_members(&view.fleet, &start.group, plan).await?;
+            check_stages_have_members(&view.fleet, &start.group, plan).await?;
             plan.check()?;
         }
         let change = GroupChange {
             group: start.group_change(),
             variables: None,
         };
-        let prepared = change.prepare(api, &view.fleet, loaded).await?;
+        let prepared = change.prepare(api, &view.fleet, new_files).await?;
         if let Proposal::PutRenderedGroup(_, rendered) = &prepared.proposal {
             start.rendered.clone_from(rendered);
         }
         let boxed_start = Box::new(start.clone());
-        let proposal = match &write.invited {
-            Some(cluster) => regions::change(cluster, None, RegionStep::StartRollout(boxed_start)),
+        let proposal = match &write.calling_cluster {
+            Some(cluster) => {
+                regions::region_proposal(cluster, None, RegionStep::StartRollout(boxed_start))
+            }
             None => Proposal::StartRollout(boxed_start),
         };
         // Ignore a rejection here, because this node's state may be outdated. The log entry is checked when applied.
@@ -208,8 +218,8 @@ impl RolloutStarter<'_> {
 }
 
 /// Responds with a rollout that has started.
-pub(super) fn created(api: &Api, outcome: Outcome) -> Result<Response, Problem> {
-    let body = respond(api, outcome)?;
+pub(super) fn created_response(api: &Api, outcome: Outcome) -> Result<Response, Problem> {
+    let body = rollout_response(api, outcome)?;
     let location = [(header::LOCATION, format!("/api/v1/rollouts/{}", body.id))];
     Ok((StatusCode::CREATED, location, body).into_response())
 }

@@ -18,11 +18,11 @@ async fn app() -> (TestApp, Vec<Value>) {
         level: FEATURE_LEVEL,
     });
     for number in 1..=3 {
-        app.agent(number, &[("env", "prod")]);
+        app.add_agent(number, &[("env", "prod")]);
     }
     let mut versions = Vec::new();
     for number in 1..=2 {
-        versions.push(app.version("edge", &format!("a: {number}\n")).await);
+        versions.push(app.upload_version("edge", &format!("a: {number}\n")).await);
     }
     (app, versions)
 }
@@ -71,7 +71,7 @@ async fn group_change_creates_a_rollout_that_is_shown_and_listed() {
         (&body["until"], &body["stages"]),
         (&Value::Null, &json!([]))
     );
-    let ids = async |query: &str| {
+    let list_ids = async |query: &str| {
         let list = app.get(&format!("/rollouts{query}")).await.ok(200);
         let items = list["items"]
             .as_array()
@@ -81,14 +81,17 @@ async fn group_change_creates_a_rollout_that_is_shown_and_listed() {
         (ids, list["continue"].as_str().map(str::to_owned))
     };
     let (old, new) = (first["rollout"].clone(), second["rollout"].clone());
-    assert_eq!(ids("").await.0, [new.clone(), old.clone()]);
-    assert_eq!(ids("?state=replaced").await.0, std::slice::from_ref(&old));
-    assert_eq!(ids("?state=open").await.0, std::slice::from_ref(&new));
-    assert!(ids("?group=other").await.0.is_empty());
-    let (page, next) = ids("?group=prod&limit=1").await;
+    assert_eq!(list_ids("").await.0, [new.clone(), old.clone()]);
+    assert_eq!(
+        list_ids("?state=replaced").await.0,
+        std::slice::from_ref(&old)
+    );
+    assert_eq!(list_ids("?state=open").await.0, std::slice::from_ref(&new));
+    assert!(list_ids("?group=other").await.0.is_empty());
+    let (page, next) = list_ids("?group=prod&limit=1").await;
     assert_eq!(page, [new]);
     let next = next.expect("there should be a next page");
-    let rest = ids(&format!("?group=prod&limit=1&continue={next}")).await;
+    let rest = list_ids(&format!("?group=prod&limit=1&continue={next}")).await;
     assert_eq!(rest, (vec![old], None));
     let invalid_state = app.get("/rollouts?state=done").await;
     invalid_state.problem(400, "invalid_parameter");
@@ -125,12 +128,12 @@ async fn failures_are_redacted_and_sorted_by_frequency() {
     let failures = body["failures"]
         .as_array()
         .expect("the field should be an array");
-    let agents: Vec<_> = failures
+    let agent_counts: Vec<_> = failures
         .iter()
         .map(|failure| failure["agents"].clone())
         .collect();
     // The two login errors differ only in the address, so they are counted as one message.
-    assert_eq!(agents, [2, 1]);
+    assert_eq!(agent_counts, [2, 1]);
     assert!(!body.to_string().contains("hunter22"), "{body}");
 }
 

@@ -45,13 +45,13 @@ async fn every_route_requires_a_role_unless_it_is_public() {
                     ("operator", Role::Operator),
                     ("admin", Role::Admin),
                 ];
-                for (name, held) in roles {
+                for (name, own_role) in roles {
                     let response = app
                         .request(route.method.clone(), &path)
                         .role(name)
                         .send()
                         .await;
-                    if held < role {
+                    if own_role < role {
                         response.problem(403, "forbidden");
                     } else {
                         let status = response.status.as_u16();
@@ -111,8 +111,8 @@ async fn each_route_requires_the_expected_role() {
 #[tokio::test]
 async fn tokens_that_are_unknown_expired_or_malformed_are_refused_with_a_challenge() {
     let app = TestApp::new();
-    app.token("old", Role::Admin, Some(4_999));
-    app.token("young", Role::Viewer, Some(5_001));
+    app.add_token("old", Role::Admin, Some(4_999));
+    app.add_token("young", Role::Viewer, Some(5_001));
     let path = "/api/v1/agents";
     for credentials in [
         "Bearer amp_nobody",
@@ -451,7 +451,7 @@ async fn readiness_lists_subsystems_and_tolerates_degraded_ones() {
 #[tokio::test]
 async fn cluster_endpoint_lists_the_nodes() {
     let app = TestApp::new();
-    app.agent(1, &[]);
+    app.add_agent(1, &[]);
     let body = app.get("/cluster").await.ok(200);
     assert_eq!(body["cluster_id"], format!("{:032x}", 0xa1));
     assert_eq!(

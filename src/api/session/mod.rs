@@ -122,27 +122,27 @@ pub(crate) async fn sign_in(
     if browser::is_same_origin(&parts.uri, &parts.headers) == Some(false) {
         return Err(browser::cross_origin_error());
     }
-    let _slot = admit_anonymous(&api, client)?;
-    let body = extract::read(&parts.headers, body, BODY_BYTES_MAX, BODY_TIMEOUT).await?;
-    let author = |token| Author {
+    let _slot = reserve_anonymous_slot(&api, client)?;
+    let body = extract::read_body(&parts.headers, body, BODY_BYTES_MAX, BODY_TIMEOUT).await?;
+    let make_author = |token| Author {
         token,
         request_id,
         client,
     };
-    let (ticket, refusal) = match extract::json(&parts.headers, &body)? {
+    let (ticket, failure_detail) = match extract::json(&parts.headers, &body)? {
         SignIn::Token(text) => (
-            sign_in_with_token(&api, text.trim(), author).await?,
+            sign_in_with_token(&api, text.trim(), make_author).await?,
             auth::INVALID_TOKEN,
         ),
         SignIn::Code(code) => (
-            sign_in_with_code(&api, &code, client, author).await?,
+            sign_in_with_code(&api, &code, client, make_author).await?,
             "the link was already used or has expired; `ampora dashboard` creates a new one",
         ),
     };
     let Some((caller, ticket)) = ticket.and_then(|ticket| Some((ticket.caller(&api)?, ticket)))
     else {
         auth::count_failure(&api, client)?;
-        return Err(unauthenticated(refusal));
+        return Err(unauthenticated(failure_detail));
     };
     let cookie = ticket::cookie(&api, &url, &ticket.to_string(), SESSION_LIFETIME_MS)?;
     let session = Session::of(&api, &caller);
@@ -152,49 +152,49 @@ pub(crate) async fn sign_in(
 async fn sign_in_with_token(
     api: &Api,
     text: &str,
-    author: impl FnOnce(Arc<Token>) -> Author,
+    make_author: impl FnOnce(Arc<Token>) -> Author,
 ) -> Result<Option<Ticket>, Problem> {
     let Some(token) = auth::token_with_secret(api, text) else {
         return Ok(None);
     };
-    let lifetime_ms = lifetime_ms(api, &token);
-    let change = |hash, now_ms| {
+    let lifetime_ms = session_lifetime_ms(api, &token);
+    let make_change = |hash, now_ms| {
         BrowserChange::SignIn(BrowserSession {
             hash,
             expires_at_ms: now_ms + lifetime_ms,
         })
     };
-    issue(api, &author(token), SessionScope::Cluster, change)
+    issue_ticket(api, &make_author(token), SessionScope::Cluster, make_change)
         .await
         .map(Some)
 }
 
-/// Redeems a login link. If another request redeems it first, the returned ticket has no session.
+/// Redeems a login link. If another request redeems it first, a ticket is still returned, but refers to no session.
 async fn sign_in_with_code(
     api: &Api,
     code: &str,
     client: ClientAddr,
-    author: impl FnOnce(Arc<Token>) -> Author,
+    make_author: impl FnOnce(Arc<Token>) -> Author,
 ) -> Result<Option<Ticket>, Problem> {
     let Some(code) = Ticket::parse(code) else {
         return Ok(None);
     };
     code.catch_up(api, client).await;
-    let (scope, link) = (code.scope(), code.hash());
+    let (scope, link_hash) = (code.scope(), code.hash());
     // Check the code locally first, so that guessed codes cause no writes to the Raft log.
     let has_link = |token: &Arc<Token>| {
         let sessions = scope.sessions(api, token).unwrap_or_default();
-        sessions.link(&link, scope.now_ms(api)).is_some()
+        sessions.link(&link_hash, scope.now_ms(api)).is_some()
     };
     let Some(token) = code.token(api).filter(has_link) else {
         return Ok(None);
     };
     let mut ticket = Ticket::new(api, &token);
     let change = BrowserChange::RedeemLink {
-        link,
+        link: link_hash,
         session: ticket.hash(),
     };
-    ticket.index = scope.change(api, &author(token), change).await?;
+    ticket.log_index = scope.store_change(api, &make_author(token), change).await?;
     Ok(Some(ticket))
 }
 
@@ -215,10 +215,10 @@ pub(crate) async fn sign_out(
             request_id,
             client,
         };
-        let ended = scope
-            .change(&api, &author, BrowserChange::SignOut(hash))
+        let result = scope
+            .store_change(&api, &author, BrowserChange::SignOut(hash))
             .await;
-        ended.map_err(|error| Problem::from(error).header(SET_COOKIE, clearing_cookie.clone()))?;
+        result.map_err(|error| Problem::from(error).header(SET_COOKIE, clearing_cookie.clone()))?;
     }
     Ok((StatusCode::NO_CONTENT, [(SET_COOKIE, clearing_cookie)]).into_response())
 }
@@ -243,8 +243,8 @@ pub(crate) async fn create_link(
     };
     let token = auth::token_with_id(&api, &caller.token)
         .ok_or_else(|| unauthenticated(auth::INVALID_TOKEN))?;
-    let left_ms = left_ms.min(lifetime_ms(&api, &token));
-    let change = |hash, now_ms| {
+    let left_ms = left_ms.min(session_lifetime_ms(&api, &token));
+    let make_change = |hash, now_ms| {
         BrowserChange::CreateLink(LoginLink {
             hash,
             expires_at_ms: now_ms + LINK_LIFETIME_MS,
@@ -252,7 +252,7 @@ pub(crate) async fn create_link(
         })
     };
     let expires_at = rfc3339(api.backend.now().wall_ms + LINK_LIFETIME_MS);
-    let code = issue(
+    let code = issue_ticket(
         &api,
         &Author {
             token,
@@ -260,16 +260,16 @@ pub(crate) async fn create_link(
             client,
         },
         scope,
-        change,
+        make_change,
     )
     .await?;
     // The public URL may route to another node, so do not use it for a link that is stored only on this node.
-    let public = api
+    let public_url = api
         .settings
         .public_url
         .as_ref()
         .filter(|_| code.scope() == SessionScope::Cluster);
-    let url = match public {
+    let url = match public_url {
         Some(base) => format!("{base}/#{code}"),
         None if url.is_https => format!("https://{}/#{code}", url.authority),
         None => format!("http://{}/#{code}", url.authority),
@@ -279,18 +279,18 @@ pub(crate) async fn create_link(
 
 /// Stores a new session or link, and falls back to this node's memory if the log is unavailable.
 ///
-/// `change` receives the ticket's hash and the current time.
-async fn issue(
+/// `make_change` receives the ticket's hash and the current time.
+async fn issue_ticket(
     api: &Api,
     author: &Author,
     scope: SessionScope,
-    change: impl Fn([u8; 32], u64) -> BrowserChange,
+    make_change: impl Fn([u8; 32], u64) -> BrowserChange,
 ) -> Result<Ticket, Problem> {
     let store = |scope: SessionScope| {
         let mut ticket = Ticket::new(api, &author.token);
-        let change = change(ticket.hash(), scope.now_ms(api));
+        let change = make_change(ticket.hash(), scope.now_ms(api));
         async move {
-            ticket.index = scope.change(api, author, change).await?;
+            ticket.log_index = scope.store_change(api, author, change).await?;
             Ok(ticket)
         }
     };
@@ -306,16 +306,16 @@ async fn issue(
 }
 
 /// Returns how long a new session of a token lasts.
-fn lifetime_ms(api: &Api, token: &Token) -> u64 {
+fn session_lifetime_ms(api: &Api, token: &Token) -> u64 {
     let expires_at_ms = token.expires_at_ms.unwrap_or(u64::MAX);
     SESSION_LIFETIME_MS.min(expires_at_ms.saturating_sub(SessionScope::Cluster.now_ms(api)))
 }
 
 /// Reserves a slot for a request that has to wait before it can be authenticated. The slots are limited in total and
 /// per client address.
-fn admit_anonymous(api: &Api, client: ClientAddr) -> Result<BodySlot, Problem> {
-    let admitted = api.sign_ins.begin(&client.0.to_string().into());
-    admitted.ok_or_else(|| Problem::new(Code::Overloaded, "too many sign-ins are in progress"))
+fn reserve_anonymous_slot(api: &Api, client: ClientAddr) -> Result<BodySlot, Problem> {
+    let slot = api.sign_in_limiter.begin(&client.0.to_string().into());
+    slot.ok_or_else(|| Problem::new(Code::Overloaded, "too many sign-ins are in progress"))
 }
 
 impl Session {

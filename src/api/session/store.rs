@@ -32,9 +32,9 @@ pub(super) struct Author {
 }
 
 impl SessionScope {
-    /// Reads the clock by which sessions expire.
+    /// Returns the current time on the clock that decides when sessions of this scope expire.
     ///
-    /// The replicated clock does not advance without a leader, so sessions stored on this node use its boot time.
+    /// The replicated clock does not advance without a leader, so sessions stored on this node use boot time.
     pub(super) fn now_ms(self, api: &Api) -> u64 {
         let now = api.backend.now();
         match self {
@@ -43,6 +43,7 @@ impl SessionScope {
         }
     }
 
+    /// Returns the sessions and login links of `token` in this scope.
     pub(super) fn sessions(self, api: &Api, token: &Token) -> Option<Arc<BrowserSessions>> {
         match self {
             SessionScope::Cluster => api
@@ -55,8 +56,10 @@ impl SessionScope {
         }
     }
 
-    /// Makes a change and returns its log index, which is 0 for [`SessionScope::Node`].
-    pub(super) async fn change(
+    /// Stores a change to the sessions of the author's token.
+    ///
+    /// Returns the log index of the change, or 0 for [`SessionScope::Node`].
+    pub(super) async fn store_change(
         self,
         api: &Api,
         author: &Author,

@@ -18,7 +18,7 @@ const PROXY: Ingress = Ingress {
     is_trusted_proxy: true,
 };
 
-fn cookie(response: &TestResponse) -> String {
+fn cookie_from(response: &TestResponse) -> String {
     response.ok(200);
     response
         .header("set-cookie")
@@ -28,12 +28,13 @@ fn cookie(response: &TestResponse) -> String {
         .to_owned()
 }
 
-async fn post(app: &TestApp, body: &Value) -> TestResponse {
+async fn post_session(app: &TestApp, body: &Value) -> TestResponse {
     app.request(Method::POST, SESSION).json(body).send().await
 }
 
+/// Signs in with the token of this name, and returns the session cookie.
 async fn sign_in(app: &TestApp, name: &str) -> String {
-    cookie(&post(app, &json!({"token": format!("amp_{name}")})).await)
+    cookie_from(&post_session(app, &json!({"token": format!("amp_{name}")})).await)
 }
 
 /// Builds a same-origin request with the session cookie, as the dashboard would send it.
@@ -59,7 +60,7 @@ async fn is_signed_in(app: &TestApp, cookie: &str) -> bool {
 }
 
 /// Creates a login link and returns the body that redeems it.
-async fn link(app: &TestApp, cookie: &str) -> Value {
+async fn create_link(app: &TestApp, cookie: &str) -> Value {
     let link = browser_request(app, cookie, Method::POST, LINKS)
         .send()
         .await
@@ -97,7 +98,7 @@ async fn a_session_has_the_role_of_its_token_until_the_user_signs_out() {
 #[tokio::test]
 async fn a_session_ends_after_twelve_hours_or_with_its_token() {
     let app = TestApp::new();
-    app.token("brief", Role::Viewer, Some(6_000));
+    app.add_token("brief", Role::Viewer, Some(6_000));
     let brief = sign_in(&app, "brief").await;
     let revoked = sign_in(&app, "viewer").await;
     let replaced = sign_in(&app, "operator").await;
@@ -105,8 +106,8 @@ async fn a_session_ends_after_twelve_hours_or_with_its_token() {
     app.apply(Proposal::DeleteToken {
         id: "viewer".into(),
     });
-    app.token("viewer", Role::Viewer, None);
-    app.token("operator", Role::Admin, None);
+    app.add_token("viewer", Role::Viewer, None);
+    app.add_token("operator", Role::Admin, None);
     app.advance_fleet_time(SESSION_LIFETIME_MS - 1);
     for ended in [brief, revoked, replaced] {
         assert!(!is_signed_in(&app, &ended).await, "{ended}");
@@ -131,16 +132,18 @@ async fn the_twenty_first_session_ends_the_oldest() {
 async fn a_link_is_single_use_expires_after_a_minute_and_does_not_extend_a_session() {
     let app = TestApp::new();
     let first = sign_in(&app, "admin").await;
-    let expired_link = link(&app, &first).await;
+    let expired_link = create_link(&app, &first).await;
     app.advance_fleet_time(LINK_LIFETIME_MS);
-    post(&app, &expired_link)
+    post_session(&app, &expired_link)
         .await
         .problem(401, "unauthenticated");
-    let code = link(&app, &first).await;
+    let code = create_link(&app, &first).await;
     let as_cookie = format!("ampora_session_00000000={}", code["code"].as_str().unwrap());
     assert!(!is_signed_in(&app, &as_cookie).await);
-    let second = cookie(&post(&app, &code).await);
-    post(&app, &code).await.problem(401, "unauthenticated");
+    let second = cookie_from(&post_session(&app, &code).await);
+    post_session(&app, &code)
+        .await
+        .problem(401, "unauthenticated");
     assert!(is_signed_in(&app, &second).await);
     app.advance_fleet_time(SESSION_LIFETIME_MS - LINK_LIFETIME_MS);
     assert!(!is_signed_in(&app, &second).await);
@@ -185,7 +188,7 @@ async fn a_session_created_without_a_quorum_stays_read_only() {
     app.set_error(Some(ProposeError::Unavailable("no quorum".to_owned())));
     let first = sign_in(&app, "admin").await;
     app.set_error(None);
-    let second = cookie(&post(&app, &link(&app, &first).await).await);
+    let second = cookie_from(&post_session(&app, &create_link(&app, &first).await).await);
     assert!(!is_signed_in(&app, &first.replace("=0_", "=1_")).await);
     for cookie in [&first, &second] {
         let user = browser_request(&app, cookie, Method::GET, SESSION)
@@ -276,13 +279,13 @@ async fn failed_sign_ins_are_rate_limited_and_write_no_log_entries() {
     let app = TestApp::new();
     let index = async || app.get("/groups").await.ok(200)["applied_index"].clone();
     let before = index().await;
-    post(&app, &json!({"token": "x".repeat(2_000)}))
+    post_session(&app, &json!({"token": "x".repeat(2_000)}))
         .await
         .problem(413, "payload_too_large");
     for _ in 0..100 {
-        post(&app, &json!({"code": "1_admin_00"})).await;
+        post_session(&app, &json!({"code": "1_admin_00"})).await;
     }
-    post(&app, &json!({"token": "amp_guess"}))
+    post_session(&app, &json!({"token": "amp_guess"}))
         .await
         .problem(429, "too_many_attempts");
     assert_eq!(index().await, before);
@@ -293,7 +296,7 @@ async fn failed_sign_ins_are_rate_limited_and_write_no_log_entries() {
 async fn a_viewer_cannot_fill_the_audit_log_by_signing_in() {
     let app = TestApp::new();
     let viewer = sign_in(&app, "viewer").await;
-    link(&app, &viewer).await;
+    create_link(&app, &viewer).await;
     sign_in(&app, "operator").await;
     let audit = app.request(Method::GET, "/api/v1/audit").role("admin");
     let audit = audit.send().await.ok(200);

@@ -15,15 +15,15 @@ use crate::api::browser::RequestedUrl;
 use crate::api::extract::ClientAddr;
 use crate::api::problem::{Code, Problem};
 
-/// The maximum number of [`CATCH_UP_STEP`] intervals for which a node waits for a ticket's log entry.
-const CATCH_UP_STEPS: u32 = 100;
-const CATCH_UP_STEP: Duration = Duration::from_millis(20);
+/// The maximum number of times that a node sleeps while it waits for a ticket's log entry.
+const CATCH_UP_SLEEPS_MAX: u32 = 100;
+const CATCH_UP_SLEEP: Duration = Duration::from_millis(20);
 
 /// Refers to a session or login link. Its text form is `<log index>_<token ID>_<secret>`.
 pub(crate) struct Ticket {
     /// The log index at which the session or link was stored, or 0 for [`SessionScope::Node`].
-    pub(super) index: u64,
-    token: Arc<str>,
+    pub(super) log_index: u64,
+    token_id: Arc<str>,
     secret: String,
 }
 
@@ -31,18 +31,18 @@ impl Ticket {
     /// Creates a ticket with a secret of 256 random bits.
     pub(super) fn new(api: &Api, token: &Token) -> Ticket {
         Ticket {
-            index: 0,
-            token: token.id.clone(),
+            log_index: 0,
+            token_id: token.id.clone(),
             secret: hex::encode([api.backend.random(), api.backend.random()].concat()),
         }
     }
 
     pub(super) fn parse(text: &str) -> Option<Ticket> {
         let (index, rest) = text.split_once('_')?;
-        let (token, secret) = rest.rsplit_once('_')?;
+        let (token_id, secret) = rest.rsplit_once('_')?;
         Some(Ticket {
-            index: index.parse().ok()?,
-            token: token.into(),
+            log_index: index.parse().ok()?,
+            token_id: token_id.into(),
             secret: secret.to_owned(),
         })
     }
@@ -63,16 +63,16 @@ impl Ticket {
     }
 
     pub(super) fn scope(&self) -> SessionScope {
-        if self.index == 0 {
+        if self.log_index == 0 {
             SessionScope::Node
         } else {
             SessionScope::Cluster
         }
     }
 
-    /// Returns the token of the ticket, unless it was revoked or has expired.
+    /// Returns the API token of the ticket, unless it was revoked or has expired.
     pub(super) fn token(&self, api: &Api) -> Option<Arc<Token>> {
-        auth::token_with_id(api, &self.token)
+        auth::token_with_id(api, &self.token_id)
     }
 
     /// Returns the user of the session, unless it has ended.
@@ -101,22 +101,22 @@ impl Ticket {
     /// Waits briefly until this node has applied the ticket's log entry. Behind a load balancer, the first
     /// request after signing in can reach a node before the session has been replicated to it.
     pub(crate) async fn catch_up(&self, api: &Api, client: ClientAddr) {
-        let is_behind = || api.backend.view().applied_index < self.index;
+        let is_behind = || api.backend.view().applied_index < self.log_index;
         if !is_behind() {
             return;
         }
-        let Ok(_slot) = super::admit_anonymous(api, client) else {
+        let Ok(_slot) = super::reserve_anonymous_slot(api, client) else {
             return;
         };
-        for _ in (0..CATCH_UP_STEPS).take_while(|_| is_behind()) {
-            tokio::time::sleep(CATCH_UP_STEP).await;
+        for _ in (0..CATCH_UP_SLEEPS_MAX).take_while(|_| is_behind()) {
+            tokio::time::sleep(CATCH_UP_SLEEP).await;
         }
     }
 }
 
 impl fmt::Display for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}_{}_{}", self.index, self.token, self.secret)
+        write!(f, "{}_{}_{}", self.log_index, self.token_id, self.secret)
     }
 }
 

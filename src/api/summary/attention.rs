@@ -51,12 +51,12 @@ pub(super) struct Concern {
 pub(super) fn concerns(
     index: &AgentIndex,
     status: &RaftStatus,
-    down: &[NodeId],
+    down_nodes: &[NodeId],
     backup_overdue: Option<Duration>,
     now: Now,
 ) -> Vec<Concern> {
     let fleet = &index.fleet;
-    let contact_ms = now
+    let last_leader_contact_wall_ms = now
         .wall_ms
         .saturating_sub(status.leader_contact_ms.unwrap_or(0));
     let no_quorum = (!status.quorum).then(|| Concern {
@@ -64,10 +64,10 @@ pub(super) fn concerns(
         ..Concern::warning(
             "no_quorum",
             "The cluster has no quorum and accepts no changes".to_owned(),
-            contact_ms,
+            last_leader_contact_wall_ms,
         )
     });
-    let nodes = down.iter().filter_map(|id| {
+    let node_concerns = down_nodes.iter().filter_map(|id| {
         let text = format!("Node {} is down", fleet.node(*id)?.name);
         let lost_ms = fleet.liveness(*id).and_then(|liveness| liveness.lost_ms);
         let since_ms = lost_ms.map(|lost_ms| {
@@ -77,7 +77,7 @@ pub(super) fn concerns(
         Some(Concern::warning(
             "node_down",
             text,
-            since_ms.unwrap_or(contact_ms),
+            since_ms.unwrap_or(last_leader_contact_wall_ms),
         ))
     });
     let backup = backup_overdue.map(|overdue| {
@@ -90,16 +90,16 @@ pub(super) fn concerns(
     });
     let quarantines = fleet
         .rollouts()
-        .filter_map(|rollout| Concern::quarantine(fleet, rollout));
+        .filter_map(|rollout| Concern::of_quarantine(fleet, rollout));
     let pauses = fleet
         .open_rollouts()
-        .filter_map(|rollout| Concern::pause(rollout));
-    let groups = quarantines.chain(pauses).take(GROUP_CONCERNS_MAX);
+        .filter_map(|rollout| Concern::of_paused_rollout(rollout));
+    let group_concerns = quarantines.chain(pauses).take(GROUP_CONCERNS_MAX);
     let candidates = no_quorum
         .into_iter()
-        .chain(nodes)
+        .chain(node_concerns)
         .chain(backup)
-        .chain(groups)
+        .chain(group_concerns)
         .chain(index.problems().map(Concern::of_agents));
     let mut concerns: Vec<_> = candidates.take(CONCERNS_MAX).collect();
     concerns.sort_by_key(|concern| concern.severity);
@@ -108,7 +108,7 @@ pub(super) fn concerns(
 
 impl Concern {
     /// Returns the fields that are compared to decide whether the summary has changed.
-    pub(super) fn content(&self) -> impl PartialEq {
+    pub(super) fn compared_fields(&self) -> impl PartialEq {
         (&self.text, &self.message, self.agents, &self.groups)
     }
 
@@ -125,7 +125,8 @@ impl Concern {
         }
     }
 
-    fn quarantine(fleet: &Fleet, rollout: &Rollout) -> Option<Self> {
+    /// Returns a concern if the next version of the rollout's group is quarantined.
+    fn of_quarantine(fleet: &Fleet, rollout: &Rollout) -> Option<Self> {
         let next = fleet
             .group(&rollout.group)?
             .assignment
@@ -148,7 +149,7 @@ impl Concern {
         })
     }
 
-    fn pause(rollout: &RolloutRecord) -> Option<Self> {
+    fn of_paused_rollout(rollout: &RolloutRecord) -> Option<Self> {
         let RolloutRecord { to, group, .. } = rollout;
         (rollout.state == RolloutState::Paused).then(|| {
             let text = format!(

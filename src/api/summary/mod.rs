@@ -80,9 +80,9 @@ impl FleetSummary {
             fleet.node(*id).is_none_or(|node| !node.live)
                 || !status.quorum && unreachable.contains(id)
         };
-        let down: Vec<_> = nodes.iter().copied().filter(is_down).collect();
-        let overdue = BackupAge::of(api).and_then(BackupAge::overdue);
-        let paused = fleet
+        let down_nodes: Vec<_> = nodes.iter().copied().filter(is_down).collect();
+        let backup_overdue = BackupAge::of(api).and_then(BackupAge::overdue);
+        let paused_count = fleet
             .open_rollouts()
             .filter(|rollout| rollout.state == RolloutState::Paused)
             .count();
@@ -104,17 +104,23 @@ impl FleetSummary {
                 .map(|condition| (condition.as_str(), index.count_config(*condition)))
                 .collect(),
             rollouts: RolloutTotals {
-                running: fleet.open_rollouts().count() - paused,
-                paused,
+                running: fleet.open_rollouts().count() - paused_count,
+                paused: paused_count,
             },
             cluster: ClusterSummary {
                 name: api.cluster_name(fleet),
                 quorum: status.quorum,
                 nodes: nodes.len(),
-                live: nodes.len() - down.len(),
+                live: nodes.len() - down_nodes.len(),
                 leader: leader.map(|node| Arc::clone(&node.name)),
             },
-            attention: attention::concerns(index, status, &down, overdue, api.backend.now()),
+            attention: attention::concerns(
+                index,
+                status,
+                &down_nodes,
+                backup_overdue,
+                api.backend.now(),
+            ),
             trend: Vec::new(),
             applied_index: index.applied_index,
         }
@@ -122,7 +128,7 @@ impl FleetSummary {
 
     /// Returns `true` if the summaries differ in anything other than timestamps, the trend and the log index.
     pub(super) fn differs_from(&self, other: &Self) -> bool {
-        let [a, b] = [self, other].map(|summary| {
+        let [own_totals, other_totals] = [self, other].map(|summary| {
             (
                 &summary.agents,
                 &summary.config,
@@ -131,8 +137,8 @@ impl FleetSummary {
             )
         });
         let [own_concerns, other_concerns] =
-            [self, other].map(|summary| summary.attention.iter().map(Concern::content));
-        a != b || own_concerns.ne(other_concerns)
+            [self, other].map(|summary| summary.attention.iter().map(Concern::compared_fields));
+        own_totals != other_totals || own_concerns.ne(other_concerns)
     }
 }
 

@@ -53,12 +53,13 @@ impl MemoryBackend {
         Ok(())
     }
 
+    /// Carries out a membership change and records it in `steps`.
     pub(crate) fn apply_step(&self, step: MemberStep) {
         let mut state = self.state.lock();
-        if let MemberStep::SetVoters(after) = &step {
+        if let MemberStep::SetVoters(new_voters) = &step {
             let (voters, learners) = state.cluster.members.clone().unwrap_or_default();
             let members_before = voters.into_iter().chain(learners);
-            let (voters, learners) = members_before.partition(|node| after.contains(node));
+            let (voters, learners) = members_before.partition(|node| new_voters.contains(node));
             state.cluster.members = Some((voters, learners));
         }
         if let MemberStep::TransferLeadership(to) = &step {
@@ -68,7 +69,8 @@ impl MemoryBackend {
         state.cluster.steps.push(step);
     }
 
-    /// Carries out a role change as the leader would.
+    /// Carries out a role change as the leader would. Returns `false` for a promotion that would leave an even number
+    /// of voters.
     pub(super) fn apply_role(&self, node: NodeId, role: MemberRole) -> bool {
         let (voters, _) = self
             .state
@@ -77,14 +79,14 @@ impl MemoryBackend {
             .members
             .clone()
             .unwrap_or_default();
-        let mut after: BTreeSet<NodeId> = voters.into_iter().collect();
+        let mut new_voters: BTreeSet<NodeId> = voters.into_iter().collect();
         match role {
-            MemberRole::Voter => after.insert(node),
-            MemberRole::Learner => after.remove(&node),
+            MemberRole::Voter => new_voters.insert(node),
+            MemberRole::Learner => new_voters.remove(&node),
         };
-        let is_allowed = role == MemberRole::Learner || !after.len().is_multiple_of(2);
+        let is_allowed = role == MemberRole::Learner || !new_voters.len().is_multiple_of(2);
         if is_allowed {
-            self.apply_step(MemberStep::SetVoters(after));
+            self.apply_step(MemberStep::SetVoters(new_voters));
         }
         is_allowed
     }
@@ -105,15 +107,15 @@ impl TestApp {
         self.memory.state.lock().presence.remove(&uid);
     }
 
-    /// Creates live members: nodes 1 to `voters` are voters, and the rest are learners.
+    /// Raises the feature level and creates live members: nodes 1 to `voters` are voters, and the rest are learners.
     pub(crate) fn add_members(&self, voters: u64, learners: u64) {
         let level = FEATURE_LEVEL;
         self.apply(Proposal::SetFeatureLevel { level });
-        self.members_before_upgrade(voters, learners);
+        self.add_members_before_upgrade(voters, learners);
     }
 
     /// Creates members without raising the feature level.
-    pub(crate) fn members_before_upgrade(&self, voters: u64, learners: u64) {
+    pub(crate) fn add_members_before_upgrade(&self, voters: u64, learners: u64) {
         for id in 2..=voters + learners {
             self.apply(Proposal::RegisterNode(RegisterNode {
                 node: NodeId(id),

@@ -60,7 +60,8 @@ impl TestApp {
         );
     }
 
-    /// Reports that an agent is silent in its current session.
+    /// Reports that an agent is silent in its current session. The agent then counts as disconnected if `is_long` is
+    /// set, and as stale otherwise.
     pub(crate) fn report_silence(&self, uid: InstanceUid, is_long: bool) -> Silence {
         let fence = self
             .memory

@@ -37,7 +37,7 @@ impl TestResponse {
         self.json()
     }
 
-    /// Asserts that the response is a well-formed problem with this status and code.
+    /// Asserts that the response is a well-formed error with this status and code, and returns its JSON body.
     #[track_caller]
     pub(crate) fn problem(&self, status: u16, code: &str) -> Value {
         let body = self.ok(status);
@@ -62,7 +62,7 @@ impl TestResponse {
 
     /// Asserts that the response conforms to the OpenAPI document.
     fn assert_matches_openapi(&self, method: &Method, path: &str) {
-        let Some(operation) = validate::operation(&DOCUMENT, method.as_str(), path) else {
+        let Some(operation) = validate::find_operation(&DOCUMENT, method.as_str(), path) else {
             return;
         };
         let (status, headers) = (self.status.as_u16(), &self.headers);
@@ -104,11 +104,12 @@ impl<'a> TestRequest<'a> {
         self
     }
 
-    /// Authenticates with the token of a role.
+    /// Authenticates with the token of this name. `TestApp` has the tokens `viewer`, `operator` and `admin`.
     pub(crate) fn role(self, role: &str) -> Self {
         self.header("authorization", &format!("Bearer amp_{role}"))
     }
 
+    /// Sets how the request arrives: over TLS or not, and from a trusted proxy or not.
     pub(crate) fn ingress(mut self, ingress: Ingress) -> Self {
         self.request = self.request.extension(ingress);
         self
@@ -119,9 +120,10 @@ impl<'a> TestRequest<'a> {
         self.header("content-type", "application/json")
     }
 
-    pub(crate) fn raw(mut self, media: &str, body: impl Into<Body>) -> Self {
+    /// Sets a body of any content type.
+    pub(crate) fn raw(mut self, content_type: &str, body: impl Into<Body>) -> Self {
         self.body = body.into();
-        self.header("content-type", media)
+        self.header("content-type", content_type)
     }
 
     pub(crate) async fn send(self) -> TestResponse {

@@ -12,8 +12,11 @@ impl TestApp {
             .role("admin")
     }
 
-    async fn create_token(&self, path: &str, form: Value) -> TestResponse {
-        self.as_admin(Method::POST, path).json(&form).send().await
+    async fn create_token(&self, path: &str, request_body: Value) -> TestResponse {
+        self.as_admin(Method::POST, path)
+            .json(&request_body)
+            .send()
+            .await
     }
 
     async fn get_with_token(&self, token: &Value) -> TestResponse {
@@ -29,8 +32,8 @@ impl TestApp {
 #[tokio::test]
 async fn a_token_is_shown_once_and_works_until_it_is_revoked() {
     let app = TestApp::new();
-    let form = json!({"name": "ci bot", "role": "viewer", "ttl_seconds": 60});
-    let created = app.create_token("/tokens", form).await.ok(201);
+    let request_body = json!({"name": "ci bot", "role": "viewer", "ttl_seconds": 60});
+    let created = app.create_token("/tokens", request_body).await.ok(201);
     assert!(
         created["token"]
             .as_str()
@@ -64,18 +67,18 @@ async fn a_token_is_shown_once_and_works_until_it_is_revoked() {
 #[tokio::test]
 async fn replay_omits_the_secret() {
     let app = TestApp::new();
-    for (path, form) in [
+    for (path, request_body) in [
         ("/tokens", json!({"name": "a", "role": "operator"})),
         (
             "/enrollment-tokens",
             json!({"name": "a", "uses": 2, "labels": {"env": "x"}}),
         ),
     ] {
-        let call_api = || {
-            let request = app.as_admin(Method::POST, path).json(&form);
+        let create = || {
+            let request = app.as_admin(Method::POST, path).json(&request_body);
             request.header("idempotency-key", path).send()
         };
-        let (mut first, second) = (call_api().await.ok(201), call_api().await.ok(201));
+        let (mut first, second) = (create().await.ok(201), create().await.ok(201));
         let secret = first
             .as_object_mut()
             .expect("the body should be an object")
@@ -83,11 +86,11 @@ async fn replay_omits_the_secret() {
         assert!(secret.is_some_and(|text| text.is_string()));
         assert_eq!(first, second);
         let listed = app.as_admin(Method::GET, path).send().await.ok(200);
-        let named = listed["items"]
+        let items = listed["items"]
             .as_array()
             .expect("`items` should be an array")
             .iter();
-        assert_eq!(named.filter(|item| item["name"] == "a").count(), 1);
+        assert_eq!(items.filter(|item| item["name"] == "a").count(), 1);
     }
 }
 
@@ -100,9 +103,9 @@ async fn last_admin_token_cannot_be_revoked() {
     };
     delete("admin").await.problem(409, "last_admin_token");
     // This admin token has already expired, because the test clock starts at 5000 ms.
-    app.token("short", Role::Admin, Some(5_000));
+    app.add_token("short", Role::Admin, Some(5_000));
     delete("admin").await.problem(409, "last_admin_token");
-    app.token("other", Role::Admin, None);
+    app.add_token("other", Role::Admin, None);
     assert_eq!(delete("admin").await.status, 204);
     delete("other").await.problem(401, "unauthenticated");
 }
@@ -110,8 +113,8 @@ async fn last_admin_token_cannot_be_revoked() {
 #[tokio::test]
 async fn validation_errors_point_to_the_invalid_field() {
     let app = TestApp::new();
-    let assert_rejected = |form: Value, pointer: &'static str| {
-        let request = app.create_token("/tokens", form);
+    let assert_rejected = |request_body: Value, pointer: &'static str| {
+        let request = app.create_token("/tokens", request_body);
         async move {
             let body = request.await.problem(422, "validation_failed");
             assert_eq!(body["errors"][0]["pointer"], pointer, "{body}");
@@ -128,15 +131,15 @@ async fn validation_errors_point_to_the_invalid_field() {
         )
         .await;
     }
-    for form in [
+    for request_body in [
         json!({"name": "a"}),
         json!({"name": "a", "role": "viewer", "more": 1}),
     ] {
-        app.create_token("/tokens", form)
+        app.create_token("/tokens", request_body)
             .await
             .problem(422, "validation_failed");
     }
-    for (form, pointer) in [
+    for (request_body, pointer) in [
         (json!({"name": "a", "uses": 0}), "/uses"),
         (json!({"name": "a", "labels": {"": "x"}}), "/labels"),
         (json!({"name": "a", "labels": {"k": "a\u{7}"}}), "/labels"),
@@ -145,7 +148,7 @@ async fn validation_errors_point_to_the_invalid_field() {
             "/labels",
         ),
     ] {
-        let body = app.create_token("/enrollment-tokens", form).await;
+        let body = app.create_token("/enrollment-tokens", request_body).await;
         let body = body.problem(422, "validation_failed");
         assert_eq!(body["errors"][0]["pointer"], pointer, "{body}");
     }

@@ -7,7 +7,7 @@ use super::{
     configs::ConfigsCommand, dashboard::DashboardArgs, directory::apply::ApplyArgs,
     directory::export::ExportArgs, dispatch::DispatchCommand, enrollment::EnrollmentCommand,
     groups::GroupsCommand, http::Call, regions::RegionsCommand, rollouts::RolloutsCommand,
-    times::time, tokens::TokensCommand,
+    times::parse_time, tokens::TokensCommand,
 };
 use crate::cli::args::ConnectionArgs;
 
@@ -57,14 +57,14 @@ Examples:
 
 impl ConnectionArgs {
     /// Overrides the node's configuration file with `file`, if it is `Some`.
-    fn prefer_file(&mut self, file: Option<std::path::PathBuf>) {
+    fn override_config_file(&mut self, file: Option<std::path::PathBuf>) {
         self.source.config = file.or(self.source.config.take());
     }
 }
 
 impl ClientCommand {
     /// Returns `true` if the command takes `--region`.
-    pub(super) fn crosses_regions(&self) -> bool {
+    pub(super) fn accepts_region(&self) -> bool {
         matches!(
             self,
             Self::Status(_) | Self::Agents(_) | Self::Groups(_) | Self::Rollouts(_)
@@ -73,15 +73,16 @@ impl ClientCommand {
 
     /// Takes the connection options out of the command.
     pub(super) fn take_connection(&mut self) -> ConnectionArgs {
+        // Each subcommand of `groups` and `rollouts` parses `--config` itself, because its meaning differs among them.
         if let Self::Groups(resource) = self {
             resource
                 .connection
-                .prefer_file(resource.command.take_config_file());
+                .override_config_file(resource.command.take_config_file());
         }
         if let Self::Rollouts(resource) = self {
             resource
                 .connection
-                .prefer_file(resource.command.take_config_file());
+                .override_config_file(resource.command.take_config_file());
         }
         std::mem::take(match self {
             Self::Status(args) => &mut args.connection,
@@ -145,10 +146,10 @@ pub struct LimitArgs {
 #[derive(Debug, Default, clap::Args)]
 pub struct TimeRangeArgs {
     /// Only from this time on: an age (24h), a date (2026-12-17) or RFC 3339
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
     since: Option<String>,
     /// Only before this time
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
     until: Option<String>,
 }
 
@@ -161,11 +162,13 @@ impl TimeRangeArgs {
 }
 
 /// Validates the name of a configuration or group before it becomes part of a URL.
-pub(super) fn name(text: &str) -> Result<String, String> {
-    let is_valid = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+pub(super) fn parse_name(text: &str) -> Result<String, String> {
+    let is_lowercase_or_digit = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let bytes = text.as_bytes();
-    let has_valid_start = bytes.first().is_some_and(|first| is_valid(*first));
-    let is_allowed = |byte: &u8| is_valid(*byte) || b"._-".contains(byte);
+    let has_valid_start = bytes
+        .first()
+        .is_some_and(|first| is_lowercase_or_digit(*first));
+    let is_allowed = |byte: &u8| is_lowercase_or_digit(*byte) || b"._-".contains(byte);
     if has_valid_start && bytes.len() <= NAME_BYTES_MAX && bytes.iter().all(is_allowed) {
         return Ok(text.to_owned());
     }
@@ -187,7 +190,7 @@ pub struct VersionName {
 }
 
 /// Parses `NAME` or `NAME@V`.
-pub(super) fn version_name(text: &str) -> Result<VersionName, String> {
+pub(super) fn parse_version_name(text: &str) -> Result<VersionName, String> {
     let (configuration, version) = match text.split_once('@') {
         None => (text, None),
         Some((configuration, version)) => (configuration, Some(version)),
@@ -205,7 +208,7 @@ pub(super) fn version_name(text: &str) -> Result<VersionName, String> {
         ),
     };
     Ok(VersionName {
-        name: name(configuration)?,
+        name: parse_name(configuration)?,
         version,
     })
 }
@@ -217,10 +220,10 @@ mod tests {
     #[test]
     fn names_follow_the_rules_of_the_rest_api() {
         for valid in ["a", "0", "edge-1.2_x", &"a".repeat(63)] {
-            assert_eq!(name(valid).as_deref(), Ok(valid));
+            assert_eq!(parse_name(valid).as_deref(), Ok(valid));
         }
         for invalid in ["", "-a", ".", "..", "A", "a/b", "a@1", "ä", &"a".repeat(64)] {
-            assert!(name(invalid).is_err(), "{invalid}");
+            assert!(parse_name(invalid).is_err(), "{invalid}");
         }
     }
 
@@ -230,8 +233,8 @@ mod tests {
             name: name.to_owned(),
             version,
         };
-        assert_eq!(version_name("edge"), Ok(versioned("edge", None)));
-        assert_eq!(version_name("edge@3"), Ok(versioned("edge", Some(3))));
+        assert_eq!(parse_version_name("edge"), Ok(versioned("edge", None)));
+        assert_eq!(parse_version_name("edge@3"), Ok(versioned("edge", Some(3))));
         for invalid in [
             "edge@",
             "edge@0",
@@ -241,7 +244,7 @@ mod tests {
             "@1",
             "edge@4294967296",
         ] {
-            assert!(version_name(invalid).is_err(), "{invalid}");
+            assert!(parse_version_name(invalid).is_err(), "{invalid}");
         }
     }
 }

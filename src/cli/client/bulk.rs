@@ -33,30 +33,30 @@ impl BulkArgs {
 /// Asks for confirmation if more than [`CONFIRMATION_THRESHOLD`] agents are affected. Fails if the user declines or
 /// there is no terminal.
 ///
-/// `effect` is a phrase such as "would be restarted"; `options` names the options that skip the
+/// `effect` is a phrase such as "would be restarted"; `skip_options` names the options that skip the
 /// confirmation.
 pub(super) fn confirm(
     context: &CommandContext,
-    agents: u64,
+    agent_count: u64,
     effect: &str,
-    options: &str,
+    skip_options: &str,
 ) -> Result<(), ClientError> {
-    if agents <= CONFIRMATION_THRESHOLD {
+    if agent_count <= CONFIRMATION_THRESHOLD {
         return Ok(());
     }
-    let what = format!("{} {effect}", counted(agents, "agent", "agents"));
-    if !context.output.can_ask {
+    let what = format!("{} {effect}", counted(agent_count, "agent", "agents"));
+    if !context.output.can_prompt {
         return Err(ClientError::Unconfirmed {
             what,
-            options: options.to_owned(),
+            options: skip_options.to_owned(),
         });
     }
     let mut out = std::io::stderr().lock();
     // A write error can be ignored: a user who sees no prompt does not confirm, so the command fails.
     drop(write!(out, "{what}. Continue? [y/N] ").and_then(|()| out.flush()));
     let mut answer = String::new();
-    let read = std::io::stdin().lock().read_line(&mut answer);
-    if read.is_ok() && is_yes(&answer) {
+    let read_result = std::io::stdin().lock().read_line(&mut answer);
+    if read_result.is_ok() && is_yes(&answer) {
         Ok(())
     } else {
         Err(ClientError::Interrupted(": nothing was changed".to_owned()))

@@ -33,15 +33,15 @@ pub(in crate::cli) fn check_capacity(
     with_node(connection, process, async |context| {
         let response = context.client.get(Call::get(&["capacity"])).await?;
         context.show(&response, VIEW)?;
-        let names = (VIEW.names)(&response).join(", ");
-        if names.is_empty() {
+        let names_near_limit = (VIEW.names)(&response).join(", ");
+        if names_near_limit.is_empty() {
             return match items(&response, "incomplete") {
                 [] => Ok(()),
                 _ => Err(CliError::Failed("not every node was measured".to_owned())),
             };
         }
         Err(CliError::Failed(format!(
-            "above {} of the limit: {names}",
+            "above {} of the limit: {names_near_limit}",
             format_percent(SHARE_MAX)
         )))
     })
@@ -60,7 +60,7 @@ fn format_percent(share: f64) -> String {
 
 fn capacity_text(response: &Value, _: &RenderOptions) -> String {
     let rows = items(response, "items").iter().map(|item| {
-        let amount = |field: &str| match (item[field].as_u64(), item["unit"].as_str()) {
+        let format_amount = |field: &str| match (item[field].as_u64(), item["unit"].as_str()) {
             (None, _) => "-".to_owned(),
             (Some(bytes), Some("bytes")) => HumanBytes(bytes).to_string(),
             (Some(seconds), Some("seconds")) => format!("{seconds} s"),
@@ -71,15 +71,15 @@ fn capacity_text(response: &Value, _: &RenderOptions) -> String {
             .map_or_else(|| "-".to_owned(), format_percent);
         vec![
             cell(item, "/name"),
-            amount("used"),
-            amount("limit"),
+            format_amount("used"),
+            format_amount("limit"),
             share,
             cell(item, "/node_id"),
             cell(item, "/knob"),
         ]
     });
-    let head = ["RESOURCE", "USED", "LIMIT", "SHARE", "NODE", "KNOB"];
-    let mut text = table(&head, rows.collect(), "nothing was measured");
+    let headers = ["RESOURCE", "USED", "LIMIT", "SHARE", "NODE", "KNOB"];
+    let mut text = table(&headers, rows.collect(), "nothing was measured");
     for item in resources_near_limit(response) {
         let [name, knob, advice] = ["/name", "/knob", "/advice"].map(|field| cell(item, field));
         text.push_str(&format!("\n{name} ({knob}): {advice}\n"));

@@ -9,7 +9,7 @@ use clap::Args;
 use http::Method;
 use serde_json::{Value, json};
 
-use super::args::name;
+use super::args::parse_name;
 use super::configs::upload::read;
 use super::error::ClientError;
 use super::http::{Body, Call, Client};
@@ -28,16 +28,18 @@ pub struct CollectorArgs {
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Also report components that connected agents of this group lack
-    #[arg(long, value_parser = name)]
+    #[arg(long, value_parser = parse_name)]
     group: Option<String>,
     /// Connection options.
     #[command(flatten)]
     connection: ConnectionArgs,
 }
 
-/// A file to check. Findings (errors and warnings) refer to it by `name`; the output shows its `path`.
+/// A file to check.
 struct InputFile {
+    /// The path that the output shows.
     path: String,
+    /// The name by which errors and warnings refer to the file. Empty if only one file is checked.
     name: String,
     text: String,
 }
@@ -66,21 +68,21 @@ pub(in crate::cli) fn check_collector(
     };
     print_report(&report, &files, output)?;
     let findings = items(&report, "findings").iter();
-    let errors = findings
+    let error_count = findings
         .filter(|finding| finding["severity"] == "error")
         .count();
-    match errors + items(&report, "missing_components").len() {
+    match error_count + items(&report, "missing_components").len() {
         0 => Ok(()),
         count => Err(CliError::Failed(counted(count as u64, "error", "errors"))),
     }
 }
 
 fn read_files(paths: &[PathBuf]) -> Result<Vec<InputFile>, ClientError> {
-    let is_single = paths.len() == 1;
+    let is_single_file = paths.len() == 1;
     let files = paths.iter().map(|path| {
         let name = path.file_name().and_then(|name| name.to_str());
         let name = name.unwrap_or_default();
-        if !is_single && name == "-" {
+        if !is_single_file && name == "-" {
             let text = "several files need names: check standard input alone";
             return Err(ClientError::Usage(text.to_owned()));
         }
@@ -88,7 +90,7 @@ fn read_files(paths: &[PathBuf]) -> Result<Vec<InputFile>, ClientError> {
         let text = yaml::decode_text(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes));
         Ok(InputFile {
             path: path.display().to_string(),
-            name: if is_single { "" } else { name }.to_owned(),
+            name: if is_single_file { "" } else { name }.to_owned(),
             text: text.into_owned(),
         })
     });
@@ -121,7 +123,8 @@ async fn check_on_node(
     Ok(client.call(call).await?.body)
 }
 
-const DETAILS: Renderers = Renderers {
+/// The renderers for all formats except tables, which [`print_report`] prints itself.
+const MACHINE_READABLE: Renderers = Renderers {
     text: |_, _| String::new(),
     names: |report| {
         let findings = items(report, "findings").iter();
@@ -133,7 +136,7 @@ fn print_report(report: &Value, files: &[InputFile], output: Output) -> Result<(
     if output.is_human_readable() {
         return print(&report_text(report, files));
     }
-    output.show(report, DETAILS, 0)
+    output.show(report, MACHINE_READABLE, 0)
 }
 
 fn report_text(report: &Value, files: &[InputFile]) -> String {
@@ -165,7 +168,7 @@ fn report_text(report: &Value, files: &[InputFile]) -> String {
 
 /// Formats a finding with its source line underlined.
 fn finding_text(finding: &Value, files: &[InputFile]) -> String {
-    let head = format!(
+    let headline = format!(
         "{}: {}\n",
         cell(finding, "/severity"),
         cell(finding, "/message")
@@ -179,19 +182,19 @@ fn finding_text(finding: &Value, files: &[InputFile]) -> String {
     let Some((file, source)) =
         file.and_then(|file| Some((file, file.text.lines().nth(line_index)?)))
     else {
-        return format!("{head}\n");
+        return format!("{headline}\n");
     };
     let margin = " ".repeat(line.to_string().len());
     let caret_start = usize::try_from(column).unwrap_or(1).max(1) - 1;
-    let width = source.chars().count();
+    let line_width = source.chars().count();
     let is_one_line = number(finding, "/end_line") == line;
     let caret_end = usize::try_from(number(finding, "/end_column")).unwrap_or(0);
     let caret_end = if is_one_line {
         caret_end.saturating_sub(1)
     } else {
-        width
+        line_width
     };
-    let caret_count = caret_end.min(width).saturating_sub(caret_start).max(1);
+    let caret_count = caret_end.min(line_width).saturating_sub(caret_start).max(1);
     // Keep tabs, so that the carets line up with the text.
     let padding = source.chars().take(caret_start);
     let padding: String = padding
@@ -199,7 +202,7 @@ fn finding_text(finding: &Value, files: &[InputFile]) -> String {
         .collect();
     let source = super::text::escape_lines(source);
     format!(
-        "{head}{margin}--> {}:{line}:{column}\n{margin} |\n{line} | {source}\n{margin} | {padding}{}\n\n",
+        "{headline}{margin}--> {}:{line}:{column}\n{margin} |\n{line} | {source}\n{margin} | {padding}{}\n\n",
         escape(&file.path),
         "^".repeat(caret_count)
     )

@@ -122,7 +122,7 @@ const JOIN_TOKENS: Renderers = Renderers {
 };
 
 fn join_tokens_text(response: &Value, options: &RenderOptions) -> String {
-    let head = ["ID", "STATE", "USES", "NODES", "CREATED", "BY", "EXPIRES"];
+    let headers = ["ID", "STATE", "USES", "NODES", "CREATED", "BY", "EXPIRES"];
     let rows = items(response, "items").iter().map(|token| {
         let nodes = items(token, "nodes").iter().map(Value::to_string);
         let nodes: Vec<String> = nodes.collect();
@@ -140,7 +140,7 @@ fn join_tokens_text(response: &Value, options: &RenderOptions) -> String {
             cell(token, "/expires_at"),
         ]
     });
-    table(&head, rows.collect(), "there are no join tokens")
+    table(&headers, rows.collect(), "there are no join tokens")
 }
 
 const LEASES: Renderers = Renderers {
@@ -152,7 +152,7 @@ const LEASES: Renderers = Renderers {
 };
 
 fn leases_text(response: &Value, _: &RenderOptions) -> String {
-    let head = ["LEASE", "NODE", "FENCE", "HELD", "EXPIRES IN"];
+    let headers = ["LEASE", "NODE", "FENCE", "HELD", "EXPIRES IN"];
     let rows = items(response, "items").iter().map(|lease| {
         let remaining = text_at(lease, "/expires_in_ms").map(|ms| format!("{ms} ms"));
         vec![
@@ -163,11 +163,11 @@ fn leases_text(response: &Value, _: &RenderOptions) -> String {
             remaining.unwrap_or_else(|| "-".to_owned()),
         ]
     });
-    table(&head, rows.collect(), "no leases are held")
+    table(&headers, rows.collect(), "no leases are held")
 }
 
 fn status_text(response: &Value, options: &RenderOptions) -> String {
-    let head = card(&[
+    let overview = card(&[
         ("cluster", cell(response, "/cluster_id")),
         ("leader", leader_text(response)),
         ("quorum", cell(response, "/quorum")),
@@ -176,7 +176,7 @@ fn status_text(response: &Value, options: &RenderOptions) -> String {
         ("level", feature_level_text(response)),
         ("agents", cell(response, "/agents")),
     ]);
-    format!("{head}\n{}", nodes_table(response, options))
+    format!("{overview}\n{}", nodes_table(response, options))
 }
 
 /// Formats the cluster's feature level, with a hint to finalize the upgrade if every node supports a higher level.
@@ -203,12 +203,12 @@ pub(super) fn leader_text(response: &Value) -> String {
     }
     let voters = items(response, "nodes").iter();
     let voters: Vec<&Value> = voters.filter(|node| node["role"] == "voter").collect();
-    let live = voters.iter().filter(|node| is_live(node)).count();
-    let needed = voters.len() / 2 + 1;
-    if live < needed {
-        let verb = if live == 1 { "answers" } else { "answer" };
+    let live_count = voters.iter().filter(|node| is_live(node)).count();
+    let quorum_size = voters.len() / 2 + 1;
+    if live_count < quorum_size {
+        let verb = if live_count == 1 { "answers" } else { "answer" };
         format!(
-            "none: {live} of {} voters {verb}, changes need {needed}",
+            "none: {live_count} of {} voters {verb}, changes need {quorum_size}",
             voters.len()
         )
     } else {
@@ -222,9 +222,9 @@ pub(super) fn is_live(node: &Value) -> bool {
 }
 
 fn nodes_table(response: &Value, options: &RenderOptions) -> String {
-    let mut head = vec!["NODE", "NAME", "ROLE", "LIVE", "VERSION", "SESSIONS", "LAG"];
+    let mut headers = vec!["NODE", "NAME", "ROLE", "LIVE", "VERSION", "SESSIONS", "LAG"];
     if options.is_wide {
-        head.extend(["OPAMP", "ADMIN", "PEER"]);
+        headers.extend(["OPAMP", "ADMIN", "PEER"]);
     }
     // A leader that has lost its quorum is not marked as the leader.
     let has_quorum = response.get("quorum") != Some(&Value::Bool(false));
@@ -247,7 +247,7 @@ fn nodes_table(response: &Value, options: &RenderOptions) -> String {
         }
         row
     });
-    table(&head, rows.collect(), "no node has registered")
+    table(&headers, rows.collect(), "no node has registered")
 }
 
 #[cfg(test)]

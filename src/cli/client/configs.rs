@@ -12,7 +12,7 @@ use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use super::CommandContext;
-use super::args::{LimitArgs, VersionName, WatchArgs, name, version_name};
+use super::args::{LimitArgs, VersionName, WatchArgs, parse_name, parse_version_name};
 use super::error::ClientError;
 use super::http::Call;
 use super::output::Renderers;
@@ -53,7 +53,7 @@ Examples:
     /// Delete a configuration that no group uses, with all its versions
     Delete {
         /// Configuration
-        #[arg(value_parser = name)]
+        #[arg(value_parser = parse_name)]
         name: String,
     },
 }
@@ -62,7 +62,7 @@ Examples:
 #[derive(Debug, clap::Args)]
 pub struct PutArgs {
     /// Configuration; created if it does not exist
-    #[arg(value_parser = name)]
+    #[arg(value_parser = parse_name)]
     name: String,
     /// Files, or `-` for standard input; multiple files keep their names, a single file is unnamed
     /// unless --as is given
@@ -92,7 +92,7 @@ pub struct ListArgs {
 #[derive(Debug, clap::Args)]
 pub struct ShowArgs {
     /// Configuration, or one version of it
-    #[arg(id = "which", value_name = "NAME[@V]", value_parser = version_name)]
+    #[arg(id = "which", value_name = "NAME[@V]", value_parser = parse_version_name)]
     version: VersionName,
     /// Print the file exactly as it was stored, with its secrets; this leaves an audit record
     #[arg(long)]
@@ -103,7 +103,7 @@ pub struct ShowArgs {
 #[derive(Debug, clap::Args)]
 pub struct VersionsArgs {
     /// Configuration
-    #[arg(value_parser = name)]
+    #[arg(value_parser = parse_name)]
     name: String,
     #[command(flatten)]
     limit: LimitArgs,
@@ -213,8 +213,8 @@ async fn show(context: &CommandContext, args: ShowArgs) -> Result<(), CliError> 
 
 /// Returns the content of a file, decoding base64 if it is binary.
 pub(super) fn file_bytes(file: &Value) -> Vec<u8> {
-    let text = |field: &str| file.get(field).and_then(Value::as_str);
-    match (text("body"), text("body_base64")) {
+    let string_field = |field: &str| file.get(field).and_then(Value::as_str);
+    match (string_field("body"), string_field("body_base64")) {
         (Some(body), _) => body.as_bytes().to_vec(),
         (None, Some(encoded)) => STANDARD.decode(encoded).unwrap_or_default(),
         (None, None) => Vec::new(),
@@ -267,6 +267,7 @@ fn hash_cell(item: &Value, options: &RenderOptions) -> String {
     }
 }
 
+/// Formats the result of `configs put`. `is_created` is false if the newest version already had the same content.
 fn put_text(response: &Value, is_created: bool) -> String {
     let (version, hash) = (version(response, ""), cell(response, "/hash"));
     let message = match text_at(response, "/same_bytes_as") {
@@ -343,18 +344,18 @@ mod tests {
     #[test]
     fn put_reports_whether_the_version_is_new() {
         let response = version_json(&json!([]));
-        let next = "\nassign it with: ampora groups put GROUP --config edge@3\n";
+        let hint = "\nassign it with: ampora groups put GROUP --config edge@3\n";
         assert_eq!(
             put_text(&response, true),
-            format!("edge@3 created, hash 0123456789abcdef{next}")
+            format!("edge@3 created, hash 0123456789abcdef{hint}")
         );
-        let newest = "edge@3 is the newest version and has these bytes already";
-        assert!(put_text(&response, false).starts_with(newest));
+        let unchanged = "edge@3 is the newest version and has these bytes already";
+        assert!(put_text(&response, false).starts_with(unchanged));
         let mut response = response;
         response["same_bytes_as"] = json!(1);
         assert_eq!(
             put_text(&response, true),
-            format!("edge@3 created, hash 0123456789abcdef: the same bytes as edge@1{next}")
+            format!("edge@3 created, hash 0123456789abcdef: the same bytes as edge@1{hint}")
         );
     }
 

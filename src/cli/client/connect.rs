@@ -39,7 +39,7 @@ pub(super) enum TokenLookup {
     Found {
         /// The secret.
         text: Secret<String>,
-        /// The option, variable or file that it came from.
+        /// The option, environment variable or file that the token came from.
         from: String,
     },
     /// No token was found.
@@ -49,8 +49,9 @@ pub(super) enum TokenLookup {
     },
 }
 
-/// Resolves the node and the token. Loads the local configuration only if necessary, so that an invalid configuration
-/// does not block access to a remote node.
+/// Determines the node's URL, the API token and the TLS settings.
+///
+/// The local configuration is loaded only if necessary, so that an error in it does not block access to a remote node.
 pub(super) fn find(
     connection: ConnectionArgs,
     process: &ProcessContext,
@@ -70,11 +71,11 @@ pub(super) fn find(
         (None, Some(text)) => Some(parse_token(&text, "AMPORA_TOKEN")?),
         (None, None) => None,
     };
-    let file =
-        |explicit: Option<PathBuf>, name| explicit.or_else(|| env_var(name).map(PathBuf::from));
-    let ca_file = file(connection.client.ca_file, "AMPORA_CA_FILE");
-    let identity = file(connection.client.client_cert, "AMPORA_CLIENT_CERT");
-    // Without a CA file, a loopback https URL may have to be verified against the local node's certificate.
+    let path_or_env =
+        |path: Option<PathBuf>, name| path.or_else(|| env_var(name).map(PathBuf::from));
+    let ca_file = path_or_env(connection.client.ca_file, "AMPORA_CA_FILE");
+    let identity = path_or_env(connection.client.client_cert, "AMPORA_CLIENT_CERT");
+    // For a loopback https URL without a CA file, the local configuration may name the certificate to trust.
     let is_trust_known = |url: &Url| url.scheme() == "http" || ca_file.is_some() || is_remote(url);
     if let (Some(url), Some(token)) = (&explicit_url, &token)
         && is_trust_known(url)
@@ -86,16 +87,16 @@ pub(super) fn find(
             identity,
         });
     }
-    let explicit = explicit_url.as_ref().map(Url::as_str);
+    let url_text = explicit_url.as_ref().map(Url::as_str);
     // The local configuration does not apply to a remote node.
     let config = if explicit_url.as_ref().is_some_and(is_remote) {
         Config::default()
     } else {
-        let is_explicit = connection.source.data_dir.is_some();
+        let is_dir_explicit = connection.source.data_dir.is_some();
         let mut config = config::load(&sources(connection.source, process))?.config;
         config.node.data_dir = choose_data_dir(config.node.data_dir, Path::new(SYSTEM_DATA_DIR));
         if explicit_url.is_none() {
-            ensure_running(&config.node.data_dir, is_explicit)?;
+            ensure_running(&config.node.data_dir, is_dir_explicit)?;
         }
         config
     };
@@ -103,7 +104,7 @@ pub(super) fn find(
         url,
         token_file,
         certificate_file,
-    } = config::locate_admin(&config, explicit);
+    } = config::locate_admin(&config, url_text);
     let url = parse_url(&url, "admin.listen")?;
     if url.port() == Some(0) {
         return Err(ClientError::Unreachable {
@@ -138,8 +139,9 @@ fn reject_region(connection: &ConnectionArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Returns `system_dir` if it exists and `configured` is the default directory but does not exist. Otherwise returns
-/// `configured`.
+/// Chooses the data directory in which to look for the local node.
+///
+/// Returns `configured`, unless that is the default directory and is missing while `system_dir` exists.
 fn choose_data_dir(configured: PathBuf, system_dir: &Path) -> PathBuf {
     let exists = |path: &Path| path.try_exists().unwrap_or(true);
     let is_default = configured == Config::default().node.data_dir;
@@ -151,10 +153,12 @@ fn choose_data_dir(configured: PathBuf, system_dir: &Path) -> PathBuf {
 
 /// Fails if no node is using the directory. Without this check, the command might reach a different node that now
 /// listens on the same address.
-fn ensure_running(data_dir: &Path, is_explicit: bool) -> Result<(), ClientError> {
+///
+/// If the directory has no readable lock file, this fails only if the user named the directory and it does not exist.
+fn ensure_running(data_dir: &Path, is_dir_explicit: bool) -> Result<(), ClientError> {
     match store::is_in_use(data_dir) {
         Some(false) => Err(ClientError::NotRunning(data_dir.to_owned())),
-        None if is_explicit && !data_dir.try_exists().unwrap_or(true) => {
+        None if is_dir_explicit && !data_dir.try_exists().unwrap_or(true) => {
             let text = format!("--data-dir: {} does not exist", data_dir.display());
             Err(ClientError::Usage(text))
         }
@@ -165,10 +169,11 @@ fn ensure_running(data_dir: &Path, is_explicit: bool) -> Result<(), ClientError>
 /// Returns whether `url` is not a loopback URL.
 fn is_remote(url: &Url) -> bool {
     let target = config::locate_admin(&Config::default(), Some(url.as_str()));
+    // `locate_admin` returns a token file only for loopback URLs.
     target.token_file.is_none()
 }
 
-/// Parses and validates the URL of a node.
+/// Parses and validates the URL of a node. `from` names the source of the text, for error messages.
 fn parse_url(text: &str, from: &str) -> Result<Url, ClientError> {
     let usage_error =
         |reason: &str| ClientError::Usage(format!("{from}: {reason}, found `{text}`"));
@@ -191,7 +196,7 @@ fn parse_url(text: &str, from: &str) -> Result<Url, ClientError> {
     Ok(url)
 }
 
-/// Validates that a token can be sent in a header.
+/// Checks that `text` can be sent in a header, and returns it as a token found in the source `from`.
 fn parse_token(text: &str, from: &str) -> Result<TokenLookup, ClientError> {
     let is_valid = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
     if !is_valid {
@@ -205,6 +210,7 @@ fn parse_token(text: &str, from: &str) -> Result<TokenLookup, ClientError> {
     })
 }
 
+/// Reads the local node's admin token, as the last source to try. `path` is `None` for a remote node.
 fn read_token_file(path: Option<&Path>) -> TokenLookup {
     let mut searched = vec![
         "--token was not given".to_owned(),

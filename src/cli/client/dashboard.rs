@@ -51,13 +51,13 @@ pub(super) async fn run(context: &CommandContext, args: OpenArgs) -> Result<(), 
 fn open_in_browser(url: &str) {
     if url.starts_with("http://") || url.starts_with("https://") {
         // The browser gets its own process group, so that Ctrl-C does not end it.
-        let started = Command::new("xdg-open")
+        let spawn_result = Command::new("xdg-open")
             .arg(url)
             .process_group(0)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn();
-        drop(started);
+        drop(spawn_result);
     }
 }

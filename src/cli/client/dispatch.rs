@@ -236,21 +236,23 @@ fn details_text(dispatch: &Value, options: &RenderOptions) -> String {
 
 /// Returns the name of a dispatch's action.
 fn action_text(dispatch: &Value) -> String {
-    let names = dispatch.get("action").and_then(Value::as_object);
-    let name = names.and_then(|action| action.keys().next());
+    // The action is an object whose only key is its name, such as `{"restart": {}}`.
+    let action = dispatch.get("action").and_then(Value::as_object);
+    let name = action.and_then(|action| action.keys().next());
     name.map_or_else(|| "-".to_owned(), |name| name.replace('_', " "))
 }
 
+/// Describes the agents that a dispatch is addressed to.
 fn target_text(dispatch: &Value) -> String {
     let mut pointers = ["/target/agent", "/target/selector", "/target/filter"].into_iter();
-    let agents = |count| counted(count, "agent", "agents");
+    let agents_text = |count| counted(count, "agent", "agents");
     match (
         pointers.find_map(|pointer| text_at(dispatch, pointer)),
         number(dispatch, "/target/excepted"),
     ) {
-        (None, _) => agents(number(dispatch, "/target/listed")),
+        (None, _) => agents_text(number(dispatch, "/target/listed")),
         (Some(text), 0) => text,
-        (Some(text), excepted) => format!("{text} except {}", agents(excepted)),
+        (Some(text), excepted) => format!("{text} except {}", agents_text(excepted)),
     }
 }
 

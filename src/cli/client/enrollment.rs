@@ -10,10 +10,10 @@ use super::CommandContext;
 use super::args::LimitArgs;
 use super::bulk;
 use super::http::{Body, Call};
-use super::naming::find;
+use super::naming::find_by_id_or_name;
 use super::output::Renderers;
 use super::text::{RenderOptions, age, card, cell, escape, items, number, table, text_at};
-use super::times::seconds;
+use super::times::parse_seconds;
 use super::tokens::{ids, revoke, secret_lines};
 use crate::cli::CliError;
 
@@ -52,15 +52,15 @@ pub struct CreateArgs {
     uses: Option<u32>,
     /// How long new agents may enroll, such as 24h; enrolled agents are not affected [default:
     /// forever]
-    #[arg(long, value_name = "DURATION", value_parser = seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     ttl: Option<u64>,
     /// Label for the agents that use it; may be repeated
-    #[arg(long = "label", value_name = "KEY=VALUE", value_parser = label)]
+    #[arg(long = "label", value_name = "KEY=VALUE", value_parser = parse_label)]
     labels: Vec<(String, String)>,
 }
 
 /// Parses a `KEY=VALUE` argument.
-pub(super) fn label(text: &str) -> Result<(String, String), String> {
+pub(super) fn parse_label(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
         Some(_) | None => Err("a label is KEY=VALUE".to_owned()),
@@ -111,7 +111,8 @@ pub(super) async fn run(
         EnrollmentCommand::Revoke { which, yes } => {
             let call = Call::get(&["enrollment-tokens"]);
             let list = context.client.pages(call, "items", None).await?;
-            let listed_token = find("enrollment token", &which, items(&list, "items"))?;
+            let listed_token =
+                find_by_id_or_name("enrollment token", &which, items(&list, "items"))?;
             // If the token is not listed, send the request anyway, so that the node reports the error.
             let unlisted_token = json!({"id": which});
             let token = listed_token.unwrap_or(&unlisted_token);
@@ -150,11 +151,11 @@ fn list_text(response: &Value, options: &RenderOptions) -> String {
     table(&head, rows.collect(), empty)
 }
 
-/// Formats the uses as `3 of 200`, or `3` if they are unlimited.
+/// Formats how often a token was used, as `3 of 200`, or as `3` if it has no limit.
 fn uses_text(token: &Value) -> String {
     let used = cell(token, "/used");
     match text_at(token, "/uses") {
-        Some(uses) => format!("{used} of {uses}"),
+        Some(limit) => format!("{used} of {limit}"),
         None => used,
     }
 }
@@ -198,7 +199,7 @@ mod tests {
 
     #[test]
     fn label_requires_a_key() {
-        assert_eq!(label("a=b=c"), Ok(("a".to_owned(), "b=c".to_owned())));
-        assert!(label("a").is_err() && label("=a").is_err());
+        assert_eq!(parse_label("a=b=c"), Ok(("a".to_owned(), "b=c".to_owned())));
+        assert!(parse_label("a").is_err() && parse_label("=a").is_err());
     }
 }

@@ -54,7 +54,7 @@ pub enum ClientError {
         /// The cause.
         reason: String,
     },
-    /// No node is running on the data directory.
+    /// No running node uses this data directory.
     #[error(
         "no node runs on {dir}\n\
          hint: start it with `ampora serve --data-dir {dir}`, or name another node with --url or --data-dir",
@@ -125,7 +125,7 @@ pub enum ClientError {
     /// The node rejected the request.
     #[error("{0}")]
     Refused(Box<Problem>),
-    /// Some deliveries of a dispatch did not succeed.
+    /// A dispatch was stopped, reached no agent, did not finish in time, or has deliveries that did not succeed.
     #[error("{0}")]
     Undelivered(String),
     /// The audit chain is broken.
@@ -134,7 +134,7 @@ pub enum ClientError {
     /// The node reports that it is not ready.
     #[error("the node is not ready")]
     NotReady,
-    /// The user interrupted the command.
+    /// The user interrupted the command or declined to confirm it. The text is appended directly to "interrupted".
     #[error("interrupted{0}")]
     Interrupted(String),
     /// The response cannot be serialized as YAML.

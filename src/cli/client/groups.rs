@@ -1,4 +1,4 @@
-//! `ampora groups`: manages groups (the agents that match a selector) and their assigned configurations.
+//! `ampora groups`: manages groups and their assigned configurations. A selector defines a group's agents.
 
 use std::path::PathBuf;
 
@@ -7,7 +7,7 @@ use http::{Method, StatusCode};
 use serde_json::{Map, Value, json};
 
 use super::CommandContext;
-use super::args::{LimitArgs, VersionName, WatchArgs, name, version_name};
+use super::args::{LimitArgs, VersionName, WatchArgs, parse_name, parse_version_name};
 use super::error::ClientError;
 use super::http::{Body, Call};
 use super::output::Renderers;
@@ -17,7 +17,7 @@ use super::watch;
 use crate::cli::CliError;
 
 use actions::{ActionArgs, PreviewArgs};
-use dry_run::{dry_run_text, would_change};
+use dry_run::{affected_uids, dry_run_text};
 
 mod actions;
 mod dry_run;
@@ -57,8 +57,8 @@ Examples:
 }
 
 impl GroupsCommand {
-    /// Takes the node's configuration file from the subcommand's options. For `put` and `preview`,
-    /// `--config` names the configuration to assign, so the file must precede the subcommand.
+    /// Takes the path of the node's configuration file from `--config`. Returns `None` for `put` and `preview`, where
+    /// that option names the configuration to assign instead.
     pub(super) fn take_config_file(&mut self) -> Option<PathBuf> {
         match self {
             Self::Put(_) | Self::Preview(_) => None,
@@ -73,13 +73,13 @@ impl GroupsCommand {
 #[derive(Debug, clap::Args)]
 pub(super) struct FileArgs {
     /// Configuration file from which the node's address is taken
-    #[arg(long, value_name = "FILE", value_parser = node_config_file)]
+    #[arg(long, value_name = "FILE", value_parser = parse_config_path)]
     pub(super) config: Option<PathBuf>,
 }
 
 /// Parses `--config` as a path. Rejects `NAME@VERSION`, which is valid for `--config` only in other subcommands.
-fn node_config_file(text: &str) -> Result<PathBuf, String> {
-    if version_name(text).is_ok_and(|named| named.version.is_some()) {
+fn parse_config_path(text: &str) -> Result<PathBuf, String> {
+    if parse_version_name(text).is_ok_and(|named| named.version.is_some()) {
         return Err(format!(
             "expected the node's configuration file; to assign a version, use \
              `ampora groups put GROUP --config {text}`"
@@ -92,7 +92,7 @@ fn node_config_file(text: &str) -> Result<PathBuf, String> {
 #[derive(Debug, clap::Args)]
 pub struct PutArgs {
     /// Group
-    #[arg(value_parser = name)]
+    #[arg(value_parser = parse_name)]
     name: String,
     /// Selector for the members, such as `env=prod`, or `*` for all agents; required for a new
     /// group
@@ -102,7 +102,7 @@ pub struct PutArgs {
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     priority: Option<i32>,
     /// Configuration to assign; its newest version unless one is given
-    #[arg(long = "config", id = "assign", value_name = "NAME[@V]", value_parser = version_name)]
+    #[arg(long = "config", id = "assign", value_name = "NAME[@V]", value_parser = parse_version_name)]
     assign: Option<VersionName>,
     /// Assign nothing: the group offers no configuration
     #[arg(long, conflicts_with = "assign")]
@@ -147,7 +147,7 @@ pub struct ListArgs {
 #[derive(Debug, clap::Args)]
 pub struct ShowArgs {
     /// Group
-    #[arg(value_parser = name)]
+    #[arg(value_parser = parse_name)]
     name: String,
     #[command(flatten)]
     file: FileArgs,
@@ -182,7 +182,7 @@ const CHANGED: Renderers = Renderers {
 
 const DRY_RUN: Renderers = Renderers {
     text: |response, _| dry_run_text(response),
-    names: |response| would_change(response),
+    names: |response| affected_uids(response),
 };
 
 const UNCHANGED: Renderers = Renderers {
@@ -229,6 +229,7 @@ async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
         && context.output.is_human_readable()
         && let Some(before) = &before
     {
+        // `dry_run_text` suggests a diff from this version to the new one.
         response.body["from"] = before["settled"].clone();
     }
     let renderers = match response.status {
@@ -370,7 +371,7 @@ fn details_text(group: &Value, options: &RenderOptions) -> String {
     card(&lines) + &warnings_text(group)
 }
 
-/// Formats the settled (fully rolled out) version, and any version that is rolling out or quarantined.
+/// Formats the version that is fully rolled out, and any version that is rolling out or quarantined.
 fn assigned_text(group: &Value) -> String {
     if group.get("configuration").is_none_or(Value::is_null) {
         return "nothing is assigned".to_owned();
@@ -411,7 +412,7 @@ fn connected_text(group: &Value) -> String {
     }
 }
 
-/// Returns a hint if the next version is quarantined or agents have failed. Small groups never trigger a quarantine.
+/// Suggests how to recover from a quarantine, or from failures that did not trigger one, as in a small group.
 fn recovery_hint(group: &Value) -> Option<String> {
     let name = cell(group, "/name");
     let can_revert = ["/next/version", "/previous/version"]

@@ -146,7 +146,7 @@ impl Client {
     }
 
     /// Returns the base URL, without a trailing slash.
-    pub(super) fn base(&self) -> &str {
+    pub(super) fn base_url(&self) -> &str {
         self.settings.url.as_str().trim_end_matches('/')
     }
 
@@ -172,25 +172,27 @@ impl Client {
         }
     }
 
-    /// Sends a request with any method and returns only the response body.
+    /// Like [`Self::call`], but returns only the response body. The HTTP method is that of `call`, not necessarily GET.
     pub(super) async fn get(&self, call: Call<'_>) -> Result<Value, ClientError> {
         Ok(self.call(call).await?.body)
     }
 
-    /// Requests a health probe and returns the response, whatever its HTTP status. Probes are outside `/api/v1`.
+    /// Queries a health endpoint and returns the response, whatever its HTTP status. `path` gets no `/api/v1` prefix.
+    ///
     /// Returns `None` if the response is not a health report, for example because it comes from a proxy.
     pub(super) async fn probe(&self, path: &[&str]) -> Result<Option<RestResponse>, ClientError> {
         let call = Call::get(&[]);
         let response = self.send(&call, path, None).await?;
         let status = response.status();
-        let body = self.read(response, false).await?;
+        let body = self.read_body(response, false).await?;
         let body = serde_json::from_slice::<Value>(&body).ok();
-        let is_report = |body: &Value| body.get("parts").is_some();
+        let is_health_report = |body: &Value| body.get("parts").is_some();
         Ok(body
-            .filter(is_report)
+            .filter(is_health_report)
             .map(|body| RestResponse { status, body }))
     }
 
+    /// Sends a request once and parses the response.
     async fn attempt(
         &self,
         call: &Call<'_>,
@@ -204,7 +206,8 @@ impl Client {
             let content_type = response.headers().get(header::CONTENT_TYPE);
             let is_json =
                 content_type.is_some_and(|content_type| content_type.as_bytes().ends_with(b"json"));
-            let body = self.read(response, idempotency_key.is_some()).await?;
+            let is_change = idempotency_key.is_some();
+            let body = self.read_body(response, is_change).await?;
             Ok((
                 retry_after,
                 self.parse_response(status, url, is_json, &body),
@@ -230,26 +233,28 @@ impl Client {
         mut on_chunk: impl FnMut(&[u8]) -> Result<(), ClientError>,
     ) -> Result<(), ClientError> {
         let path = [&["api", "v1"], call.path.as_slice()].concat();
-        let request = self.request(&call, &path, None).timeout(DOWNLOAD_TIMEOUT);
+        let request = self
+            .build_request(&call, &path, None)
+            .timeout(DOWNLOAD_TIMEOUT);
         let mut response = self.execute(request, false).await?;
         let (status, url) = (response.status(), response.url().to_string());
         if !status.is_success() {
             let content_type = response.headers().get(header::CONTENT_TYPE);
             let is_json =
                 content_type.is_some_and(|content_type| content_type.as_bytes().ends_with(b"json"));
-            let body = self.read(response, false).await?;
+            let body = self.read_body(response, false).await?;
             self.parse_response(status, url, is_json, &body)?;
             return Ok(());
         }
         loop {
             let Ok(chunk) = tokio::time::timeout(CALL_TIMEOUT, response.chunk()).await else {
                 return Err(ClientError::NoResponse {
-                    url: self.base().to_owned(),
+                    url: self.base_url().to_owned(),
                     reason: format!("no data received for {} s", CALL_TIMEOUT.as_secs()),
                     is_change: false,
                 });
             };
-            match chunk.map_err(|error| self.no_response(&error, false))? {
+            match chunk.map_err(|error| self.no_response_error(&error, false))? {
                 Some(chunk) => on_chunk(&chunk)?,
                 None => return Ok(()),
             }
@@ -263,13 +268,13 @@ impl Client {
         idempotency_key: Option<&str>,
     ) -> Result<reqwest::Response, ClientError> {
         self.execute(
-            self.request(call, path, idempotency_key),
+            self.build_request(call, path, idempotency_key),
             idempotency_key.is_some(),
         )
         .await
     }
 
-    fn request(
+    fn build_request(
         &self,
         call: &Call<'_>,
         path: &[&str],
@@ -301,6 +306,7 @@ impl Client {
         }
     }
 
+    /// Sends a built request. If `is_change` is true, a lost response yields a hint that the change may have been made.
     async fn execute(
         &self,
         request: reqwest::RequestBuilder,
@@ -310,13 +316,13 @@ impl Client {
             if error.is_connect() {
                 connect_error(&self.settings.url, &error)
             } else {
-                self.no_response(&error, is_change)
+                self.no_response_error(&error, is_change)
             }
         })
     }
 
     /// Reads a response body of at most [`RESPONSE_BYTES_MAX`] bytes.
-    async fn read(
+    async fn read_body(
         &self,
         mut response: reqwest::Response,
         is_change: bool,
@@ -325,7 +331,7 @@ impl Client {
         while let Some(chunk) = response
             .chunk()
             .await
-            .map_err(|error| self.no_response(&error, is_change))?
+            .map_err(|error| self.no_response_error(&error, is_change))?
         {
             if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
                 return Err(ClientError::UnexpectedResponse {
@@ -339,6 +345,7 @@ impl Client {
         Ok(body.freeze())
     }
 
+    /// Parses the body of a successful response as JSON, and turns any other response into an error.
     fn parse_response(
         &self,
         status: StatusCode,
@@ -370,7 +377,7 @@ impl Client {
         match &self.settings.token {
             TokenLookup::Missing { searched } if problem.code == "unauthenticated" => {
                 Err(ClientError::NoToken {
-                    url: self.base().to_owned(),
+                    url: self.base_url().to_owned(),
                     searched: searched.clone(),
                 })
             }
@@ -390,21 +397,21 @@ impl Client {
         url
     }
 
-    fn no_response(&self, error: &reqwest::Error, is_change: bool) -> ClientError {
+    fn no_response_error(&self, error: &reqwest::Error, is_change: bool) -> ClientError {
         let reason = if error.is_timeout() {
             format!("it took longer than {} s", CALL_TIMEOUT.as_secs())
         } else {
             root_cause(error)
         };
         ClientError::NoResponse {
-            url: self.base().to_owned(),
+            url: self.base_url().to_owned(),
             reason,
             is_change,
         }
     }
 }
 
-/// Replaces the TLS library's error with a clear message if the server speaks plain HTTP.
+/// Returns `reason`, or a clearer message if `reason` shows that the server answered a TLS handshake with plain HTTP.
 fn explain_missing_tls(url: &str, reason: &str) -> String {
     let is_plain = url.starts_with("https:") && reason.contains("InvalidContentType");
     if is_plain {

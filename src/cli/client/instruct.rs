@@ -16,22 +16,22 @@ use super::bulk::{self, BulkArgs};
 use super::dispatch::{self, DeliveryCounts};
 use super::error::ClientError;
 use super::http::{Body, Call};
-use super::naming::{AgentName, agent_name};
+use super::naming::{AgentName, parse_agent_name};
 use super::output::{ProgressLine, Renderers};
 use super::text::{cell, counted, number};
-use super::times::seconds;
+use super::times::parse_seconds;
 use crate::cli::CliError;
 use crate::clock::SystemClock;
 use crate::live::query::reserved_key;
 
 /// The REST API's default for `expires_in_seconds`.
-const EXPIRES_DEFAULT_S: u64 = 3600;
+const EXPIRY_DEFAULT_S: u64 = 3600;
 /// Maximum value of `--expires-in`, in seconds.
-const EXPIRES_MAX_S: u64 = 604_800;
-/// Extra time to wait for a delivery that was sent just before it expired: 120 s for the agent to restart, plus a
-/// margin.
+const EXPIRY_MAX_S: u64 = 604_800;
+/// How long to keep waiting after the dispatch has expired. A restart that was sent at the last moment may take another
+/// 120 s; the rest is a margin.
 const OUTCOME_WAIT_S: u64 = 150;
-/// The polling interval starts short, because a dispatch may finish immediately.
+/// The first polling interval. It is short, because a dispatch may finish immediately.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(200);
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(2);
 /// Consecutive polling failures that are tolerated, for example while a node restarts.
@@ -43,7 +43,7 @@ pub struct InstructArgs {
     #[command(flatten)]
     target: TargetArgs,
     /// Leave out this agent; may be repeated
-    #[arg(long, value_name = "AGENT", value_parser = agent_name, conflicts_with_all = ["agents", "include_offline"])]
+    #[arg(long, value_name = "AGENT", value_parser = parse_agent_name, conflicts_with_all = ["agents", "include_offline"])]
     except: Vec<AgentName>,
     /// Also reach selected agents that are not connected, when they return
     #[arg(long, conflicts_with_all = ["agents", "filter"])]
@@ -73,7 +73,7 @@ pub struct RestartArgs {
 #[group(required = true, multiple = false)]
 struct TargetArgs {
     /// Agents by name, uid or the beginning of a uid; of several, only the connected ones
-    #[arg(value_name = "AGENT", value_parser = agent_name)]
+    #[arg(value_name = "AGENT", value_parser = parse_agent_name)]
     agents: Vec<AgentName>,
     /// All connected agents whose labels match, such as `env=prod`
     #[arg(short = 'l', long, value_name = "SELECTOR", value_parser = parse_label_selector)]
@@ -83,10 +83,10 @@ struct TargetArgs {
     filter: Option<String>,
 }
 
-/// Rejects a selector with a key that has a special meaning in filters, such as `group`.
+/// Parses `--selector`, and rejects keys that are reserved in filters, such as `group`.
 ///
-/// The selector is sent as a filter, where such a key would not be treated as a label. Syntax errors are left for the
-/// node to report.
+/// The selector is usually sent in the request's `filter` field, where a reserved key tests the agent's state instead
+/// of a label. Syntax errors are left for the node to report.
 fn parse_label_selector(text: &str) -> Result<String, String> {
     match Selector::parse(text).ok().as_ref().and_then(reserved_key) {
         Some(key) => Err(format!(
@@ -98,8 +98,8 @@ fn parse_label_selector(text: &str) -> Result<String, String> {
 
 /// Parses `--expires-in`, with the same limit as the REST API.
 fn parse_expiry(text: &str) -> Result<u64, String> {
-    let seconds = seconds(text)?;
-    let is_valid = seconds <= EXPIRES_MAX_S;
+    let seconds = parse_seconds(text)?;
+    let is_valid = seconds <= EXPIRY_MAX_S;
     is_valid
         .then_some(seconds)
         .ok_or_else(|| "at most 7d".to_owned())
@@ -178,36 +178,36 @@ pub(super) async fn run(
         let eligible = number(&dry_run, "/eligible");
         let options = format!("--max-affected {eligible} or --yes; --dry-run shows a preview");
         bulk::confirm(context, eligible, effect, &options)?;
-        // Limit the dispatch to the confirmed number, because more agents may match now than in the dry run.
+        // More agents may match now than in the dry run. Allow only as many as were confirmed or need no confirmation.
         body["max_affected"] = json!(eligible.max(bulk::CONFIRMATION_THRESHOLD));
     }
     let call = Call::new(Method::POST, &["dispatches"]).body(Body::Json(body));
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
-    let interrupted = |text: String| CliError::from(ClientError::Interrupted(text));
+    let interrupt_error = |text: String| CliError::from(ClientError::Interrupted(text));
     let created = tokio::select! {
         created = context.client.call(call) => created?.body,
         _ = interrupt.recv() => {
             let text = "; the dispatch may have been created: `ampora dispatch list`";
-            return Err(interrupted(text.to_owned()));
+            return Err(interrupt_error(text.to_owned()));
         }
     };
     if args.no_wait {
         return context.show(&created, dispatch::DETAILS);
     }
     let id = cell(&created, "/id");
-    let seconds = args.expires_in.unwrap_or(EXPIRES_DEFAULT_S) + OUTCOME_WAIT_S;
-    let done = tokio::select! {
-        done = wait_until_done(context, &id, created, Duration::from_secs(seconds)) => done?,
+    let timeout_s = args.expires_in.unwrap_or(EXPIRY_DEFAULT_S) + OUTCOME_WAIT_S;
+    let finished = tokio::select! {
+        result = wait_until_done(context, &id, created, Duration::from_secs(timeout_s)) => result?,
         _ = interrupt.recv() => {
-            return Err(interrupted(format!("; dispatch {id} continues: `ampora dispatch show {id}`")));
+            return Err(interrupt_error(format!("; dispatch {id} continues: `ampora dispatch show {id}`")));
         }
     };
-    context.show(&done, dispatch::DETAILS)?;
-    ensure_succeeded(&id, &done).map_err(CliError::from)
+    context.show(&finished, dispatch::DETAILS)?;
+    ensure_succeeded(&id, &finished).map_err(CliError::from)
 }
 
 async fn target_json(context: &CommandContext, args: &InstructArgs) -> Result<Value, ClientError> {
-    // Named agents and `--except` are mutually exclusive, so `uids` comes from only one list.
+    // `uids` holds either the named agents or those of `--except`, because the two options are mutually exclusive.
     let mut uids = Vec::new();
     for agent in args.target.agents.iter().chain(&args.except) {
         uids.push(agent.uid(context).await?);
@@ -289,7 +289,8 @@ fn progress_text(id: &str, dispatch: &Value) -> String {
     )
 }
 
-/// Fails unless every delivery succeeded. A dispatch without deliveries succeeds.
+/// Fails if the dispatch was stopped, skipped all matching agents, or has a delivery that did not succeed. A dispatch
+/// that matched no agent succeeds.
 fn ensure_succeeded(id: &str, dispatch: &Value) -> Result<(), ClientError> {
     let counts = DeliveryCounts::from_dispatch(dispatch);
     if let Some(reason) = dispatch::stop_reason(dispatch) {
@@ -337,7 +338,7 @@ mod tests {
         let named = parse(&["web-1"]).unwrap().target;
         assert_eq!(named.agents, [AgentName::Text("web-1".to_owned())]);
         let selected = parse(&["--selector", "env=prod", "--expires-in", "7d"]).unwrap();
-        assert_eq!(selected.expires_in, Some(EXPIRES_MAX_S));
+        assert_eq!(selected.expires_in, Some(EXPIRY_MAX_S));
         assert!(selected.target.agents.is_empty() && selected.bulk.needs_count());
         for bad in [
             &[][..],

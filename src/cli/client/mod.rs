@@ -61,19 +61,19 @@ struct CommandContext {
 
 impl CommandContext {
     /// Prints a response.
-    fn show(&self, response: &Value, view: Renderers) -> Result<(), CliError> {
-        self.output.show(response, view, SystemClock.wall_ms())
+    fn show(&self, response: &Value, renderers: Renderers) -> Result<(), CliError> {
+        self.output.show(response, renderers, SystemClock.wall_ms())
     }
 
     /// Prints a list, with a note if it is truncated. Fails if a single region was queried and did not respond.
-    fn show_list(&self, response: &Value, view: Renderers) -> Result<(), CliError> {
-        let missing = regions::scope::missing_regions_text(response);
-        if !missing.is_empty() && self.client.region.as_deref() != Some("*") {
-            return Err(CliError::Failed(missing.trim_end().to_owned()));
+    fn show_list(&self, response: &Value, renderers: Renderers) -> Result<(), CliError> {
+        let missing_regions = regions::scope::missing_regions_text(response);
+        if !missing_regions.is_empty() && self.client.region.as_deref() != Some("*") {
+            return Err(CliError::Failed(missing_regions.trim_end().to_owned()));
         }
-        self.show(response, view)?;
-        if !missing.is_empty() && !self.output.is_human_readable() {
-            print_note(missing.trim_end());
+        self.show(response, renderers)?;
+        if !missing_regions.is_empty() && !self.output.is_human_readable() {
+            print_note(missing_regions.trim_end());
         }
         if self.output.is_human_readable() && response.get("continue").is_some_and(Value::is_string)
         {
@@ -83,7 +83,8 @@ impl CommandContext {
     }
 }
 
-/// Runs a client command.
+/// Runs a client command. `leading_args` are the connection options given before the subcommand; those given after it
+/// take precedence.
 ///
 /// # Errors
 /// Fails if the node cannot be reached or the command fails.
@@ -96,7 +97,7 @@ pub(super) fn run(
     let region = connection
         .client
         .region
-        .take_if(|_| command.crosses_regions());
+        .take_if(|_| command.accepts_region());
     let output = output_settings(&connection, process);
     if connection.client.url.is_some()
         && matches!(&command, ClientCommand::Backup(resource) if resource.command.reads_data_dir())
@@ -144,7 +145,7 @@ fn output_settings(connection: &ConnectionArgs, process: &ProcessContext) -> Out
         format: connection.client.output.unwrap_or_default(),
         is_terminal: process.is_output_terminal,
         shows_progress: process.stderr.is_terminal,
-        can_ask: process.stderr.is_terminal && process.is_input_terminal,
+        can_prompt: process.stderr.is_terminal && process.is_input_terminal,
     }
 }
 

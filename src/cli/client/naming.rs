@@ -13,7 +13,7 @@ use super::text::{cell, items, number};
 const UID_CHARS_MIN: usize = 4;
 
 /// Maximum number of search results that are scanned for a UID prefix.
-const SCANNED_MAX: u32 = 10_000;
+const SEARCH_RESULTS_MAX: u32 = 10_000;
 
 /// Maximum number of candidates listed for an ambiguous name.
 const CANDIDATES_LISTED_MAX: usize = 10;
@@ -28,7 +28,7 @@ pub(super) enum AgentName {
 }
 
 /// Parses an `AGENT` argument.
-pub(super) fn agent_name(text: &str) -> Result<AgentName, String> {
+pub(super) fn parse_agent_name(text: &str) -> Result<AgentName, String> {
     match Uuid::parse_str(text) {
         Ok(uid) => Ok(AgentName::Uid(uid)),
         Err(_) if text.is_empty() => Err("expected a uid, a uid prefix or a name".to_owned()),
@@ -52,7 +52,7 @@ impl AgentName {
             let search = Call::get(&["agents"]).with("q", Some(&prefix));
             let candidates = context
                 .client
-                .pages(search, "items", Some(SCANNED_MAX))
+                .pages(search, "items", Some(SEARCH_RESULTS_MAX))
                 .await?;
             let candidates = items(&candidates, "items").iter();
             agents = candidates
@@ -61,6 +61,7 @@ impl AgentName {
                 .collect();
         }
         let missing = missing_regions_text(&matching);
+        // The agent may be in a region that did not respond, so do not claim that it does not exist.
         if agents.is_empty() && !missing.is_empty() {
             return Err(ClientError::UnresolvedName(missing.trim_end().to_owned()));
         }
@@ -82,14 +83,14 @@ fn single_uid(text: &str, agents: &[Value]) -> Result<String, ClientError> {
                     ["/instance_uid", "/name", "/state"].map(|field| cell(agent, field));
                 format!("\n  {uid}  {name}  {state}")
             });
-            let more = if several.len() > CANDIDATES_LISTED_MAX {
+            let ellipsis = if several.len() > CANDIDATES_LISTED_MAX {
                 "\n  …"
             } else {
                 ""
             };
             let lines: String = lines.collect();
             Err(ClientError::UnresolvedName(format!(
-                "`{text}` names more than one agent:{lines}{more}\nhint: name one by its uid"
+                "`{text}` names more than one agent:{lines}{ellipsis}\nhint: name one by its uid"
             )))
         }
     }
@@ -108,10 +109,10 @@ fn is_uid_prefix(text: &str) -> bool {
             .all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
 }
 
-/// Finds the item with the id `text`, falling back to a search by name. Fails if the name is ambiguous. `what` names
-/// the kind of item in the error message.
-pub(super) fn find<'a>(
-    what: &str,
+/// Finds the item with the id `text`, falling back to a search by name. Fails if the name is ambiguous. `kind` is the
+/// noun for an item in the error message, such as `node`.
+pub(super) fn find_by_id_or_name<'a>(
+    kind: &str,
     text: &str,
     candidates: &'a [Value],
 ) -> Result<Option<&'a Value>, ClientError> {
@@ -126,7 +127,7 @@ pub(super) fn find<'a>(
         several => {
             let ids: Vec<String> = several.iter().map(|item| cell(item, "/id")).collect();
             Err(ClientError::UnresolvedName(format!(
-                "`{text}` names more than one {what}: {}\nhint: name one by its id",
+                "`{text}` names more than one {kind}: {}\nhint: name one by its id",
                 ids.join(", ")
             )))
         }
@@ -139,7 +140,7 @@ pub(super) async fn node_id(context: &CommandContext, text: &str) -> Result<u64,
         return Ok(id);
     }
     let cluster = context.client.get(Call::get(&["cluster"])).await?;
-    match find("node", text, items(&cluster, "nodes"))? {
+    match find_by_id_or_name("node", text, items(&cluster, "nodes"))? {
         Some(node) => Ok(number(node, "/id")),
         None => Err(ClientError::UnresolvedName(format!(
             "there is no node `{text}`\nhint: `ampora cluster status` lists them"
@@ -156,9 +157,12 @@ mod tests {
     #[test]
     fn agent_argument_is_parsed_as_uid_or_text() {
         let uid = "01890a5d-ac96-774b-bcce-b302099a8057";
-        assert_eq!(agent_name(uid), Ok(AgentName::Uid(uid.parse().unwrap())));
-        assert_eq!(agent_name("vm"), Ok(AgentName::Text("vm".to_owned())));
-        assert!(agent_name("").is_err());
+        assert_eq!(
+            parse_agent_name(uid),
+            Ok(AgentName::Uid(uid.parse().unwrap()))
+        );
+        assert_eq!(parse_agent_name("vm"), Ok(AgentName::Text("vm".to_owned())));
+        assert!(parse_agent_name("").is_err());
         assert!(is_uid_prefix("0189-") && !is_uid_prefix("018") && !is_uid_prefix("web1"));
         assert_eq!(name_selector(r#"a"\b"#), r#"name="a\"\\b""#);
     }
@@ -182,7 +186,7 @@ mod tests {
             json!({"id": 4, "name": "c"}),
         ];
         let id = |text: &str| {
-            find("node", text, &candidates)
+            find_by_id_or_name("node", text, &candidates)
                 .map(|item| item.map(|item| cell(item, "/id")))
                 .map_err(|error| error.to_string())
         };

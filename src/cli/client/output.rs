@@ -8,7 +8,7 @@ use super::error::ClientError;
 use super::text::{RenderOptions, escape_json, escape_lines};
 use crate::cli::{CliError, args::Format, print};
 
-/// The renderers of one command, for the formats other than JSON and YAML.
+/// The functions that turn a command's response into text, for the formats other than JSON and YAML.
 #[derive(Clone, Copy)]
 pub(super) struct Renderers {
     /// Renders `-o table` and `-o wide`.
@@ -26,7 +26,7 @@ pub(super) struct Output {
     /// Whether standard error is a terminal, where progress can be shown.
     pub(super) shows_progress: bool,
     /// Whether the user can be asked for confirmation.
-    pub(super) can_ask: bool,
+    pub(super) can_prompt: bool,
 }
 
 impl Output {
@@ -34,12 +34,12 @@ impl Output {
     pub(super) fn render(
         &self,
         response: &Value,
-        view: Renderers,
+        renderers: Renderers,
         now_ms: u64,
     ) -> Result<String, ClientError> {
         let options = self.options(now_ms);
         Ok(match self.format {
-            Format::Table | Format::Wide => (view.text)(response, &options),
+            Format::Table | Format::Wide => (renderers.text)(response, &options),
             Format::Json => format!("{}\n", escape_json(response)),
             Format::Yaml => {
                 let text = serde_saphyr::to_string(response);
@@ -51,7 +51,7 @@ impl Output {
                     format!("{}\n", escape_json(response))
                 }
             }
-            Format::Name => (view.names)(response)
+            Format::Name => (renderers.names)(response)
                 .iter()
                 .flat_map(|name| [name.as_str(), "\n"])
                 .collect(),
@@ -62,10 +62,10 @@ impl Output {
     pub(super) fn show(
         &self,
         response: &Value,
-        view: Renderers,
+        renderers: Renderers,
         now_ms: u64,
     ) -> Result<(), CliError> {
-        print(&self.render(response, view, now_ms)?)
+        print(&self.render(response, renderers, now_ms)?)
     }
 
     /// Returns whether the format is `table` or `wide`.
@@ -102,6 +102,7 @@ impl ProgressLine {
 
     /// Replaces the text of the line.
     pub(super) fn update(&self, text: &str) {
+        // Move to the start of the line and erase it first.
         self.write(&format!("\r\u{1b}[K{text}"));
     }
 
@@ -126,7 +127,7 @@ mod tests {
     use super::*;
 
     fn rendered(format: Format, response: &Value) -> String {
-        let view = Renderers {
+        let renderers = Renderers {
             text: |_, options| format!("{}\n", if options.is_wide { "wide" } else { "table" }),
             names: |response| vec![response["a"].to_string(), "b".to_owned()],
         };
@@ -134,9 +135,9 @@ mod tests {
             format,
             is_terminal: false,
             shows_progress: false,
-            can_ask: false,
+            can_prompt: false,
         };
-        output.render(response, view, 0).unwrap()
+        output.render(response, renderers, 0).unwrap()
     }
 
     #[test]

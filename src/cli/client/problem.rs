@@ -15,10 +15,11 @@ pub struct Problem {
     pub(super) detail: String,
     pub(super) code: String,
     pub(super) retryable: bool,
+    /// `yes`, `no` or `unknown`.
     pub(super) may_have_taken_effect: String,
     pub(super) request_id: String,
     pub(super) errors: Vec<FieldError>,
-    /// The source of the token, for hints about authentication errors.
+    /// Where the client got its API token, such as `AMPORA_TOKEN`. Shown in the hint for an authentication error.
     #[serde(skip)]
     pub(super) token_from: Option<String>,
 }
@@ -27,6 +28,7 @@ pub struct Problem {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub(super) struct FieldError {
+    /// The JSON pointer to the invalid part of the request.
     pub(super) pointer: Option<String>,
     pub(super) line: Option<u64>,
     pub(super) column: Option<u64>,

@@ -11,7 +11,7 @@ use http::Method;
 use serde_json::Value;
 
 use super::CommandContext;
-use super::args::{LimitArgs, WatchArgs, name};
+use super::args::{LimitArgs, WatchArgs, parse_name};
 use super::groups::FileArgs;
 use super::http::Call;
 use super::output::Renderers;
@@ -66,7 +66,7 @@ impl RolloutsCommand {
 #[derive(Debug, clap::Args)]
 pub struct ListArgs {
     /// Only rollouts of this group
-    #[arg(long, value_parser = name)]
+    #[arg(long, value_parser = parse_name)]
     group: Option<String>,
     /// Only rollouts in this state
     #[arg(long)]
@@ -176,7 +176,7 @@ async fn post_action(context: &CommandContext, id: u64, action: &str) -> Result<
     context.show(&response, DETAILS)
 }
 
-/// Formats the state.
+/// Formats the state of a rollout, with spaces instead of underscores.
 fn state_text(rollout: &Value) -> String {
     cell(rollout, "/state").replace('_', " ")
 }

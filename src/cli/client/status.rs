@@ -13,7 +13,7 @@ use super::text::{RenderOptions, card, cell, counted, items, number, text_at};
 use super::watch;
 use crate::cli::CliError;
 
-const VIEW: Renderers = Renderers {
+const STATUS: Renderers = Renderers {
     text: status_text,
     names: |response| vec![cell(response, "/url")],
 };
@@ -25,11 +25,11 @@ pub(super) async fn run(context: &CommandContext, args: StatusArgs) -> Result<()
     }
     let is_ready = std::cell::Cell::new(true);
     let fetch = async || {
-        let (response, ready) = fetch_status(context).await?;
-        is_ready.set(ready);
+        let (response, is_ready_now) = fetch_status(context).await?;
+        is_ready.set(is_ready_now);
         Ok(response)
     };
-    watch::show(context, args.watch, VIEW, fetch).await?;
+    watch::show(context, args.watch, STATUS, fetch).await?;
     if is_ready.get() {
         Ok(())
     } else {
@@ -41,19 +41,24 @@ pub(super) async fn run(context: &CommandContext, args: StatusArgs) -> Result<()
 /// valid token, the response has `cluster_error` instead of `cluster`.
 async fn fetch_status(context: &CommandContext) -> Result<(Value, bool), ClientError> {
     let client = &context.client;
-    let ready = client.probe(&["health", "ready"]).await?;
-    let is_ready = ready.as_ref().is_none_or(|ready| ready.status.is_success());
+    let health = client.probe(&["health", "ready"]).await?;
+    // A response that is not a health report may come from a proxy, so it does not count against the node.
+    let is_ready = health
+        .as_ref()
+        .is_none_or(|health| health.status.is_success());
     let cluster = client.get(Call::get(&["cluster"])).await;
     let (cluster, error) = match cluster {
         Ok(cluster) => (cluster, Value::Null),
-        Err(error @ (ClientError::NoToken { .. } | ClientError::Refused(_))) if ready.is_some() => {
+        Err(error @ (ClientError::NoToken { .. } | ClientError::Refused(_)))
+            if health.is_some() =>
+        {
             (Value::Null, json!(error.to_string()))
         }
         Err(error) => return Err(error),
     };
     let response = json!({
-        "url": client.base(),
-        "ready": ready.map(|ready| ready.body),
+        "url": client.base_url(),
+        "ready": health.map(|health| health.body),
         "cluster": cluster,
         "cluster_error": error,
     });
@@ -78,8 +83,8 @@ fn status_text(response: &Value, _: &RenderOptions) -> String {
     if !attention.is_empty() {
         lines.push(("attention", attention.join("\n")));
     }
-    let live = items(cluster, "nodes").iter();
-    let live = live.filter(|node| cluster::is_live(node)).count();
+    let nodes = items(cluster, "nodes").iter();
+    let live_count = nodes.filter(|node| cluster::is_live(node)).count();
     let node_id = cell(cluster, "/node_id");
     let version = items(cluster, "nodes")
         .iter()
@@ -94,7 +99,7 @@ fn status_text(response: &Value, _: &RenderOptions) -> String {
         ("leader", cluster::leader_text(cluster)),
         (
             "nodes",
-            format!("{live} of {} live", items(cluster, "nodes").len()),
+            format!("{live_count} of {} live", items(cluster, "nodes").len()),
         ),
         ("agents", agents_text(cluster)),
     ]);
@@ -148,8 +153,8 @@ fn attention_lines(cluster: &Value) -> Vec<String> {
             "agents failed to apply their configuration",
         ),
     ] {
-        if let count @ 1.. = count(field) {
-            lines.push(counted(count, singular, plural));
+        if let agents @ 1.. = count(field) {
+            lines.push(counted(agents, singular, plural));
         }
     }
     lines
@@ -158,7 +163,7 @@ fn attention_lines(cluster: &Value) -> Vec<String> {
 /// Maximum number of unreachable nodes listed.
 const UNREACHABLE_LISTED_MAX: usize = 7;
 
-/// Formats the overall status, followed by each part that is not ok.
+/// Formats the overall status, followed by each part of the node that is not `ok` or reports a reason.
 fn health_text(response: &Value) -> String {
     let mut text = cell(response, "/ready/status");
     let parts = response.pointer("/ready/parts").and_then(Value::as_object);

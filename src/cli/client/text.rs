@@ -1,5 +1,6 @@
-//! Formats JSON values as table cells, cards (aligned name-value lines) and ages. Missing and null fields become a
-//! dash, so that responses of older and newer nodes can still be shown.
+//! Formats JSON values as tables, ages and cards. A card is a list of aligned name-value lines.
+//!
+//! Missing and null fields become a dash, so that responses of older and newer nodes can still be shown.
 
 use std::borrow::Cow;
 
@@ -51,7 +52,7 @@ pub(super) fn escape_lines(text: &str) -> String {
 /// Formats JSON with terminal control characters escaped as `\uXXXX`.
 pub(super) fn escape_json(value: &Value) -> String {
     let text = format!("{value:#}");
-    // Line breaks are the only control characters outside of strings.
+    // Keep line breaks: they only separate the lines of the JSON text, because those in strings are already escaped.
     if !text.contains(|c| is_terminal_control(c) && c != '\n') {
         return text;
     }
@@ -139,10 +140,10 @@ pub(super) fn age(value: &Value, pointer: &str, now_ms: u64) -> String {
     let Some(text) = value.pointer(pointer).and_then(Value::as_str) else {
         return MISSING.to_owned();
     };
-    let Some(ago_ms) = parse_wall_ms(text).map(|at_ms| now_ms.saturating_sub(at_ms)) else {
+    let Some(age_ms) = parse_wall_ms(text).map(|at_ms| now_ms.saturating_sub(at_ms)) else {
         return escape(text).into_owned();
     };
-    let seconds = ago_ms / 1000;
+    let seconds = age_ms / 1000;
     match seconds {
         0 => "now".to_owned(),
         1..=119 => format!("{seconds}s ago"),
@@ -171,11 +172,11 @@ pub(super) fn counted(count: u64, singular: &str, plural: &str) -> String {
     format!("{count} {}", if count == 1 { singular } else { plural })
 }
 
-/// Formats a table, or `empty` if there are no rows. Lines are not wrapped, so that UIDs can be
+/// Formats a table, or `empty_text` if there are no rows. Lines are not wrapped, so that UIDs can be
 /// copied.
-pub(super) fn table(head: &[&str], rows: Vec<Vec<String>>, empty: &str) -> String {
+pub(super) fn table(head: &[&str], rows: Vec<Vec<String>>, empty_text: &str) -> String {
     if rows.is_empty() {
-        return format!("{empty}\n");
+        return format!("{empty_text}\n");
     }
     let mut table = Table::new();
     table.load_style(presets::NOTHING);

@@ -14,17 +14,17 @@ const UNITS: [(char, u64); 5] = [
     ('w', 604_800),
 ];
 
-/// Parses a duration: a number of seconds, or numbers with units such as `90s` and `1h30m`.
-pub(super) fn seconds(text: &str) -> Result<u64, String> {
+/// Parses a non-zero duration into seconds. Accepts a bare number, or numbers with units such as `90s` and `1h30m`.
+pub(super) fn parse_seconds(text: &str) -> Result<u64, String> {
     let invalid = || "expected seconds, or a duration such as 90s, 15m, 24h or 7d".to_owned();
     parse_duration(text)
         .filter(|seconds| *seconds > 0)
         .ok_or_else(invalid)
 }
 
-/// Like [`seconds`], but accepts 0.
-pub(super) fn seconds_or_zero(text: &str) -> Result<u64, String> {
-    parse_duration(text).map_or_else(|| seconds(text), Ok)
+/// Like [`parse_seconds`], but accepts 0.
+pub(super) fn parse_seconds_or_zero(text: &str) -> Result<u64, String> {
+    parse_duration(text).map_or_else(|| parse_seconds(text), Ok)
 }
 
 fn parse_duration(text: &str) -> Option<u64> {
@@ -37,15 +37,15 @@ fn parse_duration(text: &str) -> Option<u64> {
         let unit_index = rest.find(|letter: char| !letter.is_ascii_digit())?;
         let count: u64 = rest[..unit_index].parse().ok()?;
         let letter = rest[unit_index..].chars().next()?;
-        let (_, unit) = UNITS.iter().find(|(name, _)| *name == letter)?;
-        total = total.checked_add(count.checked_mul(*unit)?)?;
+        let (_, unit_seconds) = UNITS.iter().find(|(name, _)| *name == letter)?;
+        total = total.checked_add(count.checked_mul(*unit_seconds)?)?;
         rest = &rest[unit_index + 1..];
     }
     (!text.is_empty()).then_some(total)
 }
 
 /// Converts a time argument to RFC 3339, using the local clock to resolve an age such as `24h` (24 hours ago).
-pub(super) fn time(text: &str) -> Result<String, String> {
+pub(super) fn parse_time(text: &str) -> Result<String, String> {
     time_relative_to(text, SystemClock.wall_ms())
 }
 
@@ -60,11 +60,12 @@ fn time_relative_to(text: &str, now_ms: u64) -> Result<String, String> {
         return Ok(text.to_owned());
     }
     // A bare number is ambiguous: it could be seconds or a year.
-    let ago = parse_duration(text).filter(|_| text.parse::<u64>().is_err());
-    if let Some(ago) = ago {
-        return Ok(rfc3339(now_ms.saturating_sub(ago.saturating_mul(1000))));
+    let age_seconds = parse_duration(text).filter(|_| text.parse::<u64>().is_err());
+    if let Some(seconds) = age_seconds {
+        return Ok(rfc3339(now_ms.saturating_sub(seconds.saturating_mul(1000))));
     }
     let text = text.replacen(' ', "T", 1);
+    // The length shows whether the text ends after the date, the minutes or the seconds.
     let timestamp = match text.len() {
         10 => format!("{text}T00:00:00Z"),
         16 => format!("{text}:00Z"),
@@ -91,7 +92,7 @@ mod tests {
             ("2w", 1_209_600),
             ("1h30m", 5_400),
         ] {
-            assert_eq!(seconds(text), Ok(expected), "{text}");
+            assert_eq!(parse_seconds(text), Ok(expected), "{text}");
         }
         for bad in [
             "",
@@ -108,7 +109,7 @@ mod tests {
             "99999999999999999999s",
             "18446744073709551615w",
         ] {
-            assert!(seconds(bad).is_err(), "{bad}");
+            assert!(parse_seconds(bad).is_err(), "{bad}");
         }
     }
 

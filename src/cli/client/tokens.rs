@@ -7,10 +7,10 @@ use serde_json::{Map, Value, json};
 use super::CommandContext;
 use super::args::LimitArgs;
 use super::http::{Body, Call};
-use super::naming::find;
+use super::naming::find_by_id_or_name;
 use super::output::{Renderers, print_note};
 use super::text::{RenderOptions, age, card, cell, items, table, text_at};
-use super::times::seconds;
+use super::times::parse_seconds;
 use crate::cli::{CliError, args::Format};
 
 /// The subcommands of `ampora tokens`.
@@ -42,7 +42,7 @@ pub struct CreateArgs {
     #[arg(long, value_enum, hide_possible_values = true)]
     role: Role,
     /// Lifetime of the token, such as 24h or 90d [default: forever]
-    #[arg(long, value_name = "DURATION", value_parser = seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     ttl: Option<u64>,
 }
 
@@ -126,7 +126,7 @@ pub(super) async fn run(context: &CommandContext, command: TokensCommand) -> Res
         TokensCommand::Revoke { which } => {
             let list = context.client.pages(Call::get(&["tokens"]), "items", None);
             let list = list.await?;
-            let listed_token = find("token", &which, items(&list, "items"))?;
+            let listed_token = find_by_id_or_name("token", &which, items(&list, "items"))?;
             // If the token is not listed, send the request anyway, so that the node reports the error.
             let unlisted_token = json!({"id": which});
             let token = listed_token.unwrap_or(&unlisted_token);
@@ -139,8 +139,8 @@ pub(super) async fn run(context: &CommandContext, command: TokensCommand) -> Res
     }
 }
 
-/// Builds a warning about the tokens that the admin token `id` created before it was revoked. Those tokens stay valid,
-/// because programs may depend on them.
+/// Builds a warning that lists the tokens created with the revoked admin token `id`, if there are any. Those tokens
+/// stay valid, because programs may depend on them.
 fn remaining_tokens_warning(list: &Value, id: &str) -> Option<String> {
     let tokens = items(list, "items");
     let revoked = tokens.iter().find(|item| cell(item, "/id") == id)?;
@@ -160,7 +160,7 @@ fn remaining_tokens_warning(list: &Value, id: &str) -> Option<String> {
     })
 }
 
-/// Revokes an API, enrollment or join token. `collection` is the REST path of the list that contains it.
+/// Revokes an API, enrollment or join token. `collection` is the REST path of the list that holds the token.
 pub(super) async fn revoke(
     context: &CommandContext,
     collection: &[&str],

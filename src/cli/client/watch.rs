@@ -36,11 +36,11 @@ const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[2J";
 pub(super) async fn show(
     context: &CommandContext,
     watch: WatchArgs,
-    view: Renderers,
+    renderers: Renderers,
     fetch: impl AsyncFn() -> Result<Value, ClientError>,
 ) -> Result<(), CliError> {
     let events = Call::get(&["events"]).with("kinds", Some(NON_AGENT_EVENT_KINDS));
-    show_on_events(context, watch, events, view, fetch).await
+    show_on_events(context, watch, events, renderers, fetch).await
 }
 
 /// Builds the request for the events that can change how an agent is shown.
@@ -53,16 +53,16 @@ pub(super) async fn show_on_events(
     context: &CommandContext,
     watch: WatchArgs,
     events: Call<'_>,
-    view: Renderers,
+    renderers: Renderers,
     fetch: impl AsyncFn() -> Result<Value, ClientError>,
 ) -> Result<(), CliError> {
     if !watch.watch {
-        return context.show_list(&fetch().await?, view);
+        return context.show_list(&fetch().await?, renderers);
     }
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
     let changed = Notify::new();
     tokio::select! {
-        result = watch_loop(context, &changed, view, fetch) => result,
+        result = watch_loop(context, &changed, renderers, fetch) => result,
         never = notify_on_events(context, events, &changed) => match never {},
         _ = interrupt.recv() => Ok(()),
     }
@@ -76,12 +76,12 @@ async fn notify_on_events(
     changed: &Notify,
 ) -> Infallible {
     loop {
-        let stream = context.client.download(events.clone(), |_| {
+        let download = context.client.download(events.clone(), |_| {
             changed.notify_one();
             Ok(())
         });
         // Ignore the error. If it also affects other requests, the next fetch reports it.
-        drop(stream.await);
+        drop(download.await);
         changed.notify_one();
         tokio::time::sleep(RECONNECT_DELAY).await;
     }
@@ -119,38 +119,38 @@ fn strip_volatile(response: &Value) -> Value {
 async fn watch_loop(
     context: &CommandContext,
     changed: &Notify,
-    view: Renderers,
+    renderers: Renderers,
     fetch: impl AsyncFn() -> Result<Value, ClientError>,
 ) -> Result<(), CliError> {
     let mut response = fetch().await?;
-    let mut previous = None;
+    let mut last_shown = None;
     let mut last_error = None;
-    let mut fetch_ms = 0;
+    let mut fetch_duration_ms = 0;
     loop {
-        let render = |response, now_ms| context.output.render(response, view, now_ms);
+        let render = |response, now_ms| context.output.render(response, renderers, now_ms);
         let text = render(&response, SystemClock.wall_ms())?;
         if context.output.is_terminal {
-            if previous.as_ref() != Some(&text) {
+            if last_shown.as_ref() != Some(&text) {
                 print(&format!("{CLEAR_SCREEN}{text}"))?;
-                previous = Some(text);
+                last_shown = Some(text);
             }
         } else {
             // In a pipe, print again only if something other than ages and volatile fields has changed.
             let stable_text = render(&strip_volatile(&response), 0)?;
-            if previous.as_ref() != Some(&stable_text) {
+            if last_shown.as_ref() != Some(&stable_text) {
                 print(&text)?;
-                previous = Some(stable_text);
+                last_shown = Some(stable_text);
             }
         }
         loop {
             tokio::time::sleep(Duration::from_millis(
-                PAUSE_MIN_MS.max(fetch_ms * PAUSE_FACTOR),
+                PAUSE_MIN_MS.max(fetch_duration_ms * PAUSE_FACTOR),
             ))
             .await;
             changed.notified().await;
             let started_ms = SystemClock.boot_ms();
             let result = fetch().await;
-            fetch_ms = if result.is_ok() {
+            fetch_duration_ms = if result.is_ok() {
                 SystemClock.boot_ms().saturating_sub(started_ms)
             } else {
                 0
@@ -159,7 +159,8 @@ async fn watch_loop(
                 Ok(fresh) => {
                     response = fresh;
                     if last_error.take().is_some() {
-                        previous = None;
+                        // Print the response again even if it is unchanged, to show that the error is over.
+                        last_shown = None;
                     }
                     break;
                 }

@@ -67,7 +67,7 @@ impl AddressBook {
     }
 
     /// Returns the entry of one node.
-    pub fn of(&self, node: NodeId) -> Option<PeerEndpoint> {
+    pub fn get(&self, node: NodeId) -> Option<PeerEndpoint> {
         self.endpoints.load().get(&node).cloned()
     }
 

@@ -39,7 +39,7 @@ pub enum PeerCall {
     /// Requests the node's identity; answered by [`PeerAnswer::Hello`]. Non-members with a join token may also make
     /// this call.
     Hello(Hello),
-    /// The obsolete join request, which is always refused.
+    /// The join request of older versions, which is always refused.
     Redeem(LegacyJoinRequest),
     /// Forwards an agent's HTTP poll to the node that owns the agent's session; answered by [`PeerAnswer::Exchanged`].
     Exchange(ForwardedPoll),
@@ -48,7 +48,7 @@ pub enum PeerCall {
     /// Fetches content that an agent reported, such as its effective configuration, from the node that stores it;
     /// answered by [`PeerAnswer::Body`].
     Body(BodyHash),
-    /// Requests membership, which needs a join token; answered by [`PeerAnswer::Redeemed`].
+    /// Requests membership; answered by [`PeerAnswer::Redeemed`]. The caller must authenticate with a join token.
     Join(JoinRequest),
     /// Queries the node's local history of an agent; answered by [`PeerAnswer::History`].
     History(Query),
@@ -67,7 +67,7 @@ pub enum PeerAnswer {
     Hello(Hello),
     /// The result of a join request.
     Redeemed(JoinResponse),
-    /// The response to relay to the agent.
+    /// The response to a forwarded poll, which the caller relays to the agent.
     Exchanged(ForwardedReply),
     /// One item per requested agent, in order; `None` for unknown agents.
     LastSeen(Vec<Option<AgentActivity>>),
@@ -106,7 +106,7 @@ pub enum CallRefusal {
     /// The caller used the obsolete join request.
     #[error("the peer does not let nodes of this version join; use the version of the cluster")]
     Obsolete,
-    /// The joining node's proof of key possession is invalid.
+    /// The joining node failed to prove that it holds its private key.
     #[error("the joining node has not proven that it holds its key")]
     Unproven,
 }
@@ -124,12 +124,12 @@ pub struct Hello {
     pub node: Option<NodeId>,
 }
 
-/// A request to join the cluster. Repeating it with the same key is idempotent.
+/// A request to join the cluster. Repeating it with the same public key has no further effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinRequest {
     /// The `SubjectPublicKeyInfo` of the joining node's key.
     pub public_key: Bytes,
-    /// The proof of possession of that key, valid only in this TLS session.
+    /// The proof that the node holds the matching private key. It is valid only in this TLS session.
     pub signature: Bytes,
     /// The `host:port` of the node's peer listener.
     pub peer_address: Arc<str>,
@@ -254,16 +254,16 @@ impl PeerCall {
     /// Returns whether the call is within the size limits.
     pub(super) fn is_within_limits(&self) -> bool {
         match self {
-            Self::Exchange(exchange) => are_headers_within_limits(&exchange.headers),
+            Self::Exchange(poll) => are_headers_within_limits(&poll.headers),
             Self::LastSeen(uids) => uids.len() <= UIDS_MAX,
             Self::History(query) => {
                 usize::from(query.limit) <= PAGE_MAX && query.kinds.len() <= EventKind::ALL.len()
             }
-            Self::Hello(hello) => is_short(&hello.version),
+            Self::Hello(hello) => is_text_within_limit(&hello.version),
             Self::Join(join) => [&join.peer_address, &join.name, &join.version]
                 .into_iter()
-                .all(|text| is_short(text)),
-            Self::AnnounceAddress(address) => is_short(address),
+                .all(|text| is_text_within_limit(text)),
+            Self::AnnounceAddress(address) => is_text_within_limit(address),
             Self::Raft(_) | Self::Redeem(_) | Self::Body(_) | Self::Usage => true,
         }
     }
@@ -283,7 +283,7 @@ impl PeerCall {
     }
 }
 
-fn is_short(text: &str) -> bool {
+fn is_text_within_limit(text: &str) -> bool {
     text.len() <= TEXT_BYTES_MAX
 }
 
@@ -301,12 +301,12 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// Returns this node's identity.
     fn hello(&self, from: PeerIdentity, hello: Hello) -> BoxFuture<'_, Hello>;
 
-    /// Handles a join request. The caller has proven that it holds `key`; `token` identifies its
-    /// join token.
+    /// Handles a join request. `token` identifies the caller's join token. `key` is the hash of the caller's own
+    /// key, which it has proven to hold.
     fn join(&self, token: KeyHash, key: KeyHash, join: JoinRequest) -> BoxFuture<'_, JoinResponse>;
 
     /// Handles an agent's poll that another node received.
-    fn exchange(&self, from: NodeId, exchange: ForwardedPoll) -> BoxFuture<'_, ForwardedReply>;
+    fn exchange(&self, from: NodeId, poll: ForwardedPoll) -> BoxFuture<'_, ForwardedReply>;
 
     /// Returns the last-seen times of agents, in the order of `uids`.
     fn last_seen(
@@ -315,7 +315,7 @@ pub trait PeerHandler: Send + Sync + 'static {
         uids: Vec<InstanceUid>,
     ) -> BoxFuture<'_, Vec<Option<AgentActivity>>>;
 
-    /// Returns a body stored on this node.
+    /// Returns content that an agent reported, such as its effective configuration, if this node stores it.
     fn body(&self, from: NodeId, hash: BodyHash) -> BoxFuture<'_, Option<Bytes>>;
 
     /// Records a member's address and returns all announced addresses.

@@ -30,7 +30,7 @@ use super::join_proof::{ChannelBinding, channel_binding};
 use super::key::{KeyHash, NodeKey};
 use super::link::{Lane, LinkContext, PeerLink, connect, explain_tls_error, unknown_peer};
 use super::outages::Outages;
-use super::serve::SMALL_BYTES;
+use super::serve::SMALL_FRAME_BYTES;
 use crate::clock::SystemClock;
 use crate::entropy::Entropy;
 use crate::tasks::Tasks;
@@ -136,14 +136,14 @@ impl Peers {
     pub async fn exchange(
         &self,
         node: NodeId,
-        exchange: ForwardedPoll,
+        poll: ForwardedPoll,
         time_limit: Duration,
     ) -> io::Result<ForwardedReply> {
         let answer = self
-            .request(node, &PeerCall::Exchange(exchange), time_limit)
+            .request(node, &PeerCall::Exchange(poll), time_limit)
             .await?;
-        if let PeerAnswer::Exchanged(exchanged) = answer {
-            return Ok(exchanged);
+        if let PeerAnswer::Exchanged(reply) = answer {
+            return Ok(reply);
         }
         Err(unexpected_answer(&answer))
     }
@@ -158,19 +158,19 @@ impl Peers {
         uids: Vec<InstanceUid>,
         time_limit: Duration,
     ) -> io::Result<Vec<Option<AgentActivity>>> {
-        let requested = uids.len();
+        let uid_count = uids.len();
         let answer = self
             .request(node, &PeerCall::LastSeen(uids), time_limit)
             .await?;
-        if let PeerAnswer::LastSeen(seen) = &answer
-            && seen.len() == requested
+        if let PeerAnswer::LastSeen(activities) = &answer
+            && activities.len() == uid_count
         {
-            return Ok(seen.clone());
+            return Ok(activities.clone());
         }
         Err(unexpected_answer(&answer))
     }
 
-    /// Fetches a body that an agent reported to the node.
+    /// Fetches content that an agent reported to the node, such as its effective configuration.
     ///
     /// # Errors
     /// Fails like [`Peers::request`], or if the node refuses.
@@ -291,7 +291,7 @@ fn choose_lane(call: &PeerCall, bytes: usize) -> Lane {
         | PeerCall::Join(_)
         | PeerCall::Usage
         | PeerCall::AnnounceAddress(_)
-            if bytes > SMALL_BYTES =>
+            if bytes > SMALL_FRAME_BYTES =>
         {
             Lane::Bulk
         }
@@ -305,8 +305,10 @@ fn choose_lane(call: &PeerCall, bytes: usize) -> Lane {
     }
 }
 
-/// Requests to join the cluster through the node at `address`, which must hold one of the
-/// `expected_keys`. The request is sent with a proof that this node holds `own_key`.
+/// Requests to join the cluster through the node at `address`, which must hold one of the `expected_keys`.
+///
+/// This node authenticates with `token_key`, which is derived from the join token. The request also carries a proof
+/// that this node holds `own_key`.
 ///
 /// # Errors
 /// Fails if the address is unreachable, or the node there has an unexpected key or does not know
@@ -316,16 +318,16 @@ pub async fn join(
     expected_keys: &[KeyHash],
     token_key: &NodeKey,
     own_key: &NodeKey,
-    mut join: JoinRequest,
+    mut request: JoinRequest,
     time_limit: Duration,
 ) -> io::Result<JoinResponse> {
     let call = |channel: &ChannelBinding| {
-        (join.public_key, join.signature) = own_key.prove(channel)?;
-        Ok(PeerCall::Join(join))
+        (request.public_key, request.signature) = own_key.prove(channel)?;
+        Ok(PeerCall::Join(request))
     };
     let answer = call_at(address, expected_keys, token_key, call, time_limit).await?;
-    if let PeerAnswer::Redeemed(redeemed) = answer {
-        return Ok(redeemed);
+    if let PeerAnswer::Redeemed(response) = answer {
+        return Ok(response);
     }
     Err(unexpected_answer(&answer))
 }
@@ -369,7 +371,8 @@ pub async fn announce_address(
     Err(unexpected_answer(&answer))
 }
 
-/// Asks a peer whether the node with `key` was removed. Returns `None` if the peer has no notice or does not answer.
+/// Asks a peer whether this node, identified by `key`, was removed from the cluster. Returns `None` if the peer knows
+/// of no removal or does not answer.
 pub async fn removal_at(
     peer: &PeerEndpoint,
     key: &NodeKey,
@@ -383,33 +386,35 @@ pub async fn removal_at(
     }
 }
 
-/// Makes one call on a dedicated connection.
+/// Makes one call on a dedicated connection. `build_call` runs after the handshake, so that it can bind the call to
+/// the TLS session.
 async fn call_at(
     address: &str,
     expected_keys: &[KeyHash],
     key: &NodeKey,
-    call: impl FnOnce(&ChannelBinding) -> io::Result<PeerCall>,
+    build_call: impl FnOnce(&ChannelBinding) -> io::Result<PeerCall>,
     time_limit: Duration,
 ) -> io::Result<PeerAnswer> {
-    let exchange = async {
+    let round_trip = async {
         let (mut stream, _) = connect(address, key, expected_keys.to_vec()).await?;
-        let call = call(&channel_binding(stream.get_ref().1)?)?;
+        let call = build_call(&channel_binding(stream.get_ref().1)?)?;
         let call = encode_message(EnvelopeKind::PeerCall, &call)?;
         // If the peer rejects the key, its TLS alert arrives after the handshake and may make the write fail. Read
-        // before checking `sent`, so that the alert is reported instead of the write error.
-        let sent = frames::write(&mut stream, 1, time_limit, FrameKind::Call, &call).await;
+        // before checking `write_result`, so that the alert is reported instead of the write error.
+        let write_result = frames::write(&mut stream, 1, time_limit, FrameKind::Call, &call).await;
         let header = match frames::read_header(&mut stream, frames::FRAME_BYTES_MAX).await {
             Ok(Some(header)) => header,
             Ok(None) => return Err(io::ErrorKind::ConnectionReset.into()),
             Err(error) => return Err(error.into_io()),
         };
-        sent?;
+        write_result?;
+        // The only call on this connection has the number 1.
         if (header.number, header.kind) != (1, FrameKind::Answer) {
             return Err(io::ErrorKind::InvalidData.into());
         }
-        frames::read_body(&mut stream, header.bytes, || {}).await
+        frames::read_body(&mut stream, header.payload_bytes, || {}).await
     };
-    let answer = timeout(time_limit, exchange)
+    let answer = timeout(time_limit, round_trip)
         .await?
         .map_err(explain_tls_error)?;
     decode_answer(&answer)

@@ -1,6 +1,6 @@
 //! Reads and writes the frames that nodes exchange. A frame is a fixed-size header followed by an opaque payload.
 //!
-//! The header is `[length u32][number u64][within_ms u32][kind u8]`, big-endian.
+//! The header is `[length u32][number u64][time_limit_ms u32][kind u8]`, big-endian.
 
 use std::io;
 use std::time::Duration;
@@ -33,11 +33,11 @@ pub(super) enum FrameKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FrameHeader {
     /// The payload length.
-    pub(super) bytes: usize,
+    pub(super) payload_bytes: usize,
     /// The call number, which increases with each call on a connection.
     pub(super) number: u64,
     /// The caller's timeout. It is zero in an answer.
-    pub(super) within: Duration,
+    pub(super) time_limit: Duration,
     pub(super) kind: FrameKind,
 }
 
@@ -67,16 +67,16 @@ impl FrameError {
 
 impl FrameHeader {
     fn encode(&self) -> io::Result<[u8; HEADER_BYTES]> {
-        if self.bytes > FRAME_BYTES_MAX {
-            let error = FrameError::Oversize(self.bytes);
+        if self.payload_bytes > FRAME_BYTES_MAX {
+            let error = FrameError::Oversize(self.payload_bytes);
             return Err(io::Error::new(io::ErrorKind::InvalidInput, error));
         }
-        let length = u32::try_from(self.bytes).map_err(io::Error::other)?;
-        let within_ms = u32::try_from(self.within.as_millis()).unwrap_or(u32::MAX);
+        let length = u32::try_from(self.payload_bytes).map_err(io::Error::other)?;
+        let time_limit_ms = u32::try_from(self.time_limit.as_millis()).unwrap_or(u32::MAX);
         let mut header = [0; HEADER_BYTES];
         header[..4].copy_from_slice(&length.to_be_bytes());
         header[4..12].copy_from_slice(&self.number.to_be_bytes());
-        header[12..16].copy_from_slice(&within_ms.to_be_bytes());
+        header[12..16].copy_from_slice(&time_limit_ms.to_be_bytes());
         header[16] = self.kind as u8;
         Ok(header)
     }
@@ -90,6 +90,7 @@ pub(super) async fn read_header(
     stream: &mut (impl AsyncRead + Unpin),
     bytes_max: usize,
 ) -> Result<Option<FrameHeader>, FrameError> {
+    // Read the first byte separately, to distinguish a clean close from a truncated header.
     let first = match stream.read_u8().await {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
         first => first?,
@@ -99,7 +100,7 @@ pub(super) async fn read_header(
     let [second, third, fourth] = rest;
     let length = u32::from_be_bytes([first, second, third, fourth]);
     let number = stream.read_u64().await?;
-    let within = Duration::from_millis(stream.read_u32().await?.into());
+    let time_limit = Duration::from_millis(stream.read_u32().await?.into());
     let kind = match stream.read_u8().await? {
         1 => FrameKind::Call,
         2 => FrameKind::Answer,
@@ -111,14 +112,14 @@ pub(super) async fn read_header(
         return Err(FrameError::Oversize(bytes));
     }
     Ok(Some(FrameHeader {
-        bytes,
+        payload_bytes: bytes,
         number,
-        within,
+        time_limit,
         kind,
     }))
 }
 
-/// Reads a payload, calling `on_progress` whenever bytes arrive.
+/// Reads a payload of `bytes` bytes, calling `on_progress` whenever bytes arrive.
 pub(super) async fn read_body(
     stream: &mut (impl AsyncRead + Unpin),
     bytes: usize,
@@ -139,14 +140,14 @@ pub(super) async fn read_body(
 pub(super) async fn write(
     stream: &mut (impl AsyncWrite + Unpin),
     number: u64,
-    within: Duration,
+    time_limit: Duration,
     kind: FrameKind,
     body: &[u8],
 ) -> io::Result<()> {
     let header = FrameHeader {
-        bytes: body.len(),
+        payload_bytes: body.len(),
         number,
-        within,
+        time_limit,
         kind,
     };
     stream.write_all(&header.encode()?).await?;
@@ -160,8 +161,8 @@ mod tests {
 
     async fn encode_frame(body: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();
-        let within = Duration::from_millis(250);
-        write(&mut out, 7, within, FrameKind::Call, body)
+        let time_limit = Duration::from_millis(250);
+        write(&mut out, 7, time_limit, FrameKind::Call, body)
             .await
             .expect("the frame should be written");
         out
@@ -180,9 +181,9 @@ mod tests {
             .expect("the header should be valid")
             .expect("the stream should contain a frame");
         let expected = FrameHeader {
-            bytes: 4,
+            payload_bytes: 4,
             number: 7,
-            within: Duration::from_millis(250),
+            time_limit: Duration::from_millis(250),
             kind: FrameKind::Call,
         };
         assert_eq!(header, expected);
@@ -207,7 +208,7 @@ mod tests {
                 let header = read_header(&mut stream, 4)
                     .await?
                     .ok_or(FrameError::Malformed)?;
-                Ok::<_, FrameError>(read_body(&mut stream, header.bytes, || {}).await?)
+                Ok::<_, FrameError>(read_body(&mut stream, header.payload_bytes, || {}).await?)
             };
             assert!(matches!(read.await, Err(FrameError::Io(_))), "{end}");
         }

@@ -14,37 +14,37 @@ use sha2::{Digest, Sha256};
 
 use super::key::{KeyError, KeyHash, NodeKey};
 
-/// The domain separator for deriving a key from a secret. Changing it invalidates all tokens.
-const SEED_DOMAIN: &[u8] = b"ampora join token: seed of its bearer's Ed25519 key, 1\0";
+/// The domain separator for deriving a key from a join token's secret. Changing it invalidates all tokens.
+const JOIN_TOKEN_DOMAIN: &[u8] = b"ampora join token: seed of its bearer's Ed25519 key, 1\0";
 
 /// The domain separator for `cluster.secret`. Nodes of different versions must agree on it.
-const CLUSTER_DOMAIN: &[u8] = b"ampora cluster secret, 1\0";
+const CLUSTER_SECRET_DOMAIN: &[u8] = b"ampora cluster secret, 1\0";
 
 /// The domain separator for the proof of key possession.
 const PROOF_DOMAIN: &[u8] = b"ampora join: proof of a newcomer's key, 1\0";
 
-/// The TLS exporter label.
+/// The label under which keying material is exported from a TLS session.
 const EXPORT_LABEL: &[u8] = b"EXPORTER-ampora-join-1";
 
-/// The PKCS#8 prefix of an Ed25519 key (RFC 8410). The seed follows.
-const ED25519_PKCS8: [u8; 16] = [
+/// The PKCS#8 prefix of an Ed25519 key (RFC 8410). The 32 bytes of the private key follow.
+const ED25519_PKCS8_PREFIX: [u8; 16] = [
     0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20,
 ];
 
 /// The `SubjectPublicKeyInfo` prefix of a P-256 key (RFC 5480). The uncompressed point follows.
 /// Node keys must have exactly this encoding.
-const P256_SPKI: [u8; 26] = [
+const P256_SPKI_PREFIX: [u8; 26] = [
     0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a,
     0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
 ];
 
-/// The position of the algorithm identifier in `P256_SPKI`.
-const P256_ALGORITHM: std::ops::Range<usize> = 4..23;
+/// The position of the algorithm identifier in `P256_SPKI_PREFIX`.
+const ALGORITHM_ID_RANGE: std::ops::Range<usize> = 4..23;
 
 /// The size of an uncompressed point.
 const P256_POINT_BYTES: usize = 65;
 
-/// Keying material that only the two ends of one TLS session know.
+/// A value that identifies one TLS session. It is exported from the session's keys, so only the two ends know it.
 pub(super) type ChannelBinding = [u8; 32];
 
 impl NodeKey {
@@ -53,8 +53,10 @@ impl NodeKey {
     /// # Errors
     /// Fails only if the cryptographic library fails.
     pub fn from_join_secret(secret: &[u8; 32]) -> Result<Self, KeyError> {
-        let seed = Sha256::new().chain_update(SEED_DOMAIN).chain_update(secret);
-        let der = [&ED25519_PKCS8[..], &seed.finalize()].concat();
+        let seed = Sha256::new()
+            .chain_update(JOIN_TOKEN_DOMAIN)
+            .chain_update(secret);
+        let der = [&ED25519_PKCS8_PREFIX[..], &seed.finalize()].concat();
         let der = PrivatePkcs8KeyDer::from(der);
         let pair = KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519);
         Self::from_key_pair(&pair.map_err(KeyError::Generate)?)
@@ -66,7 +68,7 @@ impl NodeKey {
     /// Fails only if the cryptographic library fails.
     pub fn from_cluster_secret(secret: &str) -> Result<Self, KeyError> {
         let digest = Sha256::new()
-            .chain_update(CLUSTER_DOMAIN)
+            .chain_update(CLUSTER_SECRET_DOMAIN)
             .chain_update(secret);
         let mut key = Self::from_join_secret(&digest.finalize().into())?;
         key.is_shared = true;
@@ -77,13 +79,14 @@ impl NodeKey {
     /// the TLS session that `channel` identifies.
     pub(super) fn prove(&self, channel: &ChannelBinding) -> io::Result<(Bytes, Bytes)> {
         let certified = self.certified();
-        let wrong_type = || io::Error::other("the key of this node is not an ECDSA P-256 key");
-        let public_key = certified.key.public_key().ok_or_else(wrong_type)?;
+        let wrong_type_error =
+            || io::Error::other("the key of this node is not an ECDSA P-256 key");
+        let public_key = certified.key.public_key().ok_or_else(wrong_type_error)?;
         let schemes = [SignatureScheme::ECDSA_NISTP256_SHA256];
         let signer = certified
             .key
             .choose_scheme(&schemes)
-            .ok_or_else(wrong_type)?;
+            .ok_or_else(wrong_type_error)?;
         let signature = signer
             .sign(&proof_message(channel))
             .map_err(io::Error::other)?;
@@ -97,7 +100,7 @@ pub(super) fn verify_proof(
     signature: &[u8],
     channel: &ChannelBinding,
 ) -> Option<KeyHash> {
-    let point = public_key.strip_prefix(&P256_SPKI)?;
+    let point = public_key.strip_prefix(&P256_SPKI_PREFIX)?;
     if point.len() != P256_POINT_BYTES {
         return None;
     }
@@ -109,7 +112,7 @@ pub(super) fn verify_proof(
         .find(|(scheme, _)| *scheme == expected_scheme)?;
     let algorithm = algorithms
         .iter()
-        .find(|candidate| *candidate.public_key_alg_id() == P256_SPKI[P256_ALGORITHM])?;
+        .find(|candidate| *candidate.public_key_alg_id() == P256_SPKI_PREFIX[ALGORITHM_ID_RANGE])?;
     algorithm
         .verify_signature(point, &proof_message(channel), signature)
         .ok()?;

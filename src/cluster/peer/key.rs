@@ -28,7 +28,7 @@ pub type KeyHash = [u8; 32];
 pub struct NodeKey {
     certified: Arc<CertifiedKey>,
     hash: KeyHash,
-    /// Whether the key is derived from `cluster.secret`, so that both ends of a connection present it.
+    /// Whether the key is derived from `cluster.secret`. Both ends of a connection present such a key.
     pub(super) is_shared: bool,
 }
 

@@ -1,4 +1,4 @@
-//! An outgoing connection to one peer for one lane (a class of calls), opened on demand and reopened with backoff.
+//! An outgoing connection to one peer for one [`Lane`] of calls. It is opened on demand and reopened with backoff.
 //!
 //! Calls are multiplexed. When the connection closes, all pending calls fail immediately.
 
@@ -67,7 +67,7 @@ pub struct KeyRejected;
 pub(super) enum Lane {
     /// Election and replication calls, which the peer can answer without waiting for a commit.
     Raft,
-    /// Raft calls that wait for a commit, and therefore stall without a quorum.
+    /// Raft calls that wait until an entry is committed to the log, and therefore stall without a quorum.
     Log,
     /// All other small calls.
     Calls,
@@ -76,7 +76,7 @@ pub(super) enum Lane {
 }
 
 impl Lane {
-    fn kind(self) -> FrameKind {
+    fn frame_kind(self) -> FrameKind {
         match self {
             Self::Raft | Self::Log => FrameKind::Urgent,
             Self::Calls | Self::Bulk => FrameKind::Call,
@@ -97,23 +97,23 @@ pub(super) struct LinkContext {
 #[derive(Clone, Debug)]
 pub(super) struct PeerLink {
     calls: mpsc::Sender<QueuedCall>,
-    bytes: Arc<Semaphore>,
+    byte_budget: Arc<Semaphore>,
+    /// Notified when a call times out, so that the driver checks whether the peer is silent.
     timed_out: Arc<Notify>,
 }
 
-/// A queued call.
 #[derive(Debug)]
 struct QueuedCall {
     body: Vec<u8>,
-    within: Duration,
+    time_limit: Duration,
     answer: oneshot::Sender<io::Result<Bytes>>,
-    _bytes: OwnedSemaphorePermit,
+    _budget: OwnedSemaphorePermit,
 }
 
 /// A call that waits for its answer.
 struct PendingCall {
     sent_ms: u64,
-    within: Duration,
+    time_limit: Duration,
     answer: oneshot::Sender<io::Result<Bytes>>,
     _slot: OwnedSemaphorePermit,
 }
@@ -129,7 +129,7 @@ impl PeerLink {
         let timed_out = Arc::new(Notify::new());
         let link = Self {
             calls,
-            bytes: Arc::new(Semaphore::new(QUEUED_BYTES_MAX / BUDGET_UNIT_BYTES)),
+            byte_budget: Arc::new(Semaphore::new(QUEUED_BYTES_MAX / BUDGET_UNIT_BYTES)),
             timed_out: timed_out.clone(),
         };
         // Outages are tracked on the Raft lane, the only one that a leader or candidate uses constantly.
@@ -141,7 +141,7 @@ impl PeerLink {
             context,
             timed_out,
             failures: 0,
-            deferred: None,
+            next_call: None,
             watch,
         };
         (link, driver.run(queued))
@@ -152,26 +152,26 @@ impl PeerLink {
         self.calls.is_closed()
     }
 
-    /// Sends a call and waits for its response. The time limit `within` includes the time in the queue.
-    pub(super) async fn request(&self, body: Vec<u8>, within: Duration) -> io::Result<Bytes> {
+    /// Sends a call and waits for its response. `time_limit` includes the time in the queue.
+    pub(super) async fn request(&self, body: Vec<u8>, time_limit: Duration) -> io::Result<Bytes> {
         if body.len() > FRAME_BYTES_MAX {
             return Err(io::ErrorKind::InvalidInput.into());
         }
         let (answer, answer_rx) = oneshot::channel();
         let round_trip = async {
-            let bytes = self.bytes.clone();
-            let bytes = bytes.acquire_many_owned(permits_for(body.len())).await;
+            let budget = self.byte_budget.clone();
+            let permit = budget.acquire_many_owned(permits_for(body.len())).await;
             let outgoing = QueuedCall {
                 body,
-                within,
+                time_limit,
                 answer,
-                _bytes: bytes.map_err(io::Error::other)?,
+                _budget: permit.map_err(io::Error::other)?,
             };
             let sent = self.calls.send(outgoing).await;
             sent.map_err(|_| io::Error::from(UNSENT))?;
             answer_rx.await.map_err(io::Error::other)?
         };
-        timeout(within, round_trip).await.unwrap_or_else(|_| {
+        timeout(time_limit, round_trip).await.unwrap_or_else(|_| {
             self.timed_out.notify_one();
             Err(io::Error::new(
                 io::ErrorKind::TimedOut,
@@ -190,48 +190,48 @@ struct LinkDriver {
     /// The number of consecutive connection attempts without any response.
     failures: u32,
     /// A call that was taken from the queue but has not been sent yet.
-    deferred: Option<QueuedCall>,
-    /// Tracks outages of the peer.
+    next_call: Option<QueuedCall>,
+    /// Tracks outages of the peer. Only the Raft lane has one.
     watch: Option<OutageWatch>,
 }
 
 impl LinkDriver {
     async fn run(mut self, mut calls: mpsc::Receiver<QueuedCall>) {
         loop {
-            if self.deferred.is_none() {
-                self.deferred = calls.recv().await;
+            if self.next_call.is_none() {
+                self.next_call = calls.recv().await;
             }
-            if self.deferred.is_none() {
+            if self.next_call.is_none() {
                 return;
             }
-            let failed = match self.connect(&mut calls).await {
+            let failure = match self.connect(&mut calls).await {
                 Ok((stream, endpoint)) => {
                     let connection = LinkConnection::new(endpoint, self.watch.clone());
                     let ended = self.run_connection(&connection, stream, &mut calls).await;
-                    let why = ended.err().map(explain_tls_error);
-                    connection.fail_pending(why.as_ref());
-                    if connection.received.load(Ordering::Relaxed) > 0 {
+                    let reason = ended.err().map(explain_tls_error);
+                    connection.fail_pending(reason.as_ref());
+                    if connection.received_ms.load(Ordering::Relaxed) > 0 {
                         self.failures = 0;
                         continue;
                     }
-                    why
+                    reason
                 }
                 Err(error) => Some(explain_tls_error(error)),
             };
-            let Some(why) = failed else {
+            let Some(reason) = failure else {
                 continue;
             };
-            tracing::debug!(peer.id = %self.node, error = %why, "another node cannot be reached");
+            tracing::debug!(peer.id = %self.node, error = %reason, "another node cannot be reached");
             if let Some(watch) = &self.watch {
-                watch.failed(&self.context.book, &why);
+                watch.record_failure(&self.context.book, &reason);
             }
-            if let Some(deferred) = self.deferred.take() {
-                deferred.fail(&why);
+            if let Some(next_call) = self.next_call.take() {
+                next_call.fail(&reason);
             }
             self.failures = self.failures.saturating_add(1);
             let pause = backoff(self.failures, self.context.entropy.number());
             // Fail all calls until the backoff has passed.
-            drop(timeout(pause, fail_calls(&mut calls, &why)).await);
+            drop(timeout(pause, fail_calls(&mut calls, &reason)).await);
         }
     }
 
@@ -240,7 +240,7 @@ impl LinkDriver {
         &self,
         calls: &mut mpsc::Receiver<QueuedCall>,
     ) -> io::Result<(TlsStream<WriteTimeout<TcpStream>>, PeerEndpoint)> {
-        let endpoint = self.context.book.of(self.node).ok_or_else(unknown_peer)?;
+        let endpoint = self.context.book.get(self.node).ok_or_else(unknown_peer)?;
         let expected = vec![endpoint.key];
         let connecting = connect(&endpoint.address, &self.context.key, expected);
         let connected = if self.failures == 0 {
@@ -263,16 +263,17 @@ impl LinkDriver {
         calls: &mut mpsc::Receiver<QueuedCall>,
     ) -> io::Result<()> {
         let (mut incoming, mut outgoing) = split(stream);
-        let (book, node, kind) = (self.context.book.clone(), self.node, self.lane.kind());
-        let is_current = || book.all().get(&node) == Some(&connection.endpoint);
-        let deferred = &mut self.deferred;
+        let (book, node) = (self.context.book.clone(), self.node);
+        let kind = self.lane.frame_kind();
+        let is_endpoint_current = || book.all().get(&node) == Some(&connection.endpoint);
+        let next_call = &mut self.next_call;
         let writing = async {
             let mut number = 0;
             loop {
                 let slot = connection.slots.clone().acquire_owned().await;
                 let slot = slot.map_err(io::Error::other)?;
-                if deferred.is_none() {
-                    *deferred = match timeout(IDLE_TIMEOUT, calls.recv()).await {
+                if next_call.is_none() {
+                    *next_call = match timeout(IDLE_TIMEOUT, calls.recv()).await {
                         Ok(Some(call)) => Some(call),
                         Ok(None) => return Ok(()),
                         Err(_) if connection.pending.lock().is_empty() => return Ok(()),
@@ -280,15 +281,15 @@ impl LinkDriver {
                     };
                 }
                 // The peer's address or key may have changed.
-                if !is_current() {
+                if !is_endpoint_current() {
                     return Ok(());
                 }
-                let Some(call) = deferred.take().filter(|call| !call.answer.is_closed()) else {
+                let Some(call) = next_call.take().filter(|call| !call.answer.is_closed()) else {
                     continue;
                 };
                 number += 1;
-                connection.add_pending(number, call.within, call.answer, slot);
-                frames::write(&mut outgoing, number, call.within, kind, &call.body).await?;
+                connection.add_pending(number, call.time_limit, call.answer, slot);
+                frames::write(&mut outgoing, number, call.time_limit, kind, &call.body).await?;
             }
         };
         tokio::select! {
@@ -305,7 +306,7 @@ struct LinkConnection {
     slots: Arc<Semaphore>,
     pending: Mutex<BTreeMap<u64, PendingCall>>,
     /// When bytes last arrived, in milliseconds since boot, or 0 if none have arrived.
-    received: AtomicU64,
+    received_ms: AtomicU64,
     /// The outage tracker, which is notified when the first response arrives.
     watch: Option<OutageWatch>,
 }
@@ -316,7 +317,7 @@ impl LinkConnection {
             endpoint,
             slots: Arc::new(Semaphore::new(IN_FLIGHT_MAX)),
             pending: Mutex::default(),
-            received: AtomicU64::new(0),
+            received_ms: AtomicU64::new(0),
             watch,
         }
     }
@@ -324,13 +325,13 @@ impl LinkConnection {
     fn add_pending(
         &self,
         number: u64,
-        within: Duration,
+        time_limit: Duration,
         answer: oneshot::Sender<io::Result<Bytes>>,
         slot: OwnedSemaphorePermit,
     ) {
         let pending = PendingCall {
             sent_ms: SystemClock.boot_ms(),
-            within,
+            time_limit,
             answer,
             _slot: slot,
         };
@@ -339,18 +340,17 @@ impl LinkConnection {
 
     /// Reads responses and passes them to their callers.
     async fn read_responses(&self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
-        let received = || {
+        let on_bytes = || {
             let now_ms = SystemClock.boot_ms();
-            if self.received.swap(now_ms, Ordering::Relaxed) == 0
+            if self.received_ms.swap(now_ms, Ordering::Relaxed) == 0
                 && let Some(watch) = &self.watch
             {
-                watch.answered(&self.endpoint.address);
+                watch.record_answer(&self.endpoint.address);
             }
         };
         loop {
-            let head = frames::read_header(stream, FRAME_BYTES_MAX).await;
-            let head = match head {
-                Ok(Some(head)) => head,
+            let header = match frames::read_header(stream, FRAME_BYTES_MAX).await {
+                Ok(Some(header)) => header,
                 Ok(None) => return Err(io::ErrorKind::ConnectionReset.into()),
                 Err(error) => {
                     match error {
@@ -361,15 +361,15 @@ impl LinkConnection {
                     return Err(error.into_io());
                 }
             };
-            received();
-            let is_expected = self.pending.lock().contains_key(&head.number);
-            if head.kind != FrameKind::Answer || !is_expected {
+            on_bytes();
+            let is_expected = self.pending.lock().contains_key(&header.number);
+            if header.kind != FrameKind::Answer || !is_expected {
                 PeerRejection::Unsolicited.count();
-                let why = "the peer sent a frame that matches no pending call";
-                return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+                let reason = "the peer sent a frame that matches no pending call";
+                return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
             }
-            let body = frames::read_body(stream, head.bytes, received).await?;
-            if let Some(pending) = self.pending.lock().remove(&head.number) {
+            let body = frames::read_body(stream, header.payload_bytes, on_bytes).await?;
+            if let Some(pending) = self.pending.lock().remove(&header.number) {
                 // The caller may have timed out.
                 drop(pending.answer.send(Ok(body)));
             }
@@ -381,25 +381,25 @@ impl LinkConnection {
     async fn detect_silence(&self, timed_out: &Notify) -> io::Result<()> {
         loop {
             timed_out.notified().await;
-            let (now_ms, received_ms) =
-                (SystemClock.boot_ms(), self.received.load(Ordering::Relaxed));
+            let now_ms = SystemClock.boot_ms();
+            let received_ms = self.received_ms.load(Ordering::Relaxed);
             let is_silent = self.pending.lock().values().any(|pending| {
                 let silent_ms = now_ms.saturating_sub(pending.sent_ms.max(received_ms));
-                Duration::from_millis(silent_ms) >= pending.within.max(SILENCE_MIN)
+                Duration::from_millis(silent_ms) >= pending.time_limit.max(SILENCE_MIN)
             });
             if is_silent {
-                let why = "the other node does not answer any more";
-                return Err(io::Error::new(io::ErrorKind::TimedOut, why));
+                let reason = "the other node does not answer any more";
+                return Err(io::Error::new(io::ErrorKind::TimedOut, reason));
             }
         }
     }
 
     /// Fails all pending calls with an error that marks them as possibly processed.
-    fn fail_pending(&self, why: Option<&io::Error>) {
+    fn fail_pending(&self, reason: Option<&io::Error>) {
         let aborted = io::ErrorKind::ConnectionAborted;
-        let kind = why.map_or(aborted, io::Error::kind);
+        let kind = reason.map_or(aborted, io::Error::kind);
         let kind = if kind == UNSENT { aborted } else { kind };
-        let text = why.map_or_else(
+        let text = reason.map_or_else(
             || "the connection was closed".to_owned(),
             ToString::to_string,
         );
@@ -412,18 +412,18 @@ impl LinkConnection {
 
 impl QueuedCall {
     /// Fails the call as not sent.
-    fn fail(self, why: &io::Error) {
+    fn fail(self, reason: &io::Error) {
         drop(
             self.answer
-                .send(Err(io::Error::new(UNSENT, why.to_string()))),
+                .send(Err(io::Error::new(UNSENT, reason.to_string()))),
         );
     }
 }
 
 /// Fails every queued call until the future is dropped.
-async fn fail_calls(calls: &mut mpsc::Receiver<QueuedCall>, why: &io::Error) -> Infallible {
+async fn fail_calls(calls: &mut mpsc::Receiver<QueuedCall>, reason: &io::Error) -> Infallible {
     while let Some(call) = calls.recv().await {
-        call.fail(why);
+        call.fail(reason);
     }
     std::future::pending().await
 }

@@ -21,7 +21,7 @@ use super::calls::{PeerHandler, RemovalNotice};
 use super::frames::FRAME_BYTES_MAX;
 use super::join_proof::{ChannelBinding, channel_binding};
 use super::key::{KeyHash, NodeKey};
-use super::serve::{CallMemory, SMALL_BYTES, ServeContext, serve};
+use super::serve::{CallMemory, SMALL_FRAME_BYTES, ServeContext, serve};
 use super::trust::{PeerIdentity, REGION_PROTOCOL, TrustedKeys, peer_key, server_settings};
 use crate::clock::SystemClock;
 use crate::net;
@@ -34,16 +34,16 @@ use crate::telemetry::peers::PeerRejection;
 const CONNECTIONS_MAX: usize = 256;
 
 /// The limit per IP address for connections that have not presented a member's key.
-const PER_ADDRESS_MAX: usize = 16;
+const CONNECTIONS_PER_ADDRESS_MAX: usize = 16;
 
-/// The connection limit per member: one for each of the four lanes (classes of calls), four more for reconnects, and
-/// two spare.
+/// The connection limit for each member, and for each node of another cluster.
 ///
-/// Above the limit, the oldest connection is closed, since it may be half-open.
-const PER_MEMBER_MAX: usize = 10;
+/// A member opens one connection for each of the four classes of calls. The limit allows four more for reconnects, and
+/// two spare. Above the limit, the oldest connection is closed, since it may be half-open.
+const CONNECTIONS_PER_KEY_MAX: usize = 10;
 
 /// The connection limit for non-members: joining and removed nodes.
-const NON_MEMBERS_MAX: usize = 8;
+const NON_MEMBER_CONNECTIONS_MAX: usize = 8;
 
 /// The call limit per non-member connection: a hello, a join request, and one retry of each.
 const NON_MEMBER_CALLS_MAX: u64 = 4;
@@ -63,7 +63,7 @@ const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 const LINGER_BYTES_MAX: u64 = 256 * 1024;
 
 /// The name of this listener in metrics.
-const LISTENER: &str = "peer";
+const LISTENER_NAME: &str = "peer";
 
 /// The listener for other nodes.
 #[derive(Clone, Copy, Debug)]
@@ -72,9 +72,9 @@ pub struct PeerListener;
 struct PeerListenerState {
     settings: Arc<ServerConfig>,
     trust: TrustedKeys,
-    calls: Arc<dyn PeerHandler>,
+    handler: Arc<dyn PeerHandler>,
     slots: Arc<ConnectionSlots>,
-    non_members: Semaphore,
+    non_member_slots: Semaphore,
     log_limiter: LogLimiter,
     /// The key of this node.
     own_key: KeyHash,
@@ -95,7 +95,7 @@ impl PeerListener {
         address: SocketAddr,
         key: &NodeKey,
         trust: TrustedKeys,
-        calls: Arc<dyn PeerHandler>,
+        handler: Arc<dyn PeerHandler>,
         tasks: &Tasks,
     ) -> io::Result<SocketAddr> {
         let settings = server_settings(key, trust.clone()).map_err(io::Error::other)?;
@@ -104,9 +104,9 @@ impl PeerListener {
         let state = Arc::new(PeerListenerState {
             settings: Arc::new(settings),
             trust,
-            calls,
-            slots: ConnectionSlots::new(LISTENER, CONNECTIONS_MAX),
-            non_members: Semaphore::new(NON_MEMBERS_MAX),
+            handler,
+            slots: ConnectionSlots::new(LISTENER_NAME, CONNECTIONS_MAX),
+            non_member_slots: Semaphore::new(NON_MEMBER_CONNECTIONS_MAX),
             log_limiter: LogLimiter::default(),
             own_key: key.key_hash(),
             memory: CallMemory::new(),
@@ -136,7 +136,7 @@ fn on_accept(state: &Arc<PeerListenerState>, stream: TcpStream, peer: SocketAddr
     tasks.spawn(async move {
         let evicted = slot.evicted();
         let serving = async {
-            let stream = WriteTimeout::new(stream, WRITE_TIMEOUT, LISTENER);
+            let stream = WriteTimeout::new(stream, WRITE_TIMEOUT, LISTENER_NAME);
             if let Some((stream, credentials)) = handshake(&state, stream, peer).await {
                 serve_caller(&state, stream, credentials, peer, &slot, address_permit).await;
             }
@@ -149,7 +149,7 @@ fn on_accept(state: &Arc<PeerListenerState>, stream: TcpStream, peer: SocketAddr
     });
 }
 
-/// The key and channel binding established by a handshake.
+/// The client's key, and the value that identifies its TLS session. Both are established by the handshake.
 #[derive(Clone, Copy)]
 struct PeerCredentials {
     key: KeyHash,
@@ -174,7 +174,7 @@ async fn handshake(
     let handshake = acceptor.accept(stream).into_fallible();
     let Ok(result) = timeout(HANDSHAKE_TIMEOUT, handshake).await else {
         PeerRejection::Handshake.count();
-        count_cut(LISTENER, CutReason::Silent);
+        count_cut(LISTENER_NAME, CutReason::Silent);
         return None;
     };
     match result {
@@ -189,7 +189,7 @@ async fn handshake(
             let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
             let (rejection, why) = classify_error(inner);
             rejection.count();
-            if let Some(suppressed) = state.log_limiter.next(SystemClock.boot_ms()) {
+            if let Some(suppressed) = state.log_limiter.admit(SystemClock.boot_ms()) {
                 tracing::warn!(
                     peer.address = %peer,
                     %error,
@@ -222,7 +222,9 @@ fn classify_error(error: Option<&rustls::Error>) -> (PeerRejection, &'static str
     }
 }
 
-/// Drains the stream briefly. Unread bytes would cause a reset, and the TLS alert would be lost.
+/// Discards incoming bytes for a short time before a refused connection is closed.
+///
+/// Closing a socket with unread bytes causes a TCP reset, and the client would then lose the TLS alert.
 async fn linger(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
     drop(stream.shutdown().await);
     let mut rest = stream.take(LINGER_BYTES_MAX);
@@ -244,25 +246,25 @@ async fn serve_caller(
         drop(address_permit);
         return serve_region(state, stream, key, peer).await;
     }
-    let context = |frame_bytes_max, calls_max| ServeContext {
+    let new_context = |frame_bytes_max, calls_max| ServeContext {
         key,
         channel,
         trust: state.trust.clone(),
-        calls: state.calls.clone(),
+        handler: state.handler.clone(),
         memory: state.memory.clone(),
         frame_bytes_max,
         calls_max,
     };
-    let ended = match state.trust.identify(&key) {
+    let result = match state.trust.identify(&key) {
         None => return PeerRejection::Key.count(),
         Some(caller @ (PeerIdentity::TokenHolder(_) | PeerIdentity::Removed(_))) => {
-            let Ok(_permit) = state.non_members.try_acquire() else {
+            let Ok(_permit) = state.non_member_slots.try_acquire() else {
                 return PeerRejection::Overloaded.count();
             };
-            if let PeerIdentity::Removed(removed) = caller {
-                log_removed(state, peer, removed);
+            if let PeerIdentity::Removed(notice) = caller {
+                log_removed(state, peer, notice);
             }
-            let context = context(SMALL_BYTES, NON_MEMBER_CALLS_MAX);
+            let context = new_context(SMALL_FRAME_BYTES, NON_MEMBER_CALLS_MAX);
             let served = timeout(NON_MEMBER_LIFETIME, serve(stream, &context)).await;
             served.unwrap_or(Ok(()))
         }
@@ -274,19 +276,19 @@ async fn serve_caller(
             // Mark the slot as busy, so that unauthenticated connections cannot evict a member's connection.
             slot.begin_request();
             let permit = KeyPermit::acquire(state, key);
-            let context = context(FRAME_BYTES_MAX, u64::MAX);
+            let context = new_context(FRAME_BYTES_MAX, u64::MAX);
             tokio::select! {
-                ended = serve(stream, &context) => ended,
+                result = serve(stream, &context) => result,
                 () = permit.ended.cancelled() => Ok(()),
             }
         }
     };
-    if let Err(error) = ended {
+    if let Err(error) = result {
         tracing::debug!(peer.address = %peer, %error, "a peer connection failed");
     }
 }
 
-/// Serves a node of another cluster. The connection can be evicted, so it never takes the slot of a member.
+/// Serves a node of another cluster. Its connection stays evictable, so that it cannot keep a member from connecting.
 async fn serve_region(
     state: &Arc<PeerListenerState>,
     stream: TlsStream<WriteTimeout<TcpStream>>,
@@ -304,7 +306,7 @@ async fn serve_region(
 /// Logs a connection that presented this node's own key. A node never calls itself, so the other process must be
 /// running on a copy of this data directory.
 fn log_duplicate(state: &PeerListenerState, peer: SocketAddr) {
-    if let Some(suppressed) = state.log_limiter.next(SystemClock.boot_ms()) {
+    if let Some(suppressed) = state.log_limiter.admit(SystemClock.boot_ms()) {
         tracing::warn!(
             peer.address = %peer,
             suppressed,
@@ -314,11 +316,11 @@ fn log_duplicate(state: &PeerListenerState, peer: SocketAddr) {
     }
 }
 
-fn log_removed(state: &PeerListenerState, peer: SocketAddr, removed: RemovalNotice) {
-    if let Some(suppressed) = state.log_limiter.next(SystemClock.boot_ms()) {
+fn log_removed(state: &PeerListenerState, peer: SocketAddr, notice: RemovalNotice) {
+    if let Some(suppressed) = state.log_limiter.admit(SystemClock.boot_ms()) {
         tracing::info!(
             peer.address = %peer,
-            peer.id = %removed.node,
+            peer.id = %notice.node,
             suppressed,
             "notifying a node that it was removed from this cluster"
         );
@@ -337,7 +339,7 @@ impl AddressPermit {
         let address = address.to_canonical();
         let mut per_address = state.per_address.lock();
         let count = per_address.entry(address).or_default();
-        if *count >= PER_ADDRESS_MAX {
+        if *count >= CONNECTIONS_PER_ADDRESS_MAX {
             return None;
         }
         *count += 1;
@@ -373,15 +375,15 @@ impl KeyPermit {
     fn acquire(state: &Arc<PeerListenerState>, key: KeyHash) -> Self {
         let ended = CancellationToken::new();
         let mut per_key = state.per_key.lock();
-        let permits = per_key.entry(key).or_default();
-        permits.retain(|permit| !permit.is_cancelled());
-        if permits.len() >= PER_MEMBER_MAX {
+        let connections = per_key.entry(key).or_default();
+        connections.retain(|ended| !ended.is_cancelled());
+        if connections.len() >= CONNECTIONS_PER_KEY_MAX {
             PeerRejection::Overloaded.count();
-            if let Some(oldest) = permits.pop_front() {
+            if let Some(oldest) = connections.pop_front() {
                 oldest.cancel();
             }
         }
-        permits.push_back(ended.clone());
+        connections.push_back(ended.clone());
         Self {
             state: state.clone(),
             key,
@@ -394,9 +396,9 @@ impl Drop for KeyPermit {
     fn drop(&mut self) {
         self.ended.cancel();
         let mut per_key = self.state.per_key.lock();
-        if let Some(permits) = per_key.get_mut(&self.key) {
-            permits.retain(|permit| !permit.is_cancelled());
-            if permits.is_empty() {
+        if let Some(connections) = per_key.get_mut(&self.key) {
+            connections.retain(|ended| !ended.is_cancelled());
+            if connections.is_empty() {
                 per_key.remove(&self.key);
             }
         }

@@ -1,4 +1,4 @@
-//! RPC between nodes: framed calls over mutual TLS with pinned keys.
+//! RPC between nodes: framed calls over mutual TLS, in which each side accepts only keys that it knows.
 //!
 //! [`PeerHandler`] handles incoming calls and [`Peers`] makes outgoing ones. This module only
 //! authenticates peers and enforces limits.

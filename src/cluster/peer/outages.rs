@@ -32,12 +32,12 @@ impl OutageWatch {
     }
 
     /// Records a failed attempt to reach the node.
-    pub(super) fn failed(&self, book: &AddressBook, why: &io::Error) {
+    pub(super) fn record_failure(&self, book: &AddressBook, why: &io::Error) {
         let node = self.node;
-        let Some(duration) = self.outages.failed(node, SystemClock.boot_ms()) else {
+        let Some(duration) = self.outages.record_failure(node, SystemClock.boot_ms()) else {
             return;
         };
-        let endpoint = book.of(node);
+        let endpoint = book.get(node);
         let address = endpoint.map_or_else(|| "no address".into(), |endpoint| endpoint.address);
         let seconds = duration.as_secs();
         tracing::warn!(
@@ -47,9 +47,9 @@ impl OutageWatch {
     }
 
     /// Records a response from the node.
-    pub(super) fn answered(&self, address: &str) {
+    pub(super) fn record_answer(&self, address: &str) {
         let node = self.node;
-        if let Some(duration) = self.outages.answered(node, SystemClock.boot_ms()) {
+        if let Some(duration) = self.outages.record_answer(node, SystemClock.boot_ms()) {
             let seconds = duration.as_secs();
             tracing::info!(
                 peer.id = node.0,
@@ -74,9 +74,9 @@ struct Outage {
 }
 
 impl Outages {
-    /// Records a failed attempt. Returns the duration of the outage if it should be logged now, which is the case only
+    /// Records a failed attempt. Returns the duration of the outage if it should be logged now, which happens at most
     /// once per outage.
-    fn failed(&self, node: NodeId, now_ms: u64) -> Option<Duration> {
+    fn record_failure(&self, node: NodeId, now_ms: u64) -> Option<Duration> {
         let mut nodes = self.nodes.lock();
         let new_outage = Outage {
             since_ms: now_ms,
@@ -97,7 +97,7 @@ impl Outages {
     }
 
     /// Records a response. Returns the duration of the outage if its start was logged.
-    fn answered(&self, node: NodeId, now_ms: u64) -> Option<Duration> {
+    fn record_answer(&self, node: NodeId, now_ms: u64) -> Option<Duration> {
         let outage = self.nodes.lock().remove(&node)?;
         outage.is_logged.then(|| elapsed(outage.since_ms, now_ms))
     }
@@ -132,32 +132,32 @@ mod tests {
         let outages = Outages::default();
         // An attempt fails every 100 ms for one minute.
         let logged_durations: Vec<_> = (0..600)
-            .filter_map(|attempt| outages.failed(NODE, 1_000 + attempt * 100))
+            .filter_map(|attempt| outages.record_failure(NODE, 1_000 + attempt * 100))
             .collect();
         assert_eq!(logged_durations, [LOG_THRESHOLD]);
         assert_eq!(outages.unreachable(61_000), [NODE].into());
         assert_eq!(
-            outages.answered(NODE, 61_000),
+            outages.record_answer(NODE, 61_000),
             Some(Duration::from_secs(60))
         );
-        assert_eq!(outages.answered(NODE, 61_000), None);
+        assert_eq!(outages.record_answer(NODE, 61_000), None);
         assert!(outages.unreachable(61_000).is_empty());
     }
 
     #[test]
     fn a_short_outage_is_not_logged() {
         let outages = Outages::default();
-        assert_eq!(outages.failed(NODE, 0), None);
-        assert_eq!(outages.failed(NODE, 4_999), None);
-        assert_eq!(outages.answered(NODE, 5_001), None);
+        assert_eq!(outages.record_failure(NODE, 0), None);
+        assert_eq!(outages.record_failure(NODE, 4_999), None);
+        assert_eq!(outages.record_answer(NODE, 5_001), None);
     }
 
     #[test]
     fn a_failure_after_a_long_gap_starts_a_new_outage() {
         let outages = Outages::default();
-        assert_eq!(outages.failed(NODE, 0), None);
+        assert_eq!(outages.record_failure(NODE, 0), None);
         assert!(outages.unreachable(15_001).is_empty());
-        assert_eq!(outages.failed(NODE, 3_600_000), None);
+        assert_eq!(outages.record_failure(NODE, 3_600_000), None);
         assert_eq!(outages.unreachable(3_600_000), [NODE].into());
         outages.retain(|_| false);
         assert!(outages.unreachable(3_600_000).is_empty());

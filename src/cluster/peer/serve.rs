@@ -25,10 +25,9 @@ use crate::telemetry::peers::PeerRejection;
 pub(super) const IN_FLIGHT_MAX: usize = 64;
 
 /// Frames up to this size do not count against the memory budget.
-pub(super) const SMALL_BYTES: usize = 64 * 1024;
+pub(super) const SMALL_FRAME_BYTES: usize = 64 * 1024;
 
-/// The listener's memory budget for large frames and for the bodies (large reports or configurations) that peers
-/// request.
+/// The listener's memory budget for large incoming frames, and for the responses to `Body` and `History` calls.
 const BUFFERED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The separate memory budget for large Raft frames.
@@ -54,7 +53,7 @@ pub(super) struct ServeContext {
     /// The channel binding of the TLS session.
     pub(super) channel: ChannelBinding,
     pub(super) trust: TrustedKeys,
-    pub(super) calls: Arc<dyn PeerHandler>,
+    pub(super) handler: Arc<dyn PeerHandler>,
     pub(super) memory: CallMemory,
     /// The maximum payload size.
     pub(super) frame_bytes_max: usize,
@@ -78,7 +77,8 @@ impl CallMemory {
         }
     }
 
-    async fn take(&self, kind: FrameKind, bytes: usize) -> io::Result<OwnedSemaphorePermit> {
+    /// Waits until `bytes` are available in the budget for `kind`, and reserves them.
+    async fn reserve(&self, kind: FrameKind, bytes: usize) -> io::Result<OwnedSemaphorePermit> {
         let budget = match kind {
             FrameKind::Urgent => &self.urgent,
             FrameKind::Call | FrameKind::Answer => &self.calls,
@@ -91,7 +91,8 @@ impl CallMemory {
 /// A call that has been read and waits to be served.
 struct IncomingCall {
     number: u64,
-    within: Duration,
+    time_limit: Duration,
+    /// The caller and its call, or the reason to refuse the call.
     authorized: Result<(PeerIdentity, PeerCall), CallRefusal>,
     permits: CallPermits,
 }
@@ -99,8 +100,8 @@ struct IncomingCall {
 /// The permits that a call holds until its response is written.
 struct CallPermits {
     _slot: OwnedSemaphorePermit,
-    _bytes: Option<OwnedSemaphorePermit>,
-    _answer: Option<OwnedSemaphorePermit>,
+    _call_memory: Option<OwnedSemaphorePermit>,
+    _answer_memory: Option<OwnedSemaphorePermit>,
 }
 
 /// A response that is ready to be written.
@@ -122,9 +123,10 @@ pub(super) async fn serve<S: AsyncRead + AsyncWrite>(
 ) -> io::Result<()> {
     let (mut incoming, mut outgoing) = split(stream);
     let (jobs_tx, jobs) = mpsc::channel(IN_FLIGHT_MAX);
-    let (done_tx, mut done) = mpsc::channel::<CompletedCall>(IN_FLIGHT_MAX);
+    let (done_tx, mut done_rx) = mpsc::channel::<CompletedCall>(IN_FLIGHT_MAX);
     let writing = async {
-        while let Some(done) = done.recv().await {
+        while let Some(done) = done_rx.recv().await {
+            // An answer has no time limit, so that field of its header is zero.
             let (number, zero) = (done.number, Duration::ZERO);
             frames::write(&mut outgoing, number, zero, FrameKind::Answer, &done.answer).await?;
         }
@@ -136,8 +138,8 @@ pub(super) async fn serve<S: AsyncRead + AsyncWrite>(
     };
     // Closing the connection cancels its calls.
     tokio::select! {
-        ended = read_calls(&mut incoming, context, jobs_tx) => ended,
-        ended = async { tokio::try_join!(handling, writing) } => ended.map(|((), ())| ()),
+        result = read_calls(&mut incoming, context, jobs_tx) => result,
+        result = async { tokio::try_join!(handling, writing) } => result.map(|((), ())| ()),
     }
 }
 
@@ -199,11 +201,11 @@ async fn read_call(
     header: &FrameHeader,
     slot: OwnedSemaphorePermit,
 ) -> io::Result<IncomingCall> {
-    let bytes = match header.bytes {
-        ..=SMALL_BYTES => None,
-        bytes => Some(context.memory.take(header.kind, bytes).await?),
+    let call_permit = match header.payload_bytes {
+        ..=SMALL_FRAME_BYTES => None,
+        bytes => Some(context.memory.reserve(header.kind, bytes).await?),
     };
-    let body = frames::read_body(stream, header.bytes, || {}).await?;
+    let body = frames::read_body(stream, header.payload_bytes, || {}).await?;
     // Membership can change while a connection is open.
     let Some(caller) = context.trust.identify(&context.key) else {
         PeerRejection::Key.count();
@@ -215,19 +217,19 @@ async fn read_call(
         Ok((_, PeerCall::Body(_) | PeerCall::History(_))) => Some(
             context
                 .memory
-                .take(FrameKind::Call, FRAME_BYTES_MAX)
+                .reserve(FrameKind::Call, FRAME_BYTES_MAX)
                 .await?,
         ),
         Ok(_) | Err(_) => None,
     };
     Ok(IncomingCall {
         number: header.number,
-        within: header.within.min(CALL_TIMEOUT_MAX),
-        authorized: authorized.map(|call| (caller, call.1)),
+        time_limit: header.time_limit.min(CALL_TIMEOUT_MAX),
+        authorized: authorized.map(|(_, call)| (caller, call)),
         permits: CallPermits {
             _slot: slot,
-            _bytes: bytes,
-            _answer: answer_permit,
+            _call_memory: call_permit,
+            _answer_memory: answer_permit,
         },
     })
 }
@@ -264,11 +266,11 @@ async fn run_calls(
     let mut running = FuturesUnordered::new();
     loop {
         tokio::select! {
-            Some(job) = jobs.recv() => running.push(handle_request(context, job)),
-            Some(answered) = running.next() => {
+            Some(job) = jobs.recv() => running.push(answer_call(context, job)),
+            Some(completed) = running.next() => {
                 // The channel is never full: it has room for one response per slot, and each call holds its slot
                 // until its response is written.
-                if done.send(answered).await.is_err() {
+                if done.send(completed).await.is_err() {
                     break;
                 }
             }
@@ -277,11 +279,11 @@ async fn run_calls(
     }
 }
 
-async fn handle_request(context: &ServeContext, job: IncomingCall) -> CompletedCall {
+async fn answer_call(context: &ServeContext, job: IncomingCall) -> CompletedCall {
     let answer = match job.authorized {
         Err(refusal) => PeerAnswer::Refused(refusal),
         Ok((caller, call)) => {
-            let served = timeout(job.within, route(context, caller, call)).await;
+            let served = timeout(job.time_limit, route(context, caller, call)).await;
             served.unwrap_or(PeerAnswer::Refused(CallRefusal::TimedOut))
         }
     };
@@ -303,11 +305,11 @@ async fn handle_request(context: &ServeContext, job: IncomingCall) -> CompletedC
 }
 
 async fn route(context: &ServeContext, caller: PeerIdentity, call: PeerCall) -> PeerAnswer {
-    let calls = &context.calls;
+    let handler = &context.handler;
     match (caller, call) {
         // A removed node gets this response to every call.
-        (PeerIdentity::Removed(removed), _) => PeerAnswer::Removed(removed),
-        (caller, PeerCall::Hello(hello)) => PeerAnswer::Hello(calls.hello(caller, hello).await),
+        (PeerIdentity::Removed(notice), _) => PeerAnswer::Removed(notice),
+        (caller, PeerCall::Hello(hello)) => PeerAnswer::Hello(handler.hello(caller, hello).await),
         (PeerIdentity::TokenHolder(token), PeerCall::Join(join)) => {
             handle_join(context, token, join).await
         }
@@ -315,31 +317,31 @@ async fn route(context: &ServeContext, caller: PeerIdentity, call: PeerCall) -> 
         (_, PeerCall::Redeem(_)) => PeerAnswer::Refused(CallRefusal::Obsolete),
         (PeerIdentity::TokenHolder(_), _) => PeerAnswer::Refused(CallRefusal::NotAMember),
         (PeerIdentity::Member(from), PeerCall::Raft(request)) => {
-            PeerAnswer::Raft(calls.raft(from, request).await)
+            PeerAnswer::Raft(handler.raft(from, request).await)
         }
         (PeerIdentity::Member(from), PeerCall::AnnounceAddress(address)) => {
-            PeerAnswer::Members(calls.record_address(from, address).await)
+            PeerAnswer::Members(handler.record_address(from, address).await)
         }
-        (PeerIdentity::Member(from), PeerCall::Exchange(exchange)) => {
-            PeerAnswer::Exchanged(calls.exchange(from, exchange).await)
+        (PeerIdentity::Member(from), PeerCall::Exchange(poll)) => {
+            PeerAnswer::Exchanged(handler.exchange(from, poll).await)
         }
         (PeerIdentity::Member(from), PeerCall::LastSeen(uids)) => {
-            PeerAnswer::LastSeen(calls.last_seen(from, uids).await)
+            PeerAnswer::LastSeen(handler.last_seen(from, uids).await)
         }
-        (PeerIdentity::Member(_), PeerCall::Usage) => PeerAnswer::Usage(calls.usage().await),
+        (PeerIdentity::Member(_), PeerCall::Usage) => PeerAnswer::Usage(handler.usage().await),
         (PeerIdentity::Member(from), PeerCall::Body(hash)) => {
-            PeerAnswer::Body(calls.body(from, hash).await)
+            PeerAnswer::Body(handler.body(from, hash).await)
         }
         (PeerIdentity::Member(from), PeerCall::History(query)) => {
-            PeerAnswer::History(calls.history(from, query).await)
+            PeerAnswer::History(handler.history(from, query).await)
         }
     }
 }
 
-/// Handles a join request after verifying its proof of key possession for this session.
+/// Handles a join request if its signature proves, for this TLS session, that the caller holds the key it names.
 async fn handle_join(context: &ServeContext, token: KeyHash, join: JoinRequest) -> PeerAnswer {
     match verify_proof(&join.public_key, &join.signature, &context.channel) {
-        Some(key) => PeerAnswer::Redeemed(context.calls.join(token, key, join).await),
+        Some(key) => PeerAnswer::Redeemed(context.handler.join(token, key, join).await),
         None => {
             PeerRejection::Key.count();
             PeerAnswer::Refused(CallRefusal::Unproven)

@@ -44,7 +44,7 @@ pub(super) struct FakeHandler {
     pub(super) gate: Semaphore,
     /// The last caller.
     pub(super) caller: watch::Sender<Option<PeerIdentity>>,
-    /// The hashes of the token key and the node key of each join request.
+    /// One pair for each join request: the hash of the token's key, and the hash of the joining node's key.
     pub(super) joined: watch::Sender<Vec<(KeyHash, KeyHash)>>,
 }
 
@@ -77,7 +77,7 @@ pub(super) fn vote() -> RaftRequest {
     serde_json::from_value(request).expect("the request should parse")
 }
 
-/// Returns a Raft response.
+/// Returns the response to a `ReadIndex` request.
 pub(super) fn response(index: u64) -> RaftResponse {
     serde_json::from_value(json!({"ReadIndex": {"Ok": index}})).expect("the response should parse")
 }
@@ -179,6 +179,7 @@ impl Drop for TestPeer {
     }
 }
 
+/// Generates a new node key.
 pub(super) fn key() -> NodeKey {
     let dir = tempfile::tempdir().expect("a directory should be created");
     NodeKey::load_or_generate(dir.path()).expect("the key should be created")
@@ -190,7 +191,7 @@ pub(super) async fn node(id: u64) -> TestPeer {
     let (key, trust, book) = (Arc::new(key()), TrustedKeys::new(), AddressBook::new());
     let handler = Arc::new(FakeHandler::new(id));
     let any_port = "127.0.0.1:0".parse().expect("the address should parse");
-    let listening = tasks.group();
+    let listening = tasks.child_group();
     let opened = PeerListener::open(any_port, &key, trust.clone(), handler.clone(), &listening);
     let address = opened.await.expect("a port should be free");
     let peers = Peers::new(
@@ -233,8 +234,8 @@ impl TestPeer {
 
     /// Forwards a poll to another node.
     pub(super) async fn poll(&self, to: &TestPeer, body: &'static str) -> std::io::Result<Bytes> {
-        let exchanged = self.peers.exchange(to.id, forwarded_poll(body), LONG).await;
-        exchanged.map(|exchanged| exchanged.body)
+        let reply = self.peers.exchange(to.id, forwarded_poll(body), LONG).await;
+        reply.map(|reply| reply.body)
     }
 }
 
@@ -292,6 +293,7 @@ impl Drop for StallingProxy {
 }
 
 impl StallingProxy {
+    /// Starts a proxy that forwards to `node`.
     pub(super) async fn to(node: &TestPeer) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0")
             .await
@@ -307,7 +309,7 @@ impl StallingProxy {
             &tasks,
             |error| panic!("{error}"),
             move |client, _| {
-                let number = counts.borrow().len();
+                let connection_index = counts.borrow().len();
                 counts.send_modify(|counts| counts.push(0));
                 let (flow_control, counts) = (flow_control.subscribe(), counts.clone());
                 let stopping = spawner.stopping();
@@ -321,7 +323,7 @@ impl StallingProxy {
                     };
                     tokio::select! {
                         () = relay_requests => {}
-                        () = relay_responses(node_in, &mut client_out, flow_control, &counts, number) => {}
+                        () = relay_responses(node_in, &mut client_out, flow_control, &counts, connection_index) => {}
                     }
                 };
                 spawner.spawn(async move {
@@ -341,28 +343,29 @@ impl StallingProxy {
     }
 }
 
+/// Copies bytes as far as `flow` allows, and stores their total in `counts[connection_index]`.
 async fn relay_responses(
     mut from: OwnedReadHalf,
     to: &mut OwnedWriteHalf,
     mut flow: watch::Receiver<Flow>,
     counts: &watch::Sender<Vec<usize>>,
-    number: usize,
+    connection_index: usize,
 ) {
     let (mut relayed, mut buffer) = (0, vec![0; 16 * 1024]);
     loop {
-        let Ok(bytes @ 1..) = from.read(&mut buffer).await else {
+        let Ok(len @ 1..) = from.read(&mut buffer).await else {
             return;
         };
         let may_pass = |flow: &Flow| match flow {
             Flow::Open => true,
-            Flow::Bytes(bytes) => relayed < *bytes,
+            Flow::Bytes(limit) => relayed < *limit,
         };
         if flow.wait_for(may_pass).await.is_err() {
             return;
         }
-        relayed += bytes;
-        counts.send_modify(|counts| counts[number] = relayed);
-        if to.write_all(&buffer[..bytes]).await.is_err() {
+        relayed += len;
+        counts.send_modify(|counts| counts[connection_index] = relayed);
+        if to.write_all(&buffer[..len]).await.is_err() {
             return;
         }
     }

@@ -29,6 +29,7 @@ const MANY_CALLS: usize = 200;
 /// The number of calls made while another call is stalled. It is small, so that the stalled call does not time out.
 const FEW_CALLS: usize = 20;
 
+/// Returns the error kind of a call that must have failed.
 fn kind<T: std::fmt::Debug>(answer: io::Result<T>) -> io::ErrorKind {
     answer.expect_err("call should fail").kind()
 }
@@ -65,10 +66,10 @@ async fn nodes_call_each_other_both_ways() {
             .expect("call should succeed");
         assert_eq!(reply.node, Some(id));
         let poll = forwarded_poll("poll");
-        let exchanged = peers.exchange(id, poll.clone(), LONG).await;
-        let exchanged = exchanged.expect("call should succeed");
-        assert_eq!((exchanged.status, exchanged.body), (200, poll.body));
-        assert_eq!(exchanged.headers, poll.headers);
+        let reply = peers.exchange(id, poll.clone(), LONG).await;
+        let reply = reply.expect("call should succeed");
+        assert_eq!((reply.status, reply.body), (200, poll.body));
+        assert_eq!(reply.headers, poll.headers);
         let uids = vec![InstanceUid::from_u128(1), InstanceUid::nil()];
         let activities = peers
             .last_seen(id, uids, LONG)
@@ -274,7 +275,7 @@ async fn the_next_call_uses_a_changed_address() {
 async fn concurrent_calls_are_limited() {
     let (one, two) = connected_pair().await;
     let calls = join_all((0..MANY_CALLS).map(|_| one.poll(&two, "wait")));
-    let served = async {
+    let unblock = async {
         wait_until(&two.handler.polls, |polls| *polls == serve::IN_FLIGHT_MAX).await;
         // A Raft call uses a separate connection, so the blocked polls do not delay it.
         one.peers
@@ -284,7 +285,7 @@ async fn concurrent_calls_are_limited() {
         assert_eq!(*two.handler.polls.borrow(), serve::IN_FLIGHT_MAX);
         two.handler.gate.add_permits(MANY_CALLS);
     };
-    let (answers, ()) = tokio::join!(calls, served);
+    let (answers, ()) = tokio::join!(calls, unblock);
     for answer in answers {
         assert_eq!(answer.expect("call should succeed"), &b"wait"[..]);
     }
@@ -425,11 +426,11 @@ async fn a_large_body_does_not_delay_other_calls() {
 async fn oversize_calls_are_refused_and_the_connection_stays_open() {
     let (one, two) = connected_pair().await;
     let (peers, id) = (&one.peers, two.id);
-    let answer = peers
+    let error = peers
         .body(id, OVERSIZE_HASH, LONG)
         .await
         .expect_err("the size should be refused");
-    assert!(answer.to_string().contains("too large"), "{answer}");
+    assert!(error.to_string().contains("too large"), "{error}");
     let uids = vec![InstanceUid::nil(); calls::UIDS_MAX + 1];
     let error = peers
         .last_seen(id, uids, LONG)
@@ -465,7 +466,7 @@ async fn a_listener_holds_no_more_bodies_than_its_budget() {
         .set(address_map([(two.id, two.endpoint_at(proxy.address))]));
     proxy.flow.send_replace(Flow::Bytes(LARGE_BYTES / 4));
     let bodies = (0..24).map(|_| one.peers.body(two.id, BodyHash([1; 32]), LONG));
-    let served = async {
+    let unblock = async {
         wait_until(&two.handler.bodies, |bodies| *bodies >= 7).await;
         for _ in 0..FEW_CALLS {
             one.poll(&two, "poll").await.expect("call should succeed");
@@ -474,7 +475,7 @@ async fn a_listener_holds_no_more_bodies_than_its_budget() {
         assert_eq!(*two.handler.bodies.borrow(), 7);
         proxy.flow.send_replace(Flow::Open);
     };
-    let (bodies, ()) = tokio::join!(join_all(bodies), served);
+    let (bodies, ()) = tokio::join!(join_all(bodies), unblock);
     for body in bodies {
         assert_eq!(
             body.expect("call should succeed")

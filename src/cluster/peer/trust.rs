@@ -48,7 +48,7 @@ pub struct TrustedKeys {
     sets: Arc<ArcSwap<KeySets>>,
     /// The handler that checks the keys of other clusters. The reference is weak to avoid a cycle, because the
     /// handler holds references to the rest of the node.
-    regions: Arc<OnceLock<Weak<dyn RegionHandler>>>,
+    region_handler: Arc<OnceLock<Weak<dyn RegionHandler>>>,
     /// The key derived from `cluster.secret`, and the server name under which this node presents it.
     shared: Option<Arc<(NodeKey, String)>>,
 }
@@ -67,19 +67,19 @@ impl TrustedKeys {
         Self::default()
     }
 
-    /// Creates a set that trusts `shared`, the key derived from `cluster.secret`, as if it belonged to a join token.
-    /// `address` is this node's entry in `cluster.seeds`.
+    /// Creates a set that trusts `key` as if it belonged to a join token. The key is derived from `cluster.secret`,
+    /// and `address` is this node's entry in `cluster.seeds`.
     #[must_use]
-    pub fn with_shared(shared: NodeKey, address: &str) -> Self {
+    pub fn with_shared_key(key: NodeKey, address: &str) -> Self {
         Self {
-            shared: Some(Arc::new((shared, server_name(address)))),
+            shared: Some(Arc::new((key, server_name(address)))),
             ..Self::default()
         }
     }
 
     /// Returns the key derived from `cluster.secret`.
     #[must_use]
-    pub fn shared(&self) -> Option<&NodeKey> {
+    pub fn shared_key(&self) -> Option<&NodeKey> {
         self.shared.as_deref().map(|(key, _)| key)
     }
 
@@ -118,12 +118,12 @@ impl TrustedKeys {
     /// Accepts the keys of other clusters that `handler` trusts, until the handler is dropped. Only the first call has
     /// an effect.
     pub fn set_region_handler(&self, handler: &Arc<dyn RegionHandler>) {
-        drop(self.regions.set(Arc::downgrade(handler)));
+        drop(self.region_handler.set(Arc::downgrade(handler)));
     }
 
     /// Returns the handler for other clusters if it trusts `key`.
     pub(super) fn region_handler(&self, key: &KeyHash) -> Option<Arc<dyn RegionHandler>> {
-        self.regions
+        self.region_handler
             .get()?
             .upgrade()
             .filter(|handler| handler.trusts(key))
@@ -135,7 +135,7 @@ impl TrustedKeys {
         let member = sets.members.get(key).copied().map(PeerIdentity::Member);
         let token_holder = || {
             let is_shared = self
-                .shared()
+                .shared_key()
                 .is_some_and(|shared| shared.key_hash() == *key);
             (is_shared || sets.join_tokens.contains(key)).then_some(PeerIdentity::TokenHolder(*key))
         };
@@ -152,7 +152,7 @@ struct KeyMismatch;
 
 /// Returns the TLS server name of the seed at `address`.
 ///
-/// Seeds, the nodes in `cluster.seeds`, all present the same key. Without the name, a client could not detect that its
+/// All nodes in `cluster.seeds` present the same key. Without the name, a client could not detect that its
 /// connection had reached the wrong seed.
 pub(super) fn server_name(address: &str) -> String {
     format!("seed-{}", hex::encode(&Sha256::digest(address)[..16]))
@@ -190,7 +190,7 @@ pub(super) fn server_settings(key: &NodeKey, trust: TrustedKeys) -> Result<Serve
         .with_client_cert_verifier(Arc::new(verifier))
         .with_cert_resolver(Arc::new(keys));
     settings.alpn_protocols = vec![PROTOCOL.to_vec(), REGION_PROTOCOL.to_vec()];
-    // A resumed session presents no certificate, so a revoked key would stay accepted.
+    // Disable session resumption. A resumed session presents no certificate, so a revoked key would stay accepted.
     settings.session_storage = Arc::new(NoServerSessionStorage {});
     settings.send_tls13_tickets = 0;
     Ok(settings)
@@ -212,6 +212,7 @@ pub(super) fn client_settings(
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key.certified())));
     settings.alpn_protocols = vec![PROTOCOL.to_vec()];
+    // Sending the server name asks a seed to present the shared key instead of its own.
     settings.enable_sni = key.is_shared;
     settings.resumption = Resumption::disabled();
     Ok(settings)

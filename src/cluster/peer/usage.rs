@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// The resource usage of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeUsage {
-    /// The wall clock of the node when it answered.
+    /// The node's wall time when it answered.
     pub wall_ms: u64,
     /// The resources that the node could measure.
     pub readings: Vec<Reading>,

@@ -19,6 +19,7 @@ fn with_checksum(payload: &[u8]) -> String {
     format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes))
 }
 
+/// Returns the encoded bytes of a token, without the prefix and the checksum.
 fn payload(token: &DecodedJoinToken) -> Vec<u8> {
     let text = token.encode();
     let mut bytes = URL_SAFE_NO_PAD.decode(&text[PREFIX.len()..]).unwrap();
@@ -85,10 +86,10 @@ fn every_truncation_and_changed_character_is_detected() {
         );
     }
     for index in PREFIX.len()..text.len() {
-        let mut other = text.clone().into_bytes();
-        other[index] = if other[index] == b'A' { b'B' } else { b'A' };
-        let other = String::from_utf8(other).unwrap();
-        assert!(DecodedJoinToken::decode(&other).is_err(), "{index}");
+        let mut changed = text.clone().into_bytes();
+        changed[index] = if changed[index] == b'A' { b'B' } else { b'A' };
+        let changed = String::from_utf8(changed).unwrap();
+        assert!(DecodedJoinToken::decode(&changed).is_err(), "{index}");
     }
 }
 

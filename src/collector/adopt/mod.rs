@@ -28,9 +28,9 @@ pub type RedactedLabels = BTreeMap<Arc<str>, Arc<str>>;
 /// A configuration for an agent, with the issues that an operator should review before assigning it.
 #[derive(Debug, Default)]
 pub struct Adoption {
-    /// The new text of each file that is kept, with its index in the input.
+    /// The index in the input and the new text of each file that is kept.
     pub files: Vec<(usize, String)>,
-    /// The environment variables that replace secrets, each with the setting that uses it.
+    /// The environment variables that replace secrets. Maps each name to the path of the setting that uses it.
     pub secrets: BTreeMap<String, String>,
     /// Descriptions of the parts that should be reviewed.
     pub warnings: Vec<String>,
@@ -44,7 +44,7 @@ pub struct Adoption {
 pub fn adopt(files: &[SourceFile<'_>], labels: &RedactedLabels) -> Adoption {
     let mut adoption = Adoption::default();
     let find_file = |name| files.iter().find(|file| file.name == name);
-    // If the agent reports both files, the raw text is used in place of the unnamed file.
+    // A collector reports its parsed configuration in the unnamed file. If it also reports the raw file, use that.
     let raw = find_file("").and(find_file(RAW_FILE_NAME));
     for (index, file) in files.iter().enumerate() {
         let source = match (file.name, raw) {
@@ -92,6 +92,7 @@ impl Adoption {
         let sections = ComponentKind::ALL.map(ComponentKind::section);
         let extension = supervisor::take_extension(&mut root);
         let extension_has = |path| extension.as_ref().is_some_and(|it| it.get(path).is_some());
+        // A supervisor sets `ppid`, the ID of the parent process, in the OpAMP extension.
         if extension.is_some() && !extension_has(&["ppid"]) {
             self.warnings.push(
                 "the collector runs without a supervisor, which it needs to receive configurations"
@@ -100,7 +101,7 @@ impl Adoption {
         }
         // Only a running collector fills in defaults. Other agents, and supervisors whose collector has not started,
         // report files as they were written.
-        let has_defaults = !is_raw
+        let are_defaults_filled_in = !is_raw
             && extension_has(&["capabilities", "reports_effective_config"])
             && sections
                 .iter()
@@ -108,8 +109,8 @@ impl Adoption {
         if let Some(extension) = &extension {
             supervisor::remove_telemetry(&mut root, extension, labels);
         }
-        if has_defaults {
-            defaults::restore(&mut root, self);
+        if are_defaults_filled_in {
+            defaults::undo_report_changes(&mut root, self);
         }
         for path in [&["service", "telemetry"][..], &["service"], &[]] {
             if let Some(entries) = root.map_mut(path) {
@@ -143,7 +144,8 @@ impl Adoption {
             }
             SettingValue::List(items) => {
                 for item in items {
-                    // Headers are reported as a list of names and values.
+                    // Headers are reported as a list of names and values. Add the name to the path, so that the
+                    // variable is named after the header.
                     let name = item.get(&["name"]).and_then(SettingValue::text);
                     let name: Option<String> = name.map(|name| name.chars().take(64).collect());
                     self.replace_nested_secrets(item, &[path, name.as_deref().as_slice()].concat());
@@ -162,6 +164,7 @@ impl Adoption {
 
     /// Replaces each redaction placeholder with a new environment variable that is named after its setting.
     fn replace_secrets(&mut self, text: &str, path: &[&str]) -> String {
+        // Replace only as many placeholders as the list of secrets has room for.
         let mut parts = text.splitn(LIST_LEN_MAX - self.secrets.len() + 1, REPLACEMENT);
         let mut result = parts.next().unwrap_or_default().to_owned();
         for part in parts {
@@ -178,7 +181,8 @@ impl Adoption {
     }
 }
 
-/// Returns `OTLP_HEADERS_API_KEY` for `exporters::otlp::headers::api-key`.
+/// Derives the name of an environment variable from the path of a setting, such as `OTLP_HEADERS_API_KEY` from
+/// `exporters::otlp::headers::api-key`.
 fn variable_name(path: &[&str]) -> String {
     let path = path.strip_suffix(&["value"]).unwrap_or(path).iter().skip(1);
     let words = path.flat_map(|part| part.split(|c: char| !c.is_ascii_alphanumeric()));

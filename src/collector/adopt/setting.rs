@@ -27,8 +27,8 @@ pub(super) enum SettingValue {
 }
 
 impl SettingValue {
-    /// Parses a text that collectors accept. Returns `None` if it contains aliases or merge keys, which collectors
-    /// never report.
+    /// Parses YAML that is known to be valid for a collector. Returns `None` if it exceeds a limit, or contains aliases
+    /// or merge keys, which collectors never report.
     pub(super) fn parse(text: &str) -> Option<SettingValue> {
         SettingValue::from_node(&tree::read(text, 0)?, DEPTH_MAX)
     }
@@ -58,7 +58,7 @@ impl SettingValue {
     }
 
     /// Creates a map with one boolean.
-    pub(super) fn flag(name: &str, value: bool) -> SettingValue {
+    pub(super) fn map_with_flag(name: &str, value: bool) -> SettingValue {
         SettingValue::Map([(name.to_owned(), SettingValue::Plain(value.to_string()))].into())
     }
 
@@ -69,6 +69,7 @@ impl SettingValue {
         }
     }
 
+    /// Returns the value at a path of map keys.
     pub(super) fn get(&self, path: &[&str]) -> Option<&SettingValue> {
         path.iter().try_fold(self, |setting, key| {
             let Self::Map(entries) = setting else {
@@ -82,6 +83,7 @@ impl SettingValue {
         self.get(path).and_then(SettingValue::text) == Some("true")
     }
 
+    /// Returns the entries of the map at a path of keys. An empty path selects this value itself.
     pub(super) fn map_mut(&mut self, path: &[&str]) -> Option<&mut SettingEntries> {
         let Self::Map(entries) = self else {
             return None;
@@ -125,6 +127,7 @@ impl SettingValue {
     }
 
     fn write(&self, depth: usize, out: &mut String) {
+        // The first item continues the current line, which is already indented.
         let indent = |index: usize| "  ".repeat(if index == 0 { 0 } else { depth });
         match self {
             Self::Null => out.push_str("null\n"),

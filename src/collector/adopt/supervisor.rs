@@ -20,8 +20,10 @@ fn is_opamp(id: &str) -> bool {
     id.split('/').next() == Some("opamp")
 }
 
-/// Removes the OpAMP extension and returns its settings. In a remote configuration, the extension would disconnect the
-/// collector from its supervisor.
+/// Removes the OpAMP extension and returns its settings.
+///
+/// In an assigned configuration, these settings would override the supervisor's and disconnect the collector from it.
+/// Only `reports_raw_config` is kept.
 pub(super) fn take_extension(root: &mut SettingValue) -> Option<SettingValue> {
     if let Some(SettingValue::List(enabled_ids)) = root.map_mut(&["service"])?.get_mut("extensions")
     {
@@ -34,7 +36,7 @@ pub(super) fn take_extension(root: &mut SettingValue) -> Option<SettingValue> {
     if extension.is_true(&["reports_raw_config"]) {
         extensions.insert(
             "opamp".to_owned(),
-            SettingValue::flag("reports_raw_config", true),
+            SettingValue::map_with_flag("reports_raw_config", true),
         );
     }
     Some(extension)
@@ -46,28 +48,29 @@ pub(super) fn remove_telemetry(
     extension: &SettingValue,
     labels: &RedactedLabels,
 ) {
-    // With this option, the labels also contain the attributes that the configuration sets.
+    // An attribute that equals a label normally comes from the supervisor. With this option, however, the labels also
+    // contain the attributes that the configuration sets, so only the detected attributes count.
     let labels_include_resource =
         extension.is_true(&["agent_description", "include_resource_attributes"]);
     let is_added_by_supervisor = |name: &str, value: &SettingValue| {
-        let is_label = labels
+        let equals_label = labels
             .get(name)
             .is_some_and(|label| value.text() == Some(label));
-        let is_custom_name =
+        let is_custom_service_name =
             name == "service.name" && !value.text().is_some_and(|it| it.starts_with("otelcol"));
         name == INSTANCE_ID
-            || is_label
-                && !is_custom_name
+            || equals_label
+                && !is_custom_service_name
                 && (!labels_include_resource || DETECTED_ATTRIBUTES.contains(&name))
     };
     if let Some(resource) = root.map_mut(&["service", "telemetry", "resource"]) {
         flatten_attributes(resource);
         resource.retain(|name, value| {
-            let is_schema = name == "schema_url"
+            let is_standard_schema = name == "schema_url"
                 && value
                     .text()
                     .is_some_and(|url| url.starts_with("https://opentelemetry.io/"));
-            !is_schema && !is_added_by_supervisor(name, value)
+            !is_standard_schema && !is_added_by_supervisor(name, value)
         });
         if let Some(SettingValue::List(attributes)) = resource.get_mut("attributes") {
             attributes.retain(|attribute| {
@@ -94,6 +97,7 @@ fn flatten_attributes(resource: &mut SettingEntries) {
             attribute.get(&["value"])?.clone(),
         ))
     });
+    // `os.type` is one of the supervisor's attributes.
     if let Some(pairs) = pairs
         .collect::<Option<SettingEntries>>()
         .filter(|pairs| pairs.contains_key("os.type"))

@@ -16,14 +16,14 @@ service:
     traces/2: {receivers: [forward], exporters: [otlp/x]}
 ";
 
-fn report(text: &str) -> CheckReport {
+fn check_text(text: &str) -> CheckReport {
     let body = text.as_bytes();
     check(&[SourceFile { name: "", body }], |_, _| false)
 }
 
 /// Returns the errors in a text, with their lines and columns.
 fn errors(text: &str) -> Vec<(String, usize, usize)> {
-    let findings = report(text).findings.into_iter();
+    let findings = check_text(text).findings.into_iter();
     findings
         .filter(|finding| finding.severity == Severity::Error)
         .map(|finding| {
@@ -36,8 +36,8 @@ fn errors(text: &str) -> Vec<(String, usize, usize)> {
         .collect()
 }
 
-fn rules(text: &str) -> Vec<&'static str> {
-    let findings = report(text).findings.into_iter();
+fn violated_rules(text: &str) -> Vec<&'static str> {
+    let findings = check_text(text).findings.into_iter();
     findings.map(|finding| finding.rule).collect()
 }
 
@@ -50,9 +50,13 @@ fn complete_configurations_and_other_files_have_no_findings() {
         "service:\n",
         "service: {pipelines: }",
     ] {
-        assert!(rules(text).is_empty(), "{text}: {:?}", report(text));
+        assert!(
+            violated_rules(text).is_empty(),
+            "{text}: {:?}",
+            check_text(text)
+        );
     }
-    let complete = report(COMPLETE);
+    let complete = check_text(COMPLETE);
     let second = &complete.pipelines[1];
     assert_eq!((second.signal(), &*second.name), ("traces", "traces/2"));
     assert_eq!(complete.pipelines[0].receivers, ["otlp", "hostmetrics/a"]);
@@ -90,7 +94,10 @@ fn undefined_components_are_reported_with_their_position() {
         let column = offset - text[..offset].rfind('\n').unwrap();
         let message = format!("{message}, which is not defined");
         assert_eq!(errors(&text), [(message, line, column)], "{text}");
-        assert!(rules(&text).contains(&"unused_component"), "{text}");
+        assert!(
+            violated_rules(&text).contains(&"unused_component"),
+            "{text}"
+        );
     }
 }
 
@@ -119,7 +126,10 @@ fn incomplete_pipelines_and_one_sided_connectors_are_errors() {
         ),
     ] {
         let text = COMPLETE.replace(from, to);
-        let messages: Vec<String> = errors(&text).into_iter().map(|(text, ..)| text).collect();
+        let messages: Vec<String> = errors(&text)
+            .into_iter()
+            .map(|(message, ..)| message)
+            .collect();
         assert_eq!(messages, [message], "{text}");
     }
 }
@@ -128,7 +138,7 @@ fn incomplete_pipelines_and_one_sided_connectors_are_errors() {
 fn memory_limiter_must_precede_batch() {
     let with_order = |order: &str| {
         let text = COMPLETE.replace("  batch:\n", "  batch:\n  memory_limiter/a:\n");
-        rules(&text.replace("[batch]", order))
+        violated_rules(&text.replace("[batch]", order))
     };
     assert_eq!(with_order("[batch, memory_limiter/a]"), ["processor_order"]);
     assert!(with_order("[memory_limiter/a, batch]").is_empty());
@@ -143,14 +153,14 @@ fn configurations_without_pipelines_are_reported() {
         "processors: {a: }\nservice: {pipelines: }",
         "connectors: {a: }\nservice: {pipelines: {}}",
     ] {
-        assert_eq!(rules(text), ["no_pipelines"], "{text}");
+        assert_eq!(violated_rules(text), ["no_pipelines"], "{text}");
     }
     for text in [
         "receivers: {otlp: }\nservice: ${file:service.yaml}",
         "receivers: {otlp: }\n<<: {service: {}}",
         "receivers: {otlp: }\nservice: {pipelines: \"${file:pipelines.yaml}\"}",
     ] {
-        assert!(rules(text).is_empty(), "{text}");
+        assert!(violated_rules(text).is_empty(), "{text}");
     }
 }
 
@@ -186,7 +196,7 @@ fn unresolvable_components_are_accepted() {
 fn findings_are_limited() {
     let names = "x,".repeat(1000);
     let text = format!("service: {{pipelines: {{logs: {{receivers: [{names}]}}}}}}");
-    assert_eq!(report(&text).findings.len(), 100);
+    assert_eq!(check_text(&text).findings.len(), 100);
 }
 
 #[test]
@@ -197,5 +207,5 @@ fn a_long_pipeline_is_not_checked_in_quadratic_time() {
     let text = format!(
         "receivers:\n  {defined}:\nservice:\n  pipelines:\n    logs:\n      receivers: [{used}]"
     );
-    assert_eq!(rules(&text), ["incomplete_pipeline"]);
+    assert_eq!(violated_rules(&text), ["incomplete_pipeline"]);
 }

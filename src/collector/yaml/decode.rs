@@ -1,5 +1,7 @@
-//! Validates parsed YAML by the rules of go-yaml, the collector's parser, without building values: keys must be unique,
-//! `<<` must merge maps, and top-level keys must be strings.
+//! Validates parsed YAML without building its values.
+//!
+//! The rules are those of go-yaml, the collector's parser: keys must be unique, `<<` must merge maps, and top-level
+//! keys must be strings.
 
 use std::cell::Cell;
 use std::collections::HashSet;
@@ -38,6 +40,7 @@ impl NodeSummary {
         }
     }
 
+    /// Returns whether the node is valid as the value of the merge key `<<`.
     fn can_be_merged(self) -> bool {
         match self {
             Self::Null | Self::Scalar => false,
@@ -184,7 +187,7 @@ impl<'de> Visitor<'de> for NodeDecoder<'_> {
             };
             let value = entries.next_value_seed(self.for_child())?;
             if key == "<<" && !value.can_be_merged() {
-                return Err(A::Error::custom("`<<` merges maps, and this is not a map"));
+                return Err(A::Error::custom("`<<` needs a map or a list of maps"));
             }
             has_values |= value.has_content();
             keys.insert(key);
@@ -199,11 +202,13 @@ impl<'de> Visitor<'de> for NodeDecoder<'_> {
 /// Decodes a map key, which must be a unique scalar.
 struct KeyDecoder<'a> {
     seen_keys: &'a HashSet<String>,
+    /// The decoder of the map that contains the key.
     map: NodeDecoder<'a>,
 }
 
 impl KeyDecoder<'_> {
-    fn new_key<E: Error>(&self, key: String) -> Result<String, E> {
+    /// Counts a key as a node, and rejects it if the map already has it.
+    fn accept_key<E: Error>(&self, key: String) -> Result<String, E> {
         self.map.count_node()?;
         if self.seen_keys.contains(&key) {
             return Err(E::custom(format_args!("the key {key:?} is defined twice")));
@@ -218,7 +223,7 @@ impl KeyDecoder<'_> {
                 "a top-level key is not a string: put it in quotes",
             ));
         }
-        self.new_key(key.to_string())
+        self.accept_key(key.to_string())
     }
 }
 
@@ -238,7 +243,7 @@ impl<'de> Visitor<'de> for KeyDecoder<'_> {
     }
 
     fn visit_str<E: Error>(self, key: &str) -> Result<String, E> {
-        self.new_key(key.to_owned())
+        self.accept_key(key.to_owned())
     }
 
     fn visit_unit<E: Error>(self) -> Result<String, E> {

@@ -67,8 +67,10 @@ pub fn read(file: &[u8]) -> Result<YamlSummary, SyntaxError> {
     })
 }
 
-/// Emulates go-yaml, which scans two tokens past the first document and fails on errors there. It
-/// ignores less-indented text that follows without a document marker.
+/// Fails if there is a syntax error at the very start of the second document.
+///
+/// This emulates go-yaml, which scans two tokens past the first document and fails on errors there. However, go-yaml
+/// ignores less-indented text that follows the first document without a `---` marker.
 fn check_start_of_next_document(
     next: yaml_serde::Deserializer<'_>,
     text: &str,
@@ -81,9 +83,10 @@ fn check_start_of_next_document(
         return Ok(());
     }
     if parse_error.message.contains("<document start>") {
-        let before = text.lines().take(parse_error.line - 1);
-        let before = before.filter(|line| !line.trim().is_empty()).last();
-        if !before.is_some_and(|line| line.starts_with('%')) {
+        // A missing `---` is an error only after a directive such as `%YAML`.
+        let lines = text.lines().take(parse_error.line - 1);
+        let previous_line = lines.filter(|line| !line.trim().is_empty()).last();
+        if !previous_line.is_some_and(|line| line.starts_with('%')) {
             return Ok(());
         }
     }
@@ -95,10 +98,10 @@ pub(crate) fn syntax_error(error: &yaml_serde::Error) -> SyntaxError {
     let location = error.location();
     let (line, column) = location.map_or((1, 1), |location| (location.line(), location.column()));
     // The library's message repeats the position.
-    let location = format!(" at line {line} column {column}");
+    let position_text = format!(" at line {line} column {column}");
     SyntaxError {
         line,
         column,
-        message: error.to_string().replacen(&location, "", 1),
+        message: error.to_string().replacen(&position_text, "", 1),
     }
 }

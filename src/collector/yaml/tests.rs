@@ -1,4 +1,4 @@
-//! Tests of YAML parsing. The expected results are those of go-yaml.
+//! Tests of YAML parsing. The expected results are those of go-yaml, the parser that collectors use.
 
 use super::*;
 
@@ -59,7 +59,7 @@ fn accepts_files_that_collectors_accept() {
         "a: 1\n...\n",
     ] {
         assert_eq!(
-            read(file.as_bytes()).map(|read| read.has_content),
+            read(file.as_bytes()).map(|parsed| parsed.has_content),
             Ok(true),
             "{file:?}"
         );
@@ -92,7 +92,7 @@ fn invalid_files_are_rejected_with_a_position() {
             1,
             "found character that cannot start any token",
         ),
-        ("a: {<<: 1}\n", 1, 4, "`<<` merges maps"),
+        ("a: {<<: 1}\n", 1, 4, "`<<` needs a map"),
         ("a: *b\n", 1, 4, "unknown anchor"),
         ("1: a\n", 1, 1, "not a string"),
         ("hello\n", 1, 1, "a collector's configuration is a map"),
@@ -142,8 +142,8 @@ fn hostile_files_are_refused_early() {
     }
     let mut bomb = "a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n".to_owned();
     for n in 1..12 {
-        let before = format!("*a{}, ", n - 1).repeat(10);
-        bomb += &format!("a{n}: &a{n} [{before}]\n");
+        let aliases = format!("*a{}, ", n - 1).repeat(10);
+        bomb += &format!("a{n}: &a{n} [{aliases}]\n");
     }
     assert!(read(bomb.as_bytes()).is_err());
     let many_aliases = format!(

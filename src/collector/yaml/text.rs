@@ -7,18 +7,19 @@ use serde_saphyr::granit_parser::{Event, Parser};
 
 use super::SyntaxError;
 
-/// Maximum nesting depth. The decoder has the same limit.
+/// Maximum nesting depth. The YAML deserializer has the same limit.
 const DEPTH_MAX: usize = 128;
-/// Maximum number of opening brackets after a syntax error, beyond which [`check_depth`] cannot measure the depth.
+/// Maximum number of opening brackets after a syntax error. [`check_depth`] cannot measure the depth past an error,
+/// so it counts the remaining brackets instead.
 const BRACKETS_MAX: usize = 1024;
 /// A substitute for characters that are plain text to go-yaml but not to the parser.
 const SUBSTITUTE: char = '\u{a789}';
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark, which some editors write.
 pub(crate) fn decode(file: &[u8]) -> Result<Cow<'_, str>, SyntaxError> {
-    let decode_utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+    let decode_utf16 = |bytes: &[u8], to_unit: fn([u8; 2]) -> u16| {
         let (pairs, rest) = bytes.as_chunks::<2>();
-        let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
+        let units: Vec<u16> = pairs.iter().copied().map(to_unit).collect();
         let text = String::from_utf16(&units).ok();
         text.filter(|_| rest.is_empty()).map(Cow::Owned)
     };
@@ -30,10 +31,10 @@ pub(crate) fn decode(file: &[u8]) -> Result<Cow<'_, str>, SyntaxError> {
     };
     text.ok_or_else(|| {
         let valid = file.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-        let last = valid.rsplit('\n').next().unwrap_or_default();
+        let last_line = valid.rsplit('\n').next().unwrap_or_default();
         SyntaxError {
             line: valid.matches('\n').count() + 1,
-            column: last.chars().count() + 1,
+            column: last_line.chars().count() + 1,
             message: "the bytes are not UTF-8".to_owned(),
         }
     })
@@ -41,12 +42,12 @@ pub(crate) fn decode(file: &[u8]) -> Result<Cow<'_, str>, SyntaxError> {
 
 /// Rejects a `%YAML` directive for any version but 1.1, as go-yaml does.
 pub(super) fn check_version(text: &str) -> Result<(), SyntaxError> {
-    for (at, line) in text.lines().enumerate() {
+    for (index, line) in text.lines().enumerate() {
         if let Some(version) = line.strip_prefix("%YAML") {
             let version = version.split('#').next().unwrap_or_default().trim();
             if version != "1.1" {
                 return Err(SyntaxError {
-                    line: at + 1,
+                    line: index + 1,
                     column: 1,
                     message: "collectors read YAML 1.1 only: remove this line".to_owned(),
                 });
@@ -58,7 +59,7 @@ pub(super) fn check_version(text: &str) -> Result<(), SyntaxError> {
     Ok(())
 }
 
-/// Rejects deep nesting up front, because parse time grows with length times bracket depth.
+/// Rejects deep nesting up front, because the parse time is proportional to both the length and the depth.
 pub(super) fn check_depth(text: &str) -> Result<(), SyntaxError> {
     let mut depth = 0_usize;
     for event in Parser::new_from_str(text) {
@@ -77,6 +78,7 @@ pub(super) fn check_depth(text: &str) -> Result<(), SyntaxError> {
             }
             Ok(_) => continue,
             // This parser implements a different YAML version than go-yaml, so collectors may still accept the file.
+            // Report the error only if the rest of the file could be deeply nested.
             Err(error) => {
                 let rest = text.get(error.marker().byte_offset().unwrap_or(0)..);
                 let rest = rest.unwrap_or(text).bytes();
@@ -100,12 +102,14 @@ pub(super) fn check_depth(text: &str) -> Result<(), SyntaxError> {
 ///
 /// In a plain scalar inside brackets, go-yaml accepts `:` before a comma or bracket and rejects
 /// `?`; the parser does the opposite. go-yaml also treats a byte order mark after the start as
-/// text. In all other contexts, both the originals and their replacements are ordinary text.
+/// text. The parser rejects `[` in such a scalar, so `[` replaces `?`.
+///
+/// In all other contexts, both the originals and their replacements are ordinary text.
 pub(super) fn translate(text: &str) -> Cow<'_, str> {
     let mut translated = String::new();
     let mut copied_up_to = 0;
     let mut previous = ' ';
-    // The last non-blank character on the line.
+    // A line feed until the current line has a non-blank character.
     let mut last_non_blank = '\n';
     let mut characters = text.char_indices().peekable();
     while let Some((at, character)) = characters.next() {

@@ -60,7 +60,7 @@ impl Default for BackupSection {
 }
 
 impl BackupSection {
-    /// Returns the age at which the last backup counts as old, or `None` if no backups are scheduled.
+    /// Returns the age at which the last backup counts as overdue, or `None` if no backups are scheduled.
     pub fn age_max(&self) -> Option<Duration> {
         (self.directory.is_some() || self.s3.bucket.is_some()).then(|| self.interval * 2)
     }
@@ -68,17 +68,17 @@ impl BackupSection {
     /// Returns an error message if the destination is incomplete or ambiguous.
     pub(in crate::config) fn problem(&self) -> Option<&'static str> {
         let s3 = &self.s3;
-        let required = [
+        let required_keys_set = [
             s3.endpoint.is_some(),
             s3.bucket.is_some(),
             s3.access_key_id.is_some(),
             s3.secret_access_key.is_some(),
         ];
-        if !required.contains(&true) {
+        if !required_keys_set.contains(&true) {
             None
         } else if self.directory.is_some() {
             Some("`backup.directory` excludes `backup.s3`: choose one destination")
-        } else if required.contains(&false) {
+        } else if required_keys_set.contains(&false) {
             Some("`backup.s3` needs `endpoint`, `bucket`, `access_key_id` and `secret_access_key`")
         } else if s3.virtual_hosted && s3.endpoint.as_ref().and_then(Url::domain).is_none() {
             Some("`backup.s3.virtual_hosted` needs a host name in `backup.s3.endpoint`")

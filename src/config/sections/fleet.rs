@@ -1,5 +1,5 @@
-//! `agents.*`, `rollout.*`, `cluster.*` and `dispatch.*`: limits and leases of the replicated
-//! state.
+//! `agents.*`, `rollout.*`, `cluster.*` and `dispatch.*`: limits on agents, and the settings of rollouts,
+//! cluster membership and leases.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -17,9 +17,10 @@ const FORGET_SECONDS_MAX: u64 = 315_360_000;
 
 /// The lower limit of `cluster.log_max_bytes`. The log is purged in chunks and must hold at least two chunks.
 const LOG_BYTES_MIN: u64 = 8 * 1024 * 1024;
+/// The upper limit of `cluster.log_max_bytes`.
 const LOG_BYTES_MAX: u64 = 64 * 1024 * 1024 * 1024;
 
-/// Limits of the agent inventory.
+/// Limits on the number of agents and on how long they are retained.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AgentsSection {
     /// Maximum number of agents in the cluster.
@@ -78,7 +79,7 @@ pub struct ClusterSection {
     pub join: Option<JoinBy>,
     /// The file that contains the join token.
     pub join_token_file: Option<PathBuf>,
-    /// The peer addresses of all nodes of a cluster that forms without join tokens.
+    /// The peer addresses of the seeds. Seeds are the nodes that join with `secret` instead of a join token.
     pub seeds: Vec<String>,
     /// The secret with which seeds authenticate each other.
     pub secret: Option<Secret<String>>,
@@ -91,7 +92,7 @@ pub struct ClusterSection {
 pub enum JoinBy {
     /// A join token, which includes the cluster's addresses. It is parsed when the node joins.
     Token(Secret<String>),
-    /// `host:port` of a member; the token is in a file.
+    /// `host:port` of a member; the token is in `cluster.join_token_file`.
     Address(String),
 }
 
@@ -118,7 +119,8 @@ impl Default for ClusterSection {
 pub struct DispatchSection {
     /// Duration of the lease that a node must renew to count as live. It determines the failover time.
     pub ownership_ttl: Duration,
-    /// Duration of a named lease, which entitles one node to run a background task for the whole cluster.
+    /// The lock delay of named leases: how long other nodes must wait before they take over the background task of
+    /// a failed node. It is unrelated to the Raft leader.
     pub leader_lease: Duration,
 }
 
@@ -134,26 +136,26 @@ impl Default for DispatchSection {
 /// Maximum number of seeds: seven voters and some learners.
 const SEEDS_MAX: usize = 16;
 
-/// Minimum length of `cluster.secret`. The public key derived from the secret is visible, so an attacker can test
-/// guesses offline.
+/// Minimum length of `cluster.secret`. The secret must be hard to guess, because an attacker can see the public key
+/// that is derived from it and test guesses against that key offline.
 const SECRET_BYTES_MIN: usize = 32;
 
-fn seeds(raw: &RawValue) -> Result<Vec<String>, String> {
+fn parse_seeds(raw: &RawValue) -> Result<Vec<String>, String> {
     let seeds = raw.list();
     if seeds.len() > SEEDS_MAX {
         return Err(format!("expected at most {SEEDS_MAX} addresses"));
     }
-    let address = |seed| RawValue {
+    let to_raw_value = |seed| RawValue {
         value: Value::Text(seed),
-        base: PathBuf::new(),
+        base_dir: PathBuf::new(),
     };
     seeds
         .into_iter()
-        .map(|seed| address(seed).host_and_port())
+        .map(|seed| to_raw_value(seed).host_and_port())
         .collect()
 }
 
-fn cluster_secret(secret: Secret<String>) -> Result<Secret<String>, String> {
+fn validate_cluster_secret(secret: Secret<String>) -> Result<Secret<String>, String> {
     if secret.expose().len() < SECRET_BYTES_MIN {
         return Err(format!(
             "expected at least {SECRET_BYTES_MIN} random characters, such as from `openssl rand -hex 32`"
@@ -163,7 +165,7 @@ fn cluster_secret(secret: Secret<String>) -> Result<Secret<String>, String> {
 }
 
 /// Validates the URL of a webhook. The error omits the URL, which is a secret.
-fn webhook_url(secret: Secret<String>) -> Result<Secret<String>, String> {
+fn validate_webhook_url(secret: Secret<String>) -> Result<Secret<String>, String> {
     match url::Url::parse(secret.expose()) {
         Ok(url) if matches!(url.scheme(), "http" | "https") => Ok(secret),
         Ok(_) | Err(_) => Err("expected a URL that starts with https:// or http://".to_owned()),
@@ -241,7 +243,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         description: "Receives a POST request with JSON when a version is quarantined. Set it on every node.",
         status: KeyStatus::Implemented,
         set: |config, raw| {
-            config.rollout.webhook_url = Some(webhook_url(raw.secret()?)?);
+            config.rollout.webhook_url = Some(validate_webhook_url(raw.secret()?)?);
             Ok(())
         },
         get: |config| {
@@ -259,7 +261,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         status: KeyStatus::Implemented,
         set: |config, raw| {
             let (path, text) = raw.secret_file()?;
-            config.rollout.webhook_url = Some(webhook_url(text)?);
+            config.rollout.webhook_url = Some(validate_webhook_url(text)?);
             config.rollout.webhook_url_file = Some(path);
             Ok(())
         },
@@ -350,7 +352,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         description: "The `peer.advertise` of every node, in the same order on all of them. Empty nodes \
              then form or join the cluster without tokens. Requires `cluster.secret`.",
         status: KeyStatus::Implemented,
-        set: |config, raw| seeds(raw).map(|seeds| config.cluster.seeds = seeds),
+        set: |config, raw| parse_seeds(raw).map(|seeds| config.cluster.seeds = seeds),
         get: |config| match &config.cluster.seeds[..] {
             [] => DisplayValue::Unset,
             seeds => DisplayValue::List(seeds.to_vec()),
@@ -363,7 +365,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         description: "Random text that all seeds share. It allows joining the cluster and reading all its data.",
         status: KeyStatus::Implemented,
         set: |config, raw| {
-            config.cluster.secret = Some(cluster_secret(raw.secret()?)?);
+            config.cluster.secret = Some(validate_cluster_secret(raw.secret()?)?);
             Ok(())
         },
         get: |config| {
@@ -381,7 +383,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         status: KeyStatus::Implemented,
         set: |config, raw| {
             let (path, text) = raw.secret_file()?;
-            config.cluster.secret = Some(cluster_secret(text)?);
+            config.cluster.secret = Some(validate_cluster_secret(text)?);
             config.cluster.secret_file = Some(path);
             Ok(())
         },
@@ -432,7 +434,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         name: "dispatch.leader_lease_seconds",
         accepts: "seconds, 1 to 3600",
         default: "10",
-        description: "Duration of a named lease.",
+        description: "Time after a node fails before another node takes over its background tasks.",
         status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.seconds(1..=3_600)

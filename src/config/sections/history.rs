@@ -11,10 +11,10 @@ use crate::config::{
     raw::RawValue,
 };
 
-/// A hundred years, in days.
+/// The longest retention period: a hundred years.
 const RETENTION_DAYS_MAX: u32 = 36_500;
 
-/// The minimum size of the spool (the local history files): enough for one minute of events from 10 000 agents.
+/// The lower limit of `history.spool_max_bytes`. It is enough for one minute of events from 10 000 agents.
 const SPOOL_BYTES_MIN: u64 = 16 * 1024 * 1024;
 
 /// How a connection to Postgres is protected.
@@ -51,7 +51,7 @@ pub struct PostgresSection {
     pub read_url_file: Option<PathBuf>,
     /// Maximum number of connections from this node to each server.
     pub max_pool_size: u32,
-    /// The TLS mode. If `None`, the URL's `sslmode` applies, or else `verify-full` for remote servers.
+    /// The TLS mode. If `None`, the URL's `sslmode` applies. If that is missing too, remote servers get `verify-full`.
     pub tls: Option<PostgresTls>,
 }
 
@@ -68,7 +68,7 @@ impl Default for PostgresSection {
     }
 }
 
-/// The status history.
+/// Limits on the size and age of the agents' history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HistorySection {
     /// The target size of the spool, the files in which this node stores history.
@@ -86,7 +86,7 @@ impl Default for HistorySection {
     }
 }
 
-/// The audit records.
+/// The retention of audit records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuditSection {
     /// Days after which audit records are deleted.
@@ -126,16 +126,17 @@ fn validate_url(secret: Secret<String>) -> Result<Secret<String>, String> {
     }
 }
 
-fn url(raw: &RawValue) -> Result<Secret<String>, String> {
+fn parse_url(raw: &RawValue) -> Result<Secret<String>, String> {
     validate_url(raw.secret()?)
 }
 
-fn url_file(raw: &RawValue) -> Result<(PathBuf, Secret<String>), String> {
+fn load_url_file(raw: &RawValue) -> Result<(PathBuf, Secret<String>), String> {
     let (path, secret) = raw.secret_file()?;
     validate_url(secret).map(|secret| (path, secret))
 }
 
-/// Displays a secret as redacted, or as unset if it came from a `…_file` key.
+/// Displays a secret as redacted, or as unset if it came from a `…_file` key. A printed configuration must not set
+/// both keys, because it could not be loaded again.
 pub(super) fn display_secret(
     value: Option<&Secret<String>>,
     file: Option<&PathBuf>,
@@ -146,7 +147,7 @@ pub(super) fn display_secret(
     }
 }
 
-pub(super) const POSTGRES: &[ConfigKey] = &[
+pub(super) const POSTGRES_KEYS: &[ConfigKey] = &[
     ConfigKey {
         name: "postgres.url",
         accepts: "URL, secret",
@@ -154,7 +155,7 @@ pub(super) const POSTGRES: &[ConfigKey] = &[
         description: "Postgres 14 or newer for history, such as `postgres://user:password@host/database?sslrootcert=/etc/ca.pem`; without it \
                   history is embedded.",
         status: KeyStatus::Implemented,
-        set: |config, raw| url(raw).map(|url| config.postgres.url = Some(url)),
+        set: |config, raw| parse_url(raw).map(|url| config.postgres.url = Some(url)),
         get: |config| {
             display_secret(
                 config.postgres.url.as_ref(),
@@ -169,7 +170,7 @@ pub(super) const POSTGRES: &[ConfigKey] = &[
         description: "File that holds `postgres.url`.",
         status: KeyStatus::Implemented,
         set: |config, raw| {
-            let (path, url) = url_file(raw)?;
+            let (path, url) = load_url_file(raw)?;
             config.postgres.url_file = Some(path);
             config.postgres.url = Some(url);
             Ok(())
@@ -187,7 +188,7 @@ pub(super) const POSTGRES: &[ConfigKey] = &[
         description: "Read replica for the dashboard and history queries, used while it lags by at most \
              10 s.",
         status: KeyStatus::Implemented,
-        set: |config, raw| url(raw).map(|url| config.postgres.read_url = Some(url)),
+        set: |config, raw| parse_url(raw).map(|url| config.postgres.read_url = Some(url)),
         get: |config| {
             display_secret(
                 config.postgres.read_url.as_ref(),
@@ -202,7 +203,7 @@ pub(super) const POSTGRES: &[ConfigKey] = &[
         description: "File that holds `postgres.read_url`.",
         status: KeyStatus::Implemented,
         set: |config, raw| {
-            let (path, url) = url_file(raw)?;
+            let (path, url) = load_url_file(raw)?;
             config.postgres.read_url_file = Some(path);
             config.postgres.read_url = Some(url);
             Ok(())
@@ -245,7 +246,7 @@ pub(super) const POSTGRES: &[ConfigKey] = &[
     },
 ];
 
-pub(super) const HISTORY_AUDIT_AND_LIVE: &[ConfigKey] = &[
+pub(super) const HISTORY_AUDIT_AND_LIVE_KEYS: &[ConfigKey] = &[
     ConfigKey {
         name: "history.spool_max_bytes",
         accepts: "bytes, ≥ 16777216",
@@ -306,16 +307,16 @@ mod tests {
 
     #[test]
     fn postgres_urls_are_validated_on_load() {
-        let checked = |url: &str| validate_url(Secret::new(url.to_owned()));
+        let validate = |url: &str| validate_url(Secret::new(url.to_owned()));
         for good in [
             "postgres:///d?host=/run/postgresql&user=u",
             "postgres://u:p@/d?host=/cloudsql/a:b",
             "postgres://u@one:5432,two:5433/d?target_session_attrs=read-write",
         ] {
-            assert!(checked(good).is_ok(), "{good}");
+            assert!(validate(good).is_ok(), "{good}");
         }
-        let error = checked("postgres://u:hunter2@h/d?sslmod=x").unwrap_err();
+        let error = validate("postgres://u:hunter2@h/d?sslmod=x").unwrap_err();
         assert!(error.contains("`sslmod`") && !error.contains("hunter2"));
-        assert!(checked("hunter2://h").is_err_and(|error| !error.contains("hunter2")));
+        assert!(validate("hunter2://h").is_err_and(|error| !error.contains("hunter2")));
     }
 }

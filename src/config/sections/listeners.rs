@@ -11,10 +11,10 @@ use crate::config::{
     raw::RawValue,
 };
 
-/// Maximum length of `trusted_proxies`, which is scanned for every connection.
+/// Maximum number of networks in `trusted_proxies`. The list is scanned for every connection.
 const TRUSTED_PROXIES_MAX: usize = 256;
 
-/// Maximum length of `admin.hosts`.
+/// Maximum number of names in `admin.hosts`.
 const HOSTS_MAX: usize = 256;
 
 /// The TLS files of a listener.
@@ -122,7 +122,7 @@ pub(super) fn parse_networks(raw: &RawValue) -> Result<Vec<IpNetwork>, String> {
         .collect()
 }
 
-fn hosts(raw: &RawValue) -> Result<Vec<String>, String> {
+fn parse_hosts(raw: &RawValue) -> Result<Vec<String>, String> {
     let names = raw.list();
     if names.len() > HOSTS_MAX {
         return Err(format!("expected at most {HOSTS_MAX} names"));
@@ -140,12 +140,12 @@ fn hosts(raw: &RawValue) -> Result<Vec<String>, String> {
     }
 }
 
-fn public_url(raw: &RawValue) -> Result<String, String> {
+fn parse_public_url(raw: &RawValue) -> Result<String, String> {
     let url = url::Url::parse(raw.text()?).ok();
     let origin = url.and_then(|url| {
         let origin = url.origin().ascii_serialization();
-        let is_bare = url.as_str().strip_suffix('/') == Some(&origin);
-        (is_bare && matches!(url.scheme(), "http" | "https")).then_some(origin)
+        let is_origin_only = url.as_str().strip_suffix('/') == Some(&origin);
+        (is_origin_only && matches!(url.scheme(), "http" | "https")).then_some(origin)
     });
     origin.ok_or_else(|| {
         "expected a URL without a path, such as https://ampora.example.com".to_owned()
@@ -163,7 +163,7 @@ pub(super) fn display_path(path: Option<&PathBuf>) -> DisplayValue {
     DisplayValue::optional(path, |path| DisplayValue::path(path))
 }
 
-pub(super) const ADMIN: &[ConfigKey] = &[
+pub(super) const ADMIN_KEYS: &[ConfigKey] = &[
     ConfigKey {
         name: "admin.listen",
         accepts: "address",
@@ -239,7 +239,7 @@ pub(super) const ADMIN: &[ConfigKey] = &[
              addresses, `localhost` and the node's name are always accepted; other names get \
              status 421.",
         status: KeyStatus::Implemented,
-        set: |config, raw| hosts(raw).map(|hosts| config.admin.hosts = hosts),
+        set: |config, raw| parse_hosts(raw).map(|hosts| config.admin.hosts = hosts),
         get: |config| match &config.admin.hosts[..] {
             [] => DisplayValue::Unset,
             hosts => DisplayValue::List(hosts.to_vec()),
@@ -251,7 +251,7 @@ pub(super) const ADMIN: &[ConfigKey] = &[
         default: "the address of the request",
         description: "The address of the dashboard in login links, such as `https://ampora.example.com`. Its name need not be in `admin.hosts`.",
         status: KeyStatus::Implemented,
-        set: |config, raw| public_url(raw).map(|url| config.admin.public_url = Some(url)),
+        set: |config, raw| parse_public_url(raw).map(|url| config.admin.public_url = Some(url)),
         get: |config| DisplayValue::optional(config.admin.public_url.as_ref(), DisplayValue::text),
     },
     ConfigKey {
@@ -265,7 +265,7 @@ pub(super) const ADMIN: &[ConfigKey] = &[
     },
 ];
 
-pub(super) const PEER_AND_METRICS: &[ConfigKey] = &[
+pub(super) const PEER_AND_METRICS_KEYS: &[ConfigKey] = &[
     ConfigKey {
         name: "peer.listen",
         accepts: "address",

@@ -48,7 +48,7 @@ pub struct Config {
     pub history: HistorySection,
     /// Keys under `audit`.
     pub audit: AuditSection,
-    /// Keys under `live`.
+    /// Keys under `live`: the API's event stream.
     pub live: LiveSection,
     /// Keys under `backup`.
     pub backup: BackupSection,
@@ -59,15 +59,15 @@ pub struct Config {
 /// Returns all keys, in the order of the documentation and of printed configurations.
 pub fn keys() -> impl Iterator<Item = &'static ConfigKey> {
     [
-        node::NODE,
-        opamp::OPAMP,
-        listeners::ADMIN,
-        listeners::PEER_AND_METRICS,
+        node::NODE_KEYS,
+        opamp::KEYS,
+        listeners::ADMIN_KEYS,
+        listeners::PEER_AND_METRICS_KEYS,
         fleet::KEYS,
-        history::POSTGRES,
-        history::HISTORY_AUDIT_AND_LIVE,
+        history::POSTGRES_KEYS,
+        history::HISTORY_AUDIT_AND_LIVE_KEYS,
         backup::KEYS,
-        node::LOG,
+        node::LOG_KEYS,
     ]
     .into_iter()
     .flatten()

@@ -2,14 +2,14 @@
 
 use std::{fmt, net::IpAddr, str::FromStr};
 
-/// A network: an address whose host bits are zero, and a prefix length.
+/// A network, given by an address and a prefix length. The host bits of the address are ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IpNetwork {
     address: IpAddr,
     prefix_bits: u8,
 }
 
-/// The text is not a network.
+/// The error returned when text cannot be parsed as an [`IpNetwork`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("expected a network such as 10.0.0.0/8, found `{0}`")]
 pub struct NetworkError(String);
@@ -19,11 +19,12 @@ impl IpNetwork {
     pub fn contains(&self, address: IpAddr) -> bool {
         match (self.address, address.to_canonical()) {
             (IpAddr::V4(network), IpAddr::V4(address)) => {
-                let shift = 32 - u32::from(self.prefix_bits);
+                let host_bits = 32 - u32::from(self.prefix_bits);
                 let host_mask = u32::MAX
                     .checked_shr(u32::from(self.prefix_bits))
                     .unwrap_or(0);
-                shift == 32 || (network.to_bits() & !host_mask) == (address.to_bits() & !host_mask)
+                host_bits == 32
+                    || (network.to_bits() & !host_mask) == (address.to_bits() & !host_mask)
             }
             (IpAddr::V6(network), IpAddr::V6(address)) => {
                 let host_mask = u128::MAX

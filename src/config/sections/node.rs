@@ -15,7 +15,7 @@ const MEMORY_LIMIT_BYTES_MIN: u64 = 64 * 1024 * 1024;
 /// Maximum length of a node name, which is replicated and shown in tables.
 const NAME_BYTES_MAX: usize = 63;
 
-/// The levels of a log line.
+/// The levels that a log filter accepts.
 const LOG_LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 
 /// Identity, data directory and limits of a node.
@@ -30,7 +30,7 @@ pub struct NodeSection {
     pub data_dir: PathBuf,
     /// New connections are refused before memory usage reaches this limit.
     pub memory_limit_bytes: Option<u64>,
-    /// After SIGTERM the process ends within this time.
+    /// The time limit for the orderly shutdown that follows SIGTERM.
     pub drain: Duration,
 }
 
@@ -73,7 +73,7 @@ impl Default for LogSection {
     }
 }
 
-pub(super) const NODE: &[ConfigKey] = &[
+pub(super) const NODE_KEYS: &[ConfigKey] = &[
     ConfigKey {
         name: "node.id",
         accepts: "number ≥ 1",
@@ -139,7 +139,7 @@ pub(super) const NODE: &[ConfigKey] = &[
     },
 ];
 
-pub(super) const LOG: &[ConfigKey] = &[
+pub(super) const LOG_KEYS: &[ConfigKey] = &[
     ConfigKey {
         name: "log.format",
         accepts: "`text`, `json`",
@@ -165,7 +165,7 @@ pub(super) const LOG: &[ConfigKey] = &[
         description: "`off`, `error`, `warn`, `info`, `debug`, `trace`, or directives such as `info,ampora::api=debug`.",
         status: KeyStatus::Implemented,
         set: |config, raw| {
-            config.log.level = log_directives(&raw.list().join(","))?;
+            config.log.level = normalize_log_filter(&raw.list().join(","))?;
             Ok(())
         },
         get: |config| DisplayValue::text(&config.log.level),
@@ -174,18 +174,18 @@ pub(super) const LOG: &[ConfigKey] = &[
 
 /// Validates and normalizes a log filter. Rejects a bare word that is not a level, because it would
 /// be read as a module name and silence all other modules.
-fn log_directives(text: &str) -> Result<String, String> {
+fn normalize_log_filter(text: &str) -> Result<String, String> {
     let invalid = || {
         format!(
             "expected error, warn, info, debug or trace, or directives such as info,ampora::api=debug; found `{text}`"
         )
     };
-    // A span directive may itself contain commas.
+    // A span directive, such as `[request{a,b}]=debug`, may contain commas, so the filter cannot be split at them.
     if text.contains('[') {
         let is_valid = EnvFilter::builder().parse(text).is_ok();
         return is_valid.then(|| text.to_owned()).ok_or_else(invalid);
     }
-    let directive = |part: &str| {
+    let normalize_directive = |part: &str| {
         let (target, level) = match part.rsplit_once('=') {
             Some((target, level)) => (Some(target.trim()), level),
             None => (None, part),
@@ -201,7 +201,7 @@ fn log_directives(text: &str) -> Result<String, String> {
             Some(_) => None,
         }
     };
-    let parts: Option<Vec<String>> = text.split(',').map(directive).collect();
+    let parts: Option<Vec<String>> = text.split(',').map(normalize_directive).collect();
     parts.map(|parts| parts.join(",")).ok_or_else(invalid)
 }
 
@@ -220,7 +220,11 @@ mod tests {
             ("off", "off"),
             ("[request{path=a}]=debug", "[request{path=a}]=debug"),
         ] {
-            assert_eq!(log_directives(text).as_deref(), Ok(expected), "{text}");
+            assert_eq!(
+                normalize_log_filter(text).as_deref(),
+                Ok(expected),
+                "{text}"
+            );
         }
         for bad in [
             "wran",
@@ -232,7 +236,7 @@ mod tests {
             "info debug",
             "[",
         ] {
-            assert!(log_directives(bad).is_err(), "{bad}");
+            assert!(normalize_log_filter(bad).is_err(), "{bad}");
         }
     }
 }

@@ -38,9 +38,9 @@ pub struct OpampSection {
     pub max_message_bytes: u64,
     /// An agent that sends nothing for this long is reported as stale.
     pub heartbeat_window: Duration,
-    /// The heartbeat interval offered to agents that support it.
+    /// The heartbeat interval to offer to agents that support it. It is not offered yet.
     pub heartbeat_interval: Duration,
-    /// Total heartbeat rate of this node's agents; the interval grows to stay under it.
+    /// The limit on the total heartbeat rate of this node's agents. It has no effect yet.
     pub heartbeat_budget_per_second: u32,
     /// How agents authenticate. `None` means no authentication and is only allowed on loopback.
     pub auth: Option<Auth>,
@@ -103,7 +103,7 @@ fn set_path(config: &mut Config, raw: &RawValue) -> Result<(), String> {
     Ok(())
 }
 
-pub(super) const OPAMP: &[ConfigKey] = &[
+pub(super) const KEYS: &[ConfigKey] = &[
     ConfigKey {
         name: "opamp.listen",
         accepts: "address",
@@ -312,8 +312,8 @@ pub(super) const OPAMP: &[ConfigKey] = &[
              or lost messages. Further requests are delayed.",
         status: KeyStatus::Implemented,
         set: |config, raw| {
-            let agents = raw.count(1..=1_000_000)?;
-            config.opamp.full_states_per_second = agents;
+            let rate = raw.count(1..=1_000_000)?;
+            config.opamp.full_states_per_second = rate;
             Ok(())
         },
         get: |config| DisplayValue::number(config.opamp.full_states_per_second),

@@ -76,6 +76,7 @@ impl<'a> Bucket<'a> {
         })
     }
 
+    /// Returns the object key of the backup called `name`.
     fn key(&self, name: &str) -> String {
         format!("{}{name}", self.prefix)
     }
@@ -104,7 +105,7 @@ impl Destination for Bucket<'_> {
         sent.with_context(|| format!("cannot upload to {}", self.bucket.base_url()))
     }
 
-    /// Lists only the first page. It holds the oldest 1 000 names, which is more than the maximum of `backup.keep`.
+    /// Lists only the first page. Its 1 000 names are the oldest ones, and more than `backup.keep` can retain.
     async fn list(&self, prefix: &str) -> anyhow::Result<Vec<String>> {
         let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
         action.with_prefix(self.key(prefix));
@@ -128,7 +129,7 @@ impl Destination for Bucket<'_> {
     }
 }
 
-/// Returns the body of a successful response.
+/// Sends a request, and returns the body of the response if its status indicates success.
 async fn send(request: RequestBuilder) -> anyhow::Result<String> {
     let response = request.send().await.map_err(reqwest::Error::without_url)?;
     let status = response.status();

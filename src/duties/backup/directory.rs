@@ -16,7 +16,7 @@ pub(super) struct Directory<'a>(pub(super) &'a Path);
 
 impl Destination for Directory<'_> {
     async fn put(&self, name: &str, backup: PreparedBackup) -> anyhow::Result<()> {
-        let partial = self.0.join(format!("{name}{PARTIAL_SUFFIX}"));
+        let partial_path = self.0.join(format!("{name}{PARTIAL_SUFFIX}"));
         let write = async {
             // Delete any partial file that a node left behind when it stopped during a backup.
             let (cluster_prefix, _) = name.rsplit_once('-').context("the name has no index")?;
@@ -25,17 +25,17 @@ impl Destination for Directory<'_> {
                     self.delete(&other).await?;
                 }
             }
-            let mut file = File::create_new(&partial).await?;
+            let mut file = File::create_new(&partial_path).await?;
             tokio::io::copy(&mut File::from_std(backup.file), &mut file).await?;
             file.sync_all().await?;
-            fs::rename(&partial, self.0.join(name)).await?;
+            fs::rename(&partial_path, self.0.join(name)).await?;
             anyhow::Ok(File::open(self.0).await?.sync_all().await?)
         };
-        let written = write.await;
-        if written.is_err() {
-            drop(fs::remove_file(&partial).await);
+        let result = write.await;
+        if result.is_err() {
+            drop(fs::remove_file(&partial_path).await);
         }
-        written.with_context(|| format!("cannot write to {}", self.0.display()))
+        result.with_context(|| format!("cannot write to {}", self.0.display()))
     }
 
     async fn list(&self, prefix: &str) -> anyhow::Result<Vec<String>> {

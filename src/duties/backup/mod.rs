@@ -83,8 +83,8 @@ impl BackupDuty {
             let is_due =
                 age_ms.is_none_or(|ms| Duration::from_millis(ms) >= self.settings.interval);
             if is_due
-                && lease.holds()
-                && let Err(error) = self.run(&lease, &mut failed_backup).await
+                && lease.is_held()
+                && let Err(error) = self.attempt(&lease, &mut failed_backup).await
             {
                 metrics::counter!(names::BACKUP_FAILURES).increment(1);
                 tracing::warn!(error = format!("{error:#}"), "the scheduled backup failed");
@@ -97,7 +97,7 @@ impl BackupDuty {
 
     /// Makes one backup attempt. `failed_backup` is the name used by the last failed attempt, whose backup may have
     /// been stored despite the error.
-    async fn run(
+    async fn attempt(
         self: &Arc<Self>,
         lease: &LeaseGuard,
         failed_backup: &mut Option<String>,
@@ -109,6 +109,7 @@ impl BackupDuty {
         self.save(lease, &bucket, failed_backup).await
     }
 
+    /// Prepares a backup, stores it at `destination`, records it in the log, and deletes the oldest backups.
     async fn save(
         self: &Arc<Self>,
         lease: &LeaseGuard,
@@ -117,6 +118,7 @@ impl BackupDuty {
     ) -> anyhow::Result<()> {
         let server = lease.server();
         let (view, wall_ms) = (server.consensus.view(), server.clock.wall_ms());
+        // Below this feature level, the log cannot record a backup.
         ensure!(
             view.fleet.meta().feature_level >= SCALE_LEVEL,
             "the schedule starts after `ampora cluster finalize-upgrade`"

@@ -23,7 +23,7 @@ pub(super) struct BulkActions(BTreeMap<DispatchId, StepTimer>);
 #[derive(Debug, Default)]
 struct StepTimer {
     next_plan_ms: u64,
-    /// The kind of the planned step, and the number of deliveries.
+    /// The kind of the planned step, and the number of deliveries that the dispatch had when it was planned.
     planned: Option<(Discriminant<DispatchMove>, u32)>,
     /// The time at which `planned` last changed.
     since_ms: u64,
@@ -41,9 +41,9 @@ impl BulkActions {
                 if dispatch.state == DispatchState::Active {
                     timer.next_plan_ms = now_ms.saturating_add(PLAN_INTERVAL_MS);
                 }
-                let plan = plan(&view.fleet, dispatch, now_ms);
-                if let Some(plan) = timer.take_if_due(plan, dispatch.counts.total(), now_ms) {
-                    propose(lease, dispatch, plan).await;
+                let step = plan(&view.fleet, dispatch, now_ms);
+                if let Some(step) = timer.take_if_due(step, dispatch.counts.total(), now_ms) {
+                    propose(lease, dispatch, step).await;
                 }
             }
             self.0.insert(dispatch.id, timer);
@@ -52,16 +52,16 @@ impl BulkActions {
 }
 
 impl StepTimer {
-    /// Returns the plan once its delay has passed. The delay restarts if the kind of step changes or deliveries are
-    /// added.
+    /// Returns the planned step once its delay has passed. The delay restarts if the kind of step changes or
+    /// deliveries are added.
     fn take_if_due(
         &mut self,
         plan: Option<BulkStep>,
-        deliveries: u32,
+        delivery_count: u32,
         now_ms: u64,
     ) -> Option<BulkStep> {
         let first = plan.as_ref().and_then(|plan| plan.moves.first());
-        let planned = first.map(|step| (discriminant(step), deliveries));
+        let planned = first.map(|step| (discriminant(step), delivery_count));
         if planned != self.planned {
             (self.planned, self.since_ms) = (planned, now_ms);
         }

@@ -69,7 +69,7 @@ fn lease_holder_fails_deliveries_of_a_dead_node_without_resending() {
         nodes.expire_lease(2).await;
         let unknown = DeliveryState::Failed(DeliveryError::OutcomeUnknown);
         until(|| current_state() == Some(unknown.clone())).await;
-        nodes.reconnect(2);
+        nodes.resume_renewals(2);
         until(|| nodes.owner(client.uid) == Some(2)).await;
         let agent = nodes
             .node(2)
@@ -77,8 +77,8 @@ fn lease_holder_fails_deliveries_of_a_dead_node_without_resending() {
             .get(client.uid)
             .expect("the agent should be registered");
         until(|| agent.fence().is_some()).await;
-        let pushed = agent.next_push(client.source.connection(), 0);
-        assert!(pushed.is_none_or(|push| push.message.command.is_none()));
+        let unsolicited = agent.next_unsolicited(client.source.connection(), 0);
+        assert!(unsolicited.is_none_or(|outgoing| outgoing.message.command.is_none()));
         assert_eq!(current_state(), Some(unknown));
         tasks.stop();
         assert!(tasks.finished(TTL).await);
@@ -98,14 +98,16 @@ fn restart_succeeds_if_the_agent_reconnects_to_another_node() {
             .registry
             .get(client.uid)
             .expect("the agent should be registered");
-        let mut push = None;
+        let mut outgoing = None;
         until(|| {
-            push = agent.next_push(client.source.connection(), 0);
-            push.is_some()
+            outgoing = agent.next_unsolicited(client.source.connection(), 0);
+            outgoing.is_some()
         })
         .await;
-        let marks = push.map(|push| push.marks).unwrap_or_default();
-        agent.with(|state| state.session.written(None, &marks, 0));
+        let ids = outgoing
+            .map(|outgoing| outgoing.instruction_ids)
+            .unwrap_or_default();
+        agent.with(|state| state.session.record_written(None, &ids, 0));
         let mut moved_client = client.reconnect_to(nodes.node(1), 20);
         moved_client.send_description().await;
         until(|| delivery_state(&nodes, dispatch, client.uid) == Some(DeliveryState::Succeeded))
@@ -154,17 +156,20 @@ async fn send_restart(nodes: &TestNodes, client: &TestAgent) -> DispatchId {
         .registry
         .get(client.uid)
         .expect("the agent should be registered");
-    let mut push = None;
+    let mut outgoing = None;
     until(|| {
-        push = agent.next_push(client.source.connection(), nodes.node(1).clock.boot_ms());
-        push.is_some()
+        outgoing =
+            agent.next_unsolicited(client.source.connection(), nodes.node(1).clock.boot_ms());
+        outgoing.is_some()
     })
     .await;
-    let (marks, now_ms) = (
-        push.map(|push| push.marks).unwrap_or_default(),
+    let (ids, now_ms) = (
+        outgoing
+            .map(|outgoing| outgoing.instruction_ids)
+            .unwrap_or_default(),
         nodes.node(1).clock.boot_ms(),
     );
-    agent.with(|state| state.session.written(None, &marks, now_ms));
+    agent.with(|state| state.session.record_written(None, &ids, now_ms));
     until(|| delivery_state(nodes, dispatch, client.uid) == Some(DeliveryState::Sent)).await;
     dispatch
 }
@@ -243,8 +248,8 @@ fn a_selector_is_expanded_by_the_holder_and_delivered_by_the_owners() {
         let tasks = Tasks::new();
         spawn_duty(nodes.node(1), &tasks);
         let mut clients = Vec::new();
-        for (number, uid) in [(1, 1_u64), (2, 2), (2, 3)] {
-            let mut client = TestAgent::new(nodes.node(number), u128::from(uid), 10 + uid);
+        for (node_number, uid) in [(1, 1_u64), (2, 2), (2, 3)] {
+            let mut client = TestAgent::new(nodes.node(node_number), u128::from(uid), 10 + uid);
             client.send_description().await;
             until(|| nodes.owner(client.uid) == Some(uid.min(2))).await;
             clients.push(client);

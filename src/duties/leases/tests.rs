@@ -17,7 +17,7 @@ const LOCK_DELAY: Duration = Duration::from_secs(5);
 #[derive(Default)]
 struct Holders {
     guards: Mutex<Vec<(u64, LeaseGuard)>>,
-    ended: AtomicU64,
+    ended_duties: AtomicU64,
 }
 
 impl Holders {
@@ -47,7 +47,7 @@ fn spawn_holder(server: &Arc<AgentServer>, holders: &Arc<Holders>, tasks: &Tasks
             holders.guards.lock().push((node, lease));
             let holders = holders.clone();
             async move {
-                let _ended = CountOnDrop(&holders.ended);
+                let _count_on_drop = CountOnDrop(&holders.ended_duties);
                 std::future::pending::<()>().await;
             }
         },
@@ -85,7 +85,7 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
         assert!(old_lease.propose(no_op(2, epoch)).await.is_ok());
         nodes.expire_lease(2).await;
         assert!(
-            !old_lease.holds(),
+            !old_lease.is_held(),
             "the holder should see the expiry locally"
         );
         let view = nodes.consensus.view();
@@ -116,8 +116,8 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
             outcome,
             Outcome::Rejected(Rejection::StaleLease("test".into()))
         );
-        nodes.reconnect(2);
-        until(|| holders.ended.load(Ordering::Relaxed) == 1).await;
+        nodes.resume_renewals(2);
+        until(|| holders.ended_duties.load(Ordering::Relaxed) == 1).await;
         let epoch = nodes.node(2).liveness.epoch();
         assert!(old_lease.propose(no_op(2, epoch)).await.is_err());
         tasks.stop();
@@ -135,10 +135,10 @@ fn a_restarted_node_reacquires_its_lease_immediately() {
         until(|| holders.nodes() == [2]).await;
         let old_lease = holders.last();
         nodes.expire_lease(2).await;
-        nodes.reconnect(2);
+        nodes.resume_renewals(2);
         until(|| holders.nodes() == [2, 2]).await;
         assert!(holders.last().fence > old_lease.fence);
-        assert!(!old_lease.holds() && holders.last().holds());
+        assert!(!old_lease.is_held() && holders.last().is_held());
         tasks.stop();
         assert!(tasks.finished(TTL).await);
     });

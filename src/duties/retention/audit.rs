@@ -18,14 +18,18 @@ const PERIOD: Duration = Duration::from_secs(600);
 const DAY_MS: u64 = 86_400_000;
 
 /// Performs the duty while the lease is held.
-pub(crate) async fn perform(lease: LeaseGuard, retention_days: u32, exported: ExportProgress) {
+pub(crate) async fn perform(
+    lease: LeaseGuard,
+    retention_days: u32,
+    export_progress: ExportProgress,
+) {
     let retention_ms = u64::from(retention_days).saturating_mul(DAY_MS);
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
         while let Some((first, count)) =
-            next_expired(&lease.server().consensus, retention_ms, &exported).await
+            next_expired(&lease.server().consensus, retention_ms, &export_progress).await
         {
             let step = Proposal::TrimAudit { first, count };
             if let Err(error) = lease.propose(step).await {
@@ -43,7 +47,7 @@ pub(crate) async fn perform(lease: LeaseGuard, retention_days: u32, exported: Ex
 async fn next_expired(
     consensus: &Consensus,
     retention_ms: u64,
-    exported: &ExportProgress,
+    export_progress: &ExportProgress,
 ) -> Option<(u64, u16)> {
     let view = consensus.view();
     let head = view.fleet.audit();
@@ -53,7 +57,7 @@ async fn next_expired(
     }
     let last = head.last.min(first + u64::from(AUDIT_TRIM_MAX) - 1);
     // Records stay until they are exported to Postgres, regardless of age.
-    let last = (first..=last).rfind(|seq| exported.may_delete_audit(*seq))?;
+    let last = (first..=last).rfind(|seq| export_progress.may_delete_audit(*seq))?;
     let records = consensus.read_audit(first..=last).await;
     let now_ms = view.fleet.deadline_ms(consensus.fleet_time_ms());
     let count = count_expired(&records, now_ms.saturating_sub(retention_ms));
@@ -63,9 +67,9 @@ async fn next_expired(
 /// Counts the leading records older than `before_ms`. Record times never decrease, so an unreadable record counts as
 /// expired if a later record has expired.
 fn count_expired(records: &[io::Result<Option<Arc<AuditRecord>>>], before_ms: u64) -> u16 {
-    let is_old = |read: &io::Result<Option<Arc<AuditRecord>>>| matches!(read, Ok(Some(record)) if record.deadline_ms < before_ms);
-    let newest = records.iter().rposition(is_old);
-    newest.map_or(0, |at| u16::try_from(at + 1).unwrap_or(AUDIT_TRIM_MAX))
+    let is_expired = |read: &io::Result<Option<Arc<AuditRecord>>>| matches!(read, Ok(Some(record)) if record.deadline_ms < before_ms);
+    let last_expired = records.iter().rposition(is_expired);
+    last_expired.map_or(0, |at| u16::try_from(at + 1).unwrap_or(AUDIT_TRIM_MAX))
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use crate::history::postgres::PostgresHandle;
 /// The polling interval. It can be long, because retention periods are measured in days.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The export progress known to this node. Clones share their state.
+/// The export progress known to this node, or `None` if Postgres is not configured. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub struct ExportProgress(Option<Arc<ExportCursors>>);
 
@@ -29,8 +29,8 @@ struct ExportCursors {
 impl ExportProgress {
     /// Creates the tracker. If Postgres is configured, even incorrectly, retention waits for the
     /// export.
-    pub fn new(is_configured: bool) -> Self {
-        Self(is_configured.then(Arc::default))
+    pub fn new(has_postgres: bool) -> Self {
+        Self(has_postgres.then(Arc::default))
     }
 
     /// Returns whether an audit record may be deleted.
@@ -49,7 +49,7 @@ impl ExportProgress {
 
     /// Polls the cursors until `stop` is cancelled. Runs on every node, because any of them may
     /// take over retention.
-    pub async fn follow(
+    pub async fn poll_cursors(
         self,
         server: Arc<AgentServer>,
         postgres: PostgresHandle,
@@ -94,8 +94,11 @@ mod tests {
 
     #[test]
     fn retention_waits_for_the_export_only_with_postgres() {
-        let embedded = ExportProgress::default();
-        assert!(embedded.may_delete_audit(9) && embedded.may_delete_dispatch(DispatchId(9)));
+        let without_postgres = ExportProgress::default();
+        assert!(
+            without_postgres.may_delete_audit(9)
+                && without_postgres.may_delete_dispatch(DispatchId(9))
+        );
         let cursors = Arc::new(ExportCursors::default());
         let exported = ExportProgress(Some(cursors.clone()));
         assert!(!exported.may_delete_audit(1) && !exported.may_delete_dispatch(DispatchId(1)));

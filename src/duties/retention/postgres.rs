@@ -57,9 +57,9 @@ async fn run_pass(
 ) -> Result<(), Error> {
     let fence = lease.for_postgres();
     let mut connection = postgres.servers.primary().await?;
-    let mut busy = 0;
+    let mut busy_partitions = 0;
     for _ in 0..STEPS_MAX {
-        if !lease.holds() {
+        if !lease.is_held() {
             return Ok(());
         }
         let periods = RetentionPeriods {
@@ -71,14 +71,14 @@ async fn run_pass(
         if swept.partitions + swept.audit + swept.deliveries > 0 {
             tracing::info!(?swept, "deleted expired data from Postgres");
         }
-        busy = swept.busy;
+        busy_partitions = swept.busy;
         if !swept.more {
             break;
         }
     }
-    if busy > 0 {
+    if busy_partitions > 0 {
         tracing::warn!(
-            days = busy,
+            days = busy_partitions,
             "cannot drop expired partitions while long queries read them; retrying later"
         );
     }

@@ -14,7 +14,7 @@ use super::health::UnhealthyPeriod;
 use super::planner::{MemberStatus, RolloutMember};
 use super::progress::{MemberProgress, ProgressCounts};
 use super::stage_census::StageCensus;
-use crate::view::confirmed::{accepts, is_confirmed};
+use crate::view::confirmed::{accepts_config, is_confirmed};
 
 /// The number of records processed before yielding, which takes a few hundred microseconds.
 const RECORDS_PER_YIELD: usize = 1024;
@@ -37,7 +37,8 @@ pub struct Census {
     pub(super) staged: StageCensus,
 }
 
-/// Takes the census of every group with a candidate version or an open rollout.
+/// Takes the census of every group that has an open (unfinished) rollout or a candidate, which is a version whose
+/// failures are still being counted.
 pub async fn take(fleet: &Fleet, now_ms: u64) -> BTreeMap<Arc<str>, Census> {
     let mut groups: BTreeMap<Arc<str>, Census> = fleet
         .candidates(now_ms)
@@ -83,7 +84,8 @@ fn add_member(
     record: &AgentRecord,
     now_ms: u64,
 ) {
-    if !accepts(record) {
+    // Agents that do not accept remote configuration take no part in rollouts.
+    if !accepts_config(record) {
         return;
     }
     let Some(group) = fleet.group_of(record) else {
@@ -111,7 +113,12 @@ fn add_member(
     }
     let period = session.and_then(|session| unhealthy_period(record, session, candidate, open));
     let status = match session {
-        Some(session) => Some(status(record, session, candidate, period.is_some())),
+        Some(session) => Some(connected_status(
+            record,
+            session,
+            candidate,
+            period.is_some(),
+        )),
         None => disconnected_status(record, candidate, placement),
     };
     census.connected += u32::from(session.is_some());
@@ -146,14 +153,16 @@ fn member_progress(
     let stage = open.stage_of(record);
     // An agent that became unhealthy before the rollout was resumed no longer counts toward the gate, but it does not
     // confirm the version either.
-    let opened = stage.and_then(|stage| open.stages.get(stage));
-    let broke_before_resume = opened
-        .zip(record.health.as_ref())
-        .is_some_and(|(stage, health)| {
-            !health.healthy && (stage.opened_ms..stage.counted_since_ms).contains(&health.since_ms)
-        });
+    let opened_stage = stage.and_then(|stage| open.stages.get(stage));
+    let unhealthy_before_resume =
+        opened_stage
+            .zip(record.health.as_ref())
+            .is_some_and(|(stage, health)| {
+                !health.healthy
+                    && (stage.opened_ms..stage.counted_since_ms).contains(&health.since_ms)
+            });
     let has_failed = has_failed
-        || broke_before_resume && record.config.has_seen(hash)
+        || unhealthy_before_resume && record.config.has_seen(hash)
         || is_inconclusive(record, open) && is_confirmed(record, hash);
     let since_ms = candidate.map_or(open.changed_at_ms, |candidate| candidate.opened_at_ms);
     let is_in_earlier_batch = candidate.is_some_and(|candidate| match stage {
@@ -164,7 +173,7 @@ fn member_progress(
     MemberProgress {
         is_connected: session.is_some(),
         has_seen: record.config.has_seen(hash),
-        reports: record.config.reported_hash.as_deref() == Some(&hash.0),
+        reports_version: record.config.reported_hash.as_deref() == Some(&hash.0),
         is_confirmed: is_confirmed(record, hash) && !has_failed && !is_unhealthy,
         has_failed,
         is_unhealthy,
@@ -173,7 +182,7 @@ fn member_progress(
     }
 }
 
-fn status(
+fn connected_status(
     record: &AgentRecord,
     session: Session,
     candidate: &Candidate,
@@ -205,20 +214,22 @@ fn disconnected_status(
     let left_ms = record.released.map(|released| released.at_ms);
     let left_before_batch = left_ms.is_some_and(|left_ms| left_ms < candidate.opened_at_ms);
     let reason = record.released.map(|released| released.reason);
-    let is_counted = if placement < FIRST_BATCH_THRESHOLD && candidate.base == 0 {
+    let is_in_open_first_batch = placement < FIRST_BATCH_THRESHOLD && candidate.base == 0;
+    let is_counted = if is_in_open_first_batch {
         record.config.has_seen(candidate.hash)
             || matches!(reason, None | Some(ReleaseReason::OwnerDied))
     } else {
         record.config.has_seen(candidate.hash) && !left_before_batch
     };
+    // The size is 0 until the first batch opens.
     if candidate.size == 0 || !is_counted {
         return None;
     }
-    let left_confirmed =
+    let left_after_confirming =
         is_confirmed(record, candidate.hash) && reason == Some(ReleaseReason::Goodbye);
     Some(match candidate.failed.contains(&record.uid) {
         true => MemberStatus::Failed,
-        false if left_confirmed => MemberStatus::Confirmed,
+        false if left_after_confirming => MemberStatus::Confirmed,
         false => MemberStatus::Gone,
     })
 }

@@ -35,7 +35,7 @@ impl HealthWatch {
         now_ms: u64,
     ) -> (Vec<InstanceUid>, Option<u64>) {
         let previous = std::mem::take(&mut self.unhealthy_since);
-        let (mut past_limit, mut next_ms) = (Vec::new(), None);
+        let (mut past_limit, mut next_deadline_ms) = (Vec::new(), None);
         for (uid, period) in unhealthy {
             let tracked = previous.get(uid).filter(|(tracked, _)| tracked == period);
             let from_ms = tracked.map_or(now_ms, |(_, from_ms)| *from_ms);
@@ -44,10 +44,11 @@ impl HealthWatch {
             if now_ms >= deadline_ms {
                 past_limit.push(*uid);
             } else {
-                next_ms = Some(next_ms.map_or(deadline_ms, |next: u64| next.min(deadline_ms)));
+                next_deadline_ms =
+                    Some(next_deadline_ms.map_or(deadline_ms, |next: u64| next.min(deadline_ms)));
             }
         }
-        (past_limit, next_ms)
+        (past_limit, next_deadline_ms)
     }
 }
 

@@ -4,9 +4,9 @@
 //! compare-and-set operations. Extra or concurrent rounds are harmless, so the lease only avoids
 //! duplicate work.
 //!
-//! `Fleet::apply` counts agents that reject a version during a rollout. This duty counts agents that stay unhealthy,
-//! and evaluates failures of settled versions (versions that all members should now run), because both depend on time
-//! or on the size of the group.
+//! `Fleet::apply` counts the agents that reject a version during a rollout. Two checks are left to this duty, because
+//! they depend on time or on the size of the group: whether agents stay unhealthy, and whether a version fails on too
+//! many agents after it has settled.
 
 pub mod census;
 pub mod health;
@@ -39,8 +39,8 @@ use crate::duties::leases::LeaseGuard;
 /// The minimum pause between rounds, during which changes accumulate.
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
 
-/// The pause after a round as a multiple of its duration. Limits the duty to 5% of a core.
-const REST_FACTOR: u32 = 20;
+/// The pause after a round, as a multiple of the time that its census took. Limits the duty to 5% of a core.
+const PAUSE_FACTOR: u32 = 20;
 
 /// The retry delay after a failed proposal.
 const RETRY_MS: u64 = 1_000;
@@ -101,15 +101,15 @@ impl GroupWatch {
 /// Performs the duty while the lease is held.
 pub async fn perform(lease: LeaseGuard) {
     let server = lease.server().clone();
-    let watched_since_ms = server.consensus.fleet_time_ms();
+    let duty_started_ms = server.consensus.fleet_time_ms();
     let (mut state, mut quarantine_log) = (RoundState::default(), QuarantineTracker::default());
     let mut transitions = Transitions::new(&server.consensus.view().fleet);
     loop {
-        transitions.count(&server.consensus.view().fleet);
+        transitions.update_metrics(&server.consensus.view().fleet);
         quarantine_log.log_new(&server.consensus.view().fleet, server.clock.wall_ms());
-        let (until_ms, elapsed) = run_round(&lease, &mut state, watched_since_ms).await;
-        let rest = ROUND_PAUSE.max(elapsed.saturating_mul(REST_FACTOR));
-        tokio::time::sleep(rest).await;
+        let (until_ms, census_time) = run_round(&lease, &mut state, duty_started_ms).await;
+        let pause = ROUND_PAUSE.max(census_time.saturating_mul(PAUSE_FACTOR));
+        tokio::time::sleep(pause).await;
         let now_ms = server.consensus.fleet_time_ms();
         let remaining =
             until_ms.map(|until_ms| Duration::from_millis(until_ms.saturating_sub(now_ms)));
@@ -128,7 +128,7 @@ pub async fn perform(lease: LeaseGuard) {
 async fn run_round(
     lease: &LeaseGuard,
     state: &mut RoundState,
-    watched_since_ms: u64,
+    duty_started_ms: u64,
 ) -> (Option<u64>, Duration) {
     let server = lease.server();
     let view = server.consensus.view();
@@ -140,21 +140,14 @@ async fn run_round(
     }
     let began_ms = server.clock.boot_ms();
     let groups = census::take(fleet, now_ms).await;
-    let elapsed = Duration::from_millis(server.clock.boot_ms().saturating_sub(began_ms));
+    let census_time = Duration::from_millis(server.clock.boot_ms().saturating_sub(began_ms));
     let now_ms = server.consensus.fleet_time_ms();
     state.groups.retain(|name, _| groups.contains_key(name));
     let mut wake_ms: Option<u64> = None;
     for (name, census) in &groups {
         let watch = state.groups.entry(Arc::clone(name)).or_default();
-        let until_ms = advance_group(
-            lease,
-            fleet,
-            (name, census),
-            watch,
-            watched_since_ms,
-            now_ms,
-        )
-        .await;
+        let until_ms =
+            advance_group(lease, fleet, (name, census), watch, duty_started_ms, now_ms).await;
         wake_ms = [wake_ms, until_ms].into_iter().flatten().min();
     }
     let until_ms = progress::propose_progress(
@@ -166,7 +159,7 @@ async fn run_round(
     )
     .await;
     wake_ms = [wake_ms, until_ms].into_iter().flatten().min();
-    (wake_ms, elapsed)
+    (wake_ms, census_time)
 }
 
 /// Advances the rollout of one group. Returns the time of the next check.
@@ -175,7 +168,7 @@ async fn advance_group(
     fleet: &Fleet,
     (name, census): (&Arc<str>, &Census),
     watch: &mut GroupWatch,
-    watched_since_ms: u64,
+    duty_started_ms: u64,
     now_ms: u64,
 ) -> Option<u64> {
     let group = fleet.group(name)?;
@@ -185,9 +178,9 @@ async fn advance_group(
     let open = fleet
         .open_rollout_to(name, candidate.hash)
         .map(|open| &**open);
-    let since_ms = candidate.opened_at_ms.max(watched_since_ms);
+    let since_ms = candidate.opened_at_ms.max(duty_started_ms);
     let deadline_ms = since_ms.saturating_add(timeout_ms);
-    let is_counting = candidate
+    let counts_failures = candidate
         .settled_at_ms
         .is_none_or(|settled_ms| now_ms <= settled_ms.saturating_add(timeout_ms));
     let limit_ms = UNHEALTHY_MS.min(timeout_ms);
@@ -197,7 +190,7 @@ async fn advance_group(
     let all_failed = open.is_some_and(|open| have_all_failed(open, census, candidate, members))
         && fleet.has_non_guest_failure(group, candidate);
     let is_paused = open.is_some_and(|open| open.state == RolloutState::Paused);
-    let decision = if is_counting
+    let decision = if counts_failures
         && let Some(count) = failures_to_count(fleet, group, candidate, members, still_unhealthy)
     {
         Decision::Move(count)
@@ -238,12 +231,12 @@ async fn advance_group(
         Decision::Move(to) => {
             let retried = retried_agents(open, census, &to);
             // A committed step changes the fleet, which wakes the duty, so only a failed step needs a timer.
-            let is_done = execute_step(lease, rollout, candidate.hash, &retried, to).await;
-            return (!is_done).then_some(now_ms + RETRY_MS);
+            let is_committed = execute_step(lease, rollout, candidate.hash, &retried, to).await;
+            return (!is_committed).then_some(now_ms + RETRY_MS);
         }
     };
     let fail_at_ms = all_failed.then_some(deadline_ms);
-    let checks = [until_ms, next_ms, census.staged.next_ms, fail_at_ms];
+    let checks = [until_ms, next_ms, census.staged.next_check_ms, fail_at_ms];
     checks.into_iter().flatten().min()
 }
 
@@ -254,12 +247,12 @@ fn have_all_failed(
     candidate: &Candidate,
     members: u32,
 ) -> bool {
-    let have_failed = match open.stages.last().zip(census.staged.stages.last()) {
+    let all_failed = match open.stages.last().zip(census.staged.stages.last()) {
         Some((stage, observed)) => {
-            let counted = stage.counted.failed.saturating_add(stage.counted.unhealthy);
+            let failures = stage.counted.failed.saturating_add(stage.counted.unhealthy);
             stage.state == StageState::Running
                 && observed.outstanding == 0
-                && counted >= observed.tally.agents.max(1)
+                && failures >= observed.tally.agents.max(1)
         }
         None => {
             let agents = census.tally.agents.max(members).max(1);
@@ -268,7 +261,7 @@ fn have_all_failed(
                 && candidate.failed.len() >= agents as usize
         }
     };
-    have_failed && open.state == RolloutState::Running
+    all_failed && open.state == RolloutState::Running
 }
 
 /// Returns a `Count` step if agents have stayed unhealthy and are not yet counted as failed, or if a gate (a limit on
@@ -280,10 +273,11 @@ fn failures_to_count(
     members: u32,
     mut unhealthy: Vec<InstanceUid>,
 ) -> Option<RolloutMove> {
-    unhealthy.retain(|uid| fleet.counts_failure(group, candidate, *uid));
+    unhealthy.retain(|uid| fleet.should_count_failure(group, candidate, *uid));
     unhealthy.truncate(FORGET_MAX);
     let is_gate_exceeded = fleet.exceeded_gate(group, candidate, members).is_some();
     let is_due = is_gate_exceeded || !unhealthy.is_empty();
+    // Older feature levels have no `Count` step.
     let is_supported = fleet.meta().feature_level >= SAFETY_LEVEL;
     (is_due && is_supported).then_some(RolloutMove::Count { unhealthy, members })
 }

@@ -3,9 +3,9 @@
 //! If an operator supplied a plan, its stages are the batches. Otherwise this module chooses the batches.
 //!
 //! The algorithm resembles TCP slow start. The first batch has ten agents, or one in a small group.
-//! When a batch is complete, the number of covered agents grows by the share of the batch that
-//! confirmed: it doubles if all did, and stays the same if none did. A batch that has shrunk below
-//! ten agents is evaluated together with agents of earlier batches.
+//! When a batch is complete, the number of covered agents grows in proportion to the share of the batch that confirmed
+//! the version: it doubles if all agents did, and stays the same if none did. A batch that has shrunk below ten agents
+//! is evaluated together with agents of earlier batches.
 //!
 //! Each agent has a fixed position in the rollout order, its placement. A rollout normally covers the agents whose
 //! placement is below a threshold. Until an agent has confirmed the version, the batch is an explicit list of agents
@@ -24,14 +24,14 @@ use ampora_raft::records::Candidate;
 
 use crate::rollouts::phase::PAUSE_MS;
 
-/// The size of the first batch.
+/// The size of the first batch, unless the group is small.
 pub const FIRST_BATCH: usize = 10;
 
 /// Groups below this size start with a single agent.
-pub const SMALL_GROUP: usize = 2 * FIRST_BATCH;
+pub const SMALL_GROUP_LIMIT: usize = 2 * FIRST_BATCH;
 
 /// If no agent of a batch has polled within this time, the batch is extended to other agents.
-pub const QUIET_MS: u64 = 10_000;
+pub const POLL_WAIT_MS: u64 = 10_000;
 
 /// A member's status with respect to the next version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,6 +116,7 @@ pub fn plan(input: &PlannerInput<'_>) -> Decision {
         .members
         .partition_point(|member| member.placement < input.threshold);
     let batch = &input.members[..covered];
+    // A rollout only grows beyond its first batch after an agent has confirmed the version.
     let is_confirmed_by_any = input.threshold > FIRST_BATCH_THRESHOLD
         || batch
             .iter()
@@ -123,7 +124,7 @@ pub fn plan(input: &PlannerInput<'_>) -> Decision {
     if is_confirmed_by_any || !input.has_record {
         return decision;
     }
-    let step = |members: &[RolloutMember]| {
+    let first_batch_of = |members: &[RolloutMember]| {
         let agents = members.iter().map(|member| member.uid).collect();
         Decision::Move(RolloutMove::FirstBatch(agents))
     };
@@ -131,16 +132,16 @@ pub fn plan(input: &PlannerInput<'_>) -> Decision {
     let (polled, not_polled): (Vec<RolloutMember>, Vec<_>) = batch
         .iter()
         .partition(|member| member.status != MemberStatus::NotPolled);
-    let needed = polled.len().max(FIRST_BATCH);
-    if !polled.is_empty() && covered > needed {
-        return step(&[polled, not_polled].concat()[..needed]);
+    let batch_size = polled.len().max(FIRST_BATCH);
+    if !polled.is_empty() && covered > batch_size {
+        return first_batch_of(&[polled, not_polled].concat()[..batch_size]);
     }
     match decision {
         Decision::Move(RolloutMove::Window { .. }) if covered >= FIRST_BATCH_MAX => {
             wait(None, true)
         }
         Decision::Move(RolloutMove::Window { size, .. }) => {
-            step(&input.members[..FIRST_BATCH_MAX.min(size as usize)])
+            first_batch_of(&input.members[..FIRST_BATCH_MAX.min(size as usize)])
         }
         Decision::Move(_) | Decision::Wait { .. } => decision,
     }
@@ -151,6 +152,7 @@ fn plan_by_threshold(input: &PlannerInput<'_>) -> Decision {
     let total = input.members.len();
     let batch = count_batch(input);
     let deadline_ms = input.since_ms.saturating_add(input.timeout_ms);
+    // The size is 0 until the first batch opens.
     let is_opened = input.candidate.size > 0;
     let is_timed_out = is_opened && input.now_ms >= deadline_ms;
     if batch.waiting > 0 && !is_timed_out {
@@ -159,9 +161,9 @@ fn plan_by_threshold(input: &PlannerInput<'_>) -> Decision {
     if total == 0 {
         return wait(None, true);
     }
-    let quiet_until_ms = deadline_ms.min(input.since_ms.saturating_add(QUIET_MS));
-    if is_opened && batch.added > 0 && batch.added_polled == 0 && input.now_ms < quiet_until_ms {
-        return wait(Some(quiet_until_ms), false);
+    let poll_deadline_ms = deadline_ms.min(input.since_ms.saturating_add(POLL_WAIT_MS));
+    if is_opened && batch.added > 0 && batch.added_polled == 0 && input.now_ms < poll_deadline_ms {
+        return wait(Some(poll_deadline_ms), false);
     }
     if batch.covered == total && is_opened {
         let any_member = |status| input.members.iter().any(|member| member.status == status);
@@ -200,13 +202,13 @@ pub(super) fn wait(until_ms: Option<u64>, is_complete: bool) -> Decision {
 }
 
 fn count_batch(input: &PlannerInput<'_>) -> BatchCounts {
-    let below = |limit: u64| {
+    let count_below = |limit: u64| {
         input
             .members
             .partition_point(|member| member.placement < limit)
     };
-    let covered = below(input.threshold);
-    let base = below(input.candidate.base).min(covered);
+    let covered = count_below(input.threshold);
+    let base = count_below(input.candidate.base).min(covered);
     // A batch of fewer than ten agents is too small a sample, so include the agents that precede it.
     let from = base.min(covered.saturating_sub(FIRST_BATCH));
     let count_status_from = |from: usize, status: MemberStatus| {
@@ -225,11 +227,15 @@ fn count_batch(input: &PlannerInput<'_>) -> BatchCounts {
 
 /// Returns the total number of agents that the next step may cover.
 ///
-/// Agents that never polled are replaced, because they did not receive the version. Agents that
-/// received it and then stopped responding are not replaced. In a small group, one agent at a time is added until one
-/// confirms.
+/// If no agent of the batch has polled, others are added in their place, because none has received the version. Agents
+/// that received it and then stopped responding are not replaced. In a small group, one agent at a time is added until
+/// one confirms.
 fn next_coverage(batch: &BatchCounts, total: usize, is_opened: bool, is_timed_out: bool) -> usize {
-    let first_size = if total < SMALL_GROUP { 1 } else { FIRST_BATCH };
+    let first_size = if total < SMALL_GROUP_LIMIT {
+        1
+    } else {
+        FIRST_BATCH
+    };
     if !is_opened || batch.covered == 0 {
         return first_size;
     }

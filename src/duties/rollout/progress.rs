@@ -15,7 +15,7 @@ use super::census::Census;
 use super::{RETRY_MS, propose};
 use crate::duties::leases::LeaseGuard;
 
-/// The minimum interval between progress entries. One entry covers all rollouts.
+/// The minimum interval between log entries that record progress. One entry covers all rollouts.
 const PROGRESS_INTERVAL_MS: u64 = 1_000;
 
 /// The member counts of a group's open rollout.
@@ -40,37 +40,38 @@ pub struct ProgressCounts {
 pub struct MemberProgress {
     /// The member is connected.
     pub is_connected: bool,
-    /// It was sent the version, or reports it.
+    /// The member was sent the version, or reports it.
     pub has_seen: bool,
-    /// It reports the version, with any status.
-    pub reports: bool,
-    /// It runs the version.
+    /// The member reports the version, with any status.
+    pub reports_version: bool,
+    /// The member runs the version.
     pub is_confirmed: bool,
-    /// It counts as failed.
+    /// The member counts as failed.
     pub has_failed: bool,
-    /// Its confirmation timeout has expired.
+    /// The member's confirmation timeout has expired.
     pub is_late: bool,
-    /// It has become unhealthy with the version.
+    /// The member has become unhealthy with the version.
     pub is_unhealthy: bool,
-    /// The opened stage that covers it.
+    /// The opened stage that covers the member.
     pub stage: Option<usize>,
 }
 
 impl ProgressCounts {
     /// Counts a member.
     pub fn add(&mut self, member: MemberProgress) {
-        let is_answered = member.is_confirmed || member.has_failed;
-        let is_silent = member.has_seen && !is_answered && (member.is_late || !member.is_connected);
+        let has_answered = member.is_confirmed || member.has_failed;
+        let is_silent =
+            member.has_seen && !has_answered && (member.is_late || !member.is_connected);
         self.agents += u32::from(member.is_connected || member.has_seen);
         self.connected += u32::from(member.is_connected);
         self.confirmed += u32::from(member.is_confirmed);
         self.failed += u32::from(member.has_failed && (member.is_connected || member.has_seen));
         self.silent += u32::from(is_silent);
-        self.still_reporting += u32::from(member.is_connected && member.reports);
+        self.still_reporting += u32::from(member.is_connected && member.reports_version);
     }
 
-    /// Returns the new counters of a rollout or a stage.
-    fn counts(self, stored: RolloutCounts, state: RolloutState) -> RolloutCounts {
+    /// Returns the `stored` counts of a rollout or a stage, updated with these counts.
+    fn merged_into(self, stored: RolloutCounts, state: RolloutState) -> RolloutCounts {
         // During a rollback, agents return to the old version, so the counts must not drop below the stored ones.
         let minimum = if state == RolloutState::RollingBack {
             stored
@@ -96,7 +97,7 @@ fn stage_notes(open: &RolloutRecord, census: &Census) -> Vec<StageNote> {
         .clone()
         .zip(&census.staged.stages)
         .map(|(stored, observed)| StageNote {
-            counts: observed.tally.counts(stored.counts, open.state),
+            counts: observed.tally.merged_into(stored.counts, open.state),
             // Once a gate (a failure limit) has been reached, keep the count that was recorded.
             disconnected: open
                 .gate
@@ -128,7 +129,7 @@ fn waiting_for(
     settled_ms: Option<u64>,
     (timeout_ms, now_ms): (u64, u64),
 ) -> WaitingFor {
-    let (from_ms, is_done) = match open.state {
+    let (from_ms, may_finish) = match open.state {
         // A version that no connected agent runs has not succeeded.
         RolloutState::Running => (settled_ms, tally.confirmed > 0 || tally.connected == 0),
         RolloutState::RollingBack if tally.still_reporting == 0 => return WaitingFor::Nothing,
@@ -143,7 +144,7 @@ fn waiting_for(
         return WaitingFor::AgentsOrOperator;
     };
     let deadline_ms = from_ms.saturating_add(timeout_ms);
-    match (now_ms > deadline_ms, is_done) {
+    match (now_ms > deadline_ms, may_finish) {
         (false, _) => WaitingFor::Time(deadline_ms.saturating_add(1)),
         (true, true) => WaitingFor::Nothing,
         (true, false) => WaitingFor::AgentsOrOperator,
@@ -178,7 +179,7 @@ pub async fn propose_progress(
         if let WaitingFor::Time(until_ms) = waiting_for {
             wake_ms = Some(wake_ms.map_or(until_ms, |wake_ms| wake_ms.min(until_ms)));
         }
-        let counts = census.tally.counts(open.counts, open.state);
+        let counts = census.tally.merged_into(open.counts, open.state);
         let stages = stage_notes(open, census);
         let is_over = waiting_for == WaitingFor::Nothing;
         if is_over || counts != open.counts || !stages.is_empty() {
@@ -203,8 +204,8 @@ pub async fn propose_progress(
     // Finished rollouts go first: once their note is applied, they no longer take up space in progress entries.
     notes.sort_by_key(|note| !note.is_over);
     notes.truncate(ROLLOUT_NOTES_MAX);
-    let is_done = propose(lease, "*", Proposal::NoteRollouts(notes)).await;
-    let retry_ms = (has_more || !is_done).then_some(now_ms + RETRY_MS);
+    let is_committed = propose(lease, "*", Proposal::NoteRollouts(notes)).await;
+    let retry_ms = (has_more || !is_committed).then_some(now_ms + RETRY_MS);
     [wake_ms, retry_ms].into_iter().flatten().min()
 }
 
@@ -252,7 +253,7 @@ pub(super) mod tests {
         };
         let sent = MemberProgress {
             has_seen: true,
-            reports: true,
+            reports_version: true,
             ..connected
         };
         let mut tally = ProgressCounts::default();
@@ -342,7 +343,7 @@ pub(super) mod tests {
             waiting_for(&rolling_back, tally, None, (60, 101)),
             WaitingFor::Nothing
         );
-        let counts = tally.counts(rolling_back.counts, rolling_back.state);
+        let counts = tally.merged_into(rolling_back.counts, rolling_back.state);
         assert_eq!((counts.agents, counts.confirmed), (9, 5));
     }
 }

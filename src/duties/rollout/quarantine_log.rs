@@ -15,16 +15,17 @@ use crate::view::redact;
 /// Quarantines older than this when the duty starts are assumed to have been reported by the previous lease holder.
 const RECENT_MS: u64 = 60_000;
 
-/// The quarantines already seen. Bounded by the quarantines in the fleet.
+/// Detects new quarantines. It only remembers those that the fleet still has, so its size is bounded.
 #[derive(Debug, Default)]
 pub struct QuarantineTracker {
+    /// The group, version and start time of each known quarantine; `None` before the first check.
     seen: Option<BTreeSet<(Arc<str>, ConfigHash, u64)>>,
 }
 
 impl QuarantineTracker {
     /// Returns the quarantines that are new since the previous call, with their groups.
     pub fn take_new(&mut self, fleet: &Fleet, wall_ms: u64) -> Vec<(Arc<str>, Quarantined)> {
-        let before = self.seen.take();
+        let previously_seen = self.seen.take();
         let (mut seen, mut new) = (BTreeSet::new(), Vec::new());
         for rollout in fleet.rollouts() {
             for quarantine in &rollout.quarantined {
@@ -33,8 +34,8 @@ impl QuarantineTracker {
                     quarantine.version.hash,
                     quarantine.since_ms,
                 );
-                let is_new = match &before {
-                    Some(before) => !before.contains(&key),
+                let is_new = match &previously_seen {
+                    Some(previously_seen) => !previously_seen.contains(&key),
                     None => quarantine.since_ms.saturating_add(RECENT_MS) > wall_ms,
                 };
                 seen.insert(key);

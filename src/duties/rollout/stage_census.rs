@@ -12,9 +12,10 @@ use crate::rollouts::coverage::Coverage;
 pub(crate) struct StageCensus {
     /// The counts of each opened stage.
     pub(super) stages: Vec<StageTally>,
+    /// The members that the opened stages cover, and those that are left for later stages.
     pub(super) coverage: Coverage,
     /// The earliest fleet time at which an agent that lost its connection starts to count as `disconnected`.
-    pub(super) next_ms: Option<u64>,
+    pub(super) next_check_ms: Option<u64>,
 }
 
 /// The members of one stage.
@@ -70,7 +71,7 @@ impl StageCensus {
         }
         let current = open.stages.len().checked_sub(1).filter(|_| member.has_seen);
         let index = member.stage.or(current);
-        let Some((stage, opened)) =
+        let Some((stage, stored_stage)) =
             index.and_then(|index| self.stages.get_mut(index).zip(open.stages.get(index)))
         else {
             return;
@@ -78,7 +79,7 @@ impl StageCensus {
         let left_before_stage = record.session.is_none()
             && record
                 .released
-                .is_none_or(|release| release.wall_ms < opened.opened_ms);
+                .is_none_or(|release| release.wall_ms < stored_stage.opened_ms);
         stage.members += u32::from(member.stage.is_some());
         if member.stage.is_some() && !left_before_stage {
             stage.tally.add(member);
@@ -92,31 +93,34 @@ impl StageCensus {
 
         // The agents of a node that has died or shut down are about to connect to another one.
         let release = record.released.filter(|release| {
-            record.session.is_none() && release.at_ms >= opened.counted_since_at_ms
+            record.session.is_none() && release.at_ms >= stored_stage.counted_since_at_ms
         });
         let reason = release.map(|release| release.reason);
-        let is_expected = record.session.is_some()
+        let is_result_expected = record.session.is_some()
             || reason.is_some_and(|reason| reason != ReleaseReason::Goodbye);
-        stage.outstanding += u32::from(is_expected && !member.is_confirmed && !member.has_failed);
+        stage.outstanding +=
+            u32::from(is_result_expected && !member.is_confirmed && !member.has_failed);
 
         let is_displaced =
-            is_expected && !member.is_connected && reason != Some(ReleaseReason::Lost);
+            is_result_expected && !member.is_connected && reason != Some(ReleaseReason::Lost);
         stage.displaced += u32::from(is_displaced);
 
-        let lost = release.filter(|release| {
+        let lost_session = release.filter(|release| {
             release.reason == ReleaseReason::Lost
                 && member.has_seen
                 && !fleet.is_guest(group, record.uid)
         });
-        let Some(lost) = lost else { return };
+        let Some(lost_session) = lost_session else {
+            return;
+        };
         stage.lost += 1;
-        let deadline_ms = lost
+        let deadline_ms = lost_session
             .at_ms
             .saturating_add(UNHEALTHY_MS.min(fleet.rollout_rules().confirm_timeout_ms));
         if now_ms >= deadline_ms {
             stage.disconnected += 1;
         } else {
-            self.next_ms = Some(deadline_ms.min(self.next_ms.unwrap_or(u64::MAX)));
+            self.next_check_ms = Some(deadline_ms.min(self.next_check_ms.unwrap_or(u64::MAX)));
         }
     }
 }

@@ -15,6 +15,7 @@ use crate::telemetry::names;
 /// The rollouts as they were last observed.
 #[derive(Debug)]
 pub(super) struct Transitions {
+    /// The state of each open rollout, and the gate that it has reached, if any.
     open: BTreeMap<RolloutId, (&'static str, Option<Gate>)>,
     newest: Option<RolloutId>,
 }
@@ -28,8 +29,8 @@ impl Transitions {
         }
     }
 
-    /// Counts the changes since the last observation.
-    pub(super) fn count(&mut self, fleet: &Fleet) {
+    /// Adds the changes since the last observation to the metrics.
+    pub(super) fn update_metrics(&mut self, fleet: &Fleet) {
         let before = std::mem::replace(self, Self::new(fleet));
         let started = fleet
             .rollout_records(None)
@@ -39,7 +40,7 @@ impl Transitions {
             .keys()
             .filter_map(|id| fleet.rollout_record(*id));
         for record in started.chain(previously_open) {
-            let (from, fired) = before
+            let (from, previous_gate) = before
                 .open
                 .get(&record.id)
                 .copied()
@@ -48,7 +49,7 @@ impl Transitions {
             if from != to {
                 counter!(names::ROLLOUT_TRANSITIONS, "from" => from, "to" => to).increment(1);
             }
-            if let (None, Some(gate)) = (fired, record.gate) {
+            if let (None, Some(gate)) = (previous_gate, record.gate) {
                 counter!(names::ROLLOUT_GATE_FIRED, "gate" => gate.as_str()).increment(1);
             }
         }

@@ -34,14 +34,14 @@ pub async fn perform(lease: LeaseGuard, url: Option<Secret<String>>) {
     loop {
         let new = tracker.take_new(&server.consensus.view().fleet, server.clock.wall_ms());
         for (group, quarantine) in new {
-            let cluster = server.consensus.view().fleet.meta().lineage;
-            deliver(url.expose(), &notification(cluster, &group, &quarantine)).await;
+            let lineage = server.consensus.view().fleet.meta().lineage;
+            post_with_retries(url.expose(), &notification(lineage, &group, &quarantine)).await;
         }
         tokio::time::sleep(PERIOD).await;
     }
 }
 
-fn notification(cluster: u128, group: &str, quarantine: &Quarantined) -> Value {
+fn notification(lineage: u128, group: &str, quarantine: &Quarantined) -> Value {
     let (configuration, version) = (
         &quarantine.version.configuration,
         quarantine.version.version,
@@ -50,7 +50,7 @@ fn notification(cluster: u128, group: &str, quarantine: &Quarantined) -> Value {
         "type": "version.quarantined",
         "id": format!("{group}/{configuration}@{version}/{}", quarantine.since_ms),
         "at": rfc3339(quarantine.since_ms),
-        "cluster_id": format!("{cluster:032x}"),
+        "cluster_id": format!("{lineage:032x}"),
         "group": group,
         "configuration": configuration,
         "version": version,
@@ -61,7 +61,7 @@ fn notification(cluster: u128, group: &str, quarantine: &Quarantined) -> Value {
     })
 }
 
-async fn deliver(url: &str, body: &Value) {
+async fn post_with_retries(url: &str, body: &Value) {
     let mut pause = PERIOD;
     for attempt in 1..=ATTEMPTS {
         let error = match post(url, body).await {

@@ -17,6 +17,7 @@ fn event_json(event: AgentEvent) -> (Value, Option<Value>) {
         event,
     };
     let (event, document) = to_stored(&pending, &BTreeSet::new());
+    // A document whose hash is already known is not returned again.
     let (second_event, second_document) =
         to_stored(&pending, &event.document.into_iter().collect());
     assert_eq!((&second_event, second_document), (&event, None));
@@ -38,7 +39,7 @@ fn event_json(event: AgentEvent) -> (Value, Option<Value>) {
     (body, document)
 }
 
-fn effective(files: &[(&str, &[u8])]) -> AgentEvent {
+fn effective_config(files: &[(&str, &[u8])]) -> AgentEvent {
     let file = |body: &[u8]| wire::AgentConfigFile {
         body: Bytes::copy_from_slice(body),
         content_type: "text/yaml".to_owned(),
@@ -202,7 +203,7 @@ fn events_use_the_field_names_of_the_rest_api() {
 
 #[test]
 fn effective_configuration_is_stored_as_a_redacted_document() {
-    let (body, document) = event_json(effective(&[
+    let (body, document) = event_json(effective_config(&[
         (
             "collector.yaml",
             b"exporters:\n  otlp:\n    api_key: hunter2\n",
@@ -233,7 +234,7 @@ fn effective_configuration_is_stored_as_a_redacted_document() {
         vec![b'x'; DOCUMENT_BYTES_MAX + 1],
         vec![0xff; DOCUMENT_BYTES_MAX / 2],
     ] {
-        let (body, document) = event_json(effective(&[("a", &large)]));
+        let (body, document) = event_json(effective_config(&[("a", &large)]));
         assert_eq!(body["document"], "too_large");
         assert_eq!(body["files"][0]["bytes"], large.len());
         assert!(document.is_none());
@@ -294,7 +295,7 @@ fn any_event() -> impl Strategy<Value = AgentEvent> {
                 .iter()
                 .map(|(name, body)| (&**name, &**body))
                 .collect();
-            effective(&files)
+            effective_config(&files)
         }),
         packages.prop_map(
             |packages| AgentEvent::Packages(encoded(&wire::PackageStatuses {

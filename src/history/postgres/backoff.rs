@@ -33,9 +33,9 @@ impl Backoff {
     /// Returns 50 to 100% of the current delay, and doubles the delay for the next call.
     pub(crate) fn next_delay(&mut self) -> Duration {
         let [jitter]: [u8; 1] = self.entropy.bytes();
-        let backoff = self.next.mul_f64(0.5 + f64::from(jitter) / 512.0);
+        let delay = self.next.mul_f64(0.5 + f64::from(jitter) / 512.0);
         self.next = (self.next * 2).min(DELAY_MAX);
-        backoff
+        delay
     }
 }
 

@@ -12,22 +12,22 @@ use ampora_storage::postgres::{Error, lineage};
 use tokio_util::sync::CancellationToken;
 
 use super::backoff::Backoff;
-use super::{PostgresHandle, PostgresTask, prepare};
+use super::{PostgresHandle, PostgresTask, prepare_schema};
 use crate::history::writer::FlushWatch;
-use crate::telemetry::history::{self as counted, DropReason};
+use crate::telemetry::history::{self as history_metrics, DropReason};
 use crate::telemetry::names;
 
 /// The polling interval while the writer flushes no new events.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The interval of health checks while idle, which keep the readiness status current.
-const HEALTH_CHECK_MS: u64 = 5_000;
+const HEALTH_CHECK_INTERVAL_MS: u64 = 5_000;
 
 /// The interval at which the latest state of agents is written to Postgres, even if few events have arrived.
 const LATEST_STATE_INTERVAL_MS: u64 = 1_000;
 
 /// The interval between checks of the schema and partitions.
-const SCHEMA_CHECK_MS: u64 = 60_000;
+const SCHEMA_CHECK_INTERVAL_MS: u64 = 60_000;
 
 /// The dependencies of the export task.
 pub struct ExportContext {
@@ -41,7 +41,7 @@ pub struct ExportContext {
     pub clock: Arc<dyn Clock>,
     /// Provides the cluster's lineage.
     pub consensus: Consensus,
-    /// The retention period in days. Older events share the oldest partition.
+    /// The retention period in days. Events that are older than this are written to the oldest partition.
     pub retention_days: u32,
 }
 
@@ -56,12 +56,12 @@ impl std::fmt::Debug for ExportContext {
 /// Exports until the writer has stopped and its last events are exported, or until `stop` is cancelled.
 ///
 /// Runs on its own thread, because reading the spool blocks.
-pub async fn drive(export: ExportContext, stop: CancellationToken) {
+pub async fn drive(context: ExportContext, stop: CancellationToken) {
     let runtime = tokio::runtime::Handle::current();
     let work = move || {
         runtime.block_on(async {
             tokio::select! {
-                () = export_loop(export) => {}
+                () = export_loop(context) => {}
                 () = stop.cancelled() => {}
             }
         });
@@ -84,58 +84,59 @@ struct PostgresChecks {
 }
 
 impl PostgresChecks {
-    /// Runs the schema and health checks that are due. Returns the cluster's number in Postgres.
-    async fn refresh(&mut self, export: &ExportContext) -> Result<u64, Error> {
-        let now_ms = export.clock.boot_ms();
+    /// Runs the schema and health checks that are due. Returns the number that Postgres assigned to the lineage.
+    async fn refresh(&mut self, context: &ExportContext) -> Result<u64, Error> {
+        let now_ms = context.clock.boot_ms();
         let is_recent = |at_ms: Option<u64>, ms| at_ms.is_some_and(|at_ms| now_ms < at_ms + ms);
-        if !is_recent(self.schema_checked_ms, SCHEMA_CHECK_MS) {
-            prepare(&export.postgres).await?;
+        if !is_recent(self.schema_checked_ms, SCHEMA_CHECK_INTERVAL_MS) {
+            prepare_schema(&context.postgres).await?;
             self.schema_checked_ms = Some(now_ms);
             self.last_response_ms = Some(now_ms);
             self.lineage = None;
-        } else if !is_recent(self.last_response_ms, HEALTH_CHECK_MS) {
-            export.postgres.servers.check().await?;
+        } else if !is_recent(self.last_response_ms, HEALTH_CHECK_INTERVAL_MS) {
+            context.postgres.servers.check().await?;
             self.last_response_ms = Some(now_ms);
         }
-        let lineage = export.consensus.view().fleet.meta().lineage;
+        let lineage = context.consensus.view().fleet.meta().lineage;
         if let Some((cached_lineage, number)) = self.lineage
             && cached_lineage == lineage
         {
             return Ok(number);
         }
-        let mut connection = export.postgres.servers.primary().await?;
+        let mut connection = context.postgres.servers.primary().await?;
         let number = lineage::number(&mut connection, lineage).await?;
         self.lineage = Some((lineage, number));
         Ok(number)
     }
 }
 
-async fn export_loop(mut export: ExportContext) {
+async fn export_loop(mut context: ExportContext) {
     let mut exporter = Exporter::new(ExportLimits::default());
     let mut checks = PostgresChecks::default();
-    let mut settled_ms = 0;
+    let mut latest_state_requested_ms = 0;
     let mut backoff = Backoff::new();
     loop {
-        let now_ms = export.clock.boot_ms();
-        if now_ms >= settled_ms + LATEST_STATE_INTERVAL_MS {
-            settled_ms = now_ms;
+        let now_ms = context.clock.boot_ms();
+        if now_ms >= latest_state_requested_ms + LATEST_STATE_INTERVAL_MS {
+            latest_state_requested_ms = now_ms;
             exporter.settle();
         }
-        match export_flushed(&export, &mut exporter, &mut checks).await {
+        match export_flushed(&context, &mut exporter, &mut checks).await {
             Ok(()) => {
                 backoff.reset();
-                let more = tokio::time::timeout(POLL_INTERVAL, export.flushed.changed());
-                if let Ok(false) = more.await {
+                let flushed = tokio::time::timeout(POLL_INTERVAL, context.flushed.changed());
+                // `false` means that the writer has stopped.
+                if let Ok(false) = flushed.await {
                     break;
                 }
             }
             Err(error) => {
-                export
+                context
                     .postgres
-                    .report_failure(PostgresTask::Export, reason(&*error));
+                    .report_failure(PostgresTask::Export, error_reason(&*error));
                 checks = PostgresChecks::default();
-                update_lag(&export);
-                let writer_stopped = async { while export.flushed.changed().await {} };
+                update_lag(&context);
+                let writer_stopped = async { while context.flushed.changed().await {} };
                 if tokio::time::timeout(backoff.next_delay(), writer_stopped)
                     .await
                     .is_ok()
@@ -147,9 +148,9 @@ async fn export_loop(mut export: ExportContext) {
     }
     // Export the rest now, because a node that is being replaced never starts again.
     exporter.settle();
-    if let Err(error) = export_flushed(&export, &mut exporter, &mut checks).await {
+    if let Err(error) = export_flushed(&context, &mut exporter, &mut checks).await {
         tracing::warn!(
-            reason = reason(&*error),
+            reason = error_reason(&*error),
             "the last history events stay in the spool"
         );
     }
@@ -157,21 +158,21 @@ async fn export_loop(mut export: ExportContext) {
 
 /// Exports all flushed events.
 async fn export_flushed(
-    export: &ExportContext,
+    context: &ExportContext,
     exporter: &mut Exporter,
     checks: &mut PostgresChecks,
 ) -> Result<(), SinkError> {
     loop {
-        let number = checks.refresh(export).await?;
-        let servers = export.postgres.servers.clone();
-        let sink = PostgresSink::new(servers, export.retention_days, number);
-        let progress = exporter.step(&export.spool, &sink).await?;
+        let lineage_number = checks.refresh(context).await?;
+        let servers = context.postgres.servers.clone();
+        let sink = PostgresSink::new(servers, context.retention_days, lineage_number);
+        let progress = exporter.step(&context.spool, &sink).await?;
         let ExportStep {
             exported,
             lost_events,
             more,
         } = progress;
-        counted::written(exported);
+        history_metrics::count_written(exported);
         if lost_events > 0 {
             tracing::warn!(
                 events = lost_events,
@@ -180,23 +181,23 @@ async fn export_flushed(
             DropReason::SetBack.count(lost_events);
         }
         if exported > 0 {
-            checks.last_response_ms = Some(export.clock.boot_ms());
+            checks.last_response_ms = Some(context.clock.boot_ms());
         }
         // Report success after each step, because a backlog can take long to drain.
-        export.postgres.report_success(PostgresTask::Export);
+        context.postgres.report_success(PostgresTask::Export);
         if !more {
             metrics::gauge!(names::HISTORY_LAG).set(0.0);
             return Ok(());
         }
-        update_lag(export);
+        update_lag(context);
     }
 }
 
 /// Sets the lag gauge to the age of the oldest unexported event.
-fn update_lag(export: &ExportContext) {
-    match export.spool.oldest_at_ms() {
+fn update_lag(context: &ExportContext) {
+    match context.spool.oldest_at_ms() {
         Ok(Some(at_ms)) => {
-            let lag = Duration::from_millis(export.clock.wall_ms().saturating_sub(at_ms));
+            let lag = Duration::from_millis(context.clock.wall_ms().saturating_sub(at_ms));
             metrics::gauge!(names::HISTORY_LAG).set(lag.as_secs_f64());
         }
         Ok(None) => metrics::gauge!(names::HISTORY_LAG).set(0.0),
@@ -205,7 +206,7 @@ fn update_lag(export: &ExportContext) {
 }
 
 /// Formats an error and its causes as one line.
-fn reason(error: &(dyn std::error::Error + 'static)) -> String {
+fn error_reason(error: &(dyn std::error::Error + 'static)) -> String {
     match error.downcast_ref::<Error>() {
         Some(error) => error.reason(),
         None => error.to_string(),

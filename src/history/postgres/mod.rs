@@ -24,7 +24,7 @@ pub struct PostgresHandle {
     pub servers: Arc<Postgres>,
     errors: Arc<Mutex<TaskErrors>>,
     /// Whether the schema has the version that this build expects.
-    prepared: Arc<watch::Sender<bool>>,
+    is_schema_current: Arc<watch::Sender<bool>>,
 }
 
 /// The current error of each task.
@@ -54,7 +54,7 @@ impl PostgresHandle {
     ///
     /// # Errors
     /// Fails if the configuration is unusable, for example because the CA file is invalid.
-    pub fn of(config: &config::PostgresSection) -> Result<Option<Self>, Error> {
+    pub fn from_config(config: &config::PostgresSection) -> Result<Option<Self>, Error> {
         let Some(options) = options(config) else {
             return Ok(None);
         };
@@ -66,7 +66,7 @@ impl PostgresHandle {
                 audit_export: None,
                 retention: None,
             })),
-            prepared: Arc::new(watch::Sender::new(false)),
+            is_schema_current: Arc::new(watch::Sender::new(false)),
         }))
     }
 
@@ -85,7 +85,12 @@ impl PostgresHandle {
     /// Waits until the schema is known to be current.
     pub(crate) async fn wait_for_schema(&self) {
         // Cannot fail, because `self` owns the sender.
-        drop(self.prepared.subscribe().wait_for(|ready| *ready).await);
+        drop(
+            self.is_schema_current
+                .subscribe()
+                .wait_for(|ready| *ready)
+                .await,
+        );
     }
 
     /// Clears a task's error and logs the recovery.
@@ -148,13 +153,13 @@ pub fn options(config: &config::PostgresSection) -> Option<Options> {
 }
 
 /// Migrates the schema and creates partitions for the coming days.
-async fn prepare(handle: &PostgresHandle) -> Result<(), Error> {
+async fn prepare_schema(handle: &PostgresHandle) -> Result<(), Error> {
     let servers = &handle.servers;
     match servers.check().await {
         Ok(_version) => {}
         Err(error @ Error::SchemaNewer { .. }) => {
             // Stop all writers on this node.
-            handle.prepared.send_replace(false);
+            handle.is_schema_current.send_replace(false);
             return Err(error);
         }
         Err(Error::SchemaOlder { .. }) => {
@@ -176,6 +181,6 @@ async fn prepare(handle: &PostgresHandle) -> Result<(), Error> {
         // Until the missing partitions are created, rows go to the nearest existing one.
         Err(error) => handle.report_failure(PostgresTask::Partitions, error.reason()),
     }
-    handle.prepared.send_replace(true);
+    handle.is_schema_current.send_replace(true);
     Ok(())
 }

@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 use super::PostgresHandle;
 use crate::telemetry::names;
 
-/// Runs until `stop` is cancelled.
+/// Checks the replica and updates the pool's metrics periodically, until `stop` is cancelled.
 pub async fn drive(postgres: PostgresHandle, stop: CancellationToken) {
     let watching = async {
         loop {

@@ -20,8 +20,10 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 struct MemorySink {
     appended: Mutex<Vec<Event>>,
     documents: Mutex<Vec<Document>>,
+    /// The number of appended events at each flush.
     flushes: Mutex<Vec<usize>>,
-    full: AtomicBool,
+    /// Makes all appends fail while it is set.
+    is_disk_full: AtomicBool,
     /// The number of events after which appends fail.
     fails_after: Option<usize>,
     /// Flushes wait until this is unlocked.
@@ -34,7 +36,7 @@ struct MemorySink {
 
 impl EventSink for MemorySink {
     fn append(&self, events: &[Event], documents: &[Document]) -> io::Result<()> {
-        if self.full.load(Ordering::Relaxed) {
+        if self.is_disk_full.load(Ordering::Relaxed) {
             return Err(io::Error::from(io::ErrorKind::StorageFull));
         }
         let remaining = self
@@ -97,16 +99,16 @@ fn pending(number: u64) -> PendingEvent {
 }
 
 fn start_writer() -> (HistoryQueue, Arc<MemorySink>, FlushWatch) {
-    let (queue, memory) = (HistoryQueue::new(), Arc::new(MemorySink::default()));
-    let flushed = start(queue.clone(), memory.clone(), Arc::new(SystemClock))
-        .expect("the writer should start");
-    (queue, memory, flushed)
+    let (queue, sink) = (HistoryQueue::new(), Arc::new(MemorySink::default()));
+    let flush_watch =
+        start(queue.clone(), sink.clone(), Arc::new(SystemClock)).expect("the writer should start");
+    (queue, sink, flush_watch)
 }
 
-async fn wait_for_flush(flushed: &mut FlushWatch, number: u64) {
+async fn wait_for_flush(flush_watch: &mut FlushWatch, number: u64) {
     let waited = tokio::time::timeout(TIMEOUT, async {
-        while flushed.number() < number {
-            assert!(flushed.changed().await);
+        while flush_watch.number() < number {
+            assert!(flush_watch.changed().await);
         }
     });
     waited.await.expect("the events should be flushed in time");
@@ -114,51 +116,54 @@ async fn wait_for_flush(flushed: &mut FlushWatch, number: u64) {
 
 #[tokio::test]
 async fn full_spool_is_trimmed_before_the_next_append() {
-    let (queue, memory) = (
+    let (queue, sink) = (
         HistoryQueue::new(),
         Arc::new(MemorySink {
             capacity: Some(10),
             ..MemorySink::default()
         }),
     );
-    let mut flushed = start(queue.clone(), memory.clone(), Arc::new(SystemClock))
-        .expect("the writer should start");
-    let flush_guard = memory.flush_lock.lock();
+    let mut flush_watch =
+        start(queue.clone(), sink.clone(), Arc::new(SystemClock)).expect("the writer should start");
+    let flush_guard = sink.flush_lock.lock();
     for number in 1..=5_000 {
         queue.push(pending(number));
     }
     drop(flush_guard);
-    wait_for_flush(&mut flushed, 5_000).await;
-    let peak = memory.stored_counts.lock().1;
-    assert!(peak <= 10 + GROUP_EVENTS, "the spool held {peak} events");
+    wait_for_flush(&mut flush_watch, 5_000).await;
+    let peak = sink.stored_counts.lock().1;
+    assert!(
+        peak <= 10 + BATCH_EVENTS_MAX,
+        "the spool held {peak} events"
+    );
 }
 
 #[tokio::test]
 async fn events_are_written_in_order_and_share_flushes() {
-    let (queue, memory, mut flushed) = start_writer();
-    let flush_guard = memory.flush_lock.lock();
+    let (queue, sink, mut flush_watch) = start_writer();
+    let flush_guard = sink.flush_lock.lock();
     for number in 1..=5_000 {
         queue.push(pending(number));
     }
     drop(flush_guard);
-    wait_for_flush(&mut flushed, 5_000).await;
-    let times: Vec<_> = memory
+    wait_for_flush(&mut flush_watch, 5_000).await;
+    let times: Vec<_> = sink
         .appended
         .lock()
         .iter()
         .map(|event| event.at_ms)
         .collect();
     assert_eq!(times, (1..=5_000).collect::<Vec<_>>());
-    let flushes = memory.flushes.lock().len();
-    assert!(flushes <= 6, "{flushes} flushes");
+    let flush_count = sink.flushes.lock().len();
+    assert!(flush_count <= 6, "{flush_count} flushes");
 }
 
 #[tokio::test]
 async fn writer_recovers_after_a_full_disk() {
-    let (queue, memory, mut flushed) = start_writer();
+    let (queue, sink, mut flush_watch) = start_writer();
     queue.push(pending(1));
-    wait_for_flush(&mut flushed, 1).await;
-    memory.full.store(true, Ordering::Relaxed);
+    wait_for_flush(&mut flush_watch, 1).await;
+    sink.is_disk_full.store(true, Ordering::Relaxed);
     queue.push(pending(2));
     let drained = tokio::time::timeout(TIMEOUT, async {
         while queue.len() > 0 {
@@ -167,14 +172,14 @@ async fn writer_recovers_after_a_full_disk() {
     });
     drained.await.expect("the writer should take the event");
     queue.push(pending(3));
-    memory.full.store(false, Ordering::Relaxed);
+    sink.is_disk_full.store(false, Ordering::Relaxed);
     queue.push(pending(4));
-    wait_for_flush(&mut flushed, 2).await;
+    wait_for_flush(&mut flush_watch, 2).await;
     queue.close();
     tokio::time::timeout(TIMEOUT, queue.wait_for_writer())
         .await
         .expect("the writer should stop");
-    let times: Vec<_> = memory
+    let times: Vec<_> = sink
         .appended
         .lock()
         .iter()
@@ -191,7 +196,7 @@ async fn writer_recovers_after_a_full_disk() {
 
 #[tokio::test]
 async fn queued_events_are_flushed_on_shutdown() {
-    let (queue, memory, _flushed) = start_writer();
+    let (queue, sink, _flush_watch) = start_writer();
     for number in 1..=2_500 {
         queue.push(pending(number));
     }
@@ -199,17 +204,17 @@ async fn queued_events_are_flushed_on_shutdown() {
     tokio::time::timeout(TIMEOUT, queue.wait_for_writer())
         .await
         .expect("the writer should stop");
-    assert_eq!(memory.flushes.lock().last(), Some(&2_500));
+    assert_eq!(sink.flushes.lock().last(), Some(&2_500));
 }
 
 #[test]
 fn each_event_is_counted_as_written_or_as_dropped() {
-    let memory = Arc::new(MemorySink {
+    let sink = Arc::new(MemorySink {
         fails_after: Some(7),
         ..MemorySink::default()
     });
-    let (mut writer, flushed) =
-        HistoryWriter::new(HistoryQueue::new(), memory, Arc::new(SystemClock));
+    let (mut writer, flush_watch) =
+        HistoryWriter::new(HistoryQueue::new(), sink, Arc::new(SystemClock));
     let recorder = PrometheusBuilder::new().build_recorder();
     let metrics_handle = recorder.handle();
     metrics::with_local_recorder(&recorder, || {
@@ -226,14 +231,14 @@ fn each_event_is_counted_as_written_or_as_dropped() {
     );
     let dropped = "ampora_history_dropped_total{reason=\"spool_failed\"} 8\n";
     assert!(rendered.contains(dropped), "{rendered}");
-    assert_eq!(flushed.number(), 7);
+    assert_eq!(flush_watch.number(), 7);
 }
 
 #[test]
 fn shared_document_is_appended_once() {
-    let memory = Arc::new(MemorySink::default());
-    let (mut writer, _flushed) =
-        HistoryWriter::new(HistoryQueue::new(), memory.clone(), Arc::new(SystemClock));
+    let sink = Arc::new(MemorySink::default());
+    let (mut writer, _flush_watch) =
+        HistoryWriter::new(HistoryQueue::new(), sink.clone(), Arc::new(SystemClock));
     let body = encoded(&ampora_proto::wire::EffectiveConfig::default());
     writer.write(&[(1, 1), (2, 2), (3, 1)].map(|(at_ms, hash)| PendingEvent {
         event: AgentEvent::EffectiveConfig {
@@ -242,7 +247,7 @@ fn shared_document_is_appended_once() {
         },
         ..pending(at_ms)
     }));
-    let references: Vec<_> = memory
+    let references: Vec<_> = sink
         .appended
         .lock()
         .iter()
@@ -250,7 +255,7 @@ fn shared_document_is_appended_once() {
         .collect();
     let [one, two] = [1, 2].map(|byte| BodyHash([byte; 32]));
     assert_eq!(references, [Some(one), Some(two), Some(one)]);
-    let documents: Vec<_> = memory
+    let documents: Vec<_> = sink
         .documents
         .lock()
         .iter()

@@ -123,10 +123,10 @@ pub(crate) struct AgentChange {
     pub(crate) agent: Arc<IndexedAgent>,
     /// The collector component that the agent reports as failing, if known.
     pub(crate) component: Option<Arc<str>>,
-    /// The first log entry in the batch that changed the agent. `None` if only a timeout or a change of the agent's
-    /// node affected it.
+    /// The index of the batch's first log entry that changed the agent. `None` if the agent was only affected by a
+    /// timeout or a change of its node.
     pub(crate) first_index: Option<u64>,
-    /// The cached encodings, indexed by `[is_redacted][matches]`.
+    /// The cached encodings, indexed by `[is_redacted][matches_filter]`.
     encodings: [[OnceLock<Arc<str>>; 2]; 2],
 }
 
@@ -151,11 +151,12 @@ impl AgentChange {
         changes.collect()
     }
 
-    pub(super) fn text(&self, at_ms: u64, role: Role, matches: bool) -> &Arc<str> {
+    /// Returns the encoded event for a subscriber. `matches_filter` is whether the agent matches its filter.
+    pub(super) fn text(&self, at_ms: u64, role: Role, matches_filter: bool) -> &Arc<str> {
         let is_redacted = !std::ptr::eq(self.agent.visible_to(role), &*self.agent.record);
-        self.encodings[usize::from(is_redacted)][usize::from(matches)].get_or_init(|| {
+        self.encodings[usize::from(is_redacted)][usize::from(matches_filter)].get_or_init(|| {
             let mut row = AgentRow::of(&self.agent, role, self.component.clone());
-            row.matches = (!matches).then_some(false);
+            row.matches = (!matches_filter).then_some(false);
             encode(self.kind, at_ms, &row)
         })
     }
@@ -170,16 +171,17 @@ impl From<AgentChange> for LiveEvent {
     }
 }
 
+/// Returns the kind of event for an agent that exists after the change, or `None` if nothing has changed.
 fn kind_of_change(before: Option<&IndexedAgent>, after: &IndexedAgent) -> Option<LiveKind> {
-    let unchanged = before.filter(|before| before.state == after.state);
-    if unchanged.is_some_and(|before| Arc::ptr_eq(&before.record, &after.record)) {
+    let before_if_same_state = before.filter(|before| before.state == after.state);
+    if before_if_same_state.is_some_and(|before| Arc::ptr_eq(&before.record, &after.record)) {
         return None;
     }
     let is_same_session =
-        unchanged.is_some_and(|before| before.record.session == after.record.session);
+        before_if_same_state.is_some_and(|before| before.record.session == after.record.session);
     Some(match after.state {
         AgentState::Connected if !is_same_session => LiveKind::AgentConnected,
-        AgentState::Disconnected if unchanged.is_none() => LiveKind::AgentDisconnected,
+        AgentState::Disconnected if before_if_same_state.is_none() => LiveKind::AgentDisconnected,
         AgentState::Connected | AgentState::Stale | AgentState::Disconnected => {
             LiveKind::AgentChanged
         }

@@ -19,6 +19,7 @@ pub(crate) struct EventId {
 }
 
 impl EventId {
+    /// Returns the ID of the state from which the agent index was derived.
     pub(crate) fn of(index: &AgentIndex, term: u64) -> Self {
         Self {
             lineage: index.fleet.meta().lineage,

@@ -1,8 +1,8 @@
 //! Records which objects the log has changed since the last batch of events.
 //!
-//! Events are derived by comparing two states, which hides the intermediate states. A client that was connected to
-//! another node may have seen one of those. The journal is used to decide whether a batch is sufficient to update such
-//! a client.
+//! A batch of events is derived by comparing two states of the fleet, so it omits the states in between. A client that
+//! was connected to another node may have seen such an intermediate state. The journal shows whether the batch is
+//! enough to bring that client up to date.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,12 +31,12 @@ struct JournalEntries {
 
 impl Journal {
     /// Returns a sink that records effects in this journal and then passes them to `next`.
-    pub fn before(self: &Arc<Self>, next: Arc<dyn EffectSink>) -> Arc<dyn EffectSink> {
+    pub fn chain(self: &Arc<Self>, next: Arc<dyn EffectSink>) -> Arc<dyn EffectSink> {
         Arc::new(JournalingSink(Arc::clone(self), next))
     }
 
     /// Records the effects of the entry at `index`.
-    pub(crate) fn note(&self, index: u64, effects: &[Effect]) {
+    pub(crate) fn record(&self, index: u64, effects: &[Effect]) {
         let mut entries = self.0.lock();
         entries.complete_from.get_or_insert(index);
         if entries.changed.len() + effects.len() > CHANGES_MAX {
@@ -62,12 +62,12 @@ impl Journal {
                 entries.complete_from,
             )
         };
-        let (mut first_indexes, mut changes) = (BTreeMap::new(), 0);
+        let (mut first_indexes, mut change_count) = (BTreeMap::new(), 0);
         for (index, subject) in taken.into_iter().filter(|(index, _)| *index > from) {
             first_indexes.entry(subject).or_insert(index);
-            changes += 1;
+            change_count += 1;
         }
-        live::coalesced(changes - first_indexes.len());
+        live::count_coalesced(change_count - first_indexes.len());
         (complete_from? <= from + 1).then_some(first_indexes)
     }
 }
@@ -90,12 +90,12 @@ struct JournalingSink(Arc<Journal>, Arc<dyn EffectSink>);
 
 impl EffectSink for JournalingSink {
     fn publish(&self, index: u64, effects: Vec<Effect>) {
-        self.0.note(index, &effects);
+        self.0.record(index, &effects);
         self.1.publish(index, effects);
     }
 
-    fn replaced(&self, index: u64) {
+    fn fleet_replaced(&self, index: u64) {
         self.0.0.lock().complete_from = Some(index + 1);
-        self.1.replaced(index);
+        self.1.fleet_replaced(index);
     }
 }

@@ -19,18 +19,18 @@ pub(crate) struct EventBatch {
     pub(crate) wall_ms: u64,
     pub(crate) events: Vec<LiveEvent>,
     /// Whether some changes happened without a log entry. Other nodes may have seen them at a later log index.
-    pub(crate) has_unlogged: bool,
+    pub(crate) has_unlogged_changes: bool,
     /// Whether an object may have changed and changed back without an event. If so, a client cannot resume from a
     /// state in the middle of this batch.
-    pub(crate) hides_changes: bool,
+    pub(crate) may_omit_changes: bool,
 }
 
 impl EventBatch {
     /// Returns the log index and fleet time that a client must have reached in order to skip this batch.
-    fn obsolete_from(&self) -> (u64, u64) {
+    fn skippable_from(&self) -> (u64, u64) {
         (
             self.id.index,
-            if self.has_unlogged {
+            if self.has_unlogged_changes {
                 self.id.time_ms
             } else {
                 0
@@ -39,7 +39,8 @@ impl EventBatch {
     }
 }
 
-fn precedes(id: EventId, (index, time_ms): (u64, u64)) -> bool {
+/// Returns `true` if `id` has not reached the given log index, or has not reached the given fleet time.
+fn is_behind(id: EventId, (index, time_ms): (u64, u64)) -> bool {
     id.index < index || id.time_ms < time_ms
 }
 
@@ -51,7 +52,7 @@ pub(crate) struct Ring {
     /// Batches with their sizes.
     batches: VecDeque<(Arc<EventBatch>, usize)>,
     /// The number of the oldest batch.
-    first: u64,
+    oldest_number: u64,
     /// The earliest log index and fleet time from which a client can resume.
     earliest_resumable: (u64, u64),
     bytes: usize,
@@ -66,7 +67,7 @@ impl Ring {
     pub(crate) fn reset(&mut self, id: EventId) {
         *self = Self {
             head: Some(id),
-            first: self.end() + 1,
+            oldest_number: self.end() + 1,
             earliest_resumable: (id.index, 0),
             ..Self::default()
         };
@@ -75,14 +76,15 @@ impl Ring {
     /// Appends a batch. Returns `true` if it has events.
     pub(crate) fn push(&mut self, mut batch: EventBatch) -> bool {
         // Changes without a log entry do not advance the index, so advance the time to keep the event ID unique.
-        let earliest_ms = self.head.map_or(0, |head| head.time_ms) + u64::from(batch.has_unlogged);
+        let earliest_ms =
+            self.head.map_or(0, |head| head.time_ms) + u64::from(batch.has_unlogged_changes);
         batch.id.time_ms = batch.id.time_ms.max(earliest_ms);
         self.head = Some(batch.id);
         let has_events = !batch.events.is_empty();
         for run in batch.events.chunk_by(|a, b| a.kind == b.kind) {
-            live::published(run[0].kind.as_str(), run.len());
+            live::count_published(run[0].kind.as_str(), run.len());
         }
-        if has_events || batch.hides_changes {
+        if has_events || batch.may_omit_changes {
             let bytes =
                 size_of::<EventBatch>() + batch.events.iter().map(LiveEvent::bytes).sum::<usize>();
             self.bytes += bytes;
@@ -100,10 +102,10 @@ impl Ring {
         while let Some((batch, bytes)) = self.batches.pop_front_if(|(batch, bytes)| {
             self.bytes - *bytes > bytes_max || wall_ms.saturating_sub(batch.wall_ms) > RETENTION_MS
         }) {
-            let (index, time_ms) = batch.obsolete_from();
+            let (index, time_ms) = batch.skippable_from();
             self.earliest_resumable = (index, time_ms.max(self.earliest_resumable.1));
             self.bytes -= bytes;
-            self.first += 1;
+            self.oldest_number += 1;
             removed.push(batch);
         }
         removed
@@ -111,11 +113,11 @@ impl Ring {
 
     /// Returns the number of the next batch.
     pub(super) fn end(&self) -> u64 {
-        self.first + self.batches.len() as u64
+        self.oldest_number + self.batches.len() as u64
     }
 
     pub(super) fn get(&self, number: u64) -> Option<&Arc<EventBatch>> {
-        let at = usize::try_from(number.checked_sub(self.first)?).ok()?;
+        let at = usize::try_from(number.checked_sub(self.oldest_number)?).ok()?;
         self.batches.get(at).map(|(batch, _)| batch)
     }
 
@@ -127,19 +129,21 @@ impl Ring {
         }
         let mut batches = self.batches.iter().map(|(batch, _)| batch);
         let is_inside_lossy_batch = batches.clone().any(|batch| {
-            batch.hides_changes && batch.from.index < id.index && id.index < batch.id.index
+            batch.may_omit_changes && batch.from.index < id.index && id.index < batch.id.index
         });
-        if is_inside_lossy_batch || id.index > head.index || precedes(id, self.earliest_resumable) {
+        if is_inside_lossy_batch || id.index > head.index || is_behind(id, self.earliest_resumable)
+        {
             return Err(ResyncReason::Expired);
         }
         let mut skipped = batches
             .clone()
-            .take_while(|batch| !precedes(id, batch.obsolete_from()))
+            .take_while(|batch| !is_behind(id, batch.skippable_from()))
             .count();
+        // A client that knows another leader needs the latest batch in which the leader changed.
         if id.term != head.term {
             let leader_change = batches.rposition(|batch| batch.from.term != batch.id.term);
             skipped = skipped.min(leader_change.ok_or(ResyncReason::Expired)?);
         }
-        Ok(self.first + skipped as u64)
+        Ok(self.oldest_number + skipped as u64)
     }
 }

@@ -13,7 +13,7 @@ use super::{EventBatch, EventId, LiveEvent, LiveKind, Ring};
 use crate::live::query::AgentFilter;
 use crate::telemetry::live::{self, ResyncReason};
 
-/// The target size of a chunk, the text that one read returns. Events are never split, so a chunk may be larger.
+/// The target size of the chunk of text that one read returns. Events are never split, so a chunk may be larger.
 const CHUNK_BYTES: usize = 16 * 1024;
 
 /// The maximum number of events examined for one chunk. The limit lets other tasks run between chunks.
@@ -33,33 +33,34 @@ pub(crate) struct EventSelection {
 #[derive(Debug)]
 pub(crate) struct Subscription {
     ring: watch::Receiver<Ring>,
-    interest: EventSelection,
+    selection: EventSelection,
     lineage: u128,
     /// The log index from which the client has resumed, or 0.
     resumed_index: u64,
     /// The number of the next batch.
-    batch: u64,
+    batch_number: u64,
     /// The position of the next event within that batch.
     offset: usize,
     /// The latest selected event. It is held back because the last event of a batch must carry the id.
     deferred_event: Option<Arc<str>>,
+    /// The reason for a `resync` event that the next read must return.
     resync: Option<ResyncReason>,
 }
 
 impl Subscription {
     /// Subscribes to the batches that are published from now on.
-    pub(crate) fn new(ring: watch::Receiver<Ring>, interest: EventSelection) -> Self {
-        let (batch, head) = {
+    pub(crate) fn new(ring: watch::Receiver<Ring>, selection: EventSelection) -> Self {
+        let (batch_number, head) = {
             let ring = ring.borrow();
             (ring.end(), ring.head().unwrap_or_default())
         };
-        live::subscribers().increment(1);
+        live::subscriber_gauge().increment(1);
         Self {
             ring,
-            interest,
+            selection,
             lineage: head.lineage,
             resumed_index: 0,
-            batch,
+            batch_number,
             offset: 0,
             deferred_event: None,
             resync: None,
@@ -70,7 +71,7 @@ impl Subscription {
     pub(crate) fn resume(&mut self, id: Option<EventId>) {
         let id = id.ok_or(ResyncReason::Expired);
         match id.and_then(|id| Ok((self.ring.borrow().resume(id)?, id.index))) {
-            Ok(position) => (self.batch, self.resumed_index) = position,
+            Ok(position) => (self.batch_number, self.resumed_index) = position,
             Err(reason) => self.resync = Some(reason),
         }
     }
@@ -87,18 +88,27 @@ impl Subscription {
     pub(crate) fn read(&mut self, wall_ms: u64) -> Option<String> {
         let (batch, end, head) = {
             let ring = self.ring.borrow_and_update();
-            (ring.get(self.batch).cloned(), ring.end(), ring.head()?)
+            (
+                ring.get(self.batch_number).cloned(),
+                ring.end(),
+                ring.head()?,
+            )
         };
         let reason = match (self.resync.take(), batch) {
             (Some(reason), _) => reason,
             (None, Some(batch)) => return Some(self.read_batch(&batch)),
-            (None, None) if self.batch == end => return None,
+            (None, None) if self.batch_number == end => return None,
             (None, None) if self.lineage == head.lineage => ResyncReason::Slow,
             (None, None) => ResyncReason::Restored,
         };
-        live::resynced(reason);
+        live::count_resync(reason);
         self.deferred_event = None;
-        (self.batch, self.offset, self.lineage, self.resumed_index) = (end, 0, head.lineage, 0);
+        (
+            self.batch_number,
+            self.offset,
+            self.lineage,
+            self.resumed_index,
+        ) = (end, 0, head.lineage, 0);
         let text = encode(
             LiveKind::Resync,
             wall_ms,
@@ -128,7 +138,7 @@ impl Subscription {
         if self.offset < batch.events.len() {
             self.deferred_event = latest.cloned();
         } else {
-            (self.batch, self.offset) = (self.batch + 1, 0);
+            (self.batch_number, self.offset) = (self.batch_number + 1, 0);
             chunk.extend(latest.map(|text| format!("{text}id: {}\n\n", batch.id)));
         }
         for (kind, count) in LiveKind::ALL
@@ -136,12 +146,12 @@ impl Subscription {
             .zip(delivered)
             .filter(|(_, count)| *count > 0)
         {
-            live::delivered(kind.as_str(), count);
+            live::count_delivered(kind.as_str(), count);
         }
         chunk
     }
 
-    /// Returns the text of an event if this subscriber gets it.
+    /// Returns the text of an event if the subscriber has selected it.
     fn select<'a>(&self, batch: &EventBatch, event: &'a LiveEvent) -> Option<&'a Arc<str>> {
         let EventSelection {
             role,
@@ -149,7 +159,7 @@ impl Subscription {
             filter,
             uids,
             ..
-        } = &self.interest;
+        } = &self.selection;
         if !kinds.contains(&event.kind) {
             return None;
         }
@@ -159,7 +169,7 @@ impl Subscription {
                 redacted,
                 dispatch,
             } => {
-                let is_subscribed = dispatch.is_none() || *dispatch == self.interest.dispatch;
+                let is_subscribed = dispatch.is_none() || *dispatch == self.selection.dispatch;
                 is_subscribed.then_some(if *role > Role::Viewer { text } else { redacted })
             }
             Payload::Agent(change) => {
@@ -189,6 +199,6 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        live::subscribers().decrement(1);
+        live::subscriber_gauge().decrement(1);
     }
 }

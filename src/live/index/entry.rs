@@ -9,7 +9,7 @@ use ampora_raft::records::{AgentRecord, Group, Role, VersionRef};
 use super::{AgentIndex, Trigrams};
 use crate::live::state::{AgentState, Condition, ConfigCondition, StateContext};
 
-/// An agent with everything that is derived from the rest of the fleet.
+/// An agent's record, together with the values that depend on the rest of the fleet, such as its group and state.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct IndexedAgent {
     pub(crate) uid: InstanceUid,
@@ -102,7 +102,7 @@ impl IndexedAgent {
 
     /// Returns `true` if the agent lost its node and is expected to reconnect. If it does not reconnect in time, it
     /// counts as disconnected.
-    pub(super) fn is_expected(&self) -> bool {
+    pub(super) fn is_awaiting_reconnect(&self) -> bool {
         self.state == AgentState::Stale && self.owner.is_none()
     }
 

@@ -26,10 +26,10 @@ pub(crate) use self::trigrams::Trigrams;
 use super::state::{Condition, ConfigCondition, StateContext};
 
 /// Elements per leaf of the persistent maps. The first change to a shared leaf copies it.
-const CHUNK: usize = 64;
+const LEAF_SIZE: usize = 64;
 
 /// How often the index checks whether agents that lost their node have missed their deadline to reconnect.
-const DEADLINE_PERIOD_MS: u64 = 1_000;
+const DEADLINE_CHECK_INTERVAL_MS: u64 = 1_000;
 
 /// All agents that have a description, as of one log entry.
 #[derive(Clone, Debug, Default)]
@@ -40,15 +40,15 @@ pub(crate) struct AgentIndex {
     pub(crate) applied_index: u64,
     /// All deadlines up to this fleet time have taken effect.
     pub(crate) checked_ms: u64,
-    /// This node's ID while it is starting; see [`StateContext::starting`].
-    starting: Option<NodeId>,
-    agents: Map<InstanceUid, Arc<IndexedAgent>, CHUNK>,
+    /// This node's ID while it is starting; see [`StateContext::starting_node`].
+    starting_node: Option<NodeId>,
+    agents: Map<InstanceUid, Arc<IndexedAgent>, LEAF_SIZE>,
     /// The latest rollout of each group.
-    rollouts: Map<Arc<str>, RolloutId, CHUNK>,
+    rollouts: Map<Arc<str>, RolloutId, LEAF_SIZE>,
     by_condition: [usize; Condition::ALL.len()],
     by_config: [usize; ConfigCondition::ALL.len()],
     by_owner: BTreeMap<NodeId, usize>,
-    by_group: Map<Arc<str>, usize, CHUNK>,
+    by_group: Map<Arc<str>, usize, LEAF_SIZE>,
     /// The number of agents that lost their node and are expected to reconnect.
     awaiting_reconnect: usize,
     problems: Problems,
@@ -74,7 +74,7 @@ impl GroupChanges {
             || changed.any(|group| group.selector.matches(&agent.record))
     }
 
-    fn affect(&self, agent: &IndexedAgent) -> bool {
+    fn may_affect(&self, agent: &IndexedAgent) -> bool {
         agent
             .group
             .as_ref()
@@ -87,13 +87,13 @@ impl AgentIndex {
     /// Returns `true` if the index includes the entry `applied_index` and no deadline check is due.
     pub(crate) fn is_current(&self, applied_index: u64, context: StateContext) -> bool {
         self.applied_index >= applied_index
-            && self.starting == context.starting
+            && self.starting_node == context.starting_node
             && !self.is_check_due(context)
     }
 
     fn is_check_due(&self, context: StateContext) -> bool {
         self.awaiting_reconnect > 0
-            && context.fleet_ms.abs_diff(self.checked_ms) >= DEADLINE_PERIOD_MS
+            && context.fleet_ms.abs_diff(self.checked_ms) >= DEADLINE_CHECK_INTERVAL_MS
     }
 
     /// Returns a copy of this index, updated to the later state `fleet`.
@@ -104,21 +104,22 @@ impl AgentIndex {
         let mut next = Self {
             fleet: fleet.clone(),
             applied_index,
-            starting: context.starting,
+            starting_node: context.starting_node,
             ..self.clone()
         };
-        let groups = next.compare_groups(&self.fleet);
+        let group_changes = next.compare_groups(&self.fleet);
         let is_check_due = self.is_check_due(context);
         if is_check_due || self.awaiting_reconnect == 0 {
             next.checked_ms = context.fleet_ms;
         }
         let nodes_changed =
-            self.starting != context.starting || !have_same_nodes(&self.fleet, fleet);
+            self.starting_node != context.starting_node || !have_same_nodes(&self.fleet, fleet);
         let mut uids = fleet.changed_agents(&self.fleet);
-        if is_check_due || nodes_changed || !groups.assignments.is_empty() {
+        if is_check_due || nodes_changed || !group_changes.assignments.is_empty() {
             let affected = self.agents(None).filter(|agent| {
-                groups.affect(agent)
-                    || (nodes_changed || agent.is_expected()) && agent.is_outdated(fleet, context)
+                group_changes.may_affect(agent)
+                    || (nodes_changed || agent.is_awaiting_reconnect())
+                        && agent.is_outdated(fleet, context)
             });
             uids.extend(affected.map(|agent| agent.uid));
             uids.sort();
@@ -130,11 +131,11 @@ impl AgentIndex {
                 let previous = self
                     .agent(uid)
                     .filter(|old| have_same_labels(&old.record, record));
-                let group = match previous.filter(|old| !groups.may_change_group(old)) {
+                let group = match previous.filter(|old| !group_changes.may_change_group(old)) {
                     Some(old) => old.group.as_ref().and_then(|name| fleet.group(name)),
                     None => fleet.group_of(record),
                 };
-                let redacted = redactor.record(record, previous.map(Arc::as_ref));
+                let redacted = redactor.redact_record(record, previous.map(Arc::as_ref));
                 IndexedAgent::new(&next, record, redacted, group, context)
             });
             next.replace(uid, new.map(Arc::new));
@@ -146,13 +147,13 @@ impl AgentIndex {
     fn compare_groups(&mut self, old: &Fleet) -> GroupChanges {
         let mut changes = GroupChanges::default();
         for name in self.fleet.changed_groups(old) {
-            let versions = [old.group(&name), self.fleet.group(&name)];
+            let records = [old.group(&name), self.fleet.group(&name)];
             let [before, after] =
-                versions.map(|group| group.map(|group| (&group.selector, group.priority)));
+                records.map(|group| group.map(|group| (&group.selector, group.priority)));
             if before != after {
                 changes
                     .memberships
-                    .insert(Arc::clone(&name), versions[1].cloned());
+                    .insert(Arc::clone(&name), records[1].cloned());
             }
             changes.assignments.insert(name);
         }
@@ -176,6 +177,7 @@ impl AgentIndex {
         changes
     }
 
+    /// Replaces an agent's entry, or removes it if `new` is `None`, and updates all counts.
     fn replace(&mut self, uid: InstanceUid, new: Option<Arc<IndexedAgent>>) {
         let old = match &new {
             Some(new) => self.agents.insert_cow(uid, Arc::clone(new)),
@@ -183,19 +185,19 @@ impl AgentIndex {
         };
         for (agent, delta) in [(old, -1), (new, 1)] {
             let Some(agent) = agent else { continue };
-            let count = |count: &mut usize| *count = count.saturating_add_signed(delta);
-            count(&mut self.by_condition[agent.condition as usize]);
-            count(&mut self.by_config[agent.config as usize]);
+            let adjust = |count: &mut usize| *count = count.saturating_add_signed(delta);
+            adjust(&mut self.by_condition[agent.condition as usize]);
+            adjust(&mut self.by_config[agent.config as usize]);
             if let Some(owner) = agent.owner {
-                count(self.by_owner.entry(owner).or_default());
+                adjust(self.by_owner.entry(owner).or_default());
             }
             if let Some(group) = &agent.group {
-                problems::add(&mut self.by_group, Arc::clone(group), delta);
+                problems::adjust_count(&mut self.by_group, Arc::clone(group), delta);
             }
-            if agent.is_expected() {
-                count(&mut self.awaiting_reconnect);
+            if agent.is_awaiting_reconnect() {
+                adjust(&mut self.awaiting_reconnect);
             }
-            self.problems.count(&agent, delta);
+            self.problems.update(&agent, delta);
         }
     }
 
@@ -250,7 +252,7 @@ impl AgentIndex {
     }
 }
 
-/// Returns `true` if the same sessions are valid in both states.
+/// Returns `true` if both states have the same nodes, epochs and liveness, so that the same sessions are valid.
 fn have_same_nodes(a: &Fleet, b: &Fleet) -> bool {
     let [a, b] = [a, b].map(|fleet| fleet.nodes().map(|node| (node.id, node.epoch, node.live)));
     a.eq(b)

@@ -9,7 +9,7 @@ use ampora_raft::selector::{Key, PATTERN_BYTES_MAX, Term, Test};
 use immutable_chunkmap::map::Map;
 use immutable_chunkmap::set::Set;
 
-use super::{AgentIndex, CHUNK, IndexedAgent};
+use super::{AgentIndex, IndexedAgent, LEAF_SIZE};
 use crate::live::state::{Condition, ConfigCondition};
 
 /// The maximum number of agent groups listed for a problem.
@@ -49,39 +49,42 @@ pub(crate) struct SharedProblem {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Cause {
     kind: ProblemKind,
+    /// The error message, generalized by [`message_pattern`].
     pattern: Option<Arc<str>>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Problems {
     /// The agents of each cause, ordered by the time at which their problem began.
-    members: Set<(Cause, u64, InstanceUid), CHUNK>,
-    sizes: Map<Cause, usize, CHUNK>,
-    groups: Map<(Cause, Arc<str>), usize, CHUNK>,
-    ranking: Set<(Reverse<(bool, usize)>, Cause), CHUNK>,
+    agents_by_cause: Set<(Cause, u64, InstanceUid), LEAF_SIZE>,
+    agent_counts: Map<Cause, usize, LEAF_SIZE>,
+    /// The number of agents of each cause in each group.
+    groups: Map<(Cause, Arc<str>), usize, LEAF_SIZE>,
+    /// The causes in descending order of `(is_error, number of agents)`.
+    ranking: Set<(Reverse<(bool, usize)>, Cause), LEAF_SIZE>,
 }
 
 impl Problems {
     /// Adds an agent if `delta` is 1, and removes it if `delta` is -1.
-    pub(super) fn count(&mut self, agent: &IndexedAgent, delta: isize) {
+    pub(super) fn update(&mut self, agent: &IndexedAgent, delta: isize) {
         let Some((cause, since_ms)) = Cause::of(agent) else {
             return;
         };
         let rank = |size| (Reverse((cause.kind.is_error(), size)), cause.clone());
-        let size = add(&mut self.sizes, cause.clone(), delta);
+        let size = adjust_count(&mut self.agent_counts, cause.clone(), delta);
         self.ranking
             .remove_cow(&rank(size.saturating_add_signed(-delta)));
         if size > 0 {
             self.ranking.insert_cow(rank(size));
         }
         if let Some(group) = &agent.group {
-            add(&mut self.groups, (cause.clone(), Arc::clone(group)), delta);
+            adjust_count(&mut self.groups, (cause.clone(), Arc::clone(group)), delta);
         }
-        let member = (cause, since_ms, agent.uid);
+        let entry = (cause, since_ms, agent.uid);
         if delta > 0 {
-            self.members.insert_cow(member);
+            self.agents_by_cause.insert_cow(entry);
         } else {
-            self.members.remove_cow(&member);
+            self.agents_by_cause.remove_cow(&entry);
         }
     }
 
@@ -89,8 +92,10 @@ impl Problems {
         (&self.ranking)
             .into_iter()
             .filter_map(move |(Reverse((_, agents)), cause)| {
-                let mut members = self.members.range((cause.clone(), 0, InstanceUid::nil())..);
-                let (_, since_ms, first) = members.next()?;
+                let mut agents_by_age = self
+                    .agents_by_cause
+                    .range((cause.clone(), 0, InstanceUid::nil())..);
+                let (_, since_ms, first) = agents_by_age.next()?;
                 let groups = self.groups.range((cause.clone(), Arc::<str>::from(""))..);
                 let groups = groups.map_while(|((group_cause, group), _)| {
                     (group_cause == cause).then(|| Arc::clone(group))
@@ -109,8 +114,8 @@ impl Problems {
 }
 
 /// Adds `delta` to a count and returns the result. A count that reaches 0 is removed.
-pub(super) fn add<K: Ord + Clone>(
-    counts: &mut Map<K, usize, CHUNK>,
+pub(super) fn adjust_count<K: Ord + Clone>(
+    counts: &mut Map<K, usize, LEAF_SIZE>,
     key: K,
     delta: isize,
 ) -> usize {
@@ -137,12 +142,13 @@ impl Cause {
             (_, _) => return None,
         };
         let message = agent.error().filter(|_| kind.is_error());
-        let pattern = message.map(|message| pattern(message).into());
+        let pattern = message.map(|message| message_pattern(message).into());
         Some((Self { kind, pattern }, since_ms))
     }
 
+    /// Returns a filter that matches the agents with this cause.
     fn filter(&self) -> String {
-        let agents = match self.kind {
+        let conditions = match self.kind {
             ProblemKind::ConfigFailed => "config=failed, state!=disconnected",
             ProblemKind::Unhealthy => "state=unhealthy, config!=failed",
             ProblemKind::Silent => "state=stale, config!=failed",
@@ -151,16 +157,16 @@ impl Cause {
         let test = match &self.pattern {
             Some(pattern) if pattern.contains('*') => Test::Like(shorten(pattern).into()),
             Some(message) => Test::Is(Arc::clone(message)),
-            None if self.kind.is_error() => return format!("{agents}, !error"),
-            None => return agents.to_owned(),
+            None if self.kind.is_error() => return format!("{conditions}, !error"),
+            None => return conditions.to_owned(),
         };
         let key = Key::named("error");
-        format!("{agents}, {}", Term { key, test })
+        format!("{conditions}, {}", Term { key, test })
     }
 }
 
 /// Replaces each word that contains a digit with `*`. This removes numbers, uids, addresses and times.
-fn pattern(message: &str) -> String {
+fn message_pattern(message: &str) -> String {
     let is_separator = |letter: char| !letter.is_alphanumeric() && !".:-_".contains(letter);
     let mut pattern = String::new();
     for piece in message.split_inclusive(is_separator) {

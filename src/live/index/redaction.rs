@@ -24,7 +24,7 @@ pub(super) struct Redactor {
 impl Redactor {
     /// Returns the record without secrets. `previous` is the agent's earlier entry in the index, if its description and
     /// labels have not changed since.
-    pub(super) fn record(
+    pub(super) fn redact_record(
         &mut self,
         record: &Arc<AgentRecord>,
         previous: Option<&IndexedAgent>,
@@ -39,15 +39,15 @@ impl Redactor {
                 .server_labels
                 .clone_from(&previous.redacted.server_labels);
         } else {
-            redacted.description = Arc::new(self.description(&record.description));
+            redacted.description = Arc::new(self.redact_description(&record.description));
             for label in &mut redacted.server_labels {
-                *label = self.label(&label.0, &label.1);
+                *label = self.redact_label(&label.0, &label.1);
             }
         }
-        redacted.config.error = self.text(&record.config.error);
+        redacted.config.error = self.redact_text(&record.config.error);
         if let Some(health) = &mut redacted.health {
-            health.status = self.text(&health.status);
-            health.last_error = self.text(&health.last_error);
+            health.status = self.redact_text(&health.status);
+            health.last_error = self.redact_text(&health.last_error);
         }
         if redacted == **record {
             Arc::clone(record)
@@ -56,9 +56,9 @@ impl Redactor {
         }
     }
 
-    fn description(&mut self, description: &Description) -> Description {
+    fn redact_description(&mut self, description: &Description) -> Description {
         let labels = description.labels.iter().map(|label| {
-            let (key, value) = self.label(&label.key, &label.value);
+            let (key, value) = self.redact_label(&label.key, &label.value);
             Label {
                 key,
                 value,
@@ -68,20 +68,20 @@ impl Redactor {
         Description {
             labels: labels.collect(),
             name: redact::shared(&description.name),
-            agent_type: self.text(&description.agent_type),
-            agent_version: self.text(&description.agent_version),
+            agent_type: self.redact_text(&description.agent_type),
+            agent_version: self.redact_text(&description.agent_version),
             truncated: description.truncated,
         }
     }
 
-    fn label(&mut self, key: &Arc<str>, value: &Arc<str>) -> LabelPair {
+    fn redact_label(&mut self, key: &Arc<str>, value: &Arc<str>) -> LabelPair {
         let label = (Arc::clone(key), Arc::clone(value));
         cached(&mut self.labels, &label, |_| {
             (redact::shared(key), redact::labelled(key, value))
         })
     }
 
-    fn text(&mut self, text: &Arc<str>) -> Arc<str> {
+    fn redact_text(&mut self, text: &Arc<str>) -> Arc<str> {
         cached(&mut self.texts, text, redact::shared)
     }
 }

@@ -42,7 +42,7 @@ impl Trigrams {
         }
     }
 
-    /// Returns `false` if at least one text in `parts` is certainly not a substring of any text in `self`.
+    /// Returns `false` if `parts` has a trigram that `self` lacks. A search for the texts of `parts` then cannot match.
     pub(crate) fn may_contain(&self, parts: &Self) -> bool {
         let words = self.0.iter().zip(parts.0);
         words.fold(0, |missing, (own, wanted)| missing | wanted & !own) == 0

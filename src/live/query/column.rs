@@ -7,7 +7,7 @@ use ampora_raft::selector::{Field, Key};
 
 use crate::live::index::IndexedAgent;
 
-/// A key of the filter language.
+/// A key of the filter language. It is called a column because it selects one value of each agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Column {
     State,

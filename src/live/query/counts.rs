@@ -19,29 +19,31 @@ pub(super) type Histogram<'a> = HashMap<Cow<'a, str>, usize>;
 
 /// Counts the matching agents, in total and by the values of each column.
 ///
-/// If `facets` is set, the counts for a column ignore the filter conditions that test only that column. They then show
-/// how many agents each alternative value would match.
+/// If `is_faceted` is set, the counts for a column ignore the filter conditions that test only that column. They then
+/// show how many agents each alternative value would match.
 pub(crate) fn count(
     index: &AgentIndex,
     mut filter: AgentFilter,
     columns: &[Column],
-    facets: bool,
+    is_faceted: bool,
 ) -> (usize, Vec<BTreeMap<String, usize>>) {
     if filter.is_all()
         && let Some(counts) = columns
             .iter()
-            .map(|column| precomputed(index, column))
+            .map(|column| precomputed_counts(index, column))
             .collect()
     {
         return (index.total(), counts);
     }
-    let faceted = columns.iter().filter(|_| facets);
+    let faceted = columns.iter().filter(|_| is_faceted);
     let facet_filters: Vec<_> = faceted.map(|column| filter.split_off(column)).collect();
     let mut histograms = vec![Histogram::new(); columns.len()];
     let mut total = 0;
     for agent in index.agents(None).filter(|agent| filter.matches(agent)) {
-        let mut failed = (0..facet_filters.len()).filter(|at| !facet_filters[*at].matches(agent));
-        let counted = match (failed.next(), failed.next()) {
+        let mut unmatched_facets =
+            (0..facet_filters.len()).filter(|at| !facet_filters[*at].matches(agent));
+        // An agent that fails the filter of exactly one column is counted in that column only.
+        let counted_columns = match (unmatched_facets.next(), unmatched_facets.next()) {
             (None, _) => {
                 total += 1;
                 0..columns.len()
@@ -49,7 +51,7 @@ pub(crate) fn count(
             (Some(only), None) => only..only + 1,
             (Some(_), Some(_)) => continue,
         };
-        for at in counted {
+        for at in counted_columns {
             if let Some(value) = columns[at].value(agent, filter.role) {
                 *histograms[at].entry(value).or_default() += 1;
             }
@@ -59,7 +61,7 @@ pub(crate) fn count(
 }
 
 /// Returns the counts for the whole fleet if the index maintains them for this column.
-fn precomputed(index: &AgentIndex, column: &Column) -> Option<BTreeMap<String, usize>> {
+fn precomputed_counts(index: &AgentIndex, column: &Column) -> Option<BTreeMap<String, usize>> {
     let mut counts: BTreeMap<_, _> = if *column == Column::State {
         Condition::ALL
             .iter()
@@ -82,6 +84,7 @@ fn precomputed(index: &AgentIndex, column: &Column) -> Option<BTreeMap<String, u
     Some(counts)
 }
 
+/// Keeps the [`VALUES_MAX`] most frequent values, and sums the rest under [`OTHERS`].
 fn most_frequent(histogram: Histogram<'_>) -> BTreeMap<String, usize> {
     let mut values: Vec<_> = histogram
         .into_iter()

@@ -44,14 +44,14 @@ impl AgentFilter {
     /// Returns a message for the user if a reserved key is compared with an impossible value, or `text` has too many
     /// values.
     pub(crate) fn and(mut self, expr: &Expr) -> Result<Self, String> {
-        let mut texts = 0;
+        let mut text_count = 0;
         for term in terms(expr) {
             check_values(term)?;
             if Column::of(&term.key) == Column::Text {
-                texts += values(&term.test).len().max(1);
+                text_count += values(&term.test).len().max(1);
             }
         }
-        if texts > TEXTS_MAX {
+        if text_count > TEXTS_MAX {
             return Err(format!(
                 "a filter has at most {TEXTS_MAX} values for `text`"
             ));
@@ -78,6 +78,7 @@ impl AgentFilter {
         }
     }
 
+    /// Returns `true` if the filter has no conditions, and so matches all agents.
     pub(crate) fn is_all(&self) -> bool {
         self.conditions.is_empty()
     }
@@ -87,18 +88,21 @@ impl AgentFilter {
             && self
                 .conditions
                 .iter()
-                .all(|expr| expr.holds(&|term| self.test(term, agent)))
+                .all(|expr| expr.holds(&|term| self.evaluate(term, agent)))
     }
 
     /// Removes the conditions that concern only this column, and returns them.
     pub(super) fn split_off(&mut self, column: &Column) -> Self {
-        let is_own = |expr: &mut Expr| {
+        let concerns_only_column = |expr: &mut Expr| {
             terms(expr)
                 .iter()
                 .all(|term| Column::of(&term.key) == *column)
         };
         Self {
-            conditions: self.conditions.extract_if(.., is_own).collect(),
+            conditions: self
+                .conditions
+                .extract_if(.., concerns_only_column)
+                .collect(),
             trigrams: if *column == Column::Text {
                 std::mem::take(&mut self.trigrams)
             } else {
@@ -130,41 +134,44 @@ impl AgentFilter {
         let search = index.fleet.search(Some(&selector));
         let mut found = Vec::new();
         loop {
-            let stride = search.stride(after, CANDIDATES_STEP);
-            let agents = stride
+            let step = search.step(after, CANDIDATES_STEP);
+            let agents = step
                 .agents
                 .iter()
                 .filter_map(|record| index.agent(record.uid));
             found.extend(agents.filter(matches).take(limit - found.len()).cloned());
-            after = stride.next;
+            after = step.next;
             if after.is_none() || found.len() == limit {
                 return found;
             }
         }
     }
 
-    /// Builds a selector from the filter's equality tests. If the filter matches an agent, the selector matches that
-    /// agent's unredacted record.
+    /// Builds a selector from the filter's equality tests. It matches the unredacted record of every agent that the
+    /// filter matches, and possibly others.
     fn equality_selector(&self) -> Option<Selector> {
         let equalities = self.conditions.iter().filter(|expr| {
             matches!(expr, Expr::Term(Term { key, test: Test::Is(_) | Test::In(_) }) if Column::reserved(key).is_none())
         });
         let texts = equalities.map(Expr::to_string);
+        // A redacted value does not occur in the unredacted record.
         let texts: Vec<_> = texts
             .filter(|text| !text.contains(redact::REPLACEMENT))
             .collect();
         Selector::parse(&texts.join(",")).ok()
     }
 
-    fn test(&self, Term { key, test }: &Term, agent: &IndexedAgent) -> Option<bool> {
+    /// Evaluates one comparison for an agent. `None` means that the result is unknown.
+    fn evaluate(&self, Term { key, test }: &Term, agent: &IndexedAgent) -> Option<bool> {
         let record = agent.visible_to(self.role);
         let Some(column) = Column::reserved(key) else {
             return key.value(record).map(|value| test.holds(value));
         };
         let is_negative = matches!(test, Test::IsNot(_) | Test::NotIn(_));
-        // A key with several values matches `=` if one of them does, and `!=` if all of them do.
+        // A key with several values matches `=` if one of them does, and `!=` if all of them do. A hit is a value
+        // that satisfies the positive form of the test.
         let is_hit = |value: Option<&str>| test.holds(value) != is_negative;
-        let is_hit = if column == Column::Text {
+        let has_hit = if column == Column::Text {
             let mut buffer = InstanceUid::encode_buffer();
             let uid = &*agent.uid.hyphenated().encode_lower(&mut buffer);
             let texts = [
@@ -182,7 +189,7 @@ impl AgentFilter {
             is_hit(broader_value(&column, agent))
                 || is_hit(column.value(agent, self.role).as_deref())
         };
-        Some(is_hit != is_negative)
+        Some(has_hit != is_negative)
     }
 }
 

@@ -21,6 +21,7 @@ pub(crate) struct SortKey {
 }
 
 impl SortKey {
+    /// Returns the compact encoding that [`Self::from_bytes`] reads.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         [&self.value[..], self.uid.as_bytes()].concat()
     }
@@ -128,7 +129,7 @@ impl Order {
             SortBy::Column(Column::Config) => bytes.push(agent.config as u8),
             SortBy::Column(column) => match column.value(agent, self.role) {
                 None => bytes[0] = 1,
-                Some(value) if has_numbers(column) => write_version(&value, bytes),
+                Some(value) if sorts_numerically(column) => write_numeric_order(&value, bytes),
                 Some(value) => bytes.extend(value.as_bytes()),
             },
         }
@@ -142,7 +143,7 @@ impl Order {
     }
 }
 
-fn has_numbers(column: &Column) -> bool {
+fn sorts_numerically(column: &Column) -> bool {
     matches!(
         column,
         Column::Attribute(Key::Field(Field::AgentVersion))
@@ -151,8 +152,8 @@ fn has_numbers(column: &Column) -> bool {
     )
 }
 
-/// Prefixes each number with its length, so that 0.99 precedes 0.100.
-fn write_version(version: &str, bytes: &mut Vec<u8>) {
+/// Appends `version` to `bytes`, with each number prefixed by its length so that 0.99 precedes 0.100.
+fn write_numeric_order(version: &str, bytes: &mut Vec<u8>) {
     for run in version
         .as_bytes()
         .chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit())

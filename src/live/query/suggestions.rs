@@ -20,11 +20,11 @@ const ITEMS_MAX: usize = 12;
 const KEYS_MAX: usize = 256;
 /// The maximum number of distinct values that are examined for each key.
 const VALUES_MAX: usize = 1000;
-/// A key counts as identifying if it has at least this many values and each belongs to a single agent.
-const DISTINCT_MIN: usize = 5;
+/// A key is assumed to identify individual agents if it has at least this many values and no two agents share one.
+const IDENTIFYING_VALUES_MIN: usize = 5;
 
 /// The suggested keys that are not labels.
-const BUILT_IN: [&str; 7] = [
+const BUILT_IN_KEYS: [&str; 7] = [
     "state",
     "config",
     "group",
@@ -33,8 +33,8 @@ const BUILT_IN: [&str; 7] = [
     "agent_type",
     "name",
 ];
-/// Keys that always count as identifying, even with fewer than [`DISTINCT_MIN`] values.
-const IDENTIFYING: [&str; 3] = ["name", "host.name", "service.instance.id"];
+/// Keys that always count as identifying, even with fewer than [`IDENTIFYING_VALUES_MIN`] values.
+const IDENTIFYING_KEYS: [&str; 3] = ["name", "host.name", "service.instance.id"];
 
 /// A suggested completion of a filter.
 #[derive(Debug, Serialize, ToSchema)]
@@ -75,19 +75,19 @@ pub(crate) fn suggest(index: &AgentIndex, filter: &AgentFilter, text: &str) -> V
         let matches_input = !part.is_empty() && contains_ignoring_case(key, &part);
         !values.is_empty() && (matches_input || !is_identifying(key, values))
     });
-    let matching = keys
+    let matching_keys = keys
         .iter()
         .filter(|(key, _)| contains_ignoring_case(key, &part));
-    let mut matching: Vec<_> = matching
+    let mut matching_keys: Vec<_> = matching_keys
         .map(|(key, values)| (key.clone(), values.len()))
         .collect();
     // A key with a single value rarely narrows the list.
-    matching.sort_by_key(|(_, values)| *values == 1);
+    matching_keys.sort_by_key(|(_, values)| *values == 1);
     // Keys that reached `VALUES_MAX` have incomplete counts, so their values are not suggested.
     keys.retain(|(_, values)| !part.is_empty() && values.len() < VALUES_MAX);
     let mut items = most_frequent_values(&keys, &part);
     items.extend(
-        matching
+        matching_keys
             .into_iter()
             .take(ITEMS_MAX)
             .map(|(key, values)| Suggestion::Key { key, values }),
@@ -100,25 +100,26 @@ fn histograms<'a>(
     agents: impl Iterator<Item = &'a IndexedAgent>,
     role: Role,
 ) -> Vec<(String, Histogram<'a>)> {
-    let mut built_in = BUILT_IN.map(|key| (key, Column::named(key), Histogram::new()));
+    let mut built_in = BUILT_IN_KEYS.map(|key| (key, Column::named(key), Histogram::new()));
     let mut labels: BTreeMap<&str, Histogram<'_>> = BTreeMap::new();
     for agent in agents {
         for (_, column, histogram) in &mut built_in {
             if let Some(value) = column.value(agent, role) {
-                add(histogram, value);
+                count_value(histogram, value);
             }
         }
         let record = agent.visible_to(role);
-        let server = record.server_labels.iter().map(|(key, value)| (key, value));
-        let reported = record.description.labels.iter();
-        let reported = reported
-            .filter(|label| label.scalar && server.clone().all(|(key, _)| *key != label.key));
-        for (key, value) in reported
+        let server_labels = record.server_labels.iter().map(|(key, value)| (key, value));
+        let reported_labels = record.description.labels.iter();
+        let reported_labels = reported_labels.filter(|label| {
+            label.scalar && server_labels.clone().all(|(key, _)| *key != label.key)
+        });
+        for (key, value) in reported_labels
             .map(|label| (&label.key, &label.value))
-            .chain(server.clone())
+            .chain(server_labels.clone())
         {
             if labels.len() < KEYS_MAX || labels.contains_key(&**key) {
-                add(labels.entry(key).or_default(), Cow::Borrowed(value));
+                count_value(labels.entry(key).or_default(), Cow::Borrowed(value));
             }
         }
     }
@@ -131,7 +132,7 @@ fn histograms<'a>(
     built_in.into_iter().chain(labels).collect()
 }
 
-fn add<'a>(histogram: &mut Histogram<'a>, value: Cow<'a, str>) {
+fn count_value<'a>(histogram: &mut Histogram<'a>, value: Cow<'a, str>) {
     if histogram.len() < VALUES_MAX {
         *histogram.entry(value).or_default() += 1;
     }
@@ -141,9 +142,9 @@ fn add<'a>(histogram: &mut Histogram<'a>, value: Cow<'a, str>) {
 #[expect(clippy::disallowed_methods, reason = "the order does not matter")]
 fn is_identifying(key: &str, values: &Histogram<'_>) -> bool {
     let is_distinct = || values.values().all(|count| *count == 1);
-    IDENTIFYING.contains(&key)
+    IDENTIFYING_KEYS.contains(&key)
         || values.len() >= VALUES_MAX
-        || values.len() >= DISTINCT_MIN && is_distinct()
+        || values.len() >= IDENTIFYING_VALUES_MIN && is_distinct()
 }
 
 /// Returns the most frequent values that contain `part`.

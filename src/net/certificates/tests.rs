@@ -11,14 +11,16 @@ struct WatchedFiles {
 impl WatchedFiles {
     fn start(tls_dir: TlsDir) -> Self {
         let certificates =
-            Certificates::load("opamp", &tls_dir.tls()).expect("the certificate should load");
+            Certificates::load("opamp", &tls_dir.settings()).expect("the certificate should load");
         Self {
             certificates: certificates.expect("TLS should be configured"),
             tls_dir,
         }
     }
 
-    /// Checks the files. Also returns whether the certificates in use have changed.
+    /// Checks the files once. Returns the result, and whether the certificates in use have changed.
+    ///
+    /// Unless `force` is set, new contents are loaded only if they are the same in two consecutive checks.
     fn reload(&self, force: bool) -> (ReloadResult, bool) {
         let before = self.certificates.current();
         let reload = self.certificates.reload(force);
@@ -45,7 +47,7 @@ fn a_new_key_pair_is_loaded_once_it_is_stable() {
 fn sighup_reloads_immediately() {
     let authority = TestCa::new();
     let watched = WatchedFiles::start(TlsDir::new(&authority.sign("a.example")));
-    watched.tls_dir.put(&authority.sign("a.example"));
+    watched.tls_dir.write_pair(&authority.sign("a.example"));
     assert_eq!(watched.reload(true), (ReloadResult::Loaded, true));
     assert_eq!(watched.reload(true), (ReloadResult::Unchanged, false));
 }
@@ -70,9 +72,9 @@ fn an_invalid_key_pair_is_reported_once_and_the_old_one_stays_in_use() {
         (ReloadResult::Refused, false),
         "SIGHUP logs the error again"
     );
-    watched.tls_dir.put(&old);
+    watched.tls_dir.write_pair(&old);
     assert_eq!(watched.reload(false), (ReloadResult::Unchanged, false));
-    watched.tls_dir.put(&authority.sign("a.example"));
+    watched.tls_dir.write_pair(&authority.sign("a.example"));
     assert_eq!(watched.reload(true), (ReloadResult::Loaded, true));
 }
 
@@ -84,7 +86,7 @@ fn a_missing_file_is_reported_once_and_loaded_when_it_returns() {
     assert_eq!(watched.reload(false), (ReloadResult::Unstable, false));
     assert_eq!(watched.reload(false), (ReloadResult::Refused, false));
     assert_eq!(watched.reload(false), (ReloadResult::Unchanged, false));
-    watched.tls_dir.put(&authority.sign("a.example"));
+    watched.tls_dir.write_pair(&authority.sign("a.example"));
     assert_eq!(watched.reload(false), (ReloadResult::Unstable, false));
     assert_eq!(watched.reload(false), (ReloadResult::Loaded, true));
 }
@@ -123,7 +125,7 @@ fn client_cas_are_reloaded() {
     tls_dir.write("ca.pem", &authority.pem);
     let tls = TlsSection {
         client_ca_file: Some(tls_dir.path("ca.pem")),
-        ..tls_dir.tls()
+        ..tls_dir.settings()
     };
     let certificates = Certificates::load("admin", &tls).unwrap().unwrap();
     tls_dir.write("ca.pem", TestCa::new().pem);
@@ -136,7 +138,7 @@ fn expiry_warnings_begin_two_weeks_early_and_repeat_daily() {
     let end_s = watched.certificates.validity_state.lock().validity.until_s;
     let (soon, expired) = (Some(DateProblem::ExpiresSoon), Some(DateProblem::Expired));
     // The hours are relative to the expiry. Warnings begin 336 hours (two weeks) before it.
-    for (hours, logged) in [
+    for (hours, expected) in [
         (-337, None),
         (-336, soon),
         (-313, None),
@@ -147,6 +149,10 @@ fn expiry_warnings_begin_two_weeks_early_and_repeat_daily() {
         (24, expired),
     ] {
         let wall_ms = u64::try_from(end_s + hours * 3_600).unwrap() * 1000;
-        assert_eq!(watched.certificates.warn(wall_ms), logged, "{hours} h");
+        assert_eq!(
+            watched.certificates.log_date_problem(wall_ms),
+            expected,
+            "{hours} h"
+        );
     }
 }

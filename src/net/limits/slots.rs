@@ -22,9 +22,9 @@ pub struct ConnectionSlots {
 #[derive(Debug, Default)]
 struct SlotTable {
     in_use: usize,
-    /// Incremented whenever a connection becomes idle.
+    /// The key most recently used in `idle`. Incremented whenever a connection becomes idle.
     last_idle_key: u64,
-    /// The idle connections, longest idle first.
+    /// The eviction tokens of the idle connections, longest idle first.
     idle: BTreeMap<u64, CancellationToken>,
 }
 
@@ -50,7 +50,7 @@ struct SlotActivity {
     /// The key among the idle connections, or `None` while busy.
     idle_key: Option<u64>,
     /// The number of requests in progress.
-    requests: usize,
+    active_requests: usize,
 }
 
 impl ConnectionSlots {
@@ -68,7 +68,9 @@ impl ConnectionSlots {
         self.state.lock().in_use
     }
 
-    /// Takes a slot for a new, idle connection. Returns `None` if all slots hold busy connections.
+    /// Takes a slot for a new, idle connection. If none is free, evicts the connection that has been idle longest.
+    ///
+    /// Returns `None` if all slots hold busy connections.
     pub fn take(self: &Arc<Self>) -> Option<ConnectionSlot> {
         let mut state = self.state.lock();
         if state.in_use >= self.max {
@@ -85,7 +87,7 @@ impl ConnectionSlots {
             eviction,
             activity: Mutex::new(SlotActivity {
                 idle_key: Some(key),
-                requests: 0,
+                active_requests: 0,
             }),
         })
     }
@@ -100,7 +102,7 @@ impl ConnectionSlot {
     /// Marks the start of a request. A busy connection is not evicted.
     pub fn begin_request(&self) {
         let mut activity = self.activity.lock();
-        activity.requests += 1;
+        activity.active_requests += 1;
         if let Some(idle_key) = activity.idle_key.take() {
             self.slots.state.lock().idle.remove(&idle_key);
         }
@@ -109,9 +111,12 @@ impl ConnectionSlot {
     /// Marks the end of a request.
     pub fn end_request(&self) {
         let mut activity = self.activity.lock();
-        activity.requests = activity.requests.saturating_sub(1);
+        activity.active_requests = activity.active_requests.saturating_sub(1);
         let mut state = self.slots.state.lock();
-        if activity.requests == 0 && activity.idle_key.is_none() && !self.eviction.is_cancelled() {
+        if activity.active_requests == 0
+            && activity.idle_key.is_none()
+            && !self.eviction.is_cancelled()
+        {
             activity.idle_key = Some(state.mark_idle(&self.eviction));
         }
     }

@@ -11,7 +11,7 @@ use tokio::time::Sleep;
 
 use super::{CutReason, count_cut};
 
-/// A stream with a limit on stalled writes.
+/// A stream whose writes fail if they are blocked for too long.
 #[derive(Debug)]
 pub struct WriteTimeout<S> {
     stream: S,
@@ -33,6 +33,7 @@ impl<S> WriteTimeout<S> {
         }
     }
 
+    /// Passes on the result of a write, unless writes have been blocked for `limit`, which is a timeout error.
     fn check_stall<T>(
         &mut self,
         written: Poll<io::Result<T>>,

@@ -5,7 +5,7 @@ use crate::net::testing::{TestCa, TlsDir};
 
 fn load(tls: &TlsSection) -> Result<Validity, TlsError> {
     let files = TlsFiles::of("opamp", tls).expect("TLS should be configured");
-    let (settings, validity) = files.settings(&files.read()?)?;
+    let (settings, validity) = files.server_config(&files.read()?)?;
     assert_eq!(settings.alpn_protocols, [&b"h2"[..], b"http/1.1"]);
     Ok(validity)
 }
@@ -20,12 +20,12 @@ fn load_error(tls_dir: &TlsDir, tls: &TlsSection) -> String {
 fn a_key_pair_loads_with_and_without_client_cas() {
     let authority = TestCa::new();
     let tls_dir = TlsDir::new(&authority.sign("a.example"));
-    let validity = load(&tls_dir.tls()).expect("the key pair should load");
+    let validity = load(&tls_dir.settings()).expect("the key pair should load");
     assert!(validity.from_s < validity.until_s);
     tls_dir.write("ca.pem", authority.pem.repeat(3));
     let tls = TlsSection {
         client_ca_file: Some(tls_dir.path("ca.pem")),
-        ..tls_dir.tls()
+        ..tls_dir.settings()
     };
     load(&tls).expect("the key pair and the client CAs should load");
     assert!(TlsFiles::of("opamp", &TlsSection::default()).is_none());
@@ -36,7 +36,7 @@ fn errors_name_the_configuration_key_and_the_file() {
     let authority = TestCa::new();
     let (pair, other) = (authority.sign("a.example"), authority.sign("b.example"));
     let tls_dir = TlsDir::new(&pair);
-    let tls = tls_dir.tls();
+    let tls = tls_dir.settings();
     tls_dir.write("key.pem", &other.key);
     assert_eq!(
         load_error(&tls_dir, &tls),
@@ -81,7 +81,7 @@ fn an_empty_client_ca_file_is_an_error() {
     tls_dir.write("ca.pem", "");
     let tls = TlsSection {
         client_ca_file: Some(tls_dir.path("ca.pem")),
-        ..tls_dir.tls()
+        ..tls_dir.settings()
     };
     assert_eq!(
         load_error(&tls_dir, &tls),

@@ -1,4 +1,4 @@
-//! Tests of a socket whose handler makes messages wait.
+//! Tests of a socket whose handler is slow to answer.
 
 use std::future::{pending, ready};
 use std::task::Context;
@@ -9,7 +9,7 @@ use super::*;
 use crate::opamp::MessageReply;
 use crate::opamp::budget::MemoryBudget;
 
-const LIMIT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A handler that echoes the first message and never answers another one.
 #[derive(Default)]
@@ -44,14 +44,16 @@ impl AgentConnection for StallingHandler {
         None
     }
 
-    fn written(&mut self) {}
+    fn on_written(&mut self) {}
 
-    fn pong(&mut self) {}
+    fn on_pong(&mut self) {}
 
-    async fn closed(self, _: CloseReason) {}
+    async fn on_closed(self, _: CloseReason) {}
 }
 
 /// Sends two messages in one write, and returns the first `count` messages that the client receives.
+///
+/// The server starts to drain when `draining` completes.
 async fn exchange(draining: impl Future<Output = ()>, count: usize) -> Vec<Message> {
     let (client, server) = tokio::io::duplex(1024);
     let mut client = WebSocketStream::from_raw_socket(client, Role::Client, None).await;
@@ -60,25 +62,25 @@ async fn exchange(draining: impl Future<Output = ()>, count: usize) -> Vec<Messa
     let reader = FrameReader::new(server, Bytes::new(), MemoryBudget::new(1024));
     let mut socket: Socket<_, DuplexStream> = Socket {
         stream: wrap_in_websocket(reader, 1024).await,
-        agents: StallingHandler::default(),
+        handler: StallingHandler::default(),
         message_bytes_max: 1024,
-        write_timeout: LIMIT,
+        write_timeout: TIMEOUT,
         limiter: MalformedLimiter::default(),
-        ping: tokio::time::interval(LIMIT),
+        ping_timer: tokio::time::interval(TIMEOUT),
         quiet_intervals: 0,
         unfinished_intervals: 0,
         buffers_grown: false,
         needs_flush: false,
         close_reason: CloseReason::Lost,
     };
-    socket.ping.reset();
+    socket.ping_timer.reset();
     let serving = async {
         socket.serve(pin!(draining)).await;
         pending().await
     };
     let receiving = client.take(count).map(Result::unwrap).collect();
     tokio::select! {
-        messages = tokio::time::timeout(LIMIT, receiving) => messages.expect("the messages should arrive"),
+        messages = tokio::time::timeout(TIMEOUT, receiving) => messages.expect("the messages should arrive"),
         never = serving => never,
     }
 }

@@ -1,6 +1,6 @@
 //! Classifies setting names as sensitive, and values as harmless.
 
-/// Substrings of a normalized name that make all nested values secret.
+/// If a normalized name contains one of these, all values nested under it are secret.
 const DEEP_SUBSTRINGS: [&str; 22] = [
     "accesskey",
     "apikey",
@@ -26,7 +26,7 @@ const DEEP_SUBSTRINGS: [&str; 22] = [
     "userpass",
 ];
 
-/// Final words of a name that make a string or a list of strings secret.
+/// If the last word of a name is one of these, its value is secret if it is a string or a list of strings.
 const SHALLOW_LAST_WORDS: [&str; 21] = [
     "auth",
     "authkey",
@@ -134,8 +134,9 @@ pub(super) fn sensitivity(name: &str) -> Sensitivity {
         return Sensitivity::None;
     }
     let normalized = normalize(name);
-    let kind = normalized.split('/').next().unwrap_or_default();
-    if COMPONENTS.contains(&kind) {
+    // A collector component is named `type` or `type/name`.
+    let component_type = normalized.split('/').next().unwrap_or_default();
+    if COMPONENTS.contains(&component_type) {
         return Sensitivity::None;
     }
     let is_location = LOCATION_SUFFIXES
@@ -152,13 +153,14 @@ pub(super) fn sensitivity(name: &str) -> Sensitivity {
     Sensitivity::None
 }
 
-/// Returns whether the name in `name=value` or `name: value` is sensitive in free text.
+/// Returns whether the name in `name=value` or `name: value` is sensitive in free text. If the text may be prose,
+/// the [`COMMON_WORDS`] are not sensitive.
 pub(super) fn is_sensitive_in_text(name: &str, may_be_prose: bool) -> bool {
     let is_common_word = || COMMON_WORDS.contains(&&*normalize(name));
     sensitivity(name) != Sensitivity::None && !(may_be_prose && is_common_word())
 }
 
-/// Returns whether a name ends in a sensitive word, ignoring a final number or representation.
+/// Returns whether a name ends in a sensitive word, ignoring a trailing number or one of the [`REPRESENTATIONS`].
 fn has_sensitive_ending(name: &str) -> bool {
     let stem = REPRESENTATIONS.iter().find_map(|word| {
         let (stem, end) = name.split_at_checked(name.len().checked_sub(word.len())?)?;
@@ -189,8 +191,8 @@ fn ends_with_key(normalized: &str) -> bool {
 /// Returns the last word of a name in lower case: `pass` for `smtp_pass` and `dbPass`, but not for
 /// `compass`.
 fn last_word(name: &str) -> String {
-    let end = name.trim_end_matches(|letter: char| !letter.is_alphanumeric());
-    let start = end
+    let name = name.trim_end_matches(|letter: char| !letter.is_alphanumeric());
+    let start = name
         .char_indices()
         .rev()
         .take_while(|(_, letter)| letter.is_alphanumeric())
@@ -199,11 +201,11 @@ fn last_word(name: &str) -> String {
                 return None;
             }
             // A capital letter starts a word only if lower case follows: `dbPass` has two words, but `PASS` has one.
-            *found_start = letter.is_uppercase() && end[at..].chars().any(char::is_lowercase);
+            *found_start = letter.is_uppercase() && name[at..].chars().any(char::is_lowercase);
             Some(at)
         })
         .last();
-    end[start.unwrap_or(end.len())..].to_lowercase()
+    name[start.unwrap_or(name.len())..].to_lowercase()
 }
 
 /// Returns whether a key holds a map of headers. All values in such a map are redacted.
@@ -217,7 +219,7 @@ pub(super) fn holds_secret(name: &str) -> bool {
 }
 
 /// Returns whether an argument is a flag, such as `--password`, that is followed by a secret.
-pub(super) fn is_flag(argument: &str) -> bool {
+pub(super) fn is_secret_flag(argument: &str) -> bool {
     // These take `user:password` in curl.
     matches!(argument, "-u" | "--user")
         || argument.starts_with('-')
@@ -225,9 +227,10 @@ pub(super) fn is_flag(argument: &str) -> bool {
             && sensitivity(argument) != Sensitivity::None
 }
 
-/// Returns whether a map with the field `sibling` uses its `key` field for the name of an attribute, label or header
-/// rather than for a secret, as in `{key: env, action: insert}`.
-pub(super) fn names_attribute(sibling: &str) -> bool {
+/// Returns whether a field named `sibling` shows that the field `key` of the same map is not a secret.
+///
+/// In `{key: env, action: insert}`, `action` shows that `env` is the name of an attribute, label or header.
+pub(super) fn implies_attribute_key(sibling: &str) -> bool {
     const SIBLINGS: [&str; 14] = [
         "action",
         "effect",
@@ -247,7 +250,7 @@ pub(super) fn names_attribute(sibling: &str) -> bool {
     SIBLINGS.contains(&&*normalize(sibling))
 }
 
-/// The placeholder without its closing bracket, which some patterns strip.
+/// The start of the placeholder. The closing bracket is left out, because some patterns strip it from a value.
 pub(super) const PLACEHOLDER_PREFIX: &str = "[REDACTED";
 
 /// Returns whether a value is empty, is a boolean, consists only of references such as `${env:NAME}`, or is already
@@ -271,7 +274,7 @@ fn is_reference(value: &str) -> bool {
     }
     let mut has_reference = false;
     while !rest.is_empty() {
-        let Some(after) = reference(rest) else {
+        let Some(after) = strip_reference(rest) else {
             return false;
         };
         has_reference = true;
@@ -283,7 +286,7 @@ fn is_reference(value: &str) -> bool {
 /// Strips a leading reference: `${env:NAME}`, `${file:/path}`, `${ampora:NAME}`, `${NAME}` or `$NAME`.
 ///
 /// A reference with a default (`:-`) does not count, because the default may be a secret.
-pub(super) fn reference(text: &str) -> Option<&str> {
+pub(super) fn strip_reference(text: &str) -> Option<&str> {
     let rest = text.strip_prefix('$')?;
     if let Some(braced) = rest.strip_prefix('{') {
         let (inner, after) = braced.split_at(braced.find(['}', '$'])?);
@@ -296,17 +299,17 @@ pub(super) fn reference(text: &str) -> Option<&str> {
             name.bytes()
                 .all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte))
         });
-        return (is_variable(name) || is_file || is_group_variable).then_some(after);
+        return (is_variable_name(name) || is_file || is_group_variable).then_some(after);
     }
     let end = rest
         .find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
         .unwrap_or(rest.len());
     let (name, after) = rest.split_at(end);
     let is_uppercase = name.bytes().all(|byte| !byte.is_ascii_lowercase());
-    (is_variable(name) && is_uppercase).then_some(after)
+    (is_variable_name(name) && is_uppercase).then_some(after)
 }
 
-fn is_variable(name: &str) -> bool {
+fn is_variable_name(name: &str) -> bool {
     !name.is_empty()
         && !name.as_bytes()[0].is_ascii_digit()
         && name
@@ -388,8 +391,12 @@ mod tests {
         assert!(
             is_sensitive_in_text("license_key", true) && is_sensitive_in_text("password", true)
         );
-        assert!(is_flag("--password") && is_flag("-api-key") && !is_flag("--password=x"));
-        assert!(!is_flag("--config") && !is_flag("password"));
+        assert!(
+            is_secret_flag("--password")
+                && is_secret_flag("-api-key")
+                && !is_secret_flag("--password=x")
+        );
+        assert!(!is_secret_flag("--config") && !is_secret_flag("password"));
     }
 
     #[test]

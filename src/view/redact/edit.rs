@@ -20,10 +20,12 @@ pub(super) enum EditKind {
 #[derive(Clone, Debug)]
 pub(super) struct Edit {
     pub(super) span: Span,
-    pub(super) form: EditKind,
+    pub(super) kind: EditKind,
 }
 
 /// Assigns a number to each distinct secret, so that texts can be compared without revealing the secrets.
+///
+/// A *marker* is such a number between two delimiters. It takes the place of the secret in the text.
 #[derive(Debug, Default)]
 pub struct SecretMarkers(BTreeMap<String, usize>);
 
@@ -40,7 +42,7 @@ impl SecretMarkers {
 }
 
 /// Replaces each marker with the placeholder, followed by the result of `note` for its number.
-pub fn unmarked(text: &str, note: impl Fn(&str) -> &'static str) -> String {
+pub fn replace_markers(text: &str, note: impl Fn(&str) -> &'static str) -> String {
     let mut redacted = String::with_capacity(text.len());
     let mut rest = text;
     while let Some((before, after)) = rest.split_once(MARKER_DELIMITERS.0) {
@@ -54,8 +56,8 @@ pub fn unmarked(text: &str, note: impl Fn(&str) -> &'static str) -> String {
     redacted
 }
 
-/// Returns the numbers of the secrets in a marked text.
-pub fn numbers(text: &str) -> impl Iterator<Item = &str> {
+/// Returns the number in each marker of a text.
+pub fn marker_numbers(text: &str) -> impl Iterator<Item = &str> {
     let after = text.split(MARKER_DELIMITERS.0).skip(1);
     after.filter_map(|part| {
         part.split_once(MARKER_DELIMITERS.1)
@@ -76,16 +78,16 @@ pub(super) fn apply<'a>(
     edits.sort_unstable_by_key(|edit| (edit.span.start, edit.span.end));
     let mut redacted = String::with_capacity(text.len());
     let mut at = 0;
-    for Edit { span, form } in merge_overlapping(edits) {
+    for Edit { span, kind } in merge_overlapping(edits) {
         redacted.push_str(&text[at..span.start]);
-        let secret = match &mut markers {
+        let replacement = match &mut markers {
             Some(markers) => Cow::Owned(markers.marker_for(&text[span.clone()])),
             None => Cow::Borrowed(REPLACEMENT),
         };
-        match form {
+        match kind {
             EditKind::Remove => {}
-            EditKind::Part => redacted.push_str(&secret),
-            EditKind::Scalar => redacted.extend(["\"", &secret, "\""]),
+            EditKind::Part => redacted.push_str(&replacement),
+            EditKind::Scalar => redacted.extend(["\"", &replacement, "\""]),
         }
         at = span.end;
     }
@@ -105,15 +107,15 @@ fn is_placeholder(text: &str, span: &Span) -> bool {
 
 /// Merges overlapping edits in a sorted list.
 fn merge_overlapping(edits: Vec<Edit>) -> Vec<Edit> {
-    let mut joined: Vec<Edit> = Vec::with_capacity(edits.len());
+    let mut merged: Vec<Edit> = Vec::with_capacity(edits.len());
     for edit in edits {
-        match joined.last_mut() {
+        match merged.last_mut() {
             Some(last) if edit.span.start < last.span.end => {
                 last.span.end = last.span.end.max(edit.span.end);
-                last.form = last.form.max(edit.form);
+                last.kind = last.kind.max(edit.kind);
             }
-            _ => joined.push(edit),
+            _ => merged.push(edit),
         }
     }
-    joined
+    merged
 }

@@ -42,26 +42,26 @@ const PREFIXES: [(&str, usize); 32] = [
 /// The prefix of Slack tokens such as `xoxb-`, whose fourth character varies.
 const SLACK_PREFIX: &str = "xox";
 
-/// Finds tokens, webhook URLs and credentials in the byte range `region` of a text.
-pub(super) fn anywhere(text: &str, region: &Span, out: &mut Vec<Span>) {
-    find_tokens(text, region, out);
-    for word in words(text, region) {
+/// Finds tokens, webhook URLs and credentials in a byte range of a text.
+pub(super) fn find(text: &str, range: &Span, out: &mut Vec<Span>) {
+    find_tokens(text, range, out);
+    for word in words(text, range) {
         find_webhook_path(text, &word, out);
         find_dsn_password(text, &word, out);
     }
 }
 
-fn find_tokens(text: &str, region: &Span, out: &mut Vec<Span>) {
+fn find_tokens(text: &str, range: &Span, out: &mut Vec<Span>) {
     let bytes = text.as_bytes();
     let is_token_byte =
         |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.');
-    let mut at = region.start;
-    while at < region.end {
+    let mut at = range.start;
+    while at < range.end {
         if !is_token_byte(bytes[at]) {
             at += 1;
             continue;
         }
-        let len = bytes[at..region.end]
+        let len = bytes[at..range.end]
             .iter()
             .take_while(|byte| is_token_byte(**byte))
             .count();
@@ -78,9 +78,9 @@ fn find_tokens(text: &str, region: &Span, out: &mut Vec<Span>) {
     }
 }
 
-/// Splits a region into words at whitespace and quotes.
-fn words<'a>(text: &'a str, region: &Span) -> impl Iterator<Item = Span> + use<'a> {
-    let (start, end) = (region.start, region.end);
+/// Splits a range of a text into words at whitespace and quotes.
+fn words<'a>(text: &'a str, range: &Span) -> impl Iterator<Item = Span> + use<'a> {
+    let (start, end) = (range.start, range.end);
     let mut at = start;
     std::iter::from_fn(move || {
         let is_gap = |letter: char| letter.is_whitespace() || matches!(letter, '"' | '\'' | '`');
@@ -92,27 +92,27 @@ fn words<'a>(text: &'a str, region: &Span) -> impl Iterator<Item = Span> + use<'
     })
 }
 
-/// Finds the path of a webhook URL, which is all that a client needs to post to it.
+/// Finds the path of a webhook URL, which is secret because it is all that a client needs to call the webhook.
 fn find_webhook_path(text: &str, word: &Span, out: &mut Vec<Span>) {
     let address = &text[word.clone()];
-    let Some(scheme) = address.find("://") else {
+    let Some(scheme_end) = address.find("://") else {
         return;
     };
     let lower = address.to_ascii_lowercase();
     if !lower.contains("hook") && !lower.contains("api.telegram.org/bot") {
         return;
     }
-    let host = scheme + "://".len();
+    let host_start = scheme_end + "://".len();
     if address.contains(super::REPLACEMENT) {
         return;
     }
-    if let Some(slash) = address[host..].find('/') {
-        let path = host + slash + 1;
-        let end = path
-            + address[path..]
+    if let Some(slash) = address[host_start..].find('/') {
+        let path_start = host_start + slash + 1;
+        let end = path_start
+            + address[path_start..]
                 .trim_end_matches([',', ';', ')', ']', '}'])
                 .len();
-        out.push(word.start + path..word.start + end);
+        out.push(word.start + path_start..word.start + end);
     }
 }
 
@@ -136,13 +136,13 @@ fn find_dsn_password(text: &str, word: &Span, out: &mut Vec<Span>) {
 }
 
 /// Finds the argument after a flag such as `--password`.
-pub(super) fn flags(text: &str, region: &Span, out: &mut Vec<Span>) {
-    if !text[region.clone()].contains('-') {
+pub(super) fn find_flag_values(text: &str, range: &Span, out: &mut Vec<Span>) {
+    if !text[range.clone()].contains('-') {
         return;
     }
     let is_punctuation = |letter: char| matches!(letter, '[' | ']' | ',' | '(' | ')' | '\\');
     let mut follows_flag = false;
-    for word in words(text, region) {
+    for word in words(text, range) {
         let argument = &text[word.clone()];
         let start = word.end - argument.trim_start_matches(is_punctuation).len();
         let bare = text[start..word.end].trim_end_matches(is_punctuation);
@@ -152,6 +152,6 @@ pub(super) fn flags(text: &str, region: &Span, out: &mut Vec<Span>) {
         if follows_flag && !classify::is_harmless(bare) {
             out.push(start..start + bare.len());
         }
-        follows_flag = classify::is_flag(bare);
+        follows_flag = classify::is_secret_flag(bare);
     }
 }

@@ -26,7 +26,7 @@ use serde_json::{Map, Value};
 
 use self::classify::Sensitivity;
 use self::edit::{Edit, EditKind};
-pub use self::edit::{SecretMarkers, numbers, unmarked};
+pub use self::edit::{SecretMarkers, marker_numbers, replace_markers};
 
 /// The placeholder that replaces a secret.
 pub const REPLACEMENT: &str = "[REDACTED]";
@@ -41,22 +41,22 @@ pub fn body(bytes: &[u8]) -> String {
     edit::apply(&text, find_edits(&text), None).into_owned()
 }
 
-/// Replaces secrets with markers; equal secrets get the same marker. [`unmarked`] converts the result
+/// Replaces secrets with markers; equal secrets get the same marker. [`replace_markers`] converts the result
 /// for display.
 #[must_use]
-pub fn marked(text: &str, marks: &mut SecretMarkers) -> String {
-    edit::apply(text, find_edits(text), Some(marks)).into_owned()
+pub fn with_markers(text: &str, markers: &mut SecretMarkers) -> String {
+    edit::apply(text, find_edits(text), Some(markers)).into_owned()
 }
 
 fn find_edits(text: &str) -> Vec<Edit> {
-    if let Some(secrets) = yaml::read(text) {
+    if let Some(secrets) = yaml::scan(text) {
         return secrets.edits;
     }
     let mut spans = Vec::new();
-    patterns::lines(text, &mut spans);
-    patterns::anywhere(text, 0..text.len(), &mut spans);
+    patterns::find_in_lines(text, &mut spans);
+    patterns::find_by_shape(text, 0..text.len(), &mut spans);
     let edit = |span: Span| Edit {
-        form: if is_entire_value(text, &span) {
+        kind: if is_entire_value(text, &span) {
             EditKind::Scalar
         } else {
             EditKind::Part
@@ -81,29 +81,29 @@ fn is_entire_value(text: &str, span: &Span) -> bool {
 /// Returns the 1-based line on which the placeholder stands in for a secret, if any. Such a text
 /// was copied from redacted output, and storing it would lose the secret.
 #[must_use]
-pub fn placeholder(text: &str) -> Option<usize> {
+pub fn placeholder_line(text: &str) -> Option<usize> {
     if !text.contains(REPLACEMENT) {
         return None;
     }
-    let at = yaml::read(text)?.placeholder?;
+    let at = yaml::scan(text)?.placeholder_offset?;
     Some(text[..at].matches('\n').count() + 1)
 }
 
 /// Returns the first 1-based line of `text` that was copied from the redacted form of `original`
 /// and has lost its secret. Comment lines are ignored.
 #[must_use]
-pub fn copied_placeholder(text: &str, original: &[u8]) -> Option<usize> {
+pub fn copied_placeholder_line(text: &str, original: &[u8]) -> Option<usize> {
     let redacted = body(original);
     let lines = redacted.lines().map(str::trim);
-    let mut changed: BTreeSet<_> = lines
+    let mut redacted_lines: BTreeSet<_> = lines
         .filter(|line| line.contains(REPLACEMENT) && !line.starts_with('#'))
         .collect();
     for line in String::from_utf8_lossy(original).lines() {
-        changed.remove(line.trim());
+        redacted_lines.remove(line.trim());
     }
     let at = text
         .lines()
-        .position(|line| changed.contains(line.trim()))?;
+        .position(|line| redacted_lines.contains(line.trim()))?;
     Some(at + 1)
 }
 
@@ -116,11 +116,11 @@ pub fn text(text: &str) -> Cow<'_, str> {
         return Cow::Borrowed(text);
     }
     let mut spans = Vec::new();
-    patterns::anywhere(text, 0..text.len(), &mut spans);
-    patterns::pairs(text, 0..text.len(), &mut spans);
+    patterns::find_by_shape(text, 0..text.len(), &mut spans);
+    patterns::find_in_pairs(text, 0..text.len(), &mut spans);
     let part = |span| Edit {
         span,
-        form: EditKind::Part,
+        kind: EditKind::Part,
     };
     edit::apply(text, spans.into_iter().map(part).collect(), None)
 }
@@ -172,13 +172,13 @@ pub fn selector(original: &Arc<str>) -> Arc<str> {
 
 /// Redacts the keys and strings in a JSON value.
 ///
-/// A sensitive key affects nested objects only within `attributes` and `metadata`. Elsewhere in
-/// health trees and component lists, keys are component names such as `googlesecretmanager`.
+/// An object under a sensitive key is replaced as a whole only within `attributes` and `metadata`. Elsewhere in health
+/// trees and component lists, keys are component names, and some of them look sensitive, such as `googlesecretmanager`.
 pub fn json(value: &mut Value) {
     redact_json_value(value, false);
 }
 
-fn redact_json_value(value: &mut Value, is_attribute: bool) {
+fn redact_json_value(value: &mut Value, in_attributes: bool) {
     match value {
         Value::String(string) => {
             if let Cow::Owned(redacted) = text(string) {
@@ -188,20 +188,20 @@ fn redact_json_value(value: &mut Value, is_attribute: bool) {
         Value::Array(items) => {
             let mut follows_flag = false;
             for item in items {
-                let is_flag = item.as_str().is_some_and(classify::is_flag);
-                if std::mem::replace(&mut follows_flag, is_flag) {
+                let is_secret_flag = item.as_str().is_some_and(classify::is_secret_flag);
+                if std::mem::replace(&mut follows_flag, is_secret_flag) {
                     *item = REPLACEMENT.into();
                 } else {
-                    redact_json_value(item, is_attribute);
+                    redact_json_value(item, in_attributes);
                 }
             }
         }
-        Value::Object(fields) => redact_json_object(fields, is_attribute),
+        Value::Object(fields) => redact_json_object(fields, in_attributes),
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
 
-fn redact_json_object(fields: &mut Map<String, Value>, is_attribute: bool) {
+fn redact_json_object(fields: &mut Map<String, Value>, in_attributes: bool) {
     let mut renamed = Vec::new();
     for (name, value) in fields.iter_mut() {
         if let Cow::Owned(redacted) = text(name) {
@@ -210,7 +210,7 @@ fn redact_json_object(fields: &mut Map<String, Value>, is_attribute: bool) {
         let is_secret = classify::holds_secret(name);
         let is_replaceable = match value {
             Value::String(string) => !classify::is_harmless(string),
-            Value::Array(_) | Value::Object(_) | Value::Number(_) => is_attribute,
+            Value::Array(_) | Value::Object(_) | Value::Number(_) => in_attributes,
             Value::Null | Value::Bool(_) => false,
         };
         if let Value::Array(items) = value
@@ -223,7 +223,7 @@ fn redact_json_object(fields: &mut Map<String, Value>, is_attribute: bool) {
         } else {
             redact_json_value(
                 value,
-                is_attribute || matches!(name.as_str(), "attributes" | "metadata"),
+                in_attributes || matches!(name.as_str(), "attributes" | "metadata"),
             );
         }
     }

@@ -16,32 +16,32 @@ const PROSE_WORDS: [&str; 8] = [
     "usage",
 ];
 
-/// Finds secrets that are recognizable without context.
-pub(super) fn anywhere(text: &str, region: Span, out: &mut Vec<Span>) {
-    find_http_credentials(text, &region, out);
-    find_url_credentials(text, &region, out);
-    find_private_keys(text, &region, out);
-    formats::anywhere(text, &region, out);
-    syntaxes::find(text, &region, out);
+/// Finds secrets that are recognizable by their shape alone, without the name of a setting.
+pub(super) fn find_by_shape(text: &str, range: Span, out: &mut Vec<Span>) {
+    find_http_credentials(text, &range, out);
+    find_url_credentials(text, &range, out);
+    find_private_keys(text, &range, out);
+    formats::find(text, &range, out);
+    syntaxes::find(text, &range, out);
 }
 
 /// Finds the credentials after `Bearer` and `Basic`.
-fn find_http_credentials(text: &str, region: &Span, out: &mut Vec<Span>) {
+fn find_http_credentials(text: &str, range: &Span, out: &mut Vec<Span>) {
     let bytes = text.as_bytes();
     for scheme in ["bearer", "basic"] {
-        let mut at = region.start;
-        while at + scheme.len() < region.end {
+        let mut at = range.start;
+        while at + scheme.len() < range.end {
             let end = at + scheme.len();
-            let is_word = bytes[at..end].eq_ignore_ascii_case(scheme.as_bytes())
+            let is_scheme = bytes[at..end].eq_ignore_ascii_case(scheme.as_bytes())
                 && (at == 0 || !bytes[at - 1].is_ascii_alphanumeric());
-            if !is_word || !matches!(bytes[end], b' ' | b'\t') {
+            if !is_scheme || !matches!(bytes[end], b' ' | b'\t') {
                 at += 1;
                 continue;
             }
-            let start = end + text[end..region.end].len()
-                - text[end..region.end].trim_start_matches([' ', '\t']).len();
+            let start = end + text[end..range.end].len()
+                - text[end..range.end].trim_start_matches([' ', '\t']).len();
             let stop = start
-                + prefix_len(&text[start..region.end], |letter| {
+                + prefix_len(&text[start..range.end], |letter| {
                     !letter.is_whitespace() && !matches!(letter, '"' | '\'' | ',' | ']' | ')' | '`')
                 });
             let value = &text[start..stop];
@@ -65,11 +65,11 @@ fn prefix_len(text: &str, predicate: impl Fn(char) -> bool) -> usize {
 }
 
 /// Finds credentials in URLs such as `scheme://user:password@host`.
-fn find_url_credentials(text: &str, region: &Span, out: &mut Vec<Span>) {
-    let mut from = region.start;
-    while let Some(offset) = text[from..region.end].find("://") {
+fn find_url_credentials(text: &str, range: &Span, out: &mut Vec<Span>) {
+    let mut from = range.start;
+    while let Some(offset) = text[from..range.end].find("://") {
         let start = from + offset + 3;
-        let end = start + user_info_and_host_len(&text[start..region.end]);
+        let end = start + user_info_and_host_len(&text[start..range.end]);
         if let Some(at) = text[start..end].rfind('@') {
             let user_info = &text[start..start + at];
             if let Some(colon) = colon_outside_references(user_info) {
@@ -106,22 +106,22 @@ fn user_info_and_host_len(text: &str) -> usize {
     }
     // Stopping at the next URL keeps the search linear.
     let text = text.split("://").next().unwrap_or_default();
-    let word = prefix_len(text, |letter| {
+    let word_len = prefix_len(text, |letter| {
         !letter.is_whitespace() && !matches!(letter, '"' | '\'' | '`' | '?')
     });
-    if text[..word].contains('@') {
-        word
+    if text[..word_len].contains('@') {
+        word_len
     } else {
         end
     }
 }
 
-/// Returns the length of the URL authority, ignoring delimiters inside references.
+/// Returns the length of the URL authority, ignoring delimiters inside references such as `${env:NAME}`.
 fn authority_len(text: &str) -> usize {
     let mut at = 0;
     while at < text.len() {
         let rest = &text[at..];
-        if let Some(after) = classify::reference(rest) {
+        if let Some(after) = classify::strip_reference(rest) {
             at = text.len() - after.len();
             continue;
         }
@@ -136,6 +136,7 @@ fn authority_len(text: &str) -> usize {
     at
 }
 
+/// Returns the offset of the first colon that is not part of a reference such as `${env:NAME}`.
 fn colon_outside_references(text: &str) -> Option<usize> {
     let mut at = 0;
     while at < text.len() {
@@ -143,7 +144,7 @@ fn colon_outside_references(text: &str) -> Option<usize> {
         if rest.starts_with(':') {
             return Some(at);
         }
-        at = match classify::reference(rest) {
+        at = match classify::strip_reference(rest) {
             Some(after) => text.len() - after.len(),
             None => at + rest.chars().next().map_or(1, char::len_utf8),
         };
@@ -151,22 +152,22 @@ fn colon_outside_references(text: &str) -> Option<usize> {
     None
 }
 
-/// Finds PEM private keys. An unterminated block extends to the end of the region.
-fn find_private_keys(text: &str, region: &Span, out: &mut Vec<Span>) {
+/// Finds PEM private keys. An unterminated block extends to the end of the range.
+fn find_private_keys(text: &str, range: &Span, out: &mut Vec<Span>) {
     const BEGIN: &str = "-----BEGIN ";
-    let mut from = region.start;
-    while let Some(offset) = text[from..region.end].find(BEGIN) {
+    let mut from = range.start;
+    while let Some(offset) = text[from..range.end].find(BEGIN) {
         let start = from + offset;
         from = start + BEGIN.len();
         let head_end = from
-            + prefix_len(&text[from..region.end], |letter| {
+            + prefix_len(&text[from..range.end], |letter| {
                 !matches!(letter, '\n' | '-')
             });
         if !text[start..head_end].contains("PRIVATE KEY") {
             continue;
         }
-        let rest = &text[from..region.end];
-        let end = rest.find("-----END ").map_or(region.end, |end| {
+        let rest = &text[from..range.end];
+        let end = rest.find("-----END ").map_or(range.end, |end| {
             let tail = &rest[end + "-----END ".len()..];
             let closing = tail.find("-----").map_or(tail.len(), |close| close + 5);
             from + end + "-----END ".len() + closing
@@ -177,13 +178,13 @@ fn find_private_keys(text: &str, region: &Span, out: &mut Vec<Span>) {
 }
 
 /// Finds the values of sensitive keys in `key=value`, `key: value` and `--key value`.
-pub(super) fn pairs(text: &str, region: Span, out: &mut Vec<Span>) {
-    formats::flags(text, &region, out);
+pub(super) fn find_in_pairs(text: &str, range: Span, out: &mut Vec<Span>) {
+    formats::find_flag_values(text, &range, out);
     let bytes = text.as_bytes();
-    let mut at = region.start;
+    let mut at = range.start;
     // The end of the current line, with and without trailing whitespace.
     let (mut line_end, mut content_end) = (at, at);
-    while at < region.end {
+    while at < range.end {
         let separator = bytes[at];
         at += 1;
         if !matches!(separator, b':' | b'=') {
@@ -192,20 +193,21 @@ pub(super) fn pairs(text: &str, region: Span, out: &mut Vec<Span>) {
         if bytes
             .get(at)
             .is_some_and(|next| matches!(next, b':' | b'='))
-            || text[at..region.end].starts_with("//")
+            || text[at..range.end].starts_with("//")
         {
             continue;
         }
-        let (before, key) = key_before(text, region.start, at - 1);
+        let (before, key) = key_before(text, range.start, at - 1);
         let is_in_map = before
             .trim_end_matches([' ', '"', '\'', '\\'])
             .ends_with(['{', '[', ',']);
-        if !classify::is_sensitive_in_text(key, separator == b':' && !is_in_map) {
+        let may_be_prose = separator == b':' && !is_in_map;
+        if !classify::is_sensitive_in_text(key, may_be_prose) {
             continue;
         }
         if at > line_end {
             line_end = at
-                + prefix_len(&text[at..region.end], |letter| {
+                + prefix_len(&text[at..range.end], |letter| {
                     !matches!(letter, '\n' | '\r')
                 });
             content_end = at + text[at..line_end].trim_end().len();
@@ -217,7 +219,7 @@ pub(super) fn pairs(text: &str, region: Span, out: &mut Vec<Span>) {
     }
 }
 
-/// Returns the text that precedes the key, and the key itself, for the separator at `separator`. The key may be quoted.
+/// Finds the key that ends at the offset `separator`. Returns the text before the key, and the key without any quotes.
 fn key_before(text: &str, from: usize, separator: usize) -> (&str, &str) {
     let before = text[from..separator].trim_end_matches([' ', '\t']);
     let before = before.trim_end_matches(['"', '\'', '\\']);
@@ -236,14 +238,14 @@ fn value_after(text: &str, from: usize, line_end: usize, is_colon: bool) -> Opti
     if text[start..line_end].starts_with(classify::PLACEHOLDER_PREFIX) {
         return None;
     }
-    let quote = text[start..line_end].chars().next()?;
-    let span = if matches!(quote, '"' | '\'' | '`') {
+    let first = text[start..line_end].chars().next()?;
+    let span = if matches!(first, '"' | '\'' | '`') {
         let inner = start + 1;
         let is_escaped = text[..start].ends_with('\\');
         let end = if is_escaped {
             text[inner..line_end].find('\\')
         } else {
-            closing_quote(&text[inner..line_end], quote)
+            closing_quote(&text[inner..line_end], first)
         };
         let end = end.map_or(line_end, |end| inner + end);
         inner..end
@@ -283,8 +285,8 @@ fn closing_quote(text: &str, quote: char) -> Option<usize> {
 
 /// Finds secrets in an unparsable document: key-value pairs, and lines indented under a sensitive
 /// key.
-pub(super) fn lines(text: &str, out: &mut Vec<Span>) {
-    pairs(text, 0..text.len(), out);
+pub(super) fn find_in_lines(text: &str, out: &mut Vec<Span>) {
+    find_in_pairs(text, 0..text.len(), out);
     let mut block: Option<IndentedBlock> = None;
     let mut at = 0;
     find_name_value_pairs(text, out);
@@ -296,10 +298,10 @@ pub(super) fn lines(text: &str, out: &mut Vec<Span>) {
         if body.is_empty() {
             continue;
         }
-        let indented = content.trim_start_matches([' ', '\t']);
-        let indent = content.len() - indented.len();
+        let unindented = content.trim_start_matches([' ', '\t']);
+        let indent = content.len() - unindented.len();
         let body_at = start + content.len() - body.len();
-        if let Some(block) = block.filter(|block| block.contains_line(indent, indented)) {
+        if let Some(block) = block.filter(|block| block.contains_line(indent, unindented)) {
             block.redact_line(body, body_at, out);
             continue;
         }
@@ -312,11 +314,12 @@ pub(super) fn lines(text: &str, out: &mut Vec<Span>) {
         block = opens_block.then_some(IndentedBlock { indent, is_headers });
         let has_value = sensitivity != Sensitivity::None && body.contains(": ");
         if has_separator && (is_headers || has_value) {
-            let value = IndentedBlock {
+            // The key's own line is treated like a header line, so that only its value is redacted.
+            let own_line = IndentedBlock {
                 indent,
                 is_headers: true,
             };
-            value.redact_line(body, body_at, out);
+            own_line.redact_line(body, body_at, out);
         }
     }
 }
@@ -357,8 +360,8 @@ struct IndentedBlock {
 }
 
 impl IndentedBlock {
-    fn contains_line(self, indent: usize, indented: &str) -> bool {
-        indent > self.indent || indent == self.indent && indented.starts_with("- ")
+    fn contains_line(self, indent: usize, unindented: &str) -> bool {
+        indent > self.indent || indent == self.indent && unindented.starts_with("- ")
     }
 
     /// Redacts the value of a header line. Other lines are redacted entirely, because a secret can look like a key.

@@ -41,9 +41,9 @@ static COMPILED: LazyLock<[Regex; PATTERNS.len()]> = LazyLock::new(|| {
     })
 });
 
-/// Appends the spans of all secrets in a region.
-pub(super) fn find(text: &str, region: &Span, out: &mut Vec<Span>) {
-    let text = &text[region.clone()];
+/// Appends the spans of all secrets in a byte range of a text.
+pub(super) fn find(text: &str, range: &Span, out: &mut Vec<Span>) {
+    let text = &text[range.clone()];
     if text.len() < MATCH_BYTES_MIN {
         return;
     }
@@ -56,6 +56,6 @@ pub(super) fn find(text: &str, region: &Span, out: &mut Vec<Span>) {
         let is_secret = group("secret").is_some_and(|secret| !classify::is_harmless(secret))
             && group("name").is_none_or(|name| classify::sensitivity(name) != Sensitivity::None);
         let secret = found.name("secret").filter(|_| is_secret);
-        out.extend(secret.map(|secret| region.start + secret.start()..region.start + secret.end()));
+        out.extend(secret.map(|secret| range.start + secret.start()..range.start + secret.end()));
     }
 }

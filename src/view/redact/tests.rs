@@ -220,16 +220,19 @@ fn shape(text: &str) -> Value {
 
 #[test]
 fn messages_labels_and_selectors_are_redacted() {
-    let text = |input: &str| text(input).into_owned();
+    let redact_text = |input: &str| text(input).into_owned();
     assert_eq!(
-        text("has invalid keys: endpointt"),
+        redact_text("has invalid keys: endpointt"),
         "has invalid keys: endpointt"
     );
     assert_eq!(
-        text("dial a:S3CRET@tcp(h): refused"),
+        redact_text("dial a:S3CRET@tcp(h): refused"),
         "dial a:[REDACTED]@tcp(h): refused"
     );
-    assert_eq!(text("image: x/y:1.2@sha256:ab"), "image: x/y:1.2@sha256:ab");
+    assert_eq!(
+        redact_text("image: x/y:1.2@sha256:ab"),
+        "image: x/y:1.2@sha256:ab"
+    );
     let label = |name: &str, value: &str| labelled(name, &Arc::from(value)).to_string();
     assert_eq!(label("db.password", "x"), REPLACEMENT);
     assert_eq!(label("host.name", "web-1"), "web-1");
@@ -241,11 +244,11 @@ fn messages_labels_and_selectors_are_redacted() {
 #[test]
 fn redacted_text_is_recognized() {
     let redacted = redacted("a: 1\nexporters:\n  x: {password: p}\n");
-    assert_eq!(placeholder(&redacted), Some(3));
-    assert_eq!(placeholder("url: http://u:[REDACTED]@h/"), Some(1));
+    assert_eq!(placeholder_line(&redacted), Some(3));
+    assert_eq!(placeholder_line("url: http://u:[REDACTED]@h/"), Some(1));
     let intentional = "- action: update\n  key: password\n  value: \"[REDACTED]\"\n";
     assert_eq!(
-        placeholder(intentional),
+        placeholder_line(intentional),
         None,
         "processors may use the placeholder as a value"
     );
@@ -256,6 +259,7 @@ fn redacted_text_is_recognized() {
 enum GeneratedEntry {
     Plain(String, String),
     Section(String, Vec<GeneratedEntry>),
+    /// A sensitive key, an index into `FORMS`, and a comment that may follow on the same line.
     Secret(&'static str, usize, &'static str),
 }
 
@@ -314,18 +318,18 @@ fn write_entries(
     text: &mut String,
 ) {
     let pad = " ".repeat(indent);
-    for (at, entry) in entries.iter().enumerate() {
+    for (index, entry) in entries.iter().enumerate() {
         match entry {
             GeneratedEntry::Plain(key, value) => {
-                text.push_str(&format!("{pad}{key}{at}:   {value}x # note\n"));
+                text.push_str(&format!("{pad}{key}{index}:   {value}x # note\n"));
             }
             GeneratedEntry::Section(key, inner) => {
-                text.push_str(&format!("{pad}{key}{at}:\n"));
+                text.push_str(&format!("{pad}{key}{index}:\n"));
                 write_entries(inner, indent + 2, secret, text);
             }
             GeneratedEntry::Secret(key, form, tail) => {
                 let Some(secret) = secret else {
-                    text.push_str(&format!("{pad}k{at}: 1\n"));
+                    text.push_str(&format!("{pad}k{index}: 1\n"));
                     continue;
                 };
                 let tail = if FORMS[*form].contains('\n') {
@@ -348,11 +352,11 @@ proptest! {
     fn embedded_secrets_are_always_redacted(
         entries in entries(),
         secret in "[A-Za-z0-9]{2}[A-Z0-9][A-Za-z0-9]{9,20}",
-        broken in any::<bool>(),
+        is_malformed in any::<bool>(),
     ) {
         let mut text = String::new();
         write_entries(&entries, 0, Some(&secret), &mut text);
-        if broken {
+        if is_malformed {
             text.push_str("z: [\n}");
         }
         let redacted = redacted(&text);

@@ -15,7 +15,7 @@ use super::{REPLACEMENT, Span, classify, patterns};
 pub(super) struct YamlSecrets {
     pub(super) edits: Vec<Edit>,
     /// The byte offset of the first placeholder that stands in for a secret.
-    pub(super) placeholder: Option<usize>,
+    pub(super) placeholder_offset: Option<usize>,
 }
 
 /// The reasons, if any, to redact the scalars of a collection.
@@ -34,6 +34,7 @@ struct SecretScope {
 struct ScalarSpan {
     span: Span,
     style: ScalarStyle,
+    /// Whether the scalar is inside `[…]` or `{…}`, YAML's flow style.
     in_flow: bool,
     /// The position of a tag such as `!!int`.
     tag: Option<Span>,
@@ -88,15 +89,18 @@ struct OpenCollection {
     keys: Vec<ScalarSpan>,
     /// In a list, whether the previous item was a flag such as `--password`.
     after_flag: bool,
+    /// The id of the collection's YAML anchor, or 0 if it has none.
     anchor: usize,
     /// The number of leaves before this collection.
     leaves_before: usize,
+    /// Whether this collection is an item of a list.
     in_sequence: bool,
 }
 
 #[derive(Default)]
 struct SecretScanner {
-    frames: Vec<OpenCollection>,
+    /// The collections that enclose the next node, outermost first.
+    collections: Vec<OpenCollection>,
     /// All scalars that are values, in order.
     leaves: Vec<ScalarSpan>,
     /// The indexes of the leaves that each YAML anchor covers.
@@ -104,13 +108,13 @@ struct SecretScanner {
     /// Leaves that turned out to be secret after they were read. The ranges may overlap.
     deferred: Vec<Range<usize>>,
     edits: Vec<Edit>,
-    placeholder: Option<usize>,
+    placeholder_offset: Option<usize>,
     /// The end of the previous scalar. Comments lie in the gaps between scalars.
     gap_start: usize,
 }
 
 /// Scans a document for secrets. Returns `None` if the text is not a YAML map or list.
-pub(super) fn read(text: &str) -> Option<YamlSecrets> {
+pub(super) fn scan(text: &str) -> Option<YamlSecrets> {
     let mut scanner = SecretScanner::default();
     let mut is_structured = false;
     for event in Parser::new_from_str(text) {
@@ -125,7 +129,10 @@ pub(super) fn read(text: &str) -> Option<YamlSecrets> {
                     span: trimmed(text, span),
                     tag,
                     style,
-                    in_flow: scanner.frames.last().is_some_and(|frame| frame.in_flow),
+                    in_flow: scanner
+                        .collections
+                        .last()
+                        .is_some_and(|parent| parent.in_flow),
                 };
                 scanner.visit_scalar(text, &value, leaf, anchor);
             }
@@ -151,7 +158,7 @@ pub(super) fn read(text: &str) -> Option<YamlSecrets> {
     // Almost any text is valid YAML as a single scalar. Such text is redacted line by line instead.
     is_structured.then_some(YamlSecrets {
         edits: scanner.edits,
-        placeholder: scanner.placeholder,
+        placeholder_offset: scanner.placeholder_offset,
     })
 }
 
@@ -164,16 +171,16 @@ fn trimmed(text: &str, span: Span) -> Span {
 impl SecretScanner {
     /// Returns the redaction scope of the next node, from its parents and its key.
     fn scope(&self) -> SecretScope {
-        let Some(frame) = self.frames.last() else {
+        let Some(parent) = self.collections.last() else {
             return SecretScope::default();
         };
-        let mut scope = frame.scope;
-        if let Some(key) = frame.key.as_deref().filter(|_| frame.expects_value) {
+        let mut scope = parent.scope;
+        if let Some(key) = parent.key.as_deref().filter(|_| parent.expects_value) {
             match classify::sensitivity(key) {
                 Sensitivity::Deep => scope.deep = true,
                 Sensitivity::Shallow => scope.shallow = true,
                 Sensitivity::None => {
-                    scope.shallow |= frame.wraps_secret && classify::is_representation(key);
+                    scope.shallow |= parent.wraps_secret && classify::is_representation(key);
                 }
             }
             scope.headers |= classify::is_headers(key);
@@ -182,13 +189,13 @@ impl SecretScanner {
     }
 
     fn visit_scalar(&mut self, text: &str, value: &str, leaf: ScalarSpan, anchor: usize) {
-        if let Some(frame) = self.frames.last_mut()
-            && frame.is_map
-            && !frame.expects_value
+        if let Some(parent) = self.collections.last_mut()
+            && parent.is_map
+            && !parent.expects_value
         {
-            frame.key_is_attribute_name |= classify::names_attribute(value);
-            frame.key = Some(value.to_owned());
-            frame.expects_value = true;
+            parent.key_is_attribute_name |= classify::implies_attribute_key(value);
+            parent.key = Some(value.to_owned());
+            parent.expects_value = true;
             self.redact_embedded(text, value, &leaf);
             return;
         }
@@ -202,16 +209,16 @@ impl SecretScanner {
             scope.deep || scope.headers && !self.is_header_name() || self.follows_flag(value);
         let is_secret = is_always_secret || scope.shallow;
         if is_secret && value.trim() == REPLACEMENT || has_placeholder(value) {
-            self.placeholder.get_or_insert(leaf.span.start);
+            self.placeholder_offset.get_or_insert(leaf.span.start);
         }
         if !is_secret || classify::is_harmless(value) {
             self.track_pair(value, at);
             self.redact_embedded(text, value, &leaf);
-        } else if let Some(frame) = self.frames.last_mut()
+        } else if let Some(parent) = self.collections.last_mut()
             && !is_always_secret
-            && frame.key.as_deref() == Some("key")
+            && parent.key.as_deref() == Some("key")
         {
-            frame.keys.push(leaf.clone());
+            parent.keys.push(leaf.clone());
             self.track_pair(value, at);
             self.redact_embedded(text, value, &leaf);
         } else {
@@ -223,29 +230,29 @@ impl SecretScanner {
     /// Returns whether a list item follows a sensitive flag, as in `["--password", "x"]`. Also records whether the item
     /// is such a flag itself.
     fn follows_flag(&mut self, value: &str) -> bool {
-        let Some(frame) = self.frames.last_mut().filter(|frame| !frame.is_map) else {
+        let Some(parent) = self.collections.last_mut().filter(|parent| !parent.is_map) else {
             return false;
         };
-        std::mem::replace(&mut frame.after_flag, classify::is_flag(value))
+        std::mem::replace(&mut parent.after_flag, classify::is_secret_flag(value))
     }
 
     /// Returns whether the scalar is a header name in a list like `headers: [{key: X, value: Y}]`.
     fn is_header_name(&self) -> bool {
-        self.frames.last().is_some_and(|frame| {
-            frame.in_sequence && matches!(frame.key.as_deref(), Some("key" | "name" | "action"))
+        self.collections.last().is_some_and(|parent| {
+            parent.in_sequence && matches!(parent.key.as_deref(), Some("key" | "name" | "action"))
         })
     }
 
     /// Tracks name-value pairs such as `{name: API_TOKEN, value: …}`, in which the name makes the value secret.
     fn track_pair(&mut self, value: &str, leaf: usize) {
-        let Some(frame) = self.frames.last_mut().filter(|frame| frame.is_map) else {
+        let Some(parent) = self.collections.last_mut().filter(|parent| parent.is_map) else {
             return;
         };
-        match frame.key.as_deref() {
+        match parent.key.as_deref() {
             Some("name" | "key" | "field") => {
-                frame.has_secret_name |= classify::holds_secret(value);
+                parent.has_secret_name |= classify::holds_secret(value);
             }
-            Some("value") if !classify::is_harmless(value) => frame.values.push(leaf..leaf + 1),
+            Some("value") if !classify::is_harmless(value) => parent.values.push(leaf..leaf + 1),
             Some(_) | None => {}
         }
     }
@@ -254,7 +261,7 @@ impl SecretScanner {
         let is_block = matches!(leaf.style, ScalarStyle::Literal | ScalarStyle::Folded);
         self.edits.push(Edit {
             span: leaf.span.clone(),
-            form: if is_block {
+            kind: if is_block {
                 EditKind::Part
             } else {
                 EditKind::Scalar
@@ -262,8 +269,8 @@ impl SecretScanner {
         });
         // A tag such as `!!int` would be invalid for the placeholder.
         if let Some(span) = leaf.tag.clone() {
-            let form = EditKind::Remove;
-            self.edits.push(Edit { span, form });
+            let kind = EditKind::Remove;
+            self.edits.push(Edit { span, kind });
         }
     }
 
@@ -283,9 +290,9 @@ impl SecretScanner {
         }
         let first = parts.iter().min_by_key(|part| part.start);
         if first.is_none_or(|part| leaf.can_replace(text, part)) {
-            let form = EditKind::Part;
+            let kind = EditKind::Part;
             self.edits
-                .extend(parts.into_iter().map(|span| Edit { span, form }));
+                .extend(parts.into_iter().map(|span| Edit { span, kind }));
         } else {
             self.redact(leaf);
         }
@@ -296,14 +303,14 @@ impl SecretScanner {
         if to <= self.gap_start || !text[self.gap_start..to].contains('#') {
             return;
         }
-        let comments = comments(&text[self.gap_start..to]);
+        let comments = only_comments(&text[self.gap_start..to]);
         let mut parts = Vec::new();
-        patterns::lines(&comments, &mut parts);
-        patterns::anywhere(&comments, 0..comments.len(), &mut parts);
+        patterns::find_in_lines(&comments, &mut parts);
+        patterns::find_by_shape(&comments, 0..comments.len(), &mut parts);
         let from = self.gap_start;
         self.edits.extend(parts.into_iter().map(|part| Edit {
             span: part.start + from..part.end + from,
-            form: EditKind::Part,
+            kind: EditKind::Part,
         }));
     }
 
@@ -311,12 +318,12 @@ impl SecretScanner {
         let mut scope = self.scope();
         let wraps_secret = scope.shallow;
         scope.shallow &= !is_map;
-        let parent = self.frames.last();
-        self.frames.push(OpenCollection {
+        let parent = self.collections.last();
+        self.collections.push(OpenCollection {
             scope,
             is_map,
-            in_flow: in_flow || parent.is_some_and(|frame| frame.in_flow),
-            in_sequence: parent.is_some_and(|frame| !frame.is_map),
+            in_flow: in_flow || parent.is_some_and(|parent| parent.in_flow),
+            in_sequence: parent.is_some_and(|parent| !parent.is_map),
             key: None,
             expects_value: false,
             has_secret_name: false,
@@ -331,32 +338,33 @@ impl SecretScanner {
     }
 
     fn close(&mut self) {
-        let Some(frame) = self.frames.pop() else {
+        let Some(closed) = self.collections.pop() else {
             return;
         };
-        if frame.anchor != 0 {
+        if closed.anchor != 0 {
             self.anchors
-                .insert(frame.anchor, frame.leaves_before..self.leaves.len());
+                .insert(closed.anchor, closed.leaves_before..self.leaves.len());
         }
-        if frame.has_secret_name {
-            self.deferred.extend(frame.values);
+        if closed.has_secret_name {
+            self.deferred.extend(closed.values);
         }
-        for leaf in frame.keys.iter().filter(|_| !frame.key_is_attribute_name) {
+        for leaf in closed.keys.iter().filter(|_| !closed.key_is_attribute_name) {
             self.redact(leaf);
         }
         self.finish_node();
     }
 
-    /// Redacts the anchored value of an alias that is used as a secret.
+    /// Handles an alias. If it is used as a secret, the value at its anchor is redacted.
     fn visit_alias(&mut self, anchor: usize) {
         let scope = self.scope();
         let leaves = self.anchors.get(&anchor).cloned().unwrap_or_default();
+        // An alias has no text of its own, so it is never a flag.
         if self.follows_flag("") || scope != SecretScope::default() {
             self.deferred.push(leaves);
-        } else if let Some(frame) = self.frames.last_mut()
-            && frame.key.as_deref() == Some("value")
+        } else if let Some(parent) = self.collections.last_mut()
+            && parent.key.as_deref() == Some("value")
         {
-            frame.values.push(leaves);
+            parent.values.push(leaves);
         }
         self.finish_node();
     }
@@ -380,10 +388,10 @@ impl SecretScanner {
 
     /// Completes a node. In a map, this alternates between keys and values.
     fn finish_node(&mut self) {
-        if let Some(frame) = self.frames.last_mut().filter(|frame| frame.is_map) {
-            frame.expects_value = !frame.expects_value;
-            if !frame.expects_value {
-                frame.key = None;
+        if let Some(parent) = self.collections.last_mut().filter(|parent| parent.is_map) {
+            parent.expects_value = !parent.expects_value;
+            if !parent.expects_value {
+                parent.key = None;
             }
         }
     }
@@ -393,19 +401,19 @@ impl SecretScanner {
 fn find_secrets(text: &str) -> Vec<Span> {
     let mut spans = Vec::new();
     if text.contains('\n') {
-        patterns::lines(text, &mut spans);
+        patterns::find_in_lines(text, &mut spans);
     } else {
-        patterns::pairs(text, 0..text.len(), &mut spans);
+        patterns::find_in_pairs(text, 0..text.len(), &mut spans);
     }
-    patterns::anywhere(text, 0..text.len(), &mut spans);
+    patterns::find_by_shape(text, 0..text.len(), &mut spans);
     spans.retain(|span| !span.is_empty());
     spans
 }
 
 /// Returns whether a value has the placeholder in a URL, a flag or HTTP credentials.
 fn has_placeholder(value: &str) -> bool {
-    let credentials = ["Bearer ", "Basic "];
-    let mut bare = credentials
+    let schemes = ["Bearer ", "Basic "];
+    let mut credentials = schemes
         .iter()
         .filter_map(|scheme| value.strip_prefix(scheme));
     let is_url_or_flag = ["http://", "https://", "--"]
@@ -413,7 +421,7 @@ fn has_placeholder(value: &str) -> bool {
         .any(|start| value.starts_with(start));
     is_url_or_flag && value.contains(REPLACEMENT)
         || value.contains("[REDACTED]@")
-        || bare.any(|bare| bare == REPLACEMENT)
+        || credentials.any(|rest| rest == REPLACEMENT)
 }
 
 /// Finds a scalar's tag in the gap before it.
@@ -425,7 +433,7 @@ fn tag_before(text: &str, gap: Span) -> Option<Span> {
 }
 
 /// Replaces everything but comment text with spaces, preserving byte offsets.
-fn comments(gap: &str) -> String {
+fn only_comments(gap: &str) -> String {
     let mut comments = String::with_capacity(gap.len());
     for line in gap.split_inclusive('\n') {
         let bytes = line.as_bytes();

@@ -17,9 +17,9 @@ use super::{Header, Writer};
 #[error("a configuration body was removed while the snapshot was written: take another snapshot")]
 pub struct BodyRemoved;
 
-/// Passes the backup of `fleet` to `write_chunk`, chunk by chunk. `read` returns rows that are not in memory.
+/// Passes the backup of `fleet` to `write_chunk`, chunk by chunk. `read` returns the rows that are not in memory.
 ///
-/// Uploads that no version refers to are left out, because a client uploads them again when it creates the version.
+/// Uploaded bodies that no version refers to yet are left out. A client uploads them again when it creates the version.
 ///
 /// # Errors
 /// Fails if a row cannot be read, if `write_chunk` fails, or with [`BodyRemoved`] if a row was removed.
@@ -29,8 +29,8 @@ pub fn export(
     mut read: impl FnMut(&RowKey) -> io::Result<Option<Row>>,
     mut write_chunk: impl FnMut(Vec<u8>) -> io::Result<()>,
 ) -> io::Result<()> {
-    let (mut writer, first) = Writer::begin(header)?;
-    write_chunk(first)?;
+    let (mut writer, first_bytes) = Writer::begin(header)?;
+    write_chunk(first_bytes)?;
     let mut write_row = |key: &RowKey, row: &Row| match writer.row(key, row)? {
         Some(chunk) => write_chunk(chunk),
         None => Ok(()),
@@ -48,11 +48,13 @@ pub fn export(
             write_row(&key, &row)?;
         }
     }
-    let audit = write_audit_records(fleet.audit(), &mut read, &mut write_row)?;
+    let audit_head = write_audit_records(fleet.audit(), &mut read, &mut write_row)?;
     for key in fleet.row_keys() {
         match fleet.row(&key) {
             Some(Row::BodyMeta(meta)) if meta.references == 0 => {}
-            Some(Row::AuditHead(_)) => write_row(&key, &Row::AuditHead(Arc::new(audit.clone())))?,
+            Some(Row::AuditHead(_)) => {
+                write_row(&key, &Row::AuditHead(Arc::new(audit_head.clone())))?;
+            }
             Some(row) => write_row(&key, &row)?,
             None => {}
         }

@@ -43,7 +43,7 @@ const CHUNK_BYTES: usize = 256 * 1024;
 const ENVELOPE_BYTES_MAX: usize = 1024 * 1024 + 64;
 
 /// Length of a chunk's tag and length field.
-const FRAME_BYTES: usize = 5;
+const CHUNK_PREFIX_BYTES: usize = 5;
 
 /// The type of a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +68,7 @@ impl Tag {
 pub struct Header {
     /// The name of the snapshot.
     pub id: String,
-    /// The lineage of the cluster: the random ID of its history, which changes with each restore.
+    /// The lineage of the cluster: the random ID of its log, which changes with each restore.
     pub lineage: u128,
     /// The index of the last applied log entry.
     pub applied_index: u64,
@@ -177,13 +177,13 @@ pub enum BackupError {
     },
 }
 
-/// Number of rows by the first byte of their keys.
+/// The display name and the number of rows of each kind. The first byte of a row's key identifies its kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct RowCounts(BTreeMap<u8, (&'static str, u64)>);
 
 impl RowCounts {
-    fn add(&mut self, key: &RowKey, bytes: &[u8]) {
-        let kind = bytes.first().copied().unwrap_or_default();
+    fn add(&mut self, key: &RowKey, key_bytes: &[u8]) {
+        let kind = key_bytes.first().copied().unwrap_or_default();
         self.0.entry(kind).or_insert((kind_name(key), 0)).1 += 1;
     }
 

@@ -10,8 +10,8 @@ use ampora_raft::rows::{Row, RowKey};
 use sha2::{Digest, Sha256};
 
 use super::{
-    BackupError, ENVELOPE_BYTES_MAX, EndChunk, FORMAT, FRAME_BYTES, Header, MAGIC, RowCounts,
-    StoredRow, Summary, Tag,
+    BackupError, CHUNK_PREFIX_BYTES, ENVELOPE_BYTES_MAX, EndChunk, FORMAT, Header, MAGIC,
+    RowCounts, StoredRow, Summary, Tag,
 };
 use crate::codec::{EnvelopeKind, decode};
 
@@ -87,7 +87,7 @@ impl<R: Read> Reader<R> {
     ///
     /// # Errors
     /// Fails if the backup is damaged or incomplete, has data after its end, or cannot be read.
-    pub fn rows(&mut self) -> Result<Option<Vec<(RowKey, Row)>>, BackupError> {
+    pub fn next_rows(&mut self) -> Result<Option<Vec<(RowKey, Row)>>, BackupError> {
         if self.verified_sha256.is_some() {
             return Ok(None);
         }
@@ -151,9 +151,9 @@ impl<R: Read> Reader<R> {
     /// Reads to the end without keeping the rows, and returns a summary.
     ///
     /// # Errors
-    /// Fails in the same cases as [`Reader::rows`].
+    /// Fails in the same cases as [`Reader::next_rows`].
     pub fn summary(mut self) -> Result<Summary, BackupError> {
-        while self.rows()?.is_some() {}
+        while self.next_rows()?.is_some() {}
         Ok(Summary {
             chunks: self.chunks,
             rows: self.counts.by_name(),
@@ -172,10 +172,10 @@ struct Input<R> {
 }
 
 impl<R: Read> Input<R> {
-    /// Reads up to `bytes` bytes, fewer at the end of the input.
-    fn read_up_to(&mut self, bytes: usize) -> Result<Vec<u8>, BackupError> {
+    /// Reads up to `length` bytes, fewer at the end of the input.
+    fn read_up_to(&mut self, length: usize) -> Result<Vec<u8>, BackupError> {
         let mut buffer = Vec::new();
-        let limit = u64::try_from(bytes).unwrap_or(u64::MAX);
+        let limit = u64::try_from(length).unwrap_or(u64::MAX);
         let read = self.inner.by_ref().take(limit).read_to_end(&mut buffer);
         self.offset += buffer.len() as u64;
         match read {
@@ -187,9 +187,9 @@ impl<R: Read> Input<R> {
         }
     }
 
-    fn read_bytes(&mut self, bytes: usize) -> Result<Vec<u8>, BackupError> {
-        let buffer = self.read_up_to(bytes)?;
-        if buffer.len() == bytes {
+    fn read_bytes(&mut self, length: usize) -> Result<Vec<u8>, BackupError> {
+        let buffer = self.read_up_to(length)?;
+        if buffer.len() == length {
             Ok(buffer)
         } else {
             Err(self.truncated())
@@ -205,8 +205,8 @@ impl<R: Read> Input<R> {
     /// Returns the tag, the position and the envelope of the next chunk.
     fn read_chunk(&mut self) -> Result<(Tag, u64, Vec<u8>), BackupError> {
         let offset = self.offset;
-        let frame = self.read_bytes(FRAME_BYTES)?;
-        let (tag, length) = match frame.split_first() {
+        let prefix = self.read_bytes(CHUNK_PREFIX_BYTES)?;
+        let (tag, length) = match prefix.split_first() {
             Some((tag, length)) => (*tag, length),
             None => return Err(self.truncated()),
         };
@@ -221,7 +221,7 @@ impl<R: Read> Input<R> {
         }
         let envelope = self.read_bytes(length)?;
         if tag != Tag::End {
-            self.sha.update(&frame);
+            self.sha.update(&prefix);
             self.sha.update(&envelope);
         }
         Ok((tag, offset, envelope))

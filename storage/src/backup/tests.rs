@@ -43,7 +43,7 @@ fn encode_backup(header: &Header, rows: &[(RowKey, Row)]) -> Vec<u8> {
 fn read(bytes: &[u8]) -> Result<(Vec<(RowKey, Row)>, Summary), BackupError> {
     let mut reader = Reader::open(bytes)?;
     let mut rows = Vec::new();
-    while let Some(chunk) = reader.rows()? {
+    while let Some(chunk) = reader.next_rows()? {
         rows.extend(chunk);
     }
     Ok((rows, reader.summary()?))
@@ -110,12 +110,12 @@ fn every_flipped_bit_and_truncation_is_reported_with_its_position() {
         read(&bytes).expect("decoding should succeed").0,
         sample_rows()
     );
-    for at in 0..bytes.len() {
+    for index in 0..bytes.len() {
         for bit in 0..8 {
             let mut flipped = bytes.clone();
-            flipped[at] ^= 1 << bit;
+            flipped[index] ^= 1 << bit;
             let Err(error) = read(&flipped) else {
-                panic!("bit {bit} of byte {at}")
+                panic!("bit {bit} of byte {index}")
             };
             let position = match &error {
                 BackupError::Damaged { offset, .. } | BackupError::Truncated { offset } => *offset,
@@ -125,36 +125,36 @@ fn every_flipped_bit_and_truncation_is_reported_with_its_position() {
             };
             assert!(position <= bytes.len() as u64, "{error}");
         }
-        let error = read(&bytes[..at]).expect_err("a truncated backup should be rejected");
+        let error = read(&bytes[..index]).expect_err("a truncated backup should be rejected");
         match error {
-            BackupError::NotABackup => assert_eq!(at, 0),
-            BackupError::Truncated { offset } => assert_eq!(offset, at as u64),
-            other => panic!("truncated at {at}: {other}"),
+            BackupError::NotABackup => assert_eq!(index, 0),
+            BackupError::Truncated { offset } => assert_eq!(offset, index as u64),
+            other => panic!("truncated at {index}: {other}"),
         }
     }
     let extended = [bytes.as_slice(), b"\n"].concat();
-    let refused = read(&extended)
+    let message = read(&extended)
         .expect_err("trailing data should be rejected")
         .to_string();
-    assert!(refused.contains("there is data after its end"), "{refused}");
+    assert!(message.contains("there is data after its end"), "{message}");
 }
 
 #[test]
 fn newer_and_foreign_files_are_reported_as_such() {
-    let refused = |bytes: &[u8]| {
+    let error_for = |bytes: &[u8]| {
         read(bytes)
             .expect_err("the backup should be rejected")
             .to_string()
     };
     assert_eq!(
-        refused(b"PK\x03\x04 something else"),
+        error_for(b"PK\x03\x04 something else"),
         "it is not a backup of ampora"
     );
     let mut newer = encode_backup(&header(), &sample_rows());
     // byte 19 is the last byte of the format version
     newer[19] = 2;
     assert_eq!(
-        refused(&newer),
+        error_for(&newer),
         "it has backup format 2, this program reads up to 1: use a newer ampora"
     );
     let newer_header = Header {
@@ -162,9 +162,9 @@ fn newer_and_foreign_files_are_reported_as_such() {
         feature_level: FEATURE_LEVEL + 1,
         ..header()
     };
-    let refused = refused(&encode_backup(&newer_header, &sample_rows()));
+    let message = error_for(&encode_backup(&newer_header, &sample_rows()));
     let expected = format!("by ampora 9.0.0 at feature level {}", FEATURE_LEVEL + 1);
-    assert!(refused.contains(&expected), "{refused}");
+    assert!(message.contains(&expected), "{message}");
 }
 
 /// Each swapped chunk still has a valid checksum, so only the hash of the whole backup detects the swap.
@@ -174,22 +174,22 @@ fn swapped_chunks_are_detected() {
         let key = RowKey::BodyPart(ConfigHash([1; 32]), part);
         (key, Row::BodyPart(vec![9; 200_000].into()))
     };
-    let (mut writer, mut swapped) = Writer::begin(&header()).expect("encoding should succeed");
+    let (mut writer, mut bytes) = Writer::begin(&header()).expect("encoding should succeed");
     let mut chunks = Vec::new();
     for (key, row) in [part(0), part(1), part(2)] {
         chunks.extend(writer.row(&key, &row).expect("encoding should succeed"));
     }
     let last = writer.end().expect("encoding should succeed");
     assert_eq!(chunks.len(), 2, "the third row should be written by `end`");
-    let in_order = [&swapped[..], &chunks.concat(), &last].concat();
+    let in_order = [&bytes[..], &chunks.concat(), &last].concat();
     assert_eq!(read(&in_order).expect("decoding should succeed").0.len(), 3);
     chunks.reverse();
-    swapped.extend([chunks.concat(), last].concat());
-    let refused = read(&swapped)
+    bytes.extend([chunks.concat(), last].concat());
+    let message = read(&bytes)
         .map(drop)
         .expect_err("the backup should be rejected")
         .to_string();
-    assert!(refused.contains("SHA-256"), "{refused}");
+    assert!(message.contains("SHA-256"), "{message}");
 }
 
 /// A chunk that claims a length of 4 GiB is rejected before any memory is allocated for it.
@@ -199,11 +199,11 @@ fn malicious_lengths_are_rejected_before_the_chunk_is_read() {
     // keep only the magic bytes and the format version
     bytes.truncate(20);
     bytes.extend([b'H', 0xff, 0xff, 0xff, 0xff, 0]);
-    let refused = read(&bytes)
+    let message = read(&bytes)
         .expect_err("the backup should be rejected")
         .to_string();
     assert_eq!(
-        refused,
+        message,
         "it is damaged at byte 20: a chunk is longer than allowed"
     );
 }

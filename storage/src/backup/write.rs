@@ -6,7 +6,9 @@ use ampora_raft::rows::{Row, RowKey};
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
-use super::{CHUNK_BYTES, EndChunk, FORMAT, FRAME_BYTES, Header, MAGIC, RowCounts, StoredRow, Tag};
+use super::{
+    CHUNK_BYTES, CHUNK_PREFIX_BYTES, EndChunk, FORMAT, Header, MAGIC, RowCounts, StoredRow, Tag,
+};
 use crate::codec::{EnvelopeKind, encode};
 
 /// Encodes a backup.
@@ -34,7 +36,7 @@ impl Writer {
         };
         let mut prefix = MAGIC.to_vec();
         prefix.extend_from_slice(&FORMAT.to_be_bytes());
-        prefix.extend(frame(
+        prefix.extend(encode_chunk(
             Tag::Head,
             &encode(EnvelopeKind::BackupHead, header)?,
         )?);
@@ -69,7 +71,7 @@ impl Writer {
         let rows = std::mem::take(&mut self.pending);
         self.pending_bytes = 0;
         self.chunks += 1;
-        let chunk = frame(Tag::Rows, &encode(EnvelopeKind::BackupRows, &rows)?)?;
+        let chunk = encode_chunk(Tag::Rows, &encode(EnvelopeKind::BackupRows, &rows)?)?;
         self.sha.update(&chunk);
         Ok(chunk)
     }
@@ -89,16 +91,20 @@ impl Writer {
             rows: self.counts.by_key_prefix(),
             sha256: self.sha.finalize().into(),
         };
-        last.extend(frame(Tag::End, &encode(EnvelopeKind::BackupEnd, &end)?)?);
+        last.extend(encode_chunk(
+            Tag::End,
+            &encode(EnvelopeKind::BackupEnd, &end)?,
+        )?);
         Ok(last)
     }
 }
 
-fn frame(tag: Tag, envelope: &[u8]) -> io::Result<Vec<u8>> {
+/// Returns the chunk that holds `envelope`.
+fn encode_chunk(tag: Tag, envelope: &[u8]) -> io::Result<Vec<u8>> {
     let length = u32::try_from(envelope.len()).map_err(io::Error::other)?;
-    let mut frame = Vec::with_capacity(FRAME_BYTES + envelope.len());
-    frame.push(tag.byte());
-    frame.extend_from_slice(&length.to_be_bytes());
-    frame.extend_from_slice(envelope);
-    Ok(frame)
+    let mut chunk = Vec::with_capacity(CHUNK_PREFIX_BYTES + envelope.len());
+    chunk.push(tag.byte());
+    chunk.extend_from_slice(&length.to_be_bytes());
+    chunk.extend_from_slice(envelope);
+    Ok(chunk)
 }

@@ -19,7 +19,7 @@ pub(super) struct BodyFiles {
 }
 
 impl BodyFiles {
-    /// Removes the temporary files of an earlier process.
+    /// Opens the directory, and removes the temporary files of an earlier process.
     pub(super) fn open(dir: &Path) -> io::Result<Self> {
         for entry in std::fs::read_dir(dir)? {
             let path = entry?.path();
@@ -50,12 +50,12 @@ impl BodyFiles {
         }
         let number = self.next_temp_number.fetch_add(1, Ordering::Relaxed);
         let temporary = self.dir.join(format!("{number}.new"));
-        let written = write(&temporary, body).and_then(|()| std::fs::rename(&temporary, path));
-        if written.is_err() {
+        let result = write(&temporary, body).and_then(|()| std::fs::rename(&temporary, path));
+        if result.is_err() {
             // otherwise each attempt on a full disk would leave a partial file
             drop(std::fs::remove_file(&temporary));
         }
-        written.map(|()| true)
+        result.map(|()| true)
     }
 
     pub(super) fn remove(&self, hash: BodyHash) -> io::Result<()> {

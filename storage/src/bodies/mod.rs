@@ -86,7 +86,7 @@ impl Bodies {
     /// # Errors
     /// Fails if the disk fails.
     pub fn remove(&self, hash: BodyHash) -> io::Result<()> {
-        // Version 0.2.0 may have stored the same small body as a file. Other records can refer to that file.
+        // Version 0.2.0 may have stored the same small body as a file. Keep that file: records may refer to it.
         if self.packs.lock().remove(hash)? {
             return Ok(());
         }
@@ -121,9 +121,10 @@ impl Bodies {
         let packed = self.packs.lock().sweep(bytes_max / 2, &keep);
         let bytes_left = bytes_max.saturating_sub(packed.kept_bytes);
         let files = self.files.sweep(bytes_left, older_than, &keep)?;
-        // Rewriting needs free space, so it comes last. The lock is released after each pack.
-        let stale = self.packs.lock().stale();
-        for number in stale {
+        // Rewriting a pack reclaims the space of its removed bodies, but first needs free space, so it comes last.
+        // The lock is released after each pack.
+        let pack_numbers = self.packs.lock().due_for_rewrite();
+        for number in pack_numbers {
             self.packs.lock().rewrite(number)?;
         }
         Ok(BodySweep {

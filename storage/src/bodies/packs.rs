@@ -1,8 +1,9 @@
 //! Finds small bodies in their packs, and reclaims the space of removed ones.
 //!
-//! Removing a body only changes memory. A pack is *rewritten* when removed bodies take half of it, or by a later sweep:
-//! its remaining bodies are appended to the newest pack, and its files are deleted. After a restart, removed bodies
-//! that are still in a pack count as stored until a sweep removes them again.
+//! Removing a body only changes memory. Its space is reclaimed when its pack is *rewritten*: the remaining bodies are
+//! appended to the newest pack, and the old files are deleted. This happens once removed bodies take half of the pack,
+//! or else in a later sweep. After a restart, removed bodies that are still in a pack count as stored until a sweep
+//! removes them again.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -16,7 +17,8 @@ use super::{Bodies, BodySweep, log_damage};
 /// The size at which a pack is full. It bounds the time that rewriting one pack takes.
 pub(super) const PACK_BYTES: u64 = 4 * 1024 * 1024;
 
-/// The number of sweeps in a row that an unreferenced body survives. Its report may not be committed yet.
+/// The number of sweeps in a row that an unreferenced body survives, because the report that will refer to it may not
+/// be committed yet.
 const GRACE_SWEEPS: u8 = 2;
 
 /// The maximum number of packs that one sweep rewrites.
@@ -48,6 +50,7 @@ struct PackUsage {
 }
 
 impl PackUsage {
+    /// Returns whether the remaining bodies take less than half of a full pack.
     fn is_sparse(self) -> bool {
         self.live < PACK_BYTES / 2
     }
@@ -71,7 +74,7 @@ impl Packs {
         for number in Vec::from_iter(packs.usage.keys().copied()) {
             for (hash, location) in pack::entries(dir, number)? {
                 packs.count_written(location);
-                // If a body has several copies, a crash may have damaged any of them.
+                // If a body has several copies, a crash may have damaged any of them. Use the first intact one.
                 if packs.get(hash)?.is_none() {
                     packs.insert(hash, location, 0);
                 }
@@ -102,14 +105,14 @@ impl Packs {
         let body = body.filter(|body| Bodies::hash(body) == hash);
         if body.is_none() {
             log_damage(hash);
-            self.forget(hash);
+            self.remove_from_memory(hash);
         }
         Ok(body)
     }
 
     /// Removes a body. Returns whether it was stored.
     pub(super) fn remove(&mut self, hash: BodyHash) -> io::Result<bool> {
-        let Some(number) = self.forget(hash) else {
+        let Some(number) = self.remove_from_memory(hash) else {
             return Ok(false);
         };
         if !self.is_open(number) && self.is_sparse(number) {
@@ -119,7 +122,7 @@ impl Packs {
     }
 
     /// Removes the bodies that have been unreferenced for too long, and those of the oldest packs beyond `bytes_max`.
-    /// The caller frees their space by rewriting the [stale](Self::stale) packs.
+    /// The caller frees their space by rewriting the packs that [`Self::due_for_rewrite`] returns.
     pub(super) fn sweep(&mut self, bytes_max: u64, keep: impl Fn(BodyHash) -> bool) -> BodySweep {
         let count_before = self.bodies.len();
         self.retain(|hash, body| {
@@ -148,11 +151,11 @@ impl Packs {
 
     /// Returns the packs that a sweep rewrites: all empty ones, then the oldest that are sparse or contain a removed
     /// body. Removed bodies can contain secrets, so even a few of them must not stay on the disk forever.
-    pub(super) fn stale(&self) -> Vec<PackNumber> {
-        let stale = self.usage.iter().filter(|(number, usage)| {
+    pub(super) fn due_for_rewrite(&self) -> Vec<PackNumber> {
+        let candidates = self.usage.iter().filter(|(number, usage)| {
             usage.live < usage.total || usage.is_sparse() && !self.is_open(**number)
         });
-        let (empty, others): (Vec<_>, Vec<_>) = stale.partition(|(_, usage)| usage.live == 0);
+        let (empty, others): (Vec<_>, Vec<_>) = candidates.partition(|(_, usage)| usage.live == 0);
         let others = others.into_iter().take(REWRITES_PER_SWEEP_MAX);
         let chosen = empty.into_iter().chain(others);
         chosen.map(|(number, _)| *number).collect()
@@ -182,7 +185,8 @@ impl Packs {
                 copies.push((hash, self.append(hash, &body)?, stored.unreferenced_sweeps));
             }
         }
-        // A disconnected agent cannot report its bodies again, so the old copies are used until the new ones are durable.
+        // A disconnected agent cannot report its bodies again, so the old copies are used until the new ones are
+        // durable.
         if let Some(writer) = &self.writer {
             writer.flush(&self.dir)?;
         }
@@ -225,6 +229,7 @@ impl Packs {
         self.usage.entry(location.pack).or_default().total += location.disk_bytes();
     }
 
+    /// Returns whether new bodies are appended to this pack.
     fn is_open(&self, number: PackNumber) -> bool {
         self.writer.as_ref().map(|writer| writer.number) == Some(number)
     }
@@ -258,7 +263,7 @@ impl Packs {
     }
 
     /// Removes a body from memory, and returns its pack.
-    fn forget(&mut self, hash: BodyHash) -> Option<PackNumber> {
+    fn remove_from_memory(&mut self, hash: BodyHash) -> Option<PackNumber> {
         let location = self.bodies.remove(&hash)?.location;
         count_removed(&mut self.usage, location);
         Some(location.pack)

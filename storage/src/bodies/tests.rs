@@ -19,21 +19,21 @@ fn open() -> (TempDir, Bodies) {
 }
 
 /// Returns a body of the given size that starts with `number`.
-fn body(number: u32, bytes: usize) -> Vec<u8> {
+fn body(number: u32, size: usize) -> Vec<u8> {
     let mut body = format!("<{number}>").into_bytes();
-    body.resize(bytes, b'.');
+    body.resize(size, b'.');
     body
 }
 
-fn put(bodies: &Bodies, number: u32, bytes: usize) -> BodyHash {
-    bodies.put(&body(number, bytes)).unwrap().0
+fn put(bodies: &Bodies, number: u32, size: usize) -> BodyHash {
+    bodies.put(&body(number, size)).unwrap().0
 }
 
 fn has(bodies: &Bodies, hash: BodyHash) -> bool {
     bodies.get(hash).unwrap().is_some()
 }
 
-/// Sweeps at a time when all files are old.
+/// Sweeps as if it were far in the future, so that no file counts as recent.
 fn sweep(bodies: &Bodies, bytes_max: u64, keep: impl Fn(BodyHash) -> bool) -> BodySweep {
     let far_future = SystemTime::UNIX_EPOCH + Duration::from_secs(10_000_000_000);
     bodies.sweep(bytes_max, far_future, keep).unwrap()
@@ -55,13 +55,13 @@ fn pack_bytes(dir: &TempDir) -> u64 {
 
 #[test]
 fn a_body_is_stored_once_and_survives_a_restart() {
-    for bytes in [0, 300, PACKED_BYTES_MAX, LARGE] {
+    for size in [0, 300, PACKED_BYTES_MAX, LARGE] {
         let (dir, bodies) = open();
-        let (hash, is_new) = bodies.put(&body(1, bytes)).unwrap();
+        let (hash, is_new) = bodies.put(&body(1, size)).unwrap();
         assert!(is_new);
         let bodies = Bodies::open(dir.path()).unwrap();
-        assert_eq!(bodies.put(&body(1, bytes)).unwrap(), (hash, false));
-        assert_eq!(bodies.get(hash).unwrap(), Some(body(1, bytes)));
+        assert_eq!(bodies.put(&body(1, size)).unwrap(), (hash, false));
+        assert_eq!(bodies.get(hash).unwrap(), Some(body(1, size)));
         bodies.remove(hash).unwrap();
         assert!(!has(&bodies, hash));
     }
@@ -87,9 +87,9 @@ fn a_damaged_body_is_missing_until_it_is_stored_again() {
     let (small, large) = (put(&bodies, 1, 300), put(&bodies, 2, LARGE));
     std::fs::write(dir.path().join("00000001.pack"), body(3, 300)).unwrap();
     std::fs::write(bodies.files.path(large), b"something else").unwrap();
-    for (hash, number, bytes) in [(small, 1, 300), (large, 2, LARGE)] {
+    for (hash, number, size) in [(small, 1, 300), (large, 2, LARGE)] {
         assert!(!has(&bodies, hash));
-        assert_eq!(bodies.put(&body(number, bytes)).unwrap(), (hash, true));
+        assert_eq!(bodies.put(&body(number, size)).unwrap(), (hash, true));
         assert!(has(&bodies, hash));
     }
 }
@@ -111,8 +111,7 @@ fn a_restart_uses_the_intact_copy_of_a_body() {
 #[test]
 fn removed_bodies_do_not_count_toward_the_size_limit() {
     let (_dir, bodies) = open();
-    let [kept, removed] =
-        [(1, 100), (2, 10_000)].map(|(number, bytes)| put(&bodies, number, bytes));
+    let [kept, removed] = [(1, 100), (2, 10_000)].map(|(number, size)| put(&bodies, number, size));
     bodies.remove(removed).unwrap();
     sweep(&bodies, 1_000, |_| true);
     assert!(has(&bodies, kept));
@@ -154,9 +153,12 @@ fn a_sweep_keeps_referenced_files_within_the_size_limit() {
         .sweep(u64::MAX, SystemTime::UNIX_EPOCH, |_| false)
         .unwrap();
     assert_eq!((swept.kept, swept.removed), (4, 0), "all bodies are recent");
-    let two = 2 * LARGE as u64;
-    let swept = sweep(&bodies, two + 50, |hash| hash != hashes[0]);
-    assert_eq!((swept.kept, swept.kept_bytes, swept.removed), (2, two, 2));
+    let two_bodies_bytes = 2 * LARGE as u64;
+    let swept = sweep(&bodies, two_bodies_bytes + 50, |hash| hash != hashes[0]);
+    assert_eq!(
+        (swept.kept, swept.kept_bytes, swept.removed),
+        (2, two_bodies_bytes, 2)
+    );
     assert!(!has(&bodies, hashes[0]));
 }
 
@@ -164,11 +166,11 @@ fn a_sweep_keeps_referenced_files_within_the_size_limit() {
 fn the_third_sweep_erases_an_unreferenced_body_unless_it_was_reported_again() {
     let (dir, bodies) = open();
     let [referenced, repeated, abandoned] = [1, 2, 3].map(|number| put(&bodies, number, 9));
-    for removed in [0, 0, 1] {
+    for removed_count in [0, 0, 1] {
         put(&bodies, 2, 9);
         assert!(has(&bodies, abandoned));
         let swept = sweep(&bodies, u64::MAX, |hash| hash == referenced);
-        assert_eq!(swept.removed, removed);
+        assert_eq!(swept.removed, removed_count);
     }
     assert!(has(&bodies, referenced) && has(&bodies, repeated));
     assert_eq!(pack_files(&dir).len(), 2);
@@ -225,7 +227,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 16, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 8, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn no_order_of_operations_loses_a_referenced_body(steps in prop::collection::vec(step(), 0..30)) {

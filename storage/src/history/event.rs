@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 /// Maximum size of an event's JSON body. A larger event is stored without its largest part, and is marked accordingly.
 pub const EVENT_BYTES_MAX: usize = 64 * 1024;
 
-/// Maximum size of a document's JSON body.
+/// Maximum size of the JSON body of a [`Document`].
 pub const DOCUMENT_BYTES_MAX: usize = 1024 * 1024;
 
-/// Identifies a stream: the events of one run of one node, numbered without gaps. The value is random.
+/// Identifies a stream: the consecutively numbered events that a node records between two starts. The value is random.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct StreamId(pub u128);
 
@@ -94,7 +94,7 @@ pub struct Event {
     pub kind: EventKind,
     /// A JSON object of at most [`EVENT_BYTES_MAX`] bytes.
     pub body: Arc<str>,
-    /// The hash of the document that `body` refers to. The document is stored once for all events.
+    /// The hash of the [`Document`] that `body` refers to. The document is stored once for all events.
     pub document: Option<BodyHash>,
 }
 

@@ -10,7 +10,7 @@ use super::event::{EventKind, StreamId};
 /// Maximum number of items in one page.
 pub const PAGE_MAX: usize = 1000;
 
-/// Maximum bytes of the bodies of one page. A response between nodes has at most 8 MiB.
+/// Maximum total size of the bodies of one page. It keeps a page below the 8 MiB limit of a response between nodes.
 pub const PAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The position of an item in a history. Items are sorted by time, newest first, then by stream and number.
@@ -35,7 +35,7 @@ pub struct Query {
     pub until_ms: Option<u64>,
     /// The requested kinds. Empty means all kinds.
     pub kinds: Vec<EventKind>,
-    /// Only items strictly below this position: the end of the previous page.
+    /// Selects only items older than this position. To get the next page, pass [`PartialPage::next`].
     pub below: Option<Position>,
     /// Maximum number of items in the page, up to [`PAGE_MAX`].
     pub limit: u16,
@@ -64,7 +64,7 @@ pub struct Item {
     pub fence: Fence,
     /// The kind of the event.
     pub kind: EventKind,
-    /// A JSON object.
+    /// The content of the event, as a JSON object.
     pub body: String,
 }
 
@@ -96,11 +96,11 @@ impl PartialPage {
     #[must_use]
     pub fn new(mut items: Vec<Item>, limit: usize) -> Self {
         let mut bytes = 0_usize;
-        let fits = items.iter().take(limit).take_while(|item| {
+        let fitting = items.iter().take(limit).take_while(|item| {
             bytes = bytes.saturating_add(item.body.len());
             bytes <= PAGE_BYTES_MAX
         });
-        let count = fits.count().max(1);
+        let count = fitting.count().max(1);
         let has_more = items.len() > count;
         items.truncate(count);
         let last = items.last().filter(|_| has_more);
@@ -152,7 +152,7 @@ mod tests {
     }
 
     /// Returns the page that one store would return.
-    fn part(items: &[Item], below: Option<Position>, limit: usize) -> PartialPage {
+    fn store_page(items: &[Item], below: Option<Position>, limit: usize) -> PartialPage {
         let mut found: Vec<Item> = items.to_vec();
         found.retain(|item| below.is_none_or(|below| item.position < below));
         found.sort_by_key(|item| std::cmp::Reverse(item.position));
@@ -186,7 +186,7 @@ mod tests {
             let mut read = Vec::new();
             let mut below = None;
             loop {
-                let parts = stores.iter().map(|items| part(items, below, limit)).collect();
+                let parts = stores.iter().map(|items| store_page(items, below, limit)).collect();
                 let page = PartialPage::merge(parts, limit);
                 prop_assert!(page.items.len() <= limit);
                 read.extend(page.items);

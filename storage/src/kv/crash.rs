@@ -13,7 +13,7 @@ use super::{Kv, Op, Pair, check_limits};
 
 type Map = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// The store. Clones share it.
+/// An in-memory [`Kv`] that can simulate a crash. Clones share the same data.
 #[derive(Clone, Debug, Default)]
 pub struct CrashKv {
     inner: Arc<Mutex<Inner>>,
@@ -28,11 +28,12 @@ struct Inner {
 }
 
 impl CrashKv {
-    /// Simulates a crash: drops all unflushed batches except the first `survivors`, which the disk may have written.
-    pub fn crash(&self, survivors: usize) {
+    /// Simulates a crash: keeps the first `kept_batches` unflushed batches, as if the disk had written them, and
+    /// drops the rest.
+    pub fn crash(&self, kept_batches: usize) {
         let mut inner = self.inner.lock();
         let batches = std::mem::take(&mut inner.unflushed);
-        for batch in batches.into_iter().take(survivors) {
+        for batch in batches.into_iter().take(kept_batches) {
             apply(&mut inner.durable, batch);
         }
         inner.visible = inner.durable.clone();
@@ -54,7 +55,7 @@ impl CrashKv {
 
     /// Returns an independent copy with the content that this store would have after a crash.
     #[must_use]
-    pub fn after_crash(&self, survivors: usize) -> Self {
+    pub fn after_crash(&self, kept_batches: usize) -> Self {
         let copy = {
             let inner = self.inner.lock();
             Inner {
@@ -67,7 +68,7 @@ impl CrashKv {
         let copy = Self {
             inner: Arc::new(Mutex::new(copy)),
         };
-        copy.crash(survivors);
+        copy.crash(kept_batches);
         copy
     }
 
@@ -81,7 +82,7 @@ impl CrashKv {
         };
     }
 
-    /// Makes every later write and flush fail.
+    /// Makes every write and flush fail until the next crash or restore.
     pub fn fail(&self) {
         self.inner.lock().is_failing = true;
     }

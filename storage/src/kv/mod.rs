@@ -9,7 +9,7 @@ use std::io;
 pub use crash::CrashKv;
 pub use sled::{FatalErrorHandler, SledKv};
 
-/// Largest value. sled 0.34 moves leaves with larger values into files that it never syncs.
+/// Maximum size of a value. With larger values, sled 0.34 moves leaves of its tree into files that it never syncs.
 pub const VALUE_BYTES_MAX: usize = 4096;
 
 /// Maximum number of changes in one batch. sled holds a process-wide lock while it applies a batch.

@@ -1,6 +1,7 @@
 //! Implements [`Kv`] with sled. This is the only file that uses sled.
 //!
-//! The version is pinned to 0.34.7, and its flush relies on the disk barrier in [`crate::barrier`].
+//! The version is pinned to 0.34.7, and its flush relies on the *disk barrier*: a call of `fdatasync` that
+//! [`crate::barrier`] substitutes for the weaker system call that sled uses.
 
 use std::fmt;
 use std::io;
@@ -62,7 +63,7 @@ impl SledKv {
             on_fatal_error,
         };
         kv.check_barrier()?;
-        let blobs = kv.blobs()?;
+        let blobs = kv.blob_count()?;
         if blobs > 0 {
             return Err(io::Error::other(format!(
                 "{blobs} files in {}: values outside the durable log; restore a backup",
@@ -72,11 +73,12 @@ impl SledKv {
         Ok(kv)
     }
 
-    /// Returns the number of files in `blobs/`. It should be 0, because sled stores only large values there.
+    /// Returns the number of files in `blobs/`. It should be 0: sled uses that directory only for large values,
+    /// which [`Kv::batch`] rejects.
     ///
     /// # Errors
     /// Fails if the directory cannot be read.
-    pub fn blobs(&self) -> io::Result<usize> {
+    pub fn blob_count(&self) -> io::Result<usize> {
         match std::fs::read_dir(self.path.join("blobs")) {
             Ok(entries) => Ok(entries.count()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
@@ -84,14 +86,15 @@ impl SledKv {
         }
     }
 
+    /// Writes and flushes a value, and fails if the flush did not call the disk barrier.
     fn check_barrier(&self) -> io::Result<()> {
-        let before = crate::barrier::barriers();
+        let before = crate::barrier::barrier_count();
         let starts = self.get(START_COUNT_KEY)?.unwrap_or_default();
         let starts = starts.try_into().map_or(0, u64::from_be_bytes);
         let next = starts.wrapping_add(1).to_be_bytes().to_vec();
         self.batch(vec![Op::Put(START_COUNT_KEY.to_vec(), next)])?;
         self.flush()?;
-        if crate::barrier::barriers() == before {
+        if crate::barrier::barrier_count() == before {
             return Err(io::Error::other(
                 "the store's flush does not reach the disk barrier of this executable",
             ));
@@ -128,16 +131,20 @@ impl Kv for SledKv {
     }
 
     /// Finds the last key byte by byte, with at most nine forward seeks for each byte. The reverse iterator of sled
-    /// would be faster, but it adds a constant of 1 MiB to the binary. Only startup and log truncation need this method.
+    /// would be faster, but it adds 1 MiB of static data to the binary. Only startup and log truncation need this
+    /// method.
     fn last(&self, from: &[u8], to: &[u8]) -> io::Result<Option<Pair>> {
         let Some(mut last) = self.range(from, to, 1)?.pop() else {
             return Ok(None);
         };
         let mut prefix = Vec::new();
         loop {
-            // The result starts with `prefix`. Bisect the bytes that could follow it and are greater than that of `last`.
-            let current = last.0.get(prefix.len());
-            let greater: Vec<u8> = (0..=u8::MAX).filter(|byte| Some(byte) > current).collect();
+            // The result starts with `prefix`. Find its next byte by binary search among the bytes that are greater
+            // than the byte of `last` at that position.
+            let known_byte = last.0.get(prefix.len());
+            let greater: Vec<u8> = (0..=u8::MAX)
+                .filter(|byte| Some(byte) > known_byte)
+                .collect();
             let mut candidates = greater.as_slice();
             while let Some(&byte) = candidates.get(candidates.len() / 2) {
                 let (lower, upper) = candidates.split_at(candidates.len() / 2);

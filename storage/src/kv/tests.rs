@@ -8,7 +8,7 @@ fn for_each_store(check: impl Fn(&dyn Kv)) {
     let dir = tempfile::tempdir().expect("a temporary directory should be created");
     let sled = SledKv::open(dir.path(), Arc::new(|_| {})).expect("opening should succeed");
     check(&sled);
-    assert_eq!(sled.blobs().expect("the read should succeed"), 0);
+    assert_eq!(sled.blob_count().expect("the read should succeed"), 0);
     check(&CrashKv::default());
 }
 
@@ -49,7 +49,8 @@ fn written_batches_are_read_back_in_key_order() {
     });
 }
 
-/// Compares `last` with a full scan, for every range between keys that are prefixes of each other or have extreme bytes.
+/// Compares `last` with a full scan for many ranges. The bounds include keys that are prefixes of each other, and keys
+/// with extreme bytes.
 #[test]
 fn last_is_the_final_pair_of_any_range() {
     let bytes = [0, 1, 127, 128, 254, 255];
@@ -95,11 +96,11 @@ fn a_crash_keeps_flushed_batches_and_a_prefix_of_the_others() {
             .expect("the write should succeed");
     }
     for survivors in 0..=3 {
-        let left = kv
+        let remaining = kv
             .after_crash(survivors)
             .range(b"0", b"9", 9)
             .expect("the read should succeed");
-        assert_eq!(left.len(), 1 + survivors);
+        assert_eq!(remaining.len(), 1 + survivors);
     }
 }
 

@@ -35,14 +35,14 @@ pub(super) struct Address {
     pub(super) config: Config,
     /// Hosts, ports and database, for display.
     pub(super) display_name: String,
-    /// The value of `sslmode`. `None` also for `allow` and `prefer`, which silently fall back to plain text.
+    /// The value of `sslmode`. `allow` and `prefer` count as unset, because they can silently use plain text.
     pub(super) tls: Option<SslSetting>,
     /// The value of `sslrootcert`.
     pub(super) authorities: Option<Authorities>,
     /// Whether all hosts are Unix sockets or loopback addresses, so that no data leaves the machine.
     pub(super) is_local: bool,
     /// Whether all hosts are Unix sockets, on which Postgres does not support TLS.
-    pub(super) is_socket: bool,
+    pub(super) is_unix_socket: bool,
 }
 
 /// The parts of a URL.
@@ -179,6 +179,7 @@ impl UrlParts {
                     _ => return invalid("disable, prefer or require"),
                 });
             }
+            // show the name only if it looks like an option, because other text might be part of a password
             _ if name
                 .bytes()
                 .all(|byte| byte.is_ascii_lowercase() || byte == b'_') =>
@@ -202,21 +203,21 @@ impl UrlParts {
         } else {
             self.ports
         };
-        let names_fit = self.hosts.is_empty() || self.hosts.len() == count;
-        let addresses_fit = self.addresses.is_empty() || self.addresses.len() == count;
-        if !names_fit || !addresses_fit || ![1, count].contains(&ports.len()) {
+        let host_count_ok = self.hosts.is_empty() || self.hosts.len() == count;
+        let address_count_ok = self.addresses.is_empty() || self.addresses.len() == count;
+        if !host_count_ok || !address_count_ok || ![1, count].contains(&ports.len()) {
             return Err(
                 "the number of ports or addresses differs from the number of hosts".to_owned(),
             );
         }
-        let mut display_name = Vec::new();
+        let mut endpoints = Vec::new();
         for at in 0..count {
             let host = self.hosts.get(at).cloned();
             let host = host.or_else(|| self.addresses.get(at).map(ToString::to_string));
             let port = ports.get(at).unwrap_or(&ports[0]);
-            display_name.push(format!("{}:{port}", host.unwrap_or_default()));
+            endpoints.push(format!("{}:{port}", host.unwrap_or_default()));
         }
-        let mut display_name = display_name.join(",");
+        let mut display_name = endpoints.join(",");
         for host in &self.hosts {
             config.host(host);
         }
@@ -230,7 +231,8 @@ impl UrlParts {
             config.dbname(database);
             display_name = format!("{display_name}/{database}");
         }
-        let is_socket = self.addresses.is_empty() && self.hosts.iter().all(|host| is_path(host));
+        let is_unix_socket =
+            self.addresses.is_empty() && self.hosts.iter().all(|host| is_path(host));
         let is_local = if self.addresses.is_empty() {
             self.hosts
                 .iter()
@@ -244,7 +246,7 @@ impl UrlParts {
             tls: self.tls,
             authorities: self.authorities,
             is_local,
-            is_socket,
+            is_unix_socket,
         })
     }
 }
@@ -310,14 +312,14 @@ mod tests {
         let file = Authorities::File(PathBuf::from("/etc/ca.pem"));
         assert_eq!(address.authorities, Some(file));
         assert_eq!(address.display_name, "db.example:5433/hist ory");
-        assert!(!address.is_local && !address.is_socket);
+        assert!(!address.is_local && !address.is_unix_socket);
         assert!(!format!("{config:?}").contains("p/w"));
     }
 
     #[test]
     fn sockets_addresses_and_several_hosts_are_parsed() {
         let socket = parse("postgres:///d?host=/run/pg&port=6432&user=u&password=s");
-        assert!(socket.is_socket && socket.is_local);
+        assert!(socket.is_unix_socket && socket.is_local);
         let path = Host::Unix(Path::new("/run/pg").to_owned());
         assert_eq!(socket.config.get_hosts(), std::slice::from_ref(&path));
         assert_eq!(socket.display_name, "/run/pg:6432/d");
@@ -326,14 +328,14 @@ mod tests {
             [path]
         );
         // the format of cloud connectors
-        assert!(parse("postgres://u:p@/d?host=/cloudsql/a:b").is_socket);
+        assert!(parse("postgres://u:p@/d?host=/cloudsql/a:b").is_unix_socket);
         let two = parse("postgresql://u@a:1,[::1]:2/d");
         assert_eq!(two.config.get_ports(), [1, 2]);
         assert_eq!(two.display_name, "a:1,::1:2/d");
         assert!(!two.is_local);
         assert!(parse("postgres://u@[::1]/d").is_local && parse("postgres://localhost").is_local);
         let named = parse("postgres://db.example/d?hostaddr=127.0.0.1");
-        assert!(named.is_local && !named.is_socket);
+        assert!(named.is_local && !named.is_unix_socket);
         assert_eq!(parse("postgres://u@h/d?sslmode=prefer").tls, None);
     }
 

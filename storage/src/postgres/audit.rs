@@ -14,12 +14,13 @@ use super::data_errors::bigint;
 use super::jsonb::Jsonb;
 use super::lease::LeaseFence;
 use super::rows::{Columns, CursorMove, Parameter, TextEncoding, get, put};
-use super::storable::restored;
+use super::storable::unescaped;
 use super::{Error, PooledConnection, Purpose, cursor, days};
 use crate::history::query::PAGE_MAX;
 
-/// Writes the records of a lineage after its cursor and moves the cursor. `records` must be sorted. Returns the new
-/// cursor.
+/// Writes those `records` that are not exported yet, and returns the new cursor.
+///
+/// The cursor is the number of the last exported record of the lineage. `records` must be sorted by number.
 ///
 /// # Errors
 /// Fails if a query fails, or with [`Error::StaleFence`] or [`Error::CursorMovedBack`].
@@ -34,15 +35,15 @@ pub async fn write_audit(
     let lineage = lease_fence.lineage;
     let key = cursor::audit_key(lineage);
     let tx = connection.begin(Purpose::Read).await?;
-    let position = cursor::read(&tx, &key).await?;
+    let exported_seq = cursor::read(&tx, &key).await?;
     drop(tx);
-    let first = records.partition_point(|record| record.seq <= position);
+    let first = records.partition_point(|record| record.seq <= exported_seq);
     let rows: Vec<_> = records[first..]
         .iter()
         .map(|it| (lineage, Arc::clone(it)))
         .collect();
-    if position >= cursor_move.upto {
-        return Ok(position);
+    if exported_seq >= cursor_move.upto {
+        return Ok(exported_seq);
     }
     put::<AuditColumns>(connection, lease_fence, (&key, cursor_move), &rows).await?;
     Ok(cursor_move.upto)
@@ -53,11 +54,14 @@ pub async fn write_audit(
 struct AuditColumns {
     hashes: Vec<Vec<u8>>,
     lineages: Vec<uuid::Uuid>,
+    /// `seq`, `log_index` and `deadline_ms`.
     numbers: [Vec<i64>; 3],
     at: Vec<SystemTime>,
+    /// `actor`, `from_address`, `request_id`, `action` and `target`.
     texts: [Vec<String>; 5],
-    values: [Vec<Jsonb<String>>; 2],
-    previous: Vec<Vec<u8>>,
+    /// `before` and `after`.
+    json_values: [Vec<Jsonb<String>>; 2],
+    previous_hashes: Vec<Vec<u8>>,
 }
 
 impl Columns for AuditColumns {
@@ -96,13 +100,13 @@ ON CONFLICT (hash) DO NOTHING";
                 column.push(encoding.text(text).into_owned());
             }
             for (column, json) in columns
-                .values
+                .json_values
                 .iter_mut()
                 .zip([&record.before, &record.after])
             {
                 column.push(Jsonb(encoding.json(json).into_owned()));
             }
-            columns.previous.push(record.previous.to_vec());
+            columns.previous_hashes.push(record.previous.to_vec());
         }
         Ok(columns)
     }
@@ -119,10 +123,10 @@ ON CONFLICT (hash) DO NOTHING";
         for column in &self.texts {
             parameters.push((column, Type::TEXT_ARRAY));
         }
-        for column in &self.values {
+        for column in &self.json_values {
             parameters.push((column, Type::JSONB_ARRAY));
         }
-        parameters.push((&self.previous, Type::BYTEA_ARRAY));
+        parameters.push((&self.previous_hashes, Type::BYTEA_ARRAY));
         parameters
     }
 }
@@ -143,7 +147,7 @@ pub struct AuditQuery {
     pub since_ms: Option<u64>,
     /// Latest wall time, exclusive.
     pub until_ms: Option<u64>,
-    /// Only records strictly below this position: the last record of the previous page.
+    /// Only records older than this position. To get the next page, pass the position of the last record returned.
     pub below: Option<AuditPosition>,
     /// Maximum number of records in the page, up to [`PAGE_MAX`].
     pub limit: u16,
@@ -185,7 +189,7 @@ pub async fn audit(
     ];
     let tx = connection.begin(Purpose::Read).await?;
     let rows = tx.query("audit_page", SELECT_PAGE, &parameters).await?;
-    rows.iter().map(record).collect()
+    rows.iter().map(record_from_row).collect()
 }
 
 const SELECT_HASH: &str = "\
@@ -211,10 +215,10 @@ pub async fn hash_of(
     Ok(bytes.try_into().ok())
 }
 
-fn record(row: &Row) -> Result<(u128, AuditRecord), Error> {
+fn record_from_row(row: &Row) -> Result<(u128, AuditRecord), Error> {
     let number = |at: usize| get::<i64>(row, at).map(i64::cast_unsigned);
     let text = |at: usize| get::<&str>(row, at).map(Into::into);
-    let json = |at: usize| get::<Jsonb<String>>(row, at).map(|it| canonical(it.0));
+    let json = |at: usize| get::<Jsonb<String>>(row, at).map(|it| canonical_json(it.0));
     let hash = |at: usize| -> Result<[u8; 32], Error> {
         let bytes: &[u8] = get(row, at)?;
         Ok(bytes.try_into().unwrap_or_default())
@@ -224,7 +228,7 @@ fn record(row: &Row) -> Result<(u128, AuditRecord), Error> {
         seq: number(1)?,
         index: number(2)?,
         deadline_ms: number(3)?,
-        at_ms: days::millis(get(row, 4)?),
+        at_ms: days::to_millis(get(row, 4)?),
         actor: text(5)?,
         from: text(6)?,
         request_id: text(7)?,
@@ -239,8 +243,8 @@ fn record(row: &Row) -> Result<(u128, AuditRecord), Error> {
 }
 
 /// Returns JSON in the form in which the fleet writes it into records: sorted keys, no whitespace.
-fn canonical(row: String) -> String {
-    let json = restored(row);
+fn canonical_json(stored: String) -> String {
+    let json = unescaped(stored);
     serde_json::from_str::<Value>(&json).map_or(json, |value| {
         let mut text = String::new();
         write_canonical(&value, &mut text);

@@ -15,9 +15,9 @@ use super::{Error, Observer};
 pub struct Options {
     /// `postgres.url`. It is a secret, because it may contain a password.
     pub url: String,
-    /// `postgres.read_url`, also a secret.
+    /// `postgres.read_url`: an optional second server for queries. Like `url`, it is a secret.
     pub read_url: Option<String>,
-    /// `postgres.max_pool_size`: the maximum number of connections to each of the two servers.
+    /// `postgres.max_pool_size`: the maximum number of connections for `url`, and again for `read_url`.
     pub max_pool_size: u32,
     /// `postgres.tls`. If it is `None`, `sslmode` in the URL applies. If that is missing as well, the default is no
     /// TLS if all hosts are loopback addresses or Unix sockets, and [`SslSetting::VerifyFull`] otherwise.
@@ -65,11 +65,11 @@ impl Connector {
             tls: url_tls,
             authorities,
             is_local,
-            is_socket,
+            is_unix_socket,
         } = Address::parse(url).map_err(Error::Url)?;
         let mode = match tls.or(url_tls) {
             // data on a Unix socket does not leave the machine, and Postgres refuses TLS there
-            Some(_) if is_socket => SslSetting::Disable,
+            Some(_) if is_unix_socket => SslSetting::Disable,
             Some(mode) => mode,
             None if is_local => SslSetting::Disable,
             None => SslSetting::VerifyFull,

@@ -36,7 +36,7 @@ pub fn dispatch_key(lineage: u128) -> String {
     format!("dispatch:{lineage:032x}")
 }
 
-/// Returns the key of the counter of resets. A reset is a restart of the cluster from an older copy of the disk.
+/// Returns the key of the cursor that counts how often a cluster was restarted from an older copy of its disk.
 pub(super) fn reset_count_key(lineage: u128) -> String {
     format!("set-back:{lineage:032x}")
 }
@@ -80,21 +80,23 @@ pub(super) async fn lock(tx: &Transaction<'_>, key: &str) -> Result<u64, Error> 
         .map(Option::unwrap_or_default)
 }
 
-/// Advances a locked cursor; a lower position is ignored. For event streams, `lineage` is the number of the cluster.
+/// Advances a locked cursor; a lower position is ignored.
+///
+/// For the cursor of a stream, `lineage_number` identifies the cluster; see [`super::lineage::number`].
 pub(super) async fn advance(
     tx: &Transaction<'_>,
     key: &str,
     seq: u64,
-    lineage: Option<u64>,
+    lineage_number: Option<u64>,
 ) -> Result<(), Error> {
     let sql = "UPDATE history_cursor SET seq = greatest(seq, $2), updated_at = now(), \
                lineage = coalesce(lineage, $3) WHERE stream = $1";
     let seq = bigint(seq)?;
-    let lineage = lineage.map(bigint).transpose()?;
+    let lineage_number = lineage_number.map(bigint).transpose()?;
     let parameters: [Parameter<'_>; 3] = [
         (&key, Type::TEXT),
         (&seq, Type::INT8),
-        (&lineage, Type::INT8),
+        (&lineage_number, Type::INT8),
     ];
     tx.execute("advance", sql, &parameters).await?;
     Ok(())

@@ -14,8 +14,9 @@ impl Error {
         }
     }
 
-    /// Returns whether the server rejected the data (classes 22 and 54). It would reject the same data again.
-    pub(super) fn is_about_data(&self) -> bool {
+    /// Returns whether the server rejected the data as invalid or too large (SQLSTATE classes 22 and 54). It would
+    /// reject the same data again.
+    pub(super) fn is_data_error(&self) -> bool {
         let code = self.code().map(SqlState::code);
         code.is_some_and(|code| code.starts_with("22") || code.starts_with("54"))
     }

@@ -42,18 +42,19 @@ impl Day {
     fn to_gregorian(self) -> (u64, u64, u64) {
         // count from 0000-03-01 in eras of 400 years, so that the leap day is the last day of a year
         let days = self.0.saturating_add(719_468);
-        let (era, day) = (days / 146_097, days % 146_097);
-        let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-        let day = day - (365 * year + year / 4 - year / 100);
-        let month = (5 * day + 2) / 153;
-        let day = day - (153 * month + 2) / 5 + 1;
+        let (era, era_day) = (days / 146_097, days % 146_097);
+        let year = (era_day - era_day / 1460 + era_day / 36_524 - era_day / 146_096) / 365;
+        let year_day = era_day - (365 * year + year / 4 - year / 100);
+        // 0 is March
+        let month = (5 * year_day + 2) / 153;
+        let day = year_day - (153 * month + 2) / 5 + 1;
         let is_next_year = month >= 10;
         let month = if is_next_year { month - 9 } else { month + 3 };
         (era * 400 + year + u64::from(is_next_year), month, day)
     }
 
-    /// Returns the name of the day's partition.
-    pub fn partition(self) -> String {
+    /// Returns the name of the day's partition of `agent_status_history`.
+    pub fn partition_name(self) -> String {
         let (year, month, day) = self.to_gregorian();
         format!("agent_status_history_{year:04}{month:02}{day:02}")
     }
@@ -68,7 +69,7 @@ impl fmt::Display for Day {
 }
 
 /// Formats a time as RFC 3339 in UTC with milliseconds. Times are clamped to the end of the year 9999.
-pub fn text(at_ms: u64) -> String {
+pub fn rfc3339(at_ms: u64) -> String {
     let at_ms = at_ms.min(TIMESTAMP_MS_MAX);
     let (day, ms) = (Day::of(at_ms), at_ms % DAY_MS);
     let (seconds, ms) = (ms / 1000, ms % 1000);
@@ -83,7 +84,7 @@ pub(super) fn to_system_time(at_ms: u64) -> SystemTime {
 }
 
 /// Converts a timestamp from a row to milliseconds since 1970. Times before 1970 become 0.
-pub(super) fn millis(at: SystemTime) -> u64 {
+pub(super) fn to_millis(at: SystemTime) -> u64 {
     let since = at.duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
@@ -113,19 +114,19 @@ mod tests {
             ),
         ] {
             assert_eq!(Day::of(at_ms).to_string(), day);
-            assert_eq!(Day::of(at_ms).partition(), name);
+            assert_eq!(Day::of(at_ms).partition_name(), name);
         }
-        assert_eq!(text(1_764_201_599_999), "2025-11-26T23:59:59.999Z");
-        assert_eq!(text(u64::MAX), "9999-12-31T23:59:59.999Z");
+        assert_eq!(rfc3339(1_764_201_599_999), "2025-11-26T23:59:59.999Z");
+        assert_eq!(rfc3339(u64::MAX), "9999-12-31T23:59:59.999Z");
         assert_eq!(Day(u64::MAX).start_ms(), u64::MAX);
     }
 
     #[test]
     fn times_are_converted_back_unchanged() {
         for at_ms in [0, 1, 1_764_201_599_999, TIMESTAMP_MS_MAX] {
-            assert_eq!(millis(to_system_time(at_ms)), at_ms);
+            assert_eq!(to_millis(to_system_time(at_ms)), at_ms);
         }
-        assert_eq!(millis(to_system_time(u64::MAX)), TIMESTAMP_MS_MAX);
-        assert_eq!(millis(UNIX_EPOCH - Duration::from_secs(1)), 0);
+        assert_eq!(to_millis(to_system_time(u64::MAX)), TIMESTAMP_MS_MAX);
+        assert_eq!(to_millis(UNIX_EPOCH - Duration::from_secs(1)), 0);
     }
 }

@@ -47,8 +47,8 @@ pub(super) async fn put(
     }
     let newest_ms = events.iter().map(|spooled| spooled.event.at_ms).max();
     for document in documents {
-        let last_referenced = last_referenced.entry(document.hash);
-        last_referenced.or_insert(newest_ms.unwrap_or_default());
+        let entry = last_referenced.entry(document.hash);
+        entry.or_insert(newest_ms.unwrap_or_default());
     }
     if last_referenced.is_empty() {
         return Ok(());
@@ -66,11 +66,11 @@ pub(super) async fn put(
     let existing = rows.iter().map(|row| get(row, 0));
     let existing = existing.collect::<Result<BTreeSet<Vec<u8>>, _>>()?;
     if !existing.is_empty() {
-        let touched: [Parameter<'_>; 2] = [
+        let parameters: [Parameter<'_>; 2] = [
             (&hashes, Type::BYTEA_ARRAY),
             (&times, Type::TIMESTAMPTZ_ARRAY),
         ];
-        tx.execute("documents_named", EXTEND_LIFETIME, &touched)
+        tx.execute("documents_named", EXTEND_LIFETIME, &parameters)
             .await?;
     }
     tx.commit().await?;
@@ -81,6 +81,7 @@ pub(super) async fn put(
     insert_all(connection, &missing, &last_referenced).await
 }
 
+/// Inserts documents. If the server rejects the batch, retries one by one and escapes the rejected bodies.
 async fn insert_all(
     connection: &mut PooledConnection,
     documents: &[&Document],
@@ -91,12 +92,12 @@ async fn insert_all(
         .map(|document| (*document, storable(&document.body)));
     let rows: Vec<_> = rows.collect();
     match insert(connection, &rows, last_referenced).await {
-        Err(error) if error.is_about_data() => {}
+        Err(error) if error.is_data_error() => {}
         result => return result,
     }
     for (document, body) in rows {
         match insert(connection, &[(document, body)], last_referenced).await {
-            Err(error) if error.is_about_data() => {
+            Err(error) if error.is_data_error() => {
                 let body = escaped(&document.body, None).into();
                 insert(connection, &[(document, body)], last_referenced).await?;
             }

@@ -46,16 +46,15 @@ pub struct FinishedDelivery {
 ///
 /// # Errors
 /// Fails if a query fails, or with [`Error::StaleFence`] or [`Error::CursorMovedBack`].
-///
 /// Some rows may have been written then, but the cursor has not moved.
-pub async fn write_envelopes(
+pub async fn write_deliveries(
     connection: &mut PooledConnection,
     lease_fence: LeaseFence,
     cursor_move: CursorMove,
-    envelopes: &[FinishedDelivery],
+    deliveries: &[FinishedDelivery],
 ) -> Result<(), Error> {
     let lineage = lease_fence.lineage;
-    let rows: Vec<_> = envelopes
+    let rows: Vec<_> = deliveries
         .iter()
         .map(|delivery| (lineage, delivery.clone()))
         .collect();
@@ -70,6 +69,7 @@ struct DeliveryColumns {
     agents: Vec<InstanceUid>,
     queued: Vec<SystemTime>,
     lineages: Vec<uuid::Uuid>,
+    /// The columns `action`, `created_by` and `state`.
     texts: [Vec<String>; 3],
     errors: Vec<Option<String>>,
     sent: Vec<Option<SystemTime>>,
@@ -154,12 +154,12 @@ FROM dispatch_envelopes
 WHERE instance_uid = $1 AND finished_at <= $2 AND (finished_at, dispatch_id) < ($2, $3)
 ORDER BY finished_at DESC, dispatch_id DESC LIMIT $4";
 
-/// Returns finished deliveries to one agent, newest first. `below` is `finished_ms` and `dispatch` of the last item
-/// of the previous page.
+/// Returns finished deliveries to one agent, newest first. To get the next page, pass the `finished_ms` and
+/// `dispatch` of the previous page's last item as `below`.
 ///
 /// # Errors
 /// Fails if the query fails.
-pub async fn envelopes(
+pub async fn read_deliveries(
     connection: &mut PooledConnection,
     agent: InstanceUid,
     below: Option<(u64, DispatchId)>,
@@ -195,9 +195,9 @@ fn delivery_from_row(row: &Row) -> Result<FinishedDelivery, Error> {
         created_by: get(row, 3)?,
         state: get(row, 4)?,
         error: get(row, 5)?,
-        queued_ms: days::millis(get(row, 6)?),
-        sent_ms: get::<Option<_>>(row, 7)?.map(days::millis),
-        finished_ms: days::millis(get(row, 8)?),
+        queued_ms: days::to_millis(get(row, 6)?),
+        sent_ms: get::<Option<_>>(row, 7)?.map(days::to_millis),
+        finished_ms: days::to_millis(get(row, 8)?),
         sent_by: node.zip(fence).map(|(node, fence)| to_owner(node, fence)),
         config_hash: hash.map(ConfigHash),
     })

@@ -252,7 +252,8 @@ impl Error {
         }
     }
 
-    /// Returns whether the connection must be closed after this error.
+    /// Returns whether the connection must be closed after this error. SQLSTATEs that start with `57P` report that the
+    /// server is ending or refusing sessions, for example during a shutdown.
     pub(super) fn ends_connection(&self) -> bool {
         match self {
             Self::Unavailable { .. } | Self::Timeout { .. } | Self::TypeMismatch { .. } => true,
@@ -280,10 +281,11 @@ impl Error {
     }
 }
 
-/// Returns whether an SQLSTATE describes a temporary problem: connections, resources, shutdown and startup, conflicts
-/// with other transactions, and a primary that is currently a replica.
+/// Returns whether an SQLSTATE describes a temporary problem.
 ///
-/// A query timeout is also temporary, because it indicates a slow server.
+/// These are problems with the connection (class 08), conflicts with other transactions (40), a lack of resources (53),
+/// shutdown, startup and query timeouts (57), system errors (58), lock timeouts, and a primary that is currently a
+/// replica.
 fn is_transient_state(code: &SqlState) -> bool {
     let transient_classes = ["08", "53", "57", "58", "40"];
     transient_classes

@@ -43,16 +43,18 @@ const TYPES: [Type; 9] = [
 
 /// The result of one attempt.
 enum ExportAttempt {
-    Written(u64),
+    /// The cursor is now at this position. The batch was written, or it was skipped.
+    Finished(u64),
     /// Nothing was written, because these days need a partition first.
     MissingPartitions(BTreeSet<Day>),
 }
 
-/// Writes the events of a batch after the cursor, with the documents that they refer to. Returns the new cursor.
+/// Writes those events of a batch that the cursor has not passed yet, with the documents that they refer to. Returns
+/// the new position of the cursor.
 ///
 /// Missing partitions are created for the last `kept_days` days. Events of other days, or of days whose partition
-/// cannot be created, go to the nearest partition with their real time in the body. `lineage` is the number that
-/// this database has assigned to the cluster, see [`super::lineage::number`].
+/// cannot be created, go to the nearest partition with their real time in the body. `lineage_number` is the
+/// number that this database has assigned to the cluster; see [`super::lineage::number`].
 ///
 /// # Errors
 /// Fails if a query fails. The batch was then written completely or not at all.
@@ -60,14 +62,22 @@ pub async fn write_events(
     connection: &mut PooledConnection,
     batch: &Batch<'_>,
     kept_days: u64,
-    lineage: u64,
+    lineage_number: u64,
 ) -> Result<u64, Error> {
     documents::put(connection, batch.events, batch.documents).await?;
     let mut bodies = BatchBodies::of(batch.events);
     let mut create_within_days = Some(kept_days);
     loop {
-        match try_write(connection, batch, &bodies, create_within_days, lineage).await {
-            Ok(ExportAttempt::Written(seq)) => return Ok(seq),
+        match try_write(
+            connection,
+            batch,
+            &bodies,
+            create_within_days,
+            lineage_number,
+        )
+        .await
+        {
+            Ok(ExportAttempt::Finished(seq)) => return Ok(seq),
             Ok(ExportAttempt::MissingPartitions(days)) => {
                 create_within_days = None;
                 if let Err(error) = partitions::ensure(connection, days).await {
@@ -85,12 +95,13 @@ pub async fn write_events(
     }
 }
 
+/// Tries to write a batch in one transaction. Missing partitions are only reported if `create_within_days` is set.
 async fn try_write(
     connection: &mut PooledConnection,
     batch: &Batch<'_>,
     bodies: &BatchBodies<'_>,
     create_within_days: Option<u64>,
-    lineage: u64,
+    lineage_number: u64,
 ) -> Result<ExportAttempt, Error> {
     let key = cursor::events_key(batch.stream.id);
     let tx = connection.begin(Purpose::Write).await?;
@@ -98,22 +109,22 @@ async fn try_write(
         .await?;
     let position = cursor::lock(&tx, &key).await?;
     if cursor::should_skip_batch(position, batch) {
-        return Ok(ExportAttempt::Written(position));
+        return Ok(ExportAttempt::Finished(position));
     }
-    let first = batch
+    let first_new = batch
         .events
         .partition_point(|spooled| spooled.seq <= position);
     let existing_partitions = Partitions::read(&tx).await?;
     if let Some(kept_days) = create_within_days {
-        let missing = missing_days(&existing_partitions, &batch.events[first..], kept_days);
+        let missing = missing_days(&existing_partitions, &batch.events[first_new..], kept_days);
         if !missing.is_empty() {
             return Ok(ExportAttempt::MissingPartitions(missing));
         }
     }
-    copy(&tx, batch, first, &existing_partitions, bodies).await?;
-    cursor::advance(&tx, &key, batch.upto, Some(lineage)).await?;
+    copy(&tx, batch, first_new, &existing_partitions, bodies).await?;
+    cursor::advance(&tx, &key, batch.upto, Some(lineage_number)).await?;
     tx.commit().await?;
-    Ok(ExportAttempt::Written(batch.upto))
+    Ok(ExportAttempt::Finished(batch.upto))
 }
 
 /// Returns the days of `events` that have no partition yet.
@@ -194,16 +205,16 @@ impl CopyRow for ExportRow<'_> {
 async fn copy(
     tx: &Transaction<'_>,
     batch: &Batch<'_>,
-    first: usize,
+    first_new: usize,
     existing_partitions: &Partitions,
     bodies: &BatchBodies<'_>,
 ) -> Result<(), Error> {
-    let mut rows = Vec::with_capacity(batch.events.len() - first);
-    for (at, spooled) in batch.events.iter().enumerate().skip(first) {
+    let mut rows = Vec::with_capacity(batch.events.len() - first_new);
+    for (index, spooled) in batch.events.iter().enumerate().skip(first_new) {
         let row_time_ms = existing_partitions
             .clamp_time(spooled.event.at_ms)
             .ok_or(Error::NoPartition)?;
-        let body = bodies.body(at, row_time_ms);
+        let body = bodies.body(index, row_time_ms);
         rows.push(ExportRow::of(batch.stream, spooled, row_time_ms, body)?);
     }
     tx.copy("events", COPY, &TYPES, &rows).await?;

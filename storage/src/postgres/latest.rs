@@ -1,5 +1,5 @@
-//! Writes `agent_latest`: the newest event of each kind of every agent, independent of the order in which nodes
-//! write.
+//! Writes the table `agent_latest`, which holds every agent's newest event of each kind. The result does not depend on
+//! the order in which nodes write.
 //!
 //! Events are compared by fence, then time, sequence number and stream. The fence is a number that grows whenever an
 //! agent gets a new owner. An event with a higher fence is newer, regardless of the wall clocks of the nodes. Each
@@ -19,8 +19,12 @@ use crate::history::event::{EventKind, SpooledEvent};
 use crate::history::export::Batch;
 use ampora_raft::ids::{Fence, InstanceUid};
 
-/// Merges the state kind by kind. `was` is the existing row. Rows are locked in the order of the key, which prevents
-/// deadlocks between writers.
+/// Merges new events into the state of each agent, keeping the newer event of each kind.
+///
+/// `was` is the existing row. `head` is true if the newest of the new events is newer than all existing ones. `stale`
+/// lists the kinds whose existing event is at least as new as the new one.
+///
+/// Rows are locked in the order of their keys, which prevents deadlocks between writers.
 const UPSERT: &str = "\
 INSERT INTO agent_latest AS was (instance_uid, at, node_id, kind, state, document)
 SELECT * FROM unnest($1, $2, $3, $4, $5, $6) AS x ORDER BY 1
@@ -44,7 +48,9 @@ fn rank(spooled: &SpooledEvent) -> EventRank {
     (spooled.event.fence, spooled.event.at_ms, spooled.seq)
 }
 
-/// Writes the newest event per agent and kind of a batch, skipping events up to the cursor. Returns the new cursor.
+/// Writes the newest event of each agent and kind in `batch`. Returns the new cursor.
+///
+/// The *cursor* is the sequence number up to which the stream has been written. Events up to it are skipped.
 ///
 /// `lineage` is the number of the cluster, see [`super::lineage::number`].
 ///
@@ -76,15 +82,16 @@ async fn try_write(
     if cursor::should_skip_batch(position, batch) {
         return Ok(position);
     }
+    // For each agent and kind, the index of the newest event in the batch.
     let mut agents = BTreeMap::<InstanceUid, BTreeMap<EventKind, usize>>::new();
-    for (at, spooled) in batch.events.iter().enumerate() {
+    for (index, spooled) in batch.events.iter().enumerate() {
         if spooled.seq <= position || spooled.seq > batch.upto {
             continue;
         }
         let kinds = agents.entry(spooled.event.agent).or_default();
-        let newest = kinds.entry(spooled.event.kind).or_insert(at);
+        let newest = kinds.entry(spooled.event.kind).or_insert(index);
         if rank(&batch.events[*newest]) < rank(spooled) {
-            *newest = at;
+            *newest = index;
         }
     }
     if !agents.is_empty() {
@@ -118,12 +125,12 @@ impl<'a> Rows<'a> {
         let (events, node) = (batch.events, batch.stream.node);
         let mut rows = Self::default();
         for (agent, kinds) in agents {
-            let newest = kinds.values().max_by_key(|at| rank(&events[**at]));
-            let Some(newest) = newest.map(|at| &events[*at].event) else {
+            let newest = kinds.values().max_by_key(|index| rank(&events[**index]));
+            let Some(newest) = newest.map(|index| &events[*index].event) else {
                 continue;
             };
             let configuration = kinds.get(&EventKind::EffectiveConfig);
-            let document = configuration.and_then(|at| events[*at].event.document.as_ref());
+            let document = configuration.and_then(|index| events[*index].event.document.as_ref());
             rows.agents.push(*agent);
             rows.at.push(days::to_system_time(newest.at_ms));
             rows.nodes.push(node.0.cast_signed());
@@ -147,6 +154,7 @@ impl<'a> Rows<'a> {
     }
 }
 
+/// Returns the `state` column of one agent. `kinds` maps each kind to the index of its newest event in the batch.
 fn state_json(
     batch: &Batch<'_>,
     bodies: &BatchBodies<'_>,
@@ -154,22 +162,22 @@ fn state_json(
     kinds: &BTreeMap<EventKind, usize>,
 ) -> String {
     let mut state = String::from("{");
-    for (kind, at) in kinds {
-        let (spooled, stream) = (&batch.events[*at], batch.stream);
+    for (kind, index) in kinds {
+        let (spooled, stream) = (&batch.events[*index], batch.stream);
         let event = &spooled.event;
         let comma = if state.len() > 1 { "," } else { "" };
         let _ = write!(
             state,
             "{comma}\"{}\":{{\"at\":\"{}\",\"node\":{},\"order\":[{},{},{},{},\"{}\"],\"body\":{}}}",
             kind.as_str(),
-            days::text(event.at_ms),
+            days::rfc3339(event.at_ms),
             stream.node.0.cast_signed(),
             lineage,
             event.fence.0,
             event.at_ms,
             spooled.seq,
             stream.id,
-            bodies.body(*at, event.at_ms),
+            bodies.body(*index, event.at_ms),
         );
     }
     state.push('}');

@@ -1,7 +1,7 @@
 //! Numbers the clusters that have written to a database.
 //!
 //! A cluster is identified by its *lineage*, a random ID that changes when the cluster is restored. Fences and clocks
-//! of different clusters cannot be compared, so these numbers determine which events are newer.
+//! of different clusters cannot be compared, so the events of the cluster with the higher number count as newer.
 
 use sha2::{Digest, Sha256};
 use tokio_postgres::types::Type;

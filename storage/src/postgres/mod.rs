@@ -1,15 +1,15 @@
 //! History in Postgres: connections, the schema, and the queries that write and read events.
 //!
 //! ```text
-//! Options ─▶ Postgres ─┬─ primary() ─▶ Connection ─▶ Transaction ─▶ timed queries
+//! Options ─▶ Postgres ─┬─ primary() ─▶ PooledConnection ─▶ Transaction ─▶ timed queries
 //!                      ├─ reader()  ─▶ the same, on the replica if that is up to date
 //!                      ├─ check_replica() ─▶ checks the state of the replica
 //!                      └─ migrate(), check() ─▶ the schema
 //! ```
 //! Agents never wait for Postgres. A server that is unavailable, slow or full results in an [`Error`] after a fixed
 //! time. No error, log line or `Debug` output contains a password. Everything except migrations works through a
-//! pooler that may assign a different backend to each transaction (pgbouncer in transaction mode); see
-//! [`pool::Transaction`].
+//! pooler that may assign a different server process (*backend*) to each transaction, such as pgbouncer in transaction
+//! mode; see [`pool::Transaction`].
 
 pub mod address;
 pub mod audit;

@@ -1,7 +1,7 @@
 //! Creates and drops the partitions of `agent_status_history`.
 //!
-//! There is one partition for each day (UTC). Future days get theirs in advance, and past days when an event needs
-//! one. Partitions that operators created with other bounds are used but never changed.
+//! There is one partition for each day (UTC). It is created in advance for a future day, and on demand for a past day.
+//! Partitions that operators created with other bounds are used but never changed.
 
 use std::time::SystemTime;
 
@@ -51,15 +51,16 @@ impl PartitionRange {
     /// Returns the day of the partition if it was created by [`ensure`].
     pub(super) fn day(&self) -> Option<Day> {
         let day = Day::of(self.from_ms);
-        let is_whole = self.from_ms == day.start_ms() && self.to_ms == day.after(1).start_ms();
-        (is_whole && self.name == day.partition()).then_some(day)
+        let is_one_day = self.from_ms == day.start_ms() && self.to_ms == day.after(1).start_ms();
+        (is_one_day && self.name == day.partition_name()).then_some(day)
     }
 }
 
 /// All partitions, sorted by time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Partitions {
-    spans: Vec<PartitionRange>,
+    ranges: Vec<PartitionRange>,
+    /// Whether there is a `DEFAULT` partition, which accepts the rows that no other partition does.
     has_default: bool,
     /// The database server's time, which determines the days for which partitions may be created.
     pub(super) now_ms: u64,
@@ -71,16 +72,17 @@ impl Partitions {
     pub(super) async fn read(tx: &Transaction<'_>) -> Result<Self, Error> {
         let mut partitions = Self::default();
         for row in tx.query("partitions", SELECT_BOUNDS, &[]).await? {
-            partitions.now_ms = days::millis(get(&row, 0)?);
+            partitions.now_ms = days::to_millis(get(&row, 0)?);
             let Some(name) = get(&row, 1)? else {
                 continue;
             };
-            let bound = |at| get::<Option<SystemTime>>(&row, at).map(|at| at.map(days::millis));
+            let bound =
+                |column| get::<Option<SystemTime>>(&row, column).map(|at| at.map(days::to_millis));
             if get::<Option<bool>>(&row, 2)? == Some(true) {
                 partitions.has_default = true;
                 continue;
             }
-            partitions.spans.push(PartitionRange {
+            partitions.ranges.push(PartitionRange {
                 name,
                 from_ms: bound(3)?.unwrap_or(0),
                 to_ms: bound(4)?.unwrap_or(u64::MAX),
@@ -91,11 +93,11 @@ impl Partitions {
 
     /// Returns whether no row can be stored at all.
     pub(super) fn is_empty(&self) -> bool {
-        !self.has_default && self.spans.is_empty()
+        !self.has_default && self.ranges.is_empty()
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &PartitionRange> {
-        self.spans.iter()
+        self.ranges.iter()
     }
 
     /// Returns whether a partition accepts rows with this time.
@@ -108,10 +110,10 @@ impl Partitions {
         if self.has_default {
             return Some(at_ms);
         }
-        let next_index = self.spans.partition_point(|span| span.from_ms <= at_ms);
-        let before = next_index.checked_sub(1).and_then(|at| self.spans.get(at));
-        let earlier = before.map(|span| at_ms.min(span.to_ms.saturating_sub(1)));
-        let later = self.spans.get(next_index).map(|span| span.from_ms);
+        let next_index = self.ranges.partition_point(|range| range.from_ms <= at_ms);
+        let before = next_index.checked_sub(1).and_then(|at| self.ranges.get(at));
+        let earlier = before.map(|range| at_ms.min(range.to_ms.saturating_sub(1)));
+        let later = self.ranges.get(next_index).map(|range| range.from_ms);
         match (earlier, later) {
             (Some(earlier), Some(later)) if later - at_ms < at_ms - earlier => Some(later),
             (None, later) => later,
@@ -122,9 +124,9 @@ impl Partitions {
     /// Returns whether a partition overlaps a day.
     fn overlaps(&self, day: Day) -> bool {
         let (from, to) = (day.start_ms(), day.after(1).start_ms());
-        self.spans
+        self.ranges
             .iter()
-            .any(|span| span.from_ms < to && from < span.to_ms)
+            .any(|range| range.from_ms < to && from < range.to_ms)
     }
 }
 
@@ -136,7 +138,7 @@ pub async fn now_ms(connection: &mut PooledConnection) -> Result<u64, Error> {
     let tx = connection.begin(Purpose::Read).await?;
     let rows = tx.query("now", "SELECT now()", &[]).await?;
     let row = rows.first().ok_or(Error::Empty { name: "now" })?;
-    Ok(days::millis(get(row, 0)?))
+    Ok(days::to_millis(get(row, 0)?))
 }
 
 /// Creates missing partitions for yesterday, today and the next [`AHEAD_DAYS`] days. Returns how many were created.
@@ -159,14 +161,14 @@ pub(super) async fn ensure(
     days: impl IntoIterator<Item = Day>,
 ) -> Result<usize, Error> {
     let mut created = 0;
-    let mut failed = None;
+    let mut last_error = None;
     for day in days.into_iter().take(CREATED_MAX) {
         match ensure_day(connection, day).await {
             Ok(is_new) => created += usize::from(is_new),
-            Err(error) => failed = Some(error),
+            Err(error) => last_error = Some(error),
         }
     }
-    failed.map_or(Ok(created), Err)
+    last_error.map_or(Ok(created), Err)
 }
 
 async fn ensure_day(connection: &mut PooledConnection, day: Day) -> Result<bool, Error> {
@@ -183,7 +185,7 @@ async fn ensure_day(connection: &mut PooledConnection, day: Day) -> Result<bool,
         return Ok(false);
     }
     // create the table separately and then attach it, which does not block reads and writes
-    let (name, next) = (day.partition(), day.after(1));
+    let (name, next) = (day.partition_name(), day.after(1));
     let sql = format!(
         "CREATE TABLE {name} (LIKE agent_status_history INCLUDING DEFAULTS INCLUDING STORAGE); \
          ALTER TABLE agent_status_history ATTACH PARTITION {name} \
@@ -196,7 +198,7 @@ async fn ensure_day(connection: &mut PooledConnection, day: Day) -> Result<bool,
 
 /// Drops the partition of a day with all its rows. Waits for locks for at most half a second.
 pub(super) async fn drop_day(tx: &Transaction<'_>, day: Day) -> Result<(), Error> {
-    let name = day.partition();
+    let name = day.partition_name();
     let sql = format!(
         "{SET_LOCK_TIMEOUT}; ALTER TABLE agent_status_history DETACH PARTITION {name}; DROP TABLE {name}"
     );
@@ -207,21 +209,21 @@ pub(super) async fn drop_day(tx: &Transaction<'_>, day: Day) -> Result<(), Error
 mod tests {
     use super::*;
 
-    fn spans(bounds: &[(u64, u64)]) -> Partitions {
-        let span = |&(from_ms, to_ms): &(u64, u64)| PartitionRange {
+    fn with_ranges(bounds: &[(u64, u64)]) -> Partitions {
+        let range = |&(from_ms, to_ms): &(u64, u64)| PartitionRange {
             name: format!("p{from_ms}"),
             from_ms,
             to_ms,
         };
         Partitions {
-            spans: bounds.iter().map(span).collect(),
+            ranges: bounds.iter().map(range).collect(),
             ..Partitions::default()
         }
     }
 
     #[test]
     fn rows_go_to_the_nearest_partition() {
-        let gap = spans(&[(100, 200), (200, 300), (400, 500)]);
+        let gap = with_ranges(&[(100, 200), (200, 300), (400, 500)]);
         for (at, expected_ms) in [
             (0, 100),
             (100, 100),
@@ -239,11 +241,11 @@ mod tests {
             assert_eq!(gap.clamp_time(at), Some(expected_ms), "{at}");
             assert_eq!(gap.accepts_time(at), at == expected_ms, "{at}");
         }
-        assert_eq!(spans(&[]).clamp_time(7), None);
-        assert_eq!(spans(&[(0, u64::MAX)]).clamp_time(7), Some(7));
+        assert_eq!(with_ranges(&[]).clamp_time(7), None);
+        assert_eq!(with_ranges(&[(0, u64::MAX)]).clamp_time(7), Some(7));
         let default = Partitions {
             has_default: true,
-            ..spans(&[])
+            ..with_ranges(&[])
         };
         assert_eq!(default.clamp_time(7), Some(7));
         assert!(default.accepts_time(7));
@@ -253,9 +255,9 @@ mod tests {
     fn no_partition_is_created_for_a_day_that_is_covered() {
         let day = Day(20_000);
         let (from, to) = (day.start_ms(), day.after(1).start_ms());
-        assert!(spans(&[(from, to)]).overlaps(day));
-        assert!(spans(&[(from + 1, from + 2)]).overlaps(day));
-        assert!(spans(&[(0, u64::MAX)]).overlaps(day));
-        assert!(!spans(&[(to, to + 1), (from - 1, from)]).overlaps(day));
+        assert!(with_ranges(&[(from, to)]).overlaps(day));
+        assert!(with_ranges(&[(from + 1, from + 2)]).overlaps(day));
+        assert!(with_ranges(&[(0, u64::MAX)]).overlaps(day));
+        assert!(!with_ranges(&[(to, to + 1), (from - 1, from)]).overlaps(day));
     }
 }

@@ -26,7 +26,8 @@ const RECYCLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longest time that a caller waits for a connection. If the server hangs, the pool may test many dead connections in
 /// turn, so a total limit is needed.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(15);
-/// How much longer the client waits than the server-side timeout, which a frozen server does not enforce.
+/// How much longer the client waits than the server-side timeout. The client needs its own timeout, because a frozen
+/// server enforces none.
 const CLIENT_TIMEOUT_MARGIN: Duration = Duration::from_secs(5);
 /// Idle time after which the server ends a transaction, so that a crashed node does not hold locks.
 const IDLE_TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
@@ -136,7 +137,7 @@ impl Postgres {
                    - current_setting('superuser_reserved_connections')::bigint";
         let mut connection = self.primary().await?;
         let tx = connection.begin(Purpose::Read).await?;
-        value(&tx.query(NAME, sql, &[]).await?, NAME).map(i64::cast_unsigned)
+        single_value(&tx.query(NAME, sql, &[]).await?, NAME).map(i64::cast_unsigned)
     }
 
     /// Returns the number of connections to both servers together.
@@ -177,6 +178,8 @@ impl Server {
         self.observer.now()
     }
 
+    /// Takes a connection from the pool.
+    ///
     /// # Errors
     /// Fails if the server is unavailable, refuses the connection, or if the pool is exhausted.
     pub(super) async fn connection(&self) -> Result<PooledConnection, Error> {
@@ -244,6 +247,7 @@ struct ConnectionUsage {
 }
 
 impl ConnectionUsage {
+    /// Runs a query with a timeout, and reports its duration.
     async fn timed<T>(
         &self,
         name: &'static str,
@@ -423,7 +427,7 @@ impl Transaction<'_> {
         types: &[Type],
         rows: &[R],
     ) -> Result<u64, Error> {
-        let copied = async {
+        let copy = async {
             let sink = self.inner.copy_in(sql).await?;
             let mut writer = pin!(BinaryCopyInWriter::new(sink, types));
             for row in rows {
@@ -431,7 +435,7 @@ impl Transaction<'_> {
             }
             writer.finish().await
         };
-        self.usage.timed(name, self.limit, copied).await
+        self.usage.timed(name, self.limit, copy).await
     }
 
     /// Commits the transaction.
@@ -452,7 +456,7 @@ pub trait CopyRow: Sync {
 }
 
 /// Returns the only value of a result.
-pub(super) fn value<T: FromSqlOwned>(rows: &[Row], name: &'static str) -> Result<T, Error> {
+pub(super) fn single_value<T: FromSqlOwned>(rows: &[Row], name: &'static str) -> Result<T, Error> {
     let Some(row) = rows.first() else {
         return Err(Error::Empty { name });
     };

@@ -10,7 +10,7 @@ use tokio_postgres::types::Type;
 use super::data_errors::bigint;
 use super::jsonb::Jsonb;
 use super::rows::{Parameter, get};
-use super::storable::restored;
+use super::storable::unescaped;
 use super::{Error, PooledConnection, Purpose, days};
 use crate::history::event::{EventKind, StreamId};
 use crate::history::query::{AgentSnapshot, Item, PAGE_MAX, Position, Query};
@@ -45,7 +45,7 @@ pub async fn history(connection: &mut PooledConnection, query: &Query) -> Result
     let before_ms = query.until_ms.unwrap_or(u64::MAX);
     let before_ms = before_ms.min(below.at_ms.saturating_add(1));
     let since = days::to_system_time(query.since_ms.unwrap_or_default());
-    let (before, at) = (
+    let (before, below_at) = (
         days::to_system_time(before_ms),
         days::to_system_time(below.at_ms),
     );
@@ -60,7 +60,7 @@ pub async fn history(connection: &mut PooledConnection, query: &Query) -> Result
         (&query.agent, Type::UUID),
         (&since, Type::TIMESTAMPTZ),
         (&before, Type::TIMESTAMPTZ),
-        (&at, Type::TIMESTAMPTZ),
+        (&below_at, Type::TIMESTAMPTZ),
         (&stream, Type::UUID),
         (&seq, Type::INT8),
         (&limit, Type::INT8),
@@ -73,26 +73,26 @@ pub async fn history(connection: &mut PooledConnection, query: &Query) -> Result
     };
     let tx = connection.begin(Purpose::Read).await?;
     let rows = tx.query("history_page", sql, &parameters).await?;
-    let items = rows.iter().map(item);
+    let items = rows.iter().map(item_from_row);
     items.filter_map(Result::transpose).collect()
 }
 
 /// Converts a row to an item, or to `None` if its event kind is unknown because a newer release wrote it.
-fn item(row: &Row) -> Result<Option<Item>, Error> {
+fn item_from_row(row: &Row) -> Result<Option<Item>, Error> {
     let Some(kind) = EventKind::from_name(get(row, 4)?) else {
         return Ok(None);
     };
     let body: Jsonb<String> = get(row, 5)?;
     Ok(Some(Item {
         position: Position {
-            at_ms: days::millis(get(row, 0)?),
+            at_ms: days::to_millis(get(row, 0)?),
             stream: StreamId(get::<uuid::Uuid>(row, 1)?.as_u128()),
             seq: get::<i64>(row, 2)?.cast_unsigned(),
         },
         node: NodeId(get::<i64>(row, 3)?.cast_unsigned()),
         fence: Fence(get::<i64>(row, 6)?.cast_unsigned()),
         kind,
-        body: restored(body.0),
+        body: unescaped(body.0),
     }))
 }
 
@@ -109,7 +109,7 @@ pub async fn document(
     let parameters: [Parameter<'_>; 1] = [(&&hash.0[..], Type::BYTEA)];
     let rows = tx.query("document", sql, &parameters).await?;
     let body: Option<Jsonb<String>> = rows.first().map(|row| get(row, 0)).transpose()?;
-    Ok(body.map(|body| restored(body.0)))
+    Ok(body.map(|body| unescaped(body.0)))
 }
 
 /// Returns the times of the oldest and the newest event, or `None` if there are no events.
@@ -128,7 +128,7 @@ pub async fn extent(connection: &mut PooledConnection) -> Result<Option<(u64, u6
     let (oldest, newest): (Option<SystemTime>, Option<SystemTime>) = (get(row, 0)?, get(row, 1)?);
     Ok(oldest
         .zip(newest)
-        .map(|(a, b)| (days::millis(a), days::millis(b))))
+        .map(|(oldest, newest)| (days::to_millis(oldest), days::to_millis(newest))))
 }
 
 /// Selects a page of agents, and for each agent and kind the newest event up to a time. If history no longer has such
@@ -177,18 +177,19 @@ pub async fn fleet_at(
     let mut fleet = BTreeMap::<InstanceUid, Vec<(i64, Item)>>::new();
     for row in &rows {
         let events = fleet.entry(get(row, 7)?).or_default();
+        // `seq` is NULL if the agent had no event of this kind at that time
         if get::<Option<i64>>(row, 2)?.is_some() {
             let lineage = get(row, 8)?;
-            events.extend(item(row)?.map(|item| (lineage, item)));
+            events.extend(item_from_row(row)?.map(|item| (lineage, item)));
         }
     }
-    let is_last = fleet.len() < limit;
-    let next = fleet.last_key_value().map(|(agent, _)| *agent);
+    let is_last_page = fleet.len() < limit;
+    let last_agent = fleet.last_key_value().map(|(agent, _)| *agent);
     let with_events = fleet.into_iter().filter(|(_, events)| !events.is_empty());
     let snapshots = with_events.map(|(agent, mut items)| {
         items.sort_by_key(|(lineage, item)| (*lineage, item.fence, item.position));
         let items = items.into_iter().map(|(_, item)| item).collect();
         AgentSnapshot { agent, items }
     });
-    Ok((snapshots.collect(), next.filter(|_| !is_last)))
+    Ok((snapshots.collect(), last_agent.filter(|_| !is_last_page)))
 }

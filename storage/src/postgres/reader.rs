@@ -55,20 +55,21 @@ pub(super) struct ReplicaMonitor(Mutex<ReplicaCheck>);
 
 #[derive(Default)]
 struct ReplicaCheck {
-    replica: ReplicaState,
+    state: ReplicaState,
     /// Positions of the primary and when they were observed, oldest first.
     positions: VecDeque<(Duration, i64)>,
 }
 
-/// The position of a server, and whether it is a replica.
+/// The position of a server in the write-ahead log, and whether it is a replica.
 #[derive(Clone, Copy, Debug)]
 struct WalPosition {
-    at: i64,
+    /// The log sequence number: a byte offset in the write-ahead log.
+    lsn: i64,
     is_replica: bool,
 }
 
 impl ReplicaCheck {
-    /// Returns the state of the replica. Both positions were queried after `now`.
+    /// Records the primary's position and returns the state of the replica. Both positions were queried after `now`.
     fn evaluate(
         &mut self,
         now: Duration,
@@ -88,7 +89,7 @@ impl ReplicaCheck {
         if self
             .positions
             .back()
-            .is_some_and(|(_, last)| *last > primary.at)
+            .is_some_and(|(_, last)| *last > primary.lsn)
         {
             // another server has become the primary, so earlier positions are meaningless
             self.positions.clear();
@@ -96,12 +97,12 @@ impl ReplicaCheck {
         while self.positions.len() >= POSITIONS_MAX {
             self.positions.pop_front();
         }
-        self.positions.push_back((now, primary.at));
+        self.positions.push_back((now, primary.lsn));
         let mut replayed = self
             .positions
             .iter()
             .rev()
-            .filter(|(_, at)| *at <= replica.at);
+            .filter(|(_, lsn)| *lsn <= replica.lsn);
         match replayed.next() {
             Some((when, _)) if now.saturating_sub(*when) <= BEHIND_MAX => ReplicaState::Fresh,
             Some(_) | None => ReplicaState::Behind,
@@ -122,21 +123,21 @@ impl Postgres {
         let replica_position = wal_position(replica).await;
         let mut check = self.replica_monitor.0.lock();
         let new_state = check.evaluate(now, primary, replica_position);
-        if new_state != check.replica {
+        if new_state != check.state {
             tracing::info!(
                 replica = %replica.connector.display_name,
-                before = ?check.replica,
+                before = ?check.state,
                 after = ?new_state,
                 "the state of the replica in `postgres.read_url` has changed"
             );
-            check.replica = new_state;
+            check.state = new_state;
         }
         new_state
     }
 
     /// Returns the state of the replica at the last check.
-    pub fn replica(&self) -> ReplicaState {
-        self.replica_monitor.0.lock().replica
+    pub fn replica_state(&self) -> ReplicaState {
+        self.replica_monitor.0.lock().state
     }
 
     /// Returns a connection for read queries: to the replica while it is up to date, otherwise to the primary. If
@@ -152,7 +153,7 @@ impl Postgres {
         let Some(replica) = &self.replica else {
             return self.primary().await.map(fresh);
         };
-        let state = self.replica();
+        let state = self.replica_state();
         match state {
             ReplicaState::Unknown | ReplicaState::Unreachable => self.primary().await.map(fresh),
             ReplicaState::Fresh | ReplicaState::Alone => {
@@ -163,7 +164,7 @@ impl Postgres {
                     }),
                     None => {
                         // the next check determines the actual state
-                        self.replica_monitor.0.lock().replica = ReplicaState::Unreachable;
+                        self.replica_monitor.0.lock().state = ReplicaState::Unreachable;
                         self.primary().await.map(fresh)
                     }
                 }
@@ -209,9 +210,9 @@ async fn wal_position(server: &Server) -> Option<WalPosition> {
             let SimpleQueryMessage::Row(row) = message else {
                 return None;
             };
-            let at = row.get(0)?.parse().ok()?;
+            let lsn = row.get(0)?.parse().ok()?;
             let is_replica = row.get(1)? == "t";
-            Some(WalPosition { at, is_replica })
+            Some(WalPosition { lsn, is_replica })
         })
     };
     tokio::time::timeout(POSITION_TIMEOUT, lookup).await.ok()?
@@ -221,8 +222,8 @@ async fn wal_position(server: &Server) -> Option<WalPosition> {
 mod tests {
     use super::*;
 
-    fn at(at: i64, is_replica: bool) -> WalPosition {
-        WalPosition { at, is_replica }
+    fn at(lsn: i64, is_replica: bool) -> WalPosition {
+        WalPosition { lsn, is_replica }
     }
 
     fn seconds(seconds: u64) -> Duration {

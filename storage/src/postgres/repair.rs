@@ -32,35 +32,38 @@ impl<'a> BatchBodies<'a> {
         }
     }
 
-    /// Returns the body of an event for its row. `row_time_ms` is the time of the row.
-    pub(super) fn body(&self, at: usize, row_time_ms: u64) -> Cow<'a, str> {
-        let event = &self.events[at].event;
+    /// Returns the body of an event for its row. If the row has another time than the event in order to fit a
+    /// partition, the event's time is added to the body.
+    pub(super) fn body(&self, index: usize, row_time_ms: u64) -> Cow<'a, str> {
+        let event = &self.events[index].event;
         let has_other_row_time = row_time_ms != event.at_ms;
-        match (self.must_escape[at], has_other_row_time) {
+        match (self.must_escape[index], has_other_row_time) {
             (false, false) => storable(&event.body),
             (false, true) => Cow::Owned(with_time(&event.body, event.at_ms)),
             (true, false) => Cow::Owned(escaped(&event.body, None)),
-            (true, true) => Cow::Owned(escaped(&event.body, Some(&days::text(event.at_ms)))),
+            (true, true) => Cow::Owned(escaped(&event.body, Some(&days::rfc3339(event.at_ms)))),
         }
     }
 
-    fn body_at_event_time(&self, at: usize) -> Cow<'a, str> {
-        self.body(at, self.events[at].event.at_ms)
+    fn body_at_event_time(&self, index: usize) -> Cow<'a, str> {
+        self.body(index, self.events[index].event.at_ms)
     }
 
-    /// Escapes one more body, or all of them. Returns `error` if it was not caused by invalid data, or if all bodies
-    /// are already escaped.
+    /// Prepares a retry after a failed write: finds the rejected body and marks it to be escaped, or else marks all
+    /// bodies.
+    ///
+    /// Returns `error` if it was not caused by invalid data, or if all bodies are already escaped.
     pub(super) async fn repair(
         &mut self,
         connection: &mut PooledConnection,
         error: Error,
     ) -> Result<(), Error> {
-        if !error.is_about_data() || self.must_escape.iter().all(|must_escape| *must_escape) {
+        if !error.is_data_error() || self.must_escape.iter().all(|must_escape| *must_escape) {
             return Err(error);
         }
         self.rejections += 1;
         match self.find_rejected_body(connection).await? {
-            Some(at) if self.rejections <= LOCATED_BODIES_MAX => self.must_escape[at] = true,
+            Some(index) if self.rejections <= LOCATED_BODIES_MAX => self.must_escape[index] = true,
             Some(_) | None => self.must_escape.fill(true),
         }
         Ok(())
@@ -93,13 +96,13 @@ impl<'a> BatchBodies<'a> {
         to: usize,
     ) -> Result<bool, Error> {
         let bodies: Vec<_> = (from..to)
-            .map(|at| Jsonb(self.body_at_event_time(at)))
+            .map(|index| Jsonb(self.body_at_event_time(index)))
             .collect();
         let tx = connection.begin(Purpose::Write).await?;
-        let (sql, bodies) = ("SELECT cardinality($1)", (&bodies as _, Type::JSONB_ARRAY));
-        match tx.query("probe", sql, &[bodies]).await {
+        let (sql, parameter) = ("SELECT cardinality($1)", (&bodies as _, Type::JSONB_ARRAY));
+        match tx.query("probe", sql, &[parameter]).await {
             Ok(_) => Ok(true),
-            Err(error) if error.is_about_data() => Ok(false),
+            Err(error) if error.is_data_error() => Ok(false),
             Err(error) => Err(error),
         }
     }

@@ -40,7 +40,7 @@ pub struct DeletedCounts {
     pub partitions: u64,
     /// Partitions that could not be dropped because they were in use. The next call tries again.
     pub busy: u64,
-    /// Documents without references.
+    /// Documents that no remaining event refers to.
     pub documents: u64,
     /// Disconnected agents without history.
     pub agents: u64,
@@ -62,7 +62,8 @@ DELETE FROM history_documents WHERE hash IN (
       AND NOT EXISTS (SELECT FROM agent_latest AS a WHERE a.document = d.hash)
     LIMIT $2 FOR UPDATE SKIP LOCKED)";
 
-/// Deletes agents whose last event is a disconnect. An agent that is still connected may just have nothing to report.
+/// Deletes agents whose last event is an expired disconnect. An agent that is still connected is kept, because it may
+/// just have nothing to report.
 const DELETE_AGENTS: &str = "\
 DELETE FROM agent_latest WHERE instance_uid IN (
     SELECT instance_uid FROM agent_latest WHERE at < $1 AND kind = 'disconnected'
@@ -94,25 +95,25 @@ pub async fn sweep(
     periods: RetentionPeriods,
 ) -> Result<DeletedCounts, Error> {
     let tx = begin_fenced(connection, lease_fence).await?;
-    let spans = Partitions::read(&tx).await?;
+    let existing = Partitions::read(&tx).await?;
     tx.commit().await?;
     // deleted data cannot be restored, so use the earlier of the node's and the database server's time
-    let now_ms = periods.now_ms.min(spans.now_ms);
+    let now_ms = periods.now_ms.min(existing.now_ms);
     let mut counts = DeletedCounts::default();
     let oldest = Day::of(now_ms).before(periods.history_days);
-    drop_partitions(connection, lease_fence, (&spans, oldest), &mut counts).await?;
+    drop_partitions(connection, lease_fence, (&existing, oldest), &mut counts).await?;
     let cutoff_ms = |days: u64| now_ms.saturating_sub(days.saturating_mul(days::DAY_MS));
-    let (history_ms, audit_ms) = (
+    let (history_cutoff_ms, audit_cutoff_ms) = (
         cutoff_ms(periods.history_days),
         cutoff_ms(periods.audit_days),
     );
-    let streams_ms = cutoff_ms(periods.history_days.saturating_add(CURSOR_EXTRA_DAYS));
+    let cursor_cutoff_ms = cutoff_ms(periods.history_days.saturating_add(CURSOR_EXTRA_DAYS));
     let steps = [
-        (DELETE_AGENTS, history_ms, &mut counts.agents),
-        (DELETE_DOCUMENTS, history_ms, &mut counts.documents),
-        (DELETE_AUDIT, audit_ms, &mut counts.audit),
-        (DELETE_DELIVERIES, audit_ms, &mut counts.deliveries),
-        (DELETE_CURSORS, streams_ms, &mut counts.cursors),
+        (DELETE_AGENTS, history_cutoff_ms, &mut counts.agents),
+        (DELETE_DOCUMENTS, history_cutoff_ms, &mut counts.documents),
+        (DELETE_AUDIT, audit_cutoff_ms, &mut counts.audit),
+        (DELETE_DELIVERIES, audit_cutoff_ms, &mut counts.deliveries),
+        (DELETE_CURSORS, cursor_cutoff_ms, &mut counts.cursors),
     ];
     for (sql, before_ms, deleted) in steps {
         *deleted = delete(connection, lease_fence, sql, before_ms).await?;
@@ -149,12 +150,12 @@ async fn begin_fenced(
 async fn drop_partitions(
     connection: &mut PooledConnection,
     lease_fence: LeaseFence,
-    (spans, oldest): (&Partitions, Day),
+    (existing, oldest): (&Partitions, Day),
     counts: &mut DeletedCounts,
 ) -> Result<(), Error> {
-    let mut expired_days = spans
+    let mut expired_days = existing
         .iter()
-        .filter_map(|span| span.day())
+        .filter_map(|range| range.day())
         .filter(|day| *day < oldest);
     for day in expired_days.by_ref().take(PARTITIONS_MAX) {
         let tx = begin_fenced(connection, lease_fence).await?;

@@ -16,9 +16,9 @@ use super::{Error, PooledConnection, Purpose, cursor};
 pub(super) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
 
 /// Returns a column of a row.
-pub(super) fn get<'a, T: FromSql<'a>>(row: &'a Row, at: usize) -> Result<T, Error> {
+pub(super) fn get<'a, T: FromSql<'a>>(row: &'a Row, column: usize) -> Result<T, Error> {
     let name = "row";
-    row.try_get(at)
+    row.try_get(column)
         .map_err(|source| Error::TypeMismatch { name, source })
 }
 
@@ -96,6 +96,7 @@ pub(super) async fn put<C: Columns>(
     (key, cursor_move): (&str, CursorMove),
     rows: &[C::Row],
 ) -> Result<(), Error> {
+    // single rows leave the cursor in place; a final insert without rows moves it
     let unmoved = CursorMove {
         upto: cursor_move.from,
         ..cursor_move
@@ -109,7 +110,7 @@ pub(super) async fn put<C: Columns>(
     )
     .await
     {
-        Err(error) if error.is_about_data() => {}
+        Err(error) if error.is_data_error() => {}
         result => return result,
     }
     for row in rows.chunks(1) {
@@ -122,7 +123,7 @@ pub(super) async fn put<C: Columns>(
         )
         .await
         {
-            Err(error) if error.is_about_data() => {
+            Err(error) if error.is_data_error() => {
                 insert::<C>(
                     connection,
                     lease_fence,

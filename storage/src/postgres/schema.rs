@@ -71,8 +71,8 @@ impl Postgres {
         let transaction = connection.begin(Purpose::Read).await?;
         let table_exists = transaction.query("schema", HAS_TABLE, &[]).await?;
         let mut found = 0;
-        if pool::value(&table_exists, "schema")? {
-            found = version_of(pool::value(
+        if pool::single_value(&table_exists, "schema")? {
+            found = version_of(pool::single_value(
                 &transaction.query("schema", SELECT_VERSION, &[]).await?,
                 "schema",
             )?);
@@ -122,7 +122,8 @@ fn version_of(number: i64) -> u32 {
 struct MigrationSession<'a> {
     client: Client,
     connector: &'a Connector,
-    backend: i32,
+    /// The PID of the server process (*backend*) that served this connection when it was opened.
+    backend_pid: i32,
 }
 
 impl<'a> MigrationSession<'a> {
@@ -136,18 +137,18 @@ impl<'a> MigrationSession<'a> {
         let mut session = Self {
             client,
             connector,
-            backend: 0,
+            backend_pid: 0,
         };
-        session.backend = session.query_backend_pid().await?;
+        session.backend_pid = session.query_backend_pid().await?;
         let other = with_timeout(connector, "connect", connector.connect()).await?;
         let begin = other.batch_execute("BEGIN");
         session.timed("begin", begin).await?;
-        let backend_pid = session
+        let rows = session
             .timed("backend", other.query_typed(SELECT_BACKEND_PID, &[]))
             .await?;
-        let backend_pid: i32 = pool::value(&backend_pid, "backend")?;
-        let is_pooled =
-            backend_pid == session.backend || session.query_backend_pid().await? != session.backend;
+        let other_pid: i32 = pool::single_value(&rows, "backend")?;
+        let is_pooled = other_pid == session.backend_pid
+            || session.query_backend_pid().await? != session.backend_pid;
         // a pooler would close the backend of a client that disconnects within a transaction
         session
             .timed("rollback", other.batch_execute("ROLLBACK"))
@@ -158,13 +159,13 @@ impl<'a> MigrationSession<'a> {
         Ok(session)
     }
 
-    /// Takes the lock, and checks that this backend holds it.
+    /// Takes the advisory lock for migrations, and checks that this backend holds it.
     async fn lock(&self) -> Result<(), Error> {
-        let wait = format!(
+        let set_timeouts = format!(
             "SET statement_timeout = 0; SET lock_timeout = {}",
             MIGRATION_LOCK_TIMEOUT.as_millis()
         );
-        self.timed("limits", self.client.batch_execute(&wait))
+        self.timed("limits", self.client.batch_execute(&set_timeouts))
             .await?;
         let key = [(&ADVISORY_LOCK_KEY as _, Type::INT8)];
         let lock = self.client.query_typed("SELECT pg_advisory_lock($1)", &key);
@@ -177,15 +178,16 @@ impl<'a> MigrationSession<'a> {
         }
         let holds_lock = self.client.query_typed(HOLDS_LOCK, &key);
         let holds_lock = self.timed("lock", holds_lock).await?;
-        if !pool::value::<bool>(&holds_lock, "lock")?
-            || self.query_backend_pid().await? != self.backend
+        if !pool::single_value::<bool>(&holds_lock, "lock")?
+            || self.query_backend_pid().await? != self.backend_pid
         {
             // a pooler switched backends after the lock was taken: try to release it
             self.unlock().await?;
             return Err(self.pooled_error());
         }
-        let wait = format!("SET lock_timeout = {}", TABLE_LOCK_TIMEOUT.as_millis());
-        self.timed("limits", self.client.batch_execute(&wait)).await
+        let set_timeouts = format!("SET lock_timeout = {}", TABLE_LOCK_TIMEOUT.as_millis());
+        self.timed("limits", self.client.batch_execute(&set_timeouts))
+            .await
     }
 
     async fn unlock(&self) -> Result<(), Error> {
@@ -199,12 +201,12 @@ impl<'a> MigrationSession<'a> {
     async fn version(&self) -> Result<u32, Error> {
         let table_exists = self.client.query_typed(HAS_TABLE, &[]);
         let table_exists = self.timed("schema", table_exists).await?;
-        if !pool::value::<bool>(&table_exists, "schema")? {
+        if !pool::single_value::<bool>(&table_exists, "schema")? {
             return Ok(0);
         }
         let applied = self.client.query_typed(SELECT_VERSION, &[]);
         let applied = self.timed("schema", applied).await?;
-        pool::value(&applied, "schema").map(version_of)
+        pool::single_value(&applied, "schema").map(version_of)
     }
 
     /// Runs the migrations, each in a transaction of its own.
@@ -216,7 +218,7 @@ impl<'a> MigrationSession<'a> {
         let server = || self.connector.display_name.to_string();
         let run = runner.run_async(&mut self.client);
         match tokio::time::timeout(MIGRATION_TIMEOUT, run).await {
-            Ok(run) => run.map(drop).map_err(|source| Error::Migration {
+            Ok(result) => result.map(drop).map_err(|source| Error::Migration {
                 server: server(),
                 source: Box::new(source),
             }),
@@ -229,8 +231,8 @@ impl<'a> MigrationSession<'a> {
     }
 
     async fn query_backend_pid(&self) -> Result<i32, Error> {
-        let backend = self.client.query_typed(SELECT_BACKEND_PID, &[]);
-        pool::value(&self.timed("backend", backend).await?, "backend")
+        let query = self.client.query_typed(SELECT_BACKEND_PID, &[]);
+        pool::single_value(&self.timed("backend", query).await?, "backend")
     }
 
     fn pooled_error(&self) -> Error {
@@ -245,12 +247,12 @@ impl<'a> MigrationSession<'a> {
         query: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T, Error> {
         let server = &self.connector.display_name;
-        let labelled = async {
+        let query = async {
             query
                 .await
                 .map_err(|error| Error::from_query_error(name, server, error))
         };
-        with_timeout(self.connector, name, labelled).await
+        with_timeout(self.connector, name, query).await
     }
 }
 

@@ -14,17 +14,17 @@ use crate::history::spool::Stream;
 pub struct PostgresSink {
     servers: Arc<Postgres>,
     kept_days: u64,
-    lineage: u64,
+    lineage_number: u64,
 }
 
 impl PostgresSink {
-    /// Creates a sink. `lineage` is the number that identifies this cluster in the database. Partitions are created as
+    /// Creates a sink. `lineage_number` identifies this cluster in the database. Partitions are created as
     /// needed for events of the last `kept_days` days.
-    pub fn new(servers: Arc<Postgres>, kept_days: u32, lineage: u64) -> Self {
+    pub fn new(servers: Arc<Postgres>, kept_days: u32, lineage_number: u64) -> Self {
         Self {
             servers,
             kept_days: kept_days.into(),
-            lineage,
+            lineage_number,
         }
     }
 }
@@ -33,11 +33,11 @@ impl Sink for PostgresSink {
     fn cursors(&self, stream: Stream) -> BoxFuture<'_, Result<Cursors, SinkError>> {
         async move {
             let mut connection = self.servers.primary().await?;
-            let events = cursor::events_key(stream.id);
-            let latest = cursor::latest_key(stream.id);
+            let events_key = cursor::events_key(stream.id);
+            let latest_key = cursor::latest_key(stream.id);
             Ok(Cursors {
-                events: cursor::read_committed(&mut connection, &events).await?,
-                latest: cursor::read_committed(&mut connection, &latest).await?,
+                events: cursor::read_committed(&mut connection, &events_key).await?,
+                latest: cursor::read_committed(&mut connection, &latest_key).await?,
             })
         }
         .boxed()
@@ -46,9 +46,9 @@ impl Sink for PostgresSink {
     fn write_events<'a>(&'a self, batch: Batch<'a>) -> BoxFuture<'a, Result<u64, SinkError>> {
         async move {
             let mut connection = self.servers.primary().await?;
-            let written =
-                export::write_events(&mut connection, &batch, self.kept_days, self.lineage);
-            Ok(written.await?)
+            let write =
+                export::write_events(&mut connection, &batch, self.kept_days, self.lineage_number);
+            Ok(write.await?)
         }
         .boxed()
     }
@@ -56,8 +56,8 @@ impl Sink for PostgresSink {
     fn write_latest<'a>(&'a self, batch: Batch<'a>) -> BoxFuture<'a, Result<u64, SinkError>> {
         async move {
             let mut connection = self.servers.primary().await?;
-            let written = latest::write_latest(&mut connection, &batch, self.lineage);
-            Ok(written.await?)
+            let write = latest::write_latest(&mut connection, &batch, self.lineage_number);
+            Ok(write.await?)
         }
         .boxed()
     }

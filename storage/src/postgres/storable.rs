@@ -38,23 +38,23 @@ pub fn storable(body: &str) -> Cow<'_, str> {
 
 /// Adds the event's time to the body. This is needed when the row is stored with a different time to fit a partition.
 pub(super) fn with_time(body: &str, at_ms: u64) -> String {
-    let at = days::text(at_ms);
+    let at = days::rfc3339(at_ms);
     let object = storable(body);
-    let Some(open) = object.trim_end().strip_suffix('}') else {
+    let Some(unclosed) = object.trim_end().strip_suffix('}') else {
         return escaped(body, Some(&at));
     };
     if matches!(object, Cow::Owned(_)) || has_key(&object, "at") {
         return escaped(body, Some(&at));
     }
-    let comma = if open.trim_end().ends_with('{') {
+    let comma = if unclosed.trim_end().ends_with('{') {
         ""
     } else {
         ","
     };
-    format!("{open}{comma}\"at\":\"{at}\"}}")
+    format!("{unclosed}{comma}\"at\":\"{at}\"}}")
 }
 
-/// Returns the escaped form of any text.
+/// Returns the escaped form of any text. If a time is given, it is added as the field `at`.
 pub(super) fn escaped(body: &str, at: Option<&str>) -> String {
     let mut text = String::with_capacity(body.len() + body.len() / 4 + 32);
     text.push('{');
@@ -91,30 +91,33 @@ struct Escaped {
     at: Option<String>,
 }
 
-/// Returns the original body of a row that was escaped. It stays escaped if JSON parsers could not read the original.
-pub(super) fn restored(row: String) -> String {
-    if !row.contains(ESCAPED_KEY) {
-        return row;
+/// Returns the original of a stored body that was escaped.
+///
+/// The body stays escaped if JSON parsers could not read the original, or if the event's time was added to it.
+pub(super) fn unescaped(stored: String) -> String {
+    if !stored.contains(ESCAPED_KEY) {
+        return stored;
     }
-    let Ok(Escaped { escaped, at }) = serde_json::from_str(&row) else {
-        return row;
+    let Ok(Escaped { escaped, at }) = serde_json::from_str(&stored) else {
+        return stored;
     };
     if serde_json::from_str::<serde_json::Value>(&escaped).is_err() {
-        return row;
+        return stored;
     }
     match at {
         None => escaped,
-        Some(_) => row,
+        Some(_) => stored,
     }
 }
 
 /// Returns whether a JSON object has this key at its top level.
 fn has_key(body: &str, key: &str) -> bool {
-    let quoted = |text: &str| {
+    let has_quoted_key = |text: &str| {
         text.match_indices(key)
             .any(|(at, _)| text[..at].ends_with('"') && text[at + key.len()..].starts_with('"'))
     };
-    quoted(body)
+    // the cheap search avoids parsing most bodies
+    has_quoted_key(body)
         && serde_json::from_str::<serde_json::Value>(body)
             .is_ok_and(|value| value.as_object().is_some_and(|it| it.contains_key(key)))
 }
@@ -232,7 +235,7 @@ mod tests {
             assert_eq!(value.as_object().unwrap().len(), 1);
             let (original, round_trip): (serde_json::Value, serde_json::Value) = (
                 serde_json::from_str(body).unwrap_or_default(),
-                serde_json::from_str(&restored(stored.into_owned())).unwrap_or_default(),
+                serde_json::from_str(&unescaped(stored.into_owned())).unwrap_or_default(),
             );
             assert_eq!(original, round_trip);
         }
@@ -251,7 +254,7 @@ mod tests {
         ] {
             let stored = storable(body).into_owned();
             assert!(stored.starts_with(r#"{"escaped":""#), "{body}");
-            assert_eq!(restored(stored.clone()), stored);
+            assert_eq!(unescaped(stored.clone()), stored);
         }
     }
 
@@ -263,7 +266,7 @@ mod tests {
             is_jsonb_compatible(&stored) && stored.starts_with(r#"{"escaped":""#),
             "{stored}"
         );
-        assert_eq!(restored(stored), r#"{"a":"\u0000"}"#);
+        assert_eq!(unescaped(stored), r#"{"a":"\u0000"}"#);
     }
 
     #[test]
@@ -278,7 +281,7 @@ mod tests {
                 stored.starts_with(&format!(r#"{{{time},"escaped":""#)),
                 "{stored}"
             );
-            assert_eq!(restored(stored.clone()), stored);
+            assert_eq!(unescaped(stored.clone()), stored);
         }
     }
 }

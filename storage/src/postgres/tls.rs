@@ -72,9 +72,9 @@ pub(super) fn settings(
         (SslSetting::Disable, _) => return Ok(None),
         (SslSetting::Require, None) => Arc::new(AcceptAnyCertificate(Arc::clone(&provider))),
         (SslSetting::Require | SslSetting::VerifyCa, _) => {
-            Arc::new(IgnoreHostName(verifier(trusted, &provider)?))
+            Arc::new(IgnoreHostName(full_verifier(trusted, &provider)?))
         }
-        (SslSetting::VerifyFull, _) => verifier(trusted, &provider)?,
+        (SslSetting::VerifyFull, _) => full_verifier(trusted, &provider)?,
     };
     let versions = [&rustls::version::TLS13, &rustls::version::TLS12];
     let settings = ClientConfig::builder_with_provider(provider)
@@ -87,7 +87,7 @@ pub(super) fn settings(
 }
 
 /// Returns a verifier that checks the certificate chain and the host name.
-fn verifier(
+fn full_verifier(
     authorities: &Authorities,
     provider: &Arc<CryptoProvider>,
 ) -> Result<Arc<dyn ServerCertVerifier>, Error> {
@@ -98,7 +98,7 @@ fn verifier(
         }
         Authorities::File(path) => {
             let mut roots = RootCertStore::empty();
-            for authority in certificates(path)? {
+            for authority in read_certificates(path)? {
                 roots.add(authority).map_err(Error::TlsSettings)?;
             }
             let provider = Arc::clone(provider);
@@ -110,7 +110,7 @@ fn verifier(
 }
 
 /// Reads the certificates of a file. It must contain at least one.
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
+fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
     let unusable = |source: io::Error| Error::Authorities {
         path: path.to_owned(),
         source,

@@ -3,14 +3,14 @@
 use std::io;
 
 use super::keys::generation_key;
-use super::{ROWS, SEGMENT_ROWS_MAX};
+use super::{ROWS_PREFIX, SEGMENT_ROWS_MAX};
 use crate::kv::{Kv, Op};
 
-/// Removes the rows of all other generations. A crash during a snapshot installation can leave them behind.
+/// Removes the rows of all generations except `generation`. An interrupted snapshot installation leaves such rows.
 pub(super) fn remove_other_generations(kv: &dyn Kv, generation: u32) -> io::Result<()> {
     remove_range(kv, &generation_key(0), &generation_key(generation))?;
     match generation.checked_add(1) {
-        Some(next) => remove_range(kv, &generation_key(next), &[ROWS + 1]),
+        Some(next) => remove_range(kv, &generation_key(next), &[ROWS_PREFIX + 1]),
         None => Ok(()),
     }
 }

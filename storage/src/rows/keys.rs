@@ -2,10 +2,11 @@
 
 use ampora_raft::rows::RowKey;
 
-use super::ROWS;
+use super::ROWS_PREFIX;
 
+/// Returns the key prefix of all rows of a generation. Installing a snapshot starts a new generation.
 pub(super) fn generation_key(generation: u32) -> Vec<u8> {
-    let mut key = vec![ROWS];
+    let mut key = vec![ROWS_PREFIX];
     key.extend_from_slice(&generation.to_be_bytes());
     key
 }
@@ -17,13 +18,15 @@ pub(super) fn row_key(generation: u32, key: &RowKey) -> Vec<u8> {
 }
 
 /// Returns the key ranges of rows that are loaded into memory. The ranges skip disk-only rows, which may be large.
-pub(super) fn in_memory_ranges(generation: &[u8], end: Vec<u8>) -> Vec<(Vec<u8>, Vec<u8>)> {
-    let kind = |kind: u8| [generation, &[kind]].concat();
+///
+/// `prefix` is the key prefix of a generation, and `end` is a key after all of its rows.
+pub(super) fn in_memory_ranges(prefix: &[u8], end: Vec<u8>) -> Vec<(Vec<u8>, Vec<u8>)> {
+    let kind_start = |kind: u8| [prefix, &[kind]].concat();
     let mut ranges = Vec::new();
-    let mut first = generation.to_vec();
+    let mut first = prefix.to_vec();
     for disk_only_kind in RowKey::DISK_ONLY_KINDS {
-        ranges.push((first, kind(disk_only_kind)));
-        first = kind(disk_only_kind + 1);
+        ranges.push((first, kind_start(disk_only_kind)));
+        first = kind_start(disk_only_kind + 1);
     }
     ranges.push((first, end));
     ranges

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::watch;
 
-use super::{Rows, Shared, head, remove_other_generations};
+use super::{Rows, Shared, read_header, remove_other_generations};
 use crate::disk::Disk;
 use crate::flush::Flusher;
 use crate::kv::{FatalErrorHandler, Kv};
@@ -22,8 +22,8 @@ impl Rows {
         disk: Option<Disk>,
         on_fatal_error: FatalErrorHandler,
     ) -> io::Result<Arc<Self>> {
-        let head = head(&*kv)?;
-        remove_other_generations(&*kv, head.generation)?;
+        let header = read_header(&*kv)?;
+        remove_other_generations(&*kv, header.generation)?;
         let shared = Arc::new(Shared {
             kv,
             flusher,
@@ -31,8 +31,8 @@ impl Rows {
             on_fatal_error,
             pending: Mutex::default(),
             wake: Condvar::new(),
-            generation: Mutex::new(head.generation),
-            durable: watch::Sender::new(head.applied.index()),
+            generation: Mutex::new(header.generation),
+            durable: watch::Sender::new(header.applied.index()),
         });
         Ok(Arc::new(Self { shared }))
     }

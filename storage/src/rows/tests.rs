@@ -18,7 +18,7 @@ struct Fixture {
     rows: Arc<Rows>,
 }
 
-fn writer(kv: &CrashKv, on_fatal_error: FatalErrorHandler) -> Fixture {
+fn start_fixture(kv: &CrashKv, on_fatal_error: FatalErrorHandler) -> Fixture {
     let kv: Arc<dyn Kv> = Arc::new(kv.clone());
     let flusher = Flusher::start(kv.clone(), untimed()).expect("startup should succeed");
     Fixture {
@@ -48,6 +48,7 @@ impl Fixture {
         self.fleet.apply(self.index, &entry)
     }
 
+    /// Hands the changes of one entry to the row writer.
     fn stage(&self, dirty: Vec<RowKey>, puts: Vec<(RowKey, Option<Row>)>) {
         self.rows.stage(EntryChanges {
             state: AppliedState::default(),
@@ -73,17 +74,18 @@ impl Fixture {
             .expect("the flush should succeed");
     }
 
-    fn stage_body(&mut self, n: u16) -> (ConfigHash, Applied) {
+    /// Applies the upload of a small body whose hash and content depend on `n`.
+    fn apply_body(&mut self, n: u16) -> (ConfigHash, Applied) {
         let mut hash = [0; 32];
         hash[..2].copy_from_slice(&n.to_be_bytes());
         let hash = ConfigHash(hash);
-        let staged = self.apply(Proposal::StageBody(StageBody {
+        let applied = self.apply(Proposal::StageBody(StageBody {
             hash,
             part: 0,
             parts: 1,
             bytes: vec![u8::try_from(n % 251).expect("the number should fit"); 100].into(),
         }));
-        (hash, staged)
+        (hash, applied)
     }
 }
 
@@ -91,17 +93,17 @@ impl Fixture {
 #[test]
 fn many_large_rows_are_written_in_several_batches() {
     let kv = CrashKv::default();
-    let mut writer = writer(&kv, ignore_errors());
+    let mut fixture = start_fixture(&kv, ignore_errors());
     for n in 0..30_u16 {
         let name: Arc<str> = format!("configuration-{n}").into();
         for version in 0..18 {
-            let (hash, _) = writer.stage_body(n * 18 + version);
+            let (hash, _) = fixture.apply_body(n * 18 + version);
             let file = |name: u32| FileMeta {
                 name: format!("{name}-{}", "x".repeat(80)).into(),
                 content_type: "".into(),
                 size: 1,
             };
-            let created = writer.apply(Proposal::CreateVersion(CreateVersion {
+            let created = fixture.apply(Proposal::CreateVersion(CreateVersion {
                 configuration: name.clone(),
                 hash,
                 files: (0..250).map(file).collect(),
@@ -110,46 +112,46 @@ fn many_large_rows_are_written_in_several_batches() {
             assert!(!created.dirty.is_empty(), "{:?}", created.outcome);
         }
     }
-    let keys: Vec<_> = writer.fleet.row_keys().collect();
+    let keys: Vec<_> = fixture.fleet.row_keys().collect();
     for key in &keys {
-        writer.stage(vec![key.clone()], Vec::new());
+        fixture.stage(vec![key.clone()], Vec::new());
     }
-    writer.wait_until_written();
-    let loaded = writer.rows.load().expect("the read should succeed");
+    fixture.wait_until_written();
+    let loaded = fixture.rows.load().expect("the read should succeed");
     assert_eq!(
         Fleet::load(loaded.rows.into_iter()).expect("the fleet should load"),
-        writer.fleet
+        fixture.fleet
     );
 }
 
 #[test]
 fn a_body_can_be_read_before_and_after_it_is_written_until_it_is_removed() {
     let kv = CrashKv::default();
-    let mut writer = writer(&kv, ignore_errors());
-    let (hash, staged) = writer.stage_body(7);
+    let mut fixture = start_fixture(&kv, ignore_errors());
+    let (hash, applied) = fixture.apply_body(7);
     let key = RowKey::BodyPart(hash, 0);
-    let bytes = || Some(Row::BodyPart(vec![7; 100].into()));
-    writer.stage(staged.dirty, staged.puts);
+    let expected_row = || Some(Row::BodyPart(vec![7; 100].into()));
+    fixture.stage(applied.dirty, applied.puts);
     assert_eq!(
-        writer.rows.read(&key).expect("the read should succeed"),
-        bytes()
+        fixture.rows.read(&key).expect("the read should succeed"),
+        expected_row()
     );
-    writer.wait_until_written();
-    while !writer.rows.shared.pending.lock().puts.is_empty() {
+    fixture.wait_until_written();
+    while !fixture.rows.shared.pending.lock().puts.is_empty() {
         std::thread::yield_now();
     }
     assert_eq!(
-        writer.rows.read(&key).expect("the read should succeed"),
-        bytes()
+        fixture.rows.read(&key).expect("the read should succeed"),
+        expected_row()
     );
-    writer.stage(Vec::new(), vec![(key.clone(), None)]);
+    fixture.stage(Vec::new(), vec![(key.clone(), None)]);
     assert_eq!(
-        writer.rows.read(&key).expect("the read should succeed"),
+        fixture.rows.read(&key).expect("the read should succeed"),
         None
     );
-    writer.wait_until_written();
+    fixture.wait_until_written();
     assert_eq!(
-        writer.rows.read(&key).expect("the read should succeed"),
+        fixture.rows.read(&key).expect("the read should succeed"),
         None
     );
 }
@@ -160,10 +162,10 @@ fn rows_that_cannot_be_written_are_fatal() {
     let (notifier, receiver) = sync_channel(1);
     let on_fatal_error: FatalErrorHandler =
         Arc::new(move |error| drop(notifier.send(error.to_string())));
-    let mut writer = writer(&kv, on_fatal_error);
-    let (_, staged) = writer.stage_body(1);
+    let mut fixture = start_fixture(&kv, on_fatal_error);
+    let (_, applied) = fixture.apply_body(1);
     kv.fail();
-    writer.stage(staged.dirty, staged.puts);
+    fixture.stage(applied.dirty, applied.puts);
     assert!(
         receiver
             .recv()
@@ -175,14 +177,14 @@ fn rows_that_cannot_be_written_are_fatal() {
 #[test]
 fn waiting_rows_are_bounded() {
     let kv = CrashKv::default();
-    let writer = writer(&kv, Arc::new(|_| {}));
+    let fixture = start_fixture(&kv, Arc::new(|_| {}));
     kv.fail();
     let part = bytes::Bytes::from(vec![1; 256 * 1024]);
     let mut parts = 0;
-    while !writer.rows.overloaded() {
-        assert_eq!(writer.rows.backlog_percent() >= 50, parts >= 128);
+    while !fixture.rows.is_overloaded() {
+        assert_eq!(fixture.rows.backlog_percent() >= 50, parts >= 128);
         let key = RowKey::BodyPart(ConfigHash([1; 32]), parts);
-        writer.stage(Vec::new(), vec![(key, Some(Row::BodyPart(part.clone())))]);
+        fixture.stage(Vec::new(), vec![(key, Some(Row::BodyPart(part.clone())))]);
         parts += 1;
         assert!(parts < 1_000, "the number of waiting rows has no limit");
     }
@@ -192,10 +194,10 @@ fn waiting_rows_are_bounded() {
 #[test]
 fn rows_of_an_unfinished_generation_are_removed_at_the_next_start() {
     let kv = CrashKv::default();
-    let mut writer = writer(&kv, ignore_errors());
-    let (_, staged) = writer.stage_body(1);
-    writer.stage(staged.dirty, staged.puts);
-    writer.wait_until_written();
+    let mut fixture = start_fixture(&kv, ignore_errors());
+    let (_, applied) = fixture.apply_body(1);
+    fixture.stage(applied.dirty, applied.puts);
+    fixture.wait_until_written();
     let row =
         encode(EnvelopeKind::Row, &Row::BodyPart(vec![1].into())).expect("encoding should succeed");
     let mut ops = Vec::new();
@@ -205,16 +207,16 @@ fn rows_of_an_unfinished_generation_are_removed_at_the_next_start() {
     let loaded = reopened.load().expect("the read should succeed");
     assert_eq!(
         Fleet::load(loaded.rows.into_iter()).expect("the fleet should load"),
-        writer.fleet
+        fixture.fleet
     );
-    let left = kv
-        .range(&generation_key(1), &[ROWS + 1], 9)
+    let remaining = kv
+        .range(&generation_key(1), &[ROWS_PREFIX + 1], 9)
         .expect("the read should succeed");
-    assert!(left.is_empty());
+    assert!(remaining.is_empty());
 }
 
 fn reopen_rows(kv: &CrashKv) -> Arc<Rows> {
-    writer(kv, ignore_errors()).rows
+    start_fixture(kv, ignore_errors()).rows
 }
 
 #[test]

@@ -43,15 +43,15 @@ const LOG_LIMITS: LogLimits = LogLimits {
 };
 
 /// Waits until a condition is true.
-pub(crate) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    let waited = async {
+pub(crate) async fn eventually(description: &str, mut condition: impl FnMut() -> bool) {
+    let polling = async {
         while !condition() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
     assert!(
-        tokio::time::timeout(DEADLINE, waited).await.is_ok(),
-        "timed out waiting until {what}"
+        tokio::time::timeout(DEADLINE, polling).await.is_ok(),
+        "timed out waiting until {description}"
     );
 }
 
@@ -93,7 +93,7 @@ impl PeerNetwork for NodeNetwork {
         &self,
         target: NodeId,
         request: RaftRequest,
-        _within: Duration,
+        _timeout: Duration,
     ) -> BoxFuture<'static, io::Result<RaftResponse>> {
         let (cluster, from) = (self.cluster.clone(), self.node);
         Box::pin(async move {
@@ -144,8 +144,8 @@ impl Cluster {
         self.isolated.lock().remove(&node);
     }
 
-    pub(crate) async fn start(self: &Arc<Self>, id: NodeId, begin: BootstrapMode) -> Member {
-        self.start_on(Arc::new(CrashKv::default()), id, begin).await
+    pub(crate) async fn start(self: &Arc<Self>, id: NodeId, mode: BootstrapMode) -> Member {
+        self.start_on(Arc::new(CrashKv::default()), id, mode).await
     }
 
     /// Starts a node whose disk may already have a log.
@@ -153,25 +153,32 @@ impl Cluster {
         self: &Arc<Self>,
         kv: Arc<dyn Kv>,
         id: NodeId,
-        begin: BootstrapMode,
+        mode: BootstrapMode,
     ) -> Member {
         let flusher = Flusher::start(kv.clone(), untimed()).expect("startup should succeed");
         let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {}))
             .expect("startup should succeed");
-        let node = Arc::new(NodeHooks {
+        let hooks = Arc::new(NodeHooks {
             started_at: self.started_at.0,
             snapshots_installed: AtomicU64::new(0),
             ahead_ms: AtomicU64::new(0),
         });
         let mut config = ConsensusConfig::alone(id, "a:3".to_owned(), id.0, LOG_LIMITS);
-        config.begin = begin;
+        config.begin = mode;
         config.liveness_ttl = LIVENESS_TTL;
         config.network = Arc::new(NodeNetwork {
             cluster: self.clone(),
             node: id,
         });
         let log = Log::new(kv, flusher);
-        let started = Consensus::start(config, log, rows, node.clone(), node.clone(), node.clone());
+        let started = Consensus::start(
+            config,
+            log,
+            rows,
+            hooks.clone(),
+            hooks.clone(),
+            hooks.clone(),
+        );
         let consensus = started.await.expect("startup should succeed");
         let mut tasks = JoinSet::new();
         tasks.spawn(consensus.clone().drive_time());
@@ -181,7 +188,7 @@ impl Cluster {
         Member {
             id,
             consensus,
-            node,
+            hooks,
             _tasks: tasks,
         }
     }
@@ -199,13 +206,13 @@ struct NodeHooks {
 impl EffectSink for NodeHooks {
     fn publish(&self, _index: u64, _effects: Vec<Effect>) {}
 
-    fn replaced(&self, _index: u64) {
+    fn fleet_replaced(&self, _index: u64) {
         self.snapshots_installed.fetch_add(1, Ordering::Relaxed);
     }
 }
 
 impl Timings for NodeHooks {
-    fn proposed(&self, _took: Duration) {}
+    fn record_proposal(&self, _took: Duration) {}
 }
 
 impl Clock for NodeHooks {
@@ -222,7 +229,7 @@ impl Clock for NodeHooks {
 pub(crate) struct Member {
     pub(crate) id: NodeId,
     consensus: Consensus,
-    node: Arc<NodeHooks>,
+    hooks: Arc<NodeHooks>,
     _tasks: JoinSet<()>,
 }
 
@@ -233,12 +240,12 @@ impl Member {
 
     /// Sets the wall clock ahead.
     pub(crate) fn set_clock_ahead(&self, ahead_ms: u64) {
-        self.node.ahead_ms.store(ahead_ms, Ordering::Relaxed);
+        self.hooks.ahead_ms.store(ahead_ms, Ordering::Relaxed);
     }
 
     /// Returns how often a snapshot has replaced the fleet.
     pub(crate) fn snapshots_installed(&self) -> u64 {
-        self.node.snapshots_installed.load(Ordering::Relaxed)
+        self.hooks.snapshots_installed.load(Ordering::Relaxed)
     }
 
     pub(crate) async fn propose(&self, proposal: Proposal) -> Result<Committed, ProposeError> {

@@ -1,5 +1,6 @@
-//! Simulates crashes at random moments while a node writes its Raft log and its rows (the stored records of the
-//! replicated state, which is called the fleet).
+//! Simulates crashes at random moments while a node writes its Raft log and its rows.
+//!
+//! The replicated state is called the *fleet*. *Rows* are its records in the form in which they are stored.
 //!
 //! After each crash the store must open, contain everything that was acknowledged, and hold rows that match the fleet
 //! at their index. The log must then continue from there.
@@ -78,11 +79,14 @@ struct Node {
     rows: Arc<Rows>,
     machine: StateMachine,
     fleet: Fleet,
+    /// The index of the last applied entry.
     applied: u64,
+    /// The index of the last entry in the log.
     last: u64,
 }
 
 impl Model {
+    /// Records that `content` must survive every crash from now on.
     fn guarantee(&mut self, node: &Node, content: GuaranteedData) {
         self.guarantees.push(Guarantee {
             from: node.disk.moment(),
@@ -175,7 +179,7 @@ async fn check_guarantees(
     (purged, applied): (u64, u64),
     log_entries: &[Entry],
 ) {
-    let vote = log
+    let voted_term = log
         .read_vote()
         .await
         .expect("the vote should be readable")
@@ -193,7 +197,7 @@ async fn check_guarantees(
             GuaranteedData::InstalledSnapshot(index) => {
                 assert!(applied >= *index, "the snapshot is lost")
             }
-            GuaranteedData::Vote(term) => assert!(vote >= *term, "the vote is lost"),
+            GuaranteedData::Vote(term) => assert!(voted_term >= *term, "the vote is lost"),
         }
     }
 }
@@ -205,6 +209,7 @@ fn check_bodies(node: &Node) {
             continue;
         };
         let meta = node.fleet.body(&hash).expect("the body should have a row");
+        // `present` has one bit for each uploaded part.
         for part in (0..meta.parts).filter(|part| meta.present >> part & 1 == 1) {
             let row = node
                 .rows
@@ -248,7 +253,7 @@ fn next_entries(model: &mut Model, node: &Node, rng: &mut Rng) -> Vec<Entry> {
         .collect()
 }
 
-/// Appends entries. If `wait` is set, they are acknowledged and must survive crashes.
+/// Appends entries. If `wait` is set, waits for their flush, after which they must survive crashes.
 async fn append(model: &mut Model, node: &mut Node, entries: &[Entry], wait: bool) {
     let (flush_sender, flush_receiver) = TypeConfig::oneshot();
     let appended = node
@@ -312,8 +317,8 @@ async fn install_snapshot(model: &mut Model, node: &mut Node, rng: &mut Rng) {
     truncate(model, node).await;
     let mut fleet = node.fleet.clone();
     let index = node.applied + 1 + rng.below(6);
-    for at in node.applied + 1..=index {
-        fleet.apply(at, &entries::entry(rng, &fleet.clone()));
+    for entry_index in node.applied + 1..=index {
+        fleet.apply(entry_index, &entries::entry(rng, &fleet.clone()));
     }
     let mut rows: Vec<_> = fleet
         .row_keys()
@@ -390,15 +395,15 @@ async fn run(seed: u64) {
     let mut moment = usize::MAX;
     for _ in 0..CRASHES_PER_RUN {
         let mut node = start(&mut model, crashed_disk, moment).await;
-        let mut before = node.disk.moment();
+        let mut step_start = node.disk.moment();
         for _ in 0..1 + rng.below(12) {
-            before = node.disk.moment();
+            step_start = node.disk.moment();
             run_random_step(&mut model, &mut node, &mut rng).await;
         }
         // crash somewhere in the last step, or at its end
-        let step_events = (node.disk.moment() - before) as u64;
+        let step_events = (node.disk.moment() - step_start) as u64;
         moment =
-            before + usize::try_from(rng.below(step_events + 1)).expect("the value should fit");
+            step_start + usize::try_from(rng.below(step_events + 1)).expect("the value should fit");
         let surviving_share = u8::try_from(rng.below(256)).expect("the value should fit");
         crashed_disk = node.disk.crash(moment, surviving_share);
     }

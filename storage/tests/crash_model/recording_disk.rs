@@ -35,13 +35,13 @@ impl RecordingDisk {
         self.events.lock().len()
     }
 
-    /// Returns the disk after a crash at `moment`. It holds everything that was flushed before, and
-    /// `surviving_share`/255 of the batches since the last flush.
+    /// Returns the disk after a crash at `moment`. It holds everything that was flushed before. Of the batches since
+    /// the last flush, the first ones survive: none if `surviving_share` is 0, and all if it is 255.
     pub(crate) fn crash(&self, moment: usize, surviving_share: u8) -> CrashKv {
         let events = self.events.lock();
         let past = &events[..moment];
         let last_flush = past.iter().rposition(|event| matches!(event, Event::Flush));
-        let flushed = last_flush.map_or(0, |at| at + 1);
+        let flushed = last_flush.map_or(0, |index| index + 1);
         let surviving = flushed + (moment - flushed) * usize::from(surviving_share) / 255;
         let crashed = self.initial.after_crash(0);
         for event in &past[..surviving] {

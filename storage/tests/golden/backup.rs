@@ -8,7 +8,7 @@ use ampora_raft::records::{FleetMeta, Health, LogProgress, MemberNote};
 use ampora_raft::rows::{Row, RowKey};
 use ampora_storage::backup::{Header, Reader, Writer};
 
-use super::{check_bytes, check_coverage, lines, proposals};
+use super::{check_bytes, check_coverage, golden_samples, proposals};
 
 const FILE: &str = "backup.txt";
 
@@ -72,9 +72,9 @@ fn check_backup(name: &str, feature_level: u16) {
     bytes.extend(writer.end().expect("encoding should succeed"));
     check_bytes(FILE, name, &bytes);
 
-    let golden = hex::decode(&lines(FILE)[name]).expect("the sample should be hex");
+    let golden = hex::decode(&golden_samples(FILE)[name]).expect("the sample should be hex");
     let mut reader = Reader::open(golden.as_slice()).expect("an old backup can be read");
     assert_eq!(*reader.header(), header);
-    assert_eq!(reader.rows().expect("readable"), Some(rows));
-    assert_eq!(reader.rows().expect("readable"), None);
+    assert_eq!(reader.next_rows().expect("readable"), Some(rows));
+    assert_eq!(reader.next_rows().expect("readable"), None);
 }

@@ -8,7 +8,7 @@ use ampora_storage::history::query::Query;
 use ampora_storage::history::spool::{Spool, SpoolLimits};
 use ampora_storage::kv::{CrashKv, Kv, Op};
 
-use super::{check_bytes, check_coverage, lines};
+use super::{check_bytes, check_coverage, golden_samples};
 
 const FILE: &str = "history.txt";
 
@@ -53,13 +53,13 @@ fn the_spool_format_is_unchanged() {
         .mark_sending(STREAM, 3)
         .expect("the write should succeed");
     let mut names = Vec::new();
-    for (at, (key, value)) in kv
+    for (index, (key, value)) in kv
         .range(b"a", b"z", 999)
         .expect("the scan should succeed")
         .iter()
         .enumerate()
     {
-        let name = format!("{}.{at:02}", char::from(key[0]));
+        let name = format!("{}.{index:02}", char::from(key[0]));
         let length = [u8::try_from(key.len()).expect("the value should fit into u8")];
         check_bytes(FILE, &name, &[&length[..], key, value].concat());
         names.push(name);
@@ -71,8 +71,8 @@ fn the_spool_format_is_unchanged() {
 #[test]
 fn an_old_spool_can_be_opened() {
     let kv = CrashKv::default();
-    let pairs = lines(FILE).into_values().map(|line| {
-        let bytes = hex::decode(line).expect("the sample should be hex");
+    let pairs = golden_samples(FILE).into_values().map(|sample| {
+        let bytes = hex::decode(sample).expect("the sample should be hex");
         let (key, value) = bytes[1..].split_at(bytes[0].into());
         Op::Put(key.to_vec(), value.to_vec())
     });

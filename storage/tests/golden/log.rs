@@ -27,7 +27,7 @@ const FILE: &str = "log.txt";
 
 const KINDS: [&str; 5] = ["entry", "vote", "log_id", "applied", "row"];
 
-fn kind(kind: EnvelopeKind) -> &'static str {
+fn kind_name(kind: EnvelopeKind) -> &'static str {
     match kind {
         EnvelopeKind::LogEntry => "entry",
         EnvelopeKind::Vote => "vote",
@@ -123,7 +123,7 @@ fn the_log_format_is_unchanged() {
         let bytes = parts::get(&*kv, &key)
             .expect("the read should succeed")
             .expect("the sample should be stored");
-        let name = format!("{}.{name}", kind(envelope_kind));
+        let name = format!("{}.{name}", kind_name(envelope_kind));
         check_bytes(FILE, &name, &bytes);
         names.push(name);
     }
@@ -134,10 +134,10 @@ fn the_log_format_is_unchanged() {
 #[test]
 fn an_old_store_can_be_opened() {
     let kv = CrashKv::default();
-    let lines = super::lines(FILE);
+    let samples = super::golden_samples(FILE);
     let mut ops = Vec::new();
     let mut put = |key: &[u8], name: &str| {
-        let bytes = hex::decode(&lines[name]).expect("the sample should be hex");
+        let bytes = hex::decode(&samples[name]).expect("the sample should be hex");
         parts::put_new(&mut ops, key, &bytes).expect("the value should fit");
     };
     for (index, name) in (300_u64..).zip(["entry.membership", "entry.blank", "entry.normal"]) {

@@ -31,7 +31,7 @@ fn path(file: &str) -> PathBuf {
 }
 
 /// Returns the hex-encoded bytes of each sample in a golden file, by the name of the sample.
-fn lines(file: &str) -> BTreeMap<String, String> {
+fn golden_samples(file: &str) -> BTreeMap<String, String> {
     let text = std::fs::read_to_string(path(file)).unwrap_or_default();
     let lines = text.lines().filter_map(|line| line.split_once(' '));
     lines
@@ -42,7 +42,7 @@ fn lines(file: &str) -> BTreeMap<String, String> {
 /// Checks that `bytes` equal the bytes that the golden file records for the sample `name`.
 fn check_bytes(file: &str, name: &str, bytes: &[u8]) {
     let hex = hex::encode(bytes);
-    match lines(file).get(name) {
+    match golden_samples(file).get(name) {
         Some(golden) => assert_eq!(
             *golden, hex,
             "{name} of {file} is encoded differently than before"
@@ -72,7 +72,7 @@ fn check_round_trip<T: Serialize + DeserializeOwned + PartialEq + Debug>(
         name,
         &encode(kind, value).expect("the value should encode"),
     );
-    let golden = hex::decode(&lines(file)[name]).expect("the sample should be hex");
+    let golden = hex::decode(&golden_samples(file)[name]).expect("the sample should be hex");
     let decoded: T = decode(kind, &golden).expect("the value should decode");
     assert_eq!(
         decoded, *value,
@@ -90,7 +90,7 @@ fn check_coverage(file: &str, kinds: &[&str], samples: &[String]) {
             "{kind} has no sample in {file}"
         );
     }
-    for name in lines(file).keys() {
+    for name in golden_samples(file).keys() {
         assert!(
             samples.contains(name),
             "{file} has a line {name}, but no sample has that name"

@@ -437,12 +437,12 @@ fn proposals() -> Vec<Proposal> {
         first: 300,
         count: 256,
     });
-    samples.extend(access::reads());
+    samples.extend(access::sensitive_reads());
     samples.extend(cluster::proposals());
     samples.extend(changes::agents_and_retention());
     samples.extend(changes::rollouts());
     samples.push(super::last_backup::proposal());
-    samples.extend(changes::records());
+    samples.extend(changes::record_changes());
     samples.push(super::silence::proposal());
     samples.push(super::variables::proposal());
     samples.extend(super::stages::proposals());
@@ -477,18 +477,18 @@ fn the_format_of_proposals_is_unchanged() {
     let mut names: Vec<String> = Vec::new();
     for proposal in proposals() {
         let kind = kind(&proposal);
-        let of_kind = names
+        let same_kind = names
             .iter()
             .filter(|name| name.split('.').next() == Some(kind));
-        let name = format!("{kind}.{}", of_kind.count());
+        let name = format!("{kind}.{}", same_kind.count());
         let entry = entry(proposal);
         check_round_trip(FILE, &name, EnvelopeKind::LogEntry, &entry);
         names.push(name);
-        let encoded = encode(EnvelopeKind::LogEntry, &entry)
+        let encoded_len = encode(EnvelopeKind::LogEntry, &entry)
             .expect("it should encode")
             .len();
         assert!(
-            encoded <= entry_bytes(&entry) + 13,
+            encoded_len <= entry_bytes(&entry) + 13, // the envelope adds 13 bytes
             "the counted size of {kind} is too small"
         );
     }

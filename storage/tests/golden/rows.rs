@@ -20,8 +20,8 @@ use super::proposals::{
 };
 use super::{check_bytes, check_coverage, check_round_trip};
 
-const FILE: &str = "rows.txt";
-const KEYS: &str = "keys.txt";
+const ROWS_FILE: &str = "rows.txt";
+const KEYS_FILE: &str = "keys.txt";
 
 const KINDS: &[&str] = &[
     "meta",
@@ -140,7 +140,7 @@ pub(crate) fn agents() -> Vec<AgentRecord> {
         transport,
     };
     let transports = [Transport::WebSocket, Transport::Http];
-    let full = (0..4_usize).map(|n| AgentRecord {
+    let records = (0..4_usize).map(|n| AgentRecord {
         uid: uid(1),
         description: description(),
         server_labels: vec![("team".into(), "core".into())],
@@ -169,7 +169,7 @@ pub(crate) fn agents() -> Vec<AgentRecord> {
         last_change_ms: u64::MAX,
         custom_capabilities: vec!["org.example.cap".into()],
     });
-    full.collect()
+    records.collect()
 }
 
 fn version() -> Arc<Version> {
@@ -271,14 +271,14 @@ fn deliveries() -> Vec<Delivery> {
         sent_by: Some((NodeId(1), Epoch(2), Fence(3))),
         sent_hash: Some(hash(4)),
     };
-    let bulk = [
+    let bulk_states = [
         DeliveryState::Held,
         DeliveryState::Failed(DeliveryError::Offline),
     ];
     states
         .into_iter()
         .chain(failed)
-        .chain(bulk)
+        .chain(bulk_states)
         .map(delivery)
         .collect()
 }
@@ -389,13 +389,13 @@ fn rows() -> Vec<Row> {
         wall_ms: 1_700_000_000_000,
         at_ms: 5_000,
     })));
-    rows.extend(rollouts::rollouts());
+    rows.extend(rollouts::group_states_and_rules());
     rows.push(Row::LastBackup(super::last_backup::RECORD));
     rows.extend(access::rows());
     rows.push(Row::Silence(Arc::new(super::silence::SILENCE)));
     rows.extend(cluster::rows());
-    rows.extend(cluster::members().into_iter().chain(cluster::progress()));
-    rows.extend(rollouts::records());
+    rows.extend([cluster::level_3_rows(), cluster::level_4_rows()].concat());
+    rows.extend(rollouts::records_and_outcomes());
     rows.extend(super::variables::rows());
     [rows, super::stages::rows(), super::regions::rows()].concat()
 }
@@ -410,7 +410,7 @@ fn the_largest_audit_record_fits_into_one_stored_value() {
         after: value,
         ..audit::record(TEXT_BYTES_MAX)
     };
-    let bytes = encode(EnvelopeKind::Row, &Row::Audit(Arc::new(record))).expect("small");
+    let bytes = encode(EnvelopeKind::Row, &Row::Audit(Arc::new(record))).expect("it should encode");
     assert!(bytes.len() <= AuditRecord::BYTES_MAX, "{}", bytes.len());
 }
 
@@ -419,25 +419,25 @@ fn the_format_of_rows_is_unchanged() {
     let mut names: Vec<String> = Vec::new();
     for row in rows() {
         let kind = kind(&row);
-        let of_kind = names
+        let same_kind = names
             .iter()
             .filter(|name| name.split('.').next() == Some(kind));
-        let name = format!("{kind}.{}", of_kind.count());
-        check_round_trip(FILE, &name, EnvelopeKind::Row, &row);
+        let name = format!("{kind}.{}", same_kind.count());
+        check_round_trip(ROWS_FILE, &name, EnvelopeKind::Row, &row);
         names.push(name);
     }
-    check_coverage(FILE, KINDS, &names);
+    check_coverage(ROWS_FILE, KINDS, &names);
 }
 
 #[test]
 fn the_counted_size_of_records_is_an_upper_bound() {
     for agent in agents() {
         // `record_bytes` does not count the 13 bytes of the envelope
-        let encoded = encode(EnvelopeKind::Row, &agent)
+        let size = encode(EnvelopeKind::Row, &agent)
             .expect("it should encode")
             .len()
             - 13;
-        assert!(encoded <= record_bytes(&agent), "{encoded}");
+        assert!(size <= record_bytes(&agent), "{size}");
     }
 }
 
@@ -480,9 +480,9 @@ fn the_format_of_keys_is_unchanged() {
     let mut names = Vec::new();
     for key in keys {
         let name = kind_of_key(&key).to_owned();
-        check_bytes(KEYS, &name, &key.to_bytes());
+        check_bytes(KEYS_FILE, &name, &key.to_bytes());
         assert_eq!(RowKey::from_bytes(&key.to_bytes()), Some(key));
         names.push(name);
     }
-    check_coverage(KEYS, KINDS, &names);
+    check_coverage(KEYS_FILE, KINDS, &names);
 }

@@ -92,7 +92,7 @@ pub(crate) fn proposals() -> Vec<Proposal> {
 }
 
 pub(crate) fn rows() -> Vec<Row> {
-    let Row::RolloutRecord(base) = super::rows::rollouts::records().remove(0) else {
+    let Row::RolloutRecord(base) = super::rows::rollouts::records_and_outcomes().remove(0) else {
         panic!("the first sample is a rollout");
     };
     let states = [

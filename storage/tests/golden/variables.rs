@@ -1,4 +1,4 @@
-//! A sample proposal and rows for a group's variables, the values that are substituted into its configuration.
+//! A sample proposal and sample rows for a group's variables. Variables are substituted into the group's configuration.
 
 use std::sync::Arc;
 

@@ -10,7 +10,7 @@ use ampora_raft::ids::{ConfigHash, DispatchId, Fence, NodeId};
 use ampora_raft::records::AuditRecord;
 use ampora_storage::postgres::audit::{AuditQuery, audit, write_audit};
 use ampora_storage::postgres::cursor::dispatch_key;
-use ampora_storage::postgres::envelopes::{FinishedDelivery, envelopes, write_envelopes};
+use ampora_storage::postgres::envelopes::{FinishedDelivery, read_deliveries, write_deliveries};
 use ampora_storage::postgres::lease::LeaseFence;
 use ampora_storage::postgres::retention::{RetentionPeriods, sweep};
 use ampora_storage::postgres::{CursorMove, Error};
@@ -36,7 +36,7 @@ fn move_past(records: &[Arc<AuditRecord>]) -> CursorMove {
 }
 
 /// Returns hash-chained audit records with all kinds of JSON values, formatted as the state machine writes them.
-fn chain(count: u64) -> Vec<Arc<AuditRecord>> {
+fn audit_chain(count: u64) -> Vec<Arc<AuditRecord>> {
     let mut previous = [0; 32];
     let mut records = Vec::new();
     for seq in 1..=count {
@@ -85,7 +85,7 @@ async fn audit_records_are_written_once_and_can_be_verified() {
     for version in Version::ALL {
         let store = Store::new(Server::shared(version)).await;
         let mut connection = store.connection().await;
-        let records = chain(20);
+        let records = audit_chain(20);
         for (from, to, cursor) in [(0, 8, 8), (0, 8, 8), (4, 15, 15), (15, 20, 20), (0, 20, 20)] {
             let batch = &records[from..to];
             let written = write_audit(&mut connection, EXPORT_FENCE, move_past(batch), batch).await;
@@ -100,12 +100,12 @@ async fn audit_records_are_written_once_and_can_be_verified() {
             limit: 7,
             ..AuditQuery::default()
         };
-        let mut read = all_pages(&store, query.clone()).await;
-        read.reverse();
-        assert_eq!(read.len(), 20);
-        for (read, original) in read.iter().zip(&records) {
-            assert_eq!(*read, **original, "{version:?}");
-            assert_eq!(read.digest(), read.hash);
+        let mut stored = all_pages(&store, query.clone()).await;
+        stored.reverse();
+        assert_eq!(stored.len(), 20);
+        for (record, original) in stored.iter().zip(&records) {
+            assert_eq!(*record, **original, "{version:?}");
+            assert_eq!(record.digest(), record.hash);
         }
         let by_ann = AuditQuery {
             actor: Some("ann".to_owned()),
@@ -123,23 +123,23 @@ async fn audit_records_are_written_once_and_can_be_verified() {
 }
 
 #[tokio::test]
-async fn nothing_is_written_after_a_gap() {
+async fn a_write_that_would_leave_a_gap_is_rejected() {
     let store = Store::new(Server::shared(Version::Oldest)).await;
     let mut connection = store.connection().await;
-    let records = chain(6);
+    let records = audit_chain(6);
     write_audit(&mut connection, EXPORT_FENCE, move_to(4), &records[..4])
         .await
         .expect("the audit records should be written");
-    write_envelopes(&mut connection, EXPORT_FENCE, move_to(4), &[envelope(4)])
+    write_deliveries(&mut connection, EXPORT_FENCE, move_to(4), &[delivery(4)])
         .await
         .expect("the deliveries should be written");
     // replace the database by an older copy
     store.sql("UPDATE history_cursor SET seq = 2; DELETE FROM audit_events WHERE seq > 2");
     let cursor_move = CursorMove { from: 4, upto: 6 };
     let refused = write_audit(&mut connection, EXPORT_FENCE, cursor_move, &records[4..]).await;
-    let is_set_back = |found: &Error| {
+    let is_moved_back = |error: &Error| {
         matches!(
-            found,
+            error,
             Error::CursorMovedBack {
                 known: 4,
                 found: 2,
@@ -147,9 +147,10 @@ async fn nothing_is_written_after_a_gap() {
             }
         )
     };
-    assert!(refused.as_ref().is_err_and(is_set_back), "{refused:?}");
-    let refused = write_envelopes(&mut connection, EXPORT_FENCE, cursor_move, &[envelope(6)]).await;
-    assert!(refused.as_ref().is_err_and(is_set_back), "{refused:?}");
+    assert!(refused.as_ref().is_err_and(is_moved_back), "{refused:?}");
+    let refused =
+        write_deliveries(&mut connection, EXPORT_FENCE, cursor_move, &[delivery(6)]).await;
+    assert!(refused.as_ref().is_err_and(is_moved_back), "{refused:?}");
     let written = write_audit(
         &mut connection,
         EXPORT_FENCE,
@@ -166,7 +167,7 @@ async fn nothing_is_written_after_a_gap() {
 async fn records_under_a_stale_fence_are_not_written() {
     let store = Store::new(Server::shared(Version::Newest)).await;
     let mut connection = store.connection().await;
-    let records = chain(2);
+    let records = audit_chain(2);
     write_audit(
         &mut connection,
         EXPORT_FENCE,
@@ -184,7 +185,7 @@ async fn records_under_a_stale_fence_are_not_written() {
         matches!(refused, Err(Error::StaleFence { fence: 2, .. })),
         "{refused:?}"
     );
-    let refused = write_envelopes(&mut connection, stale, move_to(9), &[envelope(1)]).await;
+    let refused = write_deliveries(&mut connection, stale, move_to(9), &[delivery(1)]).await;
     assert!(
         matches!(refused, Err(Error::StaleFence { fence: 2, .. })),
         "{refused:?}"
@@ -198,7 +199,7 @@ async fn records_under_a_stale_fence_are_not_written() {
         .expect("the audit records should be written");
 }
 
-fn envelope(number: u64) -> FinishedDelivery {
+fn delivery(number: u64) -> FinishedDelivery {
     FinishedDelivery {
         dispatch: DispatchId(number),
         agent: agent(1),
@@ -219,13 +220,13 @@ async fn finished_deliveries_are_written_once_and_returned_in_pages() {
     for version in Version::ALL {
         let store = Store::new(Server::shared(version)).await;
         let mut connection = store.connection().await;
-        let mut all: Vec<_> = (1..=9).map(envelope).collect();
+        let mut all: Vec<_> = (1..=9).map(delivery).collect();
         all[3] = FinishedDelivery {
             sent_ms: None,
             sent_by: None,
             config_hash: None,
             error: None,
-            ..envelope(4)
+            ..delivery(4)
         };
         for (batch, seq) in [
             (&all[..5], 5),
@@ -233,14 +234,15 @@ async fn finished_deliveries_are_written_once_and_returned_in_pages() {
             (&all[3..], 9),
             (&all[..2], 2),
         ] {
-            let written = write_envelopes(&mut connection, EXPORT_FENCE, move_to(seq), batch).await;
+            let written =
+                write_deliveries(&mut connection, EXPORT_FENCE, move_to(seq), batch).await;
             written.expect("the write should succeed");
         }
         assert_eq!(store.cursor(&dispatch_key(LINEAGE)).await, 9);
         let mut found = Vec::new();
         let mut below = None;
         loop {
-            let page = envelopes(&mut connection, agent(1), below, 4)
+            let page = read_deliveries(&mut connection, agent(1), below, 4)
                 .await
                 .expect("the query should succeed");
             let Some(last) = page.last() else { break };
@@ -263,12 +265,12 @@ async fn finished_deliveries_are_written_once_and_returned_in_pages() {
 async fn audit_records_and_deliveries_expire_after_the_audit_period() {
     let store = Store::new(Server::shared(Version::Distribution)).await;
     let mut connection = store.connection().await;
-    let records = chain(6);
+    let records = audit_chain(6);
     write_audit(&mut connection, EXPORT_FENCE, move_past(&records), &records)
         .await
         .expect("the audit records should be written");
-    let all: Vec<_> = (1..=4).map(envelope).collect();
-    write_envelopes(&mut connection, EXPORT_FENCE, move_to(4), &all)
+    let all: Vec<_> = (1..=4).map(delivery).collect();
+    write_deliveries(&mut connection, EXPORT_FENCE, move_to(4), &all)
         .await
         .expect("the deliveries should be written");
     let periods = |now_ms| RetentionPeriods {
@@ -276,8 +278,8 @@ async fn audit_records_and_deliveries_expire_after_the_audit_period() {
         history_days: 30,
         audit_days: 10,
     };
-    let days_ms = 10 * ampora_storage::postgres::days::DAY_MS;
-    let now_ms = 1_764_000_000_002 + days_ms;
+    let period_ms = 10 * ampora_storage::postgres::days::DAY_MS;
+    let now_ms = 1_764_000_000_002 + period_ms;
     let swept = sweep(&mut connection, LEASE_FENCE, periods(now_ms))
         .await
         .expect("the sweep should succeed");
@@ -297,7 +299,7 @@ async fn characters_outside_the_database_encoding_are_escaped() {
     let url = server.url(&name);
     let store = Store::from_database(crate::postgres::Database { name, url }, "").await;
     let mut connection = store.connection().await;
-    let mut records = chain(3);
+    let mut records = audit_chain(3);
     let record = Arc::make_mut(&mut records[1]);
     record.target = "日".into();
     record.before = r#"{"a":"日"}"#.into();

@@ -6,7 +6,7 @@ use ampora_storage::postgres::cursor::events_key;
 use ampora_storage::postgres::export::write_events;
 use futures_util::future::join_all;
 
-use crate::fixtures::{LINEAGE, Store, batch, events, pool, source, write};
+use crate::fixtures::{CLUSTER_NUMBER, Store, batch, events, pool, test_stream, write};
 use crate::postgres::{Listen, Server, Version};
 use crate::proxy::drop_commit_response;
 
@@ -20,42 +20,43 @@ async fn repeated_batches_are_stored_once_on_every_version_and_through_a_pooler(
         for (stream, pool) in [(1, &store.pool), (2, &proxied)] {
             let mut connection = pool.primary().await.expect("the pool should connect");
             resend_events(&mut connection, stream).await;
-            let key = events_key(source(stream).id);
+            let key = events_key(test_stream(stream).id);
             assert_eq!(store.cursor(&key).await, 160);
         }
         assert_eq!(store.event_counts(), (320, 320), "{version:?}");
     }
 }
 
-async fn resend_events(connection: &mut PooledConnection, stream: u128) {
-    let source = source(stream);
+/// Writes repeated and overlapping batches, and checks the cursor after each. Stores 160 distinct events in total.
+async fn resend_events(connection: &mut PooledConnection, stream_id: u128) {
+    let stream = test_stream(stream_id);
     for (range, cursor) in [
         (1..=100, 100),
         (1..=100, 100),
         (51..=150, 150),
         (120..=140, 150),
     ] {
-        let written = write(connection, source, &events(range)).await;
+        let written = write(connection, stream, &events(range)).await;
         assert_eq!(written.expect("the write should succeed"), cursor);
     }
     // the cursor skips the sequence numbers of dropped events, but a batch that starts beyond the cursor is not written
     let last_events = events(151..=160);
-    let parts = [
+    let cases = [
         (150, 155, &last_events[..2], 155),
         (156, 160, &last_events[6..], 155),
         (150, 160, &last_events[..], 160),
     ];
-    for (from, upto, events, cursor) in parts {
+    for (from, upto, events, cursor) in cases {
         let batch = Batch {
             from,
             upto,
-            ..batch(source, events)
+            ..batch(stream, events)
         };
-        let written = write_events(connection, &batch, 30, LINEAGE).await;
+        let written = write_events(connection, &batch, 30, CLUSTER_NUMBER).await;
         assert_eq!(written.expect("the write should succeed"), cursor);
     }
     // events 153 to 155 were skipped as dropped; write three to another stream to bring the total to 160
-    let other_stream = super::fixtures::source(stream + 100);
+    let other_stream = test_stream(stream_id + 100);
     assert_eq!(
         write(connection, other_stream, &events(1..=3))
             .await
@@ -74,7 +75,7 @@ async fn several_exporters_of_one_stream_write_each_event_once() {
             let mut connection = store.connection().await;
             for start in (0..400).step_by(25 + number) {
                 let batch = &all_events[start..(start + 40).min(400)];
-                write(&mut connection, source(1), batch)
+                write(&mut connection, test_stream(1), batch)
                     .await
                     .expect("the write should succeed");
             }
@@ -88,7 +89,7 @@ async fn several_exporters_of_one_stream_write_each_event_once() {
 async fn a_connection_that_is_killed_in_a_transaction_writes_nothing() {
     let store = Store::new(Server::shared(Version::Distribution)).await;
     let mut connection = store.connection().await;
-    write(&mut connection, source(1), &events(1..=10))
+    write(&mut connection, test_stream(1), &events(1..=10))
         .await
         .expect("the write should succeed");
     // hold the lock of the cursor, so that the next batch waits in the middle of its transaction
@@ -102,7 +103,7 @@ async fn a_connection_that_is_killed_in_a_transaction_writes_nothing() {
         .await
         .expect("the batch should succeed");
     let batch = events(11..=20);
-    let (written, ()) = tokio::join!(write(&mut connection, source(1), &batch), async {
+    let (written, ()) = tokio::join!(write(&mut connection, test_stream(1), &batch), async {
         let kill_waiter = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity \
                       WHERE datname = current_database() AND wait_event_type = 'Lock'";
         while store.sql(kill_waiter) == "0" {
@@ -114,7 +115,7 @@ async fn a_connection_that_is_killed_in_a_transaction_writes_nothing() {
     assert_eq!(store.event_counts(), (10, 10));
     let mut connection = store.connection().await;
     assert_eq!(
-        write(&mut connection, source(1), &batch)
+        write(&mut connection, test_stream(1), &batch)
             .await
             .expect("the write should succeed"),
         20
@@ -136,20 +137,25 @@ async fn a_commit_whose_response_is_lost_is_recognized_by_the_cursor() {
     );
     let proxied = pool(&url);
     let batch = events(1..=50);
-    // the first commit on this connection writes the events, because they refer to no documents
+    // the proxy drops the response to the first commit; that commit writes the events, because the batch has no
+    // documents to commit before them
     let proxy = drop_commit_response(listener.expect("the socket should bind"), socket);
-    let mut lost_result = None;
-    let writing = async {
+    let mut write_result = None;
+    let write_via_proxy = async {
         let mut connection = proxied.primary().await.expect("the pool should connect");
-        lost_result = Some(write(&mut connection, source(1), &batch).await);
+        write_result = Some(write(&mut connection, test_stream(1), &batch).await);
     };
     // create the partition first, because it would need a commit of its own
-    write(&mut store.connection().await, source(9), &events(1..=1))
-        .await
-        .expect("the write should succeed");
-    tokio::join!(proxy, writing);
-    assert!(lost_result.expect("the write should have run").is_err());
-    let key = events_key(source(1).id);
+    write(
+        &mut store.connection().await,
+        test_stream(9),
+        &events(1..=1),
+    )
+    .await
+    .expect("the write should succeed");
+    tokio::join!(proxy, write_via_proxy);
+    assert!(write_result.expect("the write should have run").is_err());
+    let key = events_key(test_stream(1).id);
     assert_eq!(
         store.cursor(&key).await,
         50,
@@ -157,7 +163,7 @@ async fn a_commit_whose_response_is_lost_is_recognized_by_the_cursor() {
     );
     let mut connection = store.connection().await;
     assert_eq!(
-        write(&mut connection, source(1), &batch)
+        write(&mut connection, test_stream(1), &batch)
             .await
             .expect("the write should succeed"),
         50
@@ -170,26 +176,27 @@ async fn each_event_is_stored_once_despite_server_kills() {
     let server = Server::start(Version::Oldest, Listen::Socket, &[]);
     let store = Store::new(&server).await;
     let mut stored = 0;
-    let mut killed = 0;
+    let mut kill_count = 0;
     while stored < 600 {
         let batch = events(stored + 1..=stored + 60);
         let mut connection = store.connection().await;
         let kill_server = async {
             // kill the server at a different moment of the transaction each time
-            for _ in 0..killed * 7 {
+            for _ in 0..kill_count * 7 {
                 tokio::task::yield_now().await;
             }
-            if killed < 6 {
+            if kill_count < 6 {
                 tokio::task::block_in_place(|| server.kill());
             }
         };
-        let (written, ()) = tokio::join!(write(&mut connection, source(1), &batch), kill_server);
+        let (written, ()) =
+            tokio::join!(write(&mut connection, test_stream(1), &batch), kill_server);
         drop(connection);
-        if killed < 6 {
+        if kill_count < 6 {
             tokio::task::block_in_place(|| server.start_again());
-            killed += 1;
+            kill_count += 1;
         }
-        let key = events_key(source(1).id);
+        let key = events_key(test_stream(1).id);
         let cursor = store.cursor(&key).await;
         assert!(written.is_err() || cursor == stored + 60);
         assert!(

@@ -23,7 +23,7 @@ pub(crate) const LEASE_FENCE: LeaseFence = LeaseFence {
 };
 
 /// The number that identifies the cluster in the database. Each later cluster gets a higher number.
-pub(crate) const LINEAGE: u64 = 1;
+pub(crate) const CLUSTER_NUMBER: u64 = 1;
 
 /// An observer that ignores all queries.
 struct NoopObserver;
@@ -47,7 +47,7 @@ impl Store {
         Self::with_settings(server, "").await
     }
 
-    /// Creates a database and runs `settings` before the migrations.
+    /// Creates a database and runs the SQL in `settings` before the migrations.
     pub(crate) async fn with_settings(server: &Server, settings: &str) -> Self {
         Self::from_database(server.database(), settings).await
     }
@@ -119,9 +119,9 @@ pub(crate) fn now_ms() -> u64 {
 }
 
 /// Returns the event stream with this ID. A stream holds the events that a node records between two starts.
-pub(crate) fn source(stream: u128) -> Stream {
+pub(crate) fn test_stream(id: u128) -> Stream {
     Stream {
-        id: StreamId(stream),
+        id: StreamId(id),
         node: NodeId(3),
     }
 }
@@ -167,10 +167,12 @@ pub(crate) fn hash(byte: u8) -> BodyHash {
 }
 
 /// Writes events as a batch that starts right before the first of them, with a retention of 30 days.
+///
+/// Returns the cursor of the stream: the sequence number up to which its events have been written.
 pub(crate) async fn write(
     connection: &mut PooledConnection,
     stream: Stream,
     events: &[SpooledEvent],
 ) -> Result<u64, Error> {
-    write_events(connection, &batch(stream, events), 30, LINEAGE).await
+    write_events(connection, &batch(stream, events), 30, CLUSTER_NUMBER).await
 }

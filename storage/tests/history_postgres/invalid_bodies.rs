@@ -9,19 +9,21 @@ use ampora_storage::postgres::export::write_events;
 use ampora_storage::postgres::latest::write_latest;
 use ampora_storage::postgres::read::{document, history};
 
-use crate::fixtures::{LINEAGE, Store, agent, batch, event, hash, now_ms, source, write};
+use crate::fixtures::{
+    CLUSTER_NUMBER, Store, agent, batch, event, hash, now_ms, test_stream, write,
+};
 use crate::postgres::{Database, Server, Version};
 
 /// Returns problematic bodies, each with a flag that is `true` if reading it back unescapes it. The other bodies stay
 /// escaped, because JSON parsers reject them too.
-fn hostile_bodies() -> Vec<(String, bool)> {
-    let deep = |levels| format!(r#"{{"a":{}{}}}"#, "[".repeat(levels), "]".repeat(levels));
+fn problematic_bodies() -> Vec<(String, bool)> {
+    let nested = |levels| format!(r#"{{"a":{}{}}}"#, "[".repeat(levels), "]".repeat(levels));
     vec![
         (r#"{"a":"\u0000"}"#.to_owned(), true),
         (r#"{"a\u0000":[{"b":"x\u0000\u0000"}]}"#.to_owned(), true),
-        (deep(99), true),
-        (deep(120), true),
-        (deep(10_000), false),
+        (nested(99), true),
+        (nested(120), true),
+        (nested(10_000), false),
         (r#"{"a":"\ud800"}"#.to_owned(), false),
         (r#"{"a":"\udc00 and \ud83d"}"#.to_owned(), false),
         (r#"{"a":1e300}"#.to_owned(), true),
@@ -47,15 +49,16 @@ fn parse_json(body: &str) -> serde_json::Value {
     serde_json::from_str(body).unwrap_or_else(|_| panic!("{body}"))
 }
 
-/// Returns events that alternate between valid and invalid bodies.
+/// Returns events that alternate between valid and problematic bodies, each with a flag as in
+/// [`problematic_bodies`].
 fn mixed_events() -> Vec<(SpooledEvent, bool)> {
     let now_ms = now_ms();
-    let bodies = hostile_bodies()
+    let bodies = problematic_bodies()
         .into_iter()
         .flat_map(|body| [(r#"{"a":1}"#.to_owned(), true), body]);
     let numbered = bodies.zip(1..);
     numbered
-        .map(|((body, is_restored), seq)| (event(seq, now_ms, &body), is_restored))
+        .map(|((body, is_unescaped), seq)| (event(seq, now_ms, &body), is_unescaped))
         .collect()
 }
 
@@ -75,23 +78,25 @@ async fn invalid_bodies_are_stored_and_block_no_others() {
     for version in Version::ALL {
         let store = Store::new(Server::shared(version)).await;
         let mut connection = store.connection().await;
-        let (events, restored): (Vec<_>, Vec<_>) = mixed_events().into_iter().unzip();
-        let last = events.last().expect("the list should not be empty").seq;
+        let (events, unescaped_flags): (Vec<_>, Vec<_>) = mixed_events().into_iter().unzip();
+        let last_seq = events.last().expect("the list should not be empty").seq;
         assert_eq!(
-            write(&mut connection, source(1), &events)
+            write(&mut connection, test_stream(1), &events)
                 .await
                 .expect("the write should succeed"),
-            last
+            last_seq
         );
-        assert_eq!(store.event_counts(), (last, last));
+        assert_eq!(store.event_counts(), (last_seq, last_seq));
         let items = history(&mut connection, &query_all())
             .await
             .expect("the query should succeed");
-        for ((item, original), is_restored) in items.iter().rev().zip(&events).zip(restored) {
+        for ((item, original), is_unescaped) in items.iter().rev().zip(&events).zip(unescaped_flags)
+        {
             assert_eq!(item.position.seq, original.seq);
             let body = &*original.event.body;
-            assert_eq!(!is_escaped(&item.body), is_restored, "{version:?}: {body}");
-            if is_restored && !body.contains("9999") && !body.contains("1e300") {
+            assert_eq!(!is_escaped(&item.body), is_unescaped, "{version:?}: {body}");
+            // the bodies with huge numbers are not compared
+            if is_unescaped && !body.contains("9999") && !body.contains("1e300") {
                 assert_eq!(parse_json(&item.body), parse_json(body));
             }
         }
@@ -107,19 +112,24 @@ async fn invalid_bodies_are_stored_and_block_no_others() {
 async fn the_latest_state_accepts_invalid_bodies_too() {
     let store = Store::new(Server::shared(Version::Newest)).await;
     let mut connection = store.connection().await;
-    for (number, (body, _)) in hostile_bodies().into_iter().enumerate() {
+    for (number, (body, _)) in problematic_bodies().into_iter().enumerate() {
         let seq = number as u64 + 1;
         let mut bad = event(seq, now_ms(), &body);
         bad.event.fence = Fence(seq);
         bad.event.kind = EventKind::ALL[number % 7];
         let bad = [bad];
-        let written = write_latest(&mut connection, &batch(source(1), &bad), LINEAGE).await;
+        let written = write_latest(
+            &mut connection,
+            &batch(test_stream(1), &bad),
+            CLUSTER_NUMBER,
+        )
+        .await;
         assert_eq!(written.expect("the write should succeed"), seq, "{body}");
     }
-    let kinds = store.sql(
+    let agent_and_kind_counts = store.sql(
         "SELECT count(*), sum((SELECT count(*) FROM jsonb_object_keys(state))) FROM agent_latest",
     );
-    assert_eq!(kinds, "1|7");
+    assert_eq!(agent_and_kind_counts, "1|7");
 }
 
 #[tokio::test]
@@ -131,35 +141,35 @@ async fn documents_that_jsonb_cannot_store_are_escaped() {
         body: r#"{"good":1}"#.into(),
     }];
     let mut events = Vec::new();
-    for (number, (body, _)) in hostile_bodies().into_iter().enumerate() {
+    for (number, (body, _)) in problematic_bodies().into_iter().enumerate() {
         let hash = hash(u8::try_from(number).expect("the value should fit into u8"));
-        let mut referring = event(number as u64 + 1, now_ms(), "{}");
-        referring.event.document = Some(hash);
-        events.push(referring);
+        let mut spooled = event(number as u64 + 1, now_ms(), "{}");
+        spooled.event.document = Some(hash);
+        events.push(spooled);
         documents.push(Document {
             hash,
             body: body.into(),
         });
     }
-    for stream in [source(1), source(2)] {
+    for stream in [test_stream(1), test_stream(2)] {
         let batch = Batch {
             documents: &documents,
             ..batch(stream, &events)
         };
-        let written = write_events(&mut connection, &batch, 30, LINEAGE).await;
+        let written = write_events(&mut connection, &batch, 30, CLUSTER_NUMBER).await;
         assert_eq!(written.expect("the write should succeed"), batch.upto);
     }
     assert_eq!(
         store.sql("SELECT count(*) FROM history_documents"),
         documents.len().to_string()
     );
-    for (number, (body, is_restored)) in hostile_bodies().into_iter().enumerate() {
+    for (number, (body, is_unescaped)) in problematic_bodies().into_iter().enumerate() {
         let hash = hash(u8::try_from(number).expect("the value should fit into u8"));
         let stored = document(&mut connection, &hash)
             .await
             .expect("the document query should succeed")
             .expect("the value should exist");
-        assert_eq!(!is_escaped(&stored), is_restored, "{body}");
+        assert_eq!(!is_escaped(&stored), is_unescaped, "{body}");
     }
     let missing = document(&mut connection, &hash(99))
         .await
@@ -183,12 +193,17 @@ async fn characters_outside_the_encoding_of_the_database_are_escaped() {
         .map(|(seq, body)| event(seq, now_ms, body))
         .collect();
     assert_eq!(
-        write(&mut connection, source(1), &events)
+        write(&mut connection, test_stream(1), &events)
             .await
             .expect("the write should succeed"),
         3
     );
-    let written = write_latest(&mut connection, &batch(source(1), &events), LINEAGE).await;
+    let written = write_latest(
+        &mut connection,
+        &batch(test_stream(1), &events),
+        CLUSTER_NUMBER,
+    )
+    .await;
     assert_eq!(written.expect("the write should succeed"), 3);
     let items = history(&mut connection, &query_all())
         .await

@@ -11,32 +11,31 @@ use ampora_storage::postgres::latest::write_latest;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
-use crate::fixtures::{LINEAGE, Store, agent, batch, event, hash, now_ms, source};
+use crate::fixtures::{CLUSTER_NUMBER, Store, agent, batch, event, hash, now_ms, test_stream};
 use crate::postgres::{Server, Version};
 
+/// The agent number, index into `EventKind::ALL`, fence and time offset from which an event is built.
+type EventSpec = (u128, usize, u64, u64);
+
 /// Returns a strategy for events with few different agents, kinds, fences and times, so that ties are common.
-fn generated() -> impl Strategy<Value = (u128, usize, u64, u64)> {
+fn event_spec() -> impl Strategy<Value = EventSpec> {
     (0..3_u128, 0..7_usize, 1..4_u64, 0..4_u64)
 }
 
 /// A test case: two streams of events, the cluster number of each stream, and the order of writes. Each write is a flag
 /// (`true` selects the first stream) and a number of events.
-type Case = (
-    [Vec<(u128, usize, u64, u64)>; 2],
-    [u64; 2],
-    Vec<(bool, usize)>,
-);
+type Case = ([Vec<EventSpec>; 2], [u64; 2], Vec<(bool, usize)>);
 
 fn case() -> impl Strategy<Value = Case> {
-    let stream = || prop::collection::vec(generated(), 1..30);
+    let stream = || prop::collection::vec(event_spec(), 1..30);
     let order = prop::collection::vec((any::<bool>(), 1..9_usize), 4..24);
     // two nodes of one cluster, or of two clusters that used the database one after the other
-    let lineages = prop::sample::select(vec![[5, 5], [5, 6], [6, 5]]);
-    ([stream(), stream()], lineages, order)
+    let cluster_numbers = prop::sample::select(vec![[5, 5], [5, 6], [6, 5]]);
+    ([stream(), stream()], cluster_numbers, order)
 }
 
-fn spooled(generated: &[(u128, usize, u64, u64)], base_ms: u64) -> Vec<SpooledEvent> {
-    let events = (1..).zip(generated).map(|(seq, (index, kind, fence, at))| {
+fn build_events(specs: &[EventSpec], base_ms: u64) -> Vec<SpooledEvent> {
+    let events = (1..).zip(specs).map(|(seq, (index, kind, fence, at))| {
         let mut item = event(seq, base_ms + at, &format!(r#"{{"n":{seq}}}"#));
         item.event.agent = agent(*index);
         item.event.kind = EventKind::ALL[*kind];
@@ -57,35 +56,35 @@ type EventRank = (u64, u64, u64, u64, u128);
 /// Returns the rank of the newest event of each agent and kind.
 fn newest_ranks(
     streams: &[Vec<SpooledEvent>; 2],
-    lineages: [u64; 2],
+    cluster_numbers: [u64; 2],
 ) -> BTreeMap<InstanceUid, BTreeMap<&'static str, EventRank>> {
     let mut ranks = BTreeMap::<InstanceUid, BTreeMap<_, EventRank>>::new();
-    for ((number, stream), lineage) in (1_u128..).zip(streams).zip(lineages) {
+    for ((number, stream), cluster_number) in (1_u128..).zip(streams).zip(cluster_numbers) {
         for item in stream {
             let event = &item.event;
-            let order = (lineage, event.fence.0, event.at_ms, item.seq, number);
-            let newest = ranks.entry(event.agent).or_default();
-            let newest = newest.entry(event.kind.as_str()).or_insert(order);
-            *newest = order.max(*newest);
+            let rank = (cluster_number, event.fence.0, event.at_ms, item.seq, number);
+            let by_kind = ranks.entry(event.agent).or_default();
+            let newest = by_kind.entry(event.kind.as_str()).or_insert(rank);
+            *newest = rank.max(*newest);
         }
     }
     ranks
 }
 
 /// Returns the expected table in the output format of psql.
-fn expected(streams: &[Vec<SpooledEvent>; 2], lineages: [u64; 2]) -> String {
+fn expected_table(streams: &[Vec<SpooledEvent>; 2], cluster_numbers: [u64; 2]) -> String {
     let mut lines = Vec::new();
-    for (agent, kinds) in newest_ranks(streams, lineages) {
+    for (agent, kinds) in newest_ranks(streams, cluster_numbers) {
         let (newest_kind, _) = kinds
             .iter()
-            .max_by_key(|(_, order)| **order)
+            .max_by_key(|(_, rank)| **rank)
             .expect("the list should not be empty");
         let document = kinds
             .get("effective_config")
-            .map(|order| format!("{:02x}", order.3));
+            .map(|(_, _, _, seq, _)| format!("{seq:02x}"));
         let document = document.unwrap_or_default().repeat(32);
-        for (kind, (lineage, fence, at_ms, seq, stream)) in &kinds {
-            let order = format!("[{lineage}, {fence}, {at_ms}, {seq}, \"{stream:032x}\"]");
+        for (kind, (cluster_number, fence, at_ms, seq, stream)) in &kinds {
+            let order = format!("[{cluster_number}, {fence}, {at_ms}, {seq}, \"{stream:032x}\"]");
             lines.push(format!(
                 "{agent}|{newest_kind}|{document}|{kind}|{order}|{{\"n\": {seq}}}"
             ));
@@ -97,37 +96,47 @@ fn expected(streams: &[Vec<SpooledEvent>; 2], lineages: [u64; 2]) -> String {
 const SELECT_LATEST: &str = "SELECT instance_uid, kind, encode(document, 'hex'), key, value -> 'order', value -> 'body' \
                     FROM agent_latest, jsonb_each(state) ORDER BY instance_uid, key COLLATE \"C\"";
 
-async fn write(
+async fn write_twice(
     connection: &mut PooledConnection,
-    number: usize,
-    lineage: u64,
+    stream_index: usize,
+    cluster_number: u64,
     events: &[SpooledEvent],
 ) {
-    let stream = source(number as u128 + 1);
+    let stream = test_stream(stream_index as u128 + 1);
     // write twice, as after a lost response
     for _ in 0..2 {
         let batch = batch(stream, events);
-        let written = write_latest(connection, &batch, lineage).await;
+        let written = write_latest(connection, &batch, cluster_number).await;
         assert_eq!(written.expect("the write should succeed"), batch.upto);
     }
 }
 
-async fn check(store: &Store, (generated, lineages, order): Case) {
+async fn check(store: &Store, (stream_specs, cluster_numbers, order): Case) {
     store.sql("TRUNCATE agent_latest, history_cursor");
     let base_ms = now_ms();
-    let streams = generated.map(|generated| spooled(&generated, base_ms));
+    let streams = stream_specs.map(|specs| build_events(&specs, base_ms));
     let mut connection = store.connection().await;
     let mut unwritten = [&streams[0][..], &streams[1][..]];
     let final_writes = [(true, 30), (false, 30)];
     for (is_first, count) in order.into_iter().chain(final_writes) {
-        let number = usize::from(!is_first);
-        let (chunk, later) = unwritten[number].split_at(count.min(unwritten[number].len()));
-        unwritten[number] = later;
+        let stream_index = usize::from(!is_first);
+        let (chunk, later) =
+            unwritten[stream_index].split_at(count.min(unwritten[stream_index].len()));
+        unwritten[stream_index] = later;
         if !chunk.is_empty() {
-            write(&mut connection, number, lineages[number], chunk).await;
+            write_twice(
+                &mut connection,
+                stream_index,
+                cluster_numbers[stream_index],
+                chunk,
+            )
+            .await;
         }
     }
-    assert_eq!(store.sql(SELECT_LATEST), expected(&streams, lineages));
+    assert_eq!(
+        store.sql(SELECT_LATEST),
+        expected_table(&streams, cluster_numbers)
+    );
 }
 
 #[test]
@@ -144,18 +153,18 @@ fn the_newest_event_wins_in_any_order_of_writes() {
             max_shrink_iters: 200,
             ..Config::default()
         };
-        let tested = TestRunner::new(config).run(&case(), |case| {
+        let result = TestRunner::new(config).run(&case(), |case| {
             runtime.block_on(check(&store, case));
             Ok(())
         });
-        tested.expect("the table should hold the newest events");
+        result.expect("the table should hold the newest events");
     }
 }
 
 #[tokio::test]
 async fn concurrent_writes_for_the_same_agents_do_not_deadlock() {
     let store = Store::new(Server::shared(Version::Distribution)).await;
-    let node = |number: u128| {
+    let run_node = |number: u128| {
         let store = &store;
         async move {
             let mut connection = store.connection().await;
@@ -169,13 +178,17 @@ async fn concurrent_writes_for_the_same_agents_do_not_deadlock() {
                         item
                     })
                     .collect();
-                let written =
-                    write_latest(&mut connection, &batch(source(number), &events), LINEAGE).await;
+                let written = write_latest(
+                    &mut connection,
+                    &batch(test_stream(number), &events),
+                    CLUSTER_NUMBER,
+                )
+                .await;
                 written.expect("the write should not deadlock");
             }
         }
     };
-    tokio::join!(node(1), node(2));
+    tokio::join!(run_node(1), run_node(2));
     assert_eq!(
         store.sql("SELECT count(*), min(state #>> '{health,order,3}') FROM agent_latest"),
         "40|781"
@@ -187,16 +200,16 @@ async fn name_time_node_and_kind_have_their_own_columns() {
     let store = Store::new(Server::shared(Version::Newest)).await;
     let mut connection = store.connection().await;
     let at_ms = 1_764_201_599_999;
-    let mut described = event(1, at_ms, r#"{"name":"edge-1","labels":{"env":"prod"}}"#);
-    described.event.kind = EventKind::Description;
+    let mut description = event(1, at_ms, r#"{"name":"edge-1","labels":{"env":"prod"}}"#);
+    description.event.kind = EventKind::Description;
     let healthy = event(2, at_ms + 1, r#"{"healthy":true}"#);
-    let events = [described, healthy];
+    let events = [description, healthy];
     let batch = Batch {
         upto: 5,
-        ..batch(source(1), &events)
+        ..batch(test_stream(1), &events)
     };
     assert_eq!(
-        write_latest(&mut connection, &batch, LINEAGE)
+        write_latest(&mut connection, &batch, CLUSTER_NUMBER)
             .await
             .expect("the latest state should be written"),
         5

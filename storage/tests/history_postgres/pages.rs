@@ -13,17 +13,20 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{Config, TestRunner};
 
-use crate::fixtures::{LINEAGE, Store, agent, batch, event, now_ms, pool, source, write};
+use crate::fixtures::{
+    CLUSTER_NUMBER, Store, agent, batch, event, now_ms, pool, test_stream, write,
+};
 use crate::postgres::{Server, Version};
 
-/// Returns a strategy for events spread over four days, many with identical timestamps.
-fn past(base_ms: u64) -> impl Strategy<Value = Vec<(u128, usize, u64)>> {
+/// Returns a strategy for events spread over four days, many with identical timestamps. Each event is given as
+/// an agent number, an index into `EventKind::ALL` and a time.
+fn event_specs(base_ms: u64) -> impl Strategy<Value = Vec<(u128, usize, u64)>> {
     let at = (0..4_u64, 0..6_u64).prop_map(move |(day, ms)| base_ms - day * DAY_MS - ms);
     prop::collection::vec((0..3_u128, 0..7_usize, at), 120..160)
 }
 
-fn spooled(past: &[(u128, usize, u64)]) -> Vec<SpooledEvent> {
-    let events = (1..).zip(past).map(|(seq, (index, kind, at_ms))| {
+fn build_events(specs: &[(u128, usize, u64)]) -> Vec<SpooledEvent> {
+    let events = (1..).zip(specs).map(|(seq, (index, kind, at_ms))| {
         let mut entry = event(seq, *at_ms, &format!(r#"{{"n":{seq}}}"#));
         entry.event.agent = agent(*index);
         entry.event.kind = EventKind::ALL[*kind];
@@ -46,7 +49,7 @@ fn scan(streams: &[Vec<SpooledEvent>], query: &Query) -> Vec<Item> {
             };
             let item = Item {
                 position,
-                node: source(1).node,
+                node: test_stream(1).node,
                 fence: event.fence,
                 kind: event.kind,
                 body: event.body.replace(':', ": "),
@@ -110,16 +113,16 @@ async fn pages_equal_a_scan_of_all_events() {
         let server = Server::shared(version);
         let store = Store::new(server).await;
         let base_ms = now_ms();
-        let streams: Vec<_> = sample(&past(base_ms), 2)
+        let streams: Vec<_> = sample(&event_specs(base_ms), 2)
             .iter()
-            .map(|past| spooled(past))
+            .map(|specs| build_events(specs))
             .collect();
         let mut connection = store.connection().await;
         partitions::ensure_ahead(&mut connection, base_ms)
             .await
             .expect("the partitions should be created");
         for (number, stream) in (1..).zip(&streams) {
-            write(&mut connection, source(number), stream)
+            write(&mut connection, test_stream(number), stream)
                 .await
                 .expect("the write should succeed");
         }
@@ -127,17 +130,17 @@ async fn pages_equal_a_scan_of_all_events() {
         let proxied = pool(&pooler.url(&store.database.name));
         let mut proxied = proxied.primary().await.expect("the pool should connect");
         for query in sample(&any_query(base_ms), 40) {
-            let scan = scan(&streams, &query);
+            let expected = scan(&streams, &query);
             assert_eq!(
                 all_pages(&mut connection, query.clone()).await,
-                scan,
+                expected,
                 "{query:?}"
             );
-            let limited = scan.iter().take(query.limit.into());
+            let first_page = expected.iter().take(query.limit.into());
             let page = history(&mut proxied, &query)
                 .await
                 .expect("the query should succeed");
-            assert!(page.iter().eq(limited));
+            assert!(page.iter().eq(first_page));
         }
         let times = streams.iter().flatten().map(|entry| entry.event.at_ms);
         let extent = extent(&mut connection)
@@ -152,12 +155,17 @@ async fn the_past_state_consists_of_the_newest_events_at_that_time() {
     let store = Store::new(Server::shared(Version::Distribution)).await;
     let mut connection = store.connection().await;
     let base_ms = now_ms();
-    let past = sample(&past(base_ms), 1).remove(0);
-    let stream = spooled(&past);
-    write(&mut connection, source(1), &stream)
+    let specs = sample(&event_specs(base_ms), 1).remove(0);
+    let stream = build_events(&specs);
+    write(&mut connection, test_stream(1), &stream)
         .await
         .expect("the write should succeed");
-    let written = write_latest(&mut connection, &batch(source(1), &stream), LINEAGE).await;
+    let written = write_latest(
+        &mut connection,
+        &batch(test_stream(1), &stream),
+        CLUSTER_NUMBER,
+    )
+    .await;
     written.expect("the write should succeed");
     for time_ms in (0..5).flat_map(|day| [0, 3, 6].map(|ms| base_ms - day * DAY_MS - ms)) {
         let mut expected = Vec::new();
@@ -214,13 +222,13 @@ async fn events_of_the_later_cluster_are_newer() {
         entry.event.agent = agent(1);
         [entry]
     };
-    let before = make_event(EventKind::Disconnected, 900, base_ms);
-    let after = make_event(EventKind::Connected, 2, base_ms - 5);
-    for (stream, events, lineage) in [(1, &before, 1), (2, &after, 2)] {
-        let batch = batch(source(stream), events);
-        let written = write_events(&mut connection, &batch, 30, lineage).await;
+    let earlier_cluster = make_event(EventKind::Disconnected, 900, base_ms);
+    let later_cluster = make_event(EventKind::Connected, 2, base_ms - 5);
+    for (stream, events, cluster) in [(1, &earlier_cluster, 1), (2, &later_cluster, 2)] {
+        let batch = batch(test_stream(stream), events);
+        let written = write_events(&mut connection, &batch, 30, cluster).await;
         written.expect("the write should succeed");
-        let written = write_latest(&mut connection, &batch, lineage).await;
+        let written = write_latest(&mut connection, &batch, cluster).await;
         written.expect("the write should succeed");
     }
     let newest_kind = async |connection: &mut PooledConnection| {
@@ -250,7 +258,12 @@ async fn the_latest_state_is_used_if_the_history_is_deleted() {
     let store = Store::new(Server::shared(Version::Newest)).await;
     let mut connection = store.connection().await;
     let old = [event(1, 1_000, r#"{"a":"\u0000"}"#)];
-    let written = write_latest(&mut connection, &batch(source(1), &old), LINEAGE).await;
+    let written = write_latest(
+        &mut connection,
+        &batch(test_stream(1), &old),
+        CLUSTER_NUMBER,
+    )
+    .await;
     written.expect("the write should succeed");
     let (found, next) = fleet_at(&mut connection, 1_000, None, 10)
         .await
@@ -265,7 +278,7 @@ async fn the_latest_state_is_used_if_the_history_is_deleted() {
     );
     assert_eq!(
         (item.position.stream, item.fence, item.node),
-        (source(1).id, Fence(1), source(1).node)
+        (test_stream(1).id, Fence(1), test_stream(1).node)
     );
     let (found, _) = fleet_at(&mut connection, 999, None, 10)
         .await

@@ -7,7 +7,7 @@ use ampora_storage::postgres::partitions::ensure_ahead;
 use ampora_storage::postgres::read::history;
 use futures_util::future::join_all;
 
-use crate::fixtures::{Store, agent, event, now_ms, source, write};
+use crate::fixtures::{Store, agent, event, now_ms, test_stream, write};
 use crate::postgres::{Server, Version};
 
 /// Sets a non-default time zone and date format. The zone is abbreviated `IST`, which Postgres parses as Israel
@@ -22,12 +22,12 @@ async fn events_are_stored_by_utc_day_in_any_time_zone() {
         let mut connection = store.connection().await;
         let midnight_ms = Day::of(now_ms()).start_ms();
         let (yesterday, today) = (Day::of(midnight_ms - 1), Day::of(midnight_ms));
-        let both = [event(1, midnight_ms - 1, "{}"), event(2, midnight_ms, "{}")];
-        write(&mut connection, source(1), &both)
+        let events = [event(1, midnight_ms - 1, "{}"), event(2, midnight_ms, "{}")];
+        write(&mut connection, test_stream(1), &events)
             .await
             .expect("the write should succeed");
         let sql = "SELECT seq, tableoid::regclass FROM agent_status_history ORDER BY seq";
-        let (first, second) = (yesterday.partition(), today.partition());
+        let (first, second) = (yesterday.partition_name(), today.partition_name());
         assert_eq!(store.sql(sql), format!("1|{first}\n2|{second}"));
         // partitions that are created in advance cover the same days
         let created = ensure_ahead(&mut connection, midnight_ms)
@@ -54,9 +54,9 @@ async fn partitions_are_created_once_by_concurrent_nodes() {
     });
     // 9 partitions: yesterday, today and the next 7 days
     assert_eq!(join_all(creators).await.into_iter().sum::<usize>(), 9);
-    let count =
+    let count_partitions =
         "SELECT count(*) FROM pg_inherits WHERE inhparent = 'agent_status_history'::regclass";
-    assert_eq!(store.sql(count), "9");
+    assert_eq!(store.sql(count_partitions), "9");
 }
 
 #[tokio::test]
@@ -75,7 +75,7 @@ async fn events_without_a_partition_go_to_the_nearest_and_keep_their_time() {
         event(5, today.before(20).start_ms() + 5, "{}"),
         event(6, today.after(7).start_ms() + 7, "{}"),
     ];
-    write(&mut connection, source(1), &distant_events)
+    write(&mut connection, test_stream(1), &distant_events)
         .await
         .expect("the write should succeed");
     let query = Query {
@@ -90,11 +90,11 @@ async fn events_without_a_partition_go_to_the_nearest_and_keep_their_time() {
         .await
         .expect("the query should succeed");
     items.sort_by_key(|item| item.position.seq);
-    let at: Vec<u64> = items.iter().map(|item| item.position.at_ms).collect();
+    let times: Vec<u64> = items.iter().map(|item| item.position.at_ms).collect();
     let (first_ms, last_ms) = (today.before(20).start_ms(), today.after(8).start_ms() - 1);
     // a partition was created for the fifth event; it is the oldest, so it also receives the first two events
     assert_eq!(
-        at,
+        times,
         [
             first_ms,
             first_ms,
@@ -124,13 +124,16 @@ async fn a_table_without_partitions_gets_a_partition_for_today() {
     let mut connection = store.connection().await;
     let old = [event(1, 5, "{}")];
     assert_eq!(
-        write(&mut connection, source(1), &old)
+        write(&mut connection, test_stream(1), &old)
             .await
             .expect("the write should succeed"),
         1
     );
-    let name = "SELECT tableoid::regclass FROM agent_status_history";
-    assert_eq!(store.sql(name), Day::of(now_ms()).partition());
+    let select_partition = "SELECT tableoid::regclass FROM agent_status_history";
+    assert_eq!(
+        store.sql(select_partition),
+        Day::of(now_ms()).partition_name()
+    );
 }
 
 /// A partition that an operator detached but did not drop still occupies its name, so it cannot be created again.
@@ -142,17 +145,17 @@ async fn a_partition_that_cannot_be_created_does_not_stop_writes() {
     ensure_ahead(&mut connection, today.start_ms())
         .await
         .expect("the partitions should be created");
-    let detached = today.before(1).partition();
+    let detached = today.before(1).partition_name();
     store.sql(&format!(
         "ALTER TABLE agent_status_history DETACH PARTITION {detached}"
     ));
     let created = ensure_ahead(&mut connection, today.start_ms()).await;
     assert!(created.is_err_and(|error| !error.is_transient()));
     let late = [event(1, today.before(1).start_ms() + 5, "{}")];
-    let written = write(&mut connection, source(1), &late).await;
+    let written = write(&mut connection, test_stream(1), &late).await;
     assert_eq!(written.expect("the write should succeed"), 1);
-    let name = "SELECT tableoid::regclass FROM agent_status_history";
-    assert_eq!(store.sql(name), today.partition());
+    let select_partition = "SELECT tableoid::regclass FROM agent_status_history";
+    assert_eq!(store.sql(select_partition), today.partition_name());
 }
 
 #[tokio::test]
@@ -175,16 +178,16 @@ async fn operator_defined_partitions_are_used_and_never_changed() {
         event(1, now_ms(), "{}"),
         event(2, to.start_ms() + DAY_MS / 4, "{}"),
     ];
-    write(&mut connection, source(1), &events)
+    write(&mut connection, test_stream(1), &events)
         .await
         .expect("the write should succeed");
-    let names = "SELECT seq, tableoid::regclass FROM agent_status_history ORDER BY seq";
-    assert_eq!(store.sql(names), "1|mine\n2|mine");
+    let select_partitions = "SELECT seq, tableoid::regclass FROM agent_status_history ORDER BY seq";
+    assert_eq!(store.sql(select_partitions), "1|mine\n2|mine");
     store.sql("CREATE TABLE rest PARTITION OF agent_status_history DEFAULT");
     let ancient = [event(3, 7, "{}")];
-    write(&mut connection, source(1), &ancient)
+    write(&mut connection, test_stream(1), &ancient)
         .await
         .expect("the write should succeed");
-    let body = "SELECT tableoid::regclass, body FROM agent_status_history WHERE seq = 3";
-    assert_eq!(store.sql(body), "rest|{}");
+    let select_body = "SELECT tableoid::regclass, body FROM agent_status_history WHERE seq = 3";
+    assert_eq!(store.sql(select_body), "rest|{}");
 }

@@ -23,7 +23,7 @@ async fn serve(client: UnixStream, server: &Path) -> bool {
     let (mut from_client, mut to_client) = client.into_split();
     let (mut from_server, mut to_server) = server.into_split();
     let (mut request, mut response) = (vec![0; 65536], vec![0; 65536]);
-    let mut is_commit = false;
+    let mut has_seen_commit = false;
     loop {
         tokio::select! {
             count = from_client.read(&mut request) => {
@@ -31,13 +31,13 @@ async fn serve(client: UnixStream, server: &Path) -> bool {
                 if count == 0 {
                     return false;
                 }
-                is_commit |= request[..count].windows(7).any(|part| part == b"COMMIT\0");
+                has_seen_commit |= request[..count].windows(7).any(|part| part == b"COMMIT\0");
                 to_server.write_all(&request[..count]).await.expect("the write should succeed");
             }
             count = from_server.read(&mut response) => {
                 let count = count.unwrap_or(0);
-                if is_commit || count == 0 {
-                    return is_commit;
+                if has_seen_commit || count == 0 {
+                    return has_seen_commit;
                 }
                 to_client.write_all(&response[..count]).await.expect("the write should succeed");
             }

@@ -1,5 +1,5 @@
-//! Tests retention: expired data is deleted and other data is kept. A node with a stale fence, whose retention lease
-//! has passed to another node, deletes nothing.
+//! Tests retention: expired data is deleted and other data is kept. A node deletes nothing if its fence is stale,
+//! which means that the retention lease has passed to another node.
 
 use ampora_storage::history::event::{Document, EventKind};
 use ampora_storage::history::export::Batch;
@@ -13,7 +13,7 @@ use ampora_storage::postgres::retention::{DeletedCounts, RetentionPeriods, sweep
 use ampora_storage::postgres::{Error, Purpose};
 
 use crate::fixtures::{
-    LEASE_FENCE, LINEAGE, Store, agent, batch, event, hash, now_ms, source, write,
+    CLUSTER_NUMBER, LEASE_FENCE, Store, agent, batch, event, hash, now_ms, test_stream, write,
 };
 use crate::postgres::{Server, Version};
 
@@ -39,7 +39,7 @@ async fn expired_partitions_are_dropped_unless_an_operator_created_them() {
             .collect();
         let mut events = events;
         events.reverse();
-        write(&mut connection, source(1), &events)
+        write(&mut connection, test_stream(1), &events)
             .await
             .expect("the write should succeed");
         let (from, to) = (today.before(40), today.before(39));
@@ -50,7 +50,7 @@ async fn expired_partitions_are_dropped_unless_an_operator_created_them() {
         let (from, to, name) = (
             today.before(30),
             today.before(28),
-            today.before(30).partition(),
+            today.before(30).partition_name(),
         );
         store.sql(&format!(
             "CREATE TABLE {name} PARTITION OF agent_status_history FOR VALUES FROM ('{from} 00:00+00') TO ('{to} 00:00+00')"
@@ -63,8 +63,12 @@ async fn expired_partitions_are_dropped_unless_an_operator_created_them() {
             (4, 0, false),
             "{version:?}"
         );
-        let left = "SELECT count(*), min(at) AT TIME ZONE 'UTC' FROM agent_status_history";
-        assert_eq!(store.sql(left), format!("6|{} 00:00:00", today.before(5)));
+        let list_remaining =
+            "SELECT count(*), min(at) AT TIME ZONE 'UTC' FROM agent_status_history";
+        assert_eq!(
+            store.sql(list_remaining),
+            format!("6|{} 00:00:00", today.before(5))
+        );
         assert_eq!(store.sql(COUNT_PARTITIONS), "8");
         let again = sweep(&mut connection, LEASE_FENCE, keep_days(5))
             .await
@@ -79,7 +83,7 @@ async fn a_stale_fence_changes_nothing() {
     let mut connection = store.connection().await;
     let today = Day::of(now_ms());
     let old = [event(1, today.before(20).start_ms(), "{}")];
-    write(&mut connection, source(1), &old)
+    write(&mut connection, test_stream(1), &old)
         .await
         .expect("the write should succeed");
     let newer = LeaseFence {
@@ -112,19 +116,19 @@ async fn a_clock_that_is_ahead_deletes_nothing() {
     let recent_events: Vec<_> = (1..=5)
         .map(|seq| event(seq, today.before(seq).start_ms(), "{}"))
         .collect();
-    write(&mut connection, source(1), &recent_events)
+    write(&mut connection, test_stream(1), &recent_events)
         .await
         .expect("the write should succeed");
-    let ahead = RetentionPeriods {
+    let clock_ahead = RetentionPeriods {
         now_ms: now_ms() + 20 * 365 * 86_400_000,
         ..keep_days(30)
     };
-    let swept = sweep(&mut connection, LEASE_FENCE, ahead)
+    let swept = sweep(&mut connection, LEASE_FENCE, clock_ahead)
         .await
         .expect("the sweep should succeed");
     assert_eq!(swept, DeletedCounts::default());
     assert_eq!(store.event_counts().0, 5);
-    assert_eq!(store.cursor(&events_key(source(1).id)).await, 5);
+    assert_eq!(store.cursor(&events_key(test_stream(1).id)).await, 5);
 }
 
 #[tokio::test]
@@ -135,7 +139,7 @@ async fn fences_of_different_clusters_are_independent() {
     let old: Vec<_> = (1..=8)
         .map(|seq| event(seq, today.before(20 + seq).start_ms(), "{}"))
         .collect();
-    write(&mut connection, source(1), &old)
+    write(&mut connection, test_stream(1), &old)
         .await
         .expect("the write should succeed");
     sweep(&mut connection, LEASE_FENCE, keep_days(300))
@@ -160,10 +164,10 @@ async fn fences_of_different_clusters_are_independent() {
         "{first:?} {second:?}"
     );
     // one sweep may have dropped a partition that the other one waited for
-    let left = sweep(&mut other, other_lineage, keep_days(5))
+    let third = sweep(&mut other, other_lineage, keep_days(5))
         .await
         .expect("the sweep should succeed");
-    assert_eq!(first.partitions + second.partitions + left.partitions, 8);
+    assert_eq!(first.partitions + second.partitions + third.partitions, 8);
     assert_eq!(store.event_counts().0, 0);
     let leases = "SELECT string_agg(fence::text, ',' ORDER BY fence) FROM history_lease";
     assert_eq!(store.sql(leases), "1,7");
@@ -175,7 +179,7 @@ async fn a_partition_that_is_in_use_is_dropped_later() {
     let mut connection = store.connection().await;
     let today = Day::of(now_ms());
     let old = [event(1, today.before(20).start_ms(), "{}")];
-    write(&mut connection, source(1), &old)
+    write(&mut connection, test_stream(1), &old)
         .await
         .expect("the write should succeed");
     let mut reader = store.connection().await;
@@ -228,29 +232,29 @@ async fn documents_are_deleted_when_neither_an_event_nor_an_agent_refers_to_them
     for (first, last) in [(0, 3), (3, 4)] {
         let batch = Batch {
             documents: if first == 0 { &documents } else { &[] },
-            ..batch(source(1), &events[first..last])
+            ..batch(test_stream(1), &events[first..last])
         };
-        write_events(&mut connection, &batch, 30, LINEAGE)
+        write_events(&mut connection, &batch, 30, CLUSTER_NUMBER)
             .await
             .expect("the events should be written");
     }
-    let latest = |from: u64, spooled| Batch {
+    let batch_at = |from: u64, spooled| Batch {
         from,
-        ..batch(source(1), spooled)
+        ..batch(test_stream(1), spooled)
     };
-    write_latest(&mut connection, &latest(0, &events[2..3]), LINEAGE)
+    write_latest(&mut connection, &batch_at(0, &events[2..3]), CLUSTER_NUMBER)
         .await
         .expect("the latest state should be written");
     let swept = sweep(&mut connection, LEASE_FENCE, keep_days(5))
         .await
         .expect("the sweep should succeed");
     assert_eq!(swept.documents, 1);
-    let left =
+    let list_remaining =
         "SELECT string_agg(left(encode(hash, 'hex'), 2), ',' ORDER BY hash) FROM history_documents";
-    assert_eq!(store.sql(left), "02,03");
+    assert_eq!(store.sql(list_remaining), "02,03");
     // the agent with document 3 now runs another configuration
     let other = [config_event(5, 1, 2, 2)];
-    write_latest(&mut connection, &latest(3, &other), LINEAGE)
+    write_latest(&mut connection, &batch_at(3, &other), CLUSTER_NUMBER)
         .await
         .expect("the latest state should be written");
     assert_eq!(
@@ -260,7 +264,7 @@ async fn documents_are_deleted_when_neither_an_event_nor_an_agent_refers_to_them
             .documents,
         1
     );
-    assert_eq!(store.sql(left), "02");
+    assert_eq!(store.sql(list_remaining), "02");
 }
 
 #[tokio::test]
@@ -279,9 +283,13 @@ async fn disconnected_agents_and_finished_streams_are_deleted() {
         make_event(2, 20, EventKind::Health),
         make_event(3, 1, EventKind::Disconnected),
     ];
-    write_latest(&mut connection, &batch(source(1), &events), LINEAGE)
-        .await
-        .expect("the latest state should be written");
+    write_latest(
+        &mut connection,
+        &batch(test_stream(1), &events),
+        CLUSTER_NUMBER,
+    )
+    .await
+    .expect("the latest state should be written");
     store.sql(
         "INSERT INTO history_cursor (stream, seq, updated_at) VALUES \
          ('events:old', 5, now() - interval '500 days'), ('audit:old', 5, now() - interval '500 days'), \

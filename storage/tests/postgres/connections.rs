@@ -34,9 +34,9 @@ async fn queries_have_limits_and_are_observed() {
         let mut connection = postgres.primary().await.unwrap();
         assert_eq!(postgres.status().used, 1);
         let transaction = connection.begin(Purpose::Read).await.unwrap();
-        let limits = "SELECT current_setting('statement_timeout') || current_setting('application_name') || $1";
+        let select_settings = "SELECT current_setting('statement_timeout') || current_setting('application_name') || $1";
         let rows = transaction
-            .query("limits_seen", limits, &[(&"!", Type::TEXT)])
+            .query("limits_seen", select_settings, &[(&"!", Type::TEXT)])
             .await;
         assert_eq!(rows.unwrap()[0].get::<_, String>(0), "10sampora!");
         let refused = transaction.execute("write", "CREATE TABLE t ()", &[]).await;
@@ -74,7 +74,7 @@ async fn rows_are_copied_and_dropped_transactions_are_rolled_back() {
         .await
         .unwrap();
     transaction.commit().await.unwrap();
-    for committed in [true, false] {
+    for should_commit in [true, false] {
         let transaction = connection.begin(Purpose::Write).await.unwrap();
         let rows: Vec<TestRow> = (0..100).map(|n| TestRow(n, format!("row {n}"))).collect();
         let copy = "COPY t FROM STDIN BINARY";
@@ -82,7 +82,7 @@ async fn rows_are_copied_and_dropped_transactions_are_rolled_back() {
             .copy("copy", copy, &[Type::INT8, Type::TEXT], &rows)
             .await;
         assert_eq!(copied.unwrap(), 100);
-        if committed {
+        if should_commit {
             transaction.commit().await.unwrap();
         }
     }

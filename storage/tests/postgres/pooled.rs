@@ -8,8 +8,8 @@ use tokio_postgres::types::Type;
 use crate::observer::{TestRow, open};
 use crate::postgres::{Server, Version, sql_at};
 
-/// Does the same as a history batch: locks a row, runs statements with parameters, and copies rows.
-async fn batch(postgres: &Postgres, node: i64) -> Result<(), Error> {
+/// Imitates the export of a batch of history events: locks a row, runs statements with parameters, and copies rows.
+async fn write_batch(postgres: &Postgres, node: i64) -> Result<(), Error> {
     let mut connection = postgres.primary().await?;
     let transaction = connection.begin(Purpose::Write).await?;
     let stream = format!("events:{node}");
@@ -36,16 +36,16 @@ async fn batch(postgres: &Postgres, node: i64) -> Result<(), Error> {
 }
 
 /// The SQL function that takes an advisory lock. The test holds the lock until two transactions wait for it.
-const LOCK: &str = "pg_advisory_xact_lock";
+const LOCK_FUNCTION: &str = "pg_advisory_xact_lock";
 
-/// Prepares statements on a backend (a Postgres server process), then waits for the lock. This keeps the backend
+/// Prepares statements on a backend (a Postgres server process), then waits for the lock. Waiting keeps the backend
 /// occupied, so the pooler gives the next client another one.
 fn leave_prepared_statements(url: &str) {
     let mut sql = String::new();
     for number in 0..1_000 {
         sql += &format!("PREPARE s{number} AS SELECT 1; ");
     }
-    sql_at(url, &format!("{sql} SELECT {LOCK}_shared(7)"));
+    sql_at(url, &format!("{sql} SELECT {LOCK_FUNCTION}_shared(7)"));
 }
 
 /// Waits until two backends wait for the lock. Returns `false` on timeout.
@@ -69,17 +69,17 @@ async fn many_nodes_can_share_the_backends_of_a_pooler() {
         let url = pooler.url(&database.name);
         // other clients can leave prepared statements on a shared backend, under names that this client would also use
         std::thread::scope(|scope| {
-            let held = server.hold(&database.name, &format!("SELECT {LOCK}(7)"));
+            let lock_guard = server.hold(&database.name, &format!("SELECT {LOCK_FUNCTION}(7)"));
             scope.spawn(|| leave_prepared_statements(&url));
             scope.spawn(|| leave_prepared_statements(&url));
             let has_two_waiters = await_two_waiters(server, &database.name);
-            drop(held);
+            drop(lock_guard);
             assert!(has_two_waiters, "each client has a backend of its own");
         });
         let nodes: Vec<Postgres> = (0..4).map(|_| open(&url)).collect();
         let work = nodes.iter().zip(0_i64..).map(|(node, number)| async move {
             for _ in 0..10 {
-                batch(node, number)
+                write_batch(node, number)
                     .await
                     .unwrap_or_else(|error| panic!("{}", error.reason()));
             }

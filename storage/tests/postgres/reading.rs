@@ -11,14 +11,17 @@ use crate::postgres::{Listen, PASSWORD, Server, Version};
 
 /// Repeats the replica check until it returns `expected`, because replay may be slow on a busy machine. The client's
 /// manual clock does not advance meanwhile.
-async fn check_until(postgres: &Postgres, expected: ReplicaState) {
+async fn await_replica_state(postgres: &Postgres, expected: ReplicaState) {
     for _ in 0..500 {
         if postgres.check_replica().await == expected {
             return;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    panic!("the replica is {:?}, not {expected:?}", postgres.replica());
+    panic!(
+        "the replica is {:?}, not {expected:?}",
+        postgres.replica_state()
+    );
 }
 
 /// Runs the replica check while both servers are running. Repeats it if a server did not respond in time, because that
@@ -27,17 +30,19 @@ async fn check_replica(postgres: &Postgres) -> ReplicaState {
     check_ignoring(postgres, &[ReplicaState::Unreachable, ReplicaState::Alone]).await
 }
 
+/// Repeats the replica check until its result is not in `ignored`, and returns that result.
 async fn check_ignoring(postgres: &Postgres, ignored: &[ReplicaState]) -> ReplicaState {
     for _ in 0..20 {
-        let seen = postgres.check_replica().await;
-        if !ignored.contains(&seen) {
-            return seen;
+        let state = postgres.check_replica().await;
+        if !ignored.contains(&state) {
+            return state;
         }
     }
-    panic!("no server responds: {:?}", postgres.replica());
+    panic!("no server responds: {:?}", postgres.replica_state());
 }
 
-async fn read_target(postgres: &Postgres) -> ServerRole {
+/// Runs a read query, and returns whether the primary or the replica served it.
+async fn role_of_reader(postgres: &Postgres) -> ServerRole {
     let mut reader = postgres
         .reader()
         .await
@@ -67,15 +72,15 @@ async fn readers_use_the_replica_while_it_is_up_to_date() {
         settings.observer = Arc::<TestObserver>::clone(&observer);
         let postgres = Postgres::new(&settings).unwrap();
         assert_eq!(
-            read_target(&postgres).await,
+            role_of_reader(&postgres).await,
             ServerRole::Primary,
             "the servers were not checked yet"
         );
-        check_until(&postgres, ReplicaState::Fresh).await;
-        assert_eq!(read_target(&postgres).await, ServerRole::Replica);
+        await_replica_state(&postgres, ReplicaState::Fresh).await;
+        assert_eq!(role_of_reader(&postgres).await, ServerRole::Replica);
         // an hour without writes
         observer.advance(Duration::from_secs(3600));
-        check_until(&postgres, ReplicaState::Fresh).await;
+        await_replica_state(&postgres, ReplicaState::Fresh).await;
 
         // the replica stops replaying while the primary continues
         replica.sql("postgres", "SELECT pg_wal_replay_pause()");
@@ -86,28 +91,29 @@ async fn readers_use_the_replica_while_it_is_up_to_date() {
         }
         observer.advance(REPLICA_CHECK_INTERVAL);
         assert_eq!(check_replica(&postgres).await, ReplicaState::Behind);
-        assert_eq!(read_target(&postgres).await, ServerRole::Primary);
+        assert_eq!(role_of_reader(&postgres).await, ServerRole::Primary);
         replica.sql("postgres", "SELECT pg_wal_replay_resume()");
-        check_until(&postgres, ReplicaState::Fresh).await;
-        assert_eq!(read_target(&postgres).await, ServerRole::Replica);
+        await_replica_state(&postgres, ReplicaState::Fresh).await;
+        assert_eq!(role_of_reader(&postgres).await, ServerRole::Replica);
 
         // the replica stops between two checks and is restarted
         replica.stop();
-        assert_eq!(read_target(&postgres).await, ServerRole::Primary);
+        assert_eq!(role_of_reader(&postgres).await, ServerRole::Primary);
         assert_eq!(postgres.check_replica().await, ReplicaState::Unreachable);
         replica.start_again();
-        check_until(&postgres, ReplicaState::Fresh).await;
-        assert_eq!(read_target(&postgres).await, ServerRole::Replica);
+        await_replica_state(&postgres, ReplicaState::Fresh).await;
+        assert_eq!(role_of_reader(&postgres).await, ServerRole::Replica);
 
         // the primary stops: only the data of the replica is left
         primary.stop();
-        let seen = check_ignoring(&postgres, &[ReplicaState::Unreachable]).await;
-        assert_eq!(seen, ReplicaState::Alone);
-        assert_eq!(read_target(&postgres).await, ServerRole::Replica);
-        let seen = observer.take_queries();
+        let state = check_ignoring(&postgres, &[ReplicaState::Unreachable]).await;
+        assert_eq!(state, ReplicaState::Alone);
+        assert_eq!(role_of_reader(&postgres).await, ServerRole::Replica);
+        let queries = observer.take_queries();
         for target in [ServerRole::Primary, ServerRole::Replica] {
             assert!(
-                seen.iter()
+                queries
+                    .iter()
                     .any(|(name, role, _)| *name == "role" && *role == target)
             );
         }
@@ -121,25 +127,25 @@ async fn a_frozen_replica_is_detected_by_one_check() {
     let mut settings = options(&primary.url("postgres"));
     settings.read_url = Some(replica.url("postgres"));
     let postgres = Postgres::new(&settings).unwrap();
-    check_until(&postgres, ReplicaState::Fresh).await;
+    await_replica_state(&postgres, ReplicaState::Fresh).await;
     // a read must not hang until the next check detects the freeze; try three times, because the machine may stall
     let mut was_fast = false;
     for _ in 0..3 {
         replica.freeze();
-        let reader = tokio::time::timeout(Duration::from_secs(10), read_target(&postgres)).await;
-        if let Ok(target) = reader {
+        let result = tokio::time::timeout(Duration::from_secs(10), role_of_reader(&postgres)).await;
+        if let Ok(target) = result {
             assert_eq!(target, ServerRole::Primary);
             was_fast = true;
             break;
         }
         replica.thaw();
-        check_until(&postgres, ReplicaState::Fresh).await;
+        await_replica_state(&postgres, ReplicaState::Fresh).await;
     }
     assert!(was_fast, "all three reads timed out");
     assert_eq!(postgres.check_replica().await, ReplicaState::Unreachable);
-    assert_eq!(read_target(&postgres).await, ServerRole::Primary);
+    assert_eq!(role_of_reader(&postgres).await, ServerRole::Primary);
     replica.thaw();
-    check_until(&postgres, ReplicaState::Fresh).await;
+    await_replica_state(&postgres, ReplicaState::Fresh).await;
 }
 
 #[tokio::test]
@@ -151,7 +157,7 @@ async fn a_replica_that_lost_its_primary_is_not_up_to_date() {
     settings.read_url = Some(replica.url("postgres"));
     settings.observer = Arc::<TestObserver>::clone(&observer);
     let postgres = Postgres::new(&settings).unwrap();
-    check_until(&postgres, ReplicaState::Fresh).await;
+    await_replica_state(&postgres, ReplicaState::Fresh).await;
     // the replica has replayed everything that it received, but receives nothing new
     replica.sql(
         "postgres",
@@ -171,17 +177,17 @@ async fn a_replica_that_lost_its_primary_is_not_up_to_date() {
     check_replica(&postgres).await;
     observer.advance(BEHIND_MAX + REPLICA_CHECK_INTERVAL);
     assert_eq!(check_replica(&postgres).await, ReplicaState::Behind);
-    assert_eq!(read_target(&postgres).await, ServerRole::Primary);
+    assert_eq!(role_of_reader(&postgres).await, ServerRole::Primary);
 }
 
 #[tokio::test]
 async fn the_primary_is_found_among_several_hosts_of_a_url() {
-    let old = Server::start(Version::Newest, Listen::Loopback, &[]);
-    let new = old.replica(Listen::Loopback);
+    let primary = Server::start(Version::Newest, Listen::Loopback, &[]);
+    let replica = primary.replica(Listen::Loopback);
     let url = format!(
         "postgres://postgres:{PASSWORD}@127.0.0.1:{},127.0.0.1:{}/postgres?target_session_attrs=read-write",
-        new.port(),
-        old.port(),
+        replica.port(),
+        primary.port(),
     );
     let postgres = open(&url);
     let write = async |sql: &str| {
@@ -191,16 +197,16 @@ async fn the_primary_is_found_among_several_hosts_of_a_url() {
         transaction.commit().await
     };
     write("CREATE TABLE t (n int)").await.unwrap();
-    let has_replicated = || new.sql("postgres", "SELECT to_regclass('t') IS NOT NULL") == "t";
+    let has_replicated = || replica.sql("postgres", "SELECT to_regclass('t') IS NOT NULL") == "t";
     while !has_replicated() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    old.stop();
+    primary.stop();
     let error = write("INSERT INTO t VALUES (1)").await.unwrap_err();
     assert!(error.is_transient(), "{}", error.reason());
-    new.sql("postgres", "SELECT pg_promote()");
+    replica.sql("postgres", "SELECT pg_promote()");
     write("INSERT INTO t VALUES (2)").await.unwrap();
-    assert_eq!(new.sql("postgres", "SELECT n FROM t"), "2");
+    assert_eq!(replica.sql("postgres", "SELECT n FROM t"), "2");
 }
 
 #[tokio::test]
@@ -208,7 +214,7 @@ async fn readers_use_the_primary_if_there_is_no_replica() {
     let database = Server::shared(Version::Distribution).database();
     let postgres = open(&database.url);
     assert_eq!(postgres.check_replica().await, ReplicaState::Unknown);
-    assert_eq!(read_target(&postgres).await, ServerRole::Primary);
+    assert_eq!(role_of_reader(&postgres).await, ServerRole::Primary);
     // a server that is not a replica is always up to date
     let mut settings = options(&database.url);
     settings.read_url = Some(database.url.clone());

@@ -7,9 +7,10 @@ use crate::observer::open;
 use crate::postgres::{Server, Version};
 
 /// Counts the advisory locks of the current database only, because other tests share the server.
-const LOCKS: &str = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' \
+const COUNT_LOCKS: &str = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' \
      AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
-const HISTORY: &str = "SELECT count(*), count(DISTINCT version) FROM ampora_schema_history";
+const COUNT_MIGRATIONS: &str =
+    "SELECT count(*), count(DISTINCT version) FROM ampora_schema_history";
 
 #[tokio::test]
 async fn a_repeated_migration_changes_nothing() {
@@ -45,14 +46,14 @@ async fn a_repeated_migration_changes_nothing() {
         );
         assert_eq!(postgres.check().await.unwrap(), latest);
         assert_eq!(
-            server.sql(&database.name, HISTORY),
+            server.sql(&database.name, COUNT_MIGRATIONS),
             format!("{latest}|{latest}")
         );
         assert_eq!(
             server.sql(&database.name, "SELECT seq FROM history_cursor"),
             "7"
         );
-        assert_eq!(server.sql(&database.name, LOCKS), "0");
+        assert_eq!(server.sql(&database.name, COUNT_LOCKS), "0");
     }
 }
 
@@ -66,16 +67,16 @@ async fn only_one_of_many_nodes_migrates() {
         open(&database.url),
     );
     let results = tokio::join!(one.migrate(), two.migrate(), three.migrate());
-    let mut from = [
+    let mut from_versions = [
         results.0.unwrap().from,
         results.1.unwrap().from,
         results.2.unwrap().from,
     ];
-    from.sort_unstable();
+    from_versions.sort_unstable();
     let latest = known_version();
-    assert_eq!(from, [0, latest, latest]);
+    assert_eq!(from_versions, [0, latest, latest]);
     assert_eq!(
-        server.sql(&database.name, HISTORY),
+        server.sql(&database.name, COUNT_MIGRATIONS),
         format!("{latest}|{latest}")
     );
 }
@@ -169,7 +170,7 @@ async fn migrating_through_a_pooler_in_transaction_mode_is_an_error() {
             error.reason()
         );
         assert!(error.to_string().contains("`ampora migrate`"));
-        assert_eq!(server.sql(&database.name, LOCKS), "0");
+        assert_eq!(server.sql(&database.name, COUNT_LOCKS), "0");
         open(&database.url).migrate().await.unwrap();
         assert_eq!(proxied.check().await.unwrap(), known_version());
     }

@@ -83,7 +83,7 @@ async fn each_tls_mode_performs_its_certificate_checks() {
     let other_ca = Authority::new("theirs.example");
     let dir = tempfile::tempdir().unwrap();
     let ca_file = write_pem(dir.path(), "ours.pem", &server_ca.pem);
-    let other_file = write_pem(dir.path(), "theirs.pem", &other_ca.pem);
+    let other_ca_file = write_pem(dir.path(), "theirs.pem", &other_ca.pem);
     for version in Version::ALL {
         let server = start_tls_server(version, &server_ca, "db.example");
         let url = |host: &str, database: &str, root: &str| {
@@ -95,33 +95,33 @@ async fn each_tls_mode_performs_its_certificate_checks() {
             };
             format!("{url}?hostaddr=127.0.0.1{root}")
         };
-        let named = |root: &str| url("db.example", "strict", root);
-        let misnamed = |root: &str| url("other.example", "strict", root);
+        let right_host = |root: &str| url("db.example", "strict", root);
+        let wrong_host = |root: &str| url("other.example", "strict", root);
         let (full, ca, require) = (
             Some(SslSetting::VerifyFull),
             Some(SslSetting::VerifyCa),
             Some(SslSetting::Require),
         );
         for (url, tls) in [
-            (named(&ca_file), full),
-            (named(&ca_file), ca),
-            (misnamed(&ca_file), ca),
-            (named(""), require),
-            (misnamed(&ca_file), require),
-            (named(&ca_file) + "&sslmode=verify-full", None),
+            (right_host(&ca_file), full),
+            (right_host(&ca_file), ca),
+            (wrong_host(&ca_file), ca),
+            (right_host(""), require),
+            (wrong_host(&ca_file), require),
+            (right_host(&ca_file) + "&sslmode=verify-full", None),
         ] {
             let is_encrypted = connect(&url, tls).await;
             assert!(is_encrypted.unwrap_or_else(|error| panic!("{tls:?}: {}", error.reason())));
         }
-        for (url, tls, server_error) in [
-            (misnamed(&ca_file), full, "not valid for name"),
-            (named(&other_file), full, "UnknownIssuer"),
-            (named(&other_file), ca, "UnknownIssuer"),
-            (named(&other_file), require, "UnknownIssuer"),
-            (named(""), full, "UnknownIssuer"),
-            (named(""), ca, "UnknownIssuer"),
+        for (url, tls, expected_text) in [
+            (wrong_host(&ca_file), full, "not valid for name"),
+            (right_host(&other_ca_file), full, "UnknownIssuer"),
+            (right_host(&other_ca_file), ca, "UnknownIssuer"),
+            (right_host(&other_ca_file), require, "UnknownIssuer"),
+            (right_host(""), full, "UnknownIssuer"),
+            (right_host(""), ca, "UnknownIssuer"),
             (
-                misnamed(&ca_file) + "&sslmode=verify-full",
+                wrong_host(&ca_file) + "&sslmode=verify-full",
                 None,
                 "not valid for name",
             ),
@@ -132,13 +132,13 @@ async fn each_tls_mode_performs_its_certificate_checks() {
             let text = format!("{} {error:?}", error.reason());
             assert!(matches!(error, Error::Tls { .. }), "{text}");
             assert!(
-                text.contains(server_error) && !text.contains("hunter2"),
+                text.contains(expected_text) && !text.contains("hunter2"),
                 "{tls:?}: {text}"
             );
             assert!(!error.is_transient());
         }
         // the server requires TLS, but the client does not use it
-        let error = connect(&named(""), Some(SslSetting::Disable))
+        let error = connect(&right_host(""), Some(SslSetting::Disable))
             .await
             .unwrap_err();
         assert!(

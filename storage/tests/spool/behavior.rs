@@ -10,18 +10,18 @@ use ampora_storage::history::query::{PAGE_MAX, Query};
 use ampora_storage::history::spool::{ShrinkPolicy, Spool, SpoolLimits};
 use ampora_storage::kv::{CrashKv, Kv};
 
-fn open(kv: &CrashKv, number: u128) -> std::io::Result<Spool> {
+fn open(kv: &CrashKv, stream_id: u128) -> std::io::Result<Spool> {
     let limits = SpoolLimits::default();
-    Spool::open(Arc::new(kv.clone()), NodeId(1), StreamId(number), limits)
+    Spool::open(Arc::new(kv.clone()), NodeId(1), StreamId(stream_id), limits)
 }
 
-fn event(at_ms: u64, bytes: usize) -> Event {
+fn event(at_ms: u64, body_bytes: usize) -> Event {
     Event {
         at_ms,
         agent: InstanceUid::from_u128(1),
         fence: Fence(1),
         kind: EventKind::Health,
-        body: Arc::from("b".repeat(bytes)),
+        body: Arc::from("b".repeat(body_bytes)),
         document: None,
     }
 }
@@ -91,18 +91,21 @@ fn a_document_is_stored_once_while_an_event_refers_to_it() {
         hash: BodyHash([7; 32]),
         body: Arc::from("d".repeat(DOCUMENT_BYTES_MAX)),
     };
-    let referring = |at_ms| Event {
+    let with_document = |at_ms| Event {
         document: Some(document.hash),
         ..event(at_ms, 2)
     };
     let documents = [document.clone()];
     spool
-        .append(&[referring(1), event(2, 2), referring(3)], &documents)
+        .append(
+            &[with_document(1), event(2, 2), with_document(3)],
+            &documents,
+        )
         .expect("the append should succeed");
     let size_with_document = spool.bytes();
     assert!(size_with_document < 2 * DOCUMENT_BYTES_MAX as u64);
     spool
-        .append(&[referring(4)], &documents)
+        .append(&[with_document(4)], &documents)
         .expect("the append should succeed");
     assert!(
         spool.bytes() < size_with_document + 1000,
@@ -125,21 +128,32 @@ fn a_document_is_stored_once_while_an_event_refers_to_it() {
         "no event refers to it"
     );
     spool.flush().expect("the flush should succeed");
-    let whole = spool
+    let unlimited = spool
         .read_with_documents(StreamId(1), 0, 99, usize::MAX)
         .expect("the read should succeed");
-    assert_eq!((whole.events.len(), whole.documents.len()), (5, 1));
-    let small = spool
+    assert_eq!((unlimited.events.len(), unlimited.documents.len()), (5, 1));
+    let limited = spool
         .read_with_documents(StreamId(1), 1, 99, 1000)
         .expect("the read should succeed");
-    assert_eq!(small.events.len(), 1, "the next event has a large document");
+    assert_eq!(
+        limited.events.len(),
+        1,
+        "the next event has a large document"
+    );
     spool.trim(StreamId(1), 3).expect("trimming should succeed");
     assert_eq!(
-        spool.document(document.hash).expect("read"),
+        spool
+            .document(document.hash)
+            .expect("the read should succeed"),
         Some(document.clone())
     );
     spool.trim(StreamId(1), 4).expect("trimming should succeed");
-    assert_eq!(spool.document(document.hash).expect("read"), None);
+    assert_eq!(
+        spool
+            .document(document.hash)
+            .expect("the read should succeed"),
+        None
+    );
     assert_eq!(spool.events(), 1);
 }
 
@@ -151,12 +165,12 @@ fn a_document_that_arrives_after_its_first_event_is_stored() {
         hash: BodyHash([7; 32]),
         body: Arc::from("{}"),
     };
-    let referring = Event {
+    let with_document = Event {
         document: Some(document.hash),
         ..event(1, 2)
     };
     spool
-        .append(std::slice::from_ref(&referring), &[])
+        .append(std::slice::from_ref(&with_document), &[])
         .expect("the append should succeed");
     assert_eq!(
         spool
@@ -165,7 +179,7 @@ fn a_document_that_arrives_after_its_first_event_is_stored() {
         None
     );
     spool
-        .append(&[referring], std::slice::from_ref(&document))
+        .append(&[with_document], std::slice::from_ref(&document))
         .expect("the append should succeed");
     assert_eq!(
         spool
@@ -214,11 +228,11 @@ fn a_batch_of_the_store_is_never_too_large() {
             body: Arc::from("d".repeat(DOCUMENT_BYTES_MAX)),
         })
         .collect();
-    let referring = |document: &Document| Event {
+    let with_document = |document: &Document| Event {
         document: Some(document.hash),
         ..event(1, EVENT_BYTES_MAX)
     };
-    let events: Vec<Event> = documents.iter().map(referring).collect();
+    let events: Vec<Event> = documents.iter().map(with_document).collect();
     spool
         .append(&events, &documents)
         .expect("the append should succeed");
@@ -347,6 +361,7 @@ fn collapsing_keeps_the_last_event_by_fence_then_time() {
         "of two events with the same fence and time, the last one appended is kept"
     );
     let kv: &dyn Kv = &kv;
+    // the keys of events start with `e`
     assert_eq!(
         kv.range(b"e", b"f", 9)
             .expect("the scan should succeed")

@@ -7,12 +7,12 @@ use ampora_raft::ids::{BodyHash, Fence, InstanceUid};
 use ampora_storage::history::event::{Document, Event, EventKind};
 use proptest::prelude::*;
 
-pub(crate) const AGENTS: u128 = 3;
+pub(crate) const AGENT_COUNT: u128 = 3;
 
-/// Upper bound of generated times.
-pub(crate) const TIMES: u64 = 12;
+/// The exclusive upper bound of generated event times.
+pub(crate) const TIME_END_MS: u64 = 12;
 
-const DOCUMENTS: u8 = 4;
+const DOCUMENT_COUNT: u8 = 4;
 
 const KINDS: [EventKind; 3] = [
     EventKind::Connected,
@@ -29,7 +29,7 @@ pub(crate) fn agent(number: u128) -> InstanceUid {
 }
 
 pub(crate) fn document(number: u8) -> Document {
-    let bytes = usize::from(number % DOCUMENTS) * 3000 + 2;
+    let bytes = usize::from(number % DOCUMENT_COUNT) * 3000 + 2;
     Document {
         hash: BodyHash([number; 32]),
         body: Arc::from("d".repeat(bytes)),
@@ -40,12 +40,12 @@ pub(crate) fn document(number: u8) -> Document {
 pub(crate) fn event() -> impl Strategy<Value = Event> {
     let bytes = prop_oneof![8 => 2..200_usize, 1 => 4000..9000_usize];
     (
-        0..AGENTS,
+        0..AGENT_COUNT,
         kinds(),
         0..3_u64,
-        0..TIMES,
+        0..TIME_END_MS,
         bytes,
-        proptest::option::of(0..DOCUMENTS),
+        proptest::option::of(0..DOCUMENT_COUNT),
     )
         .prop_map(
             |(agent_number, kind, fence, at_ms, bytes, document_number)| Event {

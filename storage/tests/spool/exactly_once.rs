@@ -1,7 +1,9 @@
 //! Tests the invariant `history_exactly_once`: every flushed event either reaches the sink exactly once, or is counted
 //! as removed when the spool shrinks to its size limit.
 //!
-//! Also checks that unflushed events are never exported, and that the sink's latest state matches its events.
+//! Also checks that unflushed events are never exported, and that the sink's latest state matches its events. The
+//! latest state is the newest event of each agent and kind. For each stream, the sink has two cursors that show how far
+//! the export has come: one for the events and one for the latest state.
 //!
 //! The tests detected each of these bugs when it was introduced deliberately:
 //! - advancing a cursor before the write
@@ -29,15 +31,18 @@ enum Step {
     Append(Vec<Event>),
     Flush,
     Export,
+    /// Makes the sink fail after this many more requests. `None` ends the failures.
     FailSink(Option<(u8, FailurePoint)>),
+    /// Shrinks the spool to this many eighths of its size.
     Shrink(u64, ShrinkPolicy),
     Reopen,
+    /// Crashes and restarts. This many unflushed write batches survive.
     Crash(usize),
     CopyDisk,
     RestoreDisk,
 }
 
-fn fault() -> impl Strategy<Value = Step> {
+fn fail_sink_step() -> impl Strategy<Value = Step> {
     let fault = (
         0..3_u8,
         select(&[FailurePoint::Before, FailurePoint::After][..]),
@@ -57,7 +62,7 @@ fn step() -> impl Strategy<Value = Step> {
         6 => prop::collection::vec(event(), 1..8).prop_map(Step::Append),
         5 => Just(Step::Flush),
         8 => Just(Step::Export),
-        3 => fault(),
+        3 => fail_sink_step(),
         2 => (1..9_u64, policy).prop_map(|(eighths, policy)| Step::Shrink(eighths, policy)),
         1 => Just(Step::Reopen),
         2 => (0..12_usize).prop_map(Step::Crash),
@@ -101,7 +106,7 @@ fn run(limits: SpoolLimits, export_limits: ExportLimits, steps: Vec<Step>) {
             Step::FailSink(fault) => world.fail_sink(fault),
             Step::Shrink(eighths, policy) => world.shrink(eighths, policy),
             Step::Reopen => world.reopen(),
-            Step::Crash(survivors) => world.crash(survivors),
+            Step::Crash(kept_batches) => world.crash(kept_batches),
             Step::CopyDisk => world.copy_disk(),
             Step::RestoreDisk => world.restore_disk(),
         }

@@ -11,13 +11,13 @@ use futures_util::FutureExt;
 
 use super::sink::{FailurePoint, ModelSink};
 
-fn open(kv: &CrashKv, number: u128) -> Spool {
+fn open(kv: &CrashKv, stream_id: u128) -> Spool {
     let limits = SpoolLimits::default();
-    Spool::open(Arc::new(kv.clone()), NodeId(1), StreamId(number), limits)
+    Spool::open(Arc::new(kv.clone()), NodeId(1), StreamId(stream_id), limits)
         .expect("the spool should open")
 }
 
-fn append_and_flush(spool: &Spool, events: u128) {
+fn append_and_flush(spool: &Spool, count: u128) {
     let event = |agent| Event {
         at_ms: 1,
         agent: InstanceUid::from_u128(agent),
@@ -26,16 +26,16 @@ fn append_and_flush(spool: &Spool, events: u128) {
         body: Arc::from("{}"),
         document: None,
     };
-    let events: Vec<Event> = (1..=events).map(event).collect();
+    let events: Vec<Event> = (1..=count).map(event).collect();
     spool
         .append(&events, &[])
         .expect("the append should succeed");
     spool.flush().expect("the flush should succeed");
 }
 
-fn limits(events: usize, lagging_steps_max: u32) -> ExportLimits {
+fn limits(batch_events: usize, lagging_steps_max: u32) -> ExportLimits {
     ExportLimits {
-        events,
+        events: batch_events,
         lagging_steps_max,
         ..ExportLimits::default()
     }
@@ -98,18 +98,18 @@ fn exported_events_are_reported_once_despite_failures() {
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(2, 1));
     append_and_flush(&spool, 9);
-    let (mut reported, mut failed) = (0, 0);
+    let (mut reported, mut failures) = (0, 0);
     // each kind of request fails in turn: reading cursors, writing events, writing the latest state
     for round in 0..60_u8 {
         let fault = [FailurePoint::Before, FailurePoint::After][usize::from(round % 2)];
         sink.tables.lock().fault = (round < 40).then_some((round % 4, fault));
         match step(&mut exporter, &spool, &sink) {
             Ok(progress) => reported += progress.exported,
-            Err(_) => failed += 1,
+            Err(_) => failures += 1,
         }
     }
     assert_eq!((reported, exported_seqs(&sink).len()), (9, 9));
-    assert!(failed > 4, "{failed}");
+    assert!(failures > 4, "{failures}");
 }
 
 #[test]
@@ -145,10 +145,11 @@ fn the_latest_state_is_written_every_few_steps_and_when_a_stream_ends() {
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(1, 4));
     append_and_flush(&spool, 6);
-    let latest = |sink: &ModelSink, number| sink.tables.lock().cursors(StreamId(number)).latest;
+    let latest_cursor =
+        |sink: &ModelSink, number| sink.tables.lock().cursors(StreamId(number)).latest;
     let seen = [0, 0, 0, 4, 4, 4].map(|expected| {
         step(&mut exporter, &spool, &sink).expect("the step should succeed");
-        (latest(&sink, 1), expected)
+        (latest_cursor(&sink, 1), expected)
     });
     assert!(
         seen.iter().all(|(latest, expected)| latest == expected),
@@ -160,7 +161,7 @@ fn the_latest_state_is_written_every_few_steps_and_when_a_stream_ends() {
         .expect("the step should succeed")
         .more
     {}
-    assert_eq!(latest(&sink, 1), 6);
+    assert_eq!(latest_cursor(&sink, 1), 6);
     assert_eq!(
         spool.streams(9).expect("the streams should be listed"),
         [spool.current()]
@@ -173,25 +174,25 @@ fn settle_writes_the_pending_latest_state_at_once() {
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(9, 99));
     append_and_flush(&spool, 3);
-    let latest = || sink.tables.lock().cursors(StreamId(1)).latest;
+    let latest_cursor = || sink.tables.lock().cursors(StreamId(1)).latest;
     while step(&mut exporter, &spool, &sink)
         .expect("the step should succeed")
         .more
     {}
-    assert_eq!(latest(), 0);
+    assert_eq!(latest_cursor(), 0);
     exporter.settle();
     while step(&mut exporter, &spool, &sink)
         .expect("the step should succeed")
         .more
     {}
-    assert_eq!((latest(), spool.events()), (3, 0));
+    assert_eq!((latest_cursor(), spool.events()), (3, 0));
     // `settle` takes effect only once, so the next event does not update the latest state immediately
     append_and_flush(&spool, 1);
     while step(&mut exporter, &spool, &sink)
         .expect("the step should succeed")
         .more
     {}
-    assert_eq!(latest(), 3);
+    assert_eq!(latest_cursor(), 3);
 }
 
 /// If the sink is restored from an older copy, the exporter resends the events that the spool still has.
@@ -283,16 +284,16 @@ fn events_that_may_be_in_the_sink_are_not_counted_as_dropped() {
     assert!(step(&mut exporter, &spool, &sink).is_err());
     kv.crash(0);
     let spool = open(&kv, 2);
-    let mut counted = 0;
+    let mut dropped = 0;
     loop {
         let shrunk = spool
             .shrink_to(0, ShrinkPolicy::Oldest)
             .expect("shrinking should succeed");
-        counted += shrunk.dropped;
+        dropped += shrunk.dropped;
         if !shrunk.more {
             break;
         }
     }
     assert_eq!(exported_seqs(&sink), [1, 2, 3, 4]);
-    assert_eq!(counted, 2);
+    assert_eq!(dropped, 2);
 }

@@ -11,7 +11,7 @@ use ampora_storage::history::spool::{Spool, SpoolLimits};
 use ampora_storage::kv::{CrashKv, Kv, SledKv};
 use proptest::prelude::*;
 
-use super::events::{AGENTS, TIMES, agent, documents_of, event, kinds};
+use super::events::{AGENT_COUNT, TIME_END_MS, agent, documents_of, event, kinds};
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -19,7 +19,9 @@ enum Step {
     Flush,
     /// Reopens the spool with this stream ID, which may be smaller than the IDs of earlier streams.
     Reopen(u16),
+    /// Removes the events before this time.
     Expire(u64),
+    /// Removes the events of the oldest stream up to this sequence number.
     Trim(u64),
 }
 
@@ -28,15 +30,15 @@ fn step() -> impl Strategy<Value = Step> {
         6 => prop::collection::vec(event(), 1..20).prop_map(Step::Append),
         3 => Just(Step::Flush),
         2 => (1..u16::MAX).prop_map(Step::Reopen),
-        1 => (0..TIMES).prop_map(Step::Expire),
+        1 => (0..TIME_END_MS).prop_map(Step::Expire),
         1 => (0..20_u64).prop_map(Step::Trim),
     ]
 }
 
 fn query() -> impl Strategy<Value = Query> {
-    let time = || proptest::option::of(0..TIMES + 1);
+    let time = || proptest::option::of(0..TIME_END_MS + 1);
     let some_kinds = prop::collection::vec(kinds(), 0..3);
-    (0..AGENTS, time(), time(), some_kinds, 1..9_u16).prop_map(
+    (0..AGENT_COUNT, time(), time(), some_kinds, 1..9_u16).prop_map(
         |(agent_number, since_ms, until_ms, kinds, limit)| Query {
             agent: agent(agent_number),
             since_ms,
@@ -51,13 +53,13 @@ fn query() -> impl Strategy<Value = Query> {
 /// All existing events by position.
 type ReferenceModel = BTreeMap<Position, (NodeId, Event)>;
 
-fn expected(
+fn expected_items(
     model: &ReferenceModel,
-    readable: impl Fn(&Position) -> bool,
+    is_readable: impl Fn(&Position) -> bool,
     query: &Query,
 ) -> Vec<Item> {
     let matches_query = |(position, (_, event)): &(&Position, &(NodeId, Event))| {
-        readable(position)
+        is_readable(position)
             && event.agent == query.agent
             && (query.kinds.is_empty() || query.kinds.contains(&event.kind))
             && query.since_ms.is_none_or(|since| since <= event.at_ms)
@@ -100,7 +102,7 @@ fn run(kv: &Arc<dyn Kv>, steps: Vec<Step>, queries: &[Query]) {
         step_events: 7,
     };
     let mut spool = open(kv, 0, limits).expect("opening should succeed");
-    let mut count = 0;
+    let mut last_seq = 0;
     let mut model = ReferenceModel::new();
     for step in steps {
         match step {
@@ -109,11 +111,11 @@ fn run(kv: &Arc<dyn Kv>, steps: Vec<Step>, queries: &[Query]) {
                     .append(&events, &documents_of(&events))
                     .expect("the append should succeed");
                 for event in events {
-                    count += 1;
+                    last_seq += 1;
                     let position = Position {
                         at_ms: event.at_ms,
                         stream: spool.current().id,
-                        seq: count,
+                        seq: last_seq,
                     };
                     model.insert(position, (spool.current().node, event));
                 }
@@ -123,7 +125,7 @@ fn run(kv: &Arc<dyn Kv>, steps: Vec<Step>, queries: &[Query]) {
                 // an existing ID is rejected, and the current stream continues
                 if let Some(other) = open(kv, number, limits) {
                     spool = other;
-                    count = 0;
+                    last_seq = 0;
                 }
             }
             Step::Expire(before) => {
@@ -149,9 +151,12 @@ fn run(kv: &Arc<dyn Kv>, steps: Vec<Step>, queries: &[Query]) {
     }
     let current = spool.current().id;
     let flushed = spool.flushed();
-    let readable = |position: &Position| position.stream != current || position.seq <= flushed;
+    let is_readable = |position: &Position| position.stream != current || position.seq <= flushed;
     for query in queries {
-        assert_eq!(all_pages(&spool, query), expected(&model, readable, query));
+        assert_eq!(
+            all_pages(&spool, query),
+            expected_items(&model, is_readable, query)
+        );
     }
     assert_eq!(spool.events(), model.len() as u64);
     let oldest = model.keys().next().map(|position| position.at_ms);

@@ -21,13 +21,14 @@ pub(crate) enum FailurePoint {
 /// The stream and sequence number of an event.
 pub(crate) type EventKey = (StreamId, u64);
 
-pub(crate) type Latest = BTreeMap<(InstanceUid, EventKind), (EventKey, Event)>;
+/// The newest event of each agent and kind.
+pub(crate) type LatestState = BTreeMap<(InstanceUid, EventKind), (EventKey, Event)>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Tables {
     /// Events in the order of arrival. Duplicates are possible, so that tests can detect them.
     pub(crate) events: Vec<(StreamId, u64, Event)>,
-    pub(crate) latest: Latest,
+    pub(crate) latest: LatestState,
     pub(crate) documents: BTreeSet<BodyHash>,
     pub(crate) cursors: BTreeMap<StreamId, Cursors>,
     /// Number of requests for cursors.
@@ -43,7 +44,7 @@ pub(crate) struct ModelSink {
 }
 
 /// Stores `event` as the latest of its agent and kind, unless the stored event has a higher `(fence, at_ms)`.
-pub(crate) fn keep_newer(latest: &mut Latest, event_key: EventKey, event: &Event) {
+pub(crate) fn keep_newer(latest: &mut LatestState, event_key: EventKey, event: &Event) {
     let key = (event.agent, event.kind);
     let stored = latest.get(&key);
     if stored.is_none_or(|(_, stored)| (stored.fence, stored.at_ms) <= (event.fence, event.at_ms)) {
@@ -56,6 +57,7 @@ impl Tables {
         self.cursors.get(&stream).copied().unwrap_or_default()
     }
 
+    /// Runs `work` as one request, and injects the failure in `self.fault` if it is due.
     fn with_fault<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> Result<T, SinkError> {
         let fault = match &mut self.fault {
             Some((0, fault)) => Some(*fault),
@@ -77,14 +79,13 @@ impl Tables {
 
     fn write_events(&mut self, batch: Batch<'_>) -> u64 {
         let mut cursors = self.cursors(batch.stream.id);
-        let numbers = batch.events.iter().map(|item| item.seq);
+        let seqs = batch.events.iter().map(|item| item.seq);
         assert!(
-            numbers.clone().is_sorted_by(|a, b| a < b),
+            seqs.clone().is_sorted_by(|a, b| a < b),
             "events are out of order"
         );
         assert!(
-            numbers
-                .clone()
+            seqs.clone()
                 .all(|seq| seq > batch.from && seq <= batch.upto)
         );
         if cursors.events < batch.from {
@@ -114,14 +115,13 @@ impl Tables {
 
     fn write_latest(&mut self, batch: Batch<'_>) -> u64 {
         let mut cursors = self.cursors(batch.stream.id);
-        let numbers = batch.events.iter().map(|item| item.seq);
+        let seqs = batch.events.iter().map(|item| item.seq);
         assert!(
-            numbers.clone().is_sorted_by(|a, b| a < b),
+            seqs.clone().is_sorted_by(|a, b| a < b),
             "events are out of order"
         );
         assert!(
-            numbers
-                .clone()
+            seqs.clone()
                 .all(|seq| seq > batch.from && seq <= batch.upto)
         );
         assert!(

@@ -11,7 +11,7 @@ use ampora_storage::kv::CrashKv;
 use futures_util::FutureExt;
 
 use super::events::documents_of;
-use super::sink::{EventKey, FailurePoint, Latest, ModelSink, keep_newer};
+use super::sink::{EventKey, FailurePoint, LatestState, ModelSink, keep_newer};
 
 #[derive(Debug)]
 pub(crate) struct World {
@@ -23,26 +23,27 @@ pub(crate) struct World {
     sink: ModelSink,
     exporter: Exporter,
     export_limits: ExportLimits,
-    last_stream: u128,
+    current_stream_id: u128,
     /// All events that were appended and not lost in a crash.
     appended: BTreeMap<EventKey, Event>,
-    /// Number of events in the current stream.
-    count: u64,
+    /// The sequence number of the last event in the current stream, or 0 if it has none.
+    last_seq: u64,
     /// The last durable sequence number of each stream, as reported by the spool.
     flushed: BTreeMap<StreamId, u64>,
     /// Events that shrinking has reported as removed.
     reported_removed: BTreeSet<EventKey>,
     /// Events that were missing on a restored copy of the disk.
     lost_by_restore: BTreeSet<EventKey>,
-    /// The sink's expected latest state, computed from the spooled events that its `latest` cursor has passed.
-    latest: Latest,
+    /// The latest state that the sink should have. It is computed from the spooled events up to the sink's `latest`
+    /// cursor.
+    latest: LatestState,
     /// Whether an older copy of the disk was restored. Such a copy may contain events that were already counted as
     /// removed, and has no record of later exports.
     is_restored: bool,
     /// Whether the content of the sink is uncertain after a failed step or a crash.
     is_sink_uncertain: bool,
     /// Whether all events that matter for the latest state still exist.
-    is_complete: bool,
+    has_all_latest_events: bool,
 }
 
 fn open(disk: &CrashKv, number: u128, limits: SpoolLimits) -> Spool {
@@ -61,16 +62,16 @@ impl World {
             sink: ModelSink::default(),
             exporter: Exporter::new(export_limits),
             export_limits,
-            last_stream: 1,
+            current_stream_id: 1,
             appended: BTreeMap::new(),
-            count: 0,
+            last_seq: 0,
             flushed: BTreeMap::new(),
             reported_removed: BTreeSet::new(),
             lost_by_restore: BTreeSet::new(),
-            latest: Latest::new(),
+            latest: LatestState::new(),
             is_restored: false,
             is_sink_uncertain: false,
-            is_complete: true,
+            has_all_latest_events: true,
         }
     }
 
@@ -79,8 +80,8 @@ impl World {
             .append(events, &documents_of(events))
             .expect("the append should succeed");
         for event in events {
-            self.count += 1;
-            let event_key = (self.spool.current().id, self.count);
+            self.last_seq += 1;
+            let event_key = (self.spool.current().id, self.last_seq);
             self.appended.insert(event_key, event.clone());
         }
     }
@@ -88,7 +89,7 @@ impl World {
     pub(crate) fn flush(&mut self) {
         assert_eq!(
             self.spool.flush().expect("the flush should succeed"),
-            self.count
+            self.last_seq
         );
         self.record_flushed();
     }
@@ -98,21 +99,21 @@ impl World {
         self.flushed.insert(id, self.spool.flushed());
     }
 
-    fn flushed(&self, stream: StreamId) -> u64 {
+    fn flushed_seq(&self, stream: StreamId) -> u64 {
         self.flushed.get(&stream).copied().unwrap_or(0)
     }
 
     /// Simulates a restart: opens the spool on the same disk with a new stream.
     pub(crate) fn reopen(&mut self) {
-        self.last_stream += 1;
-        self.spool = open(&self.disk, self.last_stream, self.limits);
+        self.current_stream_id += 1;
+        self.spool = open(&self.disk, self.current_stream_id, self.limits);
         self.exporter = Exporter::new(self.export_limits);
-        (self.is_sink_uncertain, self.count) = (true, 0);
+        (self.is_sink_uncertain, self.last_seq) = (true, 0);
         self.discard_lost_events();
     }
 
-    pub(crate) fn crash(&mut self, survivors: usize) {
-        self.disk.crash(survivors);
+    pub(crate) fn crash(&mut self, kept_batches: usize) {
+        self.disk.crash(kept_batches);
         self.reopen();
     }
 
@@ -130,11 +131,11 @@ impl World {
     }
 
     fn reopen_restored(&mut self) {
-        self.last_stream += 1;
-        self.spool = open(&self.disk, self.last_stream, self.limits);
+        self.current_stream_id += 1;
+        self.spool = open(&self.disk, self.current_stream_id, self.limits);
         self.exporter = Exporter::new(self.export_limits);
-        (self.is_sink_uncertain, self.is_complete) = (true, false);
-        self.count = 0;
+        (self.is_sink_uncertain, self.has_all_latest_events) = (true, false);
+        self.last_seq = 0;
         let stored_events = self.stored_events();
         let exported = self.exported();
         for (stream, seq) in &stored_events {
@@ -155,16 +156,16 @@ impl World {
         }
     }
 
-    /// Removes from the model the events that the previous stream lost. The remaining events are a prefix of the stream
-    /// that includes all flushed events.
+    /// Removes from the model the events that the previous stream lost. Only events at the end of the stream can be
+    /// lost, and only if they were not flushed.
     fn discard_lost_events(&mut self) {
         let stored_events = self.stored_events();
-        let previous_stream = StreamId(self.last_stream - 1);
+        let previous_stream = StreamId(self.current_stream_id - 1);
         let last = stored_events
             .range((previous_stream, 0)..=(previous_stream, u64::MAX))
             .last();
         let last = last.map_or(0, |(_, seq)| *seq);
-        let durable = last.max(self.flushed(previous_stream));
+        let durable = last.max(self.flushed_seq(previous_stream));
         self.appended
             .retain(|(stream, seq), _| *stream != previous_stream || *seq <= durable);
         self.flushed.insert(previous_stream, durable);
@@ -214,7 +215,7 @@ impl World {
 
     pub(crate) fn export(&mut self) -> Result<ExportStep, SinkError> {
         let stored_events = self.stored_events();
-        let before: BTreeMap<StreamId, u64> = {
+        let old_latest_cursors: BTreeMap<StreamId, u64> = {
             let tables = self.sink.tables.lock();
             let cursors = tables.cursors.iter();
             cursors.map(|(id, cursors)| (*id, cursors.latest)).collect()
@@ -230,8 +231,8 @@ impl World {
         }
         let tables = self.sink.tables.lock();
         for (stream, seq) in stored_events {
-            let old = before.get(&stream).copied().unwrap_or(0);
-            if seq > old && seq <= tables.cursors(stream).latest {
+            let old_cursor = old_latest_cursors.get(&stream).copied().unwrap_or(0);
+            if seq > old_cursor && seq <= tables.cursors(stream).latest {
                 let event_key = (stream, seq);
                 keep_newer(&mut self.latest, event_key, &self.appended[&event_key]);
             }
@@ -245,7 +246,7 @@ impl World {
         let unflushed = |world: &Self| {
             let id = world.spool.current().id;
             let from = world.spool.flushed() + 1;
-            (from..=world.count).map(move |seq| (id, seq))
+            (from..=world.last_seq).map(move |seq| (id, seq))
         };
         let mut before = self.stored_events();
         before.extend(unflushed(self));
@@ -272,12 +273,12 @@ impl World {
                 "a removed event is counted if and only if it was not exported"
             );
         }
-        let last = self.removed_latest_events(&removed, &after);
-        self.is_complete &= last.is_empty();
+        let removed_latest = self.removed_latest_events(&removed, &after);
+        self.has_all_latest_events &= removed_latest.is_empty();
         if shrunk.dropped == 0 && !self.is_restored {
             assert!(
-                last.is_subset(&exported),
-                "{last:?} were the latest of their agent and kind, but were removed unexported"
+                removed_latest.is_subset(&exported),
+                "{removed_latest:?} were the latest of their agent and kind, but were removed unexported"
             );
         }
         if !shrunk.more {
@@ -286,15 +287,15 @@ impl World {
         self.reported_removed.extend(lost);
     }
 
-    /// Returns the removed events that were the newest of their agent and kind: no removed or remaining event is newer,
-    /// and the sink does not have them as its latest state.
+    /// Returns the removed events that were the newest of their agent and kind, unless the sink's latest state already
+    /// holds the same event or a newer one.
     fn removed_latest_events(
         &self,
         removed: &BTreeSet<EventKey>,
-        after: &BTreeSet<EventKey>,
+        remaining: &BTreeSet<EventKey>,
     ) -> BTreeSet<EventKey> {
         let latest = &self.sink.tables.lock().latest;
-        let is_last = |event_key: &&EventKey| {
+        let is_latest = |event_key: &&EventKey| {
             let event = &self.appended[*event_key];
             let rank = (event.fence, event.at_ms, **event_key);
             let is_newer = |event_key: &EventKey| {
@@ -307,25 +308,25 @@ impl World {
             let is_in_sink = stored.is_some_and(|(event_key, stored)| {
                 (stored.fence, stored.at_ms, *event_key) >= rank
             });
-            !is_in_sink && !after.union(removed).any(is_newer)
+            !is_in_sink && !remaining.union(removed).any(is_newer)
         };
-        removed.iter().filter(is_last).copied().collect()
+        removed.iter().filter(is_latest).copied().collect()
     }
 
     /// Checks the invariants that must hold after every step.
     pub(crate) fn check(&self) {
         let stored_events = self.stored_events();
         let exported = self.exported();
-        let unflushed = self.count - self.spool.flushed();
+        let unflushed = self.last_seq - self.spool.flushed();
         assert_eq!(self.spool.events(), stored_events.len() as u64 + unflushed);
         for (stream, seq) in &exported {
-            assert!(*seq <= self.flushed(*stream), "{seq} was not flushed");
+            assert!(*seq <= self.flushed_seq(*stream), "{seq} was not flushed");
         }
         for (stream, seq, event) in &self.sink.tables.lock().events {
             assert_eq!(self.appended.get(&(*stream, *seq)), Some(event));
         }
         for event_key in self.appended.keys() {
-            let is_flushed = event_key.1 <= self.flushed(event_key.0);
+            let is_flushed = event_key.1 <= self.flushed_seq(event_key.0);
             let places = [
                 &stored_events,
                 &exported,
@@ -348,16 +349,16 @@ impl World {
     pub(crate) fn drain(&mut self) {
         self.fail_sink(None);
         self.flush();
-        let mut idle = 0;
+        let mut idle_steps = 0;
         for _ in 0..10_000 {
             let progress = self.export().expect("the export should succeed");
             self.check();
-            idle = if progress.more { 0 } else { idle + 1 };
-            if idle > self.export_limits.lagging_steps_max {
+            idle_steps = if progress.more { 0 } else { idle_steps + 1 };
+            if idle_steps > self.export_limits.lagging_steps_max {
                 break;
             }
         }
-        assert!(idle > 0, "the export did not finish");
+        assert!(idle_steps > 0, "the export did not finish");
         assert_eq!((self.spool.events(), self.spool.bytes()), (0, 0));
         let streams = self.spool.streams(9).expect("the streams should be listed");
         assert_eq!(streams, [self.spool.current()], "other streams are removed");
@@ -367,10 +368,12 @@ impl World {
             .range(b"a", b"z", 99)
             .expect("the scan should succeed");
         let left: Vec<u8> = left.into_iter().map(|(key, _)| key[0]).collect();
+        // the first letter of a key is its kind: only the ID (`i`) and header (`s`) of the current stream remain, and
+        // possibly the totals (`n`) and an export cursor (`x`)
         let stream_keys = left.iter().filter(|letter| !b"nx".contains(letter));
         assert!(stream_keys.eq(b"is") && left.len() <= 4, "keys: {left:?}");
-        if self.is_complete {
-            let mut expected = Latest::new();
+        if self.has_all_latest_events {
+            let mut expected = LatestState::new();
             for (event_key, event) in &self.appended {
                 keep_newer(&mut expected, *event_key, event);
             }

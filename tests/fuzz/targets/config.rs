@@ -10,7 +10,8 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use crate::config::{
-    Config, ConfigProblem, Loaded, REDACTED, SettingSource, Sources, effective, load, locate_admin,
+    Config, ConfigProblem, Loaded, REDACTED, SettingSource, Sources, format_yaml, load,
+    locate_admin,
 };
 
 /// The configuration file of this process.
@@ -90,13 +91,13 @@ fn check_location(problem: &ConfigProblem, lines: u64) {
 /// round trip, because printing makes relative paths absolute.
 fn check_round_trip(loaded: &Loaded) {
     locate_admin(&loaded.config, None);
-    let Some(first) = load_printed(&effective(&loaded.config)) else {
+    let Some(first) = load_printed(&format_yaml(&loaded.config)) else {
         return;
     };
-    let printed = effective(&first);
+    let printed = format_yaml(&first);
     let second = load_printed(&printed).expect("a printed configuration can be loaded");
     assert_eq!(second, first);
-    assert_eq!(effective(&second), printed);
+    assert_eq!(format_yaml(&second), printed);
 }
 
 /// Loads a printed configuration. Returns `None` if that fails because a secret was redacted.

@@ -332,7 +332,7 @@ impl Harness {
             assert!(self.owned && self.session.connection().is_some());
             assert!(supports(agent::ACCEPTS_RESTART_COMMAND));
             assert_eq!((outgoing.offer, outgoing.message.flags), (None, 0));
-            let [id] = outgoing.marks[..] else {
+            let [id] = outgoing.instruction_ids[..] else {
                 panic!("a command should have exactly one instruction ID: {outgoing:?}");
             };
             assert!(self.sent.insert(id), "a command was sent twice");
@@ -342,7 +342,7 @@ impl Harness {
             assert!(outgoing.message.command.is_none());
             assert!(self.announced.contains(&custom.capability));
             let id = *outgoing
-                .marks
+                .instruction_ids
                 .first()
                 .expect("the message should have an ID");
             assert!(
@@ -352,12 +352,15 @@ impl Harness {
             self.last_custom_id = id;
         }
         assert!(
-            outgoing.marks.iter().all(|id| self.unfinished.contains(id)),
+            outgoing
+                .instruction_ids
+                .iter()
+                .all(|id| self.unfinished.contains(id)),
             "{outgoing:?}"
         );
         if self.writes_succeed {
             self.session
-                .written(outgoing.offer, &outgoing.marks, self.now_ms);
+                .record_written(outgoing.offer, &outgoing.instruction_ids, self.now_ms);
         }
     }
 
@@ -365,7 +368,7 @@ impl Harness {
     fn send_due_messages(&mut self) {
         for _ in 0..2 * OUTSTANDING_MAX + 2 {
             self.advance_time(0);
-            let Some(outgoing) = self.session.next_push(self.now_ms) else {
+            let Some(outgoing) = self.session.next_unsolicited(self.now_ms) else {
                 let due = self.session.poll_timeout();
                 assert!(
                     due.is_none_or(|due| due > self.now_ms),

@@ -7,6 +7,7 @@ use super::*;
 /// One step of a session.
 #[derive(Clone, Debug)]
 enum Step {
+    /// The agent skips `gap` sequence numbers and sends the message that [`message`] builds from the other fields.
     Sends {
         gap: u64,
         part_bits: u8,
@@ -25,6 +26,7 @@ enum Step {
     QueuesPush,
     /// An operator sends a custom message with the only capability that the agent may announce.
     QueuesMessage,
+    /// The server discards the offer of the hash that repeats this byte, because the offer is too large.
     Discards(u8),
     ConfirmsWrites(bool),
     AllowsFullState(bool),
@@ -65,26 +67,27 @@ struct Observations {
     /// IDs of restarts and custom messages that were sent.
     sent_ids: Vec<InstructionId>,
     /// IDs of instructions whose result was reported.
-    ended: Vec<InstructionId>,
+    ended_ids: Vec<InstructionId>,
     /// Time of the last unanswered request for the full state, and the delay before the next one.
     full_state_request: Option<(u64, u64)>,
-    offers: usize,
+    offer_count: usize,
     /// The number of messages that were identical to the previous one.
     repeats: usize,
     /// The number of messages that may come from a new process.
     process_starts: usize,
 }
 
+/// A session that executes [`Step`]s and checks the invariants after each of them.
 struct Scenario {
     test: TestSession,
-    sequence: u64,
-    last: Option<AgentMessage>,
+    next_sequence: u64,
+    last_message: Option<AgentMessage>,
     last_id: u64,
-    pushes: u64,
-    /// The agent announced the custom capability.
-    announced: bool,
+    push_count: u64,
+    /// Whether the agent announced the custom capability.
+    accepts_custom: bool,
     /// IDs of accepted custom messages, in order.
-    messages: Vec<InstructionId>,
+    custom_ids: Vec<InstructionId>,
     observed: Observations,
 }
 
@@ -93,12 +96,12 @@ impl Scenario {
         let test = TestSession::with_unknown_agent();
         Self {
             test,
-            sequence: 0,
-            last: None,
+            next_sequence: 0,
+            last_message: None,
             last_id: 0,
-            pushes: 0,
-            announced: false,
-            messages: Vec::new(),
+            push_count: 0,
+            accepts_custom: false,
+            custom_ids: Vec::new(),
             observed: Observations::default(),
         }
     }
@@ -110,9 +113,9 @@ impl Scenario {
                 part_bits,
                 hash,
                 status,
-            } => self.send(message(self.sequence + gap, part_bits, hash, status)),
+            } => self.send(message(self.next_sequence + gap, part_bits, hash, status)),
             Step::Repeats => {
-                if let Some(sent) = self.last.clone() {
+                if let Some(sent) = self.last_message.clone() {
                     let before = self.test.session.last_sequence();
                     self.send(sent);
                     assert!(self.test.report.is_none());
@@ -136,7 +139,7 @@ impl Scenario {
             }
             Step::QueuesPush => {
                 self.last_id += 1;
-                self.pushes += u64::from(
+                self.push_count += u64::from(
                     self.test
                         .session
                         .push_config(InstructionId(self.last_id))
@@ -149,15 +152,15 @@ impl Scenario {
                     capability: "a".to_owned(),
                     ..Default::default()
                 };
-                let announced = self.announced;
+                let accepts_custom = self.accepts_custom;
                 let session = &mut self.test.session;
                 let queued = session.custom_message(InstructionId(self.last_id), custom);
                 assert!(
-                    announced || queued.is_err(),
+                    accepts_custom || queued.is_err(),
                     "an unsupported message was accepted"
                 );
                 if queued.is_ok() {
-                    self.messages.push(InstructionId(self.last_id));
+                    self.custom_ids.push(InstructionId(self.last_id));
                 }
             }
             Step::Discards(hash) => self.test.session.offer_discarded([hash; 32]),
@@ -168,30 +171,31 @@ impl Scenario {
                 self.record_results(&events);
             }
         }
-        self.drain_pushes();
+        self.drain_unsolicited();
     }
 
     /// Sends a message, which must have exactly one reply. `TestSession` checks the common fields.
     fn send(&mut self, sent: AgentMessage) {
         let has_description = sent.0.agent_description.is_some();
-        let repeated = self.last.as_ref() == Some(&sent);
+        let repeated = self.last_message.as_ref() == Some(&sent);
         if let Some(custom) = &sent.0.custom_capabilities
             && !repeated
         {
-            self.announced = !custom.capabilities.is_empty();
+            self.accepts_custom = !custom.capabilities.is_empty();
         }
-        self.sequence = sent.0.sequence_num + 1;
+        self.next_sequence = sent.0.sequence_num + 1;
         let last = self.test.session.last_sequence();
         self.observed.process_starts +=
             usize::from(last.is_none_or(|last| sent.0.sequence_num <= last));
         self.observed.repeats += usize::from(repeated);
-        self.last = Some(sent.clone());
+        self.last_message = Some(sent.clone());
         let before = self.test.session.last_sequence();
         let outgoing = self.handle(&sent);
         let in_order = before.and_then(|last| last.checked_add(1)) == Some(sent.0.sequence_num);
         if has_description && (in_order || sent.0.sequence_num == 0) {
             self.observed.full_state_request = None;
         }
+        // The flag 0x1 requests the full state.
         if outgoing.message.flags & 0x1 != 0 {
             let now_ms = self.test.now_ms;
             let wait_ms = match self.observed.full_state_request {
@@ -222,8 +226,8 @@ impl Scenario {
             },
         );
         self.test.report = outcome.report;
-        let complete = report::is_complete(&sent.0, self.test.session.capabilities());
-        if complete {
+        let is_full_state = report::is_complete(&sent.0, self.test.session.capabilities());
+        if is_full_state {
             self.observed.full_state_request = None;
         }
         self.record_results(&outcome.events);
@@ -231,23 +235,23 @@ impl Scenario {
         outcome.reply
     }
 
-    fn drain_pushes(&mut self) {
+    fn drain_unsolicited(&mut self) {
         // At most sixteen restarts, sixteen custom messages and one offer.
         for _ in 0..=2 * OUTSTANDING_MAX + 1 {
-            let Some(outgoing) = self.test.session.next_push(self.test.now_ms) else {
+            let Some(outgoing) = self.test.session.next_unsolicited(self.test.now_ms) else {
                 return;
             };
             assert_eq!(self.test.transport, Transport::WebSocket);
             self.check_outgoing(&outgoing);
         }
-        panic!("the session never stops pushing");
+        panic!("the session never stops sending");
     }
 
     fn check_outgoing(&mut self, outgoing: &Outgoing) {
         let session = &mut self.test.session;
         if outgoing.message.command.is_some() {
-            let [id] = outgoing.marks.as_slice() else {
-                panic!("a command must have exactly one mark");
+            let [id] = outgoing.instruction_ids.as_slice() else {
+                panic!("a command must have exactly one instruction id");
             };
             assert!(
                 !self.observed.sent_ids.contains(id),
@@ -258,18 +262,21 @@ impl Scenario {
             self.observed.sent_ids.push(*id);
         }
         if outgoing.message.custom_message.is_some() {
-            let id = outgoing.marks[0];
+            let id = outgoing.instruction_ids[0];
             assert!(
                 !self.observed.sent_ids.contains(&id),
                 "a custom message was sent twice"
             );
-            assert!(self.announced, "an unsupported custom message was sent");
-            let earlier_ids = self.messages.iter().take_while(|other| **other != id);
-            let ended = |id: &InstructionId| {
-                self.observed.sent_ids.contains(id) || self.observed.ended.contains(id)
+            assert!(
+                self.accepts_custom,
+                "an unsupported custom message was sent"
+            );
+            let earlier_ids = self.custom_ids.iter().take_while(|other| **other != id);
+            let is_sent_or_ended = |id: &InstructionId| {
+                self.observed.sent_ids.contains(id) || self.observed.ended_ids.contains(id)
             };
             assert!(
-                earlier_ids.copied().all(|other| ended(&other)),
+                earlier_ids.copied().all(|other| is_sent_or_ended(&other)),
                 "custom messages were sent out of order"
             );
             self.observed.sent_ids.push(id);
@@ -277,10 +284,10 @@ impl Scenario {
         if let Some(hash) = outgoing.offer {
             assert_eq!(session.offers.desired(), Some(hash));
             assert_ne!(session.capabilities() & agent::ACCEPTS_REMOTE_CONFIG, 0);
-            self.observed.offers += 1;
+            self.observed.offer_count += 1;
         }
         if self.test.confirms_writes {
-            session.written(outgoing.offer, &outgoing.marks, self.test.now_ms);
+            session.record_written(outgoing.offer, &outgoing.instruction_ids, self.test.now_ms);
         }
     }
 
@@ -301,8 +308,11 @@ impl Scenario {
                 | SessionEvent::PushUnassigned(id)
                 | SessionEvent::Unsupported(id) => *id,
             };
-            assert!(!self.observed.ended.contains(&id), "{id:?} has two results");
-            self.observed.ended.push(id);
+            assert!(
+                !self.observed.ended_ids.contains(&id),
+                "{id:?} has two results"
+            );
+            self.observed.ended_ids.push(id);
         }
     }
 }
@@ -376,7 +386,7 @@ proptest! {
         let events = scenario.test.advance(RESTART_CONFIRM_MS);
         scenario.record_results(&events);
         for id in &scenario.observed.sent_ids {
-            prop_assert!(scenario.observed.ended.contains(id), "{:?}", id);
+            prop_assert!(scenario.observed.ended_ids.contains(id), "{:?}", id);
         }
     }
 
@@ -396,6 +406,6 @@ proptest! {
         // The limit allows for the first offer, one more on another connection, one per minute, one for each new
         // process without a configuration, and repeated replies.
         let minutes = usize::try_from((scenario.test.now_ms - start_ms) / OFFER_RETRY_FIRST_MS).unwrap();
-        prop_assert!(scenario.observed.offers <= 2 + minutes + scenario.observed.process_starts + scenario.observed.repeats);
+        prop_assert!(scenario.observed.offer_count <= 2 + minutes + scenario.observed.process_starts + scenario.observed.repeats);
     }
 }

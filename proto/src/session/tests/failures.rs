@@ -7,21 +7,25 @@ use super::*;
 fn a_failed_configuration_is_offered_again_on_request() {
     for rolled_back in [false, true] {
         let mut test = TestSession::with_desired(A);
-        assert_eq!(test.next_push(), Some(offer(A)));
+        assert_eq!(test.next_unsolicited(), Some(offer(A)));
         assert_eq!(test.reply_to(heartbeat(1).status(&A, FAILED)), ACK);
         if rolled_back {
             assert_eq!(test.reply_to(heartbeat(2).status(&B, APPLIED)), ACK);
         }
         test.session.set_desired(None);
         test.session.set_desired(Some(A));
-        assert_eq!(test.next_push(), None, "no retry was requested");
+        assert_eq!(test.next_unsolicited(), None, "no retry was requested");
         test.session.forget_failure(B);
-        assert_eq!(test.next_push(), None, "the retry was for another hash");
+        assert_eq!(
+            test.next_unsolicited(),
+            None,
+            "the retry was for another hash"
+        );
         test.session.forget_failure(A);
-        assert_eq!(test.next_push(), Some(offer(A)));
-        let next = if rolled_back { 3 } else { 2 };
-        assert_eq!(test.reply_to(heartbeat(next).status(&A, FAILED)), ACK);
-        assert_eq!(test.next_push(), None);
+        assert_eq!(test.next_unsolicited(), Some(offer(A)));
+        let number = if rolled_back { 3 } else { 2 };
+        assert_eq!(test.reply_to(heartbeat(number).status(&A, FAILED)), ACK);
+        assert_eq!(test.next_unsolicited(), None);
     }
 }
 
@@ -36,14 +40,14 @@ fn a_failed_hash_is_not_offered_again() {
     for number in 3..9 {
         test.advance(OFFER_RETRY_MAX_MS);
         assert_eq!(test.reply_to(heartbeat(number).status(&A, APPLIED)), ACK);
-        assert_eq!(test.next_push(), None);
+        assert_eq!(test.next_unsolicited(), None);
     }
     test.reconnect();
     assert_eq!(test.reply_to(full_report(0).status(&A, APPLIED)), ACK);
     test.session.set_desired(None);
     test.session.set_desired(Some(B));
     assert_eq!(
-        test.next_push(),
+        test.next_unsolicited(),
         None,
         "no other configuration was desired in between"
     );
@@ -56,7 +60,7 @@ fn a_failed_hash_is_not_offered_again() {
     );
 }
 
-/// C-131 after the agent moved to another node.
+/// C-131 also holds after the agent has moved to another node.
 #[test]
 fn a_hash_that_failed_before_this_session_is_not_offered() {
     let stored = StoredState {
@@ -93,8 +97,8 @@ fn a_failed_configuration_is_offered_once_more_when_the_agent_is_healthy() {
         test.transport = transport;
         test.session.set_desired(Some(A));
         let is_offered = |test: &mut TestSession, sent: AgentMessage| {
-            let replied = test.reply_to(sent) == offer(A);
-            replied || test.next_push() == Some(offer(A))
+            let is_in_reply = test.reply_to(sent) == offer(A);
+            is_in_reply || test.next_unsolicited() == Some(offer(A))
         };
         assert!(is_offered(&mut test, heartbeat(1)));
         assert!(!is_offered(&mut test, heartbeat(2).health(false)));
@@ -129,34 +133,40 @@ fn a_failed_configuration_is_offered_once_more_when_the_agent_is_healthy() {
 #[test]
 fn an_agent_with_another_configuration_has_not_recovered() {
     let mut test = TestSession::with_desired(B);
-    assert_eq!(test.next_push(), Some(offer(B)));
+    assert_eq!(test.next_unsolicited(), Some(offer(B)));
     test.reply_to(heartbeat(1).status(&B, FAILED).health(true));
     test.advance(OFFER_RETRY_MAX_MS);
-    assert_eq!((test.reply_to(heartbeat(2)), test.next_push()), (ACK, None));
+    assert_eq!(
+        (test.reply_to(heartbeat(2)), test.next_unsolicited()),
+        (ACK, None)
+    );
 
     let mut test = TestSession::with_desired(B);
-    assert_eq!(test.next_push(), Some(offer(B)));
+    assert_eq!(test.next_unsolicited(), Some(offer(B)));
     test.reply_to(heartbeat(1).status(&B, FAILED).health(false));
     test.reply_to(heartbeat(2).health(true));
     test.advance(5_000);
     assert_eq!(test.reply_to(heartbeat(3).status(&A, APPLIED)), ACK);
     test.advance(OFFER_RETRY_MAX_MS);
-    assert_eq!((test.reply_to(heartbeat(4)), test.next_push()), (ACK, None));
+    assert_eq!(
+        (test.reply_to(heartbeat(4)), test.next_unsolicited()),
+        (ACK, None)
+    );
 }
 
 /// The agent rolled back a configuration that it was applying, without reporting a failure.
 #[test]
 fn a_silently_rolled_back_configuration_is_not_offered_again() {
     let mut test = TestSession::with_desired(B);
-    assert_eq!(test.next_push(), Some(offer(B)));
+    assert_eq!(test.next_unsolicited(), Some(offer(B)));
     test.reply_to(heartbeat(1).status(&B, APPLYING));
     assert_eq!(test.reply_to(heartbeat(2).status(&A, APPLIED)), ACK);
     test.advance(OFFER_RETRY_MAX_MS);
     assert_eq!(test.reply_to(full_report(0).status(&A, APPLIED)), ACK);
-    assert_eq!(test.next_push(), None);
+    assert_eq!(test.next_unsolicited(), None);
 }
 
-/// A recovery also triggers the retry after the agent moved to another node.
+/// A failed configuration is offered again when the agent becomes healthy, even if it has moved to another node.
 #[test]
 fn a_recovery_is_detected_by_the_next_session() {
     let stored = StoredState {
@@ -176,5 +186,5 @@ fn a_recovery_is_detected_by_the_next_session() {
     let first_report = full_report(5).status(&A, FAILED);
     assert_eq!(test.reply_to(first_report), ACK);
     test.advance(RECOVERED_AFTER_MS);
-    assert_eq!(test.next_push(), Some(offer(A)));
+    assert_eq!(test.next_unsolicited(), Some(offer(A)));
 }

@@ -1,4 +1,6 @@
 //! Tests of the session. They send messages to a session and compare complete replies.
+//!
+//! Numbers such as C-064 refer to the checklist in `docs/conformance.md`.
 
 mod any_order;
 mod failures;
@@ -18,7 +20,9 @@ pub(super) const UID: InstanceUid =
     InstanceUid::from_u128(0x0190_0000_0000_7000_8000_0000_0000_0001);
 /// Reports status, remote configuration and health; accepts remote configuration and restarts.
 pub(super) const CAPABILITIES: u64 = 0x1 | 0x2 | 0x1000 | 0x400 | 0x800;
+/// The hash of one configuration.
 pub(super) const A: [u8; 32] = [0xA; 32];
+/// The hash of another configuration.
 pub(super) const B: [u8; 32] = [0xB; 32];
 pub(super) const APPLIED: wire::RemoteConfigStatuses = wire::RemoteConfigStatuses::Applied;
 pub(super) const APPLYING: wire::RemoteConfigStatuses = wire::RemoteConfigStatuses::Applying;
@@ -28,8 +32,11 @@ pub(super) const UNSET: wire::RemoteConfigStatuses = wire::RemoteConfigStatuses:
 /// The parts that differ between replies. All other fields are always checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Reply {
+    /// Whether the reply requests the full state.
     pub(super) full_state: bool,
+    /// Whether the reply requests the list of components.
     pub(super) components: bool,
+    /// The hash of the offered configuration.
     pub(super) offer: Option<[u8; 32]>,
     pub(super) restart: bool,
 }
@@ -139,12 +146,14 @@ pub(super) struct TestSession {
     pub(super) components_known: bool,
     /// Whether messages to the agent are confirmed as written.
     pub(super) confirms_writes: bool,
+    /// The events that the agent's last message caused.
     pub(super) events: Vec<SessionEvent>,
+    /// The report in the agent's last message.
     pub(super) report: Option<Box<Report>>,
 }
 
 impl TestSession {
-    /// An unknown agent that this node owns.
+    /// Creates a session, owned by this node, for an agent that the server has not seen before.
     pub(super) fn with_unknown_agent() -> Self {
         Self::from_stored(&StoredState::default())
     }
@@ -165,14 +174,14 @@ impl TestSession {
         }
     }
 
-    /// An agent that has reported its full state with sequence number 0.
+    /// Creates a session whose agent has reported its full state with sequence number 0.
     pub(super) fn with_known_agent() -> Self {
         let mut test = Self::with_unknown_agent();
         assert_eq!(test.reply_to(full_report(0)), ACK);
         test
     }
 
-    /// An agent with this desired configuration, which was not offered yet.
+    /// Creates a session whose desired configuration is `hash`. The configuration has not been offered yet.
     pub(super) fn with_desired(hash: [u8; 32]) -> Self {
         let mut test = Self::with_known_agent();
         test.session.set_desired(Some(hash));
@@ -205,12 +214,13 @@ impl TestSession {
     }
 
     /// Returns the next message that the server sends on its own.
-    pub(super) fn next_push(&mut self) -> Option<Reply> {
-        let outgoing = self.session.next_push(self.now_ms)?;
+    pub(super) fn next_unsolicited(&mut self) -> Option<Reply> {
+        let outgoing = self.session.next_unsolicited(self.now_ms)?;
         let uid = self.session.uid();
         Some(self.check_and_summarize(outgoing, uid))
     }
 
+    /// Advances the clock by `ms` and returns the events of the timeouts that expired.
     pub(super) fn advance(&mut self, ms: u64) -> Vec<SessionEvent> {
         self.now_ms += ms;
         self.session.handle_timeout(self.now_ms)
@@ -225,7 +235,7 @@ impl TestSession {
     fn check_and_summarize(&mut self, outgoing: Outgoing, uid: InstanceUid) -> Reply {
         if self.confirms_writes {
             self.session
-                .written(outgoing.offer, &outgoing.marks, self.now_ms);
+                .record_written(outgoing.offer, &outgoing.instruction_ids, self.now_ms);
         }
         let reply = Reply {
             full_state: outgoing.message.flags & 0x1 != 0,
@@ -249,7 +259,7 @@ impl TestSession {
         );
         assert!(
             !reply.restart || reply == RESTART,
-            "a command is not sent alone: {reply:?}"
+            "a command should be sent alone: {reply:?}"
         );
         reply
     }

@@ -4,16 +4,16 @@ use super::*;
 
 /// C-123, C-125, C-126, C-127, C-089.
 #[test]
-fn a_new_configuration_is_pushed_once() {
+fn a_new_configuration_is_offered_once() {
     let mut test = TestSession::with_desired(A);
-    assert_eq!(test.next_push(), Some(offer(A)));
-    assert_eq!(test.next_push(), None);
+    assert_eq!(test.next_unsolicited(), Some(offer(A)));
+    assert_eq!(test.next_unsolicited(), None);
     assert_eq!(test.reply_to(heartbeat(1).status(&A, APPLYING)), ACK);
     assert_eq!(test.reply_to(heartbeat(2).status(&A, APPLIED)), ACK);
     for number in 3..9 {
         test.advance(OFFER_RETRY_MAX_MS);
         assert_eq!(test.reply_to(heartbeat(number)), ACK);
-        assert_eq!(test.next_push(), None);
+        assert_eq!(test.next_unsolicited(), None);
     }
 }
 
@@ -24,7 +24,7 @@ fn over_http_an_offer_waits_for_the_next_poll() {
     test.transport = Transport::Http;
     assert_eq!(test.reply_to(full_report(0)), ACK);
     test.session.set_desired(Some(A));
-    assert_eq!(test.next_push(), None);
+    assert_eq!(test.next_unsolicited(), None);
     assert_eq!(test.session.poll_timeout(), None);
     assert_eq!(test.reply_to(heartbeat(1)), offer(A));
     assert_eq!(test.reply_to(heartbeat(2)), ACK);
@@ -59,15 +59,15 @@ fn a_reported_hash_is_not_offered_whatever_its_status() {
     }
 }
 
-/// After another offer, the previously reported status is outdated.
+/// The agent last reported A, but may have switched to B since B was offered. A is therefore offered again.
 #[test]
 fn the_previous_configuration_is_offered_again_after_an_unanswered_offer() {
     let mut test = TestSession::with_unknown_agent();
     test.session.set_desired(Some(B));
     assert_eq!(test.reply_to(full_report(0).status(&A, APPLIED)), offer(B));
     test.session.set_desired(Some(A));
-    assert_eq!(test.next_push(), Some(offer(A)));
-    assert_eq!(test.next_push(), None);
+    assert_eq!(test.next_unsolicited(), Some(offer(A)));
+    assert_eq!(test.next_unsolicited(), None);
     for number in 1..5 {
         test.advance(OFFER_RETRY_MAX_MS);
         assert_eq!(
@@ -91,12 +91,15 @@ fn offers_need_the_capability_an_assignment_and_ownership() {
     );
     test.session.set_desired(Some(A));
     test.session.set_owned(false);
-    assert_eq!((test.reply_to(heartbeat(2)), test.next_push()), (ACK, None));
+    assert_eq!(
+        (test.reply_to(heartbeat(2)), test.next_unsolicited()),
+        (ACK, None)
+    );
     test.session.set_owned(true);
     assert_eq!(
         (
             test.reply_to(heartbeat(3).capabilities(CAPABILITIES & !2)),
-            test.next_push()
+            test.next_unsolicited()
         ),
         (ACK, None)
     );
@@ -106,30 +109,37 @@ fn offers_need_the_capability_an_assignment_and_ownership() {
         "the agent announces the capability again"
     );
     test.session.set_desired(None);
-    assert_eq!((test.reply_to(heartbeat(5)), test.next_push()), (ACK, None));
+    assert_eq!(
+        (test.reply_to(heartbeat(5)), test.next_unsolicited()),
+        (ACK, None)
+    );
 }
 
 /// C-128, C-129.
 #[test]
 fn the_newest_configuration_is_offered_while_an_older_one_is_being_applied() {
     let mut test = TestSession::with_desired(A);
-    assert_eq!(test.next_push(), Some(offer(A)));
+    assert_eq!(test.next_unsolicited(), Some(offer(A)));
     test.session.set_desired(Some([0xC; 32]));
     test.session.set_desired(Some(B));
-    assert_eq!(test.next_push(), Some(offer(B)));
+    assert_eq!(test.next_unsolicited(), Some(offer(B)));
     assert_eq!(test.reply_to(heartbeat(1).status(&A, APPLYING)), ACK);
     assert_eq!(test.reply_to(heartbeat(2).status(&A, APPLIED)), ACK);
     assert_eq!(test.reply_to(heartbeat(3).status(&B, APPLYING)), ACK);
     assert_eq!(test.reply_to(heartbeat(4).status(&B, APPLIED)), ACK);
     test.session.set_desired(Some(A));
-    assert_eq!(test.next_push(), Some(offer(A)), "A is desired again");
+    assert_eq!(
+        test.next_unsolicited(),
+        Some(offer(A)),
+        "A is desired again"
+    );
 }
 
 /// C-139.
 #[test]
 fn without_a_status_an_offer_is_repeated_with_doubling_delays() {
     let mut test = TestSession::with_desired(A);
-    assert_eq!(test.next_push(), Some(offer(A)));
+    assert_eq!(test.next_unsolicited(), Some(offer(A)));
     let mut number = 0;
     for wait_s in [60, 120, 240, 480, 960, 1920, 3600, 3600] {
         assert_eq!(
@@ -139,12 +149,12 @@ fn without_a_status_an_offer_is_repeated_with_doubling_delays() {
         test.advance(wait_s * 1_000 - 1);
         number += 1;
         assert_eq!(
-            (test.reply_to(heartbeat(number)), test.next_push()),
+            (test.reply_to(heartbeat(number)), test.next_unsolicited()),
             (ACK, None),
             "{wait_s}"
         );
         test.advance(1);
-        assert_eq!(test.next_push(), Some(offer(A)), "{wait_s}");
+        assert_eq!(test.next_unsolicited(), Some(offer(A)), "{wait_s}");
     }
 }
 
@@ -163,7 +173,7 @@ fn without_status_reports_an_offer_is_made_once_across_reconnects() {
     assert_eq!(
         (
             test.reply_to(full_report(1).capabilities(capabilities)),
-            test.next_push()
+            test.next_unsolicited()
         ),
         (ACK, None)
     );
@@ -171,7 +181,7 @@ fn without_status_reports_an_offer_is_made_once_across_reconnects() {
     assert_eq!(
         (
             test.reply_to(full_report(2).capabilities(capabilities)),
-            test.next_push()
+            test.next_unsolicited()
         ),
         (ACK, None)
     );
@@ -181,15 +191,15 @@ fn without_status_reports_an_offer_is_made_once_across_reconnects() {
         "a restarted agent should get the offer again"
     );
     test.session.set_desired(Some(B));
-    assert_eq!(test.next_push(), Some(offer(B)));
+    assert_eq!(test.next_unsolicited(), Some(offer(B)));
 
-    let sent = StoredState {
+    let stored = StoredState {
         known: true,
         has_description: true,
         sent_hash: Some(A),
         ..StoredState::default()
     };
-    let mut on_other_node = TestSession::from_stored(&sent);
+    let mut on_other_node = TestSession::from_stored(&stored);
     on_other_node.session.set_desired(Some(A));
     assert_eq!(
         on_other_node.reply_to(full_report(7).capabilities(capabilities)),
@@ -213,7 +223,7 @@ fn a_repeated_message_gets_its_offer_again() {
 fn an_offer_lost_with_its_connection_is_repeated_on_the_next() {
     let mut test = TestSession::with_desired(A);
     test.confirms_writes = false;
-    assert_eq!(test.next_push(), Some(offer(A)));
+    assert_eq!(test.next_unsolicited(), Some(offer(A)));
     test.reconnect();
     test.confirms_writes = true;
     assert_eq!(test.reply_to(heartbeat(1)), offer(A));
@@ -230,7 +240,7 @@ fn an_offer_lost_with_its_connection_is_repeated_on_the_next() {
         "the next offer is delayed"
     );
     test.advance(OFFER_RETRY_FIRST_MS);
-    assert_eq!(test.next_push(), Some(offer(A)));
+    assert_eq!(test.next_unsolicited(), Some(offer(A)));
     assert_eq!(test.reply_to(heartbeat(4)), ACK);
     test.reconnect();
     assert_eq!(test.reply_to(heartbeat(5)), ACK, "the agent responded");
@@ -240,7 +250,7 @@ fn an_offer_lost_with_its_connection_is_repeated_on_the_next() {
 #[test]
 fn a_lost_configuration_is_offered_again_but_not_in_a_loop() {
     let mut test = TestSession::with_desired(A);
-    assert_eq!(test.next_push(), Some(offer(A)));
+    assert_eq!(test.next_unsolicited(), Some(offer(A)));
     test.reply_to(heartbeat(1).status(&A, APPLIED));
     test.reconnect();
     assert_eq!(test.reply_to(heartbeat(2).status(&B, APPLIED)), offer(A));
@@ -248,7 +258,7 @@ fn a_lost_configuration_is_offered_again_but_not_in_a_loop() {
     let reply = test.reply_to(heartbeat(4).status(&B, APPLIED));
     assert_eq!(reply, ACK, "a second loss is followed by a delay");
     test.advance(OFFER_RETRY_FIRST_MS);
-    assert_eq!(test.next_push(), Some(offer(A)));
+    assert_eq!(test.next_unsolicited(), Some(offer(A)));
     test.reply_to(heartbeat(5).status(&A, APPLIED));
     test.advance(OFFER_RETRY_MAX_MS);
     assert_eq!(
@@ -258,17 +268,17 @@ fn a_lost_configuration_is_offered_again_but_not_in_a_loop() {
     );
 }
 
-/// A process that keeps its uid but not its configuration gets an offer with the first reply, each time.
+/// An agent that keeps its uid across restarts, but not its configuration, gets an offer after every restart.
 #[test]
 fn each_new_process_without_a_configuration_gets_an_offer_at_once() {
     for transport in [Transport::WebSocket, Transport::Http] {
-        // Some clients start with 1, and some omit a status that they do not have.
-        let starts = [
+        // Some clients start with sequence number 1, and some omit the status while they have no configuration.
+        let first_messages = [
             full_report(0),
             full_report(1),
             with_description(0).health(true),
         ];
-        for start in starts {
+        for first_message in first_messages {
             let mut test = TestSession::with_known_agent();
             test.transport = transport;
             test.session.set_desired(Some(A));
@@ -277,8 +287,12 @@ fn each_new_process_without_a_configuration_gets_an_offer_at_once() {
                 test.reply_to(heartbeat(number).status(&A, APPLIED));
             }
             for _ in 0..6 {
-                let first_sequence = start.0.sequence_num;
-                assert_eq!(test.reply_to(start.clone()), offer(A), "{first_sequence}");
+                let first_sequence = first_message.0.sequence_num;
+                assert_eq!(
+                    test.reply_to(first_message.clone()),
+                    offer(A),
+                    "{first_sequence}"
+                );
                 let report = test
                     .report
                     .take()
@@ -299,18 +313,18 @@ fn each_new_process_without_a_configuration_gets_an_offer_at_once() {
 #[test]
 fn a_process_with_an_older_configuration_is_updated_unless_it_crashes() {
     let mut test = TestSession::with_desired(A);
-    assert_eq!(test.next_push(), Some(offer(A)));
-    let outdated_start = || full_report(0).status(&B, APPLIED);
+    assert_eq!(test.next_unsolicited(), Some(offer(A)));
+    let outdated_report = || full_report(0).status(&B, APPLIED);
     for _ in 0..6 {
         test.reply_to(heartbeat(1).status(&A, APPLIED));
         test.advance(OFFER_RETRY_FIRST_MS);
-        assert_eq!(test.reply_to(outdated_start()), offer(A));
+        assert_eq!(test.reply_to(outdated_report()), offer(A));
     }
     test.reply_to(heartbeat(1).status(&A, APPLIED));
-    assert_eq!(test.reply_to(outdated_start()), offer(A));
+    assert_eq!(test.reply_to(outdated_report()), offer(A));
     test.reply_to(heartbeat(1).status(&A, APPLIED));
     assert_eq!(
-        test.reply_to(outdated_start()),
+        test.reply_to(outdated_report()),
         ACK,
         "the offer should be delayed in a crash loop"
     );
@@ -339,22 +353,25 @@ fn an_offer_in_a_possibly_lost_reply_is_repeated() {
         test.reply_to(full_report(0).capabilities(capabilities)),
         offer(A)
     );
-    let mut offers = 0;
+    let mut offer_count = 0;
     for number in 1..100 {
         test.advance(5_000);
         let reply = test.reply_to(heartbeat(number).capabilities(capabilities));
-        offers += u32::from(reply == offer(A));
+        offer_count += u32::from(reply == offer(A));
     }
-    assert_eq!(offers, 2, "the offer should be repeated exactly twice");
+    assert_eq!(offer_count, 2, "the offer should be repeated exactly twice");
 }
 
 #[test]
 fn a_configuration_that_is_too_large_is_not_retried() {
     let mut test = TestSession::with_desired(A);
     test.confirms_writes = false;
-    assert_eq!(test.next_push(), Some(offer(A)));
+    assert_eq!(test.next_unsolicited(), Some(offer(A)));
     test.session.offer_discarded(A);
-    assert_eq!((test.next_push(), test.reply_to(heartbeat(1))), (None, ACK));
+    assert_eq!(
+        (test.next_unsolicited(), test.reply_to(heartbeat(1))),
+        (None, ACK)
+    );
     assert_eq!(test.reply_to(heartbeat(1)), ACK);
     test.reconnect();
     test.advance(OFFER_RETRY_MAX_MS);
@@ -363,5 +380,5 @@ fn a_configuration_that_is_too_large_is_not_retried() {
         (ACK, None)
     );
     test.session.set_desired(Some(B));
-    assert_eq!(test.next_push(), Some(offer(B)));
+    assert_eq!(test.next_unsolicited(), Some(offer(B)));
 }

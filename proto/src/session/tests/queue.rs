@@ -1,4 +1,6 @@
 //! Tests of restarts, pushes and custom messages (conformance group R).
+//!
+//! A *push* is an operator's instruction to offer the desired configuration again.
 
 use super::*;
 
@@ -48,7 +50,7 @@ fn a_lost_push_without_an_assignment_ends_with_its_connection() {
     test.confirms_writes = false;
     test.session.set_desired(Some(A));
     test.session.push_config(FIRST_ID).unwrap();
-    assert_eq!(test.next_push(), Some(offer(A)));
+    assert_eq!(test.next_unsolicited(), Some(offer(A)));
     test.session.set_desired(None);
     assert_eq!(test.session.handle_timeout(0), []);
     test.session.connection_lost(test.connection);
@@ -60,32 +62,36 @@ fn a_lost_push_without_an_assignment_ends_with_its_connection() {
 
 /// C-240: the command and the offer are separate messages; C-242: each is sent once.
 #[test]
-fn commands_are_pushed_in_order_and_separately_from_the_offer() {
+fn commands_are_sent_in_order_and_separately_from_the_offer() {
     let mut test = TestSession::with_known_agent();
     test.session.restart(FIRST_ID).unwrap();
     test.session.restart(SECOND_ID).unwrap();
     test.session.set_desired(Some(A));
     assert_eq!(
-        test.session.next_push(0).map(|first| first.marks),
+        test.session
+            .next_unsolicited(0)
+            .map(|first| first.instruction_ids),
         Some(vec![FIRST_ID])
     );
     assert_eq!(
-        test.session.next_push(0).map(|second| second.marks),
+        test.session
+            .next_unsolicited(0)
+            .map(|second| second.instruction_ids),
         Some(vec![SECOND_ID])
     );
-    assert_eq!(test.next_push(), Some(offer(A)));
-    assert_eq!(test.next_push(), None);
+    assert_eq!(test.next_unsolicited(), Some(offer(A)));
+    assert_eq!(test.next_unsolicited(), None);
 }
 
 /// Over WebSocket, a reply never contains the command.
 #[test]
-fn over_websocket_commands_are_pushed_and_not_part_of_replies() {
+fn over_websocket_commands_are_sent_separately_from_replies() {
     let mut test = TestSession::with_known_agent();
     test.session.restart(FIRST_ID).unwrap();
     test.session.set_desired(Some(A));
     assert_eq!(test.reply_to(heartbeat(1)), offer(A));
-    assert_eq!(test.next_push(), Some(RESTART));
-    assert_eq!(test.next_push(), None);
+    assert_eq!(test.next_unsolicited(), Some(RESTART));
+    assert_eq!(test.next_unsolicited(), None);
 }
 
 /// C-241, C-242: the command is not repeated, even if the agent repeats its request.
@@ -116,7 +122,7 @@ fn a_restart_is_never_sent_twice() {
     let mut test = TestSession::with_known_agent();
     test.confirms_writes = false;
     test.session.restart(FIRST_ID).unwrap();
-    assert_eq!(test.next_push(), Some(RESTART));
+    assert_eq!(test.next_unsolicited(), Some(RESTART));
     test.reconnect();
     assert_eq!(test.reply_to(heartbeat(1)), ACK);
     assert_eq!(
@@ -124,7 +130,7 @@ fn a_restart_is_never_sent_twice() {
         [SessionEvent::RestartUnconfirmed(FIRST_ID)],
         "the command was not written completely, so the result is unknown"
     );
-    assert_eq!(test.next_push(), None);
+    assert_eq!(test.next_unsolicited(), None);
 }
 
 #[test]
@@ -132,19 +138,19 @@ fn a_restart_waits_for_ownership_and_connection() {
     let mut test = TestSession::with_known_agent();
     test.session.restart(FIRST_ID).unwrap();
     test.session.set_owned(false);
-    assert_eq!(test.next_push(), None);
+    assert_eq!(test.next_unsolicited(), None);
     test.session.set_owned(true);
     test.session.connection_lost(test.connection);
-    assert_eq!(test.next_push(), None);
+    assert_eq!(test.next_unsolicited(), None);
     assert!(!test.session.can_drop());
     assert_eq!(test.reply_to(heartbeat(1)), ACK);
-    assert_eq!(test.next_push(), Some(RESTART));
+    assert_eq!(test.next_unsolicited(), Some(RESTART));
 }
 
 fn with_restart_sent() -> TestSession {
     let mut test = TestSession::with_known_agent();
     test.session.restart(FIRST_ID).unwrap();
-    assert_eq!(test.next_push(), Some(RESTART));
+    assert_eq!(test.next_unsolicited(), Some(RESTART));
     test
 }
 
@@ -211,7 +217,7 @@ fn instructions_are_limited_and_waiting_ones_can_be_cancelled() {
         test.session.push_config(InstructionId(116)),
         Err(InstructionError::MailboxFull)
     );
-    assert_eq!(test.next_push(), Some(RESTART));
+    assert_eq!(test.next_unsolicited(), Some(RESTART));
     assert_eq!(
         test.session.restart(InstructionId(16)),
         Err(InstructionError::MailboxFull),
@@ -252,12 +258,12 @@ fn a_push_offers_configurations_that_are_in_use_or_failed() {
         assert_eq!(test.reply_to(full_report(0).status(&A, status)), ACK);
         test.session.push_config(FIRST_ID).unwrap();
         test.session.push_config(SECOND_ID).unwrap();
-        let pushed = test.session.next_push(test.now_ms).unwrap();
+        let pushed = test.session.next_unsolicited(test.now_ms).unwrap();
         assert_eq!(
-            (pushed.offer, pushed.marks.as_slice()),
+            (pushed.offer, pushed.instruction_ids.as_slice()),
             (Some(A), [FIRST_ID, SECOND_ID].as_slice())
         );
-        assert_eq!(test.next_push(), None);
+        assert_eq!(test.next_unsolicited(), None);
     }
 }
 
@@ -270,7 +276,7 @@ fn with_push_sent(capabilities: u64) -> TestSession {
             .status(&A, APPLIED),
     );
     test.session.push_config(FIRST_ID).unwrap();
-    assert_eq!(test.next_push(), Some(offer(A)));
+    assert_eq!(test.next_unsolicited(), Some(offer(A)));
     test
 }
 
@@ -287,30 +293,30 @@ fn a_push_succeeds_if_the_configuration_is_in_use_a_minute_later() {
 fn a_push_to_an_agent_that_stays_unhealthy_fails() {
     let mut test = TestSession::with_known_agent();
     test.session.set_desired(Some(A));
-    assert_eq!(test.next_push(), Some(offer(A)));
+    assert_eq!(test.next_unsolicited(), Some(offer(A)));
     let mut unhealthy_report = heartbeat(1).health(false).status(&A, FAILED);
     unhealthy_report.0.health.as_mut().unwrap().last_error = "exit code 1".to_owned();
     assert_eq!(test.reply_to(unhealthy_report), ACK);
     for number in [2, 3] {
         test.session.push_config(FIRST_ID).unwrap();
-        assert_eq!(test.next_push(), Some(offer(A)));
+        assert_eq!(test.next_unsolicited(), Some(offer(A)));
         assert_eq!(test.reply_to(heartbeat(number).status(&A, APPLIED)), ACK);
         let text = "still unhealthy: exit code 1".to_owned();
         let events = test.advance(PUSH_CONFIRM_MS);
         assert_eq!(events, [SessionEvent::PushFailed(FIRST_ID, text)]);
         assert_eq!(
-            test.next_push(),
+            test.next_unsolicited(),
             None,
             "the failed configuration should not be offered automatically"
         );
     }
     test.session.push_config(FIRST_ID).unwrap();
-    assert_eq!(test.next_push(), Some(offer(A)));
+    assert_eq!(test.next_unsolicited(), Some(offer(A)));
     assert_eq!(test.reply_to(heartbeat(4).health(true)), ACK);
     let events = test.advance(PUSH_CONFIRM_MS);
     assert_eq!(events, [SessionEvent::PushSucceeded(FIRST_ID)]);
     assert_eq!(
-        test.next_push(),
+        test.next_unsolicited(),
         None,
         "the agent runs the desired configuration"
     );
@@ -354,7 +360,7 @@ fn a_push_lost_with_its_connection_is_sent_on_the_next() {
     test.session.set_desired(Some(A));
     test.session.push_config(FIRST_ID).unwrap();
     test.confirms_writes = false;
-    assert_eq!(test.next_push(), Some(offer(A)));
+    assert_eq!(test.next_unsolicited(), Some(offer(A)));
     test.reconnect();
     test.confirms_writes = true;
     assert_eq!(test.reply_to(heartbeat(1).status(&A, APPLIED)), offer(A));
@@ -370,7 +376,7 @@ fn a_push_that_is_too_large_fails() {
     test.session.set_desired(Some(A));
     test.session.push_config(FIRST_ID).unwrap();
     test.confirms_writes = false;
-    assert_eq!(test.next_push(), Some(offer(A)));
+    assert_eq!(test.next_unsolicited(), Some(offer(A)));
     test.session.offer_discarded(A);
     assert_eq!(test.session.poll_timeout(), Some(0));
     let events = test.advance(0);
@@ -392,7 +398,7 @@ fn a_push_known_to_be_too_large_fails_without_being_sent() {
         test.session.push_config(FIRST_ID),
         Err(InstructionError::MailboxFull)
     );
-    assert_eq!(test.next_push(), None);
+    assert_eq!(test.next_unsolicited(), None);
     assert_eq!(test.session.poll_timeout(), Some(0));
     let events = test.advance(0);
     assert_eq!(events.len(), 16);
@@ -410,8 +416,12 @@ fn waiting_instructions_are_not_sent_after_the_session_ended() {
         let mut test = TestSession::with_known_agent();
         test.session.set_desired(Some(A));
         test.session.restart(FIRST_ID).unwrap();
-        let written = test.session.next_push(0).map(|push| push.marks);
-        test.session.written(None, &written.unwrap_or_default(), 0);
+        let sent_ids = test
+            .session
+            .next_unsolicited(0)
+            .map(|sent| sent.instruction_ids);
+        test.session
+            .record_written(None, &sent_ids.unwrap_or_default(), 0);
         test.session.restart(SECOND_ID).unwrap();
         let events = test.session.abandon_instructions(moved);
         let confirmed = events.contains(&SessionEvent::RestartConfirmed(FIRST_ID));
@@ -419,7 +429,7 @@ fn waiting_instructions_are_not_sent_after_the_session_ended() {
         assert!(events.contains(&SessionEvent::RestartUnconfirmed(SECOND_ID)));
         test.session.set_owned(true);
         assert_eq!(test.session.can_drop(), moved);
-        let after = test.session.next_push(0);
-        assert!(after.is_none_or(|push| push.offer.is_some()));
+        let next_message = test.session.next_unsolicited(0);
+        assert!(next_message.is_none_or(|sent| sent.offer.is_some()));
     }
 }

@@ -154,7 +154,7 @@ fn a_disconnect_message_is_fully_processed_and_a_later_message_reconnects() {
     );
     assert!(outcome.goodbye && outcome.report.is_some_and(|report| report.health.is_some()));
     assert_eq!(outcome.reply.offer, None);
-    assert_eq!(test.next_push(), None);
+    assert_eq!(test.next_unsolicited(), None);
     assert_eq!(test.session.connection(), None);
     assert!(test.session.can_drop());
     assert_eq!(test.reply_to(heartbeat(2)), offer(A));

@@ -113,15 +113,16 @@ fn a_gap_with_a_full_report_causes_no_request() {
 /// C-113.
 #[test]
 fn only_announced_parts_are_required() {
+    // Capability 0x1 announces status reports, and 0x4 the effective configuration.
     let mut test = TestSession::with_known_agent();
     assert_eq!(test.reply_to(with_description(9).capabilities(0x1)), ACK);
     assert_eq!(
         test.reply_to(with_description(19).capabilities(0x5)),
         FULL_STATE
     );
-    let mut effective = with_description(29).capabilities(0x5);
-    effective.0.effective_config = Some(wire::EffectiveConfig::default());
-    assert_eq!(test.reply_to(effective), ACK);
+    let mut with_config = with_description(29).capabilities(0x5);
+    with_config.0.effective_config = Some(wire::EffectiveConfig::default());
+    assert_eq!(test.reply_to(with_config), ACK);
 }
 
 /// C-097.
@@ -160,8 +161,8 @@ fn an_unknown_agent_is_asked_unless_it_sends_its_full_state() {
     );
 }
 
-/// C-101, C-102: after a clean end, the next sequence number is known. After a node crashed, the session accepts any
-/// number and requests the full state.
+/// C-101, C-102: if the previous session ended cleanly, the next sequence number is known. If its node crashed, the
+/// new session accepts any number and requests the full state.
 #[test]
 fn a_known_agent_continues_its_sequence() {
     assert_eq!(
@@ -200,7 +201,7 @@ fn a_missing_description_is_requested() {
     assert_eq!(test.reply_to(with_description(9)), ACK);
 }
 
-/// C-310: if the budget is exhausted, the request follows with a later message.
+/// C-310: a node has a budget for requests for the full state. If it is exhausted, a later reply has the request.
 #[test]
 fn a_request_beyond_the_budget_is_made_later() {
     let mut test = TestSession::with_known_agent();
@@ -246,34 +247,34 @@ fn a_full_report_in_sequence_is_not_a_gap() {
     assert!(test.report.is_some());
 }
 
-/// C-310: the request is also pushed, so that it does not depend on the timing of heartbeats.
+/// C-310: a delayed request can be sent as an unsolicited message, so that it need not wait for the next heartbeat.
 #[test]
-fn a_delayed_request_is_pushed_once() {
+fn a_delayed_request_is_sent_once_without_waiting_for_a_message() {
     let mut test = TestSession::with_known_agent();
     test.full_state_allowed = false;
     assert_eq!(test.reply_to(heartbeat(5)), ACK);
     let now_ms = test.now_ms;
-    assert!(!test.session.push_full_state(now_ms, &mut || false));
-    assert_eq!(test.next_push(), None);
-    assert!(test.session.push_full_state(now_ms, &mut || true));
-    assert_eq!(test.next_push(), Some(FULL_STATE));
-    assert!(!test.session.push_full_state(now_ms, &mut || true));
-    assert_eq!(test.next_push(), None);
+    assert!(!test.session.queue_full_state_request(now_ms, &mut || false));
+    assert_eq!(test.next_unsolicited(), None);
+    assert!(test.session.queue_full_state_request(now_ms, &mut || true));
+    assert_eq!(test.next_unsolicited(), Some(FULL_STATE));
+    assert!(!test.session.queue_full_state_request(now_ms, &mut || true));
+    assert_eq!(test.next_unsolicited(), None);
     assert_eq!(test.reply_to(full_report(6)), ACK);
 }
 
 #[test]
-fn no_request_is_pushed_after_a_full_report_or_a_disconnect() {
+fn a_delayed_request_is_dropped_after_a_full_report_or_a_disconnect() {
     let mut test = TestSession::with_known_agent();
     test.full_state_allowed = false;
     assert_eq!(test.reply_to(heartbeat(5)), ACK);
     let now_ms = test.now_ms;
-    assert!(test.session.push_full_state(now_ms, &mut || true));
+    assert!(test.session.queue_full_state_request(now_ms, &mut || true));
     assert_eq!(test.reply_to(full_report(6)), ACK);
-    assert_eq!(test.next_push(), None);
+    assert_eq!(test.next_unsolicited(), None);
     assert_eq!(test.reply_to(heartbeat(9)), ACK);
-    assert!(test.session.push_full_state(now_ms, &mut || true));
+    assert!(test.session.queue_full_state_request(now_ms, &mut || true));
     test.reconnect();
-    assert_eq!(test.next_push(), None);
-    assert!(!test.session.push_full_state(now_ms, &mut || true));
+    assert_eq!(test.next_unsolicited(), None);
+    assert!(!test.session.queue_full_state_request(now_ms, &mut || true));
 }

@@ -1,6 +1,6 @@
 //! Replays messages of real clients from `tests/vectors`, in their original order.
 //!
-//! The `README.md` there lists the client and content of each message.
+//! Each recorded message is called a *vector*. The `README.md` there lists the client and content of each message.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -23,6 +23,7 @@ fn is_http(name: &str) -> bool {
     name.contains("http")
 }
 
+/// Returns the protobuf message of a vector, without the header byte of WebSocket messages.
 fn body(name: &str) -> Bytes {
     let payload = payload(name);
     if is_http(name) {
@@ -108,35 +109,37 @@ fn every_vector_matches_the_table() {
 }
 
 /// Counts the bytes of a map that Go encodes but prost omits: two for each empty key or value.
-fn omitted<V: Default + PartialEq>(
+fn omitted_bytes<V: Default + PartialEq>(
     map: &BTreeMap<String, V>,
     count_nested: fn(&V) -> usize,
 ) -> usize {
-    let empty = |flag: bool| if flag { 2 } else { 0 };
+    let saved = |is_empty: bool| if is_empty { 2 } else { 0 };
     map.iter()
         .map(|(key, value)| {
-            empty(key.is_empty()) + empty(*value == V::default()) + count_nested(value)
+            saved(key.is_empty()) + saved(*value == V::default()) + count_nested(value)
         })
         .sum()
 }
 
-fn omitted_in_health(health: &wire::ComponentHealth) -> usize {
-    omitted(&health.component_health_map, omitted_in_health)
+fn omitted_bytes_in_health(health: &wire::ComponentHealth) -> usize {
+    omitted_bytes(&health.component_health_map, omitted_bytes_in_health)
 }
 
-fn omitted_in_details(details: &wire::ComponentDetails) -> usize {
-    omitted(&details.sub_component_map, omitted_in_details)
+fn omitted_bytes_in_details(details: &wire::ComponentDetails) -> usize {
+    omitted_bytes(&details.sub_component_map, omitted_bytes_in_details)
 }
 
-fn omitted_in_message(message: &wire::AgentToServer) -> usize {
+fn omitted_bytes_in_message(message: &wire::AgentToServer) -> usize {
     let files = message
         .effective_config
         .as_ref()
         .and_then(|config| config.config_map.as_ref());
     let components = message.available_components.as_ref();
-    files.map_or(0, |files| omitted(&files.config_map, |_| 0))
-        + message.health.as_ref().map_or(0, omitted_in_health)
-        + components.map_or(0, |list| omitted(&list.components, omitted_in_details))
+    files.map_or(0, |files| omitted_bytes(&files.config_map, |_| 0))
+        + message.health.as_ref().map_or(0, omitted_bytes_in_health)
+        + components.map_or(0, |list| {
+            omitted_bytes(&list.components, omitted_bytes_in_details)
+        })
 }
 
 /// The schema contains all fields that these clients send, so encoding a message again loses nothing.
@@ -145,8 +148,12 @@ fn the_schema_contains_all_fields_of_the_vectors() {
     for row in readme_rows() {
         let name = row[1].as_str();
         let message = incoming(name).message;
-        let omitted = omitted_in_message(&message);
-        assert_eq!(message.encoded_len() + omitted, body(name).len(), "{name}");
+        let omitted_len = omitted_bytes_in_message(&message);
+        assert_eq!(
+            message.encoded_len() + omitted_len,
+            body(name).len(),
+            "{name}"
+        );
         assert_eq!(
             wire::AgentToServer::decode(message.encode_to_vec().as_slice()),
             Ok(message),
@@ -155,7 +162,7 @@ fn the_schema_contains_all_fields_of_the_vectors() {
     }
 }
 
-/// Sends `prefix01.bin`, `prefix02.bin` and so on.
+/// Sends the vectors `{prefix}01.bin`, `{prefix}02.bin` and so on, and compares the replies with `expected`.
 fn send_all(test: &mut TestSession, prefix: &str, expected: &[Reply]) {
     for (index, expected) in expected.iter().enumerate() {
         let name = format!("{prefix}{:02}.bin", index + 1);
@@ -257,38 +264,42 @@ fn the_supervisor_is_offered_each_configuration_once() {
     let good = reported_hash("supervisor-in-04.bin");
     let bad = reported_hash("supervisor-in-12.bin");
     let mut test = TestSession::with_unknown_agent();
-    let mut received = 0;
+    let mut number = 0;
     let mut send_next = |test: &mut TestSession, expected: Reply| {
-        received += 1;
-        send_and_check(test, &format!("supervisor-in-{received:02}.bin"), expected);
-        assert_eq!(test.next_push(), None, "after {received}");
+        number += 1;
+        send_and_check(test, &format!("supervisor-in-{number:02}.bin"), expected);
+        assert_eq!(test.next_unsolicited(), None, "after {number}");
     };
 
     send_next(&mut test, COMPONENTS);
     send_next(&mut test, ACK);
     send_next(&mut test, ACK);
     test.session.set_desired(Some(good));
-    assert_eq!(test.next_push(), Some(offer(good)));
+    assert_eq!(test.next_unsolicited(), Some(offer(good)));
     for _ in 4..=11 {
         send_next(&mut test, ACK);
     }
 
     test.session.set_desired(Some(bad));
-    assert_eq!(test.next_push(), Some(offer(bad)));
+    assert_eq!(test.next_unsolicited(), Some(offer(bad)));
     for _ in 12..=18 {
         send_next(&mut test, ACK);
     }
     test.advance(OFFER_RETRY_MAX_MS);
-    assert_eq!(test.next_push(), None, "no retry after a failure (C-131)");
+    assert_eq!(
+        test.next_unsolicited(),
+        None,
+        "no retry after a failure (C-131)"
+    );
 
     test.session.set_desired(Some(good));
-    assert_eq!(test.next_push(), Some(offer(good)));
+    assert_eq!(test.next_unsolicited(), Some(offer(good)));
     for _ in 19..=21 {
         send_next(&mut test, ACK);
     }
 
     test.session.restart(InstructionId(5)).unwrap();
-    assert_eq!(test.next_push(), Some(RESTART));
+    assert_eq!(test.next_unsolicited(), Some(RESTART));
     for _ in 22..=23 {
         send_next(&mut test, ACK);
         assert_eq!(test.events, []);

@@ -15,7 +15,7 @@ use crate::ids::BodyHash;
 /// A JSON value whose numbers are all integers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Json {
-    /// `null`: the object does not exist.
+    /// `null`. Stands for an absent value, such as a group before its creation.
     #[default]
     Null,
     /// `true` or `false`.
@@ -37,11 +37,11 @@ impl Json {
     }
 
     /// Converts an optional value; `None` becomes `null`.
-    pub fn of(value: Option<impl Into<Self>>) -> Self {
+    pub fn or_null(value: Option<impl Into<Self>>) -> Self {
         value.map_or(Self::Null, Into::into)
     }
 
-    /// Converts a value to a string.
+    /// Creates a JSON string from the `Display` output of a value.
     pub fn text(value: impl Display) -> Self {
         Self::Text(value.to_string())
     }

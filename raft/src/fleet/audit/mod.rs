@@ -4,7 +4,7 @@
 //! once, after all checks:
 //!
 //! ```text
-//! cx.audit("group.put", &group.name, Json::of(before), Json::of(after));
+//! cx.audit("group.put", &group.name, Json::or_null(before), Json::or_null(after));
 //! ```
 //!
 //! A proposal that changes nothing reports nothing. `shapes` defines how objects are represented. Records never
@@ -38,18 +38,19 @@ impl Fleet {
         &self.audit
     }
 
-    /// Appends the record of the reported change, if there is one. If there are too many records, the oldest is
-    /// removed.
+    /// Appends the record of the change that was reported with `cx.audit`, if an operator made the proposal.
     pub(super) fn append_audit_record(&mut self, cx: &mut Context<'_>) {
         if let Some((from, change)) = cx.take_change() {
             let actor = cx.recorded_actor();
-            self.append_record(cx, actor, Arc::clone(from), change);
+            self.append_to_audit_chain(cx, actor, Arc::clone(from), change);
         }
     }
 
-    /// Appends the record of a change that the fleet made on its own. The entry's row limit must leave room for
-    /// [`super::limits::AUDIT_ROWS`] more rows.
-    pub(super) fn append_record(
+    /// Appends the record of `change`. If there are too many records, the oldest is removed.
+    ///
+    /// Call this directly for a change that no operator made. `from` is the address of the actor, and may be empty.
+    /// The entry's row limit must leave room for [`super::limits::AUDIT_ROWS`] more rows.
+    pub(super) fn append_to_audit_chain(
         &mut self,
         cx: &mut Context<'_>,
         actor: Arc<str>,

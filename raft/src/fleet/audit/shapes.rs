@@ -13,8 +13,8 @@ use crate::records::{
 impl From<&Group> for Json {
     fn from(group: &Group) -> Self {
         Self::object([
-            ("assignment", Self::of(group.assignment.as_ref())),
-            ("pace", Self::from(pace(group.pace))),
+            ("assignment", Self::or_null(group.assignment.as_ref())),
+            ("pace", Self::from(pace_name(group.pace))),
             ("priority", Self::from(group.priority)),
             ("revision", Self::from(group.revision)),
             ("selector", Self::from(&group.selector.source)),
@@ -34,7 +34,7 @@ impl Json {
     }
 }
 
-fn pace(pace: Pace) -> &'static str {
+fn pace_name(pace: Pace) -> &'static str {
     match pace {
         Pace::SlowStart => "slow-start",
         Pace::AllAtOnce => "all-at-once",
@@ -44,8 +44,8 @@ fn pace(pace: Pace) -> &'static str {
 impl From<&Assignment> for Json {
     fn from(assignment: &Assignment) -> Self {
         Self::object([
-            ("next", Self::of(assignment.next.as_ref())),
-            ("settled", Self::of(assignment.settled.as_ref())),
+            ("next", Self::or_null(assignment.next.as_ref())),
+            ("settled", Self::or_null(assignment.settled.as_ref())),
         ])
     }
 }
@@ -62,9 +62,9 @@ impl From<&VersionRef> for Json {
 
 impl From<&Version> for Json {
     fn from(version: &Version) -> Self {
-        let bytes = version.files.iter().map(|file| u64::from(file.size));
+        let file_sizes = version.files.iter().map(|file| u64::from(file.size));
         Self::object([
-            ("bytes", Self::from(bytes.sum::<u64>())),
+            ("bytes", Self::from(file_sizes.sum::<u64>())),
             ("comment", Self::from(&version.comment)),
             ("files", Self::from(version.files.len() as u64)),
             ("hash", Self::text(version.hash)),
@@ -75,7 +75,7 @@ impl From<&Version> for Json {
 
 impl From<&Dispatch> for Json {
     fn from(dispatch: &Dispatch) -> Self {
-        let target = match &dispatch.target {
+        let target_field = match &dispatch.target {
             Target::Agent(uid) => ("agent", Self::text(uid)),
             Target::Selector(selector) => ("selector", Self::from(&selector.source)),
             Target::Bulk(bulk) => match &bulk.selection {
@@ -85,9 +85,9 @@ impl From<&Dispatch> for Json {
             },
         };
         let target = match dispatch.target.bulk() {
-            None => Self::object([target]),
+            None => Self::object([target_field]),
             Some(bulk) => Self::object([
-                target,
+                target_field,
                 ("eligible", Self::from(bulk.eligible)),
                 ("in_batches", Self::from(bulk.in_batches)),
             ]),
@@ -122,9 +122,9 @@ impl From<&Action> for Json {
 impl From<&Token> for Json {
     fn from(token: &Token) -> Self {
         Self::object([
-            ("expires_at_ms", Self::of(token.expires_at_ms)),
+            ("expires_at_ms", Self::or_null(token.expires_at_ms)),
             ("name", Self::from(&token.name)),
-            ("role", Self::from(role(token.role))),
+            ("role", Self::from(role_name(token.role))),
         ])
     }
 }
@@ -137,10 +137,10 @@ impl From<&EnrollmentToken> for Json {
             Self::object([("key", Self::from(key)), ("value", Self::from(value))])
         });
         Self::object([
-            ("expires_at_ms", Self::of(token.expires_at_ms)),
+            ("expires_at_ms", Self::or_null(token.expires_at_ms)),
             ("labels", Self::List(labels.collect())),
             ("name", Self::from(&token.name)),
-            ("uses", Self::of(token.uses)),
+            ("uses", Self::or_null(token.uses)),
         ])
     }
 }
@@ -155,7 +155,7 @@ impl From<&JoinToken> for Json {
     }
 }
 
-fn role(role: Role) -> &'static str {
+fn role_name(role: Role) -> &'static str {
     match role {
         Role::Viewer => "viewer",
         Role::Operator => "operator",

@@ -17,12 +17,18 @@ use crate::outcome::OpOutcome;
 use crate::records::{AgentRecord, AgentUpdate, ConfigState, Session, Transport};
 
 impl Fleet {
+    /// Grants `owner` a new session for the agent, and creates the agent's record if there is none.
+    ///
+    /// `first_report` is applied only if the agent has no description yet.
+    ///
+    /// The feature level `SAFETY_LEVEL` records an unhealthy first report by setting `since_ms` to `first_seen_ms`.
+    /// Later levels do not. This special case remains so that replaying old entries produces the same state.
     pub(super) fn claim(
         &mut self,
         cx: &mut Context<'_>,
         owner: Owner,
         uid: InstanceUid,
-        expect: Option<Fence>,
+        expected_fence: Option<Fence>,
         (transport, first_report): (Transport, Option<&AgentUpdate>),
     ) -> OpOutcome {
         let stored = self.agents.get(&uid).cloned();
@@ -35,7 +41,7 @@ impl Fleet {
             None => {}
             Some(agent) => {
                 if let Some(current) = self.valid_session(agent) {
-                    if !owner.owns(agent) && expect != Some(current.fence) {
+                    if !owner.owns(agent) && expected_fence != Some(current.fence) {
                         return OpOutcome::Conflict(current);
                     }
                     cx.effect(Effect::SessionMoved {
@@ -58,25 +64,24 @@ impl Fleet {
         });
         agent.released = None;
         let first_report = first_report.filter(|_| !agent.is_described());
-        let mut described =
+        let mut updated =
             first_report.and_then(|report| with_report(&agent, owner, report, cx.wall_ms));
-        // At `SAFETY_LEVEL`, and at no other level, `since_ms == first_seen_ms` marks an agent whose first report was
-        // unhealthy. This special case remains so that replaying old entries produces the same state.
-        if let Some(health) = described
-            .as_mut()
-            .and_then(|described| described.health.as_mut())
+        if let Some(health) = updated.as_mut().and_then(|updated| updated.health.as_mut())
             && !health.healthy
             && agent.health.is_none()
             && self.meta.feature_level == SAFETY_LEVEL
         {
             health.since_ms = agent.first_seen_ms;
         }
-        let failure = described
+        let failure = updated
             .as_ref()
-            .and_then(|described| ReportedFailure::of(&agent, described));
-        let placement = created || described.is_some();
-        self.put_agent(cx, described.unwrap_or(agent));
-        cx.effect(Effect::AgentChanged { uid, placement });
+            .and_then(|updated| ReportedFailure::of(&agent, updated));
+        let may_change_group = created || updated.is_some();
+        self.put_agent(cx, updated.unwrap_or(agent));
+        cx.effect(Effect::AgentChanged {
+            uid,
+            may_change_group,
+        });
         if let Some(failure) = failure {
             self.record_failure(cx, uid, &failure);
         }
@@ -103,11 +108,11 @@ fn with_report(
     first_report: &AgentUpdate,
     wall_ms: u64,
 ) -> Option<AgentRecord> {
-    let mut described = agent.clone();
-    apply_update(&mut described, first_report, wall_ms);
-    described.home = owner.node;
-    described.last_change_ms = wall_ms;
-    is_within_limits(&described).then_some(described)
+    let mut updated = agent.clone();
+    apply_update(&mut updated, first_report, wall_ms);
+    updated.home = owner.node;
+    updated.last_change_ms = wall_ms;
+    is_within_limits(&updated).then_some(updated)
 }
 
 pub(super) fn new_record(cx: &Context<'_>, owner: Owner, uid: InstanceUid) -> AgentRecord {

@@ -25,19 +25,19 @@ impl Fleet {
         cx: &mut Context<'_>,
         owner: Owner,
         agent: InstanceUid,
-        token: &Arc<str>,
-        per_token: Option<u32>,
+        token_id: &Arc<str>,
+        per_token_max: Option<u32>,
     ) -> OpOutcome {
         let limits = EnrollmentLimits {
             agents: owner.agents_max,
-            per_token,
+            per_token: per_token_max,
         };
-        match self.check_enrollment(agent, token, cx.deadline_ms, limits) {
+        match self.check_enrollment(agent, token_id, cx.deadline_ms, limits) {
             EnrollmentCheck::Enrolled => return OpOutcome::Done,
             EnrollmentCheck::Refused(refusal) => return OpOutcome::NotEnrolled(refusal),
             EnrollmentCheck::Eligible => {}
         }
-        let Some(token) = self.enrollment_token(token).cloned() else {
+        let Some(token) = self.enrollment_token(token_id).cloned() else {
             return OpOutcome::NotEnrolled(EnrollmentRefusal::Revoked);
         };
         let stored = self.agent_record(agent).cloned();
@@ -59,7 +59,7 @@ impl Fleet {
         self.put_enrollment(cx, enrollment);
         cx.effect(Effect::AgentChanged {
             uid: agent,
-            placement: true,
+            may_change_group: true,
         });
         OpOutcome::Done
     }

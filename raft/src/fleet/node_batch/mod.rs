@@ -20,11 +20,12 @@ use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{NodeBatch, SessionOp};
 use crate::records::AgentRecord;
 
-/// The node that sent the batch, and the maximum number of agents that it allows in the fleet.
+/// The node that sent the batch. It owns the sessions that the batch changes, or is about to claim them.
 #[derive(Clone, Copy)]
 struct Owner {
     node: NodeId,
     epoch: Epoch,
+    /// The maximum number of agents that this node allows in the fleet.
     agents_max: u32,
 }
 
@@ -65,7 +66,8 @@ impl Fleet {
             epoch: batch.epoch,
             agents_max: batch.agents_max,
         };
-        // Rows reserved for later operations. A rename must not use them.
+        // An entry may only change a limited number of rows. A rename also moves deliveries, and must leave enough rows
+        // for the operations that follow it.
         let mut reserved_rows: usize = batch.ops.iter().map(min_rows).sum();
         let mut outcomes = Vec::with_capacity(batch.ops.len());
         for op in &batch.ops {

@@ -38,7 +38,7 @@ impl Fleet {
         self.put_agent(cx, agent);
         cx.effect(Effect::AgentChanged {
             uid,
-            placement: false,
+            may_change_group: false,
         });
         OpOutcome::Done
     }

@@ -17,11 +17,12 @@ pub(super) const RENAME_ROWS: usize = 2;
 const ENROLLMENT_ROWS: usize = 2;
 
 impl Fleet {
-    /// Moves a record with its labels, session and queued deliveries.
+    /// Moves an agent's record, session and queued deliveries from the uid `from` to the uid `to`.
     ///
     /// Sent deliveries keep the old uid, because the node that sent them still refers to them by that uid.
-    /// `reserved_rows` is the part of the entry's row limit that later operations of the batch need. Returns `TooLarge`
-    /// if the rename does not fit into the rest.
+    ///
+    /// An entry may only change a limited number of rows, of which later operations of the batch need `reserved_rows`.
+    /// Returns `TooLarge` if the rename needs more rows than remain.
     pub(super) fn rename(
         &mut self,
         cx: &mut Context<'_>,
@@ -37,12 +38,12 @@ impl Fleet {
             return OpOutcome::NotOwner;
         }
         let mut agent = (**agent).clone();
-        // Three rows are budgeted per delivery: its old row, its new row and, if it cannot be moved, its dispatch.
-        let extra_rows = self.enrollments.get(&from).map_or(0, |_| ENROLLMENT_ROWS);
-        let needed = reserved_rows + RENAME_ROWS + extra_rows;
-        let Some(spare_rows) = cx.rows_left().checked_sub(needed) else {
+        let enrollment_rows = self.enrollments.get(&from).map_or(0, |_| ENROLLMENT_ROWS);
+        let needed_rows = reserved_rows + RENAME_ROWS + enrollment_rows;
+        let Some(spare_rows) = cx.rows_left().checked_sub(needed_rows) else {
             return OpOutcome::TooLarge;
         };
+        // Three rows are budgeted per delivery: its old row, its new row and, if it cannot be moved, its dispatch.
         let max_deliveries = spare_rows / 3;
         let queued: Vec<_> = self
             .queued_dispatches(from)
@@ -55,6 +56,7 @@ impl Fleet {
             if self.delivery(dispatch, to).is_none() {
                 self.rename_delivery(cx, (dispatch, from), to);
             } else if let Some(delivery) = self.delivery(dispatch, from) {
+                // The dispatch already has a delivery for the new uid, so this one cannot be moved.
                 let state = DeliveryState::Failed(DeliveryError::AgentForgotten);
                 let finished_ms = Some(cx.wall_ms);
                 let delivery = Delivery {
@@ -76,7 +78,7 @@ impl Fleet {
         for uid in [from, to] {
             cx.effect(Effect::AgentChanged {
                 uid,
-                placement: true,
+                may_change_group: true,
             });
         }
         OpOutcome::Done

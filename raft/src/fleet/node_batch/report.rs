@@ -30,6 +30,8 @@ impl Fleet {
             return OpOutcome::NotOwner;
         }
         let mut agent = (**stored).clone();
+        // If the agent is already unhealthy when it is offered a new configuration, record that the offer is not the
+        // cause. Lower feature levels do not record this.
         if self.meta.feature_level >= SCALE_LEVEL
             && update
                 .sent_hash
@@ -46,7 +48,7 @@ impl Fleet {
         if !is_within_limits(&agent) {
             return OpOutcome::TooLarge;
         }
-        let placement = agent.description != stored.description;
+        let may_change_group = agent.description != stored.description;
         agent.last_change_ms = cx.wall_ms;
         let failure = ReportedFailure::of(stored, &agent);
         let recovered_hash = stored
@@ -54,7 +56,10 @@ impl Fleet {
             .failed_hash
             .filter(|_| agent.config.failed_hash.is_none());
         self.put_agent(cx, agent);
-        cx.effect(Effect::AgentChanged { uid, placement });
+        cx.effect(Effect::AgentChanged {
+            uid,
+            may_change_group,
+        });
         if let Some(failure) = failure {
             self.record_failure(cx, uid, &failure);
         }
@@ -65,6 +70,7 @@ impl Fleet {
     }
 }
 
+/// Merges the parts that are present in `update` into the record.
 pub(super) fn apply_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_ms: u64) {
     if let Some(description) = &update.description {
         agent.description = Arc::clone(description);
@@ -117,7 +123,8 @@ fn merge_health(stored: Option<&Health>, reported: &Health, wall_ms: u64) -> Hea
 /// Updates the configuration status.
 ///
 /// A failure and its message are kept until the same hash is applied or another hash fails. Applying another hash, for
-/// example after a rollback, does not clear the failure. A hash in another server's format is never recorded as failed.
+/// example after a rollback, does not clear the failure. A hash that cannot be from this server, because its length
+/// differs, is never recorded as failed.
 fn apply_config_report(config: &mut ConfigState, report: &ConfigReport, is_unhealthy: bool) {
     let previous_hash = to_config_hash(config.reported_hash.as_deref());
     let previous_status = std::mem::replace(&mut config.status, report.status);
@@ -125,7 +132,7 @@ fn apply_config_report(config: &mut ConfigState, report: &ConfigReport, is_unhea
     let Some(hash) = to_config_hash(Some(&report.hash)) else {
         return;
     };
-    let text = match report.status {
+    let error = match report.status {
         ConfigStatus::Failed => Arc::clone(&report.error),
         // A supervisor reports APPLIED for an unchanged hash, even while its collector crashes.
         ConfigStatus::Applied
@@ -151,7 +158,7 @@ fn apply_config_report(config: &mut ConfigState, report: &ConfigReport, is_unhea
         ConfigStatus::Applied | ConfigStatus::Applying | ConfigStatus::Unset => return,
     };
     config.failed_hash = Some(hash);
-    config.error = text;
+    config.error = error;
 }
 
 /// Clears a failure once the agent has reported both APPLIED for the failed hash and good health, in either order.
@@ -164,6 +171,7 @@ fn clear_resolved_failure(config: &mut ConfigState, is_unhealthy: bool) {
     }
 }
 
+/// Returns `true` if the record as a whole, and its reported hashes and texts, are within their size limits.
 pub(super) fn is_within_limits(agent: &AgentRecord) -> bool {
     let opaque_hashes = [
         agent.config.reported_hash.as_ref(),

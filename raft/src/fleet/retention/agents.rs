@@ -10,6 +10,8 @@ use crate::outcome::{Outcome, Rejection};
 use crate::records::{AgentRecord, ReleaseReason, Released};
 
 impl Fleet {
+    /// Removes those of `agents` that have been disconnected for at least `after_ms`. For an agent that satisfies
+    /// [`is_bare`], `bare_after_ms` applies instead.
     pub(super) fn forget_agents(
         &mut self,
         cx: &mut Context<'_>,
@@ -32,6 +34,7 @@ impl Fleet {
                 return Ok(Outcome::Removed { count, more: true });
             }
             let Some(released) = agent.released.filter(|_| agent.session.is_none()) else {
+                // The owner died without releasing the session. The retention period starts now.
                 self.mark_disconnected(cx, &agent);
                 continue;
             };
@@ -65,7 +68,7 @@ impl Fleet {
         self.put_agent(cx, agent);
         cx.effect(Effect::AgentChanged {
             uid,
-            placement: false,
+            may_change_group: false,
         });
     }
 }

@@ -33,12 +33,12 @@ impl Fleet {
             } => self.forget_agents(cx, agents, *after_ms, *bare_after_ms),
             Retention::TrimVersions { configuration } => self.trim_versions(cx, configuration),
             Retention::RetireDispatches { dispatches } => self.retire_dispatches(cx, dispatches),
-            Retention::ExpireKeys => Ok(self.expire_keys(cx)),
-            Retention::DropStaged { until_index } => Ok(self.drop_staged(cx, *until_index)),
+            Retention::ExpireKeys => Ok(self.expire_idempotency_keys(cx)),
+            Retention::DropStaged { until_index } => Ok(self.drop_staged_bodies(cx, *until_index)),
         }
     }
 
-    fn expire_keys(&mut self, cx: &mut Context<'_>) -> Outcome {
+    fn expire_idempotency_keys(&mut self, cx: &mut Context<'_>) -> Outcome {
         let mut count = 0;
         while self
             .oldest_key_ms()
@@ -47,14 +47,15 @@ impl Fleet {
             if cx.rows_left() == 0 {
                 return Outcome::Removed { count, more: true };
             }
-            self.drop_oldest_idempotency(cx);
+            self.drop_oldest_idempotency_key(cx);
             count += 1;
         }
         Outcome::Removed { count, more: false }
     }
 
-    /// Removes uploaded bodies that no version uses, if their upload began at or before the log index `until_index`.
-    fn drop_staged(&mut self, cx: &mut Context<'_>, until_index: u64) -> Outcome {
+    /// Removes the staged bodies whose upload began at or before the log index `until_index`. A body is staged if it
+    /// was uploaded but no version uses it.
+    fn drop_staged_bodies(&mut self, cx: &mut Context<'_>, until_index: u64) -> Outcome {
         let mut count = 0;
         while let Some((index, hash)) = first(&self.derived.staged) {
             if index > until_index {

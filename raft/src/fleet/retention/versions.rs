@@ -74,9 +74,10 @@ impl Fleet {
             return removable;
         }
         for group in self.groups(None) {
-            let assignment = group.assignment.iter();
-            let assigned =
-                assignment.flat_map(|assigned| assigned.settled.iter().chain(&assigned.next));
+            let assigned = group
+                .assignment
+                .iter()
+                .flat_map(|assignment| assignment.settled.iter().chain(&assignment.next));
             let rollout = self.rollouts.get(&group.name);
             let previous = rollout.and_then(|rollout| rollout.previous.as_ref());
             let referenced = assigned.chain(previous);

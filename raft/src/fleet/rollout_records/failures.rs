@@ -22,7 +22,7 @@ pub(in super::super) struct CountedFailure<'a> {
 }
 
 impl Fleet {
-    /// Adds a failure to the open rollout of a group, if it rolls out this version.
+    /// Adds a failure to the open rollout of a group, if that rollout is for the version that failed.
     pub(in super::super) fn add_failure(
         &mut self,
         cx: &mut Context<'_>,
@@ -77,7 +77,7 @@ impl RolloutRecord {
         self.adjust_failures(stage, gate.unwrap_or(Gate::Failed), -1);
     }
 
-    /// Changes the failure counters of the rollout and of a stage.
+    /// Changes the failure counters of the rollout and of a stage by `delta`.
     fn adjust_failures(&mut self, stage: Option<usize>, gate: Gate, delta: i32) {
         let adjust = |failed: &mut u32, unhealthy: &mut u32| {
             let count = if gate == Gate::Unhealthy {
@@ -88,6 +88,7 @@ impl RolloutRecord {
             *count = count.saturating_add_signed(delta);
         };
         adjust(&mut self.counts.failed, &mut self.counts.unhealthy);
+        // `counts` shows the progress of a stage. `counted` is compared with the gates, and is reset on resuming.
         if let Some(stage) = stage.and_then(|index| self.stages.get_mut(index)) {
             adjust(&mut stage.counts.failed, &mut stage.counts.unhealthy);
             adjust(&mut stage.counted.failed, &mut stage.counted.unhealthy);

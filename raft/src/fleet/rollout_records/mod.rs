@@ -28,7 +28,7 @@ use crate::records::{
 use crate::rows::RowKey;
 
 /// The actor in audit records for events that no operator caused, such as the end of a rollout.
-pub(super) const ACTOR: &str = "rollout";
+pub(super) const ROLLOUT_ACTOR: &str = "rollout";
 
 /// The maximum number of old rollout records that one entry can remove.
 const REMOVALS_MAX: usize = 16;
@@ -39,7 +39,7 @@ impl Fleet {
         self.rollout_records.get(&id)
     }
 
-    /// Iterates over the rollouts before `before`, newest first.
+    /// Iterates over the rollouts, newest first. If `before` is set, only lower ids are included.
     pub fn rollout_records(
         &self,
         before: Option<RolloutId>,
@@ -99,8 +99,9 @@ impl Fleet {
         })
     }
 
-    /// Returns `true` if the group's open rollout has settled and all its agents have confirmed it. The rollout then
-    /// only watches for late failures.
+    /// Returns `true` if the group's open rollout has settled and all its agents have confirmed the version.
+    ///
+    /// The rollout then only watches for late failures. Always returns `false` below the feature level [`SCALE_LEVEL`].
     fn is_fully_confirmed(&self, group: &Group) -> bool {
         let assignment = group.assignment.as_ref();
         self.meta.feature_level >= SCALE_LEVEL
@@ -121,8 +122,9 @@ impl Fleet {
         self.end_rollout(cx, &before.name, state, "");
     }
 
-    /// Ends and starts rollout records after an operator changed a group. `old_target` is the group's target version
-    /// before the change.
+    /// Ends the open rollout and starts a new one if an operator has changed the version that a group should run.
+    ///
+    /// `before` is the group before the change, and `old_target` was its [`Self::target_version`].
     pub(super) fn record_target_change(
         &mut self,
         cx: &mut Context<'_>,
@@ -289,6 +291,7 @@ impl Fleet {
             changed_at_ms: cx.time_ms,
             ..current.clone()
         };
+        // A pause can keep the version from some agents of the current stage, so that stage may have to soak again.
         if let Some(stage) = record.stages.last_mut() {
             stage.may_reopen |= state == RolloutState::Paused && !current.is_between_stages();
         }
@@ -340,11 +343,13 @@ impl Fleet {
         let RolloutRecord { to, group, .. } = record;
         let target = format!("{}@{} to {group}", to.configuration, to.version);
         let after = Json::object([detail, ("rollout", Json::text(record.id))]);
-        self.record_event(cx, ACTOR, (action, &target), after);
+        self.record_event(cx, ROLLOUT_ACTOR, (action, &target), after);
     }
 
-    /// Appends an audit record for an event that no operator caused. The entry must have room for
-    /// [`super::limits::AUDIT_ROWS`] more rows.
+    /// Appends an audit record for an event that no operator caused. Does nothing below the feature level
+    /// [`SAFETY_LEVEL`].
+    ///
+    /// The entry must have room for [`super::limits::AUDIT_ROWS`] more rows.
     pub(super) fn record_event(
         &mut self,
         cx: &mut Context<'_>,
@@ -362,7 +367,7 @@ impl Fleet {
             before: Json::Null,
             after,
         };
-        self.append_record(cx, actor.into(), "".into(), change);
+        self.append_to_audit_chain(cx, actor.into(), "".into(), change);
     }
 }
 

@@ -10,7 +10,7 @@ use crate::proposal::RolloutNote;
 use crate::records::{RolloutCounts, RolloutRecord, RolloutState};
 
 /// Copies the counters that the background task `rollout` maintains. `failed` and `unhealthy` keep their values,
-/// because `apply` counts them itself.
+/// because they are updated as soon as a failure is recorded.
 fn update_counts(stored: &mut RolloutCounts, reported: RolloutCounts) {
     *stored = RolloutCounts {
         failed: stored.failed,

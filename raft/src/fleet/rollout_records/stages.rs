@@ -43,7 +43,7 @@ impl Fleet {
         step: &StageMove,
     ) -> Option<Assignment> {
         let stored = Arc::clone(self.staged_rollout(group, candidate.hash)?);
-        let planned = &stored.staged_plan()?.stages;
+        let planned_stages = &stored.staged_plan()?.stages;
         let (mut record, mut assignment) = ((*stored).clone(), assignment.clone());
         match *step {
             StageMove::Open { ref named, .. } if named.len() > STAGE_NAMED_MAX => return None,
@@ -52,11 +52,12 @@ impl Fleet {
                 agents,
                 ref named,
             } => {
-                let stage = planned
+                let stage = planned_stages
                     .get(stored.stages.len())
                     .filter(|_| stored.is_between_stages())?;
                 let size = candidate.size.saturating_add(agents);
                 candidate.open_batch(assignment.threshold, size, (cx.time_ms, cx.wall_ms));
+                // The proposed threshold only applies to a stage that is defined by a percentage.
                 let threshold = stage.percent().map_or(0, |_| threshold);
                 assignment.threshold = assignment
                     .threshold
@@ -75,7 +76,7 @@ impl Fleet {
                     may_reopen: true,
                     ..OpenedStage::default()
                 });
-                self.audit_stage_opened(cx, &record, planned.len());
+                self.audit_stage_opened(cx, &record, planned_stages.len());
             }
             StageMove::Soak => {
                 let stage = record
@@ -87,7 +88,7 @@ impl Fleet {
                 };
             }
             StageMove::EndSoak => {
-                let (stage, plan) = record.stages.iter_mut().zip(planned).next_back()?;
+                let (stage, plan) = record.stages.iter_mut().zip(planned_stages).next_back()?;
                 stage.state = match stage.state {
                     StageState::Soaking { .. } if plan.is_manual => StageState::Waiting,
                     StageState::Soaking { .. } => StageState::Closed {
@@ -123,7 +124,8 @@ fn reopen(stage: &mut OpenedStage) -> Option<()> {
 
 /// Suspends offers until `until_ms`, or resumes them if it is `None`.
 ///
-/// Agents that had to wait get the full time to confirm, and bad health that began while they waited does not count.
+/// When offers resume, the time limit for confirming the version restarts. Bad health that began while offers were
+/// suspended does not count as a failure.
 fn set_held_until(
     cx: &Context<'_>,
     record: &mut RolloutRecord,

@@ -32,7 +32,7 @@ impl Fleet {
         });
 
         // The new rollout inherits neither the threshold nor the failures of the replaced rollout.
-        let settled = Assignment {
+        let clean_assignment = Assignment {
             settled: from.clone(),
             next: None,
             threshold: 0,
@@ -46,10 +46,10 @@ impl Fleet {
         };
         let mut rollout = self.rollout_of(name);
         let group = Group {
-            assignment: plan_assignment(Some(&settled), &mut rollout, desired),
+            assignment: plan_assignment(Some(&clean_assignment), &mut rollout, desired),
             ..(*stored).clone()
         };
-        let variables = self.plan_variables(&group, &rollout, Some(&request.rendered));
+        let variables = self.variables_after_change(&group, &rollout, Some(&request.rendered));
         self.put_variables(cx, name, variables);
         let group = self.record_operator_change(cx, "rollout.start", &stored, group);
         self.put_rollout(cx, rollout);
@@ -76,14 +76,14 @@ impl Fleet {
     ) -> Result<(), Rejection> {
         let is_settled = settled.is_some_and(|settled| settled.hash == to.hash);
         // Returning to the settled version requires a rollback of the open rollout, not a replacement.
-        let blocking = self.open_rollout(&group.name).filter(|open| {
+        let blocking_rollout = self.open_rollout(&group.name).filter(|open| {
             if is_settled {
                 self.is_in_progress(group)
             } else {
                 Some(open.id) != replaces && !self.is_fully_confirmed(group)
             }
         });
-        if let Some(open) = blocking {
+        if let Some(open) = blocking_rollout {
             Err(Rejection::RolloutOpen {
                 rollout: open.id,
                 started_by: Arc::clone(&open.started_by),

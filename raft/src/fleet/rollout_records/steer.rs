@@ -71,6 +71,7 @@ impl Fleet {
         let mut rollout = self.rollout_of(&stored.group);
         let mut first_batch = stored.first_batch.clone();
         if let Some(candidate) = &mut rollout.candidate {
+            // `base` is 0 as long as there is no earlier batch.
             if candidate.base == 0 {
                 first_batch.retain(|uid| {
                     self.agents
@@ -104,11 +105,14 @@ impl Fleet {
 
     /// Closes the current stage. The background task `rollout` opens the next stage, because opening it requires a scan
     /// of the group.
+    ///
+    /// If no stage has been opened yet, removes the scheduled start time instead. Changes nothing if `expected_stage`
+    /// is set and is not the index of the current stage.
     fn advance_rollout(
         &mut self,
         cx: &mut Context<'_>,
         stored: Arc<RolloutRecord>,
-        stage: Option<i8>,
+        expected_stage: Option<i8>,
     ) -> Result<Arc<RolloutRecord>, Rejection> {
         let mut record = (*stored).clone();
         let RolloutPlan::Staged(plan) = &mut record.plan else {
@@ -118,7 +122,7 @@ impl Fleet {
             return Err(Rejection::GateExceeded(stored.id));
         } else if stored.state == RolloutState::Paused {
             return Err(Rejection::RolloutPaused(stored.id));
-        } else if stage
+        } else if expected_stage
             .is_some_and(|stage| usize::try_from(stage).ok() != stored.stages.len().checked_sub(1))
         {
             return Ok(stored);
@@ -150,11 +154,11 @@ impl Fleet {
             .groups
             .get(&record.group)
             .and_then(|group| group.assignment.as_ref());
-        let is_unopened = assignment
+        let awaits_first_batch = assignment
             .is_some_and(|assignment| assignment.next.is_some() && assignment.threshold == 0);
         // Agents without a configuration get a group's first version before any batch opens.
         let offers_first_version = record.from.is_none() && record.held_until_ms.is_none();
-        !is_unopened
+        !awaits_first_batch
             || offers_first_version
             || record.inherits_offers
             || !record.first_batch.is_empty()
@@ -182,14 +186,14 @@ impl Fleet {
     ) -> Result<Arc<RolloutRecord>, Rejection> {
         let group = self.groups.get(&stored.group).cloned();
         let group = group.ok_or(Rejection::RolloutOver(stored.id))?;
-        let previous = self
+        let previous_hash = self
             .rollout_of(&stored.group)
             .previous
             .map(|previous| previous.hash);
         match &stored.from {
             None => self.revert_to(cx, action, &group, self.rollout_of(&stored.group), None),
-            // The rollout started from a version that had never settled.
-            Some(from) if self.has_settled(stored) && previous != Some(from.hash) => {
+            // The rollout started from a version that had never settled, so the group cannot return to it.
+            Some(from) if self.has_settled(stored) && previous_hash != Some(from.hash) => {
                 return Err(Rejection::NothingToRevert(Arc::clone(&stored.group)));
             }
             Some(_) => self.revert_to_previous(cx, action, &group)?,

@@ -44,7 +44,7 @@ fn a_record_contains_actor_address_action_and_both_states() {
         .expect("a record should be written");
     let changed = written_record(&apply_as_operator(&mut log, put_group(6)))
         .expect("a record should be written");
-    let group = |priority: i32, revision: u64| {
+    let group_json = |priority: i32, revision: u64| {
         format!(
             "{{\"assignment\":null,\"pace\":\"all-at-once\",\"priority\":{priority},\
              \"revision\":{revision},\"selector\":\"env=prod\"}}"
@@ -60,8 +60,8 @@ fn a_record_contains_actor_address_action_and_both_states() {
         request_id: "request".into(),
         action: "group.put".into(),
         target: "edge".into(),
-        before: group(5, 1).into(),
-        after: group(6, 2).into(),
+        before: group_json(5, 1).into(),
+        after: group_json(6, 2).into(),
         previous: created.hash,
         hash: [0; 32],
     };
@@ -82,7 +82,7 @@ fn a_record_contains_actor_address_action_and_both_states() {
 #[test]
 fn setting_labels_and_removing_agents_leave_a_record() {
     let mut log = Log::with_node();
-    log.agent(1, "prod");
+    log.add_agent(1, "prod");
     let proposal = set_labels(1, &[("team", "core"), ("env", "x\"y")]);
     let applied = apply_as_operator(&mut log, proposal.clone());
     let audit_record = written_record(&applied).expect("a record should be written");
@@ -99,7 +99,7 @@ fn setting_labels_and_removing_agents_leave_a_record() {
         None,
         "nothing changed"
     );
-    log.dispatch(Target::Agent(uid(1)));
+    log.create_restart(Target::Agent(uid(1)));
     let forget = Proposal::ForgetAgent {
         agent: uid(1),
         fence: None,
@@ -159,11 +159,11 @@ fn entries_without_effect_leave_no_record() {
     let refused = apply_as_operator(&mut log, missing);
     assert!(matches!(refused.outcome, Outcome::Rejected(_)));
     let proposal = put_group(6).by_operator("".into());
-    let first = log.entry(stamped(0, Some(key("k", 1)), proposal.clone()));
+    let first = log.apply_entry(stamped(0, Some(key("k", 1)), proposal.clone()));
     assert!(written_record(&first).is_some());
-    let repeated = log.entry(stamped(0, Some(key("k", 1)), proposal.clone()));
+    let repeated = log.apply_entry(stamped(0, Some(key("k", 1)), proposal.clone()));
     assert_eq!((repeated.outcome, repeated.puts.len()), (first.outcome, 0));
-    let other = log.entry(stamped(0, Some(key("k", 2)), proposal));
+    let other = log.apply_entry(stamped(0, Some(key("k", 2)), proposal));
     assert_eq!(other.outcome, Outcome::Rejected(Rejection::KeyReused));
     assert_eq!(log.fleet.audit().last, 2);
 }
@@ -172,11 +172,11 @@ fn entries_without_effect_leave_no_record() {
 fn system_proposals_are_not_audited_and_operators_cannot_make_them() {
     let mut log = Log::default();
     assert_eq!(written_record(&log.apply(put_group(5))), None);
-    let refused = Outcome::Rejected(Rejection::NotForOperators);
+    let not_allowed = Outcome::Rejected(Rejection::NotForOperators);
     let initialize = Proposal::Initialize { lineage: 7 };
-    assert_eq!(apply_as_operator(&mut log, initialize).outcome, refused);
+    assert_eq!(apply_as_operator(&mut log, initialize).outcome, not_allowed);
     let nested = put_group(6).by_operator("a".into());
-    assert_eq!(apply_as_operator(&mut log, nested).outcome, refused);
+    assert_eq!(apply_as_operator(&mut log, nested).outcome, not_allowed);
     let long_address: Arc<str> = "x".repeat(TEXT_BYTES_MAX + 1).into();
     let refused = log.outcome(put_group(6).by_operator(long_address));
     assert_eq!(
@@ -232,7 +232,7 @@ fn the_oldest_record_is_removed_when_there_are_too_many() {
         hash: [1; 32],
         first,
     };
-    let fleet = |head| {
+    let load_fleet = |head| {
         let rows = [
             (RowKey::Meta, Row::Meta(Arc::default())),
             (RowKey::AuditHead, Row::AuditHead(Arc::new(head))),
@@ -240,7 +240,7 @@ fn the_oldest_record_is_removed_when_there_are_too_many() {
         Fleet::load(rows.into_iter())
     };
     let mut log = Log {
-        fleet: fleet(head(1)).expect("the rows should load"),
+        fleet: load_fleet(head(1)).expect("the rows should load"),
         ..Log::default()
     };
     let applied = apply_as_operator(&mut log, put_group(5));
@@ -249,7 +249,7 @@ fn the_oldest_record_is_removed_when_there_are_too_many() {
         (log.fleet.audit().first, log.fleet.audit().last),
         (2, AUDIT_RECORDS_MAX + 1)
     );
-    assert!(fleet(head(0)).is_err() && fleet(head(AUDIT_RECORDS_MAX + 2)).is_err());
+    assert!(load_fleet(head(0)).is_err() && load_fleet(head(AUDIT_RECORDS_MAX + 2)).is_err());
 }
 
 #[test]
@@ -260,28 +260,28 @@ fn old_records_are_removed_in_steps_and_the_chain_continues() {
     for priority in 0..300 {
         apply_as_operator(&mut log, put_group(priority));
     }
-    let first = |log: &Log| log.fleet.audit().first;
+    let oldest_seq = |log: &Log| log.fleet.audit().first;
     let removals = |from: u64, to: u64| -> Vec<_> {
         (from..to).map(|seq| (RowKey::Audit(seq), None)).collect()
     };
     assert_eq!(log.apply(trim(1, 2)).puts, removals(1, 3));
-    // Another proposal removed the records first.
+    // A repeated proposal finds these records already removed and does nothing.
     assert!(log.apply(trim(1, 2)).puts.is_empty());
     // One entry removes at most 256 records, however many are requested.
     assert_eq!(log.apply(trim(3, u16::MAX)).puts, removals(3, 259));
     assert_eq!(log.apply(trim(259, 256)).puts, removals(259, 301));
-    assert_eq!(first(&log), 301);
+    assert_eq!(oldest_seq(&log), 301);
     let head = log.fleet.audit().clone();
     let next = written_record(&apply_as_operator(&mut log, put_group(1)))
         .expect("a record should be written");
     assert_eq!((next.seq, next.previous), (301, head.hash));
-    assert_eq!(first(&log), 301);
+    assert_eq!(oldest_seq(&log), 301);
 }
 
 #[test]
 fn reading_unredacted_data_writes_an_audit_record() {
     let mut log = Log::with_node();
-    log.agent(1, "prod");
+    log.add_agent(1, "prod");
     let read = |n| {
         Proposal::NoteRead(NoteRead {
             agent: uid(n),

@@ -13,7 +13,7 @@ use crate::records::{
     StopReason,
 };
 
-/// The target of a restart in batches.
+/// Builds the target of a restart in batches that covers `eligible` agents.
 pub(super) fn target(selector: Option<Selector>, eligible: u32) -> Target {
     Target::Bulk(Box::new(Bulk {
         selection: selector.map_or(Selection::Agents, Selection::Selector),
@@ -25,6 +25,7 @@ pub(super) fn target(selector: Option<Selector>, eligible: u32) -> Target {
     }))
 }
 
+/// Generates a random step of a bulk action, whose agents come from `agent`.
 pub(super) fn any_move(
     agent: impl Strategy<Value = InstanceUid>,
 ) -> impl Strategy<Value = DispatchMove> {
@@ -43,7 +44,7 @@ pub(super) fn any_move(
     })
 }
 
-/// Points a randomly generated step at an open bulk action, if there is one.
+/// Replaces the randomly generated id `dispatch` with the id of an open bulk action, if there is one.
 pub(super) fn aim(dispatch: &mut DispatchId, fleet: &Fleet) {
     if let Some(open) = fleet.open_bulk_actions().next() {
         *dispatch = open.id;
@@ -51,21 +52,23 @@ pub(super) fn aim(dispatch: &mut DispatchId, fleet: &Fleet) {
 }
 
 /// A test fixture: a bulk action that restarts connected agents in batches.
-struct Restart {
+struct BulkRestart {
     log: Log,
     id: DispatchId,
 }
 
-impl Restart {
+impl BulkRestart {
+    /// Connects this many agents and creates the restart, without adding any deliveries to it.
     fn create(agents: u32, selector: Option<Selector>) -> Self {
         let mut log = Log::with_node();
         for n in 0..agents {
-            log.agent(n.into(), "prod");
+            log.add_agent(n.into(), "prod");
         }
-        let id = log.dispatch(target(selector, agents));
+        let id = log.create_restart(target(selector, agents));
         Self { log, id }
     }
 
+    /// Connects this many agents and creates a restart with a delivery for each of them.
     fn with_agents(agents: u32) -> Self {
         let mut restart = Self::create(agents, None);
         for n in 0..agents.into() {
@@ -85,7 +88,7 @@ impl Restart {
         })
     }
 
-    fn record(&self) -> &Dispatch {
+    fn dispatch_record(&self) -> &Dispatch {
         self.log
             .fleet
             .dispatch(self.id)
@@ -94,7 +97,7 @@ impl Restart {
 
     fn progress(&self) -> &BulkProgress {
         &self
-            .record()
+            .dispatch_record()
             .target
             .bulk()
             .expect("the target should be bulk")
@@ -103,7 +106,7 @@ impl Restart {
 
     /// Applies the planner's next step, if there is one. Returns the delay before that step in milliseconds.
     fn step(&mut self) -> Option<u64> {
-        let plan = plan(&self.log.fleet, self.record(), self.log.time_ms)?;
+        let plan = plan(&self.log.fleet, self.dispatch_record(), self.log.time_ms)?;
         self.log.time_ms += plan.after_ms;
         for to in plan.moves {
             assert!(matches!(self.apply(to), Outcome::Deliveries { .. }));
@@ -138,7 +141,7 @@ impl Restart {
             since_ms: 0,
             body: None,
         });
-        self.log.batch(vec![report(
+        self.log.apply_batch(vec![report(
             n,
             AgentUpdate {
                 health,
@@ -149,7 +152,7 @@ impl Restart {
 
     fn disconnect(&mut self, n: u64, reason: ReleaseReason) {
         let fence = self.fence(n).expect("agent should be connected");
-        self.log.batch(vec![SessionOp::Release {
+        self.log.apply_batch(vec![SessionOp::Release {
             uid: uid(n),
             fence,
             reason,
@@ -164,7 +167,7 @@ impl Restart {
 
 #[test]
 fn batches_double_up_to_a_quarter_of_the_agents() {
-    let mut restart = Restart::with_agents(1_200);
+    let mut restart = BulkRestart::with_agents(1_200);
     let mut sizes = Vec::new();
     while restart.step().is_some() {
         assert_eq!(restart.step(), None, "the batch is not finished");
@@ -176,7 +179,7 @@ fn batches_double_up_to_a_quarter_of_the_agents() {
 
 #[test]
 fn the_next_batch_waits_until_agents_are_healthy_again() {
-    let mut restart = Restart::with_agents(25);
+    let mut restart = BulkRestart::with_agents(25);
     assert_eq!(restart.step(), Some(0));
     assert_eq!(restart.log.fleet.sendable_to(uid(9)).count(), 1);
     assert_eq!(restart.log.fleet.sendable_to(uid(10)).count(), 0);
@@ -191,7 +194,7 @@ fn the_next_batch_waits_until_agents_are_healthy_again() {
 
 #[test]
 fn failures_of_all_batches_add_up_and_stop_the_restart() {
-    let mut restart = Restart::with_agents(400);
+    let mut restart = BulkRestart::with_agents(400);
     restart.step();
     restart.restart_released();
     restart.set_health(1, false);
@@ -207,12 +210,12 @@ fn failures_of_all_batches_add_up_and_stop_the_restart() {
     assert_eq!(restart.progress().stopped, Some(StopReason::Unhealthy));
     assert_eq!(restart.progress().unhealthy, [1, 2, 11].map(uid));
     // The first two batches restarted 10 + 20 of the 400 agents.
-    assert_eq!(restart.record().counts.cancelled, 370);
+    assert_eq!(restart.dispatch_record().counts.cancelled, 370);
 }
 
 #[test]
 fn an_agent_that_disconnects_before_its_restart_is_skipped() {
-    let mut restart = Restart::with_agents(12);
+    let mut restart = BulkRestart::with_agents(12);
     restart.disconnect(0, ReleaseReason::Lost);
     restart.step();
     restart.disconnect(1, ReleaseReason::Lost);
@@ -221,13 +224,16 @@ fn an_agent_that_disconnects_before_its_restart_is_skipped() {
     assert_eq!(restart.restart_released(), 1);
     assert_eq!(restart.step(), Some(RECONNECT_MS));
     let offline = Some(DeliveryState::Failed(DeliveryError::Offline));
-    assert_eq!(restart.log.state(restart.id, 0), offline);
-    assert!(matches!(restart.record().state, DispatchState::Done { .. }));
+    assert_eq!(restart.log.delivery_state(restart.id, 0), offline);
+    assert!(matches!(
+        restart.dispatch_record().state,
+        DispatchState::Done { .. }
+    ));
 }
 
 #[test]
 fn a_restart_by_selector_waits_for_disconnected_agents_and_uses_batches() {
-    let mut restart = Restart::create(30, Some(selector("*")));
+    let mut restart = BulkRestart::create(30, Some(selector("*")));
     for n in 0..30 {
         restart.disconnect(n, ReleaseReason::Lost);
     }
@@ -245,7 +251,7 @@ fn a_restart_by_selector_waits_for_disconnected_agents_and_uses_batches() {
 
 #[test]
 fn no_agent_is_restarted_if_the_list_of_agents_is_incomplete() {
-    let mut restart = Restart::create(12, None);
+    let mut restart = BulkRestart::create(12, None);
     restart.add(0..11);
     restart.add(0..11);
     let release = DispatchMove::Release {
@@ -258,17 +264,17 @@ fn no_agent_is_restarted_if_the_list_of_agents_is_incomplete() {
     assert_eq!(restart.step(), Some(INCOMPLETE_MS));
     assert_eq!(restart.add(11..12), rejected);
     assert_eq!(restart.progress().stopped, Some(StopReason::Incomplete));
-    assert_eq!(restart.record().counts.cancelled, 11);
+    assert_eq!(restart.dispatch_record().counts.cancelled, 11);
 }
 
 #[test]
 fn an_interrupted_cancellation_is_completed() {
     // One entry cancels at most 256 deliveries, so the planner has to cancel the rest.
-    let mut restart = Restart::with_agents(300);
+    let mut restart = BulkRestart::with_agents(300);
     restart.log.apply(Proposal::CancelDispatch {
         dispatch: restart.id,
     });
     restart.step();
-    assert_eq!(restart.record().counts.cancelled, 300);
+    assert_eq!(restart.dispatch_record().counts.cancelled, 300);
     assert_eq!(restart.progress().stopped, Some(StopReason::Cancelled));
 }

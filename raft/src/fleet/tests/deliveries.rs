@@ -18,6 +18,7 @@ fn counts(log: &Log, id: DispatchId) -> Counts {
         .counts
 }
 
+/// Applies the next step that creates deliveries for the agents that the dispatch's selector matches.
 fn expand(log: &mut Log, id: DispatchId) -> Applied {
     let cursor = match log.fleet.dispatch(id).expect("dispatch should exist").state {
         DispatchState::Expanding { cursor } => cursor,
@@ -32,8 +33,8 @@ fn expand(log: &mut Log, id: DispatchId) -> Applied {
 #[test]
 fn a_delivery_finishes_once() {
     let mut log = Log::with_node();
-    let fence = log.agent(1, "prod");
-    let id = log.dispatch(Target::Agent(uid(1)));
+    let fence = log.add_agent(1, "prod");
+    let id = log.create_restart(Target::Agent(uid(1)));
     assert!(
         !log.mark(id, 1, MarkTo::Succeeded),
         "the delivery was not sent yet"
@@ -50,7 +51,7 @@ fn a_delivery_finishes_once() {
     }
     let cancelled = log.outcome(Proposal::CancelDispatch { dispatch: id });
     assert!(matches!(cancelled, Outcome::Deliveries { taken, .. } if taken.is_empty()));
-    assert_eq!(log.state(id, 1), Some(DeliveryState::Succeeded));
+    assert_eq!(log.delivery_state(id, 1), Some(DeliveryState::Succeeded));
     assert_eq!(counts(&log, id).succeeded, 1);
     let state = log.fleet.dispatch(id).expect("dispatch should exist").state;
     assert!(matches!(state, DispatchState::Done { .. }));
@@ -59,37 +60,37 @@ fn a_delivery_finishes_once() {
 #[test]
 fn an_old_fence_cannot_mark_a_delivery_as_sent() {
     let mut log = Log::with_node();
-    let old = log.agent(1, "prod");
-    let id = log.dispatch(Target::Agent(uid(1)));
-    let current = log.claim(1);
-    for fence in [old, Fence(0), Fence(current.0 + 1)] {
+    let old_fence = log.add_agent(1, "prod");
+    let id = log.create_restart(Target::Agent(uid(1)));
+    let new_fence = log.claim(1);
+    for fence in [old_fence, Fence(0), Fence(new_fence.0 + 1)] {
         assert!(!log.mark(id, 1, sent(fence)));
     }
-    let other = NodeId(2);
-    let epoch = log.register(other);
+    let other_node = NodeId(2);
+    let epoch = log.register(other_node);
     let from_non_owner = Proposal::MarkDeliveries(MarkDeliveries {
-        node: other,
+        node: other_node,
         epoch,
         marks: vec![Mark {
             dispatch: id,
             agent: uid(1),
-            to: sent(current),
+            to: sent(new_fence),
         }],
     });
     assert!(
         matches!(log.outcome(from_non_owner), Outcome::Deliveries { taken, .. } if taken.is_empty())
     );
-    assert!(log.mark(id, 1, sent(current)));
+    assert!(log.mark(id, 1, sent(new_fence)));
 }
 
 #[test]
 fn another_node_finishes_a_delivery_only_after_its_sender_died() {
     let mut log = Log::with_node();
-    let fence = log.agent(1, "prod");
-    let id = log.dispatch(Target::Agent(uid(1)));
+    let fence = log.add_agent(1, "prod");
+    let id = log.create_restart(Target::Agent(uid(1)));
     log.mark(id, 1, sent(fence));
-    let other = NodeId(2);
-    let epoch = log.register(other);
+    let other_node = NodeId(2);
+    let epoch = log.register(other_node);
     let fail_from_other_node = |log: &mut Log| {
         let marks = vec![Mark {
             dispatch: id,
@@ -97,7 +98,7 @@ fn another_node_finishes_a_delivery_only_after_its_sender_died() {
             to: MarkTo::Failed(DeliveryError::OutcomeUnknown),
         }];
         let proposal = MarkDeliveries {
-            node: other,
+            node: other_node,
             epoch,
             marks,
         };
@@ -107,6 +108,7 @@ fn another_node_finishes_a_delivery_only_after_its_sender_died() {
         }
     };
     assert_eq!(fail_from_other_node(&mut log), 0);
+    // Registering again ends the epoch in which `NODE` sent the delivery.
     log.register(NODE);
     assert_eq!(fail_from_other_node(&mut log), 1);
     assert_eq!(fail_from_other_node(&mut log), 0);
@@ -117,15 +119,15 @@ fn a_selector_is_expanded_in_the_order_of_uids() {
     let mut log = Log::with_node();
     let agents = DELIVERIES_STEP as u64 + 10;
     for n in 0..agents {
-        log.agent(n, if n == 5 { "dev" } else { "prod" });
+        log.add_agent(n, if n == 5 { "dev" } else { "prod" });
     }
     let incapable = AgentUpdate {
         capabilities: None,
-        ..described("prod")
+        ..env_update("prod")
     };
-    log.batch(vec![claim_described(agents, incapable)]);
+    log.apply_batch(vec![claim_described(agents, incapable)]);
     log.claim(agents + 1);
-    let id = log.dispatch(Target::Selector(selector("env!=dev")));
+    let id = log.create_restart(Target::Selector(selector("env!=dev")));
     assert_eq!(counts(&log, id), Counts::default());
     let step = expand(&mut log, id);
     assert!(
@@ -137,7 +139,7 @@ fn a_selector_is_expanded_in_the_order_of_uids() {
     });
     assert_eq!(repeated, Outcome::Rejected(Rejection::CursorMoved));
     // An agent that is added during the expansion gets a delivery only if its uid follows the cursor.
-    log.agent(agents + 5, "prod");
+    log.add_agent(agents + 5, "prod");
     assert!(matches!(
         expand(&mut log, id).outcome,
         Outcome::Deliveries { more: false, .. }
@@ -148,12 +150,16 @@ fn a_selector_is_expanded_in_the_order_of_uids() {
         (u32::try_from(agents).expect("count should fit"), 1),
         "one agent lacks the capability"
     );
-    assert_eq!(log.state(id, 5), None);
+    assert_eq!(log.delivery_state(id, 5), None);
     assert_eq!(
-        log.state(id, agents),
+        log.delivery_state(id, agents),
         Some(DeliveryState::Failed(DeliveryError::LacksCapability))
     );
-    assert_eq!(log.state(id, agents + 1), None, "agent is undescribed");
+    assert_eq!(
+        log.delivery_state(id, agents + 1),
+        None,
+        "agent is undescribed"
+    );
     assert_eq!(
         log.fleet.dispatch(id).expect("dispatch should exist").state,
         DispatchState::Active
@@ -166,10 +172,10 @@ fn an_expansion_without_matches_proceeds_in_steps_and_finishes() {
     let agent_count = EXPAND_SCAN_MAX as u64 + 100;
     for first in (0..agent_count).step_by(500) {
         let ops =
-            (first..agent_count.min(first + 500)).map(|n| claim_described(n, described("prod")));
-        log.batch(ops.collect());
+            (first..agent_count.min(first + 500)).map(|n| claim_described(n, env_update("prod")));
+        log.apply_batch(ops.collect());
     }
-    let id = log.dispatch(Target::Selector(selector("env=none")));
+    let id = log.create_restart(Target::Selector(selector("env=none")));
     assert!(matches!(
         expand(&mut log, id).outcome,
         Outcome::Deliveries { more: true, .. }
@@ -185,7 +191,7 @@ fn an_expansion_without_matches_proceeds_in_steps_and_finishes() {
 #[test]
 fn after_the_deadline_queued_deliveries_expire_and_are_not_sent() {
     let mut log = Log::with_node();
-    let fence = log.agent(1, "prod");
+    let fence = log.add_agent(1, "prod");
     let create_expiring = |log: &mut Log| match log.outcome(dispatch(Target::Agent(uid(1)), 0)) {
         Outcome::Dispatch(dispatch) => dispatch.id,
         other => panic!("{other:?}"),
@@ -203,18 +209,18 @@ fn after_the_deadline_queued_deliveries_expire_and_are_not_sent() {
         matches!(expired, Outcome::Deliveries { taken, more: false } if taken == [0]),
         "fleet time does not decrease"
     );
-    assert_eq!(log.state(first, 1), Some(DeliveryState::Expired));
-    assert_eq!(log.state(second, 1), Some(DeliveryState::Sent));
+    assert_eq!(log.delivery_state(first, 1), Some(DeliveryState::Expired));
+    assert_eq!(log.delivery_state(second, 1), Some(DeliveryState::Sent));
 }
 
 #[test]
 fn a_cancellation_proceeds_in_steps_and_keeps_sent_deliveries() {
     let mut log = Log::with_node();
-    let fence = log.agent(0, "prod");
+    let fence = log.add_agent(0, "prod");
     for n in 1..=600 {
-        log.agent(n, "prod");
+        log.add_agent(n, "prod");
     }
-    let id = log.dispatch(Target::Selector(selector("*")));
+    let id = log.create_restart(Target::Selector(selector("*")));
     expand(&mut log, id);
     expand(&mut log, id);
     assert!(log.mark(id, 0, sent(fence)));
@@ -241,8 +247,8 @@ fn a_cancellation_proceeds_in_steps_and_keeps_sent_deliveries() {
 #[test]
 fn a_node_must_own_the_agent_to_fail_a_queued_delivery() {
     let mut log = Log::with_node();
-    let fence = log.agent(1, "prod");
-    let id = log.dispatch(Target::Agent(uid(1)));
+    let fence = log.add_agent(1, "prod");
+    let id = log.create_restart(Target::Agent(uid(1)));
     let failed = MarkTo::Failed(DeliveryError::MailboxFull);
     let release = SessionOp::Release {
         uid: uid(1),
@@ -250,7 +256,7 @@ fn a_node_must_own_the_agent_to_fail_a_queued_delivery() {
         reason: ReleaseReason::Lost,
         last_sequence: None,
     };
-    log.batch(vec![release]);
+    log.apply_batch(vec![release]);
     assert!(!log.mark(id, 1, failed.clone()), "no node owns the agent");
     log.claim(1);
     assert!(log.mark(id, 1, failed));
@@ -259,12 +265,12 @@ fn a_node_must_own_the_agent_to_fail_a_queued_delivery() {
 #[test]
 fn only_finished_dispatches_are_removed_at_the_limit() {
     let mut log = Log::with_node();
-    let fence = log.agent(1, "prod");
-    let first = log.dispatch(Target::Agent(uid(1)));
+    let fence = log.add_agent(1, "prod");
+    let first = log.create_restart(Target::Agent(uid(1)));
     log.mark(first, 1, sent(fence));
     log.mark(first, 1, MarkTo::Succeeded);
     for _ in 1..DISPATCHES_MAX {
-        log.dispatch(Target::Agent(uid(1)));
+        log.create_restart(Target::Agent(uid(1)));
     }
     let applied = log.apply(dispatch(Target::Agent(uid(1)), 1));
     assert!(matches!(applied.outcome, Outcome::Dispatch(_)));

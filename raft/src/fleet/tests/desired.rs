@@ -28,30 +28,30 @@ fn assign_newest(name: &str) -> Assign {
 #[test]
 fn groups_are_matched_by_priority_then_by_name() {
     let mut log = Log::with_node();
-    log.agent(1, "prod");
-    log.version("edge", 1);
-    log.version("edge", 2);
-    log.version("core", 3);
+    log.add_agent(1, "prod");
+    log.add_version("edge", 1);
+    log.add_version("edge", 2);
+    log.add_version("core", 3);
     assert_eq!(group_and_version(&log, 1), (None, None));
-    log.group("m", 0, "*", assign_newest("edge"));
+    log.put_group("m", 0, "*", assign_newest("edge"));
     assert_eq!(
         group_and_version(&log, 1),
         (Some("m".into()), Some(("edge".into(), 2)))
     );
-    log.group("z", 1, "env=prod", assign_newest("core"));
+    log.put_group("z", 1, "env=prod", assign_newest("core"));
     assert_eq!(group_and_version(&log, 1).0, Some("z".into()));
-    log.group("a", 1, "env=prod", Assign::Nothing);
+    log.put_group("a", 1, "env=prod", Assign::Nothing);
     assert_eq!(
         group_and_version(&log, 1),
         (Some("a".into()), None),
         "groups of lower priority do not apply"
     );
-    log.group("a", -1, "env=prod", Assign::Keep);
+    log.put_group("a", -1, "env=prod", Assign::Keep);
     assert_eq!(
         group_and_version(&log, 1),
         (Some("z".into()), Some(("core".into(), 1)))
     );
-    log.group("z", 1, "env=dev", Assign::Keep);
+    log.put_group("z", 1, "env=dev", Assign::Keep);
     assert_eq!(group_and_version(&log, 1).0, Some("m".into()));
     let deleted = log.outcome(Proposal::DeleteGroup {
         name: "m".into(),
@@ -64,34 +64,34 @@ fn groups_are_matched_by_priority_then_by_name() {
 #[test]
 fn at_equal_priority_a_group_with_conditions_wins_over_a_match_all_group() {
     let mut log = Log::with_node();
-    log.agent(1, "prod");
+    log.add_agent(1, "prod");
     for match_all in ["*", "* || env=dev", "!!*", "*, *"] {
-        log.group("a", 0, match_all, Assign::Nothing);
+        log.put_group("a", 0, match_all, Assign::Nothing);
         assert_eq!(
             group_and_version(&log, 1).0,
             Some("a".into()),
             "{match_all}"
         );
-        log.group("prod", 0, "env=prod", Assign::Nothing);
+        log.put_group("prod", 0, "env=prod", Assign::Nothing);
         assert_eq!(
             group_and_version(&log, 1).0,
             Some("prod".into()),
             "{match_all}"
         );
-        log.group("a", 1, match_all, Assign::Nothing);
+        log.put_group("a", 1, match_all, Assign::Nothing);
         assert_eq!(
             group_and_version(&log, 1).0,
             Some("a".into()),
             "the priority comes first"
         );
-        // Adding or removing conditions changes the position of a group.
-        log.group("a", 0, "env!=dev", Assign::Nothing);
+        // Adding or removing conditions changes the rank of a group among those of equal priority.
+        log.put_group("a", 0, "env!=dev", Assign::Nothing);
         assert_eq!(
             group_and_version(&log, 1).0,
             Some("a".into()),
             "ties are broken by name"
         );
-        log.group("prod", 0, "*", Assign::Nothing);
+        log.put_group("prod", 0, "*", Assign::Nothing);
         assert_eq!(group_and_version(&log, 1).0, Some("a".into()));
         log.outcome(Proposal::DeleteGroup {
             name: "a".into(),
@@ -108,8 +108,8 @@ fn at_equal_priority_a_group_with_conditions_wins_over_a_match_all_group() {
 #[test]
 fn omitted_fields_of_a_group_keep_their_values() {
     let mut log = Log::with_node();
-    log.version("edge", 1);
-    log.group("g", 7, "env=prod", assign_newest("edge"));
+    log.add_version("edge", 1);
+    log.put_group("g", 7, "env=prod", assign_newest("edge"));
     let original = log.fleet.group("g").expect("group should exist").clone();
     let no_change = PutGroup {
         name: "g".into(),
@@ -146,10 +146,10 @@ fn raising_the_threshold_moves_more_agents_to_the_next_version() {
         next: Some(version(2)),
         threshold: 0,
     };
-    log.group("g", 0, "*", Assign::Nothing);
+    log.put_group("g", 0, "*", Assign::Nothing);
     let agents = 400;
     for n in 0..agents {
-        log.agent(n, "prod");
+        log.add_agent(n, "prod");
     }
     let agents_on_next = |log: &mut Log, assignment: &Assignment| {
         let mut group = (**log.fleet.group("g").expect("group should exist")).clone();
@@ -160,12 +160,12 @@ fn raising_the_threshold_moves_more_agents_to_the_next_version() {
             .collect::<Vec<_>>()
     };
     assert_eq!(agents_on_next(&mut log, &assignment), Vec::<u64>::new());
-    let mut before = Vec::new();
+    let mut previous = Vec::new();
     for quarters in 1..=4_u64 {
         assignment.threshold = quarters * (u64::MAX / 4);
         let current = agents_on_next(&mut log, &assignment);
         assert!(
-            before.iter().all(|n| current.contains(n)),
+            previous.iter().all(|n| current.contains(n)),
             "no agent returns to the old version"
         );
         let expected = usize::try_from(agents * quarters / 4).expect("count should fit");
@@ -174,12 +174,15 @@ fn raising_the_threshold_moves_more_agents_to_the_next_version() {
             "{quarters}: {}",
             current.len()
         );
-        before = current;
+        previous = current;
     }
     assignment.settled = None;
     assignment.threshold = 0;
-    let all = agents_on_next(&mut log, &assignment).len() as u64;
-    assert_eq!(all, agents, "unconfigured agents get the next version");
+    let next_count = agents_on_next(&mut log, &assignment).len() as u64;
+    assert_eq!(
+        next_count, agents,
+        "unconfigured agents get the next version"
+    );
 }
 
 /// These values must not change, because all Ampora versions that apply the same log must order agents identically.
@@ -211,15 +214,15 @@ proptest! {
         groups in prop::collection::vec(("[a-f]", -2..3_i32, 0..3_usize), 1..12),
     ) {
         let mut log = Log::with_node();
-        log.agent(1, "prod");
+        log.add_agent(1, "prod");
         let selectors = ["*", "env=prod", "env=dev"];
         for (name, priority, selector_index) in &groups {
-            log.group(name, *priority, selectors[*selector_index], Assign::Nothing);
+            log.put_group(name, *priority, selectors[*selector_index], Assign::Nothing);
         }
         let matching = log.fleet.groups(None).filter(|group| &*group.selector.source != "env=dev");
         let ranked = matching.map(|group| {
-            let is_everyone = &*group.selector.source == "*";
-            (-group.priority, is_everyone, group.name.to_string())
+            let matches_all = &*group.selector.source == "*";
+            (-group.priority, matches_all, group.name.to_string())
         });
         prop_assert_eq!(group_and_version(&log, 1).0, ranked.min().map(|(_, _, name)| name));
     }

@@ -30,8 +30,8 @@ proptest! {
                 other.fleet = reloaded(&other.fleet);
             }
             let before = log.fleet.clone();
-            log.entry(entry.clone());
-            other.entry(entry);
+            log.apply_entry(entry.clone());
+            other.apply_entry(entry);
             prop_assert_eq!(log.fleet.compute_digest(), other.fleet.compute_digest());
             let is_unchanged = before == log.fleet;
             prop_assert_eq!(before.compute_digest() == log.fleet.compute_digest(), is_unchanged);
@@ -44,7 +44,7 @@ fn swapped_values_change_the_digest() {
     let digest = |names: [&str; 2]| {
         let mut log = Log::with_node();
         for (n, name) in (1..).zip(names) {
-            log.version(name, n);
+            log.add_version(name, n);
         }
         log.fleet.compute_digest()
     };

@@ -8,13 +8,19 @@ use crate::fleet::limits::DOWNTIME_MAX_MS;
 const HOUR_MS: u64 = 3_600_000;
 const WALL_MS: u64 = 1_700_000_000_000;
 
-/// Records the leader's wall clock; `begins` is `true` for the first record of a new leader. Returns the difference
-/// between deadline time and fleet time.
-fn record_clock(log: &mut Log, begins: bool, fleet_ms: u64, wall_ms: u64) -> u64 {
-    let mut entry = stamped(fleet_ms, None, Proposal::NoteWallTime { begins });
+/// Records the leader's wall clock in the log. Returns the total downtime, which is the difference between deadline
+/// time and fleet time.
+fn record_clock(log: &mut Log, is_new_leader: bool, fleet_ms: u64, wall_ms: u64) -> u64 {
+    let mut entry = stamped(
+        fleet_ms,
+        None,
+        Proposal::NoteWallTime {
+            begins: is_new_leader,
+        },
+    );
     entry.wall_ms = wall_ms;
     log.time_ms = fleet_ms;
-    assert_eq!(log.entry(entry).outcome, Outcome::Done);
+    assert_eq!(log.apply_entry(entry).outcome, Outcome::Done);
     log.fleet.downtime().total_ms
 }
 
@@ -22,7 +28,7 @@ fn record_clock(log: &mut Log, begins: bool, fleet_ms: u64, wall_ms: u64) -> u64
 fn stopped_at(fleet_ms: u64) -> Log {
     let mut log = Log::with_node();
     assert_eq!(record_clock(&mut log, true, 0, WALL_MS), 0);
-    log.agent(1, "prod");
+    log.add_agent(1, "prod");
     log.time_ms = fleet_ms;
     log.outcome(Proposal::ExpireDeliveries { limit: 1 });
     log
@@ -38,14 +44,14 @@ fn a_dispatch_expires_while_there_is_no_leader() {
     });
     log.time_ms = 5_000;
     log.outcome(Proposal::ExpireDeliveries { limit: 9 });
-    assert_eq!(log.state(ids[0], 1), Some(DeliveryState::Queued));
+    assert_eq!(log.delivery_state(ids[0], 1), Some(DeliveryState::Queued));
     assert_eq!(
         record_clock(&mut log, true, 5_000, WALL_MS + 5_000 + HOUR_MS),
         HOUR_MS
     );
     log.outcome(Proposal::ExpireDeliveries { limit: 9 });
-    assert_eq!(log.state(ids[0], 1), Some(DeliveryState::Expired));
-    assert_eq!(log.state(ids[1], 1), Some(DeliveryState::Queued));
+    assert_eq!(log.delivery_state(ids[0], 1), Some(DeliveryState::Expired));
+    assert_eq!(log.delivery_state(ids[1], 1), Some(DeliveryState::Queued));
     // Earlier downtime does not shorten the lifetime of a new dispatch.
     let Outcome::Dispatch(created) = log.outcome(restart_request(1)) else {
         panic!("refused");

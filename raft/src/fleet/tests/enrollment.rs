@@ -52,7 +52,7 @@ impl Log {
     }
 
     fn try_enroll(&mut self, n: u64, token: &str) -> OpOutcome {
-        self.batch(vec![enroll(n, token)]).remove(0)
+        self.apply_batch(vec![enroll(n, token)]).remove(0)
     }
 
     fn revoke(&mut self, id: &str) -> Applied {
@@ -124,17 +124,17 @@ fn enrollment_respects_the_agent_limits_of_the_cluster_and_the_token() {
         token: "a".into(),
         per_token_max: Some(1),
     };
-    assert_eq!(log.batch(vec![enroll_limited(1)]), [OpOutcome::Done]);
-    let second = log.batch(vec![enroll_limited(2), enroll_limited(1)]);
+    assert_eq!(log.apply_batch(vec![enroll_limited(1)]), [OpOutcome::Done]);
+    let second = log.apply_batch(vec![enroll_limited(2), enroll_limited(1)]);
     assert_eq!(
         second,
         [refused(EnrollmentRefusal::TokenLimit), OpOutcome::Done]
     );
-    let full = EnrollmentLimits {
+    let one_agent = EnrollmentLimits {
         agents: 1,
         per_token: None,
     };
-    let check = |n| log.fleet.check_enrollment(uid(n), "a", 0, full);
+    let check = |n| log.fleet.check_enrollment(uid(n), "a", 0, one_agent);
     assert_eq!(check(1), EnrollmentCheck::Enrolled);
     assert_eq!(
         check(2),
@@ -164,7 +164,7 @@ fn a_removed_agent_keeps_its_enrollment_and_its_uid() {
         token: "b".into(),
         per_token_max: Some(1),
     };
-    let outcomes = log.batch(vec![
+    let outcomes = log.apply_batch(vec![
         enroll_limited(4),
         enroll_limited(5),
         enroll_limited(2),
@@ -188,12 +188,12 @@ fn a_removed_agent_keeps_its_enrollment_and_its_uid() {
 fn a_change_of_uid_moves_the_enrollment() {
     let mut log = Log::with_node();
     log.add_enrollment_token(token("a", Some(1), None));
-    log.batch(vec![enroll(1, "a"), claim(1, None)]);
+    log.apply_batch(vec![enroll(1, "a"), claim(1, None)]);
     let rename = SessionOp::Rename {
         from: uid(1),
         to: uid(2),
     };
-    assert_eq!(log.batch(vec![rename]), [OpOutcome::Done]);
+    assert_eq!(log.apply_batch(vec![rename]), [OpOutcome::Done]);
     let check = |n| log.fleet.check_enrollment(uid(n), "a", 0, LIMITS);
     assert_eq!(check(2), EnrollmentCheck::Enrolled);
     assert_eq!(check(1), EnrollmentCheck::Refused(EnrollmentRefusal::Spent));
@@ -205,7 +205,7 @@ fn a_revoked_token_is_invalid_immediately_and_removed_in_steps() {
     log.add_enrollment_token(token("a", None, None));
     for step in 0..4_u64 {
         let ops = (0..OPS_MAX as u64 / 2).map(|n| enroll(step * 1_000 + n, "a"));
-        let outcomes = log.batch(ops.collect());
+        let outcomes = log.apply_batch(ops.collect());
         assert!(outcomes.iter().all(|outcome| *outcome == OpOutcome::Done));
     }
     let revoked = log.revoke("a");
@@ -227,8 +227,8 @@ fn revoking_a_token_removes_its_agents_unless_labeled_or_configured() {
     let mut log = Log::with_node();
     log.add_enrollment_token(token("a", None, None));
     let claims = (1..=3).map(|n| claim(n, None));
-    log.batch((1..=3).map(|n| enroll(n, "a")).chain(claims).collect());
-    log.batch((1..=3).map(|n| report(n, described("dev"))).collect());
+    log.apply_batch((1..=3).map(|n| enroll(n, "a")).chain(claims).collect());
+    log.apply_batch((1..=3).map(|n| report(n, env_update("dev"))).collect());
     let labels = [("env", "a"), ("team", "core")];
     log.outcome(Proposal::SetLabels(SetLabels {
         agent: uid(2),
@@ -238,14 +238,14 @@ fn revoking_a_token_removes_its_agents_unless_labeled_or_configured() {
         sent_hash: Some(hash(1)),
         ..AgentUpdate::default()
     };
-    log.batch(vec![report(3, update)]);
-    let owner = log.fleet.agent(uid(1)).and_then(|agent| agent.session);
-    let owner = owner.expect("the agent should have a session");
+    log.apply_batch(vec![report(3, update)]);
+    let session = log.fleet.agent(uid(1)).and_then(|agent| agent.session);
+    let session = session.expect("the agent should have a session");
     let revoked = log.revoke("a");
     let moved = Effect::SessionMoved {
         uid: uid(1),
-        from: owner.node,
-        fence: owner.fence,
+        from: session.node,
+        fence: session.fence,
     };
     assert!(revoked.effects.contains(&moved), "{:?}", revoked.effects);
     let remaining: Vec<_> = log.fleet.agents(None).map(|agent| agent.uid).collect();
@@ -277,9 +277,9 @@ fn the_last_admin_token_is_kept_and_expired_tokens_are_removed() {
         let outcome = log.outcome(create_api_token(id, role, expires));
         assert!(matches!(outcome, Outcome::Token(_)), "{outcome:?}");
     }
-    let exists = log.outcome(create_api_token("a", Role::Viewer, None));
+    let duplicate = log.outcome(create_api_token("a", Role::Viewer, None));
     assert_eq!(
-        exists,
+        duplicate,
         Outcome::Rejected(Rejection::TokenExists("a".into()))
     );
     let delete = |id: &str| Proposal::DeleteToken { id: id.into() };
@@ -322,7 +322,7 @@ fn labels_of_a_token_take_precedence_if_not_all_fit() {
     let refused = log.outcome(Proposal::CreateEnrollmentToken { token: large });
     assert!(matches!(refused, Outcome::Rejected(Rejection::TooLarge(_))));
     assert_eq!(log.try_enroll(1, "a"), OpOutcome::Done);
-    // These operator labels take 390 of the 512 bytes allowed, so the 170-byte label of token `b` does not fit too.
+    // These operator labels take 390 of the 512 bytes allowed, which leaves no room for the label of token `b`.
     let mut record = (**log.fleet.agent_record(uid(1)).expect("agent should exist")).clone();
     let operator_labels = (0..3).map(|n| (Arc::from(format!("o{n}")), Arc::from("x".repeat(128))));
     record.server_labels = operator_labels.collect();
@@ -339,7 +339,7 @@ fn operators_cannot_remove_the_labels_of_a_token() {
     let mut log = Log::with_node();
     log.add_enrollment_token(token("a", None, None));
     assert_eq!(log.try_enroll(1, "a"), OpOutcome::Done);
-    log.batch(vec![claim_described(1, described("dev"))]);
+    log.apply_batch(vec![claim_described(1, env_update("dev"))]);
     let token_label = ("env", "a");
     for (operator_labels, kept) in [
         (
@@ -369,14 +369,14 @@ fn enrolling_with_a_new_token_removes_the_labels_of_the_revoked_token() {
         log.outcome(Proposal::SetFeatureLevel { level });
     }
     let zone = labels(&[("zone", "secret")]);
-    let first = EnrollmentToken {
+    let first_token = EnrollmentToken {
         labels: zone,
         ..token("a", None, None)
     };
-    log.add_enrollment_token(first);
+    log.add_enrollment_token(first_token);
     log.add_enrollment_token(token("b", None, None));
-    log.batch(vec![enroll(1, "a"), claim(1, None)]);
-    log.batch(vec![report(1, described("dev"))]);
+    log.apply_batch(vec![enroll(1, "a"), claim(1, None)]);
+    log.apply_batch(vec![report(1, env_update("dev"))]);
     let proposal = set_labels(1, &[("team", "core")]);
     assert_eq!(log.outcome(proposal), Outcome::Done);
     log.revoke("a");
@@ -388,7 +388,7 @@ fn enrolling_with_a_new_token_removes_the_labels_of_the_revoked_token() {
         from: uid(1),
         to: uid(2),
     };
-    assert_eq!(log.batch(vec![rename]), [OpOutcome::Done]);
+    assert_eq!(log.apply_batch(vec![rename]), [OpOutcome::Done]);
     assert_eq!(log.try_enroll(2, "b"), OpOutcome::Done);
     let after = labels(&[("env", "b"), ("team", "core")]);
     assert_eq!(log.server_labels(2), after);

@@ -20,6 +20,7 @@ use crate::records::{
     RolloutState, Token,
 };
 
+/// Generates mostly small numbers, so that random ids and fences often match existing ones.
 fn number() -> impl Strategy<Value = u64> {
     prop_oneof![6 => 0..6_u64, 1 => Just(u64::MAX), 1 => any::<u64>()]
 }
@@ -65,7 +66,7 @@ fn update() -> impl Strategy<Value = AgentUpdate> {
             Arc::new(Description {
                 agent_type: kind,
                 labels: labels.map(label).collect(),
-                ..named()
+                ..web_description()
             })
         });
     let health = (any::<bool>(), text()).prop_map(|(healthy, status)| Health {
@@ -90,14 +91,14 @@ fn update() -> impl Strategy<Value = AgentUpdate> {
         pending: 2,
         failed: 3,
     });
-    let bytes = option::of(vec(any::<u8>(), 0..70));
+    let hash_bytes = option::of(vec(any::<u8>(), 0..70));
     (
         option::of(description),
         option::of(number()),
         option::of(health),
         option::of(report),
         option::of(config_hash()),
-        bytes,
+        hash_bytes,
         option::of(packages),
     )
         .prop_map(
@@ -317,6 +318,7 @@ fn dispatches() -> impl Strategy<Value = Proposal> {
     ]
 }
 
+/// Generates registrations and batches of nodes, and assorted proposals about time, audit records and tokens.
 fn nodes() -> impl Strategy<Value = Proposal> {
     let body = prop::sample::select(vec![RawBody::EffectiveConfig, RawBody::Health]);
     let role = prop::sample::select(vec![Role::Viewer, Role::Operator, Role::Admin]);
@@ -404,9 +406,9 @@ fn tokens() -> impl Strategy<Value = Proposal> {
                 expires_wall_ms: expires_at_ms,
             }
         ),
-        2 => ("[ab]", 0..2_u8, option::weighted(0.8, any::<u64>())).prop_map(|(id, hash, until)| {
+        2 => ("[ab]", 0..2_u8, option::weighted(0.8, any::<u64>())).prop_map(|(id, hash, expiry)| {
             let hash = [hash; 32];
-            let session = until.map(|expires_at_ms| BrowserSession { hash, expires_at_ms });
+            let session = expiry.map(|expires_at_ms| BrowserSession { hash, expires_at_ms });
             let change = session.map_or(BrowserChange::SignOut(hash), BrowserChange::SignIn);
             Proposal::ChangeBrowserSessions(id.into(), change)
         }),
@@ -441,14 +443,15 @@ pub(super) fn entry() -> impl Strategy<Value = Entry> {
         2 => cleanup().boxed(),
         4 => rollouts(),
         2 => tokens().boxed(),
-        4 => cluster::cluster().boxed(),
-        1 => cluster::under(dispatches()).boxed(),
-        1 => cluster::under(cluster::under(rollouts())).boxed(),
+        4 => cluster::proposals().boxed(),
+        1 => cluster::under_lease(dispatches()).boxed(),
+        1 => cluster::under_lease(cluster::under_lease(rollouts())).boxed(),
     ];
     let idempotency = option::weighted(0.2, ("[kl]", 0..2_u8))
         .prop_map(|pair| pair.map(|(name, digest)| key(&name, digest)));
     let time = prop_oneof![99 => 0..5_000_u64, 1 => any::<u64>()];
     (proposal, any::<u8>(), idempotency, time).prop_map(|(proposal, roll, idempotency, time_ms)| {
+        // Half of the operators' proposals are wrapped as such. So are a few system proposals, which is invalid.
         let is_by_operator = match proposal.proposer() {
             ProposerKind::Operator | ProposerKind::Preparation => roll < 128,
             ProposerKind::System => roll < 8,

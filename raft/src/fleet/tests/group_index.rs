@@ -27,11 +27,11 @@ proptest! {
         server_labels in prop::collection::vec(("env|team", "[ab]"), 0..3),
     ) {
         let mut log = Log::with_node();
-        log.agent(1, &env);
+        log.add_agent(1, &env);
         let labels = server_labels.into_iter().map(|(key, value)| (key.into(), value.into()));
         log.apply(Proposal::SetLabels(SetLabels { agent: uid(1), labels: labels.collect() }));
         for (name, priority, text) in groups {
-            log.group(&name, priority, &text, Assign::Keep);
+            log.put_group(&name, priority, &text, Assign::Keep);
             let agent = log.fleet.agent(uid(1)).expect("agent should exist");
             let matching = log.fleet.groups(None).filter(|group| group.selector.matches(agent));
             let expected = matching.min_by_key(|group| Reverse(group.priority)).cloned();
@@ -45,9 +45,9 @@ fn the_index_narrows_800_groups_down_to_one_candidate() {
     let mut log = Log::with_node();
     for n in 0..800 {
         let text = format!("name=web-1, env in (s{n}, t{n}), !legacy");
-        log.group(&format!("g{n}"), 0, &text, Assign::Keep);
+        log.put_group(&format!("g{n}"), 0, &text, Assign::Keep);
     }
-    log.agent(1, "t799");
+    log.add_agent(1, "t799");
     let agent = log.fleet.agent(uid(1)).expect("agent should exist");
     let candidates = log.fleet.derived.groups.candidates(agent);
     let names: Vec<_> = candidates

@@ -19,9 +19,9 @@ pub(super) fn set_labels(n: u64, labels: &[(&str, &str)]) -> Proposal {
 #[test]
 fn labels_are_sorted_and_affect_groups_and_survive_a_change_of_uid() {
     let mut log = Log::with_node();
-    log.agent(1, "dev");
-    log.group("prod", 0, "env=prod", Assign::Nothing);
-    log.group(
+    log.add_agent(1, "dev");
+    log.put_group("prod", 0, "env=prod", Assign::Nothing);
+    log.put_group(
         "reported",
         0,
         "reported.env=dev, !server.zone",
@@ -65,7 +65,7 @@ fn labels_are_sorted_and_affect_groups_and_survive_a_change_of_uid() {
         from: uid(1),
         to: uid(2),
     };
-    assert_eq!(log.batch(vec![rename]), [OpOutcome::Done]);
+    assert_eq!(log.apply_batch(vec![rename]), [OpOutcome::Done]);
     assert_eq!(
         log.fleet
             .agent_record(uid(2))
@@ -82,7 +82,7 @@ fn labels_are_sorted_and_affect_groups_and_survive_a_change_of_uid() {
 #[test]
 fn the_number_and_size_of_labels_are_limited() {
     let mut log = Log::with_node();
-    log.agent(1, "dev");
+    log.add_agent(1, "dev");
     let many: Vec<_> = (0..=SERVER_LABELS_MAX).map(|n| n.to_string()).collect();
     let many: Vec<_> = many.iter().map(|key| (key.as_str(), "")).collect();
     assert_eq!(log.outcome(set_labels(1, &many[1..])), Outcome::Done);
@@ -111,8 +111,8 @@ fn the_number_and_size_of_labels_are_limited() {
 #[test]
 fn labels_count_towards_the_size_of_the_record() {
     let mut log = Log::with_node();
-    log.agent(1, "dev");
-    let mut update = described("dev");
+    log.add_agent(1, "dev");
+    let mut update = env_update("dev");
     let label = |n: usize, bytes: usize| Label {
         key: n.to_string().into(),
         value: "x".repeat(bytes).into(),
@@ -125,9 +125,9 @@ fn labels_count_towards_the_size_of_the_record() {
             label(1, 1_000),
             label(2, AgentRecord::BYTES_MAX - base_bytes - 1_030),
         ],
-        ..named()
+        ..web_description()
     }));
-    assert_eq!(log.batch(vec![report(1, update)]), [OpOutcome::Done]);
+    assert_eq!(log.apply_batch(vec![report(1, update)]), [OpOutcome::Done]);
     let refused = log.outcome(set_labels(
         1,
         &[("zone", "somewhere"), ("team", "somebody-else")],

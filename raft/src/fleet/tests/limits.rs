@@ -3,7 +3,7 @@
 use super::*;
 use crate::fleet::limits::{
     BODY_PART_BYTES_MAX, BODY_PARTS_MAX, ENTRY_BYTES_MAX, ENTRY_HEAD_BYTES, IDEMPOTENCY_MAX,
-    MARKS_MAX, OPS_MAX, ROWS_MAX, SELECTOR_BYTES_MAX, STAGED_MAX,
+    MARKS_MAX, OPS_MAX, ROWS_MAX, SELECTOR_BYTES_MAX, STAGED_BODIES_MAX,
 };
 use crate::fleet::sizes::entry_bytes;
 use crate::outcome::Rejection;
@@ -56,26 +56,26 @@ fn full_batches_stay_within_the_row_limit() {
 #[test]
 fn a_change_of_uid_with_too_many_deliveries_is_rejected() {
     let mut log = Log::with_node();
-    log.agent(1, "prod");
+    log.add_agent(1, "prod");
     for _ in 0..200 {
-        log.dispatch(Target::Agent(uid(1)));
+        log.create_restart(Target::Agent(uid(1)));
     }
     let before = log.fleet.agent_record(uid(1)).cloned();
     let rename = SessionOp::Rename {
         from: uid(1),
         to: uid(2),
     };
-    assert_eq!(log.batch(vec![rename]), [OpOutcome::TooLarge]);
+    assert_eq!(log.apply_batch(vec![rename]), [OpOutcome::TooLarge]);
     assert_eq!(log.fleet.agent_record(uid(1)), before.as_ref());
 }
 
 #[test]
 fn marks_are_applied_until_the_row_limit_is_reached() {
     let mut log = Log::with_node();
-    let fence = log.agent(1, "prod");
+    let fence = log.add_agent(1, "prod");
     let marks: Vec<_> = (0..MARKS_MAX)
         .map(|_| Mark {
-            dispatch: log.dispatch(Target::Agent(uid(1))),
+            dispatch: log.create_restart(Target::Agent(uid(1))),
             agent: uid(1),
             to: MarkTo::Sent { fence, hash: None },
         })
@@ -131,16 +131,12 @@ fn the_oldest_unused_upload_is_removed_with_its_rows() {
     let mut log = Log::default();
     log.outcome(body_part(0, 0, 2, 10));
     log.outcome(body_part(0, 1, 2, 10));
-    log.version("kept", 9);
-    for n in 1..u32::try_from(STAGED_MAX).expect("limit should fit") {
+    log.add_version("kept", 9);
+    for n in 1..u32::try_from(STAGED_BODIES_MAX).expect("limit should fit") {
         assert_eq!(log.apply(body_part(n, 0, 1, 1)).puts.len(), 1);
     }
     let last = log.apply(body_part(u32::MAX, 0, 1, 1));
-    let removed: Vec<_> = last
-        .puts
-        .iter()
-        .filter(|(_, bytes)| bytes.is_none())
-        .collect();
+    let removed: Vec<_> = last.puts.iter().filter(|(_, row)| row.is_none()).collect();
     assert_eq!(removed.len(), 2, "both parts of the first upload");
     assert!(last.dirty.contains(&RowKey::BodyMeta(ConfigHash([0; 32]))));
     assert!(log.fleet.body(&hash(9)).is_some(), "a used body is kept");
@@ -161,8 +157,8 @@ fn only_content_of_the_newest_version_is_deduplicated() {
         log.outcome(create(1)),
         Outcome::Rejected(Rejection::BodyIncomplete(hash(1)))
     );
-    assert_eq!(log.version("edge", 1), 1);
-    assert_eq!(log.version("edge", 2), 2);
+    assert_eq!(log.add_version("edge", 1), 1);
+    assert_eq!(log.add_version("edge", 2), 2);
     let mut create_version = |n: u8| match log.outcome(create(n)) {
         Outcome::Version { version, created } => (version.number, version.hash, created),
         other => panic!("{other:?}"),
@@ -201,28 +197,30 @@ fn only_content_of_the_newest_version_is_deduplicated() {
 #[test]
 fn an_idempotency_key_replays_its_outcome_and_rejects_other_requests() {
     let mut log = Log::with_node();
-    log.agent(1, "prod");
+    log.add_agent(1, "prod");
     let restart_request = || dispatch(Target::Agent(uid(1)), 5_000);
     let first = log
-        .entry(stamped(0, Some(key("k", 1)), restart_request()))
+        .apply_entry(stamped(0, Some(key("k", 1)), restart_request()))
         .outcome;
-    let before = log.fleet.dispatches(None).count();
-    let again = log.entry(stamped(0, Some(key("k", 1)), restart_request()));
+    let count_before = log.fleet.dispatches(None).count();
+    let again = log.apply_entry(stamped(0, Some(key("k", 1)), restart_request()));
     assert_eq!(again.outcome, first);
     assert_eq!(again.dirty, []);
-    assert_eq!(log.fleet.dispatches(None).count(), before);
+    assert_eq!(log.fleet.dispatches(None).count(), count_before);
     let other = log
-        .entry(stamped(0, Some(key("k", 2)), restart_request()))
+        .apply_entry(stamped(0, Some(key("k", 2)), restart_request()))
         .outcome;
     assert_eq!(other, Outcome::Rejected(Rejection::KeyReused));
     // Rejections are not stored: the next attempt may succeed.
     let unknown = dispatch(Target::Agent(uid(5)), 5_000);
     let refused = log
-        .entry(stamped(0, Some(key("l", 3)), unknown.clone()))
+        .apply_entry(stamped(0, Some(key("l", 3)), unknown.clone()))
         .outcome;
     assert!(matches!(refused, Outcome::Rejected(_)));
-    log.agent(5, "prod");
-    let outcome = log.entry(stamped(0, Some(key("l", 3)), unknown)).outcome;
+    log.add_agent(5, "prod");
+    let outcome = log
+        .apply_entry(stamped(0, Some(key("l", 3)), unknown))
+        .outcome;
     assert!(matches!(outcome, Outcome::Dispatch(_)));
 }
 
@@ -231,12 +229,15 @@ fn the_oldest_idempotency_key_is_removed_at_the_limit() {
     let mut log = Log::default();
     let expire = || Proposal::ExpireDeliveries { limit: 1 };
     for n in 0..IDEMPOTENCY_MAX {
-        log.entry(stamped(0, Some(key(&n.to_string(), 1)), expire()));
+        log.apply_entry(stamped(0, Some(key(&n.to_string(), 1)), expire()));
     }
-    let last = log.entry(stamped(0, Some(key("last", 1)), expire()));
+    let last = log.apply_entry(stamped(0, Some(key("last", 1)), expire()));
     assert!(last.dirty.contains(&RowKey::Idempotency("0".into())));
+    // Only a stored key makes the fleet reject a different request with that key.
     let is_key_stored = |log: &mut Log, name: &str| {
-        let other = log.entry(stamped(0, Some(key(name, 2)), expire())).outcome;
+        let other = log
+            .apply_entry(stamped(0, Some(key(name, 2)), expire()))
+            .outcome;
         other == Outcome::Rejected(Rejection::KeyReused)
     };
     assert!(is_key_stored(&mut log, "last") && is_key_stored(&mut log, "1"));

@@ -50,7 +50,7 @@ struct Log {
     index: u64,
     time_ms: u64,
     /// The number of the last batch that `NODE` sent.
-    batches: u64,
+    last_batch: u64,
 }
 
 fn uid(n: u64) -> InstanceUid {
@@ -76,14 +76,14 @@ impl Log {
     }
 
     /// Applies `entry` at the next log index.
-    fn entry(&mut self, entry: Entry) -> Applied {
+    fn apply_entry(&mut self, entry: Entry) -> Applied {
         self.index += 1;
         self.fleet.apply(self.index, &entry)
     }
 
     fn apply(&mut self, proposal: Proposal) -> Applied {
         let time_ms = self.time_ms;
-        self.entry(stamped(time_ms, None, proposal))
+        self.apply_entry(stamped(time_ms, None, proposal))
     }
 
     /// Applies a proposal and returns only its outcome.
@@ -91,6 +91,7 @@ impl Log {
         self.apply(proposal).outcome
     }
 
+    /// Registers `node`, as at its startup, and returns its new epoch.
     fn register(&mut self, node: NodeId) -> Epoch {
         let text: Arc<str> = "node".into();
         let registered = self.outcome(Proposal::RegisterNode(RegisterNode {
@@ -103,7 +104,7 @@ impl Log {
         match registered {
             Outcome::Registered { epoch } => {
                 if node == NODE {
-                    self.batches = 0;
+                    self.last_batch = 0;
                 }
                 epoch
             }
@@ -111,14 +112,15 @@ impl Log {
         }
     }
 
+    /// Returns the current epoch of `NODE`.
     fn epoch(&self) -> Epoch {
         self.fleet.node(NODE).expect("node should exist").epoch
     }
 
-    /// Applies the next batch of the node.
-    fn batch(&mut self, ops: Vec<SessionOp>) -> Vec<OpOutcome> {
-        self.batches += 1;
-        let proposal = batch(NODE, self.epoch(), self.batches, ops);
+    /// Applies `ops` as the next batch of `NODE`, and returns the outcome of each operation.
+    fn apply_batch(&mut self, ops: Vec<SessionOp>) -> Vec<OpOutcome> {
+        self.last_batch += 1;
+        let proposal = batch(NODE, self.epoch(), self.last_batch, ops);
         match self.outcome(proposal) {
             Outcome::Batch(outcomes) => outcomes,
             other => panic!("{other:?}"),
@@ -127,23 +129,23 @@ impl Log {
 
     /// Makes `NODE` the owner of agent `n`, and returns the fence that identifies the new session.
     fn claim(&mut self, n: u64) -> Fence {
-        let outcomes = self.batch(vec![claim(n, None)]);
+        let outcomes = self.apply_batch(vec![claim(n, None)]);
         match &outcomes[..] {
             [OpOutcome::Granted { fence, .. }] => *fence,
             other => panic!("{other:?}"),
         }
     }
 
-    /// Adds an agent that this node owns, with a label and all capabilities.
-    fn agent(&mut self, n: u64, env: &str) -> Fence {
+    /// Adds agent `n`, owned by `NODE`, with the label `env` and all capabilities. Returns the fence of its session.
+    fn add_agent(&mut self, n: u64, env: &str) -> Fence {
         let fence = self.claim(n);
-        let outcomes = self.batch(vec![report(n, described(env))]);
+        let outcomes = self.apply_batch(vec![report(n, env_update(env))]);
         assert_eq!(outcomes, [OpOutcome::Done]);
         fence
     }
 
     /// Adds a version with `hash(n)` to the configuration `name`, and returns the version number.
-    fn version(&mut self, name: &str, n: u8) -> u32 {
+    fn add_version(&mut self, name: &str, n: u8) -> u32 {
         self.outcome(Proposal::StageBody(StageBody {
             hash: hash(n),
             part: 0,
@@ -163,7 +165,7 @@ impl Log {
     }
 
     /// Creates or changes a group. Panics if the change is rejected.
-    fn group(&mut self, name: &str, priority: i32, selector_text: &str, assign: Assign) {
+    fn put_group(&mut self, name: &str, priority: i32, selector_text: &str, assign: Assign) {
         let put = self.outcome(Proposal::PutGroup(PutGroup {
             name: name.into(),
             revision: None,
@@ -176,7 +178,7 @@ impl Log {
     }
 
     /// Creates a restart instruction that expires in one hour.
-    fn dispatch(&mut self, target: Target) -> DispatchId {
+    fn create_restart(&mut self, target: Target) -> DispatchId {
         match self.outcome(dispatch(target, 3_600_000)) {
             Outcome::Dispatch(dispatch) => dispatch.id,
             other => panic!("{other:?}"),
@@ -196,13 +198,14 @@ impl Log {
             marks,
         }));
         match marked {
+            // `taken` lists the indices of the marks that took effect.
             Outcome::Deliveries { taken, .. } => taken == [0],
             other => panic!("{other:?}"),
         }
     }
 
     /// Returns the state of the delivery to agent `n`.
-    fn state(&self, dispatch: DispatchId, n: u64) -> Option<DeliveryState> {
+    fn delivery_state(&self, dispatch: DispatchId, n: u64) -> Option<DeliveryState> {
         let delivery = self.fleet.delivery(dispatch, uid(n))?;
         Some(delivery.state.clone())
     }
@@ -240,15 +243,16 @@ fn batch(node: NodeId, epoch: Epoch, number: u64, ops: Vec<SessionOp>) -> Propos
     })
 }
 
-fn claim(n: u64, expect: Option<Fence>) -> SessionOp {
+/// Builds a claim of agent `n`.
+fn claim(n: u64, expected_fence: Option<Fence>) -> SessionOp {
     SessionOp::Claim {
         uid: uid(n),
-        expect,
+        expect: expected_fence,
         transport: Transport::WebSocket,
     }
 }
 
-/// A claim of a new agent with its description.
+/// Builds a claim of the new agent `n` that includes `first`, the agent's first report.
 fn claim_described(n: u64, first: AgentUpdate) -> SessionOp {
     SessionOp::ClaimDescribed {
         uid: uid(n),
@@ -266,7 +270,7 @@ fn report(n: u64, update: AgentUpdate) -> SessionOp {
 }
 
 /// Builds a description with the name `web-1` and no labels.
-fn named() -> Description {
+fn web_description() -> Description {
     Description {
         name: "web-1".into(),
         ..Description::default()
@@ -274,7 +278,7 @@ fn named() -> Description {
 }
 
 /// Builds a report with all capabilities and a description that has the label `env`.
-fn described(env: &str) -> AgentUpdate {
+fn env_update(env: &str) -> AgentUpdate {
     let label = Label {
         key: "env".into(),
         value: env.into(),
@@ -283,7 +287,7 @@ fn described(env: &str) -> AgentUpdate {
     AgentUpdate {
         description: Some(Arc::new(Description {
             labels: vec![label],
-            ..named()
+            ..web_description()
         })),
         capabilities: Some(u64::MAX),
         ..AgentUpdate::default()

@@ -1,7 +1,8 @@
 //! Checks the invariants that must hold after every log entry.
 //!
-//! Every changed row is reported, a rejection changes nothing, fences (the numbers that order the owners of a session)
-//! never decrease, finished deliveries do not change, and effects report every change.
+//! - Every changed row is reported, and every change has an effect that announces it.
+//! - A rejection changes nothing, and a finished delivery never changes.
+//! - Fences, the numbers that order the owners of a session, never decrease.
 
 mod aims;
 mod cluster;
@@ -84,14 +85,15 @@ fn check_rejection(before: &Fleet, after: &Fleet, applied: &Applied) {
 
 /// Counts the audit records that a system proposal leaves: for quarantines, for rollouts that ended, and for nodes
 /// that failed or returned.
-fn event_count(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
+fn system_audit_count(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
     let is_quarantined =
         |f: &Fleet, name: &str| f.group(name).is_some_and(|g| f.is_next_quarantined(g));
     let quarantines = after.groups(None).filter(|group| {
         let name = &group.name;
         is_quarantined(after, name) && !is_quarantined(before, name)
     });
-    let other_events = match entry.proposal.inner() {
+    let other_count = match entry.proposal.inner() {
+        // Below this feature level, only quarantines are audited.
         _ if after.meta().feature_level < crate::fleet::SAFETY_LEVEL => 0,
         Proposal::NoteRollouts(_) => {
             let open = before.open_rollouts();
@@ -111,11 +113,11 @@ fn event_count(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
         }
         _ => 0,
     };
-    quarantines.count() + other_events
+    quarantines.count() + other_count
 }
 
 /// An operator's entry leaves an audit record if and only if it changes or reads something. Other entries leave
-/// the records that [`event_count`] counts.
+/// the records that [`system_audit_count`] counts.
 fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) {
     let records: Vec<_> = applied
         .puts
@@ -125,6 +127,7 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
             _ => None,
         })
         .collect();
+    // Undo the bookkeeping of every entry, so that any remaining difference from `before` is a real change.
     let mut normalized = after.clone();
     normalized.meta_mut().time_ms = before.meta().time_ms;
     normalized.audit = before.audit.clone();
@@ -144,18 +147,19 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
         Proposal::TransferLeader { before, to, .. } => to.is_none() || before != to,
         _ => false,
     };
-    let records_note = is_audit_only && !repeated && !refused;
+    let writes_audit_only = is_audit_only && !repeated && !refused;
     let by_operator = matches!(entry.proposal, Proposal::ByOperator { .. })
         && entry.proposal.inner().proposer() == ProposerKind::Operator;
     let joined = matches!(entry.proposal, Proposal::RedeemJoinToken { .. })
         && (&after.join_tokens).into_iter().ne(&before.join_tokens);
-    let events = if by_operator {
+    let system_count = if by_operator {
         0
     } else {
-        event_count(before, after, entry)
+        system_audit_count(before, after, entry)
     };
     let expected =
-        usize::from(by_operator && (normalized != *before || records_note) || joined) + events;
+        usize::from(by_operator && (normalized != *before || writes_audit_only) || joined)
+            + system_count;
     assert_eq!(records.len(), expected, "{:?}", entry.proposal);
     let (old, new) = (before.audit(), after.audit());
     let mut last = (old.last, old.hash);
@@ -258,15 +262,15 @@ fn check_deliveries(before: &Fleet, after: &Fleet, applied: &Applied) {
         }
     }
     // Finished deliveries may be removed.
-    let open = (&before.deliveries).into_iter();
-    for (key, _) in open.filter(|(_, delivery)| !is_finished(delivery)) {
-        let moved = || {
+    let earlier = (&before.deliveries).into_iter();
+    for (key, _) in earlier.filter(|(_, delivery)| !is_finished(delivery)) {
+        let is_reported = || {
             applied.effects.iter().any(|effect| {
             matches!(effect, Effect::DeliveryChanged { dispatch, .. } if *dispatch == key.0)
         })
         };
         assert!(
-            after.deliveries.get(key).is_some() || moved(),
+            after.deliveries.get(key).is_some() || is_reported(),
             "an open delivery was removed"
         );
     }
@@ -318,7 +322,7 @@ fn only_rollout_advanced(old: &crate::records::Group, new: &crate::records::Grou
 }
 
 /// If the update reports a failure, makes it refer to a version that is being rolled out.
-fn inject_failure(update: &mut AgentUpdate, fleet: &Fleet) {
+fn aim_failure(update: &mut AgentUpdate, fleet: &Fleet) {
     let candidate = super::super::first(&fleet.derived.candidates);
     if let (Some((hash, _)), Some(config)) = (candidate, &mut update.config)
         && config.status == crate::records::ConfigStatus::Failed

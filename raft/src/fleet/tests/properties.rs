@@ -80,17 +80,17 @@ fn kind(proposal: &Proposal) -> &'static str {
     }
 }
 
-/// Counts the entry in `recorded` if it wrote an audit record, and in `effective` if it was neither rejected nor a
+/// Counts the entry in `audited` if it wrote an audit record, and in `effective` if it was neither rejected nor a
 /// no-op.
-fn count_kind(effective: &KindCounts, recorded: &KindCounts, entry: &Entry, applied: &Applied) {
+fn count_kind(effective: &KindCounts, audited: &KindCounts, entry: &Entry, applied: &Applied) {
     let mut puts = applied.puts.iter();
     if puts.any(|put| matches!(put, (RowKey::Audit(_), Some(_)))) {
-        let mut recorded = recorded.lock().expect("lock should be unpoisoned");
-        *recorded.entry(kind(&entry.proposal)).or_default() += 1;
+        let mut audited = audited.lock().expect("lock should be unpoisoned");
+        *audited.entry(kind(&entry.proposal)).or_default() += 1;
     }
-    let changed_any =
+    let changed_a_delivery =
         matches!(&applied.outcome, Outcome::Deliveries { taken, .. } if !taken.is_empty());
-    let is_no_op = matches!(&applied.outcome, Outcome::Deliveries { .. }) && !changed_any;
+    let is_no_op = matches!(&applied.outcome, Outcome::Deliveries { .. }) && !changed_a_delivery;
     let is_no_op = is_no_op || matches!(applied.outcome, Outcome::Removed { count: 0, .. });
     if !is_no_op && !matches!(applied.outcome, Outcome::Rejected(_)) {
         *effective
@@ -101,18 +101,20 @@ fn count_kind(effective: &KindCounts, recorded: &KindCounts, entry: &Entry, appl
     }
 }
 
-/// Returns entries that create a group of three agents and start the rollout of version 2. If `failed` is set, that
-/// version then fails on one agent. Random logs rarely reach these states.
-fn rollout_prefix(failed: bool) -> Vec<Entry> {
+/// Returns entries that create a group of three agents and start the rollout of version 2. If `has_failure` is set,
+/// that version then fails on one agent. Random logs rarely reach these states.
+fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
     let text: Arc<str> = "a".into();
-    let node = Proposal::RegisterNode(RegisterNode {
+    let register = Proposal::RegisterNode(RegisterNode {
         node: NODE,
         name: text.clone(),
         version: text.clone(),
         opamp_address: text.clone(),
         admin_address: text.clone(),
     });
-    let claims = (0..3).map(|n| claim_described(n, described("a"))).collect();
+    let claims = (0..3)
+        .map(|n| claim_described(n, env_update("a")))
+        .collect();
     let rules = RolloutRules {
         quarantine_failures: 1,
         confirm_timeout_ms: u64::MAX,
@@ -121,7 +123,7 @@ fn rollout_prefix(failed: bool) -> Vec<Entry> {
     let level = Proposal::SetFeatureLevel {
         level: crate::fleet::FEATURE_LEVEL,
     };
-    let mut proposals = vec![node, level, batch(NODE, Epoch(1), 1, claims), rules];
+    let mut proposals = vec![register, level, batch(NODE, Epoch(1), 1, claims), rules];
     for n in [1, 2] {
         proposals.push(Proposal::StageBody(StageBody {
             hash: hash(n),
@@ -151,7 +153,7 @@ fn rollout_prefix(failed: bool) -> Vec<Entry> {
             }),
         }));
     }
-    if failed {
+    if has_failure {
         let config = ConfigReport {
             hash: hash(2).0.to_vec(),
             status: ConfigStatus::Failed,
@@ -170,7 +172,7 @@ fn rollout_prefix(failed: bool) -> Vec<Entry> {
 }
 
 /// The kinds of proposals that can leave an audit record.
-const AUDITED: &[&str] = &[
+const AUDITED_KINDS: &[&str] = &[
     "version",
     "put group",
     "delete group",
@@ -210,30 +212,31 @@ const AUDITED: &[&str] = &[
 
 #[test]
 fn any_log_preserves_the_invariants() {
-    let (effective, recorded) = (KindCounts::default(), KindCounts::default());
+    let (effective, audited) = (KindCounts::default(), KindCounts::default());
     let config = Config {
         cases: 300,
         failure_persistence: None,
         ..Config::default()
     };
+    // Nine entries in ten are adjusted by `aim` to refer to existing objects. Otherwise most would be rejected.
     let logs = prop::collection::vec((entry(), prop::bool::weighted(0.9)), 1..120);
     // The seed is fixed, because other random logs may lack a kind of proposal by chance.
     let rng = TestRng::deterministic_rng(config.rng_algorithm);
     let result = TestRunner::new_with_rng(config, rng).run(&logs, |entries| {
         let mut checked = CheckedLog::default();
-        // Three logs in four start with a rollout. In one of the three, the rollout has already failed.
+        // Three logs in four start with a rollout. In one of these three, the rollout has already failed.
         if entries.len() % 4 != 0 {
             for entry in rollout_prefix(entries.len() % 4 == 1) {
                 let applied = checked.apply(&entry);
-                count_kind(&KindCounts::default(), &recorded, &entry, &applied);
+                count_kind(&KindCounts::default(), &audited, &entry, &applied);
             }
         }
-        for (mut entry, aimed) in entries {
-            if aimed {
+        for (mut entry, uses_existing_objects) in entries {
+            if uses_existing_objects {
                 aim(&mut entry, &checked.fleet);
             }
             let applied = checked.apply(&entry);
-            count_kind(&effective, &recorded, &entry, &applied);
+            count_kind(&effective, &audited, &entry, &applied);
         }
         Ok(())
     });
@@ -244,12 +247,12 @@ fn any_log_preserves_the_invariants() {
     // Each kind of proposal that the generator produces must have taken effect.
     assert_eq!(effective.len(), 54, "kinds that took effect: {effective:?}");
     assert!(effective.values().all(|count| *count >= 5), "{effective:?}");
-    let recorded = recorded.into_inner().expect("lock should be unpoisoned");
-    let kinds: BTreeSet<_> = recorded.keys().copied().collect();
+    let audited = audited.into_inner().expect("lock should be unpoisoned");
+    let kinds: BTreeSet<_> = audited.keys().copied().collect();
     assert_eq!(
         kinds,
-        AUDITED.iter().copied().collect(),
-        "kinds that left a record: {recorded:?}"
+        AUDITED_KINDS.iter().copied().collect(),
+        "kinds that left a record: {audited:?}"
     );
 }
 
@@ -263,13 +266,13 @@ proptest! {
         let mut copy = None;
         for (position, mut entry) in entries.into_iter().enumerate() {
             aim(&mut entry, &log.fleet);
-            log.entry(entry);
+            log.apply_entry(entry);
             if position == copy_at {
                 copy = Some((log.fleet.clone(), format!("{:?}", log.fleet)));
             }
         }
-        if let Some((copy, text)) = copy {
-            prop_assert_eq!(format!("{copy:?}"), text);
+        if let Some((copy, text_when_copied)) = copy {
+            prop_assert_eq!(format!("{copy:?}"), text_when_copied);
         }
     }
 }

@@ -1,5 +1,6 @@
-//! Tests links to regions (other Ampora clusters): invitations, names, and rosters (the keys and addresses of a
-//! region's nodes).
+//! Tests the invitations, names and rosters of regions.
+//!
+//! A *region* is another Ampora cluster. Its *roster* lists the keys and addresses of its nodes.
 
 use super::model::CheckedLog;
 use super::*;
@@ -19,9 +20,9 @@ fn roster(lineage: u128, index: u64, key: u8) -> Roster {
     }
 }
 
-fn invite(hash: u8) -> RegionStep {
+fn invite(token: u8) -> RegionStep {
     RegionStep::Invite(Invitation {
-        hash: [hash; 32],
+        hash: [token; 32],
         expires_ms: EXPIRES_MS,
         grant: Grant::Read,
         selector: None,
@@ -31,8 +32,9 @@ fn invite(hash: u8) -> RegionStep {
     })
 }
 
-fn accept(hash: u8, lineage: u128, key: u8) -> RegionStep {
-    RegionStep::Accept([hash; 32], roster(lineage, 10, key))
+/// Returns the step in which the cluster with this `lineage` and node `key` accepts the invitation with `token`.
+fn accept(token: u8, lineage: u128, key: u8) -> RegionStep {
+    RegionStep::Accept([token; 32], roster(lineage, 10, key))
 }
 
 fn add(lineage: u128) -> RegionStep {
@@ -42,10 +44,10 @@ fn add(lineage: u128) -> RegionStep {
     })
 }
 
-/// A cluster whose lineage (its identity) is 1. The invariants are checked after each entry.
+/// The local cluster, which is identified by the lineage 1. The invariants are checked after each entry.
 struct Cluster {
     log: CheckedLog,
-    name: &'static str,
+    own_name: &'static str,
     time_ms: u64,
 }
 
@@ -55,15 +57,16 @@ impl Cluster {
         log.apply(&stamped(0, None, Proposal::Initialize { lineage: 1 }));
         Self {
             log,
-            name: "eu",
+            own_name: "eu",
             time_ms: 0,
         }
     }
 
+    /// Applies `step` to the region called `name`.
     fn change(&mut self, name: &str, step: RegionStep) -> Result<(), Rejection> {
         let change = ChangeRegion {
             name: name.into(),
-            own_name: Some(self.name.into()),
+            own_name: Some(self.own_name.into()),
             step,
         };
         let mut proposal = Proposal::ChangeRegion(Box::new(change));
@@ -91,8 +94,8 @@ impl Cluster {
 #[test]
 fn an_invitation_can_be_accepted_once_and_only_before_it_expires() {
     let mut eu = Cluster::new();
-    for (name, hash) in [("us", 1), ("us", 2), ("ap", 3)] {
-        eu.change(name, invite(hash)).unwrap();
+    for (name, token) in [("us", 1), ("us", 2), ("ap", 3)] {
+        eu.change(name, invite(token)).unwrap();
     }
     eu.assert_rejected(
         "us",
@@ -116,7 +119,7 @@ fn names_are_unique_and_fixed_while_a_link_exists() {
     eu.change("us", add(2)).unwrap();
     eu.assert_rejected("us", add(3), RegionRejection::NameTaken("us".into()));
     eu.assert_rejected("ap", add(2), RegionRejection::NameTaken("us".into()));
-    eu.name = "other";
+    eu.own_name = "other";
     eu.assert_rejected(
         "ap",
         add(3),
@@ -125,7 +128,7 @@ fn names_are_unique_and_fixed_while_a_link_exists() {
             wanted: "other".into(),
         },
     );
-    eu.name = "eu";
+    eu.own_name = "eu";
     eu.change("us", RegionStep::Remove).unwrap();
     assert_eq!(**eu.log.fleet.regions(), Regions::default());
     for n in 0..=Regions::MAX {
@@ -155,13 +158,16 @@ fn a_name_means_the_same_cluster_in_both_directions() {
 fn only_a_later_roster_of_the_same_cluster_replaces_the_keys() {
     let mut eu = Cluster::new();
     eu.change("us", add(2)).unwrap();
-    for (reported, key) in [
+    for (reported, expected_key) in [
         (roster(2, 9, 2), 1),
         (roster(3, 11, 2), 1),
         (roster(2, 11, 2), 2),
     ] {
         eu.change("us", RegionStep::UpdateRegion(reported)).unwrap();
-        assert_eq!(eu.log.fleet.regions().added["us"].roster.keys, [[key; 32]]);
+        assert_eq!(
+            eu.log.fleet.regions().added["us"].roster.keys,
+            [[expected_key; 32]]
+        );
     }
     let empty = Roster {
         keys: Vec::new(),

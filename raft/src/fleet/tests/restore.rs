@@ -6,6 +6,7 @@ use crate::proposal::{NoteSnapshot, SnapshotStep};
 use crate::records::{DeliveryError, DispatchState, ReleaseReason, Role, Token};
 use crate::rows::{Row, RowKey};
 
+/// Returns a restored copy of `fleet` and the result of the restore. Asserts that the copy can be loaded from its rows.
 fn restored(fleet: &Fleet) -> (Fleet, Applied) {
     let mut fleet = fleet.clone();
     let applied = fleet.restore(&Restore {
@@ -28,8 +29,8 @@ fn restored(fleet: &Fleet) -> (Fleet, Applied) {
 fn a_restore_ends_sessions_and_raises_fences_and_epochs() {
     let mut log = Log::with_node();
     log.outcome(Proposal::Initialize { lineage: 5 });
-    let last = log.agent(1, "prod");
-    log.agent(2, "prod");
+    let old_fence = log.add_agent(1, "prod");
+    log.add_agent(2, "prod");
     let release = SessionOp::Release {
         uid: uid(2),
         fence: log
@@ -42,7 +43,7 @@ fn a_restore_ends_sessions_and_raises_fences_and_epochs() {
         reason: ReleaseReason::Goodbye,
         last_sequence: Some(9),
     };
-    assert_eq!(log.batch(vec![release]), [OpOutcome::Done]);
+    assert_eq!(log.apply_batch(vec![release]), [OpOutcome::Done]);
     let epoch = log.epoch();
     let (fleet, _) = restored(&log.fleet);
     assert_eq!(fleet.meta().lineage, 77);
@@ -59,12 +60,15 @@ fn a_restore_ends_sessions_and_raises_fences_and_epochs() {
         (second.reason, second.last_sequence),
         (ReleaseReason::Goodbye, None)
     );
-    let mut after = Log {
+    let mut restored_log = Log {
         fleet,
         ..log.clone()
     };
-    assert_eq!(after.register(NODE), Epoch(epoch.0 + RESTORE_OFFSET + 1));
-    let granted = after.batch(vec![claim(2, None)]);
+    assert_eq!(
+        restored_log.register(NODE),
+        Epoch(epoch.0 + RESTORE_OFFSET + 1)
+    );
+    let granted = restored_log.apply_batch(vec![claim(2, None)]);
     match &granted[..] {
         [
             OpOutcome::Granted {
@@ -72,7 +76,7 @@ fn a_restore_ends_sessions_and_raises_fences_and_epochs() {
                 last_sequence: None,
                 created: false,
             },
-        ] => assert!(fence.0 > last.0 + RESTORE_OFFSET),
+        ] => assert!(fence.0 > old_fence.0 + RESTORE_OFFSET),
         other => panic!("{other:?}"),
     }
 }
@@ -80,7 +84,7 @@ fn a_restore_ends_sessions_and_raises_fences_and_epochs() {
 #[test]
 fn queued_pushes_are_kept_and_restarts_are_not() {
     let mut log = Log::with_node();
-    log.agent(1, "prod");
+    log.add_agent(1, "prod");
     let mut create = |action, target| {
         let create = CreateDispatch {
             action,
@@ -112,7 +116,7 @@ fn queued_pushes_are_kept_and_restarts_are_not() {
         [restart, push, restart_all].map(is_done),
         [true, false, true]
     );
-    assert_eq!(fleet.expanding().count(), 0);
+    assert_eq!(fleet.expanding_dispatches().count(), 0);
 }
 
 #[test]
@@ -123,11 +127,14 @@ fn the_audit_chain_continues_with_the_change_of_lineage() {
         id: "snap".into(),
         step: SnapshotStep::Take,
     });
-    let noted = log.apply(note.by_operator("192.0.2.7".into()));
-    let Some((_, Some(Row::Audit(noted)))) = noted.puts.first() else {
+    let snapshot_taken = log.apply(note.by_operator("192.0.2.7".into()));
+    let Some((_, Some(Row::Audit(previous)))) = snapshot_taken.puts.first() else {
         panic!("no record");
     };
-    assert_eq!((&*noted.action, &*noted.target), ("snapshot.take", "snap"));
+    assert_eq!(
+        (&*previous.action, &*previous.target),
+        ("snapshot.take", "snap")
+    );
     let (fleet, applied) = restored(&log.fleet);
     let Some((RowKey::Audit(2), Some(Row::Audit(record)))) = applied.puts.first() else {
         panic!("{:?}", applied.puts);
@@ -142,7 +149,7 @@ fn the_audit_chain_continues_with_the_change_of_lineage() {
     );
     assert_eq!(
         (record.previous, record.hash),
-        (noted.hash, fleet.audit().hash)
+        (previous.hash, fleet.audit().hash)
     );
     assert_eq!((record.digest(), record.index), (record.hash, 900));
 }
@@ -162,7 +169,7 @@ proptest::proptest! {
         let mut log = Log::default();
         for mut entry in entries {
             super::model::aim(&mut entry, &log.fleet);
-            log.entry(entry);
+            log.apply_entry(entry);
         }
         let (fleet, applied) = restored(&log.fleet);
         proptest::prop_assert!(fleet.agent_records(None).all(|agent| agent.session.is_none()));
@@ -175,7 +182,7 @@ proptest::proptest! {
 fn tokens_created_by_other_nodes_are_removed() {
     let mut log = Log::with_node();
     log.outcome(Proposal::Initialize { lineage: 5 });
-    let token = |id: Arc<str>, n: u8| Proposal::PutToken {
+    let put_token = |id: Arc<str>, n: u8| Proposal::PutToken {
         token: Token {
             id,
             name: "admin".into(),
@@ -187,9 +194,9 @@ fn tokens_created_by_other_nodes_are_removed() {
     };
     for n in [1, 2] {
         let id = Token::id_of_node(NodeId(n.into()));
-        assert_eq!(log.outcome(token(id, n)), Outcome::Done);
+        assert_eq!(log.outcome(put_token(id, n)), Outcome::Done);
     }
-    assert_eq!(log.outcome(token("5eb1".into(), 3)), Outcome::Done);
+    assert_eq!(log.outcome(put_token("5eb1".into(), 3)), Outcome::Done);
     let (fleet, _) = restored(&log.fleet);
     let is_valid = |n: u8| fleet.token(&[n; 32]).is_some();
     assert_eq!([1, 2, 3].map(is_valid), [true, false, true]);

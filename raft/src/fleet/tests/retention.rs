@@ -9,7 +9,8 @@ use crate::rows::RowKey;
 
 const DAY_MS: u64 = 86_400_000;
 
-fn removed(outcome: &Outcome) -> (u32, bool) {
+/// Returns the number of removed items, and whether more are left to remove.
+fn count_and_more(outcome: &Outcome) -> (u32, bool) {
     match outcome {
         Outcome::Removed { count, more } => (*count, *more),
         other => panic!("{other:?}"),
@@ -29,7 +30,7 @@ impl Log {
             reason: ReleaseReason::Lost,
             last_sequence: Some(4),
         };
-        assert_eq!(self.batch(vec![release]), [OpOutcome::Done]);
+        assert_eq!(self.apply_batch(vec![release]), [OpOutcome::Done]);
     }
 
     fn forget(&mut self, n: u64, fence: Option<Fence>) -> Outcome {
@@ -46,7 +47,7 @@ impl Log {
         loop {
             let applied = self.apply(Proposal::Retention(retention.clone()));
             assert!(applied.dirty.len() + applied.puts.len() <= ROWS_MAX);
-            let (count, more) = removed(&applied.outcome);
+            let (count, more) = count_and_more(&applied.outcome);
             total += count;
             if !more {
                 return total;
@@ -58,12 +59,12 @@ impl Log {
 #[test]
 fn an_agent_can_be_removed_while_no_node_owns_it() {
     let mut log = Log::with_node();
-    let fence = log.agent(1, "prod");
+    let fence = log.add_agent(1, "prod");
     let connected = Outcome::Rejected(Rejection::AgentConnected(uid(1)));
     assert_eq!(log.forget(1, None), connected);
     assert_eq!(log.forget(1, Some(Fence(fence.0 + 1))), connected);
-    let dispatch = log.dispatch(Target::Agent(uid(1)));
-    let sent = log.dispatch(Target::Agent(uid(1)));
+    let dispatch = log.create_restart(Target::Agent(uid(1)));
+    let sent = log.create_restart(Target::Agent(uid(1)));
     assert!(log.mark(sent, 1, MarkTo::Sent { fence, hash: None }));
     log.disconnect(1);
     assert_eq!(
@@ -75,21 +76,21 @@ fn an_agent_can_be_removed_while_no_node_owns_it() {
     );
     assert_eq!(log.fleet.agent_record(uid(1)), None);
     let forgotten = DeliveryState::Failed(DeliveryError::AgentForgotten);
-    assert_eq!(log.state(dispatch, 1), Some(forgotten));
-    let done = log
+    assert_eq!(log.delivery_state(dispatch, 1), Some(forgotten));
+    let dispatch_state = log
         .fleet
         .dispatch(dispatch)
         .expect("dispatch should remain")
         .state;
-    assert!(matches!(done, DispatchState::Done { .. }));
-    assert_eq!(log.state(sent, 1), Some(DeliveryState::Sent));
+    assert!(matches!(dispatch_state, DispatchState::Done { .. }));
+    assert_eq!(log.delivery_state(sent, 1), Some(DeliveryState::Sent));
     assert!(
         log.mark(sent, 1, MarkTo::Failed(DeliveryError::Unconfirmed)),
         "the sending node can still finish the delivery"
     );
     let again = log.forget(1, None);
     assert_eq!(again, Outcome::Rejected(Rejection::UnknownAgent(uid(1))));
-    let reconnected = log.batch(vec![claim(1, None)]);
+    let reconnected = log.apply_batch(vec![claim(1, None)]);
     assert!(matches!(
         reconnected[..],
         [OpOutcome::Granted {
@@ -103,12 +104,12 @@ fn an_agent_can_be_removed_while_no_node_owns_it() {
 #[test]
 fn removing_a_silent_agent_ends_its_session() {
     let mut log = Log::with_node();
-    let fence = log.agent(1, "prod");
+    let fence = log.add_agent(1, "prod");
     let applied = log.apply(Proposal::ForgetAgent {
         agent: uid(1),
         fence: Some(fence),
     });
-    assert_eq!(removed(&applied.outcome), (1, false));
+    assert_eq!(count_and_more(&applied.outcome), (1, false));
     let moved = crate::effect::Effect::SessionMoved {
         uid: uid(1),
         from: NODE,
@@ -123,9 +124,9 @@ fn removing_a_silent_agent_ends_its_session() {
 #[test]
 fn an_agent_with_many_deliveries_is_removed_in_steps() {
     let mut log = Log::with_node();
-    log.agent(1, "prod");
+    log.add_agent(1, "prod");
     let ids: Vec<_> = (0..600)
-        .map(|_| log.dispatch(Target::Agent(uid(1))))
+        .map(|_| log.create_restart(Target::Agent(uid(1))))
         .collect();
     log.disconnect(1);
     let mut steps = 0;
@@ -136,7 +137,7 @@ fn an_agent_with_many_deliveries_is_removed_in_steps() {
         });
         assert!(applied.dirty.len() <= ROWS_MAX, "{}", applied.dirty.len());
         steps += 1;
-        let (count, more) = removed(&applied.outcome);
+        let (count, more) = count_and_more(&applied.outcome);
         assert_eq!(
             (count == 0, log.fleet.agent_record(uid(1)).is_some()),
             (more, more)
@@ -148,9 +149,11 @@ fn an_agent_with_many_deliveries_is_removed_in_steps() {
     // Each of the 600 deliveries changes two rows, and one entry changes at most 512 rows.
     assert_eq!(steps, 3);
     let forgotten = Some(DeliveryState::Failed(DeliveryError::AgentForgotten));
-    assert!(ids.iter().all(|id| log.state(*id, 1) == forgotten));
+    assert!(ids.iter().all(|id| log.delivery_state(*id, 1) == forgotten));
 }
 
+/// Returns the step that forgets these agents 7 days after they disconnected. An agent that has neither a
+/// configuration nor a server label is forgotten after one day.
 fn forget_agents(agents: &[u64]) -> Retention {
     Retention::ForgetAgents {
         agents: agents.iter().map(|n| uid(*n)).collect(),
@@ -163,14 +166,14 @@ fn forget_agents(agents: &[u64]) -> Retention {
 fn disconnected_agents_are_removed_when_their_retention_ends() {
     let mut log = Log::with_node();
     for n in 1..=4 {
-        log.agent(n, "prod");
+        log.add_agent(n, "prod");
     }
     log.outcome(set_labels(2, &[("team", "core")]));
     let offered = AgentUpdate {
         sent_hash: Some(hash(1)),
         ..AgentUpdate::default()
     };
-    assert_eq!(log.batch(vec![report(3, offered)]), [OpOutcome::Done]);
+    assert_eq!(log.apply_batch(vec![report(3, offered)]), [OpOutcome::Done]);
     log.time_ms = 1_000;
     for n in 1..=3 {
         log.disconnect(n);
@@ -204,7 +207,7 @@ fn disconnected_agents_are_removed_when_their_retention_ends() {
 #[test]
 fn an_agent_whose_owner_died_counts_as_disconnected_from_the_first_check() {
     let mut log = Log::with_node();
-    log.agent(1, "prod");
+    log.add_agent(1, "prod");
     log.time_ms = DAY_MS;
     log.register(NODE);
     assert_eq!(log.run_retention(forget_agents(&[1])), 0);
@@ -225,7 +228,7 @@ fn an_agent_whose_owner_died_counts_as_disconnected_from_the_first_check() {
     assert_eq!(log.run_retention(forget_agents(&[1])), 1);
 }
 
-/// Creates a version whose body has many parts.
+/// Creates a version of the configuration `name` whose body has `parts` parts. `n` determines the hash.
 fn create_large_version(log: &mut Log, name: &str, n: u16, parts: u16) {
     let mut digest = [7; 32];
     digest[..2].copy_from_slice(&n.to_be_bytes());
@@ -260,7 +263,7 @@ fn old_unused_versions_are_removed_with_their_bodies() {
         configuration: "edge".into(),
         version: Some(5),
     };
-    log.group("all", 0, "*", assign);
+    log.put_group("all", 0, "*", assign);
     let numbers = |log: &Log| -> Vec<u32> {
         let edge = log
             .fleet
@@ -268,19 +271,19 @@ fn old_unused_versions_are_removed_with_their_bodies() {
             .expect("configuration should exist");
         edge.versions.iter().map(|version| version.number).collect()
     };
-    let bodies = log
+    let body_count = log
         .fleet
         .row_keys()
         .filter(|key| matches!(key, RowKey::BodyMeta(_)))
         .count();
-    assert_eq!(bodies, 80, "one body is shared");
+    assert_eq!(body_count, 80, "one body is shared");
     let trim = || Retention::TrimVersions {
         configuration: "edge".into(),
     };
     assert_eq!(log.run_retention(trim()), 29);
     let kept: Vec<u32> = [5].into_iter().chain(31..=80).collect();
     assert_eq!((numbers(&log), kept.len()), (kept, VERSIONS_KEPT + 1));
-    let body = |log: &Log, n: u8| {
+    let reference_count = |log: &Log, n: u8| {
         let mut digest = [7; 32];
         digest[..2].copy_from_slice(&[0, n]);
         log.fleet
@@ -288,7 +291,11 @@ fn old_unused_versions_are_removed_with_their_bodies() {
             .map(|body| body.references)
     };
     assert_eq!(
-        (body(&log, 0), body(&log, 2), body(&log, 4)),
+        (
+            reference_count(&log, 0),
+            reference_count(&log, 2),
+            reference_count(&log, 4)
+        ),
         (None, Some(1), Some(1))
     );
     assert_eq!(log.run_retention(trim()), 0);
@@ -316,9 +323,9 @@ fn old_unused_versions_are_removed_with_their_bodies() {
 fn finished_dispatches_are_removed_after_a_week_with_all_deliveries() {
     let mut log = Log::with_node();
     for n in 0..900 {
-        log.agent(n, "prod");
+        log.add_agent(n, "prod");
     }
-    let large = log.dispatch(Target::Selector(selector("*")));
+    let large = log.create_restart(Target::Selector(selector("*")));
     let cursor_of = |log: &Log| match log
         .fleet
         .dispatch(large)
@@ -332,14 +339,14 @@ fn finished_dispatches_are_removed_after_a_week_with_all_deliveries() {
         let dispatch = large;
         log.outcome(Proposal::ExpandDispatch { dispatch, cursor });
     }
-    let open = log.dispatch(Target::Agent(uid(1)));
+    let unfinished = log.create_restart(Target::Agent(uid(1)));
     log.time_ms = 5_000;
     while matches!(
         log.outcome(Proposal::CancelDispatch { dispatch: large }),
         Outcome::Deliveries { more: true, .. }
     ) {}
     let retire = || Retention::RetireDispatches {
-        dispatches: vec![large, open, DispatchId(99)],
+        dispatches: vec![large, unfinished, DispatchId(99)],
     };
     log.time_ms = 5_000 + DISPATCH_KEPT_MS - 1;
     assert_eq!(log.run_retention(retire()), 0);
@@ -351,7 +358,7 @@ fn finished_dispatches_are_removed_after_a_week_with_all_deliveries() {
         .dispatches(None)
         .map(|dispatch| dispatch.id)
         .collect();
-    assert_eq!(remaining, [open]);
+    assert_eq!(remaining, [unfinished]);
     assert_eq!(log.fleet.deliveries(large, None).count(), 0);
 }
 
@@ -363,7 +370,7 @@ fn idempotency_keys_are_removed_after_a_day() {
         stamped(time_ms, key, Proposal::ExpireDeliveries { limit: 1 })
     };
     for n in 0..1_200 {
-        log.entry(entry(n, n));
+        log.apply_entry(entry(n, n));
     }
     log.time_ms = KEY_KEPT_MS + 1_100;
     // The keys from the times 0 to 1 100 have expired.
@@ -386,7 +393,7 @@ fn unused_bodies_are_removed() {
         }
     }
     let until_index = log.index;
-    log.version("edge", 100);
+    log.add_version("edge", 100);
     log.outcome(Proposal::StageBody(StageBody {
         hash: hash(101),
         part: 0,

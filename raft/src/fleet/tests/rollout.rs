@@ -11,23 +11,23 @@ use crate::records::{ConfigReport, ConfigStatus, Group, Health, Pace, RolloutRul
 
 /// Creates the group `g` with four agents that run version 1 of `edge`. Versions 1 to 3 exist, and version `n` has the
 /// hash `n`.
-pub(super) fn settled() -> Log {
+pub(super) fn settled_log() -> Log {
     let mut log = Log::with_node();
     for n in 1..=4 {
-        log.agent(n, "prod");
+        log.add_agent(n, "prod");
         report_config_status(&mut log, n, 1, ConfigStatus::Applied);
         send_health(&mut log, n, true);
     }
     for n in 1..=3 {
-        log.version("edge", n);
+        log.add_version("edge", n);
     }
-    put(&mut log, 1, Pace::AllAtOnce);
+    assign_version(&mut log, 1, Pace::AllAtOnce);
     log.time_ms = 1_000_000;
     log
 }
 
 /// Assigns this version of `edge` to the group `g`.
-pub(super) fn put(log: &mut Log, version: u32, pace: Pace) {
+pub(super) fn assign_version(log: &mut Log, version: u32, pace: Pace) {
     let outcome = log.outcome(Proposal::PutGroup(PutGroup {
         name: "g".into(),
         revision: None,
@@ -51,7 +51,7 @@ pub(super) fn report_config_status(log: &mut Log, n: u64, version: u8, status: C
         }),
         ..AgentUpdate::default()
     };
-    assert_eq!(log.batch(vec![report(n, update)]), [OpOutcome::Done]);
+    assert_eq!(log.apply_batch(vec![report(n, update)]), [OpOutcome::Done]);
 }
 
 fn send_health(log: &mut Log, n: u64, healthy: bool) {
@@ -67,7 +67,7 @@ fn send_health(log: &mut Log, n: u64, healthy: bool) {
         health: Some(health),
         ..AgentUpdate::default()
     };
-    assert_eq!(log.batch(vec![report(n, update)]), [OpOutcome::Done]);
+    assert_eq!(log.apply_batch(vec![report(n, update)]), [OpOutcome::Done]);
 }
 
 fn group(log: &Log) -> &Group {
@@ -84,7 +84,7 @@ pub(super) fn desired_versions(log: &Log) -> [Option<u32>; 4] {
 }
 
 /// Builds a rollout step for the current revision of the rollout.
-pub(super) fn step(log: &Log, to: RolloutMove) -> Proposal {
+pub(super) fn step_proposal(log: &Log, to: RolloutMove) -> Proposal {
     Proposal::MoveRollout(MoveRollout {
         group: "g".into(),
         seen: log
@@ -105,7 +105,7 @@ pub(super) fn full_batch() -> RolloutMove {
 }
 
 pub(super) fn apply_step(log: &mut Log, to: RolloutMove) {
-    let step = step(log, to);
+    let step = step_proposal(log, to);
     assert_eq!(log.outcome(step), Outcome::Done);
 }
 
@@ -133,10 +133,10 @@ pub(super) fn revert() -> Proposal {
 
 #[test]
 fn a_slow_rollout_only_advances_by_steps_that_match_its_revision() {
-    let mut log = settled();
-    put(&mut log, 2, Pace::SlowStart);
+    let mut log = settled_log();
+    assign_version(&mut log, 2, Pace::SlowStart);
     assert_eq!(desired_versions(&log), [Some(1); 4]);
-    let stale = step(&log, full_batch());
+    let stale = step_proposal(&log, full_batch());
     let revision = group(&log).revision;
     apply_step(&mut log, full_batch());
     assert_eq!(desired_versions(&log), [Some(2); 4]);
@@ -149,7 +149,7 @@ fn a_slow_rollout_only_advances_by_steps_that_match_its_revision() {
         threshold: 5,
         size: 1,
     };
-    let shrink = step(&log, shrink);
+    let shrink = step_proposal(&log, shrink);
     assert!(
         matches!(log.outcome(shrink), Outcome::Rejected(_)),
         "the threshold only grows"
@@ -164,9 +164,9 @@ fn a_slow_rollout_only_advances_by_steps_that_match_its_revision() {
     assert_eq!(
         group(&log).revision,
         revision,
-        "a step does not change the revision"
+        "a step does not change the revision of the group"
     );
-    let second_settle = step(&log, RolloutMove::Settle);
+    let second_settle = step_proposal(&log, RolloutMove::Settle);
     assert!(matches!(log.outcome(second_settle), Outcome::Rejected(_)));
 }
 
@@ -174,11 +174,11 @@ fn a_slow_rollout_only_advances_by_steps_that_match_its_revision() {
 fn the_first_assignment_is_only_offered_to_open_batches() {
     let mut log = Log::with_node();
     for n in 1..=4 {
-        log.agent(n, "prod");
+        log.add_agent(n, "prod");
         report_config_status(&mut log, n, 9, ConfigStatus::Applied);
     }
-    log.version("edge", 1);
-    put(&mut log, 1, Pace::SlowStart);
+    log.add_version("edge", 1);
+    assign_version(&mut log, 1, Pace::SlowStart);
     assert_eq!(desired_versions(&log), [None; 4]);
     for n in 1..=3 {
         report_config_status(&mut log, n, 1, ConfigStatus::Failed);
@@ -203,22 +203,22 @@ fn the_first_assignment_is_only_offered_to_open_batches() {
 fn agents_without_a_configuration_get_the_first_version_immediately() {
     let mut log = Log::with_node();
     for n in 1..=4 {
-        log.agent(n, "prod");
+        log.add_agent(n, "prod");
     }
-    // The last two bodies (agents 1 and 4) encode an effective configuration without files.
+    // The bodies of agents 1 and 4 encode an effective configuration without files.
     let bodies = [(2, vec![1]), (1, vec![]), (4, vec![10, 0])];
     for (n, body) in bodies {
         let update = AgentUpdate {
             effective: Some(crate::ids::BodyHash(Sha256::digest(&body).into())),
             ..AgentUpdate::default()
         };
-        assert_eq!(log.batch(vec![report(n, update)]), [OpOutcome::Done]);
+        assert_eq!(log.apply_batch(vec![report(n, update)]), [OpOutcome::Done]);
     }
     report_config_status(&mut log, 3, 9, ConfigStatus::Applied);
     for n in 1..=2 {
-        log.version("edge", n);
+        log.add_version("edge", n);
     }
-    put(&mut log, 1, Pace::SlowStart);
+    assign_version(&mut log, 1, Pace::SlowStart);
     assert_eq!(desired_versions(&log), [Some(1), None, None, Some(1)]);
     report_config_status(&mut log, 1, 1, ConfigStatus::Applied);
     assert_eq!(
@@ -228,7 +228,7 @@ fn agents_without_a_configuration_get_the_first_version_immediately() {
     );
     apply_step(&mut log, full_batch());
     apply_step(&mut log, RolloutMove::Settle);
-    put(&mut log, 2, Pace::SlowStart);
+    assign_version(&mut log, 2, Pace::SlowStart);
     assert_eq!(
         desired_versions(&log),
         [Some(1); 4],
@@ -238,23 +238,23 @@ fn agents_without_a_configuration_get_the_first_version_immediately() {
 
 #[test]
 fn the_stored_rules_set_the_failure_limit() {
-    let mut log = settled();
+    let mut log = settled_log();
     let rules = RolloutRules {
         quarantine_failures: 1,
         confirm_timeout_ms: 5,
     };
     log.outcome(Proposal::PutRolloutRules { rules });
-    put(&mut log, 2, Pace::SlowStart);
+    assign_version(&mut log, 2, Pace::SlowStart);
     report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
     assert_eq!(quarantined_versions(&log), [2]);
 }
 
 #[test]
 fn a_newer_version_replaces_the_one_being_rolled_out() {
-    let mut log = settled();
-    put(&mut log, 2, Pace::SlowStart);
+    let mut log = settled_log();
+    assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
-    put(&mut log, 3, Pace::SlowStart);
+    assign_version(&mut log, 3, Pace::SlowStart);
     assert_eq!(desired_versions(&log), [Some(1); 4]);
     for n in 1..=4 {
         report_config_status(&mut log, n, 2, ConfigStatus::Failed);
@@ -264,21 +264,21 @@ fn a_newer_version_replaces_the_one_being_rolled_out() {
         [0_u32; 0],
         "failures of the replaced version do not count"
     );
-    put(&mut log, 1, Pace::SlowStart);
+    assign_version(&mut log, 1, Pace::SlowStart);
     let assignment = group(&log)
         .assignment
         .clone()
         .expect("a version should be assigned");
     assert!(assignment.next.is_none() && log.fleet.running_rollouts().next().is_none());
-    put(&mut log, 2, Pace::SlowStart);
+    assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
-    put(&mut log, 2, Pace::SlowStart);
+    assign_version(&mut log, 2, Pace::SlowStart);
     assert_eq!(
         desired_versions(&log),
         [Some(2); 4],
         "repeating the change has no effect"
     );
-    put(&mut log, 2, Pace::AllAtOnce);
+    assign_version(&mut log, 2, Pace::AllAtOnce);
     let assignment = group(&log)
         .assignment
         .clone()
@@ -291,10 +291,10 @@ fn a_newer_version_replaces_the_one_being_rolled_out() {
 
 #[test]
 fn a_change_of_members_restarts_the_rollout() {
-    let mut log = settled();
-    put(&mut log, 2, Pace::SlowStart);
+    let mut log = settled_log();
+    assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
-    log.group("g", 0, "env=prod", Assign::Keep);
+    log.put_group("g", 0, "env=prod", Assign::Keep);
     assert_eq!(desired_versions(&log), [Some(1); 4]);
     assert_eq!(
         log.fleet
@@ -309,10 +309,10 @@ fn a_change_of_members_restarts_the_rollout() {
 
 #[test]
 fn a_revert_returns_to_one_previous_version() {
-    let mut log = settled();
+    let mut log = settled_log();
     let rejected = Outcome::Rejected(Rejection::NothingToRevert("g".into()));
     assert_eq!(log.outcome(revert()), rejected);
-    put(&mut log, 2, Pace::SlowStart);
+    assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
     log.outcome(revert());
     assert_eq!(
@@ -321,7 +321,7 @@ fn a_revert_returns_to_one_previous_version() {
         "revert during a rollout"
     );
     assert_eq!(log.outcome(revert()), rejected);
-    put(&mut log, 2, Pace::SlowStart);
+    assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
     apply_step(&mut log, RolloutMove::Settle);
     log.outcome(revert());
@@ -335,7 +335,7 @@ fn a_revert_returns_to_one_previous_version() {
         rejected,
         "a second revert does not undo the first"
     );
-    log.group("g", 0, "*", Assign::Nothing);
+    log.put_group("g", 0, "*", Assign::Nothing);
     assert_eq!(desired_versions(&log), [None; 4]);
     log.outcome(revert());
     assert_eq!(

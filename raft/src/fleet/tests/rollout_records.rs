@@ -3,7 +3,8 @@
 mod stages;
 
 use super::rollout::{
-    apply_step, desired_versions, full_batch, put, report_config_status, revert, settled, step,
+    apply_step, assign_version, desired_versions, full_batch, report_config_status, revert,
+    settled_log, step_proposal,
 };
 use super::*;
 use crate::fleet::FEATURE_LEVEL;
@@ -12,9 +13,9 @@ use crate::outcome::Rejection;
 use crate::proposal::{RolloutCommand, RolloutMove, RolloutNote};
 use crate::records::{ConfigStatus, Pace, RolloutCounts, RolloutPlan, RolloutRecord, RolloutState};
 
-/// Like `settled`, but at a feature level at which rollouts are recorded.
-fn settled_with_records() -> Log {
-    let mut log = settled();
+/// Like `settled_log`, but at a feature level at which rollouts are recorded.
+fn log_with_records() -> Log {
+    let mut log = settled_log();
     let level = FEATURE_LEVEL;
     assert_eq!(
         log.outcome(Proposal::SetFeatureLevel { level }),
@@ -23,7 +24,7 @@ fn settled_with_records() -> Log {
     log
 }
 
-fn newest(log: &Log) -> RolloutRecord {
+fn newest_record(log: &Log) -> RolloutRecord {
     let mut records = log.fleet.rollout_records(None);
     (**records.next().expect("rollout record should exist")).clone()
 }
@@ -36,18 +37,23 @@ fn states(log: &Log) -> Vec<RolloutState> {
 
 /// Applies an operator's command to the newest rollout.
 fn steer(log: &mut Log, to: RolloutCommand) -> Outcome {
-    let rollout = newest(log).id;
+    let rollout = newest_record(log).id;
     log.outcome(Proposal::SteerRollout { rollout, to })
 }
 
-/// Records that three agents have confirmed.
-fn note(log: &mut Log, is_over: bool) {
-    note_confirmed(log, 3, is_over);
+/// Records that three of four agents have confirmed, and that the newest rollout is still in progress.
+fn note_progress(log: &mut Log) {
+    note_confirmed(log, 3, false);
+}
+
+/// Records that three of four agents have confirmed, and that the newest rollout is over.
+fn note_end(log: &mut Log) {
+    note_confirmed(log, 3, true);
 }
 
 /// Records how many of four agents have confirmed.
 fn note_confirmed(log: &mut Log, confirmed: u32, is_over: bool) {
-    let record = newest(log);
+    let record = newest_record(log);
     let counts = RolloutCounts {
         agents: 4,
         confirmed,
@@ -68,21 +74,21 @@ fn note_confirmed(log: &mut Log, confirmed: u32, is_over: bool) {
 
 #[test]
 fn rollouts_are_not_recorded_at_a_low_feature_level() {
-    let mut log = settled();
-    put(&mut log, 2, Pace::SlowStart);
+    let mut log = settled_log();
+    assign_version(&mut log, 2, Pace::SlowStart);
     assert!(states(&log).is_empty());
 }
 
 #[test]
 fn each_change_of_the_target_version_starts_one_rollout() {
-    let mut log = settled_with_records();
-    put(&mut log, 1, Pace::AllAtOnce);
+    let mut log = log_with_records();
+    assign_version(&mut log, 1, Pace::AllAtOnce);
     assert!(
         states(&log).is_empty(),
         "the group already runs this version"
     );
-    put(&mut log, 2, Pace::SlowStart);
-    let first = newest(&log);
+    assign_version(&mut log, 2, Pace::SlowStart);
+    let first = newest_record(&log);
     assert_eq!(first.id, RolloutId(log.index));
     assert_eq!((&*first.group, &*first.started_by), ("g", "somebody"));
     assert_eq!(first.from.as_ref().map(|from| from.version), Some(1));
@@ -90,21 +96,21 @@ fn each_change_of_the_target_version_starts_one_rollout() {
         (first.to.version, &first.plan),
         (2, &RolloutPlan::SlowStart)
     );
-    put(&mut log, 2, Pace::AllAtOnce);
-    assert_eq!((newest(&log).id, states(&log).len()), (first.id, 1));
-    assert_eq!(newest(&log).plan, RolloutPlan::AllAtOnce);
-    put(&mut log, 3, Pace::SlowStart);
+    assign_version(&mut log, 2, Pace::AllAtOnce);
+    assert_eq!((newest_record(&log).id, states(&log).len()), (first.id, 1));
+    assert_eq!(newest_record(&log).plan, RolloutPlan::AllAtOnce);
+    assign_version(&mut log, 3, Pace::SlowStart);
     let expected = [RolloutState::Running, RolloutState::Replaced];
     assert_eq!(states(&log), expected);
-    log.group("g", 0, "*", Assign::Nothing);
-    assert_eq!(newest(&log).state, RolloutState::Cancelled);
+    log.put_group("g", 0, "*", Assign::Nothing);
+    assert_eq!(newest_record(&log).state, RolloutState::Cancelled);
     assert!(log.fleet.open_rollout("g").is_none());
-    put(&mut log, 2, Pace::SlowStart);
+    assign_version(&mut log, 2, Pace::SlowStart);
     log.outcome(Proposal::DeleteGroup {
         name: "g".into(),
         revision: None,
     });
-    assert_eq!(newest(&log).state, RolloutState::Cancelled);
+    assert_eq!(newest_record(&log).state, RolloutState::Cancelled);
     assert_eq!(
         states(&log).len(),
         3,
@@ -114,22 +120,22 @@ fn each_change_of_the_target_version_starts_one_rollout() {
 
 #[test]
 fn a_rollout_succeeds_when_it_has_settled_and_finished() {
-    let mut log = settled_with_records();
-    put(&mut log, 2, Pace::SlowStart);
+    let mut log = log_with_records();
+    assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
-    note(&mut log, true);
+    note_end(&mut log);
     assert_eq!(
-        newest(&log).state,
+        newest_record(&log).state,
         RolloutState::Running,
         "the version has not settled"
     );
-    assert_eq!(newest(&log).counts.confirmed, 3);
+    assert_eq!(newest_record(&log).counts.confirmed, 3);
     apply_step(&mut log, RolloutMove::Settle);
-    note(&mut log, false);
-    assert_eq!(newest(&log).state, RolloutState::Running);
-    note(&mut log, true);
-    assert_eq!(newest(&log).state, RolloutState::Succeeded);
-    let ended = newest(&log);
+    note_progress(&mut log);
+    assert_eq!(newest_record(&log).state, RolloutState::Running);
+    note_end(&mut log);
+    assert_eq!(newest_record(&log).state, RolloutState::Succeeded);
+    let ended = newest_record(&log);
     assert_eq!(
         steer(&mut log, RolloutCommand::RollBack),
         Outcome::Rejected(Rejection::RolloutOver(ended.id))
@@ -143,24 +149,24 @@ fn a_superseded_rollout_counts_as_succeeded_if_it_settled_and_all_agents_confirm
         (Pace::AllAtOnce, 3, RolloutState::Replaced),
         (Pace::SlowStart, 4, RolloutState::Replaced),
     ] {
-        let mut log = settled_with_records();
-        put(&mut log, 2, pace);
+        let mut log = log_with_records();
+        assign_version(&mut log, 2, pace);
         note_confirmed(&mut log, confirmed, false);
-        put(&mut log, 3, pace);
+        assign_version(&mut log, 3, pace);
         assert_eq!(states(&log), [RolloutState::Running, expected]);
     }
 }
 
 #[test]
 fn a_rolled_back_rollout_keeps_its_failures() {
-    let mut log = settled_with_records();
-    put(&mut log, 2, Pace::SlowStart);
+    let mut log = log_with_records();
+    assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
-    note(&mut log, false);
+    note_progress(&mut log);
     for n in 1..=3 {
         report_config_status(&mut log, n, 2, ConfigStatus::Failed);
     }
-    let failed = newest(&log);
+    let failed = newest_record(&log);
     assert_eq!(failed.state, RolloutState::RollingBack);
     assert!(
         failed.reason.contains("3 agents failed"),
@@ -170,8 +176,8 @@ fn a_rolled_back_rollout_keeps_its_failures() {
     for n in 1..=3 {
         report_config_status(&mut log, n, 1, ConfigStatus::Applied);
     }
-    note(&mut log, true);
-    let record = newest(&log);
+    note_end(&mut log);
+    let record = newest_record(&log);
     assert_eq!(record.state, RolloutState::RolledBack);
     assert_eq!((record.counts.failed, record.counts.confirmed), (3, 3));
     let [failure] = &record.failures[..] else {
@@ -183,17 +189,17 @@ fn a_rolled_back_rollout_keeps_its_failures() {
         name: "g".into(),
         revision: None,
     });
-    assert_eq!(newest(&log).state, RolloutState::Running);
+    assert_eq!(newest_record(&log).state, RolloutState::Running);
     assert!(
-        newest(&log).id > record.id,
+        newest_record(&log).id > record.id,
         "lifting the quarantine starts a new rollout"
     );
 }
 
 #[test]
 fn a_paused_rollout_reaches_only_agents_that_were_sent_the_version() {
-    let mut log = settled_with_records();
-    put(&mut log, 2, Pace::SlowStart);
+    let mut log = log_with_records();
+    assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
     report_config_status(&mut log, 2, 2, ConfigStatus::Applying);
     assert_eq!(desired_versions(&log), [Some(2); 4]);
@@ -202,17 +208,17 @@ fn a_paused_rollout_reaches_only_agents_that_were_sent_the_version() {
         Outcome::Rollout(_)
     ));
     assert_eq!(desired_versions(&log), [Some(1), Some(2), Some(1), Some(1)]);
-    let settle = super::rollout::step(&log, RolloutMove::Settle);
+    let settle = step_proposal(&log, RolloutMove::Settle);
     assert!(matches!(log.outcome(settle), Outcome::Rejected(_)));
     report_config_status(&mut log, 2, 2, ConfigStatus::Failed);
-    assert_eq!(newest(&log).counts.failed, 1);
+    assert_eq!(newest_record(&log).counts.failed, 1);
     steer(&mut log, RolloutCommand::Resume);
     assert_eq!(desired_versions(&log), [Some(2); 4]);
     let rollout = log.fleet.rollout("g").expect("rollout should exist");
     let candidate = rollout.candidate.as_ref().expect("candidate should exist");
     assert!(candidate.failed.is_empty(), "failures count from zero");
     apply_step(&mut log, RolloutMove::Settle);
-    let settled = Outcome::Rejected(Rejection::RolloutSettled(newest(&log).id));
+    let settled = Outcome::Rejected(Rejection::RolloutSettled(newest_record(&log).id));
     assert_eq!(steer(&mut log, RolloutCommand::Pause), settled);
 }
 
@@ -220,8 +226,8 @@ fn a_paused_rollout_reaches_only_agents_that_were_sent_the_version() {
 fn a_rollback_and_a_revert_end_the_same_rollout() {
     for uses_revert in [true, false] {
         for has_settled in [true, false] {
-            let mut log = settled_with_records();
-            put(&mut log, 2, Pace::SlowStart);
+            let mut log = log_with_records();
+            assign_version(&mut log, 2, Pace::SlowStart);
             apply_step(&mut log, full_batch());
             if has_settled {
                 apply_step(&mut log, RolloutMove::Settle);
@@ -233,14 +239,14 @@ fn a_rollback_and_a_revert_end_the_same_rollout() {
             }
             assert_eq!(desired_versions(&log), [Some(1); 4]);
             assert_eq!(states(&log), [RolloutState::RollingBack]);
-            assert_eq!(&*newest(&log).reason, "rolled back by somebody");
+            assert_eq!(&*newest_record(&log).reason, "rolled back by somebody");
         }
     }
-    let mut log = settled_with_records();
-    put(&mut log, 2, Pace::AllAtOnce);
-    note(&mut log, true);
+    let mut log = log_with_records();
+    assign_version(&mut log, 2, Pace::AllAtOnce);
+    note_end(&mut log);
     log.outcome(revert());
-    let record = newest(&log);
+    let record = newest_record(&log);
     assert_eq!(
         (record.to.version, record.state),
         (1, RolloutState::Running)
@@ -250,15 +256,15 @@ fn a_rollback_and_a_revert_end_the_same_rollout() {
 
 #[test]
 fn old_or_excess_rollouts_are_removed() {
-    let mut log = settled_with_records();
-    put(&mut log, 2, Pace::AllAtOnce);
-    put(&mut log, 3, Pace::AllAtOnce);
+    let mut log = log_with_records();
+    assign_version(&mut log, 2, Pace::AllAtOnce);
+    assign_version(&mut log, 3, Pace::AllAtOnce);
     log.time_ms += ROLLOUT_KEPT_MS;
-    put(&mut log, 2, Pace::AllAtOnce);
+    assign_version(&mut log, 2, Pace::AllAtOnce);
     assert_eq!(states(&log).len(), 2, "the first ended long ago");
     for _ in 0..ROLLOUT_RECORDS_MAX / 2 {
-        put(&mut log, 3, Pace::AllAtOnce);
-        put(&mut log, 2, Pace::AllAtOnce);
+        assign_version(&mut log, 3, Pace::AllAtOnce);
+        assign_version(&mut log, 2, Pace::AllAtOnce);
     }
     assert_eq!(states(&log).len(), ROLLOUT_RECORDS_MAX);
     assert!(log.fleet.open_rollout("g").is_some());
@@ -266,7 +272,7 @@ fn old_or_excess_rollouts_are_removed() {
 
 #[test]
 fn a_configuration_can_be_removed_unless_a_group_uses_it() {
-    let mut log = settled_with_records();
+    let mut log = log_with_records();
     let delete = || Proposal::DeleteConfiguration {
         name: "edge".into(),
     };
@@ -275,7 +281,7 @@ fn a_configuration_can_be_removed_unless_a_group_uses_it() {
         group: "g".into(),
     };
     assert_eq!(log.outcome(delete()), Outcome::Rejected(in_use));
-    log.group("g", 0, "*", Assign::Nothing);
+    log.put_group("g", 0, "*", Assign::Nothing);
     let all_removed = Outcome::Removed {
         count: 3,
         more: false,
@@ -283,13 +289,13 @@ fn a_configuration_can_be_removed_unless_a_group_uses_it() {
     assert_eq!(log.outcome(delete()), all_removed);
     assert!(log.fleet.configuration("edge").is_none() && log.fleet.body(&hash(1)).is_none());
     assert!(matches!(log.outcome(revert()), Outcome::Rejected(_)));
-    assert_eq!(log.version("edge", 1), 1);
+    assert_eq!(log.add_version("edge", 1), 1);
 }
 
 #[test]
 fn only_the_named_agents_are_in_the_first_batch() {
-    let mut log = settled_with_records();
-    put(&mut log, 2, Pace::SlowStart);
+    let mut log = log_with_records();
+    assign_version(&mut log, 2, Pace::SlowStart);
     let first_batch =
         |numbers: &[u64]| RolloutMove::FirstBatch(numbers.iter().copied().map(uid).collect());
     apply_step(&mut log, first_batch(&[3, 1]));
@@ -297,7 +303,7 @@ fn only_the_named_agents_are_in_the_first_batch() {
     apply_step(&mut log, first_batch(&[1, 2]));
     assert_eq!(desired_versions(&log), [2, 2, 1, 1].map(Some));
     // The first batch can have at most 80 agents.
-    let too_many = log.outcome(step(&log, first_batch(&[1; 81])));
+    let too_many = log.outcome(step_proposal(&log, first_batch(&[1; 81])));
     assert!(matches!(
         too_many,
         Outcome::Rejected(Rejection::TooLarge(_))
@@ -310,7 +316,7 @@ fn only_the_named_agents_are_in_the_first_batch() {
             size: 2,
         },
     );
-    let late = log.outcome(step(&log, first_batch(&[3])));
+    let late = log.outcome(step_proposal(&log, first_batch(&[3])));
     assert!(matches!(
         late,
         Outcome::Rejected(Rejection::StaleRollout(_))
@@ -320,10 +326,10 @@ fn only_the_named_agents_are_in_the_first_batch() {
 
 #[test]
 fn resuming_removes_disconnected_agents_from_the_first_batch() {
-    let mut log = settled_with_records();
-    put(&mut log, 2, Pace::SlowStart);
+    let mut log = log_with_records();
+    assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, RolloutMove::FirstBatch(vec![uid(1), uid(9)]));
     steer(&mut log, RolloutCommand::Pause);
     steer(&mut log, RolloutCommand::Resume);
-    assert_eq!(newest(&log).first_batch, [uid(1)]);
+    assert_eq!(newest_record(&log).first_batch, [uid(1)]);
 }

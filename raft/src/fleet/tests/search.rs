@@ -33,12 +33,12 @@ fn labels() -> impl Strategy<Value = Labels> {
     btree_map(key, "[abc]".prop_map(Arc::<str>::from), 0..3)
 }
 
-/// Creates a fleet. Each tuple is one agent: its number, its reported labels, whether these are scalars, and its server
-/// labels.
+/// Creates a fleet. Each tuple is one agent: its number, its reported labels, whether their values are scalars, and its
+/// server labels.
 fn fleet(agents: Vec<(u64, Labels, bool, Labels)>) -> Fleet {
     let mut log = Log::with_node();
     log.claim(0);
-    let blank = (**log
+    let base_record = (**log
         .fleet
         .agent_record(uid(0))
         .expect("the claim should create a record"))
@@ -51,11 +51,11 @@ fn fleet(agents: Vec<(u64, Labels, bool, Labels)>) -> Fleet {
             description: Arc::new(Description {
                 agent_type: reported.get("team").cloned().unwrap_or_default(),
                 labels: reported.into_iter().map(label).collect(),
-                ..named()
+                ..web_description()
             }),
             server_labels: server.into_iter().collect(),
             session: None,
-            ..blank.clone()
+            ..base_record.clone()
         };
         rows.insert(RowKey::Agent(record.uid), Row::Agent(Arc::new(record)));
     }
@@ -67,10 +67,10 @@ fn search_all(fleet: &Fleet, selector: &Selector, scan_limit: usize) -> Vec<Inst
     let search = fleet.search(Some(selector));
     let (mut found, mut after) = (Vec::new(), None);
     loop {
-        let stride = search.stride(after, scan_limit);
-        assert!(stride.agents.len() <= scan_limit);
-        found.extend(stride.agents.iter().map(|record| record.uid));
-        match stride.next {
+        let step = search.step(after, scan_limit);
+        assert!(step.agents.len() <= scan_limit);
+        found.extend(step.agents.iter().map(|record| record.uid));
+        match step.next {
             Some(next) => {
                 assert!(after.is_none_or(|after| after < next), "each step advances");
                 after = Some(next);
@@ -104,12 +104,12 @@ proptest! {
 #[test]
 fn only_equality_comparisons_use_the_index() {
     let fleet = Fleet::default();
-    let indexed = |text: &str| fleet.search(Some(&selector(text))).is_indexed();
-    assert!(indexed("env=a, !legacy, team =~ x*"));
-    assert!(indexed("env in (a,b) || agent_version=1"));
-    assert!(!indexed("env!=a"));
-    assert!(!indexed("env=a || legacy"));
-    assert!(!indexed("reported.env=a"));
+    let is_indexed = |text: &str| fleet.search(Some(&selector(text))).is_indexed();
+    assert!(is_indexed("env=a, !legacy, team =~ x*"));
+    assert!(is_indexed("env in (a,b) || agent_version=1"));
+    assert!(!is_indexed("env!=a"));
+    assert!(!is_indexed("env=a || legacy"));
+    assert!(!is_indexed("reported.env=a"));
     assert!(!fleet.search(None).is_indexed());
 }
 
@@ -122,17 +122,15 @@ fn a_rare_agent_is_found_without_examining_the_others() {
     });
     let fleet = fleet(agents.collect());
     let rare = selector("env=rare");
-    let stride = fleet.search(Some(&rare)).stride(None, 2);
-    assert_eq!(stride.agents.len(), 1);
-    assert_eq!(stride.next, None);
+    let step = fleet.search(Some(&rare)).step(None, 2);
+    assert_eq!(step.agents.len(), 1);
+    assert_eq!(step.next, None);
 }
 
 #[test]
 fn a_search_ends_after_the_highest_uid() {
     let fleet = fleet(Vec::new());
     let env_a = selector("env=a");
-    let stride = fleet
-        .search(Some(&env_a))
-        .stride(Some(InstanceUid::max()), 9);
-    assert!(stride.agents.is_empty() && stride.next.is_none());
+    let step = fleet.search(Some(&env_a)).step(Some(InstanceUid::max()), 9);
+    assert!(step.agents.is_empty() && step.next.is_none());
 }

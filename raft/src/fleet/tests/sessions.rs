@@ -47,8 +47,8 @@ fn batches_are_applied_in_order_and_once() {
     let mut log = Log::with_node();
     let epoch = log.epoch();
     for (number, last) in [(0, 0), (2, 0), (u64::MAX, 0)] {
-        let early = log.outcome(batch(NODE, epoch, number, vec![claim(1, None)]));
-        assert_eq!(early, Outcome::Rejected(Rejection::Gap { last }));
+        let out_of_order = log.outcome(batch(NODE, epoch, number, vec![claim(1, None)]));
+        assert_eq!(out_of_order, Outcome::Rejected(Rejection::Gap { last }));
     }
     log.claim(1);
     let again = log.outcome(batch(NODE, epoch, 1, vec![claim(2, None)]));
@@ -63,13 +63,13 @@ fn a_live_session_is_only_granted_to_a_claim_with_its_fence() {
     let other = NodeId(2);
     let epoch = log.register(other);
     let stale = Some(Fence(fence.0 - 1));
-    for expect in [None, stale, Some(Fence(fence.0 + 1))] {
+    for expected_fence in [None, stale, Some(Fence(fence.0 + 1))] {
         let number = log.fleet.node(other).expect("the node should exist").batch + 1;
-        let outcome = log.outcome(batch(other, epoch, number, vec![claim(1, expect)]));
+        let outcome = log.outcome(batch(other, epoch, number, vec![claim(1, expected_fence)]));
         let Outcome::Batch(outcomes) = outcome else {
             panic!("{outcome:?}");
         };
-        assert!(matches!(outcomes[..], [OpOutcome::Conflict(held)] if held.fence == fence));
+        assert!(matches!(outcomes[..], [OpOutcome::Conflict(current)] if current.fence == fence));
     }
     let applied = log.apply(batch(other, epoch, 4, vec![claim(1, Some(fence))]));
     let moved = Effect::SessionMoved {
@@ -83,7 +83,7 @@ fn a_live_session_is_only_granted_to_a_claim_with_its_fence() {
         capabilities: Some(4),
         ..AgentUpdate::default()
     };
-    let outcomes = log.batch(vec![report(1, update), release(1, fence)]);
+    let outcomes = log.apply_batch(vec![report(1, update), release(1, fence)]);
     assert_eq!(outcomes, [OpOutcome::NotOwner, OpOutcome::NotOwner]);
     let agent = log
         .fleet
@@ -99,9 +99,12 @@ fn a_release_needs_the_current_fence_and_keeps_the_sequence_number() {
     let old = log.claim(1);
     let new = log.claim(1);
     assert!(new > old);
-    assert_eq!(log.batch(vec![release(1, old)]), [OpOutcome::NotOwner]);
-    assert_eq!(log.batch(vec![release(1, new)]), [OpOutcome::Done]);
-    let outcomes = log.batch(vec![claim(1, None)]);
+    assert_eq!(
+        log.apply_batch(vec![release(1, old)]),
+        [OpOutcome::NotOwner]
+    );
+    assert_eq!(log.apply_batch(vec![release(1, new)]), [OpOutcome::Done]);
+    let outcomes = log.apply_batch(vec![claim(1, None)]);
     assert!(
         matches!(outcomes[..], [OpOutcome::Granted { fence, last_sequence: Some(41), created: false }] if fence > new)
     );
@@ -111,10 +114,10 @@ fn a_release_needs_the_current_fence_and_keeps_the_sequence_number() {
 fn after_a_crash_the_sequence_number_is_unknown() {
     let mut log = Log::with_node();
     let fence = log.claim(1);
-    log.batch(vec![release(1, fence)]);
+    log.apply_batch(vec![release(1, fence)]);
     log.claim(1);
     log.register(NODE);
-    let outcomes = log.batch(vec![claim(1, None)]);
+    let outcomes = log.apply_batch(vec![claim(1, None)]);
     assert!(matches!(
         outcomes[..],
         [OpOutcome::Granted {
@@ -147,7 +150,7 @@ fn only_new_agents_are_rejected_at_the_limit() {
 #[test]
 fn reports_replace_only_the_fields_that_they_contain() {
     let mut log = Log::with_node();
-    log.agent(1, "prod");
+    log.add_agent(1, "prod");
     let unhealthy = |error: &str| AgentUpdate {
         health: Some(Health {
             healthy: false,
@@ -160,9 +163,9 @@ fn reports_replace_only_the_fields_that_they_contain() {
         ..AgentUpdate::default()
     };
     log.time_ms = 5_000;
-    log.batch(vec![report(1, unhealthy("a"))]);
+    log.apply_batch(vec![report(1, unhealthy("a"))]);
     log.time_ms = 9_000;
-    log.batch(vec![report(1, unhealthy("b"))]);
+    log.apply_batch(vec![report(1, unhealthy("b"))]);
     let agent = log
         .fleet
         .agent_record(uid(1))
@@ -176,7 +179,7 @@ fn reports_replace_only_the_fields_that_they_contain() {
         (u64::MAX, 1)
     );
     // A repeated report changes nothing and has no effects.
-    let number = log.batches + 1;
+    let number = log.last_batch + 1;
     let again = log.apply(batch(
         NODE,
         log.epoch(),
@@ -190,7 +193,7 @@ fn reports_replace_only_the_fields_that_they_contain() {
 #[test]
 fn a_failure_is_kept_after_a_rollback_until_the_failed_version_is_applied() {
     let mut log = Log::with_node();
-    log.agent(1, "prod");
+    log.add_agent(1, "prod");
     let mut report_status = |n: u8, status, error: &str| {
         let update = AgentUpdate {
             config: Some(ConfigReport {
@@ -200,7 +203,7 @@ fn a_failure_is_kept_after_a_rollback_until_the_failed_version_is_applied() {
             }),
             ..AgentUpdate::default()
         };
-        log.batch(vec![report(1, update)]);
+        log.apply_batch(vec![report(1, update)]);
         log.fleet
             .agent_record(uid(1))
             .expect("the agent should exist")
@@ -221,7 +224,7 @@ fn a_failure_is_kept_after_a_rollback_until_the_failed_version_is_applied() {
 #[test]
 fn a_report_that_makes_the_record_too_large_is_rejected() {
     let mut log = Log::with_node();
-    log.agent(1, "prod");
+    log.add_agent(1, "prod");
     let before = log.fleet.agent_record(uid(1)).cloned();
     // A hash may have at most 64 bytes.
     let large = AgentUpdate {
@@ -236,11 +239,11 @@ fn a_report_that_makes_the_record_too_large_is_rejected() {
     let many_labels = AgentUpdate {
         description: Some(Arc::new(Description {
             labels: (0..80).map(label).collect(),
-            ..named()
+            ..web_description()
         })),
         ..AgentUpdate::default()
     };
-    let outcomes = log.batch(vec![report(1, large), report(1, many_labels)]);
+    let outcomes = log.apply_batch(vec![report(1, large), report(1, many_labels)]);
     assert_eq!(outcomes, [OpOutcome::TooLarge, OpOutcome::TooLarge]);
     assert_eq!(log.fleet.agent_record(uid(1)), before.as_ref());
 }
@@ -248,7 +251,7 @@ fn a_report_that_makes_the_record_too_large_is_rejected() {
 #[test]
 fn an_agent_is_visible_once_it_has_a_description() {
     let mut log = Log::with_node();
-    log.group("all", 0, "*", Assign::Nothing);
+    log.put_group("all", 0, "*", Assign::Nothing);
     let is_visible = |log: &Log, n: u64| {
         let fleet = &log.fleet;
         let record = fleet
@@ -256,7 +259,10 @@ fn an_agent_is_visible_once_it_has_a_description() {
             .expect("the claim should create a record");
         let exists = fleet.agent(uid(n)).is_some();
         assert_eq!(fleet.agents(None).any(|agent| agent.uid == uid(n)), exists);
-        assert_eq!(fleet.undescribed().all(|agent| agent.uid != uid(n)), exists);
+        assert_eq!(
+            fleet.undescribed_agents().all(|agent| agent.uid != uid(n)),
+            exists
+        );
         assert_eq!(fleet.desired(record).group.is_some(), exists);
         exists
     };
@@ -268,16 +274,16 @@ fn an_agent_is_visible_once_it_has_a_description() {
     );
     let restart = log.outcome(dispatch(Target::Agent(uid(1)), 1_000));
     assert!(matches!(restart, Outcome::Rejected(_)), "{restart:?}");
-    log.batch(vec![report(1, described("prod"))]);
+    log.apply_batch(vec![report(1, env_update("prod"))]);
     assert!(is_visible(&log, 1));
-    log.batch(vec![claim_described(2, described("prod"))]);
+    log.apply_batch(vec![claim_described(2, env_update("prod"))]);
     assert!(is_visible(&log, 2));
     assert_eq!(
         (log.fleet.agents_len(), log.fleet.agent_records_len()),
         (2, 2)
     );
     // A delayed claim does not overwrite newer data.
-    log.batch(vec![claim_described(2, described("dev"))]);
+    log.apply_batch(vec![claim_described(2, env_update("dev"))]);
     let labels = &log
         .fleet
         .agent(uid(2))
@@ -288,9 +294,9 @@ fn an_agent_is_visible_once_it_has_a_description() {
     // If the first report is too large, the session is granted, and the description follows later.
     let large = AgentUpdate {
         components_hash: Some(vec![1; 65]),
-        ..described("prod")
+        ..env_update("prod")
     };
-    let granted = log.batch(vec![claim_described(3, large)]);
+    let granted = log.apply_batch(vec![claim_described(3, large)]);
     assert!(matches!(granted[..], [OpOutcome::Granted { .. }]));
     assert!(!is_visible(&log, 3));
 }
@@ -298,17 +304,17 @@ fn an_agent_is_visible_once_it_has_a_description() {
 #[test]
 fn a_change_of_uid_moves_the_record_and_queued_deliveries() {
     let mut log = Log::with_node();
-    let fence = log.agent(1, "prod");
-    let queued = log.dispatch(Target::Agent(uid(1)));
-    let sent = log.dispatch(Target::Agent(uid(1)));
+    let fence = log.add_agent(1, "prod");
+    let queued = log.create_restart(Target::Agent(uid(1)));
+    let sent = log.create_restart(Target::Agent(uid(1)));
     assert!(log.mark(sent, 1, MarkTo::Sent { fence, hash: None }));
     let rename = |from, to| SessionOp::Rename {
         from: uid(from),
         to: uid(to),
     };
-    log.agent(3, "prod");
+    log.add_agent(3, "prod");
     assert_eq!(
-        log.batch(vec![rename(1, 3), rename(9, 2), rename(1, 2), rename(1, 2)]),
+        log.apply_batch(vec![rename(1, 3), rename(9, 2), rename(1, 2), rename(1, 2)]),
         [
             OpOutcome::NotOwner,
             OpOutcome::NotOwner,
@@ -322,8 +328,8 @@ fn a_change_of_uid_moves_the_record_and_queued_deliveries() {
         .agent_record(uid(2))
         .expect("the record should have the new uid");
     assert_eq!(moved.session.map(|session| session.fence), Some(fence));
-    assert_eq!(log.state(queued, 2), Some(DeliveryState::Queued));
-    assert_eq!(log.state(queued, 1), None);
-    assert_eq!(log.state(sent, 1), Some(DeliveryState::Sent));
+    assert_eq!(log.delivery_state(queued, 2), Some(DeliveryState::Queued));
+    assert_eq!(log.delivery_state(queued, 1), None);
+    assert_eq!(log.delivery_state(sent, 1), Some(DeliveryState::Sent));
     assert!(log.mark(sent, 1, MarkTo::Succeeded));
 }

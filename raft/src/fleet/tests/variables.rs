@@ -17,8 +17,10 @@ fn values(value: u8) -> Variables {
     Variables::from([("site".into(), value.to_string().into())])
 }
 
-/// Builds the change that assigns `version`, whose hash is its number. The rendered hash is
-/// `10 * value + version`, so the value 0 leaves the hash unchanged.
+/// Builds the change that assigns `version` and sets the variable `site` to `value`.
+///
+/// The hash of the version is its number. The hash of its rendering is `10 * value + version`, so the two are equal if
+/// `value` is 0.
 fn assignment(version: u8, value: u8, pace: Pace) -> (PutGroup, Box<Rendered>) {
     let group = PutGroup {
         name: "prod".into(),
@@ -42,26 +44,27 @@ fn assignment(version: u8, value: u8, pace: Pace) -> (PutGroup, Box<Rendered>) {
 #[test]
 fn a_rendering_of_outdated_inputs_is_rejected() {
     let mut log = Log::default();
-    log.version("edge", 1);
-    let mut put = |change: fn(&mut Rendered)| {
+    log.add_version("edge", 1);
+    let mut put_with = |change: fn(&mut Rendered)| {
         let (group, mut rendered) = assignment(1, 1, Pace::AllAtOnce);
         change(&mut rendered);
         log.outcome(Proposal::PutRenderedGroup(group, rendered))
     };
     let outdated = Outcome::Rejected(Rejection::RenderingOutdated("prod".into()));
-    assert_eq!(put(|input| input.hashes = None), outdated);
+    assert_eq!(put_with(|input| input.hashes = None), outdated);
     assert_eq!(
-        put(|input| input.hashes = Some((hash(2), hash(12)))),
+        put_with(|input| input.hashes = Some((hash(2), hash(12)))),
         outdated
     );
-    assert_eq!(put(|input| input.sets_values = false), outdated);
-    assert!(matches!(put(|_| ()), Outcome::Group { .. }));
+    assert_eq!(put_with(|input| input.sets_values = false), outdated);
+    assert!(matches!(put_with(|_| ()), Outcome::Group { .. }));
     assert!(matches!(
-        put(|input| input.sets_values = false),
+        put_with(|input| input.sets_values = false),
         Outcome::Group { .. }
     ));
-    let large =
-        put(|input| input.values = [("a".into(), "x".repeat(VARIABLES_BYTES_MAX).into())].into());
+    let large = put_with(|input| {
+        input.values = [("a".into(), "x".repeat(VARIABLES_BYTES_MAX).into())].into()
+    });
     assert!(matches!(large, Outcome::Rejected(Rejection::TooLarge(_))));
 }
 
@@ -84,7 +87,7 @@ fn log_with_two_versions() -> CheckedLog {
             level: FEATURE_LEVEL,
         },
         Proposal::PutRolloutRules { rules },
-        batch(NODE, Epoch(1), 1, vec![claim_described(0, described("a"))]),
+        batch(NODE, Epoch(1), 1, vec![claim_described(0, env_update("a"))]),
     ];
     for hash in [1, 2].map(hash) {
         let bytes = vec![1].into();
@@ -111,7 +114,7 @@ fn log_with_two_versions() -> CheckedLog {
 /// Returns the proposal that the randomly chosen `kind` selects, or `None` if the current state does not allow it.
 fn proposal_for_step(
     fleet: &Fleet,
-    batches: &mut u64,
+    batch_count: &mut u64,
     (kind, version, value): (u8, u8, u8),
 ) -> Option<Proposal> {
     let (name, revision) = ("prod".into(), None);
@@ -153,8 +156,8 @@ fn proposal_for_step(
                 config,
                 ..AgentUpdate::default()
             };
-            *batches += 1;
-            return Some(batch(NODE, Epoch(1), *batches, vec![report(0, update)]));
+            *batch_count += 1;
+            return Some(batch(NODE, Epoch(1), *batch_count, vec![report(0, update)]));
         }
     };
     Some(proposal.by_operator("".into()))
@@ -164,9 +167,9 @@ fn proposal_for_step(
 fn any_order_of_changes_keeps_the_needed_renderings() {
     let steps = prop::collection::vec((0..11_u8, 1..3_u8, 0..4_u8), 1..30);
     let result = prop::test_runner::TestRunner::deterministic().run(&steps, |steps| {
-        let (mut checked, mut batches) = (log_with_two_versions(), 1);
-        for next in steps {
-            let Some(proposal) = proposal_for_step(&checked.fleet, &mut batches, next) else {
+        let (mut checked, mut batch_count) = (log_with_two_versions(), 1);
+        for step in steps {
+            let Some(proposal) = proposal_for_step(&checked.fleet, &mut batch_count, step) else {
                 continue;
             };
             checked.apply(&stamped(0, None, proposal));

@@ -10,9 +10,11 @@ use crate::fleet::limits::FAILURES_MAX;
 use crate::proposal::{MoveRollout, RolloutMove};
 use crate::records::{ConfigReport, ConfigStatus, EnrollmentToken, Pace, RolloutRules};
 
-/// Enrolls agents 1 to 4 with the token `prod`, which gives them `env=prod` if `has_labels` is set. Agents of other
-/// tokens only report that label.
-fn log_with_rollout(has_labels: bool, selector_text: &str) -> Log {
+/// Returns a log in which the group `g` has started a rollout of version 2.
+///
+/// Agents 1 to 4 are enrolled with the token `prod`, which gives them `env=prod` if `token_has_label` is set. The
+/// tokens `other` and `third` have no labels, so their agents only report that label.
+fn log_with_rollout(token_has_label: bool, selector_text: &str) -> Log {
     let mut log = Log::with_node();
     log.outcome(Proposal::Initialize { lineage: 5 });
     for level in 2..=SAFETY_LEVEL {
@@ -27,7 +29,7 @@ fn log_with_rollout(has_labels: bool, selector_text: &str) -> Log {
             uses: None,
             expires_at_ms: None,
             expires_wall_ms: None,
-            labels: if has_labels { labels } else { vec![] },
+            labels: if token_has_label { labels } else { vec![] },
             created_ms: 1,
             created_by: "".into(),
         };
@@ -37,7 +39,7 @@ fn log_with_rollout(has_labels: bool, selector_text: &str) -> Log {
         enroll_agent(&mut log, n, "prod");
     }
     for n in 1..=2 {
-        log.version("edge", n);
+        log.add_version("edge", n);
     }
     for (version, pace) in [(1, Pace::AllAtOnce), (2, Pace::SlowStart)] {
         let put = log.outcome(Proposal::PutGroup(PutGroup {
@@ -62,8 +64,8 @@ fn enroll_agent(log: &mut Log, n: u64, token: &str) {
         token: token.into(),
         per_token_max: None,
     };
-    assert_eq!(log.batch(vec![enroll]), [OpOutcome::Done]);
-    log.batch(vec![claim(n, None), report(n, described("prod"))]);
+    assert_eq!(log.apply_batch(vec![enroll]), [OpOutcome::Done]);
+    log.apply_batch(vec![claim(n, None), report(n, env_update("prod"))]);
 }
 
 fn report_failure(log: &mut Log, n: u64) {
@@ -79,11 +81,11 @@ fn report_status(log: &mut Log, n: u64, status: ConfigStatus) {
         }),
         ..AgentUpdate::default()
     };
-    assert_eq!(log.batch(vec![report(n, update)]), [OpOutcome::Done]);
+    assert_eq!(log.apply_batch(vec![report(n, update)]), [OpOutcome::Done]);
 }
 
-/// Enrolls agents with the token `other` and counts them as unhealthy.
-fn report_unhealthy(log: &mut Log, count: u64, members: u32) {
+/// Enrolls `count` agents with the token `other`, and counts them as unhealthy in a group of `members` agents.
+fn add_unhealthy_agents(log: &mut Log, count: u64, members: u32) {
     let guests = 10..10 + count;
     for n in guests.clone() {
         enroll_agent(log, n, "other");
@@ -130,25 +132,25 @@ fn guests_of_one_token_have_one_vote() {
 
 #[test]
 fn all_failures_count_if_no_token_puts_agents_into_the_group() {
-    for (has_labels, selector_text) in [
+    for (token_has_label, selector_text) in [
         (false, "env=prod"),
         (true, "*"),
         (true, "reported.env=prod"),
     ] {
-        let mut log = log_with_rollout(has_labels, selector_text);
+        let mut log = log_with_rollout(token_has_label, selector_text);
         for n in 10..13 {
             assert!(!is_quarantined(&log));
             enroll_agent(&mut log, n, "other");
             report_failure(&mut log, n);
         }
-        assert!(is_quarantined(&log), "{has_labels} {selector_text}");
+        assert!(is_quarantined(&log), "{token_has_label} {selector_text}");
     }
 }
 
 #[test]
 fn failures_of_guests_leave_space_for_members() {
     let mut log = log_with_rollout(true, "env=prod");
-    report_unhealthy(&mut log, FAILURES_MAX as u64, 1_004);
+    add_unhealthy_agents(&mut log, FAILURES_MAX as u64, 1_004);
     let failure_count = |log: &Log| {
         let rollout = log.fleet.rollout("g").expect("the rollout should exist");
         rollout
@@ -189,7 +191,7 @@ fn a_large_group_without_its_own_token_can_quarantine_a_settled_version() {
         to: RolloutMove::Settle,
     });
     assert_eq!(log.outcome(settle), Outcome::Done);
-    report_unhealthy(&mut log, 600, 12_000);
+    add_unhealthy_agents(&mut log, 600, 12_000);
     assert!(is_quarantined(&log));
 }
 

@@ -71,7 +71,7 @@ impl World {
         });
         let assigned: Vec<_> = agents.chain(leases).collect();
         for (resource, fence) in assigned {
-            if !self.nodes[node_index].owns.contains_key(&resource) {
+            if !self.nodes[node_index].resources.contains_key(&resource) {
                 self.release(node_index, epoch, resource, fence);
             }
         }
@@ -94,7 +94,7 @@ impl World {
         }
         let name = LEASES[self.rng.pick(LEASES.len())];
         if !self.nodes[node_index]
-            .owns
+            .resources
             .contains_key(&Resource::Lease(name))
         {
             let acquire = Proposal::AcquireLease {
@@ -112,12 +112,12 @@ impl World {
 
     /// Randomly releases resources of the node, and writes under its named leases. A write may be delayed.
     fn write_or_release(&mut self, node_index: usize, epoch: Epoch) {
-        let owns: Vec<_> = self.nodes[node_index]
-            .owns
+        let resources: Vec<_> = self.nodes[node_index]
+            .resources
             .iter()
             .map(|(k, v)| (*k, *v))
             .collect();
-        for (resource, fence) in owns {
+        for (resource, fence) in resources {
             if self.now < FAULTS_END_MS && self.rng.chance(2_000) {
                 self.release(node_index, epoch, resource, fence);
                 continue;
@@ -128,6 +128,7 @@ impl World {
             if self.rng.chance(20_000) {
                 let slow = self.rng.chance(100_000);
                 let delay_ms = self.rng.within(1, if slow { 20_000 } else { 500 });
+                // Only the fence matters, so an arbitrary proposal serves as the write.
                 let write = Proposal::NoteWallTime { begins: false };
                 let write = if self.disabled_rule == DisabledRule::Fences {
                     write
@@ -143,7 +144,7 @@ impl World {
     }
 
     fn release(&mut self, node_index: usize, epoch: Epoch, resource: Resource, fence: Fence) {
-        self.nodes[node_index].owns.remove(&resource);
+        self.nodes[node_index].resources.remove(&resource);
         self.released.insert((resource, fence));
         match resource {
             Resource::Agent(n) => {

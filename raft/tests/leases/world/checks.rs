@@ -18,8 +18,8 @@ impl World {
         let mut duplicates = 0;
         for node in &self.nodes {
             if node.is_awake(self.now) && node.may_act(self.disabled_rule) {
-                let owns = node.owns.keys();
-                duplicates += owns
+                let resources = node.resources.keys();
+                duplicates += resources
                     .filter(|resource| !acted_for.insert(**resource))
                     .count();
             }
@@ -79,7 +79,9 @@ impl World {
             .nodes
             .iter()
             .filter(|node| node.may_act(self.disabled_rule));
-        let owned: BTreeSet<_> = acting.flat_map(|node| node.owns.keys().copied()).collect();
+        let owned: BTreeSet<_> = acting
+            .flat_map(|node| node.resources.keys().copied())
+            .collect();
         let agents = (1..=AGENTS).map(Resource::Agent);
         let resources = agents.chain(LEASES.map(Resource::Lease));
         let live_count = self.fleet.nodes().filter(|node| node.live).count();

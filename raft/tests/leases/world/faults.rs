@@ -38,6 +38,7 @@ impl World {
             self.nodes[node].clocks.jump_wall(jump_ms);
         }
         if self.fault_occurs(1_500) {
+            // The node crashes, and restarts after a while.
             self.nodes[node].reset_epoch(None);
             self.nodes[node].suspended_until = self.random_end_time(100, 8_000);
         }
@@ -65,7 +66,7 @@ impl World {
 
     /// Elects another leader if the current one was unreachable for a while, and occasionally at random.
     pub(super) fn elect_if_needed(&mut self) {
-        let reachable = self.reachable();
+        let reachable = self.reachable_nodes();
         let leader_node = self.leader.as_ref().map(|leader| leader.node);
         if leader_node.is_some_and(|leader| reachable.contains(&leader)) {
             self.election_timer = None;
@@ -92,7 +93,8 @@ impl World {
             return;
         }
         let next_leader = reachable[self.rng.pick(reachable.len())];
-        // The next leader commits entries that a majority already has, but the proposers get no response.
+        // The next leader commits the entries that a majority already has, but their proposers get no response. Writes
+        // keep their waiter, so that their fences are still checked.
         let mut uncommitted = self
             .leader
             .take()

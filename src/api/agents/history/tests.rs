@@ -79,17 +79,17 @@ async fn pagination_returns_all_items() {
 #[tokio::test]
 async fn items_are_filtered_by_time_and_kind() {
     let app = app();
-    let since = "since=2023-11-14T22:13:20.001Z&until=2023-11-14T22:13:20.003Z";
+    let time_range = "since=2023-11-14T22:13:20.001Z&until=2023-11-14T22:13:20.003Z";
     assert_eq!(
-        sequence_numbers(&app.history_page(since).await),
+        sequence_numbers(&app.history_page(time_range).await),
         [5, 4, 3, 2]
     );
-    let health = format!("{since}&kind=health");
+    let health = format!("{time_range}&kind=health");
     assert_eq!(
         sequence_numbers(&app.history_page(&health).await),
         [5, 4, 2]
     );
-    let both = format!("{since}&kind=health,connected");
+    let both = format!("{time_range}&kind=health,connected");
     assert_eq!(
         sequence_numbers(&app.history_page(&both).await),
         [5, 4, 3, 2]
@@ -114,7 +114,7 @@ async fn invalid_queries_are_rejected_with_a_pointer() {
         let problem = app.get(&path).await.problem(400, "invalid_parameter");
         assert_eq!(problem["errors"][0]["pointer"], pointer, "{query}");
     }
-    // A token is bound to the agent and the filters.
+    // A continuation token is bound to the agent and the filters.
     let next = app.history_page("limit=1").await["continue"]
         .as_str()
         .expect("there should be a next page")
@@ -135,7 +135,7 @@ async fn invalid_queries_are_rejected_with_a_pointer() {
 #[tokio::test]
 async fn existing_agent_without_history_has_an_empty_page() {
     let app = app();
-    let uid = app.agent(1, &[]);
+    let uid = app.add_agent(1, &[]);
     let path_of = |uid| format!("/agents/{uid}/history");
     let page = app.get(&path_of(uid)).await.ok(200);
     assert_eq!(page["items"], json!([]));

@@ -30,7 +30,7 @@ fn backup_rows(response: &TestResponse) -> Vec<(RowKey, Row)> {
     assert_eq!(response.status, 200);
     let mut reader = Reader::open(&*response.body).expect("the backup should open");
     let mut rows = Vec::new();
-    while let Some(chunk) = reader.rows().expect("the backup should be complete") {
+    while let Some(chunk) = reader.next_rows().expect("the backup should be complete") {
         rows.extend(chunk);
     }
     rows
@@ -39,8 +39,8 @@ fn backup_rows(response: &TestResponse) -> Vec<(RowKey, Row)> {
 #[tokio::test]
 async fn snapshot_excludes_later_changes() {
     let app = TestApp::new();
-    app.version("edge", "a: 1\n").await;
-    app.agent(1, &[("env", "prod")]);
+    app.upload_version("edge", "a: 1\n").await;
+    app.add_agent(1, &[("env", "prod")]);
     let taken = snapshot_request(&app).send().await;
     let snapshot = taken.ok(201);
     assert_eq!(
@@ -55,8 +55,8 @@ async fn snapshot_excludes_later_changes() {
         (&snapshot["state"], &snapshot["agents"]),
         (&json!("ready"), &json!(1))
     );
-    app.agent(2, &[]);
-    app.version("edge", "a: 2\n").await;
+    app.add_agent(2, &[]);
+    app.upload_version("edge", "a: 2\n").await;
     let downloaded = download(&app, &snapshot["id"]).await;
     assert_eq!(
         downloaded.header("content-type"),
@@ -153,13 +153,14 @@ async fn excess_downloads_and_unknown_fields_are_rejected() {
 async fn stalled_download_is_aborted() {
     let (sender, mut receiver) = tokio::sync::mpsc::channel(1);
     let chunk = || super::BackupChunk::Bytes(bytes::Bytes::new());
-    let stall = Duration::from_millis(10);
-    super::send_chunk(&sender, chunk(), stall).expect("the buffer should have space");
-    let stalled = super::send_chunk(&sender, chunk(), stall).expect_err("sending should time out");
+    let timeout = Duration::from_millis(10);
+    super::send_chunk(&sender, chunk(), timeout).expect("the buffer should have space");
+    let stalled =
+        super::send_chunk(&sender, chunk(), timeout).expect_err("sending should time out");
     assert!(stalled.to_string().contains("too long"), "{stalled}");
     assert!(receiver.recv().await.is_some());
     drop(receiver);
-    let gone = super::send_chunk(&sender, chunk(), stall).expect_err("sending should fail");
+    let gone = super::send_chunk(&sender, chunk(), timeout).expect_err("sending should fail");
     assert!(gone.to_string().contains("gone"), "{gone}");
 }
 
@@ -167,7 +168,7 @@ async fn stalled_download_is_aborted() {
 #[tokio::test]
 async fn missing_body_aborts_the_download() {
     let app = TestApp::new();
-    app.version("edge", "a: 1\n").await;
+    app.upload_version("edge", "a: 1\n").await;
     let snapshot = take_snapshot(&app).await;
     app.clear_stored_rows();
     let path = format!(

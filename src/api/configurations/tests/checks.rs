@@ -49,7 +49,7 @@ async fn invalid_yaml_is_rejected_with_its_position_and_other_types_are_accepted
 async fn empty_files_require_allow_empty() {
     let app = TestApp::new();
     let file = |name: &str, content_type: &str, body: &str| json!({"name": name, "content_type": content_type, "body": body});
-    let mut forms = vec![
+    let mut file_lists = vec![
         json!([]),
         json!([
             file("a", "text/yaml", "null"),
@@ -73,13 +73,13 @@ async fn empty_files_require_allow_empty() {
         "receivers:\nservice:\n",
         "---\n---\nreceivers: {otlp: }\n",
     ] {
-        forms.push(json!([file("", "text/yaml", body)]));
-        forms.push(json!([file("", "", body)]));
+        file_lists.push(json!([file("", "text/yaml", body)]));
+        file_lists.push(json!([file("", "", body)]));
     }
     for body in ["", " \n", "null", "{}", "[]"] {
-        forms.push(json!([file("", "application/json", body)]));
+        file_lists.push(json!([file("", "application/json", body)]));
     }
-    for files in &forms {
+    for files in &file_lists {
         let upload = |form: Value| upload_request(&app, "stop").json(&form).send();
         let problem = upload(json!({ "files": files })).await;
         let problem = problem.problem(422, "empty_configuration");
@@ -94,16 +94,16 @@ async fn empty_files_require_allow_empty() {
             assert!(allowed.status.is_success(), "{files}: {allowed:?}");
         }
     }
-    let raw = |path: &str| {
+    let upload_raw = |path: &str| {
         app.write(Method::POST, path)
             .raw("text/yaml", "---\n")
             .send()
     };
-    raw("/configurations/stop/versions")
+    upload_raw("/configurations/stop/versions")
         .await
         .problem(422, "empty_configuration");
     assert!(
-        raw("/configurations/stop/versions?allow_empty=true")
+        upload_raw("/configurations/stop/versions?allow_empty=true")
             .await
             .status
             .is_success()

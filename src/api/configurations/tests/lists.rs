@@ -15,7 +15,7 @@ async fn put_group(app: &TestApp, group: &str, body: Value) {
 async fn list_includes_the_latest_comment_and_assigned_groups() {
     let app = TestApp::new();
     for number in 1..=2 {
-        app.agent(number, &[("env", "prod")]);
+        app.add_agent(number, &[("env", "prod")]);
     }
     for (name, comment) in [("edge", "first"), ("edge", "more"), ("gateway", "")] {
         let body = format!("a: {comment}1\n");
@@ -40,15 +40,15 @@ async fn list_includes_the_latest_comment_and_assigned_groups() {
     );
     assert_eq!(gateway["used_by"], json!([]));
     let found = app.get("/configurations?text=WAY&limit=1").await.ok(200);
-    let names: Vec<_> = found["items"].as_array().unwrap().iter().collect();
-    assert_eq!((names.len(), &names[0]["name"]), (1, &json!("gateway")));
+    let items: Vec<_> = found["items"].as_array().unwrap().iter().collect();
+    assert_eq!((items.len(), &items[0]["name"]), (1, &json!("gateway")));
     assert_eq!(found["continue"], Value::Null);
 }
 
 #[tokio::test]
 async fn a_configuration_is_deleted_when_no_group_uses_it() {
     let app = TestApp::new();
-    app.version("edge", "a: 1\n").await;
+    app.upload_version("edge", "a: 1\n").await;
     let delete = async || {
         let delete = app.write(Method::DELETE, "/configurations/edge");
         delete.send().await
@@ -62,5 +62,5 @@ async fn a_configuration_is_deleted_when_no_group_uses_it() {
     delete().await.problem(404, "configuration_not_found");
     let missing = app.get("/configurations/edge").await;
     missing.problem(404, "configuration_not_found");
-    assert_eq!(app.version("edge", "a: 1\n").await["version"], 1);
+    assert_eq!(app.upload_version("edge", "a: 1\n").await["version"], 1);
 }

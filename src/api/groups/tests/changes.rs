@@ -6,27 +6,27 @@ use ampora_raft::records::ConfigStatus;
 use http::Method;
 use serde_json::{Value, json};
 
-use super::put;
+use super::put_group;
 use crate::api::testing::TestApp;
 
-/// Creates six agents on version 1 and starts a rollout of version 2. Also returns both hashes.
+/// Creates six agents on version 1 and starts a rollout of version 2. Also returns the hashes of both versions.
 async fn app_with_rollout() -> (TestApp, Vec<InstanceUid>, [String; 2]) {
     let app = TestApp::new();
     let agents: Vec<_> = (1..=6)
-        .map(|number| app.agent(number, &[("env", "prod")]))
+        .map(|number| app.add_agent(number, &[("env", "prod")]))
         .collect();
     let mut hashes = [String::new(), String::new()];
     for (hash, body) in hashes.iter_mut().zip(["a: 1\n", "a: 2\n"]) {
-        let version = app.version("edge", body).await;
+        let version = app.upload_version("edge", body).await;
         *hash = version["hash"].as_str().unwrap().to_owned();
     }
     let body = json!({"selector": "env=prod", "pace": "all-at-once", "configuration": {"name": "edge", "version": 1}});
-    put(&app, "prod", body).await.ok(201);
+    put_group(&app, "prod", body).await.ok(201);
     for uid in &agents {
         app.report_config(*uid, &hashes[0], ConfigStatus::Applied, "");
     }
     let body = json!({"pace": "slow-start", "configuration": {"name": "edge", "version": 2}});
-    put(&app, "prod", body).await.ok(200);
+    put_group(&app, "prod", body).await.ok(200);
     (app, agents, hashes)
 }
 
@@ -64,13 +64,13 @@ async fn post_action(app: &TestApp, path: &str) -> Value {
 async fn new_group_defaults_to_slow_start() {
     let app = TestApp::new();
     for number in 1..=3 {
-        let uid = app.agent(number, &[]);
+        let uid = app.add_agent(number, &[]);
         // Agents without any configuration would get the first version immediately.
         app.report_config(uid, &"09".repeat(32), ConfigStatus::Applied, "");
     }
-    app.version("edge", "a: 1\n").await;
+    app.upload_version("edge", "a: 1\n").await;
     let body = json!({"selector": "*", "configuration": {"name": "edge"}});
-    let group = put(&app, "g", body).await.ok(201);
+    let group = put_group(&app, "g", body).await.ok(201);
     assert_eq!(group["pace"], "slow-start");
     assert_eq!(group["settled"], Value::Null);
     assert_eq!(group["next"]["version"], 1);
@@ -83,13 +83,13 @@ async fn new_group_defaults_to_slow_start() {
         (why, &config["desired_hash"]),
         (json!("waiting"), &Value::Null)
     );
-    put(&app, "g", json!({"selector": "*", "pace": "brisk"}))
+    put_group(&app, "g", json!({"selector": "*", "pace": "brisk"}))
         .await
         .problem(422, "validation_failed");
-    let updated = put(&app, "g", json!({"priority": 1})).await.ok(200);
+    let updated = put_group(&app, "g", json!({"priority": 1})).await.ok(200);
     assert_eq!(updated["pace"], "slow-start");
     let body = json!({"selector": "a=b", "pace": "all-at-once"});
-    let group = put(&app, "h", body).await.ok(201);
+    let group = put_group(&app, "h", body).await.ok(201);
     assert_eq!(group["pace"], "all-at-once");
 }
 
@@ -105,8 +105,8 @@ async fn failing_version_is_quarantined_and_can_be_lifted() {
         (&group["affected"], &group["window"]),
         (&json!(6), &Value::Null)
     );
-    let (before, config) = config_reason(&app, agents[0]).await;
-    assert_eq!(before, "waiting");
+    let (why, config) = config_reason(&app, agents[0]).await;
+    assert_eq!(why, "waiting");
     assert_eq!(
         (&config["desired_hash"], &config["drifted"]),
         (&json!(hashes[0]), &json!(false))
@@ -119,8 +119,8 @@ async fn failing_version_is_quarantined_and_can_be_lifted() {
         ConfigStatus::Failed,
         "password=hunter2 refused",
     );
-    let (failed, config) = config_reason(&app, agents[0]).await;
-    assert_eq!(failed, "failed");
+    let (why, config) = config_reason(&app, agents[0]).await;
+    assert_eq!(why, "failed");
     let hint = config["hint"].as_str().unwrap();
     assert!(
         hint.contains("refused") && !hint.contains("hunter2"),
@@ -141,8 +141,8 @@ async fn failing_version_is_quarantined_and_can_be_lifted() {
         (&json!(3), &json!(3))
     );
     assert_eq!(group["affected"], 3, "the failed agents must revert");
-    let (quarantined, config) = config_reason(&app, agents[5]).await;
-    assert_eq!(quarantined, "quarantined");
+    let (why, config) = config_reason(&app, agents[5]).await;
+    assert_eq!(why, "quarantined");
     assert!(
         config["hint"]
             .as_str()
@@ -214,7 +214,7 @@ async fn a_revert_counts_agents_that_the_change_has_reached() {
 async fn group_deletion_counts_agents_that_get_another_configuration() {
     let (app, _, _) = app_with_rollout().await;
     let body = json!({"selector": "*", "priority": -1, "pace": "all-at-once", "configuration": {"name": "edge", "version": 2}});
-    put(&app, "rest", body).await.ok(201);
+    put_group(&app, "rest", body).await.ok(201);
     advance_rollout(&app, FULL_BATCH);
     let delete = |query: &str| {
         app.write(Method::DELETE, &format!("/groups/prod?{query}"))
@@ -239,7 +239,7 @@ async fn group_deletion_counts_agents_that_get_another_configuration() {
 #[tokio::test]
 async fn preview_paginates_members_and_affected_agents() {
     let (app, agents, _) = app_with_rollout().await;
-    app.agent(9, &[("env", "dev")]);
+    app.add_agent(9, &[("env", "dev")]);
     let current = app.get("/groups/prod/preview?limit=4").await.ok(200);
     assert_eq!(
         (&current["matched"], &current["would_change"]),

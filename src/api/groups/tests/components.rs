@@ -4,7 +4,7 @@ use ampora_raft::records::AgentUpdate;
 use http::Method;
 use serde_json::{Value, json};
 
-use super::put;
+use super::put_group;
 use crate::api::testing::{TestApp, TestResponse};
 
 const KAFKA: &str = "\
@@ -16,13 +16,13 @@ service: {pipelines: {logs: {receivers: [otlp], exporters: [kafka/a]}}}
 /// Creates three agents: two lack the Kafka exporter, and one reports no components.
 fn app() -> TestApp {
     let app = TestApp::new();
-    let list = json!({
+    let available = json!({
         "receivers": {"components": {"otlp": {}}},
         "exporters": {"components": {"debug": {}}},
     });
     for number in 1..=3 {
-        let uid = app.agent(number, &[("env", "prod")]);
-        let components = (number < 3).then(|| app.store_json(list.clone()));
+        let uid = app.add_agent(number, &[("env", "prod")]);
+        let components = (number < 3).then(|| app.store_json(available.clone()));
         let update = AgentUpdate {
             components,
             ..AgentUpdate::default()
@@ -41,7 +41,7 @@ async fn check(app: &TestApp, query: &str, body: Value) -> TestResponse {
 #[tokio::test]
 async fn check_reports_pipelines_and_missing_components() {
     let app = app();
-    put(&app, "prod", json!({"selector": "env=prod"}))
+    put_group(&app, "prod", json!({"selector": "env=prod"}))
         .await
         .ok(201);
     let files = json!([{"body": KAFKA}]);
@@ -83,9 +83,9 @@ async fn check_reports_pipelines_and_missing_components() {
 #[tokio::test]
 async fn assignment_with_missing_components_requires_allow_missing() {
     let app = app();
-    app.version("edge", KAFKA).await;
+    app.upload_version("edge", KAFKA).await;
     let mut body = json!({"selector": "env=prod", "configuration": {"name": "edge"}});
-    let refused = put(&app, "prod", body.clone()).await;
+    let refused = put_group(&app, "prod", body.clone()).await;
     let refused = refused.problem(409, "components_missing");
     let detail = refused["errors"][0]["detail"].as_str().unwrap();
     assert!(
@@ -96,23 +96,22 @@ async fn assignment_with_missing_components_requires_allow_missing() {
         .await
         .problem(404, "group_not_found");
     body["allow_missing"] = json!(true);
-    put(&app, "prod", body.clone()).await.ok(201);
+    put_group(&app, "prod", body.clone()).await.ok(201);
     body["allow_missing"] = json!(false);
     body["priority"] = json!(4);
-    put(&app, "prod", body).await.ok(200);
+    put_group(&app, "prod", body).await.ok(200);
     let other = json!({"selector": "env=lab", "configuration": {"name": "edge"}});
-    put(&app, "lab", other).await.ok(201);
+    put_group(&app, "lab", other).await.ok(201);
 }
 
 #[tokio::test]
 async fn components_can_come_from_json_files_and_aliases() {
-    let (_, rest) = KAFKA.split_once('\n').unwrap();
+    let (_, without_receivers) = KAFKA.split_once('\n').unwrap();
     for (name, body) in [
         ("a.json", r#"{"receivers": {"otlp": {}}}"#),
         ("a.yaml", "exporters: &a {otlp: }\nreceivers: *a"),
     ] {
-        let files =
-            json!([{"name": name, "body": body}, {"body": format!("{rest}receivers: {{}}")}]);
+        let files = json!([{"name": name, "body": body}, {"body": format!("{without_receivers}receivers: {{}}")}]);
         let checked = check(&app(), "", json!({ "files": files })).await.ok(200);
         assert_ne!(checked["findings"][0]["severity"], "error", "{checked}");
     }

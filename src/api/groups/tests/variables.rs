@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use http::Method;
 use serde_json::{Value, json};
 
-use super::put;
+use super::put_group;
 use crate::api::testing::TestApp;
 
 const TEMPLATE: &str = "site: ${ampora:site}\npassword: ${ampora:word}\n";
@@ -22,12 +22,12 @@ async fn app() -> (TestApp, Value) {
     app.apply(Proposal::SetFeatureLevel {
         level: FEATURE_LEVEL,
     });
-    app.version("edge", TEMPLATE).await;
+    app.upload_version("edge", TEMPLATE).await;
     let mut body = variables_for("oslo");
     body["selector"] = json!("env=prod");
     body["pace"] = json!("all-at-once");
     body["configuration"] = json!({"name": "edge"});
-    let group = put(&app, "prod", body).await.ok(201);
+    let group = put_group(&app, "prod", body).await.ok(201);
     (app, group)
 }
 
@@ -35,7 +35,7 @@ async fn app() -> (TestApp, Value) {
 async fn the_hash_covers_the_rendered_files() {
     let (app, group) = app().await;
     let literal = app
-        .version("literal", "site: oslo\npassword: hunter22\n")
+        .upload_version("literal", "site: oslo\npassword: hunter22\n")
         .await;
     let hash = literal["hash"].as_str().unwrap();
     assert_eq!(group["configuration"]["hash"], hash);
@@ -47,16 +47,16 @@ async fn the_hash_covers_the_rendered_files() {
         "site: oslo\npassword: \"[REDACTED]\"\n"
     );
 
-    let same = put(&app, "prod", variables_for("oslo")).await.ok(200);
+    let same = put_group(&app, "prod", variables_for("oslo")).await.ok(200);
     assert_eq!(same["revision"], group["revision"]);
-    let mut unused = variables_for("oslo");
-    unused["variables"]["other"] = json!("1");
+    let mut with_unused_variable = variables_for("oslo");
+    with_unused_variable["variables"]["other"] = json!("1");
     for body in [
-        unused,
+        with_unused_variable,
         json!({"priority": 3}),
         json!({"configuration": {"name": "edge"}}),
     ] {
-        let changed = put(&app, "prod", body).await.ok(200);
+        let changed = put_group(&app, "prod", body).await.ok(200);
         assert_eq!(changed["configuration"], group["configuration"]);
         assert_eq!(changed["variables"]["other"], "1");
     }
@@ -68,10 +68,10 @@ async fn the_hash_covers_the_rendered_files() {
 #[tokio::test]
 async fn a_failing_value_is_quarantined_and_can_be_reverted() {
     let (app, good) = app().await;
-    let agents = [1, 2, 3].map(|n| app.agent(n, &[("env", "prod")]));
+    let agents = [1, 2, 3].map(|n| app.add_agent(n, &[("env", "prod")]));
     let mut body = variables_for("nowhere");
     body["pace"] = json!("slow-start");
-    let bad = put(&app, "prod", body).await.ok(200);
+    let bad = put_group(&app, "prod", body).await.ok(200);
     assert_eq!(bad["settled"], good["settled"]);
     let hash = bad["next"]["hash"].as_str().unwrap();
     for uid in agents {
@@ -93,7 +93,7 @@ async fn a_failing_value_is_quarantined_and_can_be_reverted() {
 async fn missing_and_invalid_variables_change_nothing() {
     let (app, group) = app().await;
     let lab = json!({"selector": "env=lab", "configuration": {"name": "edge"}});
-    let refused = put(&app, "lab", lab)
+    let refused = put_group(&app, "lab", lab)
         .await
         .problem(409, "variables_missing");
     assert_eq!(
@@ -102,11 +102,11 @@ async fn missing_and_invalid_variables_change_nothing() {
     );
     let preview = app.get("/groups/lab/preview?selector=*&configuration=edge");
     preview.await.problem(409, "variables_missing");
-    put(&app, "prod", json!({"variables": {}}))
+    put_group(&app, "prod", json!({"variables": {}}))
         .await
         .problem(409, "variables_missing");
     for value in ["${ampora:site}", "a: b", "[REDACTED]"] {
-        put(&app, "prod", variables_for(value))
+        put_group(&app, "prod", variables_for(value))
             .await
             .problem(422, "validation_failed");
     }
@@ -125,19 +125,19 @@ async fn missing_and_invalid_variables_change_nothing() {
 #[tokio::test]
 async fn an_assignment_is_rendered_again_if_a_version_is_created_meanwhile() {
     let (app, _) = app().await;
-    app.version("edge", "second: ${ampora:site}").await;
-    let mut assigning = Box::pin(put(
+    app.upload_version("edge", "second: ${ampora:site}").await;
+    let mut pending_request = Box::pin(put_group(
         &app,
         "prod",
         json!({"configuration": {"name": "edge"}}),
     ));
     // Poll the request once. It is almost always pending afterwards, because another thread checks the files. The test
     // also passes if the request finishes before the third version is created.
-    let early_response = assigning.as_mut().now_or_never();
-    app.version("edge", "third: ${ampora:site}").await;
+    let early_response = pending_request.as_mut().now_or_never();
+    app.upload_version("edge", "third: ${ampora:site}").await;
     let group = match early_response {
         Some(response) => response.ok(200),
-        None => assigning.await.ok(200),
+        None => pending_request.await.ok(200),
     };
     let text = if group["configuration"]["version"] == 2 {
         "second: oslo"
@@ -146,7 +146,7 @@ async fn an_assignment_is_rendered_again_if_a_version_is_created_meanwhile() {
     };
     assert_eq!(
         group["configuration"]["hash"],
-        app.version("literal", text).await["hash"]
+        app.upload_version("literal", text).await["hash"]
     );
 }
 
@@ -155,7 +155,7 @@ async fn a_secret_that_looks_like_syntax_is_redacted() {
     let (app, _) = app().await;
     for word in ["#hunter22", "&hunter22", "$hunter22", "a #hunter22"] {
         let body = json!({"variables": {"site": "oslo:1", "word": word}});
-        let group = put(&app, "prod", body).await.ok(200);
+        let group = put_group(&app, "prod", body).await.ok(200);
         let hash = group["configuration"]["hash"].as_str().unwrap();
         let path = format!("/configurations/edge/versions/1?hash={hash}");
         assert_eq!(

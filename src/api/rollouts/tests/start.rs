@@ -63,15 +63,15 @@ async fn an_invalid_plan_is_refused_with_a_pointer_to_the_error() {
 async fn a_percentage_includes_earlier_stages_and_disconnected_members() {
     let (app, mut body) = app_and_request().await;
     for number in 4..=18 {
-        app.agent(number, &[("env", "prod")]);
+        app.add_agent(number, &[("env", "prod")]);
     }
     let [disconnected, canary, _] = [(19, "prod"), (20, "prod"), (21, "lab")]
-        .map(|(number, env)| app.agent(number, &[("env", env), ("canary", "yes")]));
+        .map(|(number, env)| app.add_agent(number, &[("env", env), ("canary", "yes")]));
     app.release(disconnected, ReleaseReason::Lost);
     body["stages"] =
         json!([{"selector": "canary"}, {"percent": 10}, {"percent": 26}, {"percent": 100}]);
-    // The group has 20 members. The canary stage covers 2, of which 1 is connected; that is already 10 %. 26 % rounds
-    // up to 6 members, which adds 4, and the last stage adds the other 14.
+    // The group has 20 members. The canary stage covers 2, of which 1 is connected. These 2 are already 10 %, so the
+    // second stage adds none. The third adds 4, because 26 % rounds up to 6 members. The last adds the other 14.
     let preview = start(&app, "?dry_run=true", &body).await.ok(200);
     assert_eq!(
         [0, 1, 2, 3].map(|index| preview["stages"][index]["agents"].clone()),
@@ -124,7 +124,7 @@ async fn a_version_is_rendered_and_checked_like_any_assignment() {
         },
     );
     let template = app
-        .version("edge", "exporters: {kafka: {topic: '${ampora:topic}'}}")
+        .upload_version("edge", "exporters: {kafka: {topic: '${ampora:topic}'}}")
         .await;
     start(&app, "", &body)
         .await

@@ -79,7 +79,7 @@ async fn refusals_are_counted_by_reason_and_logged_at_a_limited_rate() {
     }
     let suppressed = app
         .api
-        .refusals
-        .next(app.api.backend.now().boot_ms + 3_600_000);
+        .refusal_log_limiter
+        .admit(app.api.backend.now().boot_ms + 3_600_000);
     assert_eq!(suppressed, Some(2), "20 of 22 refusals are logged");
 }

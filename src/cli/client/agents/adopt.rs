@@ -5,11 +5,11 @@ use serde_json::{Value, json};
 
 use crate::cli::CliError;
 use crate::cli::client::CommandContext;
-use crate::cli::client::args::name;
+use crate::cli::client::args::parse_name;
 use crate::cli::client::configs::files_text;
 use crate::cli::client::error::ClientError;
 use crate::cli::client::http::{Body, Call};
-use crate::cli::client::naming::{AgentName, agent_name};
+use crate::cli::client::naming::{AgentName, parse_agent_name};
 use crate::cli::client::output::{Renderers, print_note};
 use crate::cli::client::text::{cell, escape, escape_lines, items, version};
 
@@ -17,10 +17,10 @@ use crate::cli::client::text::{cell, escape, escape_lines, items, version};
 #[derive(Debug, clap::Args)]
 pub struct AdoptArgs {
     /// Agent name, uid or uid prefix
-    #[arg(value_name = "AGENT", value_parser = agent_name)]
+    #[arg(value_name = "AGENT", value_parser = parse_agent_name)]
     agent: AgentName,
     /// Name of the new configuration
-    #[arg(value_parser = name)]
+    #[arg(value_parser = parse_name)]
     name: String,
     /// Only print the configuration
     #[arg(long)]
@@ -30,6 +30,7 @@ pub struct AdoptArgs {
     force: bool,
 }
 
+/// The view of a *draft*: the configuration that the node derives from the agent's report, before it is stored.
 const DRAFT: Renderers = Renderers {
     text: |draft, _| match items(draft, "files") {
         [file] => escape_lines(file["body"].as_str().unwrap_or_default()),
@@ -73,6 +74,7 @@ pub(super) async fn run(context: &CommandContext, args: AdoptArgs) -> Result<(),
     }
     let body = json!({"files": draft["files"], "comment": format!("adopted from agent {uid}")});
     let call = Call::new(Method::PUT, &["configurations", &args.name])
+        // Revision 0 requires that the configuration does not exist yet.
         .at_revision((!args.force).then_some(0))
         .body(Body::Json(body));
     match context.client.get(call).await {
@@ -86,6 +88,7 @@ pub(super) async fn run(context: &CommandContext, args: AdoptArgs) -> Result<(),
     }
 }
 
+/// Prints what the draft lacks, its warnings, and the environment variables that replace its secrets.
 fn print_notes(draft: &Value) {
     for (field, prefix) in [("gaps", "missing"), ("warnings", "warning")] {
         for text in items(draft, field) {

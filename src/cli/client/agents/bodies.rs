@@ -24,7 +24,7 @@ pub(super) const HEALTH: Renderers = Renderers {
         append_health("agent", response, 0, options, &mut text);
         text
     },
-    names: |response| names(response.get("components")),
+    names: |response| component_names(response.get("components")),
 };
 
 /// The view of the available components.
@@ -38,13 +38,13 @@ pub(super) const COMPONENTS: Renderers = Renderers {
         );
         text
     },
-    names: |response| names(response.get("components")),
+    names: |response| component_names(response.get("components")),
 };
 
 /// Maximum depth of a displayed tree. The REST API also limits it.
 const DEPTH_MAX: usize = 32;
 
-fn names(components: Option<&Value>) -> Vec<String> {
+fn component_names(components: Option<&Value>) -> Vec<String> {
     let components = components.and_then(Value::as_object);
     let keys = components.into_iter().flat_map(Map::keys);
     keys.map(|name| escape(name).into_owned()).collect()
@@ -86,8 +86,8 @@ fn append_health(
         text.push_str(&format!(": {lines}"));
     }
     text.push('\n');
-    let inner = health.get("components").and_then(Value::as_object);
-    for (name, health) in inner
+    let children = health.get("components").and_then(Value::as_object);
+    for (name, health) in children
         .into_iter()
         .flatten()
         .take_while(|_| depth < DEPTH_MAX)
@@ -99,16 +99,19 @@ fn append_health(
 /// Appends an indented tree of names and values to `text`, skipping empty values.
 fn append_tree(value: &Value, depth: usize, text: &mut String) {
     let fields = value.as_object().into_iter().flatten();
-    for (name, inner) in fields.take_while(|_| depth < DEPTH_MAX) {
-        let indent = format!("{:1$}{2}", "", depth * 2, escape(name));
-        match text_at(inner, "") {
-            Some(scalar) => text.push_str(&format!("{indent}: {scalar}\n")),
-            None if inner.is_object() => {
-                text.push_str(&format!("{indent}\n"));
-                append_tree(inner, depth + 1, text);
+    for (name, child) in fields.take_while(|_| depth < DEPTH_MAX) {
+        let indented_name = format!("{:1$}{2}", "", depth * 2, escape(name));
+        match text_at(child, "") {
+            Some(scalar) => text.push_str(&format!("{indented_name}: {scalar}\n")),
+            None if child.is_object() => {
+                text.push_str(&format!("{indented_name}\n"));
+                append_tree(child, depth + 1, text);
             }
-            None if inner.as_array().is_some_and(|list| !list.is_empty()) => {
-                text.push_str(&format!("{indent}: {}\n", escape(&inner.to_string())));
+            None if child.as_array().is_some_and(|list| !list.is_empty()) => {
+                text.push_str(&format!(
+                    "{indented_name}: {}\n",
+                    escape(&child.to_string())
+                ));
             }
             None => {}
         }

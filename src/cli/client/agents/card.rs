@@ -15,6 +15,7 @@ pub(super) const VIEW: Renderers = Renderers {
     names: |agent| vec![cell(agent, "/instance_uid")],
 };
 
+/// The lines of a detail view, each with a title and a value.
 type CardLines = Vec<(&'static str, String)>;
 
 fn text(agent: &Value, options: &RenderOptions) -> String {
@@ -29,16 +30,16 @@ fn text(agent: &Value, options: &RenderOptions) -> String {
                 cell(agent, "/agent_version")
             ),
         ),
-        ("state", state(agent, options)),
+        ("state", state_text(agent, options)),
         ("group", cell(agent, "/group")),
     ];
     lines.extend(text_at(agent, "/region").map(|region| ("cluster", region)));
-    lines.extend(health(agent, options));
-    lines.extend(config(agent, options));
-    lines.extend(packages(agent));
-    lines.extend(labels(agent, "/labels").map(|text| ("labels", text)));
-    lines.extend(truncated_labels(agent).map(|text| ("labels cut", text)));
-    lines.extend(server_labels(agent).map(|text| ("server labels", text)));
+    lines.extend(health_lines(agent, options));
+    lines.extend(config_lines(agent, options));
+    lines.extend(package_lines(agent));
+    lines.extend(labels_text(agent, "/labels").map(|text| ("labels", text)));
+    lines.extend(omitted_labels_text(agent).map(|text| ("labels cut", text)));
+    lines.extend(server_labels_text(agent).map(|text| ("server labels", text)));
     let capabilities: Vec<String> = items(agent, "capabilities")
         .iter()
         .filter_map(|name| text_at(name, ""))
@@ -49,7 +50,7 @@ fn text(agent: &Value, options: &RenderOptions) -> String {
     card(&lines)
 }
 
-fn state(agent: &Value, options: &RenderOptions) -> String {
+fn state_text(agent: &Value, options: &RenderOptions) -> String {
     let mut text = cell(agent, "/state");
     if let Some(transport) = text_at(agent, "/transport") {
         text.push_str(&format!(" by {transport}"));
@@ -57,11 +58,14 @@ fn state(agent: &Value, options: &RenderOptions) -> String {
     if let Some(node) = text_at(agent, "/owner_node") {
         text.push_str(&format!(" to node {node}"));
     }
-    text.push_str(&format!(", last seen {}", list::last_seen(agent, options)));
+    text.push_str(&format!(
+        ", last seen {}",
+        list::last_seen_text(agent, options)
+    ));
     text
 }
 
-fn health(agent: &Value, options: &RenderOptions) -> CardLines {
+fn health_lines(agent: &Value, options: &RenderOptions) -> CardLines {
     if agent.get("health").is_none_or(Value::is_null) {
         return vec![("health", "not reported".to_owned())];
     }
@@ -70,45 +74,48 @@ fn health(agent: &Value, options: &RenderOptions) -> CardLines {
     let since = age(agent, "/health/since", options.now_ms);
     let mut lines = vec![(
         "health",
-        format!("{}{status}, since {since}", list::health(agent)),
+        format!("{}{status}, since {since}", list::health_text(agent)),
     )];
-    lines.extend(multiline(agent, "/health/last_error").map(|error| ("last error", error)));
+    lines.extend(multiline_text_at(agent, "/health/last_error").map(|error| ("last error", error)));
     lines.extend(text_at(agent, "/health/hint").map(|hint| ("where to look", hint)));
     lines
 }
 
-fn config(agent: &Value, options: &RenderOptions) -> CardLines {
+fn config_lines(agent: &Value, options: &RenderOptions) -> CardLines {
     let desired = match version(agent, "/config/desired").as_str() {
         "-" => "nothing is assigned".to_owned(),
         version => format!(
             "{version}, hash {}",
-            hash(agent, "/config/desired_hash", options)
+            hash_text(agent, "/config/desired_hash", options)
         ),
     };
     let drifted = agent.pointer("/config/drifted").and_then(Value::as_bool);
-    let drift = if drifted == Some(true) {
+    let drift_suffix = if drifted == Some(true) {
         ", drifted"
     } else {
         ""
     };
     let mut lines = vec![
         ("desired config", desired),
-        ("config status", format!("{}{drift}", list::config(agent))),
+        (
+            "config status",
+            format!("{}{drift_suffix}", list::config_status_text(agent)),
+        ),
         (
             "reported",
             format!(
                 "hash {}, effective {}",
-                hash(agent, "/config/reported_hash", options),
-                hash(agent, "/config/effective_hash", options)
+                hash_text(agent, "/config/reported_hash", options),
+                hash_text(agent, "/config/effective_hash", options)
             ),
         ),
     ];
-    lines.extend(multiline(agent, "/config/error").map(|error| ("config error", error)));
+    lines.extend(multiline_text_at(agent, "/config/error").map(|error| ("config error", error)));
     lines.extend(text_at(agent, "/config/hint").map(|hint| ("what to do", hint)));
     lines
 }
 
-fn hash(agent: &Value, pointer: &str, options: &RenderOptions) -> String {
+fn hash_text(agent: &Value, pointer: &str, options: &RenderOptions) -> String {
     if options.is_wide {
         cell(agent, pointer)
     } else {
@@ -116,7 +123,7 @@ fn hash(agent: &Value, pointer: &str, options: &RenderOptions) -> String {
     }
 }
 
-fn packages(agent: &Value) -> CardLines {
+fn package_lines(agent: &Value) -> CardLines {
     if agent.get("packages").is_none_or(Value::is_null) {
         return Vec::new();
     }
@@ -130,7 +137,7 @@ fn packages(agent: &Value) -> CardLines {
     vec![("packages", text)]
 }
 
-fn labels(agent: &Value, pointer: &str) -> Option<String> {
+fn labels_text(agent: &Value, pointer: &str) -> Option<String> {
     let labels = agent.pointer(pointer)?.as_object()?;
     let lines: Vec<String> = labels
         .iter()
@@ -140,24 +147,22 @@ fn labels(agent: &Value, pointer: &str) -> Option<String> {
 }
 
 /// Formats the labels set by operators and by the enrollment token.
-fn server_labels(agent: &Value) -> Option<String> {
+fn server_labels_text(agent: &Value) -> Option<String> {
     let labels = agent.get("server_labels")?.as_object()?.iter();
     let lines: Vec<String> = labels
-        .map(|(key, value)| manage::server_label(agent, key, value))
+        .map(|(key, value)| manage::server_label_text(agent, key, value))
         .collect();
     (!lines.is_empty()).then(|| lines.join("\n"))
 }
 
 /// Formats the keys of the labels that did not fit into the agent's record.
-fn truncated_labels(agent: &Value) -> Option<String> {
+fn omitted_labels_text(agent: &Value) -> Option<String> {
     let is_truncated = agent.get("labels_truncated").and_then(Value::as_bool);
     if is_truncated != Some(true) {
         return None;
     }
-    let truncated_labels = items(agent, "labels_cut").iter();
-    let mut lines: Vec<String> = truncated_labels
-        .filter_map(|key| text_at(key, ""))
-        .collect();
+    let omitted_keys = items(agent, "labels_cut").iter();
+    let mut lines: Vec<String> = omitted_keys.filter_map(|key| text_at(key, "")).collect();
     lines.push(
         "(and possibly others: `!=`, `notin` and `!` do not match this agent on a missing label)"
             .to_owned(),
@@ -166,7 +171,7 @@ fn truncated_labels(agent: &Value) -> Option<String> {
 }
 
 /// Returns a non-empty, possibly multi-line string, escaped for the terminal.
-fn multiline(agent: &Value, pointer: &str) -> Option<String> {
+fn multiline_text_at(agent: &Value, pointer: &str) -> Option<String> {
     let text = agent.pointer(pointer)?.as_str()?;
     (!text.is_empty()).then(|| escape_lines(text.trim_end()))
 }

@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::cli::CliError;
 use crate::cli::client::args::TimeRangeArgs;
 use crate::cli::client::http::Call;
-use crate::cli::client::naming::{AgentName, agent_name};
+use crate::cli::client::naming::{AgentName, parse_agent_name};
 use crate::cli::client::output::Renderers;
 use crate::cli::client::text::{RenderOptions, cell, escape, items, short_hash, table, text_at};
 use crate::cli::client::{CommandContext, print_note};
@@ -15,7 +15,7 @@ use crate::cli::client::{CommandContext, print_note};
 #[derive(Debug, Args)]
 pub struct HistoryArgs {
     /// Agent name, uid or uid prefix
-    #[arg(value_name = "AGENT", value_parser = agent_name)]
+    #[arg(value_name = "AGENT", value_parser = parse_agent_name)]
     agent: AgentName,
     /// Only these kinds: connected, disconnected, health, description, `config_status`,
     /// `effective_config`, packages
@@ -77,28 +77,28 @@ fn text(response: &Value, options: &RenderOptions) -> String {
 
 /// Summarizes an event in one line.
 fn summarize(item: &Value) -> String {
-    let body = |field: &str| text_at(item, &format!("/body/{field}"));
+    let body_field = |field: &str| text_at(item, &format!("/body/{field}"));
     let summary = match item["kind"].as_str() {
-        Some("connected") => body("transport"),
-        Some("disconnected") => body("reason"),
+        Some("connected") => body_field("transport"),
+        Some("disconnected") => body_field("reason"),
         Some("health") => {
             let is_healthy = item.pointer("/body/healthy") == Some(&Value::Bool(true));
-            let word = if is_healthy { "healthy" } else { "unhealthy" };
-            let reason = body("last_error").or_else(|| body("status"));
-            Some(reason.map_or_else(|| word.to_owned(), |reason| format!("{word}: {reason}")))
+            let health = if is_healthy { "healthy" } else { "unhealthy" };
+            let reason = body_field("last_error").or_else(|| body_field("status"));
+            Some(reason.map_or_else(|| health.to_owned(), |reason| format!("{health}: {reason}")))
         }
         Some("config_status") => {
-            let status = body("status").unwrap_or_default();
+            let status = body_field("status").unwrap_or_default();
             let hash = short_hash(item, "/body/hash");
-            Some(match body("error") {
+            Some(match body_field("error") {
                 Some(error) => format!("{status} {hash}: {error}"),
                 None => format!("{status} {hash}"),
             })
         }
         Some("effective_config") => Some(short_hash(item, "/body/hash")),
         Some("description") => {
-            let words = ["name", "agent_type", "agent_version"].into_iter();
-            Some(words.filter_map(body).collect::<Vec<_>>().join(" "))
+            let fields = ["name", "agent_type", "agent_version"].into_iter();
+            Some(fields.filter_map(body_field).collect::<Vec<_>>().join(" "))
         }
         Some("packages") => {
             let packages = item.pointer("/body/packages").and_then(Value::as_array);

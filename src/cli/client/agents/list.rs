@@ -8,7 +8,7 @@ use crate::cli::client::text::{RenderOptions, age, cell, items, short_hash, text
 
 /// The view of a list of agents.
 pub(super) const VIEW: Renderers = Renderers {
-    text,
+    text: table_text,
     names: |response| {
         items(response, "items")
             .iter()
@@ -17,7 +17,7 @@ pub(super) const VIEW: Renderers = Renderers {
     },
 };
 
-fn text(response: &Value, options: &RenderOptions) -> String {
+fn table_text(response: &Value, options: &RenderOptions) -> String {
     let mut headers = vec![
         "UID",
         "NAME",
@@ -39,10 +39,10 @@ fn text(response: &Value, options: &RenderOptions) -> String {
             cell(agent, "/agent_type"),
             cell(agent, "/agent_version"),
             cell(agent, "/state"),
-            health(agent),
-            config(agent),
+            health_text(agent),
+            config_status_text(agent),
             cell(agent, "/group"),
-            last_seen(agent, options),
+            last_seen_text(agent, options),
         ];
         if options.is_wide {
             row.extend([
@@ -55,15 +55,15 @@ fn text(response: &Value, options: &RenderOptions) -> String {
         }
         row
     });
-    let empty = match text_at(response, "/hint") {
+    let empty_message = match text_at(response, "/hint") {
         Some(hint) => format!("no agents\nhint: {hint}"),
         None => "no agents".to_owned(),
     };
-    list_table(response, &headers, rows.collect(), &empty)
+    list_table(response, &headers, rows.collect(), &empty_message)
 }
 
 /// Formats the health that the agent reports.
-pub(super) fn health(agent: &Value) -> String {
+pub(super) fn health_text(agent: &Value) -> String {
     match agent.pointer("/health/healthy").and_then(Value::as_bool) {
         Some(true) => "healthy".to_owned(),
         Some(false) => "unhealthy".to_owned(),
@@ -72,7 +72,7 @@ pub(super) fn health(agent: &Value) -> String {
 }
 
 /// Formats the configuration status, followed by the reason why the agent is not up to date, if that adds information.
-pub(super) fn config(agent: &Value) -> String {
+pub(super) fn config_status_text(agent: &Value) -> String {
     let status = cell(agent, "/config/status");
     let desired = version(agent, "/config/desired");
     match text_at(agent, "/config/why") {
@@ -86,9 +86,9 @@ pub(super) fn config(agent: &Value) -> String {
     }
 }
 
-/// Formats when the agent was last seen. `~` marks a time that is approximate, because it did not come from the node
-/// that serves the agent.
-pub(super) fn last_seen(agent: &Value, options: &RenderOptions) -> String {
+/// Formats when the agent was last seen. Only the node that serves the agent knows the exact time, so a time from
+/// another source is prefixed with `~`.
+pub(super) fn last_seen_text(agent: &Value, options: &RenderOptions) -> String {
     let seen = age(agent, "/last_seen", options.now_ms);
     let is_exact = agent.get("last_seen_exact").and_then(Value::as_bool);
     if is_exact == Some(false) {
@@ -123,36 +123,37 @@ mod tests {
             now_ms: 60_000,
         };
         assert_eq!(
-            text(&response, &options(false)),
+            table_text(&response, &options(false)),
             "UID  NAME       TYPE     VERSION  STATE      HEALTH     CONFIG              GROUP  LAST SEEN\n\
              u1   web-1      otelcol  0.1      connected  unhealthy  applied (applying)  prod   2s ago\n\
              u2   \\u{1b}[2J  -        -        stale      -          failed              -      ~60s ago\n"
         );
-        let wide = text(&response, &options(true));
+        let wide = table_text(&response, &options(true));
         assert!(
             wide.contains("edge@2   0123456789ab  websocket  1     60s ago"),
             "{wide}"
         );
         assert_eq!((VIEW.names)(&response), ["u1", "u2"]);
-        assert_eq!(text(&json!({"items": []}), &options(false)), "no agents\n");
+        assert_eq!(
+            table_text(&json!({"items": []}), &options(false)),
+            "no agents\n"
+        );
     }
 
     #[test]
     fn reason_is_omitted_if_it_repeats_the_status() {
-        let config_text = |status, why| config(&json!({"config": {"status": status, "why": why}}));
-        assert_eq!(
-            config_text("unset", "no_capability"),
-            "unset (no capability)"
-        );
-        assert_eq!(config_text("applied", "current"), "applied");
+        let text_for =
+            |status, why| config_status_text(&json!({"config": {"status": status, "why": why}}));
+        assert_eq!(text_for("unset", "no_capability"), "unset (no capability)");
+        assert_eq!(text_for("applied", "current"), "applied");
         let desired = json!({"name": "edge", "version": 6});
         let quarantined =
             json!({"config": {"status": "applied", "why": "quarantined", "desired": desired}});
         assert_eq!(
-            config(&quarantined),
+            config_status_text(&quarantined),
             "applied (edge@6, next one quarantined)"
         );
-        assert_eq!(config_text("applying", "applying"), "applying");
-        assert_eq!(config(&json!({})), "-");
+        assert_eq!(text_for("applying", "applying"), "applying");
+        assert_eq!(config_status_text(&json!({})), "-");
     }
 }

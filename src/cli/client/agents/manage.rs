@@ -5,7 +5,7 @@ use http::Method;
 use serde_json::{Map, Value, json};
 
 use crate::cli::client::http::{Body, Call};
-use crate::cli::client::naming::{AgentName, agent_name};
+use crate::cli::client::naming::{AgentName, parse_agent_name};
 use crate::cli::client::output::Renderers;
 use crate::cli::client::text::{cell, escape, number};
 use crate::cli::client::{ClientError, CommandContext};
@@ -15,7 +15,7 @@ use crate::cli::{CliError, args::Format};
 #[derive(Debug, Args)]
 pub struct LabelArgs {
     /// Agent name, uid or uid prefix
-    #[arg(value_name = "AGENT", value_parser = agent_name)]
+    #[arg(value_name = "AGENT", value_parser = parse_agent_name)]
     agent: AgentName,
     /// `KEY=VALUE` sets a label, `KEY-` removes it; others stay
     #[arg(required = true, value_name = "KEY=VALUE|KEY-", value_parser = parse_change)]
@@ -32,7 +32,7 @@ pub struct LabelArgs {
 #[derive(Debug, Args)]
 pub struct ForgetArgs {
     /// Agent name, uid or uid prefix
-    #[arg(value_name = "AGENT", value_parser = agent_name)]
+    #[arg(value_name = "AGENT", value_parser = parse_agent_name)]
     agent: AgentName,
 }
 
@@ -57,8 +57,8 @@ fn parse_change(text: &str) -> Result<LabelChange, String> {
     }
 }
 
-const LABELLED: Renderers = Renderers {
-    text: |agent, _| labelled_text(agent),
+const LABEL_RESULT: Renderers = Renderers {
+    text: |agent, _| label_result_text(agent),
     names: |agent| vec![cell(agent, "/instance_uid")],
 };
 
@@ -77,9 +77,11 @@ pub(super) async fn label(context: &CommandContext, args: LabelArgs) -> Result<(
         .with("max_affected", args.max_affected)
         .body(Body::Json(Value::Object(labels)));
     let response = context.client.call(call).await?;
-    context.show(&response.body, LABELLED)
+    context.show(&response.body, LABEL_RESULT)
 }
 
+/// Returns the agent's server labels with the changes applied. Fails if a change would alter a label that comes from
+/// the enrollment token.
 fn apply_changes(
     agent: &Value,
     changes: Vec<LabelChange>,
@@ -113,16 +115,16 @@ fn token_label<'a>(agent: &'a Value, key: &str) -> Option<&'a str> {
 }
 
 /// Formats a server label, marking those that come from the enrollment token.
-pub(super) fn server_label(agent: &Value, key: &str, value: &Value) -> String {
-    let source = token_label(agent, key).map_or("", |_| " (from its token)");
+pub(super) fn server_label_text(agent: &Value, key: &str, value: &Value) -> String {
+    let source_note = token_label(agent, key).map_or("", |_| " (from its token)");
     let value = escape(value.as_str().unwrap_or_default());
-    format!("{}={value}{source}", escape(key))
+    format!("{}={value}{source_note}", escape(key))
 }
 
-fn labelled_text(agent: &Value) -> String {
+fn label_result_text(agent: &Value) -> String {
     let server_labels = agent.get("server_labels").and_then(Value::as_object);
     let labels = server_labels.into_iter().flatten();
-    let labels = labels.map(|(key, value)| server_label(agent, key, value));
+    let labels = labels.map(|(key, value)| server_label_text(agent, key, value));
     let labels: Vec<String> = labels.collect();
     let labels = match labels.as_slice() {
         [] => "no labels".to_owned(),
@@ -200,16 +202,16 @@ mod tests {
     fn output_shows_labels_and_dry_run_effect() {
         let mut agent =
             json!({"instance_uid": "u", "group": "g", "server_labels": {"a": "1", "b": ""}});
-        assert_eq!(labelled_text(&agent), "u has a=1, b=, group g\n");
+        assert_eq!(label_result_text(&agent), "u has a=1, b=, group g\n");
         agent["token_labels"] = json!({"a": "1"});
         assert_eq!(
-            labelled_text(&agent),
+            label_result_text(&agent),
             "u has a=1 (from its token), b=, group g\n"
         );
         agent["dry_run"] = json!(true);
         agent["would_change"] = json!({"count": 1});
-        assert!(labelled_text(&agent).starts_with("u would be offered another"));
+        assert!(label_result_text(&agent).starts_with("u would be offered another"));
         agent["server_labels"] = json!({});
-        assert!(labelled_text(&agent).contains("no labels"));
+        assert!(label_result_text(&agent).contains("no labels"));
     }
 }

@@ -6,9 +6,9 @@ use super::CommandContext;
 use super::args::{LimitArgs, WatchArgs};
 use super::http::Call;
 use super::instruct::{self, InstructArgs, RequestedAction, RestartArgs};
-use super::naming::{AgentName, agent_name};
+use super::naming::{AgentName, parse_agent_name};
 use super::text::{items, text_at};
-use super::times::time;
+use super::times::parse_time;
 use super::watch;
 use crate::cli::CliError;
 
@@ -113,7 +113,7 @@ pub struct ListArgs {
     #[arg(
         long,
         value_name = "TIME",
-        value_parser = time,
+        value_parser = parse_time,
         conflicts_with_all = ["expression", "sort", "selector", "text", "state", "group", "watch"]
     )]
     at: Option<String>,
@@ -161,7 +161,7 @@ pub(super) enum AgentStateArg {
 #[derive(Debug, Args)]
 pub struct ShowArgs {
     /// Agent name, uid or uid prefix
-    #[arg(value_name = "AGENT", value_parser = agent_name)]
+    #[arg(value_name = "AGENT", value_parser = parse_agent_name)]
     agent: AgentName,
     #[command(flatten)]
     part: PartArgs,
@@ -243,10 +243,10 @@ async fn list(
         filter.expression.is_some() || selector.is_some() || text.is_some() || state.is_some();
     let fetch = async || {
         let call = call.clone();
-        let list = context.client.pages(call, "items", filter.limit.limit);
-        let mut list = list.await?;
+        let request = context.client.pages(call, "items", filter.limit.limit);
+        let mut list = request.await?;
         if items(&list, "items").is_empty() && context.client.region.is_none() {
-            // Report an unknown group; an empty list would hide the typo.
+            // Fail if the group does not exist, because an empty list would hide a typo in its name.
             if let Some(group) = &filter.group {
                 context.client.get(Call::get(&["groups", group])).await?;
             }

@@ -14,7 +14,7 @@ use crate::cli::client::text::{RenderOptions, cell, escape_lines, items, text_at
 use crate::cli::client::{CommandContext, enrollment};
 
 /// The lifetime of the new enrollment token. It is the maximum that the operator role may request.
-const TTL_SECONDS: u64 = 86_400;
+const TOKEN_TTL_SECONDS: u64 = 86_400;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -25,7 +25,7 @@ pub struct OnboardArgs {
     #[arg(long, default_value = "supervisor", value_parser = ["supervisor", "extension", "kubernetes", "client"])]
     kind: String,
     /// Label of the agent; may be repeated
-    #[arg(long = "label", value_name = "KEY=VALUE", value_parser = enrollment::label)]
+    #[arg(long = "label", value_name = "KEY=VALUE", value_parser = enrollment::parse_label)]
     labels: Vec<(String, String)>,
     /// Do not wait for the agent
     #[arg(long)]
@@ -42,7 +42,7 @@ pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(
     let call = Call::get(&["onboarding", &args.kind]).with("labels", Some(&labels));
     let mut response = context.client.get(call).await?;
     if response["needs_token"] == true {
-        let body = json!({"name": format!("onboard {}", args.kind), "ttl_seconds": TTL_SECONDS, "labels": labels});
+        let body = json!({"name": format!("onboard {}", args.kind), "ttl_seconds": TOKEN_TTL_SECONDS, "labels": labels});
         let call = Call::new(Method::POST, &["enrollment-tokens"]).body(Body::Json(body));
         let token = text_at(&context.client.call(call).await?.body, "/token");
         let token = token.ok_or_else(|| {
@@ -64,9 +64,10 @@ pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(
     print_note("\nWaiting for the agent; Ctrl-C or --no-wait skips this.");
     let call = Call::get(&["agents"]).with("sort", Some("-last_change"));
     loop {
-        let recent = context.client.get(call.clone()).await?;
+        let recent_agents = context.client.get(call.clone()).await?;
+        // `at` is the time at which the node created the instructions. These timestamps can be compared as text.
         let is_new = |agent: &&Value| agent["first_seen"].as_str() >= response["at"].as_str();
-        if let Some(agent) = items(&recent, "items").iter().find(is_new) {
+        if let Some(agent) = items(&recent_agents, "items").iter().find(is_new) {
             print_note(&format!(
                 "{} connected as {}.",
                 cell(agent, "/name"),

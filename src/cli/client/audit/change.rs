@@ -12,25 +12,25 @@ const HASH_CHARS: usize = 12;
 /// Summarizes the difference between the states before and after a change.
 pub(super) fn summarize(record: &Value) -> String {
     // In the record of a quarantine, `after` has two fields: `group` and `reason`.
-    if let Some(version) = record.pointer("/after/group/assignment")
-        && let Some((_, version)) = format_field("assignment", version)
+    if let Some(assignment) = record.pointer("/after/group/assignment")
+        && let Some((_, version)) = format_field("assignment", assignment)
         && let Some(reason) = text_at(record, "/after/reason")
     {
         return format!("{version}: {reason}");
     }
-    let state = |field| record.get(field).and_then(Value::as_object);
-    let fields = |field| -> BTreeMap<String, String> {
-        let fields = state(field).into_iter().flatten();
+    let state_object = |side| record.get(side).and_then(Value::as_object);
+    let formatted_fields = |side| -> BTreeMap<String, String> {
+        let fields = state_object(side).into_iter().flatten();
         fields
             .filter_map(|(name, value)| format_field(name, value))
             .collect()
     };
-    let (before, after) = (fields("before"), fields("after"));
+    let (before, after) = (formatted_fields("before"), formatted_fields("after"));
     let join_fields = |fields: &BTreeMap<String, String>| {
         let fields = fields.iter().map(|(name, value)| format!("{name} {value}"));
         fields.collect::<Vec<_>>().join(", ")
     };
-    let text = match (state("before"), state("after")) {
+    let text = match (state_object("before"), state_object("after")) {
         (None, None) => String::new(),
         (None, Some(_)) => join_fields(&after),
         (Some(_), None) => match join_fields(&before).as_str() {

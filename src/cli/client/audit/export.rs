@@ -50,8 +50,8 @@ pub(super) async fn run(
 /// Verifies a chain of records, newest first.
 #[derive(Debug, Default)]
 struct ChainVerifier {
-    /// The `seq` and `previous` fields of the last checked record. `previous` must equal the hash of record `seq - 1`.
-    newer_record: Option<(u64, [u8; 32])>,
+    /// The sequence number of the record that was checked last, and the hash that it expects its predecessor to have.
+    last_checked: Option<(u64, [u8; 32])>,
     errors: Vec<String>,
     error_count: usize,
 }
@@ -59,27 +59,29 @@ struct ChainVerifier {
 impl ChainVerifier {
     fn check(&mut self, item: &Value) {
         let Some(record) = parse_record(item) else {
-            self.newer_record = None;
+            self.last_checked = None;
             let (seq, reason) = (&item["seq"], &item["damaged"]);
-            return self.report(format!("record {seq} cannot be read: {reason}"));
+            return self.add_error(format!("record {seq} cannot be read: {reason}"));
         };
         if record.digest() != record.hash {
-            self.report(format!(
+            self.add_error(format!(
                 "record {}: the content does not match its hash",
                 record.seq
             ));
         }
         // A filter may leave gaps, so only adjacent records are compared.
-        if let Some((seq, previous)) = self.newer_record
-            && record.seq.checked_add(1) == Some(seq)
-            && previous != record.hash
+        if let Some((newer_seq, expected_hash)) = self.last_checked
+            && record.seq.checked_add(1) == Some(newer_seq)
+            && expected_hash != record.hash
         {
-            self.report(format!("record {seq} does not follow the record before it"));
+            self.add_error(format!(
+                "record {newer_seq} does not follow the record before it"
+            ));
         }
-        self.newer_record = Some((record.seq, record.previous));
+        self.last_checked = Some((record.seq, record.previous));
     }
 
-    fn report(&mut self, message: String) {
+    fn add_error(&mut self, message: String) {
         self.error_count += 1;
         if self.errors.len() < ERRORS_MAX {
             self.errors.push(message);
@@ -91,9 +93,9 @@ impl ChainVerifier {
             return Ok(());
         }
         let mut text = self.errors.join("\n");
-        let unlisted = self.error_count - self.errors.len();
-        if unlisted > 0 {
-            text.push_str(&format!("\nand {unlisted} more"));
+        let unlisted_count = self.error_count - self.errors.len();
+        if unlisted_count > 0 {
+            text.push_str(&format!("\nand {unlisted_count} more"));
         }
         Err(ClientError::Audit(text))
     }
@@ -108,7 +110,7 @@ fn parse_record(item: &Value) -> Option<AuditRecord> {
         <[u8; 32]>::try_from(bytes).ok()
     };
     // `to_string` produces the canonical JSON that the node hashed: sorted keys and no whitespace.
-    let state = |field: &str| Some(item.get(field)?.to_string().into());
+    let json_text = |field: &str| Some(item.get(field)?.to_string().into());
     Some(AuditRecord {
         seq: number("seq")?,
         index: number("index")?,
@@ -119,8 +121,8 @@ fn parse_record(item: &Value) -> Option<AuditRecord> {
         request_id: text("request_id")?,
         action: text("action")?,
         target: text("target")?,
-        before: state("before")?,
-        after: state("after")?,
+        before: json_text("before")?,
+        after: json_text("after")?,
         previous: hash("previous")?,
         hash: hash("hash")?,
     })

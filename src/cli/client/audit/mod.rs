@@ -56,8 +56,8 @@ pub struct ListArgs {
 const CHANGE_CHARS_MAX: usize = 48;
 
 /// Builds the request for the records in a time range.
-fn list_call(span: &TimeRangeArgs) -> Call<'static> {
-    span.add_to_query(Call::get(&["audit"]))
+fn list_call(time_range: &TimeRangeArgs) -> Call<'static> {
+    time_range.add_to_query(Call::get(&["audit"]))
 }
 
 const LIST: Renderers = Renderers {
@@ -103,20 +103,20 @@ pub(super) async fn run(context: &CommandContext, command: AuditCommand) -> Resu
             context.show_list(&response, LIST)
         }
         AuditCommand::Verify => verify(context).await,
-        AuditCommand::Export(span) => export::run(context, &span).await,
+        AuditCommand::Export(time_range) => export::run(context, &time_range).await,
     }
 }
 
 fn list_text(response: &Value, options: &RenderOptions) -> String {
-    let mut head = vec!["SEQ", "AT", "ACTOR", "ACTION", "TARGET"];
+    let mut headers = vec!["SEQ", "AT", "ACTOR", "ACTION", "TARGET"];
     if options.is_wide {
-        head.extend(["FROM", "TOKEN", "REQUEST"]);
+        headers.extend(["FROM", "TOKEN", "REQUEST"]);
     }
-    head.push("CHANGE");
+    headers.push("CHANGE");
     let rows = items(response, "items").iter().map(|item| {
         if item.get("damaged").is_some() {
             let mut row = vec![cell(item, "/seq"), cell(item, "/damaged")];
-            row.resize(head.len(), "-".to_owned());
+            row.resize(headers.len(), "-".to_owned());
             return row;
         }
         let change = change::summarize(item);
@@ -130,8 +130,8 @@ fn list_text(response: &Value, options: &RenderOptions) -> String {
         }
         row
     });
-    let empty = "no records: nothing was changed yet, or nothing matches the filters";
-    table(&head, rows.collect(), empty)
+    let empty_message = "no records: nothing was changed yet, or nothing matches the filters";
+    table(&headers, rows.collect(), empty_message)
 }
 
 /// Removes the fractional seconds from a timestamp.
@@ -148,18 +148,18 @@ fn is_intact(response: &Value) -> bool {
 
 /// Asks the node to verify the chain page by page, and adds up the record counts.
 async fn verify(context: &CommandContext) -> Result<(), CliError> {
-    let mut records = 0;
+    let mut record_count = 0;
     let mut continue_token: Option<String> = None;
     let response = loop {
         let call = Call::get(&["audit", "verify"]).with("continue", continue_token.as_ref());
         let mut response = context.client.get(call).await?;
-        records += number(&response, "/records");
+        record_count += number(&response, "/records");
         match response.get("continue").and_then(Value::as_str) {
             Some(next) if continue_token.as_deref() != Some(next) => {
                 continue_token = Some(next.to_owned())
             }
             Some(_) | None => {
-                response["records"] = json!(records);
+                response["records"] = json!(record_count);
                 break response;
             }
         }
@@ -168,9 +168,9 @@ async fn verify(context: &CommandContext) -> Result<(), CliError> {
     if is_intact(&response) {
         return Ok(());
     }
-    let (at, reason) = (cell(&response, "/broken_at"), cell(&response, "/why"));
+    let (broken_seq, reason) = (cell(&response, "/broken_at"), cell(&response, "/why"));
     Err(ClientError::Audit(format!(
-        "the audit chain is broken at record {at}: {reason}"
+        "the audit chain is broken at record {broken_seq}: {reason}"
     ))
     .into())
 }

@@ -6,7 +6,7 @@ use std::io::BufReader;
 use ampora_raft::time::Clock;
 use ampora_storage::backup::Reader;
 
-use super::{BACKUP, BackupFileArgs, describe};
+use super::{BACKUP_VIEW, BackupFileArgs, backup_json};
 use crate::cli::CliError;
 use crate::cli::client::error::ClientError;
 use crate::cli::client::output::Output;
@@ -23,8 +23,8 @@ pub(super) fn run(args: &BackupFileArgs, output: Output) -> Result<(), CliError>
     let header = reader.header().clone();
     let summary = reader.summary().map_err(backup_error)?;
     output.show(
-        &describe(path, &header, &summary),
-        BACKUP,
+        &backup_json(path, &header, &summary),
+        BACKUP_VIEW,
         SystemClock.wall_ms(),
     )
 }

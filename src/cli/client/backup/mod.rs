@@ -65,7 +65,7 @@ pub struct BackupFileArgs {
     file: PathBuf,
 }
 
-/// Runs the subcommands that need a running node.
+/// Runs `backup save` against a running node. [`run_offline`] has already handled the other subcommands.
 pub(super) async fn run(context: &CommandContext, command: BackupCommand) -> Result<(), CliError> {
     match command {
         BackupCommand::Save(args) => save::run(context, &args).await,
@@ -91,7 +91,7 @@ pub(super) fn run_offline(
 }
 
 /// Describes a backup as JSON.
-fn describe(file: &std::path::Path, header: &Header, summary: &Summary) -> Value {
+fn backup_json(file: &std::path::Path, header: &Header, summary: &Summary) -> Value {
     let rows = summary.rows.iter();
     let rows: Map<String, Value> = rows
         .map(|(name, count)| ((*name).to_owned(), json!(count)))
@@ -113,7 +113,7 @@ fn describe(file: &std::path::Path, header: &Header, summary: &Summary) -> Value
     })
 }
 
-const BACKUP: Renderers = Renderers {
+const BACKUP_VIEW: Renderers = Renderers {
     text: |response, _| card(&detail_lines(response)),
     names: |response| vec![cell(response, "/id")],
 };

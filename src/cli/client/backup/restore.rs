@@ -6,7 +6,7 @@ use std::fs::File;
 use ampora_raft::time::Clock;
 use serde_json::json;
 
-use super::{BackupFileArgs, describe, format_row_counts};
+use super::{BackupFileArgs, backup_json, format_row_counts};
 use crate::cli::args::SourceArgs;
 use crate::cli::client::error::ClientError;
 use crate::cli::client::output::{Output, Renderers};
@@ -17,7 +17,7 @@ use crate::{config, node};
 
 const RESTORED: Renderers = Renderers {
     text: |description, _| {
-        let head = card(&[
+        let details = card(&[
             ("restored", format_row_counts(description)),
             ("created", cell(description, "/created_at")),
             ("index", cell(description, "/applied_index")),
@@ -34,7 +34,7 @@ const RESTORED: Renderers = Renderers {
         ]);
         let dir = cell(description, "/data_dir");
         format!(
-            "{head}\n\
+            "{details}\n\
              Next:\n\
              1. Make sure that no node of the old cluster is running: agents would get conflicting instructions.\n\
              2. To keep the previous admin token, write it to {dir}/admin.token;\n   \
@@ -63,7 +63,7 @@ pub(super) fn run(
     })?;
     let restored = node::restore(file, &config.node.data_dir, config.node.id, &SystemClock)
         .map_err(|error| ClientError::backup("restore", path, error))?;
-    let mut description = describe(path, &restored.header, &restored.summary);
+    let mut description = backup_json(path, &restored.header, &restored.summary);
     description["previous_lineage"] = description["lineage"].take();
     description["lineage"] = json!(format!("{:032x}", restored.lineage));
     description["node_id"] = json!(restored.node.0);

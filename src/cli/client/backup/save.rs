@@ -12,7 +12,7 @@ use ampora_storage::backup::Reader;
 use http::Method;
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::{BACKUP, SaveArgs, describe};
+use super::{BACKUP_VIEW, SaveArgs, backup_json};
 use crate::cli::args::SourceArgs;
 use crate::cli::client::CommandContext;
 use crate::cli::client::error::ClientError;
@@ -33,13 +33,13 @@ const SPINNER_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) async fn run(context: &CommandContext, args: &SaveArgs) -> Result<(), CliError> {
     let path = &args.file;
     check_overwrite_allowed(args)?;
-    let mut attempts = 1;
+    let mut attempt = 1;
     let partial = loop {
         match download_snapshot(context, path).await {
             Ok(partial) => break partial,
-            Err(error) if attempts < ATTEMPTS_MAX && is_retryable(&error) => {
+            Err(error) if attempt < ATTEMPTS_MAX && is_retryable(&error) => {
                 print_note(&format!("{error}\ntaking another snapshot"));
-                attempts += 1;
+                attempt += 1;
             }
             Err(error) => return Err(error.into()),
         }
@@ -61,7 +61,7 @@ pub(super) fn run_offline(
         StoppedNode::open(&config).map_err(|error| CliError::Failed(format!("{error:#}")))?;
     let partial = PartialFile::create(&args.file)?;
     node.save(&partial.file, SystemClock.wall_ms())
-        .map_err(write_error(&args.file))?;
+        .map_err(to_write_error(&args.file))?;
     verify_and_persist(partial, args, output)
 }
 
@@ -72,16 +72,17 @@ fn verify_and_persist(
     output: Output,
 ) -> Result<(), CliError> {
     let path = &args.file;
-    let file = File::open(&partial.path).map_err(write_error(path))?;
+    let file = File::open(&partial.path).map_err(to_write_error(path))?;
     let backup_error = |error| ClientError::backup("verify", path, error);
     let reader = Reader::open(BufReader::new(file)).map_err(backup_error)?;
     let header = reader.header().clone();
     let summary = reader.summary().map_err(backup_error)?;
+    // Check again, because the destination may have been created in the meantime.
     check_overwrite_allowed(args)?;
     partial.persist(path)?;
     output.show(
-        &describe(path, &header, &summary),
-        BACKUP,
+        &backup_json(path, &header, &summary),
+        BACKUP_VIEW,
         SystemClock.wall_ms(),
     )
 }
@@ -114,12 +115,12 @@ async fn download_snapshot(
     let call = Call::get(&["cluster", "snapshots", &id]);
     let download = context.client.download(call, |bytes| {
         spinner.inc(bytes.len() as u64);
-        partial.file.write_all(bytes).map_err(write_error(path))
+        partial.file.write_all(bytes).map_err(to_write_error(path))
     });
     let result = download.await;
     spinner.finish_and_clear();
     result?;
-    partial.file.sync_all().map_err(write_error(path))?;
+    partial.file.sync_all().map_err(to_write_error(path))?;
     Ok(partial)
 }
 
@@ -159,7 +160,7 @@ impl PartialFile {
             .create_new(true)
             .mode(0o600)
             .open(&path)
-            .map_err(write_error(destination))?;
+            .map_err(to_write_error(destination))?;
         Ok(Self {
             path,
             file,
@@ -167,8 +168,9 @@ impl PartialFile {
         })
     }
 
+    /// Renames the file to `destination`, and syncs the directory so that the new name survives a crash.
     fn persist(mut self, destination: &Path) -> Result<(), ClientError> {
-        std::fs::rename(&self.path, destination).map_err(write_error(destination))?;
+        std::fs::rename(&self.path, destination).map_err(to_write_error(destination))?;
         self.is_persisted = true;
         let dir = match destination.parent() {
             Some(dir) if !dir.as_os_str().is_empty() => dir,
@@ -176,7 +178,7 @@ impl PartialFile {
         };
         File::open(dir)
             .and_then(|dir| dir.sync_all())
-            .map_err(write_error(destination))
+            .map_err(to_write_error(destination))
     }
 }
 
@@ -189,7 +191,7 @@ impl Drop for PartialFile {
 }
 
 /// Returns a function that converts an I/O error into a [`ClientError::Write`] for `path`.
-fn write_error(path: &Path) -> impl Fn(io::Error) -> ClientError {
+fn to_write_error(path: &Path) -> impl Fn(io::Error) -> ClientError {
     let path = path.to_owned();
     move |source| ClientError::Write {
         path: path.clone(),

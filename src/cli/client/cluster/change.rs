@@ -10,7 +10,7 @@ use crate::cli::client::http::{Body, Call};
 use crate::cli::client::naming::node_id;
 use crate::cli::client::output::{Renderers, print_note};
 use crate::cli::client::text::{card, cell, items, text_at};
-use crate::cli::client::times::seconds;
+use crate::cli::client::times::parse_seconds;
 use crate::cli::client::{ClientError, CommandContext};
 
 /// Maximum size of a token file.
@@ -23,7 +23,7 @@ pub struct TokenArgs {
     #[arg(long)]
     uses: Option<u32>,
     /// Lifetime of the token, such as 30m or 24h [default: 1h]
-    #[arg(long, value_name = "DURATION", value_parser = seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     ttl: Option<u64>,
 }
 
@@ -48,7 +48,7 @@ pub struct NodeArgs {
     node: String,
 }
 
-const TOKEN: Renderers = Renderers {
+const JOIN_TOKEN: Renderers = Renderers {
     text: |response, _| match text_at(response, "/command") {
         Some(command) => {
             let lines = items(response, "commands").iter();
@@ -64,7 +64,7 @@ const TOKEN: Renderers = Renderers {
     names: |response| vec![cell(response, "/id")],
 };
 
-const JOINING: Renderers = Renderers {
+const JOIN_ACCEPTED: Renderers = Renderers {
     text: |_, _| {
         "accepted: this node restarts and catches up; `ampora cluster status` shows its progress\n"
             .to_owned()
@@ -74,7 +74,7 @@ const JOINING: Renderers = Renderers {
 
 const MEMBERSHIP: Renderers = Renderers {
     text: |response, _| {
-        let list = |field: &str| {
+        let node_list = |field: &str| {
             let nodes = items(response, field).iter().map(Value::to_string);
             let nodes: Vec<String> = nodes.collect();
             if nodes.is_empty() {
@@ -84,8 +84,8 @@ const MEMBERSHIP: Renderers = Renderers {
             }
         };
         card(&[
-            ("voters", list("voters")),
-            ("learners", list("learners")),
+            ("voters", node_list("voters")),
+            ("learners", node_list("learners")),
             ("leader", cell(response, "/leader_id")),
         ])
     },
@@ -102,12 +102,12 @@ const LEADER: Renderers = Renderers {
     names: |response| vec![cell(response, "/leader_id")],
 };
 
-const LEVEL: Renderers = Renderers {
+const FEATURE_LEVEL: Renderers = Renderers {
     text: |response, _| {
         let level = cell(response, "/feature_level");
-        let lines = items(response, "irreversible").iter();
-        let lines: Vec<String> = lines.map(|line| cell(line, "")).collect();
-        if lines.is_empty() {
+        let changes = items(response, "irreversible").iter();
+        let changes: Vec<String> = changes.map(|change| cell(change, "")).collect();
+        if changes.is_empty() {
             return format!("the feature level is {level}, the highest that every node supports\n");
         }
         let verb = if response["dry_run"] == true {
@@ -118,7 +118,7 @@ const LEVEL: Renderers = Renderers {
         format!(
             "the feature level {verb} from {} to {level}; this cannot be undone:\n  {}\n",
             cell(response, "/previous_level"),
-            lines.join("\n  ")
+            changes.join("\n  ")
         )
     },
     names: |response| vec![cell(response, "/feature_level")],
@@ -132,7 +132,7 @@ pub(super) async fn create_join_token(
     body.extend(args.uses.map(|uses| ("uses".to_owned(), json!(uses))));
     body.extend(args.ttl.map(|ttl| ("ttl_seconds".to_owned(), json!(ttl))));
     let call = Call::new(Method::POST, &["cluster", "join-tokens"]);
-    send_and_show(context, call, Value::Object(body), TOKEN).await
+    send_and_show(context, call, Value::Object(body), JOIN_TOKEN).await
 }
 
 pub(super) async fn join(context: &CommandContext, args: &JoinArgs) -> Result<(), CliError> {
@@ -142,7 +142,7 @@ pub(super) async fn join(context: &CommandContext, args: &JoinArgs) -> Result<()
         body["peer_address"] = json!(peer);
     }
     let call = Call::new(Method::POST, &["cluster", "join"]);
-    send_and_show(context, call, body, JOINING).await
+    send_and_show(context, call, body, JOIN_ACCEPTED).await
 }
 
 fn read_token(args: &JoinArgs) -> Result<String, CliError> {
@@ -209,7 +209,7 @@ pub(super) async fn finalize_upgrade(
 ) -> Result<(), CliError> {
     let call = Call::new(Method::POST, &["cluster", "feature-level"]);
     let call = call.with("dry_run", dry_run.then_some(true));
-    send_and_show(context, call, json!({}), LEVEL).await
+    send_and_show(context, call, json!({}), FEATURE_LEVEL).await
 }
 
 async fn send_and_show(

@@ -1,6 +1,6 @@
 //! `ampora cluster recover`: turns a stopped member into a single-node cluster, and reports the data that may be lost.
 //!
-//! The stopped member is called the survivor. The recovered cluster gets a new lineage (a random cluster ID).
+//! The stopped member is called the *survivor*. The recovered cluster gets a new random ID, its *lineage*.
 
 use ampora_raft::time::Clock;
 use serde_json::{Value, json};
@@ -58,7 +58,7 @@ pub(in crate::cli::client) fn run(
     let opened = runtime.block_on(StoppedNode::open_survivor(&config));
     runtime.shutdown_background();
     let survivor = opened.map_err(recovery_error)?;
-    let (mut report, now_ms) = (describe(&survivor), SystemClock.wall_ms());
+    let (mut report, now_ms) = (survivor_report(&survivor), SystemClock.wall_ms());
     if args.yes {
         let lineage = u128::from_be_bytes(entropy::bytes());
         let old_state_path = survivor.recover(lineage, now_ms).map_err(recovery_error)?;
@@ -68,19 +68,20 @@ pub(in crate::cli::client) fn run(
     output.show(&report, VIEW, now_ms)
 }
 
-fn describe(survivor: &StoppedNode) -> Value {
-    let (fleet, end) = (&survivor.state.fleet, &survivor.state.end);
+fn survivor_report(survivor: &StoppedNode) -> Value {
+    let (fleet, log_end) = (&survivor.state.fleet, &survivor.state.end);
     let other_members = fleet.peers().filter(|peer| peer.id != survivor.node);
     let other_members = other_members.map(|peer| json!({"id": peer.id.0, "address": peer.address}));
-    let clock = fleet.downtime();
-    let last_entry_ms = clock.wall_ms + fleet.meta().time_ms.saturating_sub(clock.at_ms);
+    // The last measurement of downtime has both a wall time and a fleet time, so it converts one to the other.
+    let downtime = fleet.downtime();
+    let last_entry_ms = downtime.wall_ms + fleet.meta().time_ms.saturating_sub(downtime.at_ms);
     json!({
         "node_id": survivor.node.0,
         "previous_cluster_id": format!("{:032x}", fleet.meta().lineage),
-        "term": end.term,
-        "last_log_index": end.index,
+        "term": log_end.term,
+        "last_log_index": log_end.index,
         "last_entry_at": rfc3339(last_entry_ms),
-        "unconfirmed_entries": end.unconfirmed,
+        "unconfirmed_entries": log_end.unconfirmed,
         "agents": fleet.agents_len(),
         "removed_nodes": Vec::from_iter(other_members),
         "may_be_lost": POSSIBLE_LOSSES,
@@ -92,7 +93,7 @@ fn report_text(report: &Value, _: &RenderOptions) -> String {
     let other_members = items(report, "removed_nodes")
         .iter()
         .map(|node| format!("node {} at {}", cell(node, "/id"), cell(node, "/address")));
-    let head = card(&[
+    let details = card(&[
         (
             "survivor",
             format!(
@@ -120,13 +121,13 @@ fn report_text(report: &Value, _: &RenderOptions) -> String {
     ]);
     match text_at(report, "/cluster_id") {
         Some(cluster) => format!(
-            "{head}\nThis node is now the only member of cluster {cluster}.\n\
+            "{details}\nThis node is now the only member of cluster {cluster}.\n\
              Its previous state is in {}.\n\
              Start it as before, and add nodes with empty data directories.\n",
             field("/set_aside")
         ),
         None => format!(
-            "{head}\nNothing was changed. Keep the other nodes off, and repeat with --yes.\n"
+            "{details}\nNothing was changed. Keep the other nodes off, and repeat with --yes.\n"
         ),
     }
 }

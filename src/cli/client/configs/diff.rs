@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::cli::CliError;
 use crate::cli::client::CommandContext;
-use crate::cli::client::args::name;
+use crate::cli::client::args::parse_name;
 use crate::cli::client::http::Call;
 use crate::cli::client::output::Renderers;
 use crate::cli::client::text::{cell, escape_lines, items, text_at};
@@ -13,7 +13,7 @@ use crate::cli::client::text::{cell, escape_lines, items, text_at};
 #[derive(Debug, clap::Args)]
 pub struct DiffArgs {
     /// Configuration
-    #[arg(value_parser = name)]
+    #[arg(value_parser = parse_name)]
     name: String,
     /// Old version: a number or `newest`
     #[arg(value_parser = parse_version)]
@@ -33,7 +33,7 @@ fn parse_version(text: &str) -> Result<String, String> {
     Err("expected a version number of 1 or more, or `newest`".to_owned())
 }
 
-const VIEW: Renderers = Renderers {
+const DIFF: Renderers = Renderers {
     text: |response, _| diff_text(response),
     names: |response| {
         let changed = items(response, "files")
@@ -54,7 +54,7 @@ pub(super) async fn run(context: &CommandContext, args: DiffArgs) -> Result<(), 
         .with("to", Some(args.to))
         .with("raw", args.raw.then_some("true"));
     let response = context.client.get(call).await?;
-    context.show(&response, VIEW)
+    context.show(&response, DIFF)
 }
 
 /// Concatenates the diffs of all changed files.
@@ -65,14 +65,15 @@ fn diff_text(response: &Value) -> String {
     files.map(file_text).collect()
 }
 
+/// Formats the diff of one file, or a line that explains why there is no diff.
 fn file_text(file: &Value) -> String {
     let title = || {
         let name =
             text_at(file, "/name").map_or("unnamed file".to_owned(), |name| format!("file {name}"));
         format!("{name} {}", cell(file, "/change"))
     };
-    if let Some(omitted) = text_at(file, "/omitted") {
-        let reason = match omitted.as_str() {
+    if let Some(reason_code) = text_at(file, "/omitted") {
+        let reason = match reason_code.as_str() {
             "not_text" => "it is not text",
             _ => "the difference is too large to be shown",
         };

@@ -12,13 +12,13 @@ use crate::cli::client::error::ClientError;
 use crate::cli::client::http::Body;
 use crate::collector;
 
-/// Maximum size of an uploaded file. It exceeds the node's limit, so that oversized files are normally rejected by
-/// the node, with the node's error message.
+/// Maximum number of bytes read from a file. This is more than the node accepts, so a file that is only slightly too
+/// large gets the node's error message.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// Builds the request body that creates a version from `files`.
 pub(super) fn body(files: &[PathBuf], file_name: Option<&str>) -> Result<Body, ClientError> {
-    let usage = |text: &str| Err(ClientError::Usage(text.to_owned()));
+    let usage_error = |text: &str| Err(ClientError::Usage(text.to_owned()));
     let entries = match (files, file_name) {
         ([file], None) => {
             let bytes = read(file)?;
@@ -28,13 +28,15 @@ pub(super) fn body(files: &[PathBuf], file_name: Option<&str>) -> Result<Body, C
             vec![file_json("", file, &bytes)]
         }
         ([file], Some(name)) => vec![file_json(name, file, &read(file)?)],
-        (_, Some(_)) => return usage("--as names one file; several keep their own names"),
+        (_, Some(_)) => return usage_error("--as names one file; several keep their own names"),
         (files, None) => {
             let mut entries = Vec::new();
             for file in files {
                 let name = file.file_name().and_then(|name| name.to_str());
                 let Some(name) = name.filter(|name| *name != "-") else {
-                    return usage("several files need names: put standard input alone, with --as");
+                    return usage_error(
+                        "several files need names: put standard input alone, with --as",
+                    );
                 };
                 entries.push(file_json(name, file, &read(file)?));
             }
@@ -56,7 +58,7 @@ pub(in crate::cli::client) fn file_json(name: &str, path: &Path, bytes: &[u8]) -
     }
 }
 
-/// Derives the content type from the extension of `name`, or of `path` if `name` has none.
+/// Derives the content type from the extension of `name`, or from that of `path` if `name` has no extension.
 pub(in crate::cli::client) fn content_type(name: &str, path: &Path, bytes: &[u8]) -> &'static str {
     let path = path.to_string_lossy();
     let name = if name.contains('.') { name } else { &path };
@@ -110,10 +112,10 @@ mod tests {
             path
         };
         let (yaml, json_file) = (write("a.yaml", b"a: 1"), write("sdk.json", b"{}"));
-        let files = |files: &[&PathBuf], name| {
+        let uploaded_files = |files: &[&PathBuf], name| {
             let files: Vec<PathBuf> = files.iter().map(|file| (*file).clone()).collect();
             match body(&files, name) {
-                Ok(Body::Json(file_json)) => file_json["files"].clone(),
+                Ok(Body::Json(request)) => request["files"].clone(),
                 other => panic!("{other:?}"),
             }
         };
@@ -122,15 +124,15 @@ mod tests {
         );
         let json = "application/json";
         assert_eq!(
-            files(&[&json_file], None),
+            uploaded_files(&[&json_file], None),
             json!([{"name": "", "content_type": json, "body": "{}"}])
         );
         assert_eq!(
-            files(&[&json_file], Some("telemetry")),
+            uploaded_files(&[&json_file], Some("telemetry")),
             json!([{"name": "telemetry", "content_type": json, "body": "{}"}])
         );
         assert_eq!(
-            files(&[&yaml, &json_file], None),
+            uploaded_files(&[&yaml, &json_file], None),
             json!([
                 {"name": "a.yaml", "content_type": "text/yaml", "body": "a: 1"},
                 {"name": "sdk.json", "content_type": json, "body": "{}"},
@@ -138,7 +140,7 @@ mod tests {
         );
         let binary = write("x.bin", b"\xff");
         assert_eq!(
-            files(&[&binary], None),
+            uploaded_files(&[&binary], None),
             json!([{"name": "", "content_type": "application/octet-stream", "body_base64": "/w=="}])
         );
         let both = [yaml, PathBuf::from("-")];

@@ -21,7 +21,7 @@ fn process(environment: &[(&str, &str)]) -> ProcessContext {
     }
 }
 
-fn connection(
+fn connection_args(
     url: Option<&str>,
     token: Option<&str>,
     data_dir: &Path,
@@ -41,15 +41,15 @@ fn connection(
     }
 }
 
-fn found_token(connection: &ClientSettings) -> (&str, &str) {
-    match &connection.token {
+fn found_token(settings: &ClientSettings) -> (&str, &str) {
+    match &settings.token {
         TokenLookup::Found { text, from } => (text.expose(), from),
         TokenLookup::Missing { searched } => panic!("{searched:?}"),
     }
 }
 
-fn searched_sources(connection: &ClientSettings) -> &[String] {
-    match &connection.token {
+fn searched_sources(settings: &ClientSettings) -> &[String] {
+    match &settings.token {
         TokenLookup::Missing { searched } => searched,
         TokenLookup::Found { from, .. } => panic!("a token from {from}"),
     }
@@ -68,44 +68,44 @@ fn options_override_environment_which_overrides_files() {
         ("AMPORA_URL", "http://localhost:2"),
         ("AMPORA_TOKEN", "amp_env"),
     ]);
-    let explicit = connection(
+    let explicit = connection_args(
         Some("http://127.0.0.1:1"),
         Some("amp_typed"),
         dir.path(),
         &[],
     );
-    let node = find(explicit, &environment).unwrap();
-    assert_eq!(node.url.as_str(), "http://127.0.0.1:1/");
-    assert_eq!(found_token(&node), ("amp_typed", "--token"));
+    let settings = find(explicit, &environment).unwrap();
+    assert_eq!(settings.url.as_str(), "http://127.0.0.1:1/");
+    assert_eq!(found_token(&settings), ("amp_typed", "--token"));
 
-    let node = find(connection(None, None, dir.path(), &[]), &environment).unwrap();
-    assert_eq!(node.url.as_str(), "http://localhost:2/");
-    assert_eq!(found_token(&node), ("amp_env", "AMPORA_TOKEN"));
+    let settings = find(connection_args(None, None, dir.path(), &[]), &environment).unwrap();
+    assert_eq!(settings.url.as_str(), "http://localhost:2/");
+    assert_eq!(found_token(&settings), ("amp_env", "AMPORA_TOKEN"));
 
-    let empty = process(&[("AMPORA_URL", ""), ("AMPORA_TOKEN", "")]);
-    let node = find(connection(None, None, dir.path(), &[]), &empty).unwrap();
-    assert_eq!(node.url.as_str(), "http://127.0.0.1:4321/");
+    let empty_env = process(&[("AMPORA_URL", ""), ("AMPORA_TOKEN", "")]);
+    let settings = find(connection_args(None, None, dir.path(), &[]), &empty_env).unwrap();
+    assert_eq!(settings.url.as_str(), "http://127.0.0.1:4321/");
     let file = dir.path().join("admin.token").display().to_string();
-    assert_eq!(found_token(&node), ("amp_file", file.as_str()));
+    assert_eq!(found_token(&settings), ("amp_file", file.as_str()));
 }
 
 #[test]
 fn local_token_is_not_sent_to_a_remote_node() {
     let dir = data_dir_with_token();
-    let remote = connection(Some("http://10.0.0.1:4321"), None, dir.path(), &[]);
-    let node = find(remote, &process(&[])).unwrap();
-    assert!(searched_sources(&node)[2].contains("only sent to loopback addresses"));
+    let remote = connection_args(Some("http://10.0.0.1:4321"), None, dir.path(), &[]);
+    let settings = find(remote, &process(&[])).unwrap();
+    assert!(searched_sources(&settings)[2].contains("only sent to loopback addresses"));
 }
 
 #[test]
 fn remote_node_needs_no_local_configuration() {
     let dir = tempfile::tempdir().unwrap();
     let invalid_env = process(&[("AMPORA_NONSENSE__KEY", "1")]);
-    let remote = connection(Some("http://10.0.0.1:1"), None, dir.path(), &[]);
+    let remote = connection_args(Some("http://10.0.0.1:1"), None, dir.path(), &[]);
     assert!(find(remote, &invalid_env).is_ok());
-    let with_token = connection(Some("http://127.0.0.1:1"), Some("amp_x"), dir.path(), &[]);
+    let with_token = connection_args(Some("http://127.0.0.1:1"), Some("amp_x"), dir.path(), &[]);
     assert!(find(with_token, &invalid_env).is_ok());
-    let local_without_token = connection(Some("http://127.0.0.1:1"), None, dir.path(), &[]);
+    let local_without_token = connection_args(Some("http://127.0.0.1:1"), None, dir.path(), &[]);
     let error =
         find(local_without_token, &invalid_env).expect_err("the configuration should be invalid");
     assert!(matches!(error, CliError::Config(_)), "{error}");
@@ -114,14 +114,14 @@ fn remote_node_needs_no_local_configuration() {
 #[test]
 fn port_zero_is_resolved_from_node_json() {
     let dir = data_dir_with_token();
-    let any_port = || connection(None, None, dir.path(), &["admin.listen=127.0.0.1:0"]);
+    let any_port = || connection_args(None, None, dir.path(), &["admin.listen=127.0.0.1:0"]);
     let error = find(any_port(), &process(&[])).expect_err("the port should be unknown");
     assert!(error.to_string().contains("node.json"), "{error}");
     assert!(error.to_string().contains("ampora serve"), "{error}");
     let node_json = r#"{"admin_address": "127.0.0.1:39001"}"#;
     std::fs::write(dir.path().join("node.json"), node_json).unwrap();
-    let node = find(any_port(), &process(&[])).unwrap();
-    assert_eq!(node.url.as_str(), "http://127.0.0.1:39001/");
+    let settings = find(any_port(), &process(&[])).unwrap();
+    assert_eq!(settings.url.as_str(), "http://127.0.0.1:39001/");
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn data_dir_without_a_running_node_is_an_error() {
     std::fs::write(dir.path().join("lock"), "1").unwrap();
     let node_json = r#"{"admin_address": "127.0.0.1:39001"}"#;
     std::fs::write(dir.path().join("node.json"), node_json).unwrap();
-    let stopped = || connection(None, None, dir.path(), &[]);
+    let stopped = || connection_args(None, None, dir.path(), &[]);
     let error = find(stopped(), &process(&[])).expect_err("a stopped node should be an error");
     let path = dir.path().display().to_string();
     assert!(
@@ -154,7 +154,7 @@ fn data_dir_without_a_running_node_is_an_error() {
     let mut remote = stopped();
     remote.client.url = Some("http://127.0.0.1:39001".to_owned());
     assert!(find(remote, &process(&[])).is_ok());
-    let absent = connection(None, None, &dir.path().join("absent"), &[]);
+    let absent = connection_args(None, None, &dir.path().join("absent"), &[]);
     let error = find(absent, &process(&[])).expect_err("a missing directory should be an error");
     assert!(error.to_string().contains("does not exist"), "{error}");
 }
@@ -166,10 +166,10 @@ fn server_is_verified_with_the_ca_file_or_the_local_certificate() {
     std::fs::write(dir.path().join("node.json"), node_json).unwrap();
     let pinned = ServerTrust::Pinned("/c.pem".into());
     let no_env = process(&[]);
-    let node = find(connection(None, None, dir.path(), &[]), &no_env).unwrap();
-    assert_eq!(node.url.as_str(), "https://127.0.0.1:39001/");
-    assert_eq!((node.trust, node.identity), (pinned.clone(), None));
-    let explicit = |url| connection(Some(url), Some("amp_x"), dir.path(), &[]);
+    let settings = find(connection_args(None, None, dir.path(), &[]), &no_env).unwrap();
+    assert_eq!(settings.url.as_str(), "https://127.0.0.1:39001/");
+    assert_eq!((settings.trust, settings.identity), (pinned.clone(), None));
+    let explicit = |url| connection_args(Some(url), Some("amp_x"), dir.path(), &[]);
     let trust_of = |connection| find(connection, &no_env).unwrap().trust;
     assert_eq!(trust_of(explicit("https://localhost:39001")), pinned);
     assert_eq!(
@@ -181,32 +181,32 @@ fn server_is_verified_with_the_ca_file_or_the_local_certificate() {
         ServerTrust::System
     );
 
-    let files = process(&[
+    let env_with_files = process(&[
         ("AMPORA_CA_FILE", "env.pem"),
         ("AMPORA_CLIENT_CERT", "me.pem"),
     ]);
-    let node = find(explicit("https://localhost:39001"), &files).unwrap();
-    assert_eq!(node.trust, ServerTrust::Authorities("env.pem".into()));
-    assert_eq!(node.identity, Some("me.pem".into()));
+    let settings = find(explicit("https://localhost:39001"), &env_with_files).unwrap();
+    assert_eq!(settings.trust, ServerTrust::Authorities("env.pem".into()));
+    assert_eq!(settings.identity, Some("me.pem".into()));
     let mut both = explicit("https://node.example");
     both.client.ca_file = Some("typed.pem".into());
-    let node = find(both, &files).unwrap();
-    assert_eq!(node.trust, ServerTrust::Authorities("typed.pem".into()));
+    let settings = find(both, &env_with_files).unwrap();
+    assert_eq!(settings.trust, ServerTrust::Authorities("typed.pem".into()));
 }
 
 #[test]
 fn missing_and_invalid_token_files_are_reported() {
     let dir = tempfile::tempdir().unwrap();
-    let node = find(connection(None, None, dir.path(), &[]), &process(&[])).unwrap();
+    let settings = find(connection_args(None, None, dir.path(), &[]), &process(&[])).unwrap();
     assert!(
-        searched_sources(&node)[2].contains("admin.token: No such file"),
-        "{node:?}"
+        searched_sources(&settings)[2].contains("admin.token: No such file"),
+        "{settings:?}"
     );
     std::fs::write(dir.path().join("admin.token"), "two words\n").unwrap();
-    let node = find(connection(None, None, dir.path(), &[]), &process(&[])).unwrap();
+    let settings = find(connection_args(None, None, dir.path(), &[]), &process(&[])).unwrap();
     assert!(
-        searched_sources(&node)[2].ends_with("does not hold a token"),
-        "{node:?}"
+        searched_sources(&settings)[2].ends_with("does not hold a token"),
+        "{settings:?}"
     );
 }
 

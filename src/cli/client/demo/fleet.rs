@@ -16,8 +16,8 @@ use crate::simulate::{BAD_MARKER, Profile, SimulatedFleet, SimulationPlan};
 
 const COLLECTOR_YAML: &str = include_str!("collector.yaml");
 
-/// The sets of simulated agents. Each has the labels `role`, `env` and `region`, an agent count and a behavior.
-const AGENTS: [(&str, &str, &str, usize, Profile); 7] = [
+/// The sets of simulated agents, as (`role` label, `env` label, `region` label, number of agents, behavior).
+const AGENT_SETS: [(&str, &str, &str, usize, Profile); 7] = [
     ("node", "prod", "eu-west", 64, Profile::Idle),
     ("node", "prod", "us-east", 48, Profile::Idle),
     ("node", "prod", "ap-south", 8, Profile::Silent),
@@ -37,7 +37,7 @@ const GROUPS: [(&str, &str, &str); 3] = [
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const POLLS_MAX: u32 = 600;
 
-/// Creates the fleet and returns its agents.
+/// Creates the configurations, agents and groups, and starts the rollouts. Returns a handle for each set of agents.
 pub(super) async fn create(
     client: &Client,
     endpoint: &str,
@@ -51,6 +51,7 @@ pub(super) async fn create(
         assign(client, group, "all-at-once").await?;
     }
     wait_for_agents(client, |agent| agent["config"]["status"] == "applied").await?;
+    // A second version for each of the first two groups, as (comment, text to replace, replacement).
     let changes = [
         (
             "Scrape hosts every 15 s",
@@ -63,12 +64,13 @@ pub(super) async fn create(
             format!("16 # {BAD_MARKER}: gateways refuse this"),
         ),
     ];
-    for (group, (comment, old, new)) in GROUPS.into_iter().zip(changes) {
-        create_version(client, group.2, comment, COLLECTOR_YAML.replace(old, &new)).await?;
+    for ((_, _, configuration), (comment, old, new)) in GROUPS.into_iter().zip(changes) {
+        let yaml = COLLECTOR_YAML.replace(old, &new);
+        create_version(client, configuration, comment, yaml).await?;
     }
-    let [nodes, gateways, _] = GROUPS;
-    start_staged_rollout(client, nodes).await?;
-    assign(client, gateways, "slow-start").await?;
+    let [prod_nodes, prod_gateways, _] = GROUPS;
+    start_staged_rollout(client, prod_nodes).await?;
+    assign(client, prod_gateways, "slow-start").await?;
     Ok(agents)
 }
 
@@ -95,13 +97,13 @@ async fn start_staged_rollout(
 
 async fn start_agents(endpoint: &str) -> io::Result<Vec<SimulatedFleet>> {
     let mut fleets = Vec::new();
-    for ((role, env, region, agents, profile), seed) in AGENTS.into_iter().zip(1..) {
-        let name = format!("{env}-{role}-{region}-{{#}}");
+    for ((role, env, region, agents, profile), seed) in AGENT_SETS.into_iter().zip(1..) {
+        let host_name = format!("{env}-{role}-{region}-{{#}}");
         let labels = [
             ("role", role),
             ("env", env),
             ("region", region),
-            ("host.name", &name),
+            ("host.name", &host_name),
         ];
         let plan = SimulationPlan {
             urls: vec![endpoint.parse().map_err(io::Error::other)?],
@@ -151,14 +153,14 @@ async fn assign(
 
 /// Waits until all agents are listed and meet a condition.
 async fn wait_for_agents(client: &Client, is_ready: fn(&Value) -> bool) -> Result<(), CliError> {
-    let expected: usize = AGENTS.iter().map(|(.., agents, _)| agents).sum();
+    let total: usize = AGENT_SETS.iter().map(|(.., agents, _)| agents).sum();
     for _ in 0..POLLS_MAX {
         let list = client.pages(Call::get(&["agents"]), "items", None).await?;
         if items(&list, "items")
             .iter()
             .filter(|agent| is_ready(agent))
             .count()
-            >= expected
+            >= total
         {
             return Ok(());
         }

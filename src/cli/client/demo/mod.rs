@@ -42,23 +42,23 @@ pub(in crate::cli) fn demo(args: OpenArgs, process: &ProcessContext) -> Result<(
     let config = config::load(&sources)?.config;
     let _logs = Logs::start(&config.log, process.stderr)?;
     print_note("Starting a node with simulated agents…");
-    let (ready, addresses) = oneshot::channel();
-    let node = node::run(config, process.dashboard, |running, _| {
-        ready
+    let (address_sender, address_receiver) = oneshot::channel();
+    let node_task = node::run(config, process.dashboard, |running, _| {
+        address_sender
             .send((running.opamp_address, running.admin_address))
             .ok();
     });
     let fleet_task = async {
-        match addresses.await {
+        match address_receiver.await {
             Ok(addresses) => run_fleet(addresses, directory.path(), args, process).await,
-            // The node did not start. The `node` future returns the error.
+            // The node did not start. `node_task` returns the error.
             Err(_) => std::future::pending().await,
         }
     };
     let runtime = tokio::runtime::Runtime::new().map_err(CliError::Runtime)?;
     runtime.block_on(async {
         tokio::select! {
-            outcome = node => outcome.map(drop).map_err(CliError::from),
+            outcome = node_task => outcome.map(drop).map_err(CliError::from),
             Err(error) = fleet_task => Err(error),
         }
     })

@@ -1,5 +1,6 @@
-//! `ampora apply`: makes the cluster's configurations and groups match the files in a directory. It first prints the
-//! plan, which is the list of necessary changes, and then applies that plan.
+//! `ampora apply`: makes the cluster's configurations and groups match the files in a directory.
+//!
+//! A dry run first returns the *plan*: the list of necessary changes. The command prints the plan and then applies it.
 
 use std::path::PathBuf;
 
@@ -81,9 +82,10 @@ pub(in crate::cli::client) async fn run(
         .body(Body::Json(body.clone()));
     let mut plan = context
         .client
-        .get(dry_run_call)
+        .call(dry_run_call)
         .await
-        .map_err(|error| with_source_paths(error, &layout))?;
+        .map_err(|error| with_source_paths(error, &layout))?
+        .body;
     if context.output.is_human_readable() {
         print(&plan_text(&plan, &layout))?;
     }
@@ -95,25 +97,27 @@ pub(in crate::cli::client) async fn run(
         )));
     }
     let changes = items(&plan, "changes");
-    let groups = args.directory.join(GROUPS);
-    if !groups.is_dir() && changes.iter().any(|change| change["kind"] == "group") {
+    let groups_dir = args.directory.join(GROUPS);
+    // Without this folder, the only possible change to a group is its deletion by `--prune`.
+    if !groups_dir.is_dir() && changes.iter().any(|change| change["kind"] == "group") {
         let message = "the folder is missing: to delete all groups, create it empty";
-        return Err(invalid(&groups, message).into());
+        return Err(invalid(&groups_dir, message).into());
     }
     if args.dry_run || changes.is_empty() {
         plan["dry_run"] = args.dry_run.into();
         return context.show(&plan, RESULT);
     }
+    // With these ids, the node rejects the request if it needs any change that was not in the plan.
     body["planned"] = changes.iter().map(|change| change["id"].clone()).collect();
     let call = call
         .with("max_affected", args.max_affected)
         .body(Body::Json(body));
-    // The failed request may have been a retry, and an earlier attempt may have applied part of the plan.
-    let result =
-        context.client.get(call).await.inspect_err(|_| {
+    // If the request fails, part of the plan may still have been applied, for example by an earlier attempt.
+    let response =
+        context.client.call(call).await.inspect_err(|_| {
             print_note("the plan was not completed: --dry-run shows what remains")
         })?;
-    context.show(&result, RESULT)
+    context.show(&response.body, RESULT)
 }
 
 fn request_body(layout: &Layout, args: &ApplyArgs) -> Result<Value, ClientError> {
@@ -125,7 +129,7 @@ fn request_body(layout: &Layout, args: &ApplyArgs) -> Result<Value, ClientError>
     let mut request_bytes = 0;
     for (name, paths) in &layout.configurations {
         let (mut files, mut version_bytes) = (Vec::new(), 0);
-        for (name, path) in &paths.files {
+        for (file_name, path) in &paths.files {
             let bytes = upload::read(path)?;
             version_bytes += bytes.len();
             if version_bytes > BODY_BYTES_MAX {
@@ -134,7 +138,7 @@ fn request_body(layout: &Layout, args: &ApplyArgs) -> Result<Value, ClientError>
                     format!("a version must not exceed {BODY_BYTES_MAX} bytes"),
                 ));
             }
-            files.push(upload::file_json(name, path, &bytes));
+            files.push(upload::file_json(file_name, path, &bytes));
         }
         let comment = args.comment.as_deref().unwrap_or_default();
         let version = json!({"files": files, "comment": comment, "allow_empty": args.allow_empty});
@@ -166,7 +170,7 @@ fn with_source_paths(error: ClientError, layout: &Layout) -> ClientError {
     let lines: Vec<_> = problem
         .errors
         .iter()
-        .filter_map(|error| locate_field_error(error, layout))
+        .filter_map(|error| field_error_text(error, layout))
         .collect();
     if lines.is_empty() {
         return error;
@@ -183,9 +187,9 @@ fn with_source_paths(error: ClientError, layout: &Layout) -> ClientError {
     ))
 }
 
-/// Formats an error with the file and position that its JSON pointer refers to. Returns `None` if there is no such
-/// file.
-fn locate_field_error(error: &FieldError, layout: &Layout) -> Option<String> {
+/// Formats an error about a part of the request body, with the file and position that this part came from. Returns
+/// `None` if it did not come from a file.
+fn field_error_text(error: &FieldError, layout: &Layout) -> Option<String> {
     let parts: Vec<&str> = error.pointer.as_ref()?.split('/').skip(1).collect();
     let (path, position) = match parts[..] {
         [CONFIGURATIONS, name, "files", index, ..] => {
@@ -238,6 +242,7 @@ fn plan_text(plan: &Value, layout: &Layout) -> String {
     lines.join("\n") + "\n"
 }
 
+/// Formats one change of the plan, followed by its details and the problems that the node found in its files.
 fn change_lines(change: &Value, layout: &Layout) -> Vec<String> {
     let [action, kind, name] = ["/action", "/kind", "/name"].map(|field| cell(change, field));
     let mut lines = vec![match number(change, "/affected") {

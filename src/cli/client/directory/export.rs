@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 
 use super::group_file::GroupFile;
-use super::layout::{self, CONFIGURATIONS, EXTENSIONS, GROUPS, Layout, UNNAMED};
+use super::layout::{self, CONFIGURATIONS, EXTENSIONS, GROUPS, Layout, UNNAMED_STEM};
 use super::{error_at, invalid};
 use crate::cli::CliError;
 use crate::cli::args::ConnectionArgs;
@@ -61,6 +61,7 @@ const RESULT: Renderers = Renderers {
 struct Export<'a> {
     directory: &'a Path,
     existing: Layout,
+    /// The content that each file should have after the export.
     desired: BTreeMap<PathBuf, Vec<u8>>,
 }
 
@@ -101,9 +102,10 @@ pub(in crate::cli::client) async fn run(
 impl Export<'_> {
     /// Returns the name of a configuration or group, after checking that it is safe to use in a path.
     fn validated_name(&self, object: &Value) -> Result<String, ClientError> {
-        args::name(&cell(object, "/name")).map_err(|error| invalid(self.directory, error))
+        args::parse_name(&cell(object, "/name")).map_err(|error| invalid(self.directory, error))
     }
 
+    /// Adds the files of a configuration's version to the desired files.
     fn add_configuration(&mut self, name: &str, files: &[Value]) -> Result<(), ClientError> {
         let folder = self.directory.join(CONFIGURATIONS).join(name);
         if files.is_empty() {
@@ -112,7 +114,7 @@ impl Export<'_> {
                 "a version without files cannot be exported",
             ));
         }
-        let existing = self
+        let old_unnamed_path = self
             .existing
             .configurations
             .get(name)
@@ -120,22 +122,23 @@ impl Export<'_> {
         let mut paths = Vec::new();
         for file in files {
             let (file_name, bytes) = (file["name"].as_str().unwrap_or_default(), file_bytes(file));
-            let has_type =
+            let implies_type =
                 |path: &Path| file["content_type"] == upload::content_type(file_name, path, &bytes);
             let path = if file_name.is_empty() {
                 let stem = if files.len() == 1 {
                     folder.clone()
                 } else {
-                    folder.join(UNNAMED)
+                    folder.join(UNNAMED_STEM)
                 };
                 let choices = EXTENSIONS.map(|extension| stem.with_added_extension(extension));
-                let existing = existing.filter(|path| choices.contains(path));
+                let existing = old_unnamed_path.filter(|path| choices.contains(path));
+                // Choose an extension that implies the content type, and prefer that of the existing file.
                 let matching = existing
                     .into_iter()
                     .chain(&choices)
-                    .find(|path| has_type(path));
+                    .find(|path| implies_type(path));
                 matching.unwrap_or(&choices[0]).clone()
-            } else if layout::is_representable(file_name) {
+            } else if layout::is_exportable_name(file_name) {
                 folder.join(file_name)
             } else {
                 return Err(invalid(
@@ -143,7 +146,7 @@ impl Export<'_> {
                     format!("{file_name:?} cannot be the name of a file"),
                 ));
             };
-            if !has_type(&path) {
+            if !implies_type(&path) {
                 warn(
                     &path,
                     "new versions will get their content type from the extension",
@@ -152,9 +155,11 @@ impl Export<'_> {
             paths.push((file_name.to_owned(), path.clone()));
             self.desired.insert(path, bytes);
         }
+        // Fail if two file names collide.
         layout::collect_unique(paths).map(drop)
     }
 
+    /// Adds a group's file to the desired files. `newest_versions` has the newest version number of each configuration.
     fn add_group(
         &mut self,
         group: &Value,
@@ -165,9 +170,10 @@ impl Export<'_> {
         let path = existing
             .cloned()
             .unwrap_or_else(|| self.directory.join(GROUPS).join(format!("{name}.yaml")));
-        let old = existing.and_then(|path| GroupFile::read(path).ok());
+        let old_file = existing.and_then(|path| GroupFile::read(path).ok());
         // The cluster does not store `max_affected` and `allow_missing`, so keep them from the old file.
-        let mut file = json!(old);
+        let mut file = json!(old_file);
+        // A file is pinned if it names a version number. Otherwise it refers to the newest version.
         let was_pinned = file["configuration"]["version"].is_u64();
         for field in ["selector", "priority", "configuration", "pace", "variables"] {
             file[field] = group[field].clone();
@@ -187,7 +193,7 @@ impl Export<'_> {
         }
         let file: GroupFile =
             serde_json::from_value(file).map_err(|error| invalid(&path, error))?;
-        let bytes = if old.as_ref() == Some(&file) {
+        let bytes = if old_file.as_ref() == Some(&file) {
             // The group is unchanged, so keep the file's comments and layout.
             upload::read(&path)?
         } else if path
@@ -204,8 +210,8 @@ impl Export<'_> {
         Ok(())
     }
 
-    /// Fails if an existing path contains a symlink. Two objects could share a file through a symlink, and writing one
-    /// object would then overwrite the other.
+    /// Fails if an existing file is reached through a symlink. Two configurations or groups could then share the file,
+    /// and writing one would overwrite the other.
     fn reject_symlinks(&self) -> Result<(), ClientError> {
         let mut paths = self
             .existing
@@ -222,27 +228,28 @@ impl Export<'_> {
 
     /// Writes the changed files and removes the obsolete ones. Without `force`, fails if an existing file would change.
     fn write(mut self, force: bool) -> Result<Value, ClientError> {
-        let removed: Vec<_> = self
+        let obsolete: Vec<_> = self
             .existing
             .files()
             .filter(|path| !self.desired.contains_key(*path))
             .collect();
+        // Skip the files that already have the desired content.
         self.desired
             .retain(|path, bytes| !upload::read(path).is_ok_and(|old| old == *bytes));
-        let replaced = self
+        let outdated = self
             .existing
             .files()
             .find(|path| self.desired.contains_key(*path));
-        if !force && let Some(path) = replaced.or(removed.first().copied()) {
+        if !force && let Some(path) = outdated.or(obsolete.first().copied()) {
             return Err(invalid(
                 path,
                 "differs from the cluster: --force replaces or removes it",
             ));
         }
-        if !removed.is_empty() || !self.desired.is_empty() {
+        if !obsolete.is_empty() || !self.desired.is_empty() {
             self.reject_symlinks()?;
         }
-        for path in &removed {
+        for path in &obsolete {
             fs::remove_file(path).map_err(write_error(path))?;
             for folder in path
                 .ancestors()
@@ -264,7 +271,7 @@ impl Export<'_> {
         }
         let text = |path: &PathBuf| path.display().to_string();
         let written: Vec<_> = self.desired.keys().map(text).collect();
-        let removed: Vec<_> = removed.into_iter().map(text).collect();
+        let removed: Vec<_> = obsolete.into_iter().map(text).collect();
         Ok(json!({"written": written, "removed": removed}))
     }
 }

@@ -15,8 +15,8 @@ use crate::collector::yaml::{self, SyntaxError};
 /// YAML aliases.
 const FILE_BYTES_MAX: usize = 32 * 1024;
 
-/// The definition of a group. The YAML is parsed on the client, so that errors have a line number and values such as
-/// `1.10` are kept as written.
+/// The definition of a group. The client parses the YAML, so that errors have a line number and a variable value
+/// such as `1.10` stays a string instead of becoming the number 1.1.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct GroupFile {
@@ -28,6 +28,7 @@ pub(super) struct GroupFile {
     #[serde(default = "slow_start")]
     pace: String,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    // A value is optional only so that `read` can report a missing one with a helpful message.
     variables: BTreeMap<String, Option<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     max_affected: Option<u32>,

@@ -17,7 +17,7 @@ pub(super) const CONFIGURATIONS: &str = "configurations";
 pub(super) const GROUPS: &str = "groups";
 
 /// In a configuration's folder, the file with this stem (such as `_.yaml`) is sent to agents as an unnamed file.
-pub(super) const UNNAMED: &str = "_";
+pub(super) const UNNAMED_STEM: &str = "_";
 /// The extensions under which an unnamed file may be stored on disk.
 pub(super) const EXTENSIONS: [&str; 5] = ["yaml", "yml", "json", "txt", "bin"];
 const GROUP_EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
@@ -35,14 +35,17 @@ pub(super) struct Layout {
     pub(super) groups: Paths,
 }
 
-/// The paths of one configuration: `path` is its single file or its folder, and `files` lists every file in it.
+/// The paths of one configuration.
 #[derive(Debug)]
 pub(super) struct ConfigurationPaths {
+    /// The configuration's folder, or its only file if it has no folder.
     pub(super) path: PathBuf,
+    /// Its files, keyed by the name that is sent to agents. The key of an unnamed file is empty.
     pub(super) files: Paths,
 }
 
 impl Layout {
+    /// Finds the files below `directory`, without reading their content.
     pub(super) fn read(directory: &Path) -> Result<Layout, ClientError> {
         let root = directory.canonicalize().map_err(read_error(directory))?;
         let mut configurations = BTreeMap::new();
@@ -64,6 +67,7 @@ impl Layout {
         })
     }
 
+    /// Returns the paths of all configuration files and group files.
     pub(super) fn files(&self) -> impl Iterator<Item = &PathBuf> {
         let configurations = self.configurations.values();
         configurations
@@ -73,11 +77,11 @@ impl Layout {
 }
 
 /// Returns `true` if a file exported under this name keeps the name when it is read back.
-pub(super) fn is_representable(name: &str) -> bool {
+pub(super) fn is_exportable_name(name: &str) -> bool {
     let is_plain =
         |part: &str| !part.is_empty() && !part.starts_with('.') && !part.contains(char::is_control);
     name.split('/').all(is_plain)
-        && stem(name, &EXTENSIONS) != Some(UNNAMED)
+        && stem(name, &EXTENSIONS) != Some(UNNAMED_STEM)
         && !is_note_or_backup(name)
 }
 
@@ -86,6 +90,7 @@ fn is_note_or_backup(name: &str) -> bool {
     name.ends_with('~') || stem(name, &["bak", "md", "orig", "rej"]).is_some()
 }
 
+/// Returns `name` without its extension, or `None` if the extension is not one of `extensions`.
 fn stem<'a>(name: &'a str, extensions: &[&str]) -> Option<&'a str> {
     let (stem, extension) = name.rsplit_once('.')?;
     extensions.contains(&extension).then_some(stem)
@@ -114,7 +119,7 @@ fn list_objects(root: &Path, folder: &Path, extensions: &[&str]) -> Result<Paths
     }
     let paths = collect_unique(paths)?;
     for (name, path) in &paths {
-        args::name(name).map_err(|error| invalid(path, error))?;
+        args::parse_name(name).map_err(|error| invalid(path, error))?;
     }
     Ok(paths)
 }
@@ -128,14 +133,14 @@ fn list_files_recursively(root: &Path, folder: &Path) -> Result<Paths, ClientErr
             return collect_unique(files);
         };
         if path.is_dir() {
-            let below = list_entries(root, &path)?.into_iter();
-            pending.extend(below.map(|(inner, path)| (format!("{name}/{inner}"), path)));
+            let children = list_entries(root, &path)?.into_iter();
+            pending.extend(children.map(|(child, path)| (format!("{name}/{child}"), path)));
         } else if is_note_or_backup(&name) {
             return Err(invalid(
                 &path,
                 "this backup or note would be sent to agents: move it elsewhere",
             ));
-        } else if stem(&name, &EXTENSIONS) == Some(UNNAMED) {
+        } else if stem(&name, &EXTENSIONS) == Some(UNNAMED_STEM) {
             files.push((String::new(), path));
         } else {
             files.push((name, path));
@@ -147,7 +152,8 @@ fn list_files_recursively(root: &Path, folder: &Path) -> Result<Paths, ClientErr
     ))
 }
 
-/// Rejects duplicate names, including those that differ only in case and would collide on macOS or Windows.
+/// Collects named paths into a map, and fails if a name occurs twice. Names that differ only in case count as equal,
+/// because they would collide on macOS or Windows.
 pub(super) fn collect_unique(paths: Vec<(String, PathBuf)>) -> Result<Paths, ClientError> {
     let mut by_lowercase = BTreeMap::new();
     for (name, path) in &paths {
@@ -183,7 +189,8 @@ fn list_entries(root: &Path, folder: &Path) -> Result<Paths, ClientError> {
     Ok(paths)
 }
 
-/// Rejects symlinks that leave `root`, which could make a CI job upload or overwrite other files on its host.
+/// Fails unless `path` resolves to a regular file or a folder inside `root`. A symlink that leads outside could make a
+/// CI job upload or overwrite other files on its host.
 fn check_inside(root: &Path, path: &Path) -> Result<(), ClientError> {
     let target = path.canonicalize().map_err(read_error(path))?;
     // Treat `.git` as outside of `root`, because it may contain credentials.

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::dry_run::diff_hint;
 use super::{CHANGED, DRY_RUN, FileArgs, empty_group_hint, warnings_text};
 use crate::cli::client::CommandContext;
-use crate::cli::client::args::{LimitArgs, VersionName, name, version_name};
+use crate::cli::client::args::{LimitArgs, VersionName, parse_name, parse_version_name};
 use crate::cli::client::http::Call;
 use crate::cli::client::output::Renderers;
 use crate::cli::client::text::{RenderOptions, cell, counted, items, number, table, version};
@@ -18,7 +18,7 @@ use crate::cli::{CliError, args::Format};
 #[derive(Debug, clap::Args)]
 pub struct PreviewArgs {
     /// Name of the group; with --selector, the group does not have to exist
-    #[arg(value_parser = name)]
+    #[arg(value_parser = parse_name)]
     name: String,
     /// Selector to preview
     #[arg(long, value_name = "SELECTOR")]
@@ -27,7 +27,7 @@ pub struct PreviewArgs {
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     priority: Option<i32>,
     /// Configuration to preview; its newest version unless one is given
-    #[arg(long = "config", id = "assign", value_name = "NAME[@V]", value_parser = version_name)]
+    #[arg(long = "config", id = "assign", value_name = "NAME[@V]", value_parser = parse_version_name)]
     assign: Option<VersionName>,
     #[command(flatten)]
     limit: LimitArgs,
@@ -37,7 +37,7 @@ pub struct PreviewArgs {
 #[derive(Debug, clap::Args)]
 pub struct ActionArgs {
     /// Group
-    #[arg(value_parser = name)]
+    #[arg(value_parser = parse_name)]
     name: String,
     /// Fail if more agents than this would change
     #[arg(long, value_name = "N")]
@@ -76,7 +76,7 @@ pub(super) async fn preview(context: &CommandContext, args: PreviewArgs) -> Resu
     context.show(&response, PREVIEW)
 }
 
-/// Posts `action` to a group, to lift a quarantine or to revert.
+/// Lifts a quarantine or reverts a group. `action` holds the path segments that follow `/groups/{name}`.
 pub(super) async fn post_action(
     context: &CommandContext,
     args: ActionArgs,
@@ -103,7 +103,7 @@ const DELETE_DRY_RUN: Renderers = Renderers {
             counted(number(response, "/would_change/count"), "agent", "agents")
         )
     },
-    names: super::would_change,
+    names: super::affected_uids,
 };
 
 /// Deletes a group.
@@ -135,7 +135,7 @@ fn preview_text(response: &Value) -> String {
         ]
     });
     let agents = items(response, "items").iter();
-    let diffs: BTreeSet<_> = agents
+    let diff_hints: BTreeSet<_> = agents
         .filter_map(|item| diff_hint(&item["from"], &item["to"]))
         .collect();
     let head = ["UID", "NAME", "GROUP", "MATCHES", "CHANGES", "FROM", "TO"];
@@ -149,7 +149,7 @@ fn preview_text(response: &Value) -> String {
         cell(response, "/name"),
         counted(number(response, "/matched"), "agent", "agents"),
         counted(number(response, "/would_change"), "agent", "agents"),
-        String::from_iter(diffs),
+        String::from_iter(diff_hints),
         empty_group_hint(response),
         warnings_text(response),
     )

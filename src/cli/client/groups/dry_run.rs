@@ -5,8 +5,8 @@ use serde_json::Value;
 use super::{empty_group_hint, warnings_text};
 use crate::cli::client::text::{cell, counted, number, text_at};
 
-/// Returns the UIDs of the agents that would change.
-pub(super) fn would_change(response: &Value) -> Vec<String> {
+/// Returns the UIDs of the agents whose configuration would change.
+pub(super) fn affected_uids(response: &Value) -> Vec<String> {
     let agents = response.pointer("/would_change/agents");
     let agents = agents.and_then(Value::as_array);
     agents
@@ -29,7 +29,7 @@ const DRY_RUN_AGENTS_MAX: usize = 10;
 
 pub(super) fn dry_run_text(response: &Value) -> String {
     let count = number(response, "/would_change/count");
-    let mut agents = would_change(response);
+    let mut agents = affected_uids(response);
     agents.truncate(DRY_RUN_AGENTS_MAX);
     let mut text = format!(
         "nothing was changed\n\

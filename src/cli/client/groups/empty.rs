@@ -4,7 +4,9 @@ use serde_json::Value;
 
 use crate::cli::client::text::{cell, items, number};
 
-/// Returns the explanation, or `None` if the group has members.
+/// Returns the explanation, or `None` if the group has members or the response has no `taken_by` field.
+///
+/// `taken_by` lists the other groups that contain agents matching the selector.
 pub(super) fn reason(response: &Value) -> Option<String> {
     if response["matched"] != 0 || response["taken_by"].is_null() {
         return None;
@@ -14,11 +16,11 @@ pub(super) fn reason(response: &Value) -> Option<String> {
         let reason = "no agent has these labels yet; agents get the configuration when they connect with them";
         return Some(reason.to_owned());
     }
-    let groups: Vec<String> = other_groups
+    let names: Vec<String> = other_groups
         .iter()
         .map(|other| cell(other, "/name"))
         .collect();
-    let (have, noun) = if groups.len() == 1 {
+    let (have, noun) = if names.len() == 1 {
         ("has", "group")
     } else {
         ("have", "groups")
@@ -27,13 +29,13 @@ pub(super) fn reason(response: &Value) -> Option<String> {
         .iter()
         .map(|other| number(other, "/agents"))
         .sum();
-    let (agents, them, members) = match count {
+    let (agents_match, them, them_members) = match count {
         1_u64 => ("1 agent matches".to_owned(), "it", "it a member"),
         count => (format!("{count} agents match"), "them", "them members"),
     };
     Some(format!(
-        "{agents}, but {noun} {} {have} {them}: a higher --priority makes {members} of {}",
-        groups.join(", "),
+        "{agents_match}, but {noun} {} {have} {them}: a higher --priority makes {them_members} of {}",
+        names.join(", "),
         cell(response, "/name")
     ))
 }

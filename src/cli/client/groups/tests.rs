@@ -144,7 +144,7 @@ fn dry_run_lists_affected_agents_and_counts_the_rest() {
          prod would match 3 agents, 3 agents would change\n\
          \u{20} u1\n\u{20} u2\n\u{20} and 1 more\n"
     );
-    assert_eq!(would_change(&response), ["u1", "u2"]);
+    assert_eq!(affected_uids(&response), ["u1", "u2"]);
 }
 
 #[test]
@@ -162,9 +162,9 @@ fn dry_run_names_the_command_that_compares_the_versions() {
 #[test]
 fn version_is_rejected_as_node_config_file() {
     assert!(
-        node_config_file("edge@6")
+        parse_config_path("edge@6")
             .unwrap_err()
             .contains("groups put")
     );
-    assert!(node_config_file("ampora.yaml").is_ok());
+    assert!(parse_config_path("ampora.yaml").is_ok());
 }

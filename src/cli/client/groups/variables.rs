@@ -26,8 +26,10 @@ impl VariableArgs {
         self.var.is_empty() && self.unset_var.is_empty()
     }
 
-    /// Applies the changes to the group's variables and adds the result to `body`. Returns the revision to use as a
-    /// precondition, so that the request cannot overwrite a concurrent change.
+    /// Applies `--var` and `--unset-var` to the variables of `group`, and stores the resulting set in `body`.
+    ///
+    /// Returns the revision of `group`, which is 0 for a new group, or `None` if neither option was given. The request
+    /// replaces all variables, so it must require this revision to avoid overwriting a concurrent change.
     pub(super) fn merge_into(&self, body: &mut Value, group: Option<&Value>) -> Option<u64> {
         if self.is_empty() {
             return None;

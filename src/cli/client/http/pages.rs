@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::{Call, Client, ClientError};
 
 /// The largest page size that the REST API allows.
-const PAGE_ITEMS: u32 = 1000;
+const PAGE_ITEMS_MAX: u32 = 1000;
 
 /// Maximum number of pages per list. Without this limit, a remote region could return continuation tokens forever.
 const PAGES_MAX: usize = 10_000;
@@ -14,8 +14,8 @@ const PAGES_MAX: usize = 10_000;
 impl Client {
     /// Fetches one page. `is_continued` is true for every page but the first.
     ///
-    /// If such a page has no continuation token and reports that a region did not respond, it is requested again, so
-    /// that the list is not truncated.
+    /// A later page can look like the last one only because a region did not respond: it then has no continuation token
+    /// and names the region in `incomplete`. Such a page is requested again, so that the list is not truncated.
     async fn fetch_page(&self, call: Call<'_>, is_continued: bool) -> Result<Value, ClientError> {
         for _ in 0..super::RETRIES_MAX {
             let page = self.get(call.clone()).await?;
@@ -26,8 +26,10 @@ impl Client {
         self.get(call).await
     }
 
-    /// Fetches up to `limit` items of a list. Returns the last response, with `field` replaced by the items of all
-    /// pages. Its `continue` token points to the remaining items.
+    /// Fetches up to `limit` items of a list. `field` names the array of items in each response.
+    ///
+    /// Returns the last response, with the items of all pages in `field`. Its `continue` token, if any, points to the
+    /// items beyond `limit`.
     pub(in crate::cli::client) async fn pages(
         &self,
         call: Call<'_>,
@@ -39,24 +41,25 @@ impl Client {
         let mut is_complete = true;
         for _ in 0..PAGES_MAX {
             let fetched = u32::try_from(items.len()).unwrap_or(u32::MAX);
-            let page_size = limit.map_or(PAGE_ITEMS, |limit| {
-                limit.saturating_sub(fetched).min(PAGE_ITEMS)
+            let page_size = limit.map_or(PAGE_ITEMS_MAX, |limit| {
+                limit.saturating_sub(fetched).min(PAGE_ITEMS_MAX)
             });
-            let page = call
+            let page_call = call
                 .clone()
                 .with("limit", Some(page_size))
                 .with("continue", continue_token.as_ref());
-            let mut response = self.fetch_page(page, continue_token.is_some()).await?;
+            let mut response = self.fetch_page(page_call, continue_token.is_some()).await?;
             let Some(Value::Array(page)) = response.get_mut(field).map(Value::take) else {
                 return Err(self.invalid_list(format!("the list has no `{field}`")));
             };
             let is_empty = page.is_empty();
             items.extend(page);
+            // The node sets `complete` to false if some of its data was unavailable or out of date.
             is_complete &= response["complete"] != false;
             let next = response.get("continue").and_then(Value::as_str);
             let is_limit_reached = limit.is_some_and(|limit| items.len() >= limit as usize);
             match next {
-                // A page can be empty if the node reached its scan limit.
+                // A page can be empty if the node reached its scan limit. Continue as long as the token advances.
                 Some(next)
                     if !is_limit_reached
                         && (!is_empty || continue_token.as_deref() != Some(next)) =>
@@ -77,7 +80,7 @@ impl Client {
 
     fn invalid_list(&self, reason: String) -> ClientError {
         ClientError::UnexpectedResponse {
-            url: self.base().to_owned(),
+            url: self.base_url().to_owned(),
             status: StatusCode::OK.as_u16(),
             reason,
         }

@@ -25,7 +25,7 @@ impl ScriptedServer {
         let address = listener.local_addr().unwrap();
         let requests = Arc::new(Mutex::new(Vec::new()));
         let tasks = Tasks::new();
-        let log = requests.clone();
+        let recorded = requests.clone();
         tasks.spawn(async move {
             for response in responses {
                 let (mut socket, _) = listener.accept().await.unwrap();
@@ -33,7 +33,7 @@ impl ScriptedServer {
                 while !is_complete(&request) {
                     assert!(socket.read_buf(&mut request).await.unwrap() > 0);
                 }
-                log.lock().push(String::from_utf8(request).unwrap());
+                recorded.lock().push(String::from_utf8(request).unwrap());
                 socket.write_all(response.as_bytes()).await.unwrap();
             }
         });
@@ -95,10 +95,10 @@ fn ok(body: &Value) -> String {
     response(200, "content-type: application/json\r\n", &body.to_string())
 }
 
-fn problem(status: u16, code: &str, retryable: bool, effect: &str) -> String {
+fn problem(status: u16, code: &str, retryable: bool, may_have_taken_effect: &str) -> String {
     let headers = "content-type: application/problem+json\r\nretry-after: 0\r\n";
     let body = json!({
-        "title": "t", "status": status, "code": code, "retryable": retryable, "may_have_taken_effect": effect,
+        "title": "t", "status": status, "code": code, "retryable": retryable, "may_have_taken_effect": may_have_taken_effect,
     });
     response(status, headers, &body.to_string())
 }
@@ -120,8 +120,13 @@ fn expect_problem_code(result: Result<RestResponse, ClientError>) -> String {
 #[tokio::test]
 async fn retries_send_the_same_idempotency_key_and_token() {
     let retryable = || problem(503, "not_leader", true, "no");
-    let unknown = problem(504, "outcome_unknown", true, "unknown");
-    let node = ScriptedServer::start(vec![retryable(), unknown, ok(&json!({"done": true}))]).await;
+    let outcome_unknown = problem(504, "outcome_unknown", true, "unknown");
+    let node = ScriptedServer::start(vec![
+        retryable(),
+        outcome_unknown,
+        ok(&json!({"done": true})),
+    ])
+    .await;
     let client = node.client(found_token());
     let call = Call::new(Method::PUT, &["groups", "a b/c"]).body(Body::Json(json!({"x": 1})));
     let result = client.call(call.clone()).await.unwrap();
@@ -263,9 +268,9 @@ async fn responses_of_other_servers_are_rejected() {
 #[tokio::test]
 async fn probe_returns_a_failing_report_or_none_if_not_found() {
     let report = json!({"status": "failed", "parts": {}});
-    let media = "content-type: application/json\r\n";
+    let content_type = "content-type: application/json\r\n";
     let responses = vec![
-        response(503, media, &report.to_string()),
+        response(503, content_type, &report.to_string()),
         problem(404, "not_found", false, "no"),
     ];
     let node = ScriptedServer::start(responses).await;

@@ -17,7 +17,7 @@ use super::error::ClientError;
 use super::http::{Body, Call};
 use super::output::{Renderers, print_note};
 use super::text::{RenderOptions, age, cell, items, table, text_at};
-use super::times::seconds;
+use super::times::parse_seconds;
 use super::{CommandContext, watch};
 use crate::cli::CliError;
 use crate::config::check_cluster_name;
@@ -37,7 +37,7 @@ Examples:
     /// Accept the invitation of another cluster
     Add {
         /// Name of the inviting cluster
-        #[arg(value_parser = cluster_name)]
+        #[arg(value_parser = parse_cluster_name)]
         name: String,
         /// File with the token of the invitation, or `-` for standard input
         #[arg(long, value_name = "FILE")]
@@ -50,7 +50,7 @@ Examples:
     /// End the connection with a cluster at once, in both directions
     Remove {
         /// Name of the other cluster
-        #[arg(value_parser = cluster_name)]
+        #[arg(value_parser = parse_cluster_name)]
         name: String,
         /// End only the access to that cluster (`region`), or only its access to this one (`invitation`)
         #[arg(long, value_parser = ["region", "invitation"], hide_possible_values = true)]
@@ -62,7 +62,7 @@ Examples:
 #[derive(Debug, clap::Args)]
 pub struct InviteArgs {
     /// Name of the other cluster
-    #[arg(value_parser = cluster_name)]
+    #[arg(value_parser = parse_cluster_name)]
     name: String,
     /// Permission of the other cluster
     #[arg(long, value_parser = ["read", "rollouts"], default_value = "read")]
@@ -74,11 +74,11 @@ pub struct InviteArgs {
     #[arg(long, value_name = "N")]
     max_affected: Option<u32>,
     /// Time in which the token must be used [default: 1h]
-    #[arg(long, value_name = "DURATION", value_parser = seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     ttl: Option<u64>,
 }
 
-fn cluster_name(text: &str) -> Result<String, &'static str> {
+fn parse_cluster_name(text: &str) -> Result<String, &'static str> {
     check_cluster_name(text).map(|()| text.to_owned())
 }
 

@@ -12,7 +12,7 @@ use crate::cli::client::text::{card, cell, items, number, table};
 /// The renderers of `ampora status --region`.
 pub(in crate::cli::client) const SUMMARY: Renderers = Renderers {
     text: |summary, _| {
-        let counts = |field: &str, keys: &[&str]| {
+        let counts_text = |field: &str, keys: &[&str]| {
             let counts = keys
                 .iter()
                 .map(|key| format!("{} {key}", number(summary, &format!("/{field}/{key}"))));
@@ -21,12 +21,12 @@ pub(in crate::cli::client) const SUMMARY: Renderers = Renderers {
         let mut lines = vec![
             (
                 "agents",
-                counts(
+                counts_text(
                     "agents",
                     &["total", "healthy", "unhealthy", "stale", "disconnected"],
                 ),
             ),
-            ("rollouts", counts("rollouts", &["running", "paused"])),
+            ("rollouts", counts_text("rollouts", &["running", "paused"])),
         ];
         let concerns = items(summary, "attention").iter();
         lines.extend(concerns.map(|concern| {
@@ -49,6 +49,7 @@ impl CommandContext {
         // Check that the node supports regions. An older node would ignore the region in some calls and apply the
         // change to its own cluster.
         self.client.get(Call::get(&["regions"])).await?;
+        // The API uses `*` for all regions.
         self.client.region = Some(if region == "all" {
             "*".to_owned()
         } else {
@@ -73,10 +74,10 @@ pub(in crate::cli::client) fn list_table(
     list: &Value,
     head: &[&str],
     mut rows: Vec<Vec<String>>,
-    empty: &str,
+    empty_text: &str,
 ) -> String {
     if list.get("incomplete").is_none() {
-        return table(head, rows, empty);
+        return table(head, rows, empty_text);
     }
     for (row, item) in rows.iter_mut().zip(items(list, "items")) {
         row.insert(0, cell(item, "/region"));

@@ -15,13 +15,15 @@ const EXAMPLES_MAX: usize = 3;
 fn leading_cells(position: usize, stage: &Value) -> Vec<String> {
     let name = text_at(stage, "/name")
         .map_or_else(|| position.to_string(), |name| format!("{position} {name}"));
-    let covers =
+    let coverage =
         text_at(stage, "/selector").unwrap_or_else(|| format!("{}%", number(stage, "/percent")));
-    vec![name, covers]
+    vec![name, coverage]
 }
 
-/// Returns the lines for the change window (the times at which the rollout may proceed) and for the gates (the failure
-/// limits) of the current stage.
+/// Returns the lines for the rollout's change window and for the gates of its current stage.
+///
+/// The change window sets the hours in which the rollout makes offers. Each gate limits the number of agents that may
+/// fail in one way.
 pub(super) fn plan_lines(rollout: &Value) -> Vec<(&'static str, String)> {
     let mut lines = Vec::new();
     let window = &rollout["window"];
@@ -59,9 +61,9 @@ pub(super) fn progress_table(rollout: &Value) -> String {
         .zip(items(rollout, "stages"))
         .map(|(position, stage)| {
             let (confirmed, agents) = (number(stage, "/confirmed"), number(stage, "/agents"));
-            let filled = confirmed.saturating_mul(BAR_WIDTH) / agents.max(1);
+            let filled_width = confirmed.saturating_mul(BAR_WIDTH) / agents.max(1);
             let bar: String = (0..BAR_WIDTH)
-                .map(|at| if at < filled { '#' } else { '.' })
+                .map(|at| if at < filled_width { '#' } else { '.' })
                 .collect();
             let counts = [
                 format!("{bar} {confirmed} of {agents}"),

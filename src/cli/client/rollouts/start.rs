@@ -8,27 +8,27 @@ use serde_json::{Map, Value, json};
 use super::{DETAILS, show, stages};
 use crate::cli::CliError;
 use crate::cli::client::CommandContext;
-use crate::cli::client::args::{VersionName, WatchArgs, name, version_name};
+use crate::cli::client::args::{VersionName, WatchArgs, parse_name, parse_version_name};
 use crate::cli::client::directory::read_yaml;
 use crate::cli::client::http::{Body, Call};
 use crate::cli::client::output::Renderers;
 use crate::cli::client::text::{cell, items};
-use crate::cli::client::times::seconds_or_zero;
+use crate::cli::client::times::parse_seconds_or_zero;
 
 /// Arguments of `rollouts start`.
 #[derive(Debug, clap::Args)]
 pub struct StartArgs {
     /// Group
-    #[arg(value_parser = name)]
+    #[arg(value_parser = parse_name)]
     group: String,
     /// Configuration to roll out; its newest version unless one is given
-    #[arg(long = "config", id = "assign", value_name = "NAME[@V]", value_parser = version_name)]
+    #[arg(long = "config", id = "assign", value_name = "NAME[@V]", value_parser = parse_version_name)]
     assign: VersionName,
     /// Percentages of the group that the stages cover, ending with 100 [default: the group's pace]
     #[arg(long, value_name = "PERCENT,...", value_delimiter = ',')]
     stages: Vec<u32>,
     /// How long each stage is watched after its agents have answered, such as 1800 or 30m
-    #[arg(long, value_name = "DURATION", value_parser = seconds_or_zero, requires = "stages")]
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds_or_zero, requires = "stages")]
     soak: Option<u64>,
     /// YAML or JSON file with `stages`, and optionally `gates`, `on_gate`, `start_at` and `window`
     #[arg(long, value_name = "FILE", conflicts_with_all = ["stages", "soak"])]

@@ -41,7 +41,7 @@ fn sample_calls() -> [PeerCall; 10] {
         level: 2,
         wanted: Some(NodeId(300)),
     };
-    let exchange = ForwardedPoll {
+    let poll = ForwardedPoll {
         client: [192, 0, 2, 1].into(),
         token: None,
         headers: vec![("h".into(), Bytes::from_static(b"v"))],
@@ -51,7 +51,7 @@ fn sample_calls() -> [PeerCall; 10] {
         PeerCall::Raft(raft),
         PeerCall::Hello(hello),
         PeerCall::Redeem(legacy_join),
-        PeerCall::Exchange(exchange),
+        PeerCall::Exchange(poll),
         PeerCall::LastSeen(vec![InstanceUid::from_u128(5)]),
         PeerCall::Body(BodyHash([7; 32])),
         PeerCall::Join(join),
@@ -98,7 +98,7 @@ fn sample_answers() -> [PeerAnswer; 18] {
         code: "c".into(),
         text: "t".into(),
     };
-    let exchanged = ForwardedReply {
+    let poll_reply = ForwardedReply {
         status: 200,
         headers: vec![],
         body: Bytes::from_static(b"body"),
@@ -107,7 +107,7 @@ fn sample_answers() -> [PeerAnswer; 18] {
         cluster_id: 3,
         node: NodeId(4),
     };
-    let seen = AgentActivity {
+    let activity = AgentActivity {
         seen_wall_ms: 300,
         silent_ms: 4,
     };
@@ -116,8 +116,8 @@ fn sample_answers() -> [PeerAnswer; 18] {
         PeerAnswer::Hello(hello),
         PeerAnswer::Redeemed(JoinResponse::Joined(joined)),
         PeerAnswer::Redeemed(refused),
-        PeerAnswer::Exchanged(exchanged),
-        PeerAnswer::LastSeen(vec![None, Some(seen)]),
+        PeerAnswer::Exchanged(poll_reply),
+        PeerAnswer::LastSeen(vec![None, Some(activity)]),
         PeerAnswer::Body(Some(Bytes::from_static(b"body"))),
         PeerAnswer::Refused(CallRefusal::NotAMember),
         PeerAnswer::Refused(CallRefusal::Unreadable),

@@ -81,13 +81,13 @@ impl Impostor {
                 let serving = async move {
                     let mut stream = acceptor.accept(tcp).await?;
                     loop {
-                        let head = frames::read_header(&mut stream, FRAME_BYTES_MAX).await;
-                        let Ok(Some(head)) = head else {
+                        let header = frames::read_header(&mut stream, FRAME_BYTES_MAX).await;
+                        let Ok(Some(header)) = header else {
                             return Ok::<_, io::Error>(());
                         };
-                        frames::read_body(&mut stream, head.bytes, || {}).await?;
+                        frames::read_body(&mut stream, header.payload_bytes, || {}).await?;
                         let fault = *current_fault.lock();
-                        stream.write_all(&fault.bytes(head.number).await).await?;
+                        stream.write_all(&fault.frame(header.number).await).await?;
                         stream.flush().await?;
                         if fault == ResponseFault::Truncated {
                             return Ok(());
@@ -112,8 +112,8 @@ impl Impostor {
 }
 
 impl ResponseFault {
-    /// Returns the bytes to send in response to a poll.
-    async fn bytes(self, number: u64) -> Vec<u8> {
+    /// Returns the frame that answers the poll with this call number, with the fault applied.
+    async fn frame(self, number: u64) -> Vec<u8> {
         let exchanged = PeerAnswer::Exchanged(ForwardedReply {
             status: 200,
             headers: vec![],
@@ -167,7 +167,7 @@ async fn an_invalid_response_fails_only_its_call() {
         one.poll(&two, "poll")
             .await
             .expect("the call should succeed");
-        let before = impostor.connections.load(Ordering::Relaxed);
+        let connections_before = impostor.connections.load(Ordering::Relaxed);
         *impostor.fault.lock() = fault;
         let error_kind = kind(one.poll(&two, "poll").await);
         assert!(
@@ -181,7 +181,7 @@ async fn an_invalid_response_fails_only_its_call() {
         one.poll(&two, "poll")
             .await
             .expect("the next call should succeed");
-        let reconnects = impostor.connections.load(Ordering::Relaxed) - before;
+        let reconnects = impostor.connections.load(Ordering::Relaxed) - connections_before;
         assert_eq!(reconnects, usize::from(closes_connection), "{fault:?}");
     }
 }

@@ -27,10 +27,10 @@ impl EffectSink for NullSink {
 }
 
 impl Timings for NullSink {
-    fn proposed(&self, _took: Duration) {}
+    fn record_proposal(&self, _took: Duration) {}
 }
 
-/// A manually set clock. Boot time restarts at zero with each start.
+/// A clock whose wall time is set by the test. Boot time starts at zero and advances by 1 ms each time it is read.
 #[derive(Default)]
 struct SettableClock {
     boot_ms: AtomicU64,
@@ -142,21 +142,21 @@ const WALL_MS: u64 = 1_700_000_000_000;
 fn expired_records_are_removed_and_the_hash_chain_survives_restarts() {
     run(async {
         let kv = CrashKv::default();
-        let days = |days| WALL_MS + days * DAY_MS;
-        let first = start(&kv, days(0)).await;
+        let after_days = |days| WALL_MS + days * DAY_MS;
+        let first = start(&kv, after_days(0)).await;
         for priority in 0..300 {
             change_group(&first, priority).await;
         }
         assert_eq!(trim(&first, NODE, 30 * DAY_MS).await, Ok(false));
         first.shutdown().await;
-        let second = start(&kv, days(20)).await;
+        let second = start(&kv, after_days(20)).await;
         assert_eq!(verify_chain(&second).await, (1, 300));
         change_group(&second, 300).await;
         assert_eq!(trim(&second, NODE, 30 * DAY_MS).await, Ok(false));
         assert_eq!(verify_chain(&second).await, (1, 301));
         second.shutdown().await;
         // The first 300 records have now expired. One step removes at most 256 of them.
-        let third = start(&kv, days(40)).await;
+        let third = start(&kv, after_days(40)).await;
         assert_eq!(trim(&third, NODE, 30 * DAY_MS).await, Ok(true));
         assert_eq!(verify_chain(&third).await, (257, 301));
         assert_eq!(trim(&third, NODE, 30 * DAY_MS).await, Ok(false));
@@ -176,21 +176,21 @@ fn expired_records_are_removed_and_the_hash_chain_survives_restarts() {
 fn downtime_counts_toward_deadlines() {
     run(async {
         let kv = CrashKv::default();
-        let hours = |hours: u64| WALL_MS + hours * DAY_MS / 24;
-        let now_ms = |consensus: &Consensus| {
+        let after_hours = |hours: u64| WALL_MS + hours * DAY_MS / 24;
+        let deadline_time_ms = |consensus: &Consensus| {
             let view = consensus.view();
             view.fleet.deadline_ms(view.fleet.meta().time_ms)
         };
-        let first = start(&kv, hours(5)).await;
-        let before = now_ms(&first);
+        let first = start(&kv, after_hours(5)).await;
+        let before = deadline_time_ms(&first);
         first.shutdown().await;
-        let second = start(&kv, hours(6)).await;
-        let elapsed_ms = now_ms(&second) - before;
+        let second = start(&kv, after_hours(6)).await;
+        let elapsed_ms = deadline_time_ms(&second) - before;
         assert!((3_600_000..3_600_500).contains(&elapsed_ms), "{elapsed_ms}");
         second.shutdown().await;
         // The wall clock has gone backward.
-        let third = start(&kv, hours(1)).await;
-        let elapsed_ms = now_ms(&third) - before;
+        let third = start(&kv, after_hours(1)).await;
+        let elapsed_ms = deadline_time_ms(&third) - before;
         assert!((3_600_000..3_601_000).contains(&elapsed_ms), "{elapsed_ms}");
         third.shutdown().await;
     });

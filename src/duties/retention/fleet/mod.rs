@@ -1,6 +1,6 @@
 //! Removes expired data from the fleet (the replicated state).
 //!
-//! This duty only proposes candidates. `Fleet::apply` decides whether they are removed when it applies the log entry.
+//! This duty only proposes what to remove. `Fleet::apply` makes the final decision when it applies the log entry.
 //!
 //! Each pass scans the collections in bounded steps. It makes no proposal if nothing has expired.
 
@@ -24,8 +24,12 @@ use crate::telemetry::history::DropReason;
 const ENTRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Performs the duty while the lease is held.
-pub(crate) async fn perform(lease: LeaseGuard, rules: RetentionRules, exported: ExportProgress) {
-    let mut planner = RetentionPlanner::new(rules, exported);
+pub(crate) async fn perform(
+    lease: LeaseGuard,
+    rules: RetentionRules,
+    export_progress: ExportProgress,
+) {
+    let mut planner = RetentionPlanner::new(rules, export_progress);
     let mut tick = tokio::time::interval(rules.period());
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -49,12 +53,12 @@ async fn run_pass(lease: &LeaseGuard, planner: &mut RetentionPlanner) {
             }
             RetentionStep::Propose(removal) => removal,
         };
-        let Some(more) = propose(lease, removal.clone()).await else {
+        let Some(must_repeat) = propose(lease, removal.clone()).await else {
             return;
         };
         let after = consensus.view();
         DropReason::Overdue.count(planner.unexported_removals(&view.fleet, &after.fleet, &removal));
-        planner.record_applied(removal, more);
+        planner.record_applied(removal, must_repeat);
         tokio::time::sleep(ENTRY_PAUSE).await;
     }
 }

@@ -31,27 +31,27 @@ struct TestFleet {
     fleet: Fleet,
     index: u64,
     now_ms: u64,
-    batches: u64,
+    batch_count: u64,
     planner: RetentionPlanner,
     /// The number of log entries that the planner proposed.
-    entries: usize,
-    /// Deliveries removed before they were exported.
+    entry_count: usize,
+    /// The number of deliveries that were removed before they were exported.
     unexported_removals: u64,
 }
 
 impl TestFleet {
-    fn new(forget_after: Option<u64>) -> TestFleet {
+    fn new(forget_after_seconds: Option<u64>) -> TestFleet {
         let rules = RetentionRules::new(
-            forget_after.map(Duration::from_secs),
+            forget_after_seconds.map(Duration::from_secs),
             Duration::from_secs(10),
         );
         let mut fixture = TestFleet {
             fleet: Fleet::default(),
             index: 0,
             now_ms: 1_000,
-            batches: 0,
+            batch_count: 0,
             planner: RetentionPlanner::new(rules, ExportProgress::default()),
-            entries: 0,
+            entry_count: 0,
             unexported_removals: 0,
         };
         fixture.register();
@@ -59,7 +59,7 @@ impl TestFleet {
     }
 
     fn register(&mut self) {
-        self.batches = 0;
+        self.batch_count = 0;
         let text = || "n".into();
         self.apply(Proposal::RegisterNode(RegisterNode {
             node: NODE,
@@ -93,12 +93,12 @@ impl TestFleet {
     }
 
     fn batch(&mut self, op: SessionOp) -> OpOutcome {
-        self.batches += 1;
+        self.batch_count += 1;
         let epoch = self.fleet.node(NODE).unwrap().epoch;
         let outcome = self.apply(Proposal::NodeBatch(NodeBatch {
             node: NODE,
             epoch: Epoch(epoch.0),
-            number: self.batches,
+            number: self.batch_count,
             agents_max: 1_000_000,
             ops: vec![op],
         }));
@@ -169,7 +169,7 @@ impl TestFleet {
                 RetentionStep::Done => return,
                 RetentionStep::Continue => {}
                 RetentionStep::Propose(removal) => {
-                    self.entries += 1;
+                    self.entry_count += 1;
                     let before = self.fleet.clone();
                     let outcome = self.apply(Proposal::Retention(removal.clone()));
                     let Outcome::Removed { more, .. } = outcome else {
@@ -215,7 +215,7 @@ fn abandoned_uids_are_forgotten() {
         fixture.fleet.agent_record(uid(10_000)).is_some(),
         "the connected agent should be kept"
     );
-    assert!(fixture.entries < 100, "{} entries", fixture.entries);
+    assert!(fixture.entry_count < 100, "{} entries", fixture.entry_count);
 }
 
 #[test]
@@ -230,15 +230,18 @@ fn labeled_agents_stay_a_week_and_agents_of_a_dead_node_get_time_to_reconnect() 
         labels: vec![label],
     }));
     fixture.disconnect(1);
-    // The duty has been running for a while when the node dies.
+    // The duty has been running for a while when the node dies. Registering again ends its sessions.
     fixture.run_for(HOUR_MS, MINUTE_MS);
     fixture.register();
     fixture.connect(3);
     // The grace period is 40 s: the liveness TTL of 10 s plus 30 s.
     fixture.run_for(40_000, 1_000);
-    assert_eq!(fixture.entries, 0, "the grace period should not be over");
+    assert_eq!(
+        fixture.entry_count, 0,
+        "the grace period should not be over"
+    );
     fixture.run_for(1_000, 1_000);
-    assert_eq!(fixture.entries, 1, "the grace period should be over");
+    assert_eq!(fixture.entry_count, 1, "the grace period should be over");
     fixture.run_for(DAY_MS - MINUTE_MS, MINUTE_MS);
     assert_eq!(fixture.fleet.agent_records_len(), 3);
     fixture.run_for(2 * MINUTE_MS, MINUTE_MS);
@@ -258,7 +261,10 @@ fn forget_after_sets_agent_retention_and_zero_disables_it() {
     fixture.connect(1);
     fixture.disconnect(1);
     fixture.run_for(365 * DAY_MS, DAY_MS);
-    assert_eq!((fixture.fleet.agent_records_len(), fixture.entries), (1, 0));
+    assert_eq!(
+        (fixture.fleet.agent_records_len(), fixture.entry_count),
+        (1, 0)
+    );
     let rules = |seconds: u64| {
         RetentionRules::new(Some(Duration::from_secs(seconds)), Duration::from_secs(10))
     };
@@ -323,19 +329,27 @@ fn finished_dispatches_and_keys_are_removed() {
         "{dispatches}"
     );
     // The first byte of a row key is its kind: 7 for dispatches, 8 for deliveries, 10 for idempotency keys.
-    let count = |fixture: &TestFleet, kind| {
+    let count_rows = |fixture: &TestFleet, kind| {
         fixture
             .fleet
             .row_keys()
             .filter(|key| key.to_bytes()[0] == kind)
             .count()
     };
-    assert_eq!(count(&fixture, 8), dispatches, "one delivery per dispatch");
-    let keys = count(&fixture, 10);
+    assert_eq!(
+        count_rows(&fixture, 8),
+        dispatches,
+        "one delivery per dispatch"
+    );
+    let keys = count_rows(&fixture, 10);
     assert!((per_day..=per_day + 8).contains(&keys), "{keys}");
     fixture.run_for(DISPATCH_KEPT_MS.max(KEY_KEPT_MS), HOUR_MS);
     assert_eq!(
-        (count(&fixture, 7), count(&fixture, 8), count(&fixture, 10)),
+        (
+            count_rows(&fixture, 7),
+            count_rows(&fixture, 8),
+            count_rows(&fixture, 10)
+        ),
         (0, 0, 0)
     );
 }
@@ -388,6 +402,7 @@ fn unused_uploads_are_removed_after_an_hour() {
             );
         }
     }
+    // Kind 4, the first byte of a row key, is the metadata of an uploaded body.
     let staged = fixture
         .fleet
         .row_keys()
@@ -412,7 +427,7 @@ fn nothing_is_proposed_when_there_is_nothing_to_do() {
         comment: "".into(),
     }));
     fixture.run_for(30 * DAY_MS, HOUR_MS);
-    assert_eq!(fixture.entries, 0);
+    assert_eq!(fixture.entry_count, 0);
 }
 
 #[test]
@@ -424,7 +439,7 @@ fn retention_records_the_disconnect_of_agents_whose_owner_died() {
         nodes.expire_lease(2).await;
         let (server, tasks) = (nodes.node(1), Tasks::new());
         let rules = RetentionRules::new(None, TTL);
-        let planner = leases::hold(
+        let duty = leases::hold(
             server.clone(),
             leases::RETENTION,
             TTL,
@@ -445,7 +460,7 @@ fn retention_records_the_disconnect_of_agents_whose_owner_died() {
                 std::future::pending::<()>().await;
             },
         );
-        tasks.spawn(planner);
+        tasks.spawn(duty);
         until(|| server.history.len() > 0).await;
         tasks.stop();
         let events = server.history.take_all();

@@ -1,4 +1,4 @@
-//! Tests of the census of a staged rollout.
+//! Tests of the census of a staged rollout, which counts the members of each stage by their status.
 
 use ampora_proto::capabilities::agent::{ACCEPTS_REMOTE_CONFIG, REPORTS_REMOTE_CONFIG};
 use ampora_raft::fleet::FEATURE_LEVEL;
@@ -144,7 +144,7 @@ impl TestRollout {
                 ..Description::default()
             })),
             capabilities: Some(ACCEPTS_REMOTE_CONFIG | REPORTS_REMOTE_CONFIG),
-            ..health(healthy)
+            ..health_update(healthy)
         });
         self.batch(SessionOp::ClaimDescribed {
             uid,
@@ -164,7 +164,7 @@ impl TestRollout {
                 status: ConfigStatus::Applied,
                 error: "".into(),
             }),
-            ..health(healthy)
+            ..health_update(healthy)
         });
         let uid = InstanceUid::from_u128(number);
         self.batch(SessionOp::Report { uid, update });
@@ -186,7 +186,7 @@ impl TestRollout {
     }
 }
 
-fn health(healthy: bool) -> AgentUpdate {
+fn health_update(healthy: bool) -> AgentUpdate {
     AgentUpdate {
         health: Some(Health {
             healthy,
@@ -228,7 +228,7 @@ async fn bad_health_counts_only_if_it_began_after_the_offer() {
     fixture.open_stage();
     fixture.batch(SessionOp::Report {
         uid: InstanceUid::from_u128(1),
-        update: Box::new(health(false)),
+        update: Box::new(health_update(false)),
     });
     // Agent 2 is offered the version again after it became unhealthy. It must still count as unhealthy.
     for number in [1, 2, 2] {

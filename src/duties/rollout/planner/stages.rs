@@ -16,7 +16,7 @@ use crate::rollouts::phase::soaks_until_ms;
 use crate::rollouts::schedule::Schedule;
 
 /// The longest wait before the schedule is checked again, because the wall clock may be adjusted in the meantime.
-const WALL_CHECK_MS: u64 = 10_000;
+const SCHEDULE_CHECK_MS: u64 = 10_000;
 
 /// The input of the planner for a staged rollout that has not settled.
 #[derive(Clone, Copy, Debug)]
@@ -44,11 +44,14 @@ pub(crate) fn plan(input: &StagedInput<'_>) -> Decision {
         return step(StageMove::Hold(schedule.held_until_ms()));
     }
     let remaining_ms = schedule
-        .changes_ms()
-        .map(|changes_ms| changes_ms.saturating_sub(input.wall_ms));
-    let check_ms = remaining_ms.map(|remaining_ms| input.now_ms + remaining_ms.min(WALL_CHECK_MS));
+        .next_change_ms()
+        .map(|next_change_ms| next_change_ms.saturating_sub(input.wall_ms));
+    let schedule_check_ms =
+        remaining_ms.map(|remaining_ms| input.now_ms + remaining_ms.min(SCHEDULE_CHECK_MS));
     match plan_stage(input) {
-        Decision::Wait { until_ms, .. } => wait(until_ms.into_iter().chain(check_ms).min(), false),
+        Decision::Wait { until_ms, .. } => {
+            wait(until_ms.into_iter().chain(schedule_check_ms).min(), false)
+        }
         due @ Decision::Move(_) => due,
     }
 }
@@ -70,13 +73,13 @@ fn plan_stage(input: &StagedInput<'_>) -> Decision {
         Some(StageState::Closed { closed_ms })
             if may_offer && closed_ms < input.offering_since_ms =>
         {
-            await_gates(input, deadline_ms).unwrap_or_else(|| open_next(input))
+            wait_for_gates(input, deadline_ms).unwrap_or_else(|| plan_next_stage(input))
         }
-        None | Some(StageState::Closed { .. }) if may_offer => open_next(input),
-        Some(StageState::Running) if may_offer => await_results(input, deadline_ms),
+        None | Some(StageState::Closed { .. }) if may_offer => plan_next_stage(input),
+        Some(StageState::Running) if may_offer => plan_running_stage(input, deadline_ms),
         Some(StageState::Soaking { .. }) => match soaks_until_ms(record) {
             Some(until_ms) if input.now_ms < until_ms => wait(Some(until_ms), false),
-            _ => await_gates(input, deadline_ms).unwrap_or(step(StageMove::EndSoak)),
+            _ => wait_for_gates(input, deadline_ms).unwrap_or(step(StageMove::EndSoak)),
         },
         _ => wait(None, false),
     }
@@ -94,11 +97,11 @@ fn must_reopen(input: &StagedInput<'_>) -> bool {
         })
 }
 
-/// Returns a decision to wait while the gates lack results.
+/// Returns a decision to wait if the gates cannot be evaluated yet, because results are missing.
 ///
 /// Results are missing for agents that have just been offered the version, are moving to another node, or are about
 /// to count as unhealthy or disconnected.
-fn await_gates(input: &StagedInput<'_>, deadline_ms: u64) -> Option<Decision> {
+fn wait_for_gates(input: &StagedInput<'_>, deadline_ms: u64) -> Option<Decision> {
     let mut stages = input.census.stages.iter();
     if input.now_ms < deadline_ms
         && stages.any(|stage| stage.displaced > 0 || stage.outstanding > 0)
@@ -108,7 +111,8 @@ fn await_gates(input: &StagedInput<'_>, deadline_ms: u64) -> Option<Decision> {
     may_exceed_gate(input).then(|| wait(None, false))
 }
 
-fn open_next(input: &StagedInput<'_>) -> Decision {
+/// Plans to open the next stage, or to settle the version if no stage is left.
+fn plan_next_stage(input: &StagedInput<'_>) -> Decision {
     let index = input.record.stages.len();
     let Some(stage) = input.plan.stages.get(index) else {
         return Decision::Move(RolloutMove::Settle);
@@ -130,7 +134,8 @@ fn open_next(input: &StagedInput<'_>) -> Decision {
     })
 }
 
-fn await_results(input: &StagedInput<'_>, deadline_ms: u64) -> Decision {
+/// Waits for the results of the current stage, then plans the start of its soak time.
+fn plan_running_stage(input: &StagedInput<'_>, deadline_ms: u64) -> Decision {
     let Some((current, earlier)) = input.census.stages.split_last() else {
         return wait(None, false);
     };

@@ -15,7 +15,7 @@ fn candidate(base: u64, size: u32) -> Candidate {
     }
 }
 
-/// Members at the placements 10, 20, 30 and so on.
+/// Returns members with these statuses, at the placements 10, 20, 30 and so on.
 fn members(statuses: &[MemberStatus]) -> Vec<RolloutMember> {
     let placements = (1_u64..).map(|place| place * 10);
     placements
@@ -28,8 +28,8 @@ fn members(statuses: &[MemberStatus]) -> Vec<RolloutMember> {
         .collect()
 }
 
-/// Runs the planner. The first `covered` members are below the threshold, and the first `earlier`
-/// belong to earlier batches.
+/// Runs the planner. The rollout has reached the first `covered` members. Of these, the first `earlier` belong to
+/// earlier batches.
 fn decide(statuses: &[MemberStatus], earlier: u64, covered: u64, now_ms: u64) -> Decision {
     let members = members(statuses);
     plan(&PlannerInput {
@@ -47,6 +47,7 @@ fn decide(statuses: &[MemberStatus], earlier: u64, covered: u64, now_ms: u64) ->
     })
 }
 
+/// Returns the decision that extends the rollout to the first `size` members.
 fn grow_to(size: u32) -> Decision {
     Decision::Move(RolloutMove::Window {
         threshold: u64::from(size) * 10 + 1,
@@ -59,6 +60,7 @@ const WAITING: MemberStatus = MemberStatus::Waiting;
 const CONFIRMED: MemberStatus = MemberStatus::Confirmed;
 const NOT_POLLED: MemberStatus = MemberStatus::NotPolled;
 
+/// Returns a list in which each status is repeated the given number of times.
 fn repeated(parts: &[(MemberStatus, usize)]) -> Vec<MemberStatus> {
     let parts = parts.iter();
     parts
@@ -105,8 +107,8 @@ fn waits_for_outstanding_agents_and_for_the_pause() {
 fn silent_agents_do_not_grow_the_batch() {
     let silent = decide(&repeated(&[(WAITING, 400)]), 0, 10, TIMEOUT_MS);
     assert!(matches!(silent, Decision::Wait { until_ms: None, .. }));
-    let half = repeated(&[(CONFIRMED, 5), (WAITING, 395)]);
-    assert_eq!(decide(&half, 0, 10, TIMEOUT_MS), grow_to(15));
+    let half_confirmed = repeated(&[(CONFIRMED, 5), (WAITING, 395)]);
+    assert_eq!(decide(&half_confirmed, 0, 10, TIMEOUT_MS), grow_to(15));
     let died = repeated(&[(MemberStatus::Gone, 10), (WAITING, 390)]);
     assert!(matches!(
         decide(&died, 0, 10, TIMEOUT_MS),
@@ -114,11 +116,12 @@ fn silent_agents_do_not_grow_the_batch() {
     ));
 }
 
-/// Polling agents may have been dead for minutes, so one confirmation is enough to continue.
+/// An agent that has not polled may have been dead for minutes. The rollout therefore does not wait for it once another
+/// agent has confirmed.
 #[test]
 fn agents_that_have_not_polled_are_not_awaited() {
-    let one = repeated(&[(NOT_POLLED, 9), (CONFIRMED, 1), (NOT_POLLED, 390)]);
-    assert_eq!(decide(&one, 0, 10, AFTER_PAUSE), grow_to(20));
+    let one_confirmed = repeated(&[(NOT_POLLED, 9), (CONFIRMED, 1), (NOT_POLLED, 390)]);
+    assert_eq!(decide(&one_confirmed, 0, 10, AFTER_PAUSE), grow_to(20));
     let one_polled = repeated(&[(NOT_POLLED, 9), (WAITING, 1), (NOT_POLLED, 390)]);
     assert!(matches!(
         decide(&one_polled, 0, 10, AFTER_PAUSE),
@@ -130,22 +133,22 @@ fn agents_that_have_not_polled_are_not_awaited() {
         (NOT_POLLED, 390),
     ]);
     assert!(matches!(
-        decide(&one_failed, 0, 10, QUIET_MS),
+        decide(&one_failed, 0, 10, POLL_WAIT_MS),
         Decision::Wait { .. }
     ));
-    let none = repeated(&[(NOT_POLLED, 400)]);
+    let none_polled = repeated(&[(NOT_POLLED, 400)]);
     let waiting = Decision::Wait {
-        until_ms: Some(QUIET_MS),
+        until_ms: Some(POLL_WAIT_MS),
         is_complete: false,
     };
-    assert_eq!(decide(&none, 0, 10, AFTER_PAUSE), waiting);
-    assert_eq!(decide(&none, 0, 10, QUIET_MS), grow_to(20));
-    let last = repeated(&[(CONFIRMED, 399), (NOT_POLLED, 1)]);
+    assert_eq!(decide(&none_polled, 0, 10, AFTER_PAUSE), waiting);
+    assert_eq!(decide(&none_polled, 0, 10, POLL_WAIT_MS), grow_to(20));
+    let last_not_polled = repeated(&[(CONFIRMED, 399), (NOT_POLLED, 1)]);
     assert!(matches!(
-        decide(&last, 320, 400, AFTER_PAUSE),
+        decide(&last_not_polled, 320, 400, AFTER_PAUSE),
         Decision::Wait { .. }
     ));
-    let settled = decide(&last, 320, 400, TIMEOUT_MS);
+    let settled = decide(&last_not_polled, 320, 400, TIMEOUT_MS);
     assert_eq!(settled, Decision::Move(RolloutMove::Settle));
 }
 
@@ -182,8 +185,8 @@ fn single_failure_does_not_block_after_earlier_confirmations() {
     // Nine agents of the second batch left before they received the version.
     let one_failed = repeated(&[(CONFIRMED, 10), (MemberStatus::Failed, 1), (WAITING, 389)]);
     assert_eq!(decide(&one_failed, 10, 11, AFTER_PAUSE), grow_to(21));
-    let alone = repeated(&[(MemberStatus::Failed, 10), (CONFIRMED, 1), (WAITING, 389)]);
-    assert_eq!(decide(&alone, 10, 11, AFTER_PAUSE), grow_to(13));
+    let one_confirmed = repeated(&[(MemberStatus::Failed, 10), (CONFIRMED, 1), (WAITING, 389)]);
+    assert_eq!(decide(&one_confirmed, 10, 11, AFTER_PAUSE), grow_to(13));
 }
 
 #[test]
@@ -210,7 +213,7 @@ fn version_that_no_agent_runs_does_not_settle() {
     assert_eq!(mixed, Decision::Move(RolloutMove::Settle));
 }
 
-/// Runs the planner while the first `covered` members are the first batch.
+/// Runs the planner during the first batch, which consists of the first `covered` members.
 fn decide_first(statuses: &[MemberStatus], covered: u32, now_ms: u64) -> Decision {
     let mut members = members(statuses);
     for member in &mut members[..covered as usize] {
@@ -247,16 +250,16 @@ fn the_first_batch_is_an_explicit_list_until_an_agent_confirms() {
 #[test]
 fn the_first_batch_exceeds_ten_agents_only_until_one_polls() {
     assert_eq!(
-        decide_first(&[NOT_POLLED; 400], 10, QUIET_MS),
+        decide_first(&[NOT_POLLED; 400], 10, POLL_WAIT_MS),
         first_batch(1..=20)
     );
     assert_eq!(
-        decide_first(&[NOT_POLLED; 400], 80, QUIET_MS),
+        decide_first(&[NOT_POLLED; 400], 80, POLL_WAIT_MS),
         wait(None, true)
     );
-    let one = repeated(&[(NOT_POLLED, 14), (WAITING, 1), (NOT_POLLED, 385)]);
+    let one_polled = repeated(&[(NOT_POLLED, 14), (WAITING, 1), (NOT_POLLED, 385)]);
     assert_eq!(
-        decide_first(&one, 20, 0),
+        decide_first(&one_polled, 20, 0),
         first_batch([15].into_iter().chain(1..=9))
     );
 }
@@ -287,23 +290,23 @@ proptest! {
         let reached = statuses.len().min(usize::try_from(covered).expect("the count should fit"));
         let base = usize::try_from(earlier).expect("the count should fit").min(reached);
         let (added, batch) = (&statuses[base..reached], &statuses[base.min(reached.saturating_sub(FIRST_BATCH))..reached]);
-        let has = |status| batch.contains(&status);
+        let batch_has = |status| batch.contains(&status);
         match decision {
             Decision::Move(RolloutMove::Window { threshold, size }) => {
                 let size = size as usize;
                 let below = members(&statuses).iter().filter(|member| member.placement < threshold).count();
                 prop_assert_eq!(below, size);
                 prop_assert!(size > reached && size <= (2 * reached).max(FIRST_BATCH + reached * usize::from(added.is_empty())));
-                prop_assert!(now_ms >= TIMEOUT_MS || !has(MemberStatus::Waiting));
+                prop_assert!(now_ms >= TIMEOUT_MS || !batch_has(MemberStatus::Waiting));
                 let none_polled = !added.is_empty() && added.iter().all(|status| *status == NOT_POLLED);
-                let is_justified = has(MemberStatus::Confirmed) || none_polled || now_ms >= TIMEOUT_MS;
+                let is_justified = batch_has(MemberStatus::Confirmed) || none_polled || now_ms >= TIMEOUT_MS;
                 prop_assert!(is_justified || reached == 0, "{:?}", batch);
-                prop_assert!(has(MemberStatus::Confirmed) || added.is_empty() || none_polled || size <= FIRST_BATCH, "{:?}", batch);
+                prop_assert!(batch_has(MemberStatus::Confirmed) || added.is_empty() || none_polled || size <= FIRST_BATCH, "{:?}", batch);
             }
             Decision::Move(RolloutMove::Settle) => {
                 prop_assert_eq!(reached, statuses.len());
                 prop_assert!(statuses.contains(&MemberStatus::Confirmed));
-                prop_assert!(now_ms >= TIMEOUT_MS || !has(MemberStatus::Waiting));
+                prop_assert!(now_ms >= TIMEOUT_MS || !batch_has(MemberStatus::Waiting));
             }
             Decision::Move(step @ (RolloutMove::Count { .. } | RolloutMove::Stage(_) | RolloutMove::Fail | RolloutMove::FirstBatch(_))) => prop_assert!(false, "{:?}", step),
             Decision::Wait { until_ms, .. } => prop_assert!(until_ms.is_none_or(|until| until > now_ms)),

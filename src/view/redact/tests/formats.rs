@@ -68,7 +68,8 @@ fn secrets_in_other_syntaxes_are_redacted_and_copied_placeholders_are_detected()
         let redacted = body(document.as_bytes());
         assert!(!redacted.contains("S3CRETx9"), "{redacted}");
         assert_eq!(shape(&redacted), shape(document), "{redacted}");
-        let copied = copied_placeholder(&redacted, document.as_bytes());
+        let copied = copied_placeholder_line(&redacted, document.as_bytes());
+        // Placeholders in comment lines are ignored.
         assert_eq!(copied.is_none(), document.contains("\n#"), "{redacted}");
     }
 }
@@ -87,8 +88,8 @@ fn similar_settings_stay_readable() {
         r#"statement: set(attributes["password"], "[REDACTED]")"#,
     ] {
         assert_eq!(body(document.as_bytes()), document);
-        assert_eq!(placeholder(document), None);
-        assert_eq!(copied_placeholder(document, document.as_bytes()), None);
+        assert_eq!(placeholder_line(document), None);
+        assert_eq!(copied_placeholder_line(document, document.as_bytes()), None);
     }
 }
 

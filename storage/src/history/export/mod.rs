@@ -1,8 +1,9 @@
 //! Exports events exactly once from the spool (the node's local history files) to a sink (a database).
 //!
-//! The sink stores how far each stream was exported, in the same transaction as the events. An exporter that reads
-//! this cursor first never repeats and never skips an event. [`sink`] defines what a sink must provide, [`step`] is
-//! the export loop.
+//! For each stream, the sink stores a *cursor*: the number of the last exported event. It writes the cursor in the
+//! same transaction as the events. The exporter continues from the cursor, so it never repeats or skips an event.
+//!
+//! [`sink`] defines what a sink must provide, and [`step`] is the export loop.
 
 pub mod sink;
 pub mod step;

@@ -17,7 +17,7 @@ pub type SinkError = Box<dyn Error + Send + Sync>;
 pub struct Cursors {
     /// The cursor of the events.
     pub events: u64,
-    /// The cursor of the latest state of each agent.
+    /// The cursor of the *latest state*, which consists of the newest event per agent and kind.
     pub latest: u64,
 }
 
@@ -32,11 +32,12 @@ pub struct Batch<'a> {
     ///
     /// A gap in the sequence numbers between `from` and `upto` means that those events were removed from the spool.
     pub upto: u64,
-    /// The events. [`Sink::write_events`] receives all events that still exist.
+    /// The events. [`Sink::write_events`] receives all events of the range that the spool still has.
     ///
     /// [`Sink::write_latest`] receives only the newest event per agent and kind, compared by fence, time and number.
     pub events: &'a [SpooledEvent],
-    /// The documents that `events` refer to, each once, if they still exist. Empty for [`Sink::write_latest`].
+    /// The documents that `events` refer to and that the spool still has, without duplicates. Empty for
+    /// [`Sink::write_latest`].
     pub documents: &'a [Document],
 }
 

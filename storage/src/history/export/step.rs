@@ -12,7 +12,8 @@ use super::sink::{Batch, Cursors, Sink, SinkError};
 use crate::history::event::{EventKind, SpooledEvent, StreamId};
 use crate::history::spool::{Spool, Stream};
 
-/// Maximum number of streams that one step examines. The oldest come first, and finished streams are removed.
+/// Maximum number of streams that one step examines, oldest first. Newer streams get their turn as exported streams
+/// are removed.
 const STREAMS_MAX: usize = 64;
 
 /// Maximum number of times that failures halve the batch size.
@@ -25,9 +26,9 @@ pub struct ExportLimits {
     pub events: usize,
     /// Maximum bytes of the events and documents in a batch. A batch with a single event may be larger.
     pub bytes: usize,
-    /// Number of events that are merged into one write of the latest state.
+    /// Number of exported events that are collected before the latest state is updated from them in one write.
     pub latest_events: u64,
-    /// Number of steps after which the latest state of a stream is written, even if fewer events are pending.
+    /// Number of steps after which the latest state is written even if fewer than `latest_events` are pending.
     pub lagging_steps_max: u32,
 }
 
@@ -48,7 +49,7 @@ pub struct ExportStep {
     /// Events that were newly stored in the sink.
     pub exported: u64,
     /// Events that the sink lost when it was reset to an older state and that the spool no longer has. This is an
-    /// upper bound: some may already have been counted as dropped.
+    /// upper bound: it may include events that were already counted when the spool was shrunk.
     pub lost_events: u64,
     /// Whether the next step has work to do immediately.
     pub more: bool,
@@ -74,12 +75,12 @@ pub struct Exporter {
     /// Events that the sink has lost and that no step has reported yet.
     unreported_lost: u64,
     /// The last known events cursor of each stream. Unlike `stream_states`, it is kept after an error.
-    last_cursor: BTreeMap<StreamId, u64>,
+    last_cursors: BTreeMap<StreamId, u64>,
     /// How many times the batch size is currently halved. Each failure halves it, in case the batch was too large.
     halvings: u32,
     /// The event numbers of a batch whose response was lost. The next cursor read from the sink reveals which of them
     /// were stored.
-    in_doubt: Option<(StreamId, Vec<u64>)>,
+    unconfirmed: Option<(StreamId, Vec<u64>)>,
 }
 
 impl Exporter {
@@ -90,9 +91,9 @@ impl Exporter {
             stream_states: BTreeMap::new(),
             unreported_exported: 0,
             unreported_lost: 0,
-            last_cursor: BTreeMap::new(),
+            last_cursors: BTreeMap::new(),
             halvings: 0,
-            in_doubt: None,
+            unconfirmed: None,
         }
     }
 
@@ -103,12 +104,14 @@ impl Exporter {
         }
     }
 
-    /// Performs the next piece of work: sends one batch of the oldest stream with flushed events, or its latest state
-    /// when enough events are pending.
+    /// Sends one batch of flushed events from the oldest stream that has work left. Also sends the latest state of
+    /// that stream if it is due.
     ///
     /// Then trims the spool up to the lower of the sink's two cursors. Reading the spool blocks for some milliseconds.
     ///
-    /// The latest state is never ahead of the events. A caller that also shrinks the spool must do so between steps.
+    /// The latest state is never ahead of the events.
+    ///
+    /// A caller that also shrinks the spool must do so between steps.
     ///
     /// # Errors
     /// Fails if the sink or the spool fails. The next step then reads the cursors again, because the failed batch may
@@ -132,7 +135,7 @@ impl Exporter {
         let streams = spool.streams(STREAMS_MAX)?;
         self.stream_states
             .retain(|id, _| streams.iter().any(|stream| stream.id == *id));
-        self.last_cursor
+        self.last_cursors
             .retain(|id, _| streams.iter().any(|stream| stream.id == *id));
         for stream in streams {
             let mut state = self.stream_state(spool, sink, stream).await?;
@@ -145,6 +148,7 @@ impl Exporter {
         Ok(false)
     }
 
+    /// Returns the cached state of a stream, or reads its cursors from the sink.
     async fn stream_state(
         &mut self,
         spool: &Spool,
@@ -155,7 +159,7 @@ impl Exporter {
             return Ok(*state);
         }
         let cursors = sink.cursors(stream).await?;
-        if let Some((_, numbers)) = self.in_doubt.take_if(|(id, _)| *id == stream.id) {
+        if let Some((_, numbers)) = self.unconfirmed.take_if(|(id, _)| *id == stream.id) {
             let stored = numbers.iter().filter(|seq| **seq <= cursors.events);
             self.unreported_exported += stored.count() as u64;
         }
@@ -167,7 +171,8 @@ impl Exporter {
         })
     }
 
-    /// Sends one batch of a stream, with events or the latest state. Returns whether there was anything to do.
+    /// Sends the next events of a stream and, if it is due, its latest state. Then trims the stream. Returns whether
+    /// there was anything to do.
     async fn step_stream(
         &mut self,
         spool: &Spool,
@@ -175,13 +180,13 @@ impl Exporter {
         stream: Stream,
         state: &mut StreamState,
     ) -> Result<bool, SinkError> {
-        let is_sent = self.send_events(spool, sink, stream, state).await?;
+        let has_sent_events = self.send_events(spool, sink, stream, state).await?;
         let lag = state.cursors.events.saturating_sub(state.cursors.latest);
         state.lagging_steps = match lag {
             0 => 0,
             _ => state.lagging_steps.saturating_add(1),
         };
-        let is_stream_finished = !is_sent && stream.id != spool.current().id;
+        let is_stream_finished = !has_sent_events && stream.id != spool.current().id;
         let is_latest_due = lag > 0
             && (is_stream_finished
                 || lag >= self.limits.latest_events
@@ -190,9 +195,9 @@ impl Exporter {
             self.send_latest(spool, sink, stream, state).await?;
             state.lagging_steps = 0;
         }
-        let done = state.cursors.events.min(state.cursors.latest);
-        let trimmed = spool.trim(stream.id, done)?;
-        Ok(is_sent || is_latest_due || trimmed.more)
+        let stored_upto = state.cursors.events.min(state.cursors.latest);
+        let trimmed = spool.trim(stream.id, stored_upto)?;
+        Ok(has_sent_events || is_latest_due || trimmed.more)
     }
 
     /// Sends the next events. Returns false if there are none.
@@ -204,17 +209,17 @@ impl Exporter {
         state: &mut StreamState,
     ) -> Result<bool, SinkError> {
         let from = state.cursors.events;
-        let events = (self.limits.events >> self.halvings).max(1);
-        let bytes = self.limits.bytes >> self.halvings;
-        let read = || spool.read_with_documents(stream.id, from, events, bytes);
-        let removals = spool.removals();
+        let events_max = (self.limits.events >> self.halvings).max(1);
+        let bytes_max = self.limits.bytes >> self.halvings;
+        let read = || spool.read_with_documents(stream.id, from, events_max, bytes_max);
+        let removals_before = spool.removal_count();
         let mut page = read()?;
         let Some(last) = page.events.last() else {
             return Ok(false);
         };
         let upto = last.seq;
         spool.mark_sending(stream.id, upto)?;
-        if spool.removals() != removals {
+        if spool.removal_count() != removals_before {
             // events may have been removed before `mark_sending` protected them, so read the page again
             page = read()?;
             page.events.retain(|spooled| spooled.seq <= upto);
@@ -230,7 +235,7 @@ impl Exporter {
         let cursor = match sink.write_events(batch).await {
             Ok(cursor) => cursor,
             Err(error) => {
-                self.in_doubt = Some((stream.id, numbers.collect()));
+                self.unconfirmed = Some((stream.id, numbers.collect()));
                 self.halvings = (self.halvings + 1).min(HALVINGS_MAX);
                 return Err(error);
             }
@@ -246,16 +251,16 @@ impl Exporter {
 
     /// Records the cursor of a stream. If it moved back, counts the events that neither the sink nor the spool has.
     fn record_cursor(&mut self, spool: &Spool, stream: Stream, cursor: u64) -> io::Result<()> {
-        let Some(last_cursor) = self.last_cursor.insert(stream.id, cursor) else {
+        let Some(last_cursor) = self.last_cursors.insert(stream.id, cursor) else {
             return Ok(());
         };
         if cursor < last_cursor {
-            let rest = spool.read_with_documents(stream.id, cursor, 1, 0)?;
-            let first = rest
+            let next_page = spool.read_with_documents(stream.id, cursor, 1, 0)?;
+            let first_spooled_seq = next_page
                 .events
                 .first()
                 .map_or(last_cursor + 1, |event| event.seq);
-            self.unreported_lost += first.min(last_cursor + 1) - (cursor + 1);
+            self.unreported_lost += first_spooled_seq.min(last_cursor + 1) - (cursor + 1);
         }
         Ok(())
     }
@@ -281,8 +286,9 @@ impl Exporter {
         ensure_cursor_moved(from, state.cursors.latest)
     }
 
-    /// Returns the last event of each agent and kind after the cursor of the latest state, sorted by number, and the
-    /// number up to which events were examined.
+    /// Examines the events between the two cursors, as far as the limits allow.
+    ///
+    /// Returns the number of the last examined event, and the newest event per agent and kind, sorted by number.
     fn latest_events_after(
         &self,
         spool: &Spool,
@@ -290,28 +296,28 @@ impl Exporter {
         cursors: Cursors,
     ) -> io::Result<(u64, Vec<SpooledEvent>)> {
         let mut latest: BTreeMap<(InstanceUid, EventKind), SpooledEvent> = BTreeMap::new();
-        let mut at = cursors.latest;
+        let mut upto = cursors.latest;
         let (mut examined, mut bytes) = (0, 0);
         while examined < self.limits.latest_events && bytes < self.limits.bytes {
-            let page = spool.read(stream.id, at, self.limits.events, self.limits.bytes)?;
-            let before = at;
+            let page = spool.read(stream.id, upto, self.limits.events, self.limits.bytes)?;
+            let page_start = upto;
             for spooled in page {
                 if spooled.seq > cursors.events {
                     break;
                 }
-                at = spooled.seq;
+                upto = spooled.seq;
                 examined += 1;
                 bytes += insert_if_newer(&mut latest, spooled);
             }
-            if at == before {
+            if upto == page_start {
                 // the remaining events up to the events cursor were already removed
-                at = cursors.events;
+                upto = cursors.events;
                 break;
             }
         }
         let mut events: Vec<SpooledEvent> = latest.into_values().collect();
         events.sort_unstable_by_key(|spooled| spooled.seq);
-        Ok((at, events))
+        Ok((upto, events))
     }
 }
 
@@ -326,10 +332,10 @@ fn insert_if_newer(
     if current.is_some_and(|current| rank(current) > rank(&spooled)) {
         return 0;
     }
-    let before = current.map_or(0, |current| current.event.body.len());
+    let old_bytes = current.map_or(0, |current| current.event.body.len());
     let bytes = spooled.event.body.len();
     latest.insert(key, spooled);
-    bytes.saturating_sub(before)
+    bytes.saturating_sub(old_bytes)
 }
 
 /// Fails if the cursor did not move, because the export would otherwise repeat the batch forever.

@@ -1,7 +1,7 @@
 //! Collects changes of a spool into batches.
 //!
-//! An event is added and removed together with its index entries, the reference count of its document, and the
-//! totals.
+//! An event is added and removed together with its index entries. The same batch updates the totals of the spool and
+//! the reference count of the event's *document*, a body that several events can share.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -58,8 +58,8 @@ impl<'a> SpoolBatch<'a> {
         self.ops.len() + self.changed_refs.len()
     }
 
-    /// Returns whether adding `ops` more changes would exceed the batch limit. An empty batch is never full.
-    pub(super) fn is_full(&self, ops: usize) -> bool {
+    /// Returns whether adding `ops` more changes would exceed the batch limit. Always false for an empty batch.
+    pub(super) fn would_overflow(&self, ops: usize) -> bool {
         self.len() > 0 && self.len() + ops > self.spool.limits.batch_ops
     }
 
@@ -74,7 +74,7 @@ impl<'a> SpoolBatch<'a> {
         }
         let value = self.spool.kv.get(&keys::ref_count_key(hash))?;
         let ref_count = value.map_or(Ok(DocumentRefs::default()), |value| {
-            DocumentRefs::read(&value)
+            DocumentRefs::decode(&value)
         })?;
         self.last_read = Some((hash, ref_count));
         Ok(ref_count)
@@ -87,12 +87,12 @@ impl<'a> SpoolBatch<'a> {
 
     /// Returns the maximum number of changes needed to add or remove an event: its parts, two index entries, a
     /// reference count, and the parts of its document if that is added or removed too.
-    pub(super) fn cost(bytes: usize, document: Option<usize>) -> usize {
-        parts::count(bytes) + 3 + document.map_or(0, parts::count)
+    pub(super) fn ops_needed(event_bytes: usize, document_bytes: Option<usize>) -> usize {
+        parts::count(event_bytes) + 3 + document_bytes.map_or(0, parts::count)
     }
 
     /// Returns whether a document is stored.
-    pub(super) fn is_stored(&mut self, hash: BodyHash) -> io::Result<bool> {
+    pub(super) fn has_document(&mut self, hash: BodyHash) -> io::Result<bool> {
         Ok(self.refs(hash)?.bytes.is_some())
     }
 
@@ -114,8 +114,8 @@ impl<'a> SpoolBatch<'a> {
         parts::put_new(&mut self.ops, &keys::event_key(located.location), encoded)?;
         let value = keys::encode_agent_value(located.location.ordinal, event.fence);
         self.ops.push(Op::Put(agent_key(located), value));
-        let time = keys::time_index_key(event.at_ms, located.location);
-        self.ops.push(Op::Put(time, Vec::new()));
+        let time_key = keys::time_index_key(event.at_ms, located.location);
+        self.ops.push(Op::Put(time_key, Vec::new()));
         self.totals.events += 1;
         self.totals.bytes += EVENT_OVERHEAD_BYTES + located.bytes as u64;
         let Some(hash) = event.document else {
@@ -142,8 +142,8 @@ impl<'a> SpoolBatch<'a> {
             self.ops.push(Op::Remove(parts::part_key(&key, part)?));
         }
         self.ops.push(Op::Remove(agent_key(located)));
-        let time = keys::time_index_key(event.at_ms, located.location);
-        self.ops.push(Op::Remove(time));
+        let time_key = keys::time_index_key(event.at_ms, located.location);
+        self.ops.push(Op::Remove(time_key));
         self.totals.events = self.totals.events.saturating_sub(1);
         self.subtract_bytes(EVENT_OVERHEAD_BYTES + located.bytes as u64);
         let Some(hash) = event.document else {
@@ -173,10 +173,10 @@ impl<'a> SpoolBatch<'a> {
             let key = keys::ref_count_key(hash);
             ops.push(match ref_count.events {
                 0 => Op::Remove(key),
-                _ => Op::Put(key, ref_count.value()),
+                _ => Op::Put(key, ref_count.encode()),
             });
         }
-        ops.push(Op::Put(keys::TOTALS.to_vec(), self.totals.value()));
+        ops.push(Op::Put(keys::TOTALS.to_vec(), self.totals.encode()));
         self.spool.kv.batch(ops)?;
         writer.totals = self.totals;
         Ok(())

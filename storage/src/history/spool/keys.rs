@@ -2,7 +2,8 @@
 //!
 //! Keys and values are persistent, and golden tests protect them. In the table, `ordinal` is a stream's number within
 //! this spool, `at` is a wall time, `!` inverts all bits to reverse the sort order, `│part` is the part number of a
-//! split value, and *sealed* means encoded by [`crate::codec`].
+//! split value, and *sealed* means encoded by [`crate::codec`]. Each line shows a key, its value, and possibly a note
+//! on the order of the keys.
 //!
 //! ```text
 //! s ordinal                                 header of a stream (sealed)     ordinals grow: older streams come first
@@ -75,7 +76,7 @@ impl KeyReader<'_> {
         Ok(*bytes)
     }
 
-    fn end(&self) -> io::Result<()> {
+    fn expect_end(&self) -> io::Result<()> {
         match self.rest {
             [] => Ok(()),
             _ => Err(damaged()),
@@ -99,12 +100,12 @@ pub(super) fn stream_header_key(ordinal: u32) -> Vec<u8> {
 }
 
 /// Returns the ordinal in the key of a stream header or of a [`SentCursor`].
-pub(super) fn ordinal(key: &[u8]) -> io::Result<u32> {
+pub(super) fn ordinal_in_key(key: &[u8]) -> io::Result<u32> {
     let mut reader = KeyReader {
         rest: key.get(1..).unwrap_or_default(),
     };
     let ordinal = u32::from_be_bytes(reader.take()?);
-    reader.end().map(|()| ordinal)
+    reader.expect_end().map(|()| ordinal)
 }
 
 pub(super) fn stream_id_key(stream: StreamId) -> Vec<u8> {
@@ -118,7 +119,7 @@ pub(super) fn encode_ordinal(ordinal: u32) -> Vec<u8> {
 pub(super) fn decode_ordinal(value: &[u8]) -> io::Result<u32> {
     let mut reader = KeyReader { rest: value };
     let ordinal = u32::from_be_bytes(reader.take()?);
-    reader.end().map(|()| ordinal)
+    reader.expect_end().map(|()| ordinal)
 }
 
 /// Returns the key of an event. It sorts before all parts of the event.
@@ -163,42 +164,44 @@ fn kind_number(kind: EventKind) -> u8 {
     }
 }
 
-fn agent_kind(agent: InstanceUid, kind: EventKind) -> Vec<u8> {
+fn agent_kind_prefix(agent: InstanceUid, kind: EventKind) -> Vec<u8> {
     key(AGENT_INDEX, &[agent.as_bytes(), &[kind_number(kind)]])
 }
 
 /// Returns the index key of an event. Later positions have smaller keys.
 pub(super) fn agent_index_key(agent: InstanceUid, kind: EventKind, position: Position) -> Vec<u8> {
-    let mut out = agent_kind(agent, kind);
+    let mut out = agent_kind_prefix(agent, kind);
     out.extend_from_slice(&(!position.at_ms).to_be_bytes());
     out.extend_from_slice(&(!position.stream.0).to_be_bytes());
     out.extend_from_slice(&(!position.seq).to_be_bytes());
     out
 }
 
-/// Returns a key before all events of an agent and kind with a time of `at_ms` or earlier.
-pub(super) fn agent_from(agent: InstanceUid, kind: EventKind, at_ms: u64) -> Vec<u8> {
-    let mut out = agent_kind(agent, kind);
+/// Returns the key at which to start scanning the events of an agent and kind, going back in time from `at_ms`.
+pub(super) fn agent_index_start(agent: InstanceUid, kind: EventKind, at_ms: u64) -> Vec<u8> {
+    let mut out = agent_kind_prefix(agent, kind);
     out.extend_from_slice(&(!at_ms).to_be_bytes());
     out
 }
 
-/// Returns a key after all events of an agent and kind with a time of `at_ms` or later.
-pub(super) fn agent_to(agent: InstanceUid, kind: EventKind, at_ms: u64) -> Vec<u8> {
-    let mut out = agent_from(agent, kind, at_ms);
+/// Returns the key at which to stop scanning the events of an agent and kind, after including those at `at_ms`.
+pub(super) fn agent_index_end(agent: InstanceUid, kind: EventKind, at_ms: u64) -> Vec<u8> {
+    let mut out = agent_index_start(agent, kind, at_ms);
     out.extend_from_slice(&[0xff; INDEX_POSITION_BYTES]);
     out
 }
 
 /// Returns the prefix of an index key that identifies the agent and kind.
-pub(super) fn agent_group(key: &[u8]) -> io::Result<&[u8]> {
-    let group = key.len().checked_sub(INDEX_POSITION_BYTES);
-    group.and_then(|end| key.get(..end)).ok_or_else(damaged)
+pub(super) fn agent_kind_prefix_of(key: &[u8]) -> io::Result<&[u8]> {
+    let prefix_len = key.len().checked_sub(INDEX_POSITION_BYTES);
+    prefix_len
+        .and_then(|end| key.get(..end))
+        .ok_or_else(damaged)
 }
 
-pub(super) fn agent_position(key: &[u8]) -> io::Result<Position> {
+pub(super) fn agent_index_position(key: &[u8]) -> io::Result<Position> {
     let mut reader = KeyReader {
-        rest: &key[agent_group(key)?.len()..],
+        rest: &key[agent_kind_prefix_of(key)?.len()..],
     };
     Ok(Position {
         at_ms: !u64::from_be_bytes(reader.take()?),
@@ -215,7 +218,7 @@ pub(super) fn decode_agent_value(value: &[u8]) -> io::Result<(u32, Fence)> {
     let mut reader = KeyReader { rest: value };
     let ordinal = u32::from_be_bytes(reader.take()?);
     let fence = Fence(u64::from_be_bytes(reader.take()?));
-    reader.end().map(|()| (ordinal, fence))
+    reader.expect_end().map(|()| (ordinal, fence))
 }
 
 pub(super) fn time_index_key(at_ms: u64, location: EventLocation) -> Vec<u8> {
@@ -245,7 +248,7 @@ pub(super) fn decode_time_key(key: &[u8]) -> io::Result<(u64, EventLocation)> {
         ordinal: u32::from_be_bytes(reader.take()?),
         seq: u64::from_be_bytes(reader.take()?),
     };
-    reader.end().map(|()| (at_ms, location))
+    reader.expect_end().map(|()| (at_ms, location))
 }
 
 pub(super) fn document_key(hash: BodyHash) -> Vec<u8> {
@@ -264,7 +267,7 @@ pub(super) struct DocumentRefs {
 }
 
 impl DocumentRefs {
-    pub(super) fn value(self) -> Vec<u8> {
+    pub(super) fn encode(self) -> Vec<u8> {
         let mut out = self.events.to_be_bytes().to_vec();
         if let Some(bytes) = self.bytes {
             out.extend_from_slice(&bytes.to_be_bytes());
@@ -272,7 +275,7 @@ impl DocumentRefs {
         out
     }
 
-    pub(super) fn read(value: &[u8]) -> io::Result<Self> {
+    pub(super) fn decode(value: &[u8]) -> io::Result<Self> {
         let mut reader = KeyReader { rest: value };
         let events = u64::from_be_bytes(reader.take()?);
         if reader.rest.is_empty() {
@@ -282,7 +285,7 @@ impl DocumentRefs {
             });
         }
         let bytes = Some(u32::from_be_bytes(reader.take()?));
-        reader.end().map(|()| Self { events, bytes })
+        reader.expect_end().map(|()| Self { events, bytes })
     }
 }
 
@@ -294,15 +297,15 @@ pub(super) struct Totals {
 }
 
 impl Totals {
-    pub(super) fn value(self) -> Vec<u8> {
+    pub(super) fn encode(self) -> Vec<u8> {
         [self.bytes.to_be_bytes(), self.events.to_be_bytes()].concat()
     }
 
-    pub(super) fn read(value: &[u8]) -> io::Result<Self> {
+    pub(super) fn decode(value: &[u8]) -> io::Result<Self> {
         let mut reader = KeyReader { rest: value };
         let bytes = u64::from_be_bytes(reader.take()?);
         let events = u64::from_be_bytes(reader.take()?);
-        reader.end().map(|()| Self { bytes, events })
+        reader.expect_end().map(|()| Self { bytes, events })
     }
 }
 
@@ -311,7 +314,7 @@ impl Totals {
 pub(super) struct SentCursor {
     /// The sink has all events up to here.
     pub(super) confirmed: u64,
-    /// The sink may have the events up to here.
+    /// The events up to here were sent, but the sink may not have stored those after `confirmed`.
     pub(super) attempted: u64,
 }
 
@@ -324,15 +327,15 @@ pub(super) fn sent_cursor_range() -> (Vec<u8>, Vec<u8>) {
 }
 
 impl SentCursor {
-    pub(super) fn value(self) -> Vec<u8> {
+    pub(super) fn encode(self) -> Vec<u8> {
         [self.confirmed.to_be_bytes(), self.attempted.to_be_bytes()].concat()
     }
 
-    pub(super) fn read(value: &[u8]) -> io::Result<Self> {
+    pub(super) fn decode(value: &[u8]) -> io::Result<Self> {
         let mut reader = KeyReader { rest: value };
         let confirmed = u64::from_be_bytes(reader.take()?);
         let attempted = u64::from_be_bytes(reader.take()?);
-        reader.end().map(|()| Self {
+        reader.expect_end().map(|()| Self {
             confirmed,
             attempted,
         })

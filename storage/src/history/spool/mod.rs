@@ -5,7 +5,7 @@
 //! ```text
 //!  append ─▶ [ stream 3 │ 1 2 3 … appended ]   one stream for each start of the node, numbered from 1
 //!  flush  ─▶             ╰── flushed ──╯        only flushed events are read, exported and queried
-//!  trim, expire, shrink_to ─▶ remove events; a document is removed with its last event
+//!  trim, expire, shrink_to ─▶ remove events; a document (a shared body) is removed with its last event
 //! ```
 //! Only the end of the current stream is kept in memory. The rest is read from the store (see the `keys` module). An
 //! event, its index entries and the reference count of its document are written in one batch, and batches reach the

@@ -28,7 +28,7 @@ pub struct SpoolLimits {
     /// Maximum number of changes in a batch, unless a single event needs more (at most 300). The store holds a
     /// process-wide lock while it applies a batch.
     pub batch_ops: usize,
-    /// Events that one call of [`Spool::trim`], [`Spool::expire`] or [`Spool::shrink_to`] examines.
+    /// Maximum number of events that one call of [`Spool::trim`], [`Spool::expire`] or [`Spool::shrink_to`] examines.
     pub step_events: usize,
 }
 
@@ -56,11 +56,11 @@ pub struct Spool {
     pub(super) kv: Arc<dyn Kv>,
     pub(super) limits: SpoolLimits,
     pub(super) current: Stream,
-    pub(super) ordinal: u32,
+    pub(super) current_ordinal: u32,
     /// The number of the last event of the current stream that survives a crash.
     pub(super) flushed: AtomicU64,
-    /// The lock is held during every write to the store, because a write reads the counts and totals and stores their
-    /// new values.
+    /// The lock is held during every write to the store, because a write reads the reference counts and totals
+    /// and stores their new values.
     pub(super) writer: Mutex<WriteState>,
     /// Prevents a value with several parts from being removed while it is read. Reads take the shared lock, removals
     /// take the exclusive lock, and appends take neither.
@@ -71,7 +71,7 @@ pub struct Spool {
 #[derive(Debug)]
 pub(super) struct WriteState {
     /// The number of the last event appended to the current stream.
-    pub(super) appended: u64,
+    pub(super) last_appended_seq: u64,
     /// Number of removal operations so far. The exporter uses it to detect concurrent removals.
     pub(super) removals: u64,
     pub(super) totals: Totals,
@@ -104,13 +104,13 @@ impl Spool {
             keys::stream_id_key(stream),
             keys::encode_ordinal(ordinal),
         )];
-        let head = encode(EnvelopeKind::HistoryStream, &current)?;
-        parts::put_new(&mut ops, &keys::stream_header_key(ordinal), &head)?;
+        let header = encode(EnvelopeKind::HistoryStream, &current)?;
+        parts::put_new(&mut ops, &keys::stream_header_key(ordinal), &header)?;
         kv.batch(ops)?;
         // Flush the previous run's events before they become readable, so that a crash cannot lose an exported event.
         kv.flush()?;
         let totals = match kv.get(keys::TOTALS)? {
-            Some(totals) => Totals::read(&totals)?,
+            Some(totals) => Totals::decode(&totals)?,
             None => Totals::default(),
         };
         let sent = read_sent_cursors(&*kv)?;
@@ -118,10 +118,10 @@ impl Spool {
             kv,
             limits,
             current,
-            ordinal,
+            current_ordinal: ordinal,
             flushed: AtomicU64::new(0),
             writer: Mutex::new(WriteState {
-                appended: 0,
+                last_appended_seq: 0,
                 removals: 0,
                 totals,
                 shrinking: ShrinkState::default(),
@@ -154,14 +154,15 @@ impl Spool {
         self.flushed.load(Ordering::Acquire)
     }
 
-    /// Returns the approximate size of all events, index entries and documents. On the disk, sled needs three to nine
-    /// times as much, and frees little of it.
+    /// Returns the approximate size of all events, index entries and documents.
+    ///
+    /// The files of sled take three to nine times as much space, and hardly shrink when events are removed.
     pub fn bytes(&self) -> u64 {
         self.writer.lock().totals.bytes
     }
 
     /// Returns the number of removal operations since the spool was opened.
-    pub(crate) fn removals(&self) -> u64 {
+    pub(crate) fn removal_count(&self) -> u64 {
         self.writer.lock().removals
     }
 
@@ -185,13 +186,14 @@ impl Spool {
 
     /// Returns the stream with this ordinal.
     pub(super) fn stream(&self, ordinal: u32) -> io::Result<Option<Stream>> {
-        let head = parts::get(&*self.kv, &keys::stream_header_key(ordinal))?;
-        head.map(|head| decode(EnvelopeKind::HistoryStream, &head))
+        let header = parts::get(&*self.kv, &keys::stream_header_key(ordinal))?;
+        header
+            .map(|header| decode(EnvelopeKind::HistoryStream, &header))
             .transpose()
     }
 
     /// Returns the ordinal of a stream.
-    pub(super) fn ordinal(&self, stream: StreamId) -> io::Result<Option<u32>> {
+    pub(super) fn ordinal_of(&self, stream: StreamId) -> io::Result<Option<u32>> {
         let value = self.kv.get(&keys::stream_id_key(stream))?;
         value.map(|value| keys::decode_ordinal(&value)).transpose()
     }
@@ -199,7 +201,7 @@ impl Spool {
     /// Returns the highest event number that may be read from a stream. The current stream is readable up to its last
     /// flush; earlier streams have no limit.
     pub(super) fn last_readable_seq(&self, ordinal: u32) -> u64 {
-        if ordinal == self.ordinal {
+        if ordinal == self.current_ordinal {
             self.flushed()
         } else {
             u64::MAX - 1
@@ -215,7 +217,7 @@ fn remove_empty_streams(kv: &dyn Kv) -> io::Result<u32> {
         next = ordinal
             .checked_add(1)
             .ok_or_else(|| io::Error::other("the spool has no free stream number"))?;
-        if is_empty(kv, ordinal)? {
+        if is_stream_empty(kv, ordinal)? {
             remove_stream(kv, &mut ops, ordinal, stream.id)?;
         }
         if ops.len() >= STREAMS_PER_READ {
@@ -228,12 +230,12 @@ fn remove_empty_streams(kv: &dyn Kv) -> io::Result<u32> {
 }
 
 /// Returns whether a stream has no events.
-pub(super) fn is_empty(kv: &dyn Kv, ordinal: u32) -> io::Result<bool> {
+pub(super) fn is_stream_empty(kv: &dyn Kv, ordinal: u32) -> io::Result<bool> {
     let first = keys::event_key(EventLocation { ordinal, seq: 0 });
     Ok(kv.range(&first, &keys::events_end(ordinal), 1)?.is_empty())
 }
 
-/// Adds the changes that remove a stream.
+/// Appends to `ops` the changes that remove an empty stream.
 pub(super) fn remove_stream(
     kv: &dyn Kv,
     ops: &mut Vec<Op>,
@@ -246,6 +248,7 @@ pub(super) fn remove_stream(
     Ok(())
 }
 
+/// Calls `visit` with the ordinal and header of each stream, oldest first, until it returns false.
 fn for_each_stream(
     kv: &dyn Kv,
     mut visit: impl FnMut(u32, Stream) -> io::Result<bool>,
@@ -253,7 +256,7 @@ fn for_each_stream(
     let (from, to) = keys::stream_header_range();
     parts::walk(kv, &from, &to, |key, value| {
         visit(
-            keys::ordinal(key)?,
+            keys::ordinal_in_key(key)?,
             decode(EnvelopeKind::HistoryStream, &value)?,
         )
     })
@@ -269,7 +272,7 @@ fn read_sent_cursors(kv: &dyn Kv) -> io::Result<BTreeMap<u32, SentCursor>> {
         };
         from = [&last[..], &[0]].concat();
         for (key, value) in page {
-            sent.insert(keys::ordinal(&key)?, SentCursor::read(&value)?);
+            sent.insert(keys::ordinal_in_key(&key)?, SentCursor::decode(&value)?);
         }
     }
 }

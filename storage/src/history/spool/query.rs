@@ -13,8 +13,8 @@ use super::open::Spool;
 use crate::history::event::EventKind;
 use crate::history::query::{Item, PAGE_BYTES_MAX, PAGE_MAX, PartialPage, Position, Query};
 
-/// Maximum number of index entries that are examined for one page: its items, and entries that are not flushed or were
-/// removed.
+/// Maximum number of index entries that are examined for one page. This includes entries that are skipped because
+/// their events are not flushed yet or were removed.
 const SCANNED_ENTRIES_MAX: usize = 8 * PAGE_MAX;
 
 /// Index entries of a kind that are read at a time.
@@ -25,22 +25,23 @@ struct IndexCursor {
     kind: EventKind,
     from: Vec<u8>,
     to: Vec<u8>,
+    /// The entries read ahead: the position of each event and the ordinal of its stream.
     buffered: VecDeque<(Position, u32)>,
 }
 
 impl IndexCursor {
     fn new(query: &Query, kind: EventKind) -> Self {
-        let newest = match query.until_ms {
+        let newest_ms = match query.until_ms {
             Some(until_ms) => until_ms.checked_sub(1),
             None => Some(u64::MAX),
         };
-        let from = newest.map(|at_ms| keys::agent_from(query.agent, kind, at_ms));
+        let from = newest_ms.map(|at_ms| keys::agent_index_start(query.agent, kind, at_ms));
         let below = query.below.map(|below| {
             let mut key = keys::agent_index_key(query.agent, kind, below);
             key.push(0);
             key
         });
-        let to = keys::agent_to(query.agent, kind, query.since_ms.unwrap_or(0));
+        let to = keys::agent_index_end(query.agent, kind, query.since_ms.unwrap_or(0));
         Self {
             kind,
             // with `until_ms` at zero, no event can match, so the range is empty
@@ -63,26 +64,26 @@ impl IndexCursor {
             for (key, value) in page {
                 let (ordinal, _) = keys::decode_agent_value(&value)?;
                 self.buffered
-                    .push_back((keys::agent_position(&key)?, ordinal));
+                    .push_back((keys::agent_index_position(&key)?, ordinal));
             }
         }
         Ok(self.buffered.front().map(|(position, _)| *position))
     }
 }
 
-/// Consumes and returns the newest entry across the cursors in `kinds`.
-fn next_location(
+/// Consumes and returns the newest entry across all `cursors`, as its kind, position and stream ordinal.
+fn pop_newest_entry(
     spool: &Spool,
-    kinds: &mut [IndexCursor],
+    cursors: &mut [IndexCursor],
 ) -> io::Result<Option<(EventKind, Position, u32)>> {
     let mut newest: Option<(Position, usize)> = None;
-    for (at, cursor) in kinds.iter_mut().enumerate() {
+    for (at, cursor) in cursors.iter_mut().enumerate() {
         if let Some(position) = cursor.peek(spool)? {
             newest = newest.max(Some((position, at)));
         }
     }
     let next = newest.and_then(|(_, at)| {
-        let cursor = &mut kinds[at];
+        let cursor = &mut cursors[at];
         let (position, ordinal) = cursor.buffered.pop_front()?;
         Some((cursor.kind, position, ordinal))
     });
@@ -97,21 +98,21 @@ impl Spool {
     /// Fails if the store fails.
     pub fn query(&self, query: &Query) -> io::Result<PartialPage> {
         let limit = usize::from(query.limit).clamp(1, PAGE_MAX);
-        let mut kinds: Vec<IndexCursor> = EventKind::ALL
+        let mut cursors: Vec<IndexCursor> = EventKind::ALL
             .into_iter()
             .filter(|kind| query.kinds.is_empty() || query.kinds.contains(kind))
             .map(|kind| IndexCursor::new(query, kind))
             .collect();
-        let mut nodes = BTreeMap::new();
+        let mut node_by_ordinal = BTreeMap::new();
         let mut result = PartialPage::default();
         let mut bytes = 0;
         for _ in 0..SCANNED_ENTRIES_MAX {
-            let Some((kind, position, ordinal)) = next_location(self, &mut kinds)? else {
+            let Some((kind, position, ordinal)) = pop_newest_entry(self, &mut cursors)? else {
                 result.next = None;
                 return Ok(result);
             };
             if position.seq <= self.last_readable_seq(ordinal)
-                && let Some(item) = self.item(&mut nodes, kind, position, ordinal)?
+                && let Some(item) = self.item(&mut node_by_ordinal, kind, position, ordinal)?
             {
                 bytes += item.body.len();
                 if bytes > PAGE_BYTES_MAX && !result.items.is_empty() {
@@ -130,7 +131,7 @@ impl Spool {
     /// Returns the item at a position, if it still exists.
     fn item(
         &self,
-        nodes: &mut BTreeMap<u32, NodeId>,
+        node_by_ordinal: &mut BTreeMap<u32, NodeId>,
         kind: EventKind,
         position: Position,
         ordinal: u32,
@@ -139,13 +140,13 @@ impl Spool {
         let Some(event) = self.event(EventLocation { ordinal, seq })? else {
             return Ok(None);
         };
-        let node = match nodes.get(&ordinal) {
+        let node = match node_by_ordinal.get(&ordinal) {
             Some(node) => *node,
             None => {
                 let Some(stream) = self.stream(ordinal)? else {
                     return Ok(None);
                 };
-                nodes.insert(ordinal, stream.node);
+                node_by_ordinal.insert(ordinal, stream.node);
                 stream.node
             }
         };

@@ -17,7 +17,7 @@ use crate::parts;
 pub struct Page {
     /// The events, sorted by number.
     pub events: Vec<SpooledEvent>,
-    /// The documents, each once. Missing ones are left out.
+    /// The documents that the events refer to, without duplicates. Documents that are not stored are left out.
     pub documents: Vec<Document>,
 }
 
@@ -62,7 +62,7 @@ impl Spool {
         with_documents: bool,
     ) -> io::Result<Page> {
         let mut page = Page::default();
-        let Some(ordinal) = self.ordinal(stream)? else {
+        let Some(ordinal) = self.ordinal_of(stream)? else {
             return Ok(page);
         };
         let end = self.last_readable_seq(ordinal);
@@ -79,7 +79,7 @@ impl Spool {
         });
         let mut bytes = 0;
         let mut included_documents = BTreeSet::new();
-        let _reading = self.removal_lock.read();
+        let _no_removals = self.removal_lock.read();
         parts::walk(&*self.kv, &from, &to, |key, value| {
             let location = keys::event_location(key)?;
             let event: Event = decode(EnvelopeKind::SpooledEvent, &value)?;
@@ -110,7 +110,7 @@ impl Spool {
     /// # Errors
     /// Fails if the store fails.
     pub fn document(&self, hash: BodyHash) -> io::Result<Option<Document>> {
-        let _reading = self.removal_lock.read();
+        let _no_removals = self.removal_lock.read();
         self.load_document(hash)
     }
 
@@ -128,7 +128,7 @@ impl Spool {
 
     /// Returns an event.
     pub(super) fn event(&self, location: EventLocation) -> io::Result<Option<Event>> {
-        let _reading = self.removal_lock.read();
+        let _no_removals = self.removal_lock.read();
         Ok(self.event_with_size(location)?.map(|(event, _)| event))
     }
 

@@ -5,7 +5,7 @@ use std::io;
 
 use super::change::{LocatedEvent, SpoolBatch};
 use super::keys::{self, EventLocation};
-use super::open::{Spool, WriteState, is_empty, remove_stream};
+use super::open::{Spool, WriteState, is_stream_empty, remove_stream};
 use crate::codec::{EnvelopeKind, decode};
 use crate::history::event::{Event, StreamId};
 use crate::parts;
@@ -34,7 +34,7 @@ pub(super) struct RemovalCandidate {
     pub(super) bytes: usize,
 }
 
-/// The action to take for an examined event.
+/// Whether to select an examined event for removal, skip it, or end the search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RemovalChoice {
     Take,
@@ -44,13 +44,13 @@ pub(super) enum RemovalChoice {
 
 impl Spool {
     /// Removes the events of a stream up to `upto`, because they are stored elsewhere. The work of one call is
-    /// bounded. An earlier stream that becomes empty is removed.
+    /// bounded. A stream other than the current one is removed when it becomes empty.
     ///
     /// # Errors
     /// Fails if the store fails.
     pub fn trim(&self, stream: StreamId, upto: u64) -> io::Result<RemovalResult> {
         let mut removed = RemovalResult::default();
-        let Some(ordinal) = self.ordinal(stream)? else {
+        let Some(ordinal) = self.ordinal_of(stream)? else {
             return Ok(removed);
         };
         let from = EventLocation { ordinal, seq: 0 };
@@ -91,7 +91,10 @@ impl Spool {
             let mut candidates = Vec::new();
             for (key, _) in page {
                 let (_, location) = keys::decode_time_key(&key)?;
-                candidates.push(self.candidate(location)?.ok_or_else(dangling_index_error)?);
+                candidates.push(
+                    self.load_candidate(location)?
+                        .ok_or_else(dangling_index_error)?,
+                );
             }
             removed.events += candidates.len() as u64;
             self.remove(&mut writer, &candidates)?;
@@ -112,8 +115,8 @@ impl Spool {
             .max(1)
     }
 
-    /// Returns an event for removal.
-    pub(super) fn candidate(
+    /// Reads the event at `location`, with the details that are needed to remove it.
+    pub(super) fn load_candidate(
         &self,
         location: EventLocation,
     ) -> io::Result<Option<RemovalCandidate>> {
@@ -136,7 +139,7 @@ impl Spool {
         mut choose: impl FnMut(&RemovalCandidate) -> RemovalChoice,
     ) -> io::Result<Vec<RemovalCandidate>> {
         let mut candidates = Vec::new();
-        let mut held_bytes = 0;
+        let mut selected_bytes = 0;
         let to = EventLocation {
             seq: upto.seq.saturating_add(1),
             ..upto
@@ -153,13 +156,13 @@ impl Spool {
                 };
                 match choose(&candidate) {
                     RemovalChoice::Take => {
-                        held_bytes += candidate.bytes;
+                        selected_bytes += candidate.bytes;
                         candidates.push(candidate);
                     }
                     RemovalChoice::Leave => {}
                     RemovalChoice::Stop => return Ok(false),
                 }
-                Ok(candidates.len() < limit && held_bytes < CHUNK_BYTES)
+                Ok(candidates.len() < limit && selected_bytes < CHUNK_BYTES)
             },
         )?;
         Ok(candidates)
@@ -184,11 +187,11 @@ impl Spool {
                     stream
                 }
             };
-            let document = match candidate.event.document {
+            let document_bytes = match candidate.event.document {
                 Some(hash) => batch.freed_bytes(hash)?,
                 None => None,
             };
-            if batch.is_full(SpoolBatch::cost(candidate.bytes, document)) {
+            if batch.would_overflow(SpoolBatch::ops_needed(candidate.bytes, document_bytes)) {
                 self.commit_removal(&mut batch, writer)?;
             }
             batch.remove(&LocatedEvent {
@@ -216,7 +219,7 @@ impl Spool {
     }
 
     fn remove_stream_if_empty(&self, writer: &mut WriteState, ordinal: u32) -> io::Result<()> {
-        if ordinal == self.ordinal || !is_empty(&*self.kv, ordinal)? {
+        if ordinal == self.current_ordinal || !is_stream_empty(&*self.kv, ordinal)? {
             return Ok(());
         }
         if let Some(stream) = self.stream(ordinal)? {

@@ -62,10 +62,12 @@ pub(super) enum ShrinkState {
     },
 }
 
-/// The last event of an agent and kind so far.
+/// The newest event of an agent and kind that the scan has found so far.
 #[derive(Debug)]
 pub(super) struct LatestEvent {
-    group: Vec<u8>,
+    /// The start of the index key, which identifies the agent and kind.
+    key_prefix: Vec<u8>,
+    /// The fence, time and location of the event. The event with the greater rank is newer.
     rank: (Fence, u64, EventLocation),
 }
 
@@ -106,8 +108,8 @@ impl Spool {
         self.flush().map(drop)
     }
 
-    /// Reports that a sink has the events of a stream up to `upto`, and no others. Shrinking does not count them as
-    /// lost.
+    /// Records that the sink has stored the events of a stream up to `upto`, and no later ones. Shrinking does not
+    /// count the stored events as lost.
     ///
     /// # Errors
     /// Fails if the store fails.
@@ -126,32 +128,36 @@ impl Spool {
         change: impl FnOnce(&mut SentCursor),
     ) -> io::Result<()> {
         let mut writer = self.writer.lock();
-        let Some(ordinal) = self.ordinal(stream)? else {
+        let Some(ordinal) = self.ordinal_of(stream)? else {
             return Ok(());
         };
         let before = writer.sent.get(&ordinal).copied();
         let mut sent = before.unwrap_or_default();
         change(&mut sent);
         if before.unwrap_or_default() != sent {
-            let op = Op::Put(keys::sent_cursor_key(ordinal), sent.value());
+            let op = Op::Put(keys::sent_cursor_key(ordinal), sent.encode());
             self.kv.batch(vec![op])?;
             writer.sent.insert(ordinal, sent);
         }
         Ok(())
     }
 
-    /// Does nothing if the spool has at most `cap` bytes. Otherwise performs a bounded step towards 7/8 of `cap`. The
-    /// removals are flushed before the function returns.
+    /// Removes a bounded number of events from a spool that has exceeded `bytes_max`.
+    ///
+    /// Once the limit is exceeded, further calls continue until the spool is down to 7/8 of `bytes_max`. The removals
+    /// are flushed before the function returns.
     ///
     /// # Errors
     /// Fails if the store fails. Some events may have been removed then.
-    pub fn shrink_to(&self, cap: u64, policy: ShrinkPolicy) -> io::Result<ShrinkResult> {
+    pub fn shrink_to(&self, bytes_max: u64, policy: ShrinkPolicy) -> io::Result<ShrinkResult> {
         let mut shrunk = ShrinkResult::default();
         for _ in 0..self.chunks_per_step() {
             let mut writer = self.writer.lock();
             let target_bytes = match writer.shrinking {
-                ShrinkState::Idle => cap,
-                ShrinkState::Collapsing { .. } | ShrinkState::Dropping { .. } => cap - cap / 8,
+                ShrinkState::Idle => bytes_max,
+                ShrinkState::Collapsing { .. } | ShrinkState::Dropping { .. } => {
+                    bytes_max - bytes_max / 8
+                }
             };
             shrunk.more = writer.totals.bytes > target_bytes;
             if !shrunk.more {
@@ -168,7 +174,7 @@ impl Spool {
                     shrunk.collapsed += removed.lost;
                 }
                 ShrinkState::Dropping { from } => {
-                    let removed = self.drop_oldest(&mut writer, from, cap - cap / 8)?;
+                    let removed = self.drop_oldest(&mut writer, from, bytes_max - bytes_max / 8)?;
                     shrunk.exported += removed.exported;
                     shrunk.dropped += removed.lost;
                     // `drop_oldest` leaves the state at `Idle` if no removable event is left
@@ -185,7 +191,7 @@ impl Spool {
         Ok(shrunk)
     }
 
-    /// Examines one page of the index by agent and kind.
+    /// Reads one page of the agent index and removes the events that have a newer one of the same agent and kind.
     fn collapse(
         &self,
         writer: &mut WriteState,
@@ -203,8 +209,8 @@ impl Spool {
         let next = [&last[..], &[0]].concat();
         let mut candidates = Vec::new();
         for (key, value) in &page {
-            let group = keys::agent_group(key)?;
-            let position = keys::agent_position(key)?;
+            let key_prefix = keys::agent_kind_prefix_of(key)?;
+            let position = keys::agent_index_position(key)?;
             let (ordinal, fence) = keys::decode_agent_value(value)?;
             let location = EventLocation {
                 ordinal,
@@ -212,20 +218,20 @@ impl Spool {
             };
             let rank = (fence, position.at_ms, location);
             let superseded = match &mut newest {
-                Some(newest) if newest.group == group => {
-                    let smaller = newest.rank.min(rank);
+                Some(newest) if newest.key_prefix == key_prefix => {
+                    let older_rank = newest.rank.min(rank);
                     newest.rank = newest.rank.max(rank);
-                    smaller.2
+                    older_rank.2
                 }
                 Some(_) | None => {
-                    let group = group.to_vec();
-                    newest = Some(LatestEvent { group, rank });
+                    let key_prefix = key_prefix.to_vec();
+                    newest = Some(LatestEvent { key_prefix, rank });
                     continue;
                 }
             };
             if !is_in_flight(writer, superseded) {
                 // the newest event so far may have been exported and removed meanwhile
-                candidates.extend(self.candidate(superseded)?);
+                candidates.extend(self.load_candidate(superseded)?);
             }
         }
         let removed = RemovedCounts::count(writer, &candidates);

@@ -20,8 +20,8 @@ impl Spool {
     /// not written again, and one that no event refers to is ignored.
     ///
     /// # Errors
-    /// Fails if the store fails. Some of the first events may have been added then. Fails before adding anything if
-    /// an event or document exceeds its limit, or if a document is empty.
+    /// Fails without adding anything if an event or document exceeds its size limit, or if a document is empty. Also
+    /// fails if the store fails, in which case some of the events may have been added.
     pub fn append(&self, events: &[Event], documents: &[Document]) -> io::Result<()> {
         check_sizes(events, documents)?;
         let documents: BTreeMap<BodyHash, &Document> = documents
@@ -30,24 +30,24 @@ impl Spool {
             .collect();
         let mut writer = self.writer.lock();
         let mut batch = SpoolBatch::new(self, &writer);
-        let mut seq = writer.appended;
+        let mut seq = writer.last_appended_seq;
         for event in events {
             let encoded = encode(EnvelopeKind::SpooledEvent, event)?;
             let mut document = None;
             if let Some(hash) = event.document
-                && !batch.is_stored(hash)?
+                && !batch.has_document(hash)?
             {
                 document = documents.get(&hash).copied();
             }
-            let cost = SpoolBatch::cost(encoded.len(), document.map(|it| it.body.len()));
-            if batch.is_full(cost) {
+            let ops = SpoolBatch::ops_needed(encoded.len(), document.map(|it| it.body.len()));
+            if batch.would_overflow(ops) {
                 batch.commit(&mut writer)?;
-                writer.appended = seq;
+                writer.last_appended_seq = seq;
             }
             seq += 1;
             let located = LocatedEvent {
                 location: EventLocation {
-                    ordinal: self.ordinal,
+                    ordinal: self.current_ordinal,
                     seq,
                 },
                 stream: self.current.id,
@@ -57,7 +57,7 @@ impl Spool {
             batch.add(&located, &encoded, document)?;
         }
         batch.commit(&mut writer)?;
-        writer.appended = seq;
+        writer.last_appended_seq = seq;
         Ok(())
     }
 
@@ -66,7 +66,7 @@ impl Spool {
     /// # Errors
     /// Fails if the store fails.
     pub fn flush(&self) -> io::Result<u64> {
-        let appended = self.writer.lock().appended;
+        let appended = self.writer.lock().last_appended_seq;
         self.kv.flush()?;
         self.flushed.fetch_max(appended, Ordering::AcqRel);
         Ok(self.flushed())

@@ -45,7 +45,7 @@ pub(super) fn tokens() -> Vec<Proposal> {
     ]
 }
 
-pub(super) fn reads() -> [Proposal; 3] {
+pub(super) fn sensitive_reads() -> [Proposal; 3] {
     let bodies = [
         RawBody::EffectiveConfig,
         RawBody::Health,

@@ -11,12 +11,12 @@ pub(super) fn proposals() -> Vec<Proposal> {
         text: "state=unhealthy".into(),
         excepted: 2,
     };
-    let created = [
+    let selections = [
         (Selection::Selector(selector()), StopReason::Cancelled),
         (Selection::Agents, StopReason::Unhealthy),
         (filter, StopReason::Incomplete),
     ];
-    let created = created.map(|(selection, reason)| {
+    let creations = selections.map(|(selection, reason)| {
         let progress = BulkProgress {
             batch: 5,
             opened_at_ms: 6,
@@ -53,5 +53,5 @@ pub(super) fn proposals() -> Vec<Proposal> {
     ];
     let dispatch = DispatchId(7);
     let moves = moves.map(|to| Proposal::MoveDispatch { dispatch, to });
-    created.into_iter().chain(moves).collect()
+    creations.into_iter().chain(moves).collect()
 }

@@ -89,7 +89,8 @@ pub(super) fn rollouts() -> Vec<Proposal> {
     proposals
 }
 
-pub(super) fn records() -> Vec<Proposal> {
+/// Returns proposals that change rollout records, delete a configuration, or change browser sessions.
+pub(super) fn record_changes() -> Vec<Proposal> {
     let rollout = RolloutId(300);
     let notes = ROLLOUT_STATES.map(|seen| RolloutNote {
         rollout,

@@ -90,9 +90,9 @@ pub(super) fn proposals() -> Vec<Proposal> {
 fn operator_requests() -> Vec<Proposal> {
     let (node, term) = (NodeId(2), 300);
     let (voter, learner) = (MemberRole::Voter, MemberRole::Learner);
-    let role = |before, role| Proposal::SetMemberRole { node, before, role };
+    let set_role = |before, role| Proposal::SetMemberRole { node, before, role };
     let transfer_leader = |before, to| Proposal::TransferLeader { before, to, term };
-    let read = |compared_with| {
+    let note_read = |compared_with| {
         Proposal::NoteVersionRead(NoteVersionRead {
             configuration: "edge".into(),
             version: 7,
@@ -100,17 +100,18 @@ fn operator_requests() -> Vec<Proposal> {
         })
     };
     vec![
-        read(None),
-        read(Some(300)),
-        role(voter, learner),
-        role(learner, voter),
+        note_read(None),
+        note_read(Some(300)),
+        set_role(voter, learner),
+        set_role(learner, voter),
         transfer_leader(Some(NodeId(1)), Some(node)),
         transfer_leader(None, None),
         Proposal::DeleteJoinToken { id: "id".into() },
     ]
 }
 
-/// Nested wrappers are a decoding error, because unlimited nesting could overflow the stack.
+/// `by_operator` and `under_lease` wrap a proposal in another one. A second level of wrapping is a decoding error,
+/// because unlimited nesting could overflow the stack.
 #[test]
 fn a_wrapped_proposal_inside_another_is_rejected() {
     let by_operator = |proposal: Proposal| proposal.by_operator("".into());
@@ -121,8 +122,8 @@ fn a_wrapped_proposal_inside_another_is_rejected() {
     for wrapped in [by_operator(cancel.clone()), under_lease(cancel)] {
         let bytes = encode(EnvelopeKind::LogEntry, &entry(wrapped.clone()))
             .expect("the value should encode");
-        let read = decode::<Entry>(EnvelopeKind::LogEntry, &bytes).expect("it should decode");
-        assert_eq!(read.proposal, wrapped);
+        let decoded = decode::<Entry>(EnvelopeKind::LogEntry, &bytes).expect("it should decode");
+        assert_eq!(decoded.proposal, wrapped);
         for wrapped_twice in [by_operator(wrapped.clone()), under_lease(wrapped.clone())] {
             let bytes = encode(EnvelopeKind::LogEntry, &entry(wrapped_twice))
                 .expect("the value should encode");

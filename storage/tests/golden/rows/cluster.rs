@@ -92,7 +92,7 @@ pub(super) fn rows() -> Vec<Row> {
 }
 
 /// Returns rows that feature level 3 introduced.
-pub(super) fn members() -> Vec<Row> {
+pub(super) fn level_3_rows() -> Vec<Row> {
     let transfer_outcome = IdempotencyRow {
         digest: [1; 32],
         outcome: Outcome::LeaderAsked { term: 300 },
@@ -111,7 +111,7 @@ pub(super) fn members() -> Vec<Row> {
 }
 
 /// Returns rows that feature level 4 introduced.
-pub(super) fn progress() -> Vec<Row> {
+pub(super) fn level_4_rows() -> Vec<Row> {
     vec![Row::LogProgress(Arc::new(LogProgress {
         confirmed: vec![(NodeId(2), 300), (NodeId(301), 1)],
     }))]

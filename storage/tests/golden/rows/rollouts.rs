@@ -9,7 +9,8 @@ use ampora_raft::rows::{IdempotencyRow, Row};
 
 use super::{hash, uid};
 
-pub(super) fn rollouts() -> [Row; 3] {
+/// Returns the rollout state of a group, once filled in and once empty, and the rollout rules.
+pub(super) fn group_states_and_rules() -> [Row; 3] {
     let reference = VersionRef {
         configuration: "conf".into(),
         version: 3,
@@ -63,8 +64,8 @@ pub(crate) const ROLLOUT_STATES: [RolloutState; 7] = [
     RolloutState::Replaced,
 ];
 
-/// Returns rollouts in every state, and the responses to requests about them.
-pub(crate) fn records() -> Vec<Row> {
+/// Returns a rollout record in every state, and idempotency rows with the outcomes of requests about rollouts.
+pub(crate) fn records_and_outcomes() -> Vec<Row> {
     let version = |version| VersionRef {
         configuration: "conf".into(),
         version,

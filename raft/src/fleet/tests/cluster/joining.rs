@@ -6,6 +6,7 @@ use crate::fleet::limits::{JOIN_TOKENS_MAX, JOIN_USES_MAX, NODE_ID_MAX, REMOVED_
 use crate::fleet::{RESTORE_OFFSET, Restore};
 use crate::rows::{Row, RowKey};
 
+/// Builds the proposal with which `peer` joins, using the token with the id `token`.
 pub(super) fn redeem(token: &str, peer: Peer) -> Proposal {
     Proposal::RedeemJoinToken {
         hash: [token.as_bytes()[0]; 32],
@@ -39,7 +40,7 @@ impl Log {
         log
     }
 
-    pub(super) fn remove(&mut self, node: u64) -> Outcome {
+    pub(super) fn remove_node(&mut self, node: u64) -> Outcome {
         let node = NodeId(node);
         self.outcome(Proposal::RemoveNode { node }.by_operator("192.0.2.7".into()))
     }
@@ -90,7 +91,7 @@ fn an_unknown_or_expired_token_changes_nothing() {
         unknown,
         "the key of a node is not a token"
     );
-    let old = Peer {
+    let old_peer = Peer {
         level: 1,
         ..peer(0, 2)
     };
@@ -98,7 +99,7 @@ fn an_unknown_or_expired_token_changes_nothing() {
         level: 1,
         current: FEATURE_LEVEL,
     };
-    assert_eq!(log.outcome(redeem("a", old)), rejected(too_low));
+    assert_eq!(log.outcome(redeem("a", old_peer)), rejected(too_low));
     for id in [1, 9] {
         let conflict = rejected(Rejection::PeerKeyTaken(NODE));
         let expected = if id == 1 { joined(1) } else { conflict };
@@ -106,8 +107,11 @@ fn an_unknown_or_expired_token_changes_nothing() {
     }
     let conflict = rejected(Rejection::NodeIdTaken(NODE));
     assert_eq!(log.outcome(redeem("a", peer(1, 2))), conflict);
-    let beyond = log.outcome(redeem("a", peer(NODE_ID_MAX + 1, 2)));
-    assert!(matches!(beyond, Outcome::Rejected(Rejection::TooLarge(_))));
+    let id_too_high = log.outcome(redeem("a", peer(NODE_ID_MAX + 1, 2)));
+    assert!(matches!(
+        id_too_high,
+        Outcome::Rejected(Rejection::TooLarge(_))
+    ));
     assert_eq!(log.fleet, before);
     log.at(1_000);
     assert_eq!(
@@ -120,9 +124,9 @@ fn an_unknown_or_expired_token_changes_nothing() {
 fn a_join_token_expires_while_there_is_no_leader() {
     let mut log = Log::with_token(1, 10_000);
     let mut leader_start = stamped(0, None, Proposal::NoteWallTime { begins: true });
-    log.entry(leader_start.clone());
+    log.apply_entry(leader_start.clone());
     leader_start.wall_ms += 10_000;
-    log.entry(leader_start);
+    log.apply_entry(leader_start);
     assert_eq!(log.fleet.meta().time_ms, 0);
     assert_eq!(
         log.outcome(redeem("a", peer(0, 2))),
@@ -144,7 +148,7 @@ fn a_requested_id_is_assigned_only_once() {
         rejected(Rejection::NodeIdTaken(NodeId(3)))
     );
     assert_eq!(log.outcome(redeem("a", peer(0, 4))), joined(4));
-    assert_eq!(log.remove(4), Outcome::Done);
+    assert_eq!(log.remove_node(4), Outcome::Done);
     assert_eq!(
         log.outcome(redeem("a", peer(0, 4))),
         joined(5),
@@ -165,7 +169,7 @@ fn a_removed_node_loses_its_sessions_and_leases_and_cannot_register() {
     let fence = log.acquire_ok("rollout", SECOND);
     let claimed = log.outcome(batch(SECOND, epoch, 1, vec![claim(1, None)]));
     assert!(matches!(claimed, Outcome::Batch(_)));
-    assert_eq!(log.remove(2), Outcome::Done);
+    assert_eq!(log.remove_node(2), Outcome::Done);
     let agent = log.fleet.agent_record(uid(1)).expect("agent should exist");
     assert!(agent.session.is_some() && !log.fleet.session_valid(agent));
     assert!(log.fleet.liveness(SECOND).is_none() && log.fleet.peer(SECOND).is_none());
@@ -193,7 +197,7 @@ fn a_removed_node_loses_its_sessions_and_leases_and_cannot_register() {
         log.outcome(Proposal::PutPeer { peer: peer(2, 2) }),
         unknown_node
     );
-    assert_eq!(log.remove(2), unknown_node);
+    assert_eq!(log.remove_node(2), unknown_node);
     let rows = log.fleet.row_keys();
     let rows = rows.filter_map(|key| log.fleet.row(&key).map(|row| (key, row)));
     assert_eq!(Fleet::load(rows).expect("the rows should load"), log.fleet);
@@ -205,7 +209,7 @@ fn removed_ids_stay_reserved() {
     let node_count = REMOVED_MAX as u64 + 10;
     for node in 2..2 + node_count {
         log.register(NodeId(node));
-        assert_eq!(log.remove(node), Outcome::Done);
+        assert_eq!(log.remove_node(node), Outcome::Done);
     }
     let head = log.fleet.cluster_head().clone();
     assert_eq!((head.removed.len(), head.removed_below), (REMOVED_MAX, 11));
@@ -283,13 +287,13 @@ fn the_oldest_expired_join_token_is_replaced_at_the_limit() {
 #[test]
 fn joins_and_removals_write_audit_records() {
     let mut log = Log::with_token(1, 1_000);
-    let record = |applied: Applied| match &applied.puts[..] {
+    let record_of = |applied: Applied| match &applied.puts[..] {
         [(RowKey::Audit(_), Some(Row::Audit(record)))] => Arc::clone(record),
         other => panic!("{other:?}"),
     };
     let by_operator = |proposal: Proposal| proposal.by_operator("192.0.2.7".into());
     let token = token("b", 1, 1_000);
-    let created = record(log.apply(by_operator(Proposal::CreateJoinToken { token })));
+    let created = record_of(log.apply(by_operator(Proposal::CreateJoinToken { token })));
     assert_eq!(
         (&*created.action, &*created.target),
         ("join_token.create", "b")
@@ -298,7 +302,7 @@ fn joins_and_removals_write_audit_records() {
         &*created.after, "{\"expires_at_ms\":1000,\"uses\":1}",
         "the record contains no hash"
     );
-    let join_record = record(log.apply(redeem("a", peer(0, 2))));
+    let join_record = record_of(log.apply(redeem("a", peer(0, 2))));
     assert_eq!(
         (&*join_record.actor, &*join_record.from),
         ("join-token:a", "host:4322")
@@ -313,7 +317,7 @@ fn joins_and_removals_write_audit_records() {
         "a repeated join leaves no record"
     );
     log.register(SECOND);
-    let removal = record(log.apply(by_operator(Proposal::RemoveNode { node: SECOND })));
+    let removal = record_of(log.apply(by_operator(Proposal::RemoveNode { node: SECOND })));
     assert_eq!(
         (&*removal.action, &*removal.actor),
         ("node.remove", "somebody")
@@ -334,18 +338,18 @@ fn the_feature_level_is_limited_by_the_oldest_peer_and_never_decreases() {
         1,
         "a new log always starts at level 1"
     );
-    let old = Peer {
+    let old_peer = Peer {
         level: 1,
         ..peer(1, 1)
     };
-    log.outcome(Proposal::PutPeer { peer: old });
-    let set = |level| Proposal::SetFeatureLevel { level }.by_operator("".into());
+    log.outcome(Proposal::PutPeer { peer: old_peer });
+    let set_level = |level| Proposal::SetFeatureLevel { level }.by_operator("".into());
     let too_high = |level, highest| rejected(Rejection::LevelTooHigh { level, highest });
-    assert_eq!(log.outcome(set(2)), too_high(2, 1));
+    assert_eq!(log.outcome(set_level(2)), too_high(2, 1));
     log.outcome(Proposal::PutPeer { peer: peer(1, 1) });
-    let raised = log.apply(set(2));
+    let raised = log.apply(set_level(2));
     assert_eq!((raised.outcome, raised.puts.len()), (Outcome::Done, 1));
-    let unchanged = log.apply(set(2));
+    let unchanged = log.apply(set_level(2));
     assert_eq!(
         (unchanged.outcome, unchanged.puts.len()),
         (Outcome::Done, 0)
@@ -354,14 +358,17 @@ fn the_feature_level_is_limited_by_the_oldest_peer_and_never_decreases() {
         level: 1,
         current: 2,
     };
-    assert_eq!(log.outcome(set(1)), rejected(too_low));
-    let future = Peer {
+    assert_eq!(log.outcome(set_level(1)), rejected(too_low));
+    let newer_peer = Peer {
         level: 9,
         ..peer(1, 1)
     };
-    log.outcome(Proposal::PutPeer { peer: future });
+    log.outcome(Proposal::PutPeer { peer: newer_peer });
     let beyond = FEATURE_LEVEL + 1;
-    assert_eq!(log.outcome(set(beyond)), too_high(beyond, FEATURE_LEVEL));
+    assert_eq!(
+        log.outcome(set_level(beyond)),
+        too_high(beyond, FEATURE_LEVEL)
+    );
 }
 
 #[test]

@@ -17,39 +17,42 @@ fn a_holder_can_repeat_its_request_and_others_are_rejected() {
     let fence = log.acquire_ok("rollout", NODE);
     assert_eq!(log.acquire_ok("rollout", NODE), fence);
     assert_eq!(log.acquire("rollout", SECOND), busy(NODE, fence));
-    let other = log.acquire_ok("retention", SECOND);
-    assert!(other > fence && log.fleet.leases().count() == 2);
+    let retention_fence = log.acquire_ok("retention", SECOND);
+    assert!(retention_fence > fence && log.fleet.leases().count() == 2);
     let release = |fence| Proposal::ReleaseLease {
         name: "rollout".into(),
         fence,
     };
-    assert_eq!(log.outcome(release(other)), Outcome::Done);
+    assert_eq!(log.outcome(release(retention_fence)), Outcome::Done);
     assert_eq!(
         log.acquire("rollout", SECOND),
         busy(NODE, fence),
         "a release with an old fence has no effect"
     );
     assert_eq!(log.outcome(release(fence)), Outcome::Done);
-    assert!(log.acquire_ok("rollout", SECOND) > other);
+    assert!(log.acquire_ok("rollout", SECOND) > retention_fence);
 }
 
 #[test]
 fn after_a_failure_only_other_nodes_wait_for_the_lock_delay() {
     let mut log = Log::with_two_live_nodes();
-    let (first, other) = (
+    let (rollout_fence, retention_fence) = (
         log.acquire_ok("rollout", NODE),
         log.acquire_ok("retention", NODE),
     );
-    log.at(TTL).tick(&[(SECOND, Epoch(1))]);
+    log.at(TTL_MS).tick(&[(SECOND, Epoch(1))]);
     assert!(!log.is_live(NODE));
-    assert_eq!(log.acquire("rollout", SECOND), busy(NODE, first));
-    log.at(TTL + 4_999);
-    assert_eq!(log.acquire("rollout", SECOND), busy(NODE, first));
+    assert_eq!(log.acquire("rollout", SECOND), busy(NODE, rollout_fence));
+    log.at(TTL_MS + 4_999);
+    assert_eq!(log.acquire("rollout", SECOND), busy(NODE, rollout_fence));
     log.register(NODE);
-    assert_eq!(log.acquire("retention", SECOND), busy(NODE, other));
-    assert!(log.acquire_ok("retention", NODE) > other);
-    log.at(TTL + 5_000);
-    assert!(log.acquire_ok("rollout", SECOND) > first);
+    assert_eq!(
+        log.acquire("retention", SECOND),
+        busy(NODE, retention_fence)
+    );
+    assert!(log.acquire_ok("retention", NODE) > retention_fence);
+    log.at(TTL_MS + 5_000);
+    assert!(log.acquire_ok("rollout", SECOND) > rollout_fence);
 }
 
 #[test]
@@ -107,14 +110,18 @@ fn proposals_under_a_lease_need_its_fence_and_a_live_holder() {
         seen: 1,
         to: RolloutMove::Settle,
     });
-    let inner = propose(&mut log, &step, fence);
-    assert_eq!(inner, log.outcome(step), "the inner rejection is returned");
-    log.at(TTL).tick(&[(SECOND, Epoch(1))]);
+    let outcome = propose(&mut log, &step, fence);
+    assert_eq!(
+        outcome,
+        log.outcome(step),
+        "the inner rejection is returned"
+    );
+    log.at(TTL_MS).tick(&[(SECOND, Epoch(1))]);
     assert_eq!(propose(&mut log, &note, fence), stale);
-    log.at(TTL + 5_000);
-    let next = log.acquire_ok("rollout", SECOND);
+    log.at(TTL_MS + 5_000);
+    let new_fence = log.acquire_ok("rollout", SECOND);
     assert_eq!(propose(&mut log, &note, fence), stale);
-    assert_eq!(propose(&mut log, &note, next), Outcome::Done);
+    assert_eq!(propose(&mut log, &note, new_fence), Outcome::Done);
 }
 
 #[test]
@@ -145,12 +152,15 @@ fn the_number_of_leases_and_their_name_length_are_limited() {
     for n in 0..LEASES_MAX {
         log.acquire_ok(&n.to_string(), NODE);
     }
-    let full = log.acquire("more", NODE);
+    let too_many = log.acquire("more", NODE);
     assert!(matches!(
-        full,
+        too_many,
         Outcome::Rejected(Rejection::LimitReached { .. })
     ));
     log.acquire_ok("7", NODE);
-    let long = log.acquire(&"x".repeat(129), NODE);
-    assert!(matches!(long, Outcome::Rejected(Rejection::TooLarge(_))));
+    let name_too_long = log.acquire(&"x".repeat(129), NODE);
+    assert!(matches!(
+        name_too_long,
+        Outcome::Rejected(Rejection::TooLarge(_))
+    ));
 }

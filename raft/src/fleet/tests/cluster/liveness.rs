@@ -11,16 +11,16 @@ const FIRST_EPOCH: Epoch = Epoch(1);
 #[test]
 fn a_node_that_does_not_renew_is_dead_and_loses_its_sessions() {
     let mut log = Log::with_two_live_nodes();
-    log.agent(1, "prod");
+    log.add_agent(1, "prod");
     let is_owned = |log: &Log| {
         let agent = log.fleet.agent_record(uid(1)).expect("agent should exist");
         log.fleet.session_valid(agent)
     };
-    log.at(TTL - 1).tick(&[(SECOND, FIRST_EPOCH)]);
+    log.at(TTL_MS - 1).tick(&[(SECOND, FIRST_EPOCH)]);
     assert!(is_owned(&log) && log.is_live(NODE));
-    log.at(TTL);
+    log.at(TTL_MS);
     let applied = log.apply(Proposal::Tick {
-        ttl_ms: TTL,
+        ttl_ms: TTL_MS,
         renewals: Vec::new(),
     });
     assert!(!is_owned(&log) && !log.is_live(NODE) && log.is_live(SECOND));
@@ -30,26 +30,29 @@ fn a_node_that_does_not_renew_is_dead_and_loses_its_sessions() {
         3,
         "only the rows of the metadata, the node and its liveness should change"
     );
-    let lost = log
+    let lost_ms = log
         .fleet
         .liveness(NODE)
         .expect("node should have a lease")
         .lost_ms;
-    assert_eq!(lost, Some(TTL));
+    assert_eq!(lost_ms, Some(TTL_MS));
     assert_eq!(
         log.tick(&[(NODE, FIRST_EPOCH)]),
         [NODE],
         "a late renewal is fenced"
     );
-    let late = batch(NODE, FIRST_EPOCH, 3, vec![claim(2, None)]);
-    assert_eq!(log.outcome(late), rejected(Rejection::Fenced(FIRST_EPOCH)));
+    let late_batch = batch(NODE, FIRST_EPOCH, 3, vec![claim(2, None)]);
+    assert_eq!(
+        log.outcome(late_batch),
+        rejected(Rejection::Fenced(FIRST_EPOCH))
+    );
 }
 
 #[test]
 fn a_tick_applies_renewals_before_it_expires_leases() {
     let mut log = Log::with_two_live_nodes();
     let both = [(NODE, FIRST_EPOCH), (SECOND, FIRST_EPOCH)];
-    assert_eq!(log.at(3 * TTL).tick(&both), []);
+    assert_eq!(log.at(3 * TTL_MS).tick(&both), []);
     assert!(log.is_live(NODE) && log.is_live(SECOND));
 }
 
@@ -77,16 +80,16 @@ fn an_ended_epoch_cannot_renew() {
 #[test]
 fn a_new_leader_grants_a_grace_period() {
     let mut log = Log::with_two_live_nodes();
-    log.at(TTL - 1_000);
-    let start = |grace_ms| Proposal::LeaderStart { grace_ms };
-    assert_eq!(log.outcome(start(2_000)), Outcome::Done);
-    assert_eq!(log.outcome(start(0)), Outcome::Done);
-    log.at(TTL + 999).tick(&[]);
+    log.at(TTL_MS - 1_000);
+    let leader_start = |grace_ms| Proposal::LeaderStart { grace_ms };
+    assert_eq!(log.outcome(leader_start(2_000)), Outcome::Done);
+    assert_eq!(log.outcome(leader_start(0)), Outcome::Done);
+    log.at(TTL_MS + 999).tick(&[]);
     assert!(
         log.is_live(NODE),
         "no lease expires during the grace period"
     );
-    log.at(TTL + 1_000).tick(&[]);
+    log.at(TTL_MS + 1_000).tick(&[]);
     assert!(!log.is_live(NODE));
 }
 
@@ -99,13 +102,13 @@ fn a_shorter_ttl_does_not_shorten_granted_leases() {
     });
     assert_eq!(ticked, Outcome::Ticked { fenced: Vec::new() });
     let liveness = log.fleet.liveness(NODE).expect("node should have a lease");
-    assert_eq!((liveness.ttl_ms, liveness.expires_ms), (1_000, TTL));
+    assert_eq!((liveness.ttl_ms, liveness.expires_ms), (1_000, TTL_MS));
 }
 
 #[test]
 fn a_draining_node_keeps_its_sessions_and_must_renew() {
     let mut log = Log::with_two_live_nodes();
-    log.agent(1, "prod");
+    log.add_agent(1, "prod");
     let drain = |epoch| Proposal::DrainNode { node: NODE, epoch };
     assert_eq!(
         log.outcome(drain(Epoch(2))),
@@ -113,9 +116,9 @@ fn a_draining_node_keeps_its_sessions_and_must_renew() {
     );
     assert_eq!(log.outcome(drain(FIRST_EPOCH)), Outcome::Done);
     assert!(log.fleet.is_draining(NODE) && log.is_live(NODE));
-    log.at(TTL - 1)
+    log.at(TTL_MS - 1)
         .tick(&[(NODE, FIRST_EPOCH), (SECOND, FIRST_EPOCH)]);
-    log.at(TTL + 1).tick(&[]);
+    log.at(TTL_MS + 1).tick(&[]);
     assert!(log.is_live(NODE) && log.fleet.is_draining(NODE));
     let leave = Proposal::LeaveNode {
         node: NODE,
@@ -143,7 +146,7 @@ fn a_draining_node_has_no_deadline_before_the_first_tick() {
         epoch: FIRST_EPOCH,
     };
     assert_eq!(log.outcome(drain), Outcome::Done);
-    log.at(10 * TTL);
+    log.at(10 * TTL_MS);
     log.register(SECOND);
     log.tick(&[]);
     assert!(log.is_live(NODE), "its first lease has only just begun");
@@ -162,7 +165,7 @@ fn many_dead_nodes_are_marked_in_several_entries() {
         for _ in 0..tick_count {
             log.at(time_ms);
             let applied = log.apply(Proposal::Tick {
-                ttl_ms: TTL,
+                ttl_ms: TTL_MS,
                 renewals: Vec::new(),
             });
             assert!(applied.dirty.len() <= ROWS_MAX);
@@ -171,11 +174,11 @@ fn many_dead_nodes_are_marked_in_several_entries() {
         live.count()
     };
     assert_eq!(live_after_ticks(0, 2), 600);
-    assert!(live_after_ticks(TTL, 1) > 300);
-    assert_eq!(live_after_ticks(TTL, 2), 0);
+    assert!(live_after_ticks(TTL_MS, 1) > 300);
+    assert_eq!(live_after_ticks(TTL_MS, 2), 0);
     let renewals = vec![(NODE, FIRST_EPOCH); RENEWALS_MAX + 1];
     let refusal = log.outcome(Proposal::Tick {
-        ttl_ms: TTL,
+        ttl_ms: TTL_MS,
         renewals,
     });
     assert!(matches!(refusal, Outcome::Rejected(Rejection::TooLarge(_))));

@@ -32,6 +32,7 @@ impl Log {
         log
     }
 
+    /// Returns the fleet as a node would load it from its rows after a restart.
     fn reloaded(&self) -> Fleet {
         let rows = self.fleet.row_keys();
         let rows = rows.filter_map(|key| self.fleet.row(&key).map(|row| (key, row)));
@@ -82,7 +83,10 @@ fn unknown_nodes_get_neither_a_role_nor_leadership() {
     let before = log.fleet.clone();
     let unknown = rejected(Rejection::UnknownNode(NodeId(9)));
     for wanted in ROLES {
-        assert_eq!(log.outcome(set_role(NodeId(9), ROLES[0], wanted)), unknown);
+        assert_eq!(
+            log.outcome(set_role(NodeId(9), MemberRole::Voter, wanted)),
+            unknown
+        );
     }
     let transfer = Proposal::TransferLeader {
         before: Some(NODE),
@@ -124,8 +128,8 @@ fn a_transfer_leaves_a_record_and_returns_its_term() {
 #[test]
 fn a_removed_node_is_recognized_by_its_key_until_it_joins_again() {
     let mut log = Log::with_two_nodes();
-    log.outcome(set_role(SECOND, ROLES[1], MemberRole::Learner));
-    assert_eq!(log.remove(2), Outcome::Done);
+    log.outcome(set_role(SECOND, MemberRole::Learner, MemberRole::Learner));
+    assert_eq!(log.remove_node(2), Outcome::Done);
     assert!(!log.fleet.is_demoted(SECOND));
     assert_eq!(log.fleet.removed_peer(&[2; 32]), Some(SECOND));
     assert_eq!(
@@ -147,7 +151,7 @@ fn a_removed_node_is_recognized_by_its_key_until_it_joins_again() {
         None,
         "it joined again as node 3"
     );
-    assert_eq!(log.remove(3), Outcome::Done);
+    assert_eq!(log.remove_node(3), Outcome::Done);
     assert_eq!(log.fleet.removed_peer(&[2; 32]), Some(NodeId(3)));
 }
 
@@ -163,11 +167,16 @@ fn keys_and_ids_of_removed_nodes_are_retained_up_to_the_same_limit() {
     }
     // The lowest id is removed last, when the list is full.
     for node in (2..2 + node_count).rev() {
-        assert_eq!(log.remove(node), Outcome::Done);
+        assert_eq!(log.remove_node(node), Outcome::Done);
     }
-    let listed = log.fleet.cluster_head().removed.clone();
-    assert_eq!(listed.len(), REMOVED_MAX);
-    assert!(log.fleet.removed_peers().map(|(node, _)| node).eq(listed));
+    let removed_ids = log.fleet.cluster_head().removed.clone();
+    assert_eq!(removed_ids.len(), REMOVED_MAX);
+    assert!(
+        log.fleet
+            .removed_peers()
+            .map(|(node, _)| node)
+            .eq(removed_ids)
+    );
     for node in 2..2 + node_count {
         assert!(log.fleet.is_removed(NodeId(node)), "{node} could be reused");
     }
@@ -182,10 +191,10 @@ fn member_notes_are_not_written_below_their_feature_level() {
     log.outcome(Proposal::SetFeatureLevel { level });
     log.register(SECOND);
     log.outcome(Proposal::PutPeer { peer: peer(2, 2) });
-    assert_eq!(log.remove(2), Outcome::Done);
+    assert_eq!(log.remove_node(2), Outcome::Done);
     assert_eq!(log.fleet.removed_peer(&[2; 32]), None);
     for wanted in ROLES {
-        let set = set_role(NODE, ROLES[0], wanted);
+        let set = set_role(NODE, MemberRole::Voter, wanted);
         assert_eq!(
             set.level(),
             MEMBERS_LEVEL,
@@ -197,7 +206,7 @@ fn member_notes_are_not_written_below_their_feature_level() {
 #[test]
 fn removing_a_node_removes_its_token() {
     let mut log = Log::with_two_nodes();
-    let token = |node: NodeId| Proposal::PutToken {
+    let put_token = |node: NodeId| Proposal::PutToken {
         token: Token {
             id: Token::id_of_node(node),
             name: "admin".into(),
@@ -208,13 +217,13 @@ fn removing_a_node_removes_its_token() {
         },
     };
     for node in [NODE, SECOND] {
-        assert_eq!(log.outcome(token(node)), Outcome::Done);
+        assert_eq!(log.outcome(put_token(node)), Outcome::Done);
     }
     let removed = log.apply(Proposal::RemoveNode { node: SECOND }.by_operator("192.0.2.7".into()));
     assert_eq!(removed.outcome, Outcome::Done);
     assert!(removed.effects.contains(&Effect::TokensChanged));
     assert!(log.fleet.token(&[2; 32]).is_none() && log.fleet.token(&[1; 32]).is_some());
-    let late = log.outcome(token(SECOND));
+    let late = log.outcome(put_token(SECOND));
     assert_eq!(late, rejected(Rejection::UnknownNode(SECOND)));
 }
 

@@ -12,7 +12,7 @@ use crate::outcome::Rejection;
 use crate::records::{JoinToken, Peer};
 
 /// The duration of a liveness lease, in milliseconds.
-const TTL: u64 = 10_000;
+const TTL_MS: u64 = 10_000;
 /// The second node of the cluster; the first is `NODE`.
 const SECOND: NodeId = NodeId(2);
 
@@ -21,7 +21,7 @@ fn rejected(rejection: Rejection) -> Outcome {
 }
 
 impl Log {
-    /// Advances fleet time to this value.
+    /// Sets the fleet time of the following entries.
     fn at(&mut self, time_ms: u64) -> &mut Self {
         self.time_ms = time_ms;
         self
@@ -35,10 +35,11 @@ impl Log {
         log
     }
 
-    /// Applies a tick and returns the nodes whose renewals were rejected because their epoch is not live.
+    /// Applies a tick, the entry that renews and expires liveness leases. Returns the nodes whose renewals were
+    /// rejected because their epoch has ended.
     fn tick(&mut self, renewals: &[(NodeId, Epoch)]) -> Vec<NodeId> {
         let ticked = self.outcome(Proposal::Tick {
-            ttl_ms: TTL,
+            ttl_ms: TTL_MS,
             renewals: renewals.to_vec(),
         });
         match ticked {
@@ -70,6 +71,7 @@ impl Log {
     }
 }
 
+/// Builds a join token whose hash repeats the first byte of `id`.
 fn token(id: &str, uses: u32, expires_ms: u64) -> JoinToken {
     JoinToken {
         id: id.into(),

@@ -42,8 +42,9 @@ fn confirmed_indices_grow_until_a_member_is_reset_or_removed() {
     log.apply(progress(&[(2, u64::MAX)]));
     assert!(
         log.fleet.confirmed(SECOND) <= log.index,
-        "later entries cannot be confirmed"
+        "entries beyond the end of the log cannot be confirmed"
     );
+    // The index 0 resets the member.
     log.apply(progress(&[(2, 0)]));
     assert_eq!(log.fleet.confirmed(SECOND), 0);
     log.apply(progress(&[(2, 4)]));

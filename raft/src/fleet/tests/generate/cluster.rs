@@ -34,7 +34,7 @@ fn peer() -> impl Strategy<Value = Peer> {
     })
 }
 
-fn token() -> impl Strategy<Value = Proposal> {
+fn create_join_token() -> impl Strategy<Value = Proposal> {
     ("[jk]", 0..4_u32, number()).prop_map(|(id, uses, expires_ms)| Proposal::CreateJoinToken {
         token: JoinToken {
             hash: [id.as_bytes()[0]; 32],
@@ -49,11 +49,13 @@ fn token() -> impl Strategy<Value = Proposal> {
 }
 
 /// Wraps the proposals of `inner` in `UnderLease`, with a random lease name and fence that may be invalid.
-pub(super) fn under(inner: impl Strategy<Value = Proposal>) -> impl Strategy<Value = Proposal> {
+pub(super) fn under_lease(
+    inner: impl Strategy<Value = Proposal>,
+) -> impl Strategy<Value = Proposal> {
     (name(), number(), inner).prop_map(|(name, fence, inner)| inner.under_lease(name, Fence(fence)))
 }
 
-pub(super) fn cluster() -> impl Strategy<Value = Proposal> {
+pub(super) fn proposals() -> impl Strategy<Value = Proposal> {
     let renewals = vec((node(), epoch()), 0..4);
     let drain = (node(), epoch()).prop_map(|(node, epoch)| Proposal::DrainNode { node, epoch });
     let leave = (node(), epoch()).prop_map(|(node, epoch)| Proposal::LeaveNode { node, epoch });
@@ -95,7 +97,7 @@ pub(super) fn cluster() -> impl Strategy<Value = Proposal> {
         6 => acquire,
         1 => release,
         1 => peer().prop_map(|peer| Proposal::PutPeer { peer }),
-        2 => token(),
+        2 => create_join_token(),
         4 => redeem,
         1 => node().prop_map(|node| Proposal::RemoveNode { node }),
         1 => (0..5_u16).prop_map(|level| Proposal::SetFeatureLevel { level }),

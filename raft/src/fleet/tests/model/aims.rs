@@ -2,23 +2,23 @@
 
 use super::*;
 
-/// Gives the marks the node's current epoch and the current fences of the agents' sessions.
-pub(super) fn aim_marks(marks: &mut MarkDeliveries, fleet: &Fleet) {
+/// Sets the proposal's epoch to the node's current one, and each mark's fence to that of the agent's session.
+pub(super) fn aim_marks(proposal: &mut MarkDeliveries, fleet: &Fleet) {
     let fence_of = |uid| {
         let session = fleet.agent_record(uid)?.session?;
         Some(session.fence)
     };
-    if let Some(node) = fleet.node(marks.node) {
-        marks.epoch = node.epoch;
+    if let Some(node) = fleet.node(proposal.node) {
+        proposal.epoch = node.epoch;
     }
-    for mark in &mut marks.marks {
+    for mark in &mut proposal.marks {
         if let MarkTo::Sent { fence, .. } = &mut mark.to {
             *fence = fence_of(mark.agent).unwrap_or(*fence);
         }
     }
 }
 
-/// Gives the batch the node's current epoch and next batch number, and gives its operations the current fences.
+/// Sets the epoch, the number and the fences in `batch` to the values that the fleet expects.
 pub(super) fn aim_batch(batch: &mut NodeBatch, fleet: &Fleet) {
     let fence_of = |uid| {
         let session = fleet.agent_record(uid)?.session?;
@@ -34,19 +34,19 @@ pub(super) fn aim_batch(batch: &mut NodeBatch, fleet: &Fleet) {
             SessionOp::Release { uid, fence, .. } => {
                 *fence = fence_of(*uid).unwrap_or(*fence);
             }
-            SessionOp::Report { update, .. } => inject_failure(update, fleet),
+            SessionOp::Report { update, .. } => aim_failure(update, fleet),
             SessionOp::Rename { .. } | SessionOp::Enroll { .. } => {}
         }
     }
 }
 
-/// Points the step at the oldest dispatch that is being expanded, and at that dispatch's cursor.
+/// Sets `dispatch` and `cursor` to the id and cursor of the oldest dispatch that is being expanded.
 pub(super) fn aim_expansion(
     dispatch: &mut DispatchId,
     cursor: &mut Option<InstanceUid>,
     fleet: &Fleet,
 ) {
-    let Some(next) = fleet.expanding().next() else {
+    let Some(next) = fleet.expanding_dispatches().next() else {
         return;
     };
     *dispatch = next;

@@ -14,8 +14,8 @@ pub(super) fn check(before: &Fleet, after: &Fleet, applied: &Applied) {
     for token in after.join_tokens() {
         assert!(token.redeemed.len() <= token.uses as usize);
         let old = before.join_tokens().find(|old| old.id == token.id);
-        let old = old.map_or(0, |old| old.redeemed.len());
-        assert!(token.redeemed.len() <= old + 1, "one join per entry");
+        let old_uses = old.map_or(0, |old| old.redeemed.len());
+        assert!(token.redeemed.len() <= old_uses + 1, "one join per entry");
     }
     for id in &before.cluster_head().removed {
         assert!(after.is_removed(*id), "the id of node {id} was reused");
@@ -28,7 +28,7 @@ pub(super) fn check(before: &Fleet, after: &Fleet, applied: &Applied) {
     assert!(after.demoted_nodes().all(|id| !after.is_removed(id)));
     assert!(after.removed_peers().count() <= after.cluster_head().removed.len());
     assert!(after.meta().feature_level >= before.meta().feature_level);
-    assert!(after.next_node() >= before.next_node());
+    assert!(after.next_node_id() >= before.next_node_id());
 }
 
 fn check_nodes(before: &Fleet, after: &Fleet, applied: &Applied) {
@@ -50,8 +50,8 @@ fn check_nodes(before: &Fleet, after: &Fleet, applied: &Applied) {
     }
     let nodes = after.nodes().map(|node| node.id);
     let nodes: std::collections::BTreeSet<_> = nodes.collect();
-    let leased = (&after.liveness).into_iter().map(|(id, _)| *id);
-    assert!(leased.into_iter().all(|id| nodes.contains(&id)));
+    let leased_nodes = (&after.liveness).into_iter().map(|(id, _)| *id);
+    assert!(leased_nodes.into_iter().all(|id| nodes.contains(&id)));
 }
 
 fn check_leases(before: &Fleet, after: &Fleet, applied: &Applied) {
@@ -60,6 +60,7 @@ fn check_leases(before: &Fleet, after: &Fleet, applied: &Applied) {
         applied.effects.contains(&effect)
     };
     for lease in after.leases() {
+        // `not_before_ms` is the end of the lock delay, which is set only when the holder has failed.
         assert_eq!(lease.not_before_ms == 0, after.is_lease_held(lease));
         assert!(lease.fence.0 <= after.meta().fence);
         let old = before.lease(&lease.name);

@@ -1,4 +1,4 @@
-//! Tests how failures of a version are counted, and how the version is quarantined (no longer offered) after too many.
+//! Tests how failures of a version are counted. After too many, the version is *quarantined*: it is no longer offered.
 
 use super::*;
 use crate::effect::Effect;
@@ -8,8 +8,8 @@ use crate::rows::Row;
 
 #[test]
 fn the_entry_that_reaches_the_failure_limit_quarantines_the_version() {
-    let mut log = settled();
-    put(&mut log, 2, Pace::SlowStart);
+    let mut log = settled_log();
+    assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
     for n in [1, 1, 2] {
         for status in [
@@ -25,7 +25,7 @@ fn the_entry_that_reaches_the_failure_limit_quarantines_the_version() {
             "{n}: each agent counts once"
         );
     }
-    log.batches += 1;
+    log.last_batch += 1;
     let update = AgentUpdate {
         config: Some(ConfigReport {
             hash: hash(2).0.to_vec(),
@@ -34,15 +34,15 @@ fn the_entry_that_reaches_the_failure_limit_quarantines_the_version() {
         }),
         ..AgentUpdate::default()
     };
-    let third = log.apply(batch(
+    let third_failure = log.apply(batch(
         NODE,
         log.epoch(),
-        log.batches,
+        log.last_batch,
         vec![report(3, update)],
     ));
     assert_eq!(desired_versions(&log), [Some(1); 4]);
     assert!(
-        third
+        third_failure
             .effects
             .contains(&Effect::GroupChanged { name: "g".into() })
     );
@@ -52,14 +52,14 @@ fn the_entry_that_reaches_the_failure_limit_quarantines_the_version() {
     assert!(quarantined.reason.contains("no such exporter"));
     assert!(log.fleet.is_next_quarantined(group(&log)));
     assert!(rollout.candidate.is_none() && log.fleet.running_rollouts().next().is_none());
-    put(&mut log, 2, Pace::AllAtOnce);
+    assign_version(&mut log, 2, Pace::AllAtOnce);
     assert_eq!(
         desired_versions(&log),
         [Some(1); 4],
         "the pace does not matter"
     );
-    put(&mut log, 1, Pace::AllAtOnce);
-    put(&mut log, 2, Pace::AllAtOnce);
+    assign_version(&mut log, 1, Pace::AllAtOnce);
+    assign_version(&mut log, 2, Pace::AllAtOnce);
     assert_eq!(
         (quarantined_versions(&log), desired_versions(&log)),
         (vec![2], [Some(1); 4])
@@ -78,8 +78,8 @@ fn count_step(unhealthy: &[u64], members: u32) -> RolloutMove {
 /// `rollout` lists them in a `Count` step.
 #[test]
 fn unhealthy_agents_fail_only_when_a_count_step_lists_them() {
-    let mut log = settled();
-    put(&mut log, 2, Pace::SlowStart);
+    let mut log = settled_log();
+    assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
     for n in 1..=4 {
         report_config_status(&mut log, n, 2, ConfigStatus::Applied);
@@ -93,7 +93,7 @@ fn unhealthy_agents_fail_only_when_a_count_step_lists_them() {
         [0_u32; 0],
         "each agent counts once"
     );
-    let stale = step(&log, count_step(&[3], 4));
+    let stale = step_proposal(&log, count_step(&[3], 4));
     apply_step(&mut log, count_step(&[3], 4));
     assert_eq!(
         (quarantined_versions(&log), desired_versions(&log)),
@@ -109,8 +109,8 @@ fn unhealthy_agents_fail_only_when_a_count_step_lists_them() {
 #[test]
 fn the_failure_limit_of_a_settled_version_grows_with_the_group() {
     for pace in [Pace::AllAtOnce, Pace::SlowStart] {
-        let mut log = settled();
-        put(&mut log, 2, pace);
+        let mut log = settled_log();
+        assign_version(&mut log, 2, pace);
         if pace == Pace::SlowStart {
             apply_step(&mut log, full_batch());
             apply_step(&mut log, RolloutMove::Settle);
@@ -140,8 +140,9 @@ fn the_failure_limit_of_a_settled_version_grows_with_the_group() {
 
 #[test]
 fn failures_of_a_settled_version_are_counted_for_a_limited_time() {
-    let mut log = settled();
-    put(&mut log, 2, Pace::AllAtOnce);
+    let mut log = settled_log();
+    assign_version(&mut log, 2, Pace::AllAtOnce);
+    // A *candidate* is a version whose failures are being counted.
     let ends_ms = log.time_ms + RolloutRules::default().confirm_timeout_ms;
     assert_eq!(log.fleet.candidates(ends_ms).count(), 1);
     assert_eq!(log.fleet.candidates(ends_ms + 1).count(), 0);
@@ -161,19 +162,19 @@ fn failures_of_a_settled_version_are_counted_for_a_limited_time() {
 /// The audit record explains why the version changed, although no operator changed it.
 #[test]
 fn a_quarantine_leaves_an_audit_record() {
-    let mut log = settled();
-    put(&mut log, 2, Pace::SlowStart);
+    let mut log = settled_log();
+    assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
     apply_step(&mut log, count_step(&[1, 2], 4));
-    let before = log.fleet.audit().last;
-    let step = step(&log, count_step(&[3], 4));
+    let previous_seq = log.fleet.audit().last;
+    let step = step_proposal(&log, count_step(&[3], 4));
     let applied = log.apply(step);
     let mut records = applied.puts.iter().filter_map(|(_, row)| match row {
         Some(Row::Audit(record)) => Some(record),
         _ => None,
     });
     let record = records.next().expect("an audit record should be written");
-    assert_eq!((record.seq, records.next()), (before + 1, None));
+    assert_eq!((record.seq, records.next()), (previous_seq + 1, None));
     assert_eq!((&*record.actor, &*record.target), ("rollout", "g"));
     assert_eq!(&*record.action, "group.quarantine");
     assert!(record.after.contains("3 agents failed"), "{}", record.after);
@@ -186,8 +187,8 @@ fn the_status_applied_clears_a_failure_only_if_the_agent_is_healthy() {
         let record = log.fleet.agent(uid(1)).expect("agent should exist");
         record.config.failed_hash
     };
-    let mut log = settled();
-    put(&mut log, 2, Pace::SlowStart);
+    let mut log = settled_log();
+    assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
     send_health(&mut log, 1, false);
     report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
@@ -217,14 +218,14 @@ fn an_agent_that_returns_to_the_previous_version_has_failed() {
             sent_hash: Some(hash(version)),
             ..AgentUpdate::default()
         };
-        assert_eq!(log.batch(vec![report(1, update)]), [OpOutcome::Done]);
+        assert_eq!(log.apply_batch(vec![report(1, update)]), [OpOutcome::Done]);
     };
     let failed_hash = |log: &Log| {
         let record = log.fleet.agent(uid(1)).expect("agent should exist");
         record.config.failed_hash
     };
-    let mut log = settled();
-    put(&mut log, 2, Pace::SlowStart);
+    let mut log = settled_log();
+    assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
     record_offer(&mut log, 2);
     report_config_status(&mut log, 1, 2, ConfigStatus::Applying);
@@ -247,16 +248,19 @@ fn an_agent_that_returns_to_the_previous_version_has_failed() {
 
 #[test]
 fn lifting_a_quarantine_restarts_the_rollout_at_the_first_batch() {
-    let mut log = settled();
+    let mut log = settled_log();
     let rejected = Outcome::Rejected(Rejection::NothingQuarantined("g".into()));
     assert_eq!(log.outcome(lift()), rejected);
-    put(&mut log, 2, Pace::SlowStart);
+    assign_version(&mut log, 2, Pace::SlowStart);
     for n in 1..=3 {
         report_config_status(&mut log, n, 2, ConfigStatus::Failed);
     }
-    let before = group(&log).revision;
+    let old_revision = group(&log).revision;
     assert!(matches!(log.outcome(lift()), Outcome::Group { .. }));
-    assert!(group(&log).revision > before, "a lift changes the revision");
+    assert!(
+        group(&log).revision > old_revision,
+        "a lift changes the revision"
+    );
     assert_eq!(desired_versions(&log), [Some(1); 4], "no batch is open yet");
     let (_, _, candidate) = log
         .fleet
@@ -293,10 +297,10 @@ fn lifting_a_quarantine_restarts_the_rollout_at_the_first_batch() {
 
 #[test]
 fn quarantined_versions_and_failures_are_limited() {
-    let mut log = settled();
+    let mut log = settled_log();
     for n in 4..=40 {
-        log.version("edge", n);
-        put(&mut log, u32::from(n), Pace::SlowStart);
+        log.add_version("edge", n);
+        assign_version(&mut log, u32::from(n), Pace::SlowStart);
         for agent in 1..=3 {
             report_config_status(&mut log, agent, n, ConfigStatus::Failed);
         }

@@ -9,6 +9,7 @@ use crate::records::{
     Gate, GateAction, Gates, OpenedStage, RolloutRules, Stage, StageScope, StagedPlan,
 };
 
+/// The command that ends the current stage.
 const ADVANCE: RolloutCommand = RolloutCommand::Advance { stage: None };
 
 /// Returns a request for a rollout in two stages: a manual one for `env=canary`, then one for all agents.
@@ -41,6 +42,7 @@ fn canary_request(version: u8, on_gate: GateAction) -> StartRollout {
     }
 }
 
+/// Returns the step that opens the next stage, which covers this number of agents.
 fn open_stage(agents: u32) -> RolloutMove {
     RolloutMove::Stage(StageMove::Open {
         threshold: u64::MAX,
@@ -50,12 +52,12 @@ fn open_stage(agents: u32) -> RolloutMove {
 }
 
 fn relabel(log: &mut Log, n: u64, env: &str) {
-    log.batch(vec![report(n, described(env))]);
+    log.apply_batch(vec![report(n, env_update(env))]);
 }
 
 /// Returns a log in which the rollout of version 2 is in its first stage. That stage covers agents 1 and 2 of four.
 fn log_in_canary_stage(on_gate: GateAction) -> Log {
-    let mut log = settled_with_records();
+    let mut log = log_with_records();
     relabel(&mut log, 1, "canary");
     relabel(&mut log, 2, "canary");
     log.outcome(Proposal::StartRollout(Box::new(canary_request(2, on_gate))));
@@ -73,7 +75,10 @@ fn assert_contained(log: &mut Log) {
         RolloutMove::FirstBatch(vec![uid(3)]),
         RolloutMove::Settle,
     ] {
-        assert!(matches!(log.outcome(step(log, to)), Outcome::Rejected(_)));
+        assert!(matches!(
+            log.outcome(step_proposal(log, to)),
+            Outcome::Rejected(_)
+        ));
     }
     assert_eq!(desired_versions(log)[2..], [Some(1); 2]);
 }
@@ -85,7 +90,7 @@ fn only_an_operator_ends_a_manual_stage() {
         apply_step(&mut log, RolloutMove::Stage(to));
         assert_contained(&mut log);
     }
-    put(&mut log, 2, Pace::AllAtOnce);
+    assign_version(&mut log, 2, Pace::AllAtOnce);
     assert_contained(&mut log);
     let end_first_stage = RolloutCommand::Advance { stage: Some(0) };
     steer(&mut log, end_first_stage);
@@ -93,7 +98,7 @@ fn only_an_operator_ends_a_manual_stage() {
     assert_eq!(desired_versions(&log), [Some(2); 4]);
     steer(&mut log, end_first_stage);
     assert!(
-        !newest(&log).is_between_stages(),
+        !newest_record(&log).is_between_stages(),
         "repeating the command should not end the next stage"
     );
     steer(&mut log, ADVANCE);
@@ -121,7 +126,7 @@ fn one_failure_rolls_back_a_small_stage_and_later_failures_are_recorded() {
     ] {
         report_config_status(&mut log, 2, 2, status);
     }
-    let record = newest(&log);
+    let record = newest_record(&log);
     assert_eq!(
         (record.state, record.gate),
         (RolloutState::RollingBack, Some(Gate::Failed))
@@ -147,10 +152,11 @@ fn resuming_resets_the_counters_of_a_gate_that_paused_the_rollout() {
     assert_eq!(desired_versions(&log), [2, 1, 1, 1].map(Some));
     assert_eq!(
         steer(&mut log, ADVANCE),
-        Outcome::Rejected(Rejection::GateExceeded(newest(&log).id))
+        Outcome::Rejected(Rejection::GateExceeded(newest_record(&log).id))
     );
     steer(&mut log, RolloutCommand::Resume);
-    let stage = newest(&log).stages.remove(0);
+    // `counted` holds the failures that count toward the gates, whereas `counts` holds the progress of the stage.
+    let stage = newest_record(&log).stages.remove(0);
     assert_eq!((stage.counted.failed, stage.counts.failed), (0, 1));
     apply_step(
         &mut log,
@@ -159,7 +165,7 @@ fn resuming_resets_the_counters_of_a_gate_that_paused_the_rollout() {
             members: 4,
         },
     );
-    assert_eq!(newest(&log).gate, Some(Gate::Unhealthy));
+    assert_eq!(newest_record(&log).gate, Some(Gate::Unhealthy));
 }
 
 #[test]
@@ -167,6 +173,7 @@ fn a_closed_window_stops_offers_even_after_resuming_and_advancing() {
     let mut log = log_in_canary_stage(GateAction::RollBack);
     report_config_status(&mut log, 1, 2, ConfigStatus::Applied);
     steer(&mut log, RolloutCommand::Pause);
+    // The change window closes until wall time 9, which stops offers.
     apply_step(&mut log, RolloutMove::Stage(StageMove::Hold(Some(9))));
     steer(&mut log, RolloutCommand::Resume);
     steer(&mut log, ADVANCE);
@@ -176,7 +183,7 @@ fn a_closed_window_stops_offers_even_after_resuming_and_advancing() {
     assert_eq!(desired_versions(&log), [2, 2, 1, 1].map(Some));
     assert_eq!(
         steer(&mut log, RolloutCommand::Cancel),
-        Outcome::Rejected(Rejection::RolloutStarted(newest(&log).id))
+        Outcome::Rejected(Rejection::RolloutStarted(newest_record(&log).id))
     );
 }
 
@@ -209,7 +216,7 @@ fn a_new_plan_for_the_same_version_inherits_offers_unless_they_were_rolled_back(
             steer(&mut log, RolloutCommand::RollBack);
         }
         let again = StartRollout {
-            replaces: Some(newest(&log).id),
+            replaces: Some(newest_record(&log).id),
             held_until_ms: Some(9),
             ..canary_request(2, GateAction::RollBack)
         };
@@ -217,7 +224,7 @@ fn a_new_plan_for_the_same_version_inherits_offers_unless_they_were_rolled_back(
         assert_eq!(desired_versions(&log)[0] == Some(1), is_rolled_back);
         steer(&mut log, RolloutCommand::Cancel);
         assert_eq!(
-            newest(&log).state == RolloutState::Cancelled,
+            newest_record(&log).state == RolloutState::Cancelled,
             is_rolled_back
         );
     }
@@ -225,30 +232,30 @@ fn a_new_plan_for_the_same_version_inherits_offers_unless_they_were_rolled_back(
 
 #[test]
 fn a_rollback_restores_only_the_version_that_the_rollout_started_from() {
-    let mut log = settled_with_records();
-    put(&mut log, 2, Pace::AllAtOnce);
-    put(&mut log, 3, Pace::SlowStart);
-    put(&mut log, 2, Pace::SlowStart);
+    let mut log = log_with_records();
+    assign_version(&mut log, 2, Pace::AllAtOnce);
+    assign_version(&mut log, 3, Pace::SlowStart);
+    assign_version(&mut log, 2, Pace::SlowStart);
     steer(&mut log, RolloutCommand::RollBack);
     assert_eq!(desired_versions(&log), [Some(2); 4]);
-    log.group("g", 0, "*", Assign::Nothing);
-    put(&mut log, 3, Pace::AllAtOnce);
+    log.put_group("g", 0, "*", Assign::Nothing);
+    assign_version(&mut log, 3, Pace::AllAtOnce);
     steer(&mut log, RolloutCommand::RollBack);
     assert_eq!(desired_versions(&log), [None; 4]);
 }
 
 #[test]
 fn a_revert_during_a_rollback_changes_nothing() {
-    let mut log = settled_with_records();
-    put(&mut log, 2, Pace::AllAtOnce);
-    put(&mut log, 3, Pace::SlowStart);
+    let mut log = log_with_records();
+    assign_version(&mut log, 2, Pace::AllAtOnce);
+    assign_version(&mut log, 3, Pace::SlowStart);
     steer(&mut log, RolloutCommand::RollBack);
     assert_eq!(
         log.outcome(revert()),
         Outcome::Rejected(Rejection::NothingToRevert("g".into()))
     );
     assert_eq!(desired_versions(&log), [Some(2); 4]);
-    note(&mut log, true);
+    note_end(&mut log);
     log.outcome(revert());
     assert_eq!(
         desired_versions(&log),
@@ -259,20 +266,20 @@ fn a_revert_during_a_rollback_changes_nothing() {
 
 #[test]
 fn a_stage_can_reopen_once_and_again_after_each_pause_until_an_operator_ends_it() {
-    let reopens = |log: &mut Log| {
-        log.outcome(step(log, RolloutMove::Stage(StageMove::Reopen))) == Outcome::Done
+    let try_reopen = |log: &mut Log| {
+        log.outcome(step_proposal(log, RolloutMove::Stage(StageMove::Reopen))) == Outcome::Done
     };
     let mut log = log_in_canary_stage(GateAction::RollBack);
     for _ in 0..2 {
-        assert!(reopens(&mut log));
+        assert!(try_reopen(&mut log));
         apply_step(&mut log, RolloutMove::Stage(StageMove::Soak));
-        assert!(!reopens(&mut log));
+        assert!(!try_reopen(&mut log));
         steer(&mut log, RolloutCommand::Pause);
         steer(&mut log, RolloutCommand::Resume);
     }
     steer(&mut log, ADVANCE);
     steer(&mut log, RolloutCommand::Pause);
-    assert!(!reopens(&mut log));
+    assert!(!try_reopen(&mut log));
 }
 
 #[test]
@@ -289,8 +296,8 @@ fn a_recovered_agent_is_subtracted_from_the_gate_and_stage_that_counted_it() {
             members: 4,
         },
     );
-    let counted = |log: &Log| {
-        let stages = newest(log).stages;
+    let gate_counts = |log: &Log| {
+        let stages = newest_record(log).stages;
         [0, 1].map(|index| {
             (
                 stages[index].counted.failed,
@@ -298,17 +305,19 @@ fn a_recovered_agent_is_subtracted_from_the_gate_and_stage_that_counted_it() {
             )
         })
     };
-    assert_eq!(counted(&log), [(0, 1), (1, 0)]);
+    assert_eq!(gate_counts(&log), [(0, 1), (1, 0)]);
     relabel(&mut log, 1, "prod");
     report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
     report_config_status(&mut log, 1, 2, ConfigStatus::Applied);
-    assert_eq!(counted(&log), [(0, 0), (1, 0)]);
-    let counts = newest(&log).counts;
+    assert_eq!(gate_counts(&log), [(0, 0), (1, 0)]);
+    let counts = newest_record(&log).counts;
     assert_eq!((counts.failed, counts.unhealthy), (1, 0));
 }
 
 /// Applies the step, command or report that `action` selects. Asserts that a rejected proposal changes nothing, and
 /// that every changed row is marked dirty.
+///
+/// Depending on the action, `n` is a version, the number of an agent, or the size of a stage.
 fn apply_action(log: &mut Log, action: usize, n: u8) {
     let moves = [
         StageMove::Soak,
@@ -329,9 +338,9 @@ fn apply_action(log: &mut Log, action: usize, n: u8) {
         RolloutCommand::Cancel,
         ADVANCE,
     ];
-    let rollout = newest(log).id;
+    let rollout = newest_record(log).id;
     let proposal = match action {
-        0..7 => step(log, moves[action].clone()),
+        0..7 => step_proposal(log, moves[action].clone()),
         7..12 => Proposal::SteerRollout {
             rollout,
             to: commands[action - 7],
@@ -340,7 +349,7 @@ fn apply_action(log: &mut Log, action: usize, n: u8) {
             replaces: Some(rollout),
             ..canary_request(n, [GateAction::RollBack, GateAction::Pause][action - 12])
         })),
-        14 => return put(log, n.into(), Pace::AllAtOnce),
+        14 => return assign_version(log, n.into(), Pace::AllAtOnce),
         _ => return report_config_status(log, n.into(), 2, ConfigStatus::Failed),
     };
     let before = log.fleet.clone();

@@ -14,13 +14,15 @@ const IDLE: Decision = Decision::Wait {
 };
 const CLOSED: StageState = StageState::Closed { closed_ms: 0 };
 
-/// A plan of three stages that starts at wall time 1000 and soaks for 10 s. Each opened stage has 20 confirmed agents.
+/// A rollout in three stages that starts at wall time 1000. Each stage soaks for 10 s, and each opened stage has 20
+/// confirmed agents.
 struct TestRollout {
     record: RolloutRecord,
     census: StageCensus,
 }
 
 impl TestRollout {
+    /// Opens one stage for each of the `states`.
     fn new(states: &[StageState]) -> Self {
         let stage = |percent| Stage {
             name: None,
@@ -160,16 +162,17 @@ fn a_stage_reopens_only_if_some_of_its_agents_are_held_back() {
         StageState::Waiting,
         CLOSED,
     ] {
-        for (unsent, may_reopen, expected) in [(1, true, true), (0, true, false), (1, false, false)]
+        for (unsent, may_reopen, should_reopen) in
+            [(1, true, true), (0, true, false), (1, false, false)]
         {
             let mut fixture = TestRollout::new(&[state]);
             fixture.census.stages[0].unsent = unsent;
             fixture.record.stages[0].may_reopen = may_reopen;
             assert_ne!(fixture.plan_at(1_000), reopen, "offers are not stopped");
             fixture.record.held_until_ms = Some(1_000);
-            assert_eq!(fixture.plan_at(400) == reopen, expected);
+            assert_eq!(fixture.plan_at(400) == reopen, should_reopen);
             (fixture.record.held_until_ms, fixture.record.state) = (None, RolloutState::Paused);
-            assert_eq!(fixture.plan_at(1_000) == reopen, expected);
+            assert_eq!(fixture.plan_at(1_000) == reopen, should_reopen);
         }
     }
 }
