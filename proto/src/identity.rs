@@ -2,6 +2,53 @@
 //!
 //! [`Holder`] decides which agent keeps a uid, and [`Aliases`] remembers the uids that were given to the others.
 //! References such as C-066 name requirements in the conformance tables.
+//!
+//! # Terms
+//!
+//! - The *holder* is the agent that uses the uid now. The type [`Holder`] tracks it and its rivals for one uid.
+//! - A *takeover* moves the uid from the holder's connection to another connection.
+//! - A *displaced* agent is an earlier holder. If it proves to be alive, it gets the uid back, so the live agent that
+//!   arrived first ends up with the uid.
+//! - A *newcomer* is an agent that must use another uid, because an agent that arrived before it is alive.
+//! - An *alias* maps an old uid to the new uid of one agent. Its [`Scope`] selects the messages to which it applies.
+//! - A *fingerprint* is a hash of an agent's description. Many messages have no description, and so no fingerprint.
+//! - A message *breaks the sequence* if its sequence number is not one more than that of the previous message.
+//! - *Recently* means within the last 60 s ([`CONTEST_MS`]).
+//! - A uid is *contested* if a displaced agent has recently shown a sign of life.
+//!
+//! # Rules
+//!
+//! The first rule that matches a message determines the [`Verdict`].
+//!
+//! 1. A newcomer, recognized by its socket or its fingerprint, gets a uid of its own (`NewUid`, C-276).
+//! 2. If no connection holds the uid, the sender becomes the holder (`Serve`).
+//! 3. A message on the holder's connection is always served (`Serve`). All polls count as one connection, so a
+//!    fingerprint other than the holder's can mean three things:
+//!    - If the sequence is unbroken, the holder has changed its description. The exception is the fingerprint of a
+//!      displaced agent that had the same sequence number as the holder: this counts as a broken sequence.
+//!    - If the sequence is broken and a displaced agent has this fingerprint, that agent gets the uid back. It must
+//!      have been displaced recently, or its sequence number must have grown since it last described itself.
+//!    - After any other break in the sequence, the sender is a new agent, and it displaces the holder.
+//! 4. If the fingerprint differs from the holder's and belongs to a recently displaced agent, that agent gets the uid
+//!    back (`Keep`).
+//! 5. A message on the connection of a displaced agent is a sign of life. A poll only counts as one if the agent was
+//!    displaced recently.
+//!    - If the fingerprints of that agent and the holder are known and differ, the agent gets the uid back (`Keep`).
+//!    - Otherwise, a message within 1 s of the takeover ([`GRACE_MS`]) is ignored (`Bystander`), because it may have
+//!      been in transit.
+//!    - After that second, the first message is ignored too, but makes the uid contested. If another one follows within
+//!      60 s, the agent gets the uid back (`Keep`).
+//!    - If the holder is on another node, an agent on a WebSocket gets `NewUid` instead of `Keep` in two cases: it had
+//!      itself taken the uid from another agent, or it has already taken the uid back from other nodes three times.
+//! 6. While the uid is contested, a message on any other connection is ignored (`Bystander`) if the last takeover was
+//!    less than 5 s ago ([`TAKEOVER_MS`]).
+//! 7. Otherwise the sender takes the uid over (`TakeOver`). Usually the agent has reconnected, and its old connection
+//!    may be half-open (C-272).
+//!
+//! Rules 4 to 6 do not apply to a takeover by another node, because the replicated log has already decided it.
+//!
+//! A pong on a displaced agent's socket counts as a message without a description, if the socket carries only this
+//! agent. Silence on an old socket never causes an agent to lose its uid.
 
 mod holder;
 
@@ -18,7 +65,7 @@ pub const ALIAS_MS: u64 = 600_000;
 /// The maximum number of aliases per node (about 6 MiB of memory). At this limit, the least recently used alias is
 /// removed.
 pub const ALIASES_MAX: usize = 65_536;
-/// If two agents with the same uid are both active within this time, the uid counts as contested.
+/// How long a displacement, or a displaced agent's sign of life, counts as recent.
 pub const CONTEST_MS: u64 = 60_000;
 /// How long messages from the old connection may still be in transit after a takeover.
 pub const GRACE_MS: u64 = 1_000;

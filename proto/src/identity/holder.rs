@@ -1,26 +1,7 @@
 //! Decides which agent keeps an instance UID that several agents use.
 //!
-//! Decisions depend on connections, times, sequence numbers and fingerprints (`fp`) of descriptions, which the caller
-//! passes in. The *holder* is the agent that now uses the uid. Earlier holders are *displaced*, and are remembered in
-//! the order of their arrival. A displaced agent that proves to be alive gets the uid back. The agents that arrived
-//! after it become *newcomers* and get uids of their own. The first live agent therefore ends up with the uid.
-//!
-//! | message from | condition | verdict |
-//! |---|---|---|
-//! | a newcomer | recognized by its socket or its `fp` | `NewUid` (C-276) |
-//! | the holder | `fp` is new and the sequence continues | `Serve`: the description changed |
-//! | the holder | `fp` is new and the sequence is broken | `Serve`, and the previous `fp` is displaced |
-//! | the holder | as above, but `fp` was displaced in the last 60 s or at a lower number | `Serve`: its agent is back |
-//! | a displaced connection | both `fp` are known and differ | `Keep` |
-//! | a displaced connection | within 1 s of the takeover | `Bystander`: the message may have been in transit |
-//! | a displaced connection | later, the first time in 60 s | `Bystander` |
-//! | a displaced connection | later, the second time in 60 s | `Keep`; `NewUid` if another node was first |
-//! | another connection | `fp` was displaced within 60 s, and is not the holder's | `Keep` |
-//! | another connection | the uid is contested, less than 5 s after a takeover | `Bystander` |
-//! | another connection | otherwise | `TakeOver`: the agent reconnected, or its old connection was half-open (C-272) |
-//!
-//! A pong on a displaced connection counts as a message without a description if that socket carries only this agent.
-//! Silence on an old socket never causes an agent to lose its uid.
+//! The documentation of the [parent module](super) states the rules, and defines the terms *holder*, *displaced*,
+//! *newcomer*, *fingerprint* and *alias*.
 
 use super::{ALIAS_MS, CONTEST_MS, GRACE_MS, TAKEOVER_MS};
 use crate::session::ConnectionKey;
@@ -35,10 +16,12 @@ const REMEMBERED_MAX: usize = 128;
 /// How many times an agent may take its uid back from other nodes before it gets a new one. Without a limit, two agents
 /// that both appear to be first would take the uid from each other forever.
 const RECLAIMS_MAX: u8 = 3;
-/// After this many polls with a reused sequence number, their senders are asked to describe themselves.
-const REUSED_POLLS_THRESHOLD: u8 = 4;
-/// After this many polls with a reused sequence number, the senders are assumed to have equal descriptions.
-const REUSED_POLLS_WARNING: u8 = 12;
+/// After this many polls with a reused sequence number, several agents may be sharing the uid. The senders are then
+/// asked for their descriptions, so that they can be told apart.
+const REUSED_POLLS_TO_ASK: u8 = 4;
+/// After this many polls with a reused sequence number, the server stops asking. If it has not told the senders apart,
+/// it warns that they seem to have equal descriptions.
+const REUSED_POLLS_TO_WARN: u8 = 12;
 /// Repeated polls within this time count once, because one agent may be retrying.
 const RETRY_WINDOW_MS: u64 = 5_000;
 
@@ -55,18 +38,21 @@ pub enum Verdict {
         /// The connection that held the uid.
         displaced: ConnectionKey,
     },
-    /// Pass the message to the session, move the session back to this connection, and give `newcomer` a new uid.
+    /// The sender, a displaced agent, gets its uid back. Pass the message to the session, move the session back to this
+    /// connection, and give `newcomer` a new uid.
     Keep {
         /// The connection that loses the uid.
         newcomer: ConnectionKey,
-        /// The fingerprint of the newcomer's description, if that identifies it. It is used as a scope of the alias.
+        /// The fingerprint of the newcomer's description, if no rival shares it. Messages with this fingerprint are
+        /// then redirected to the new uid.
         fingerprint: Option<u64>,
     },
-    /// Send a plain reply and ignore the content.
+    /// The sender neither gets the uid nor needs a new one yet. Send a plain reply and ignore the message's content.
     Bystander,
     /// Give the sender a uid of its own, or the one that it was given before, and process the message under it.
     NewUid {
-        /// The fingerprint of the sender's description, if that identifies it. It is used as a scope of the alias.
+        /// The fingerprint of the sender's description, if no rival shares it. Messages with this fingerprint are
+        /// then redirected to the new uid.
         fingerprint: Option<u64>,
     },
 }
@@ -120,8 +106,8 @@ struct Displaced {
     seniority: Seniority,
     /// The time at which it was displaced.
     at_ms: u64,
-    /// The time of its last sign of life since it was displaced.
-    alive_ms: Option<u64>,
+    /// The time of its last message or pong, counting only those from [`GRACE_MS`] after its displacement onwards.
+    alive_at_ms: Option<u64>,
 }
 
 /// An agent that must use another uid, with the properties that identify it.
@@ -168,7 +154,7 @@ impl Contest {
     }
 }
 
-/// Tracks which connection uses a uid on this node.
+/// The state of one uid on this node: its holder (the agent that uses it now), and any other agents that claim it.
 #[derive(Debug, Default)]
 pub struct Holder {
     connection: Option<ConnectionKey>,
@@ -176,13 +162,13 @@ pub struct Holder {
     /// The sequence number of the last message that had a description or changed the holder.
     sequence: u64,
     /// The last message broke the sequence and had no description, so it may have come from another agent.
-    is_interrupted: bool,
+    has_sequence_break: bool,
     /// Boxed because it is rare.
     contest: Option<Box<Contest>>,
 }
 
 impl Holder {
-    /// Decides what to do with a message, by the table in the module documentation.
+    /// Decides what to do with a message, by the rules in the [module documentation](super).
     pub fn message(&mut self, sender: Sender, now_ms: u64) -> Verdict {
         self.expire_contest(now_ms);
         if let Some(Newcomer { fingerprint, .. }) = self.find_newcomer(sender) {
@@ -246,7 +232,7 @@ impl Holder {
 
     /// Returns `true` if the last poll may have come from any of several agents, so that a description is needed.
     pub fn is_ambiguous(&self) -> bool {
-        self.is_interrupted
+        self.has_sequence_break
             && self.connection == Some(POLLS)
             && self.contest.as_ref().is_some_and(|contest| {
                 !contest.newcomers.is_empty()
@@ -254,7 +240,7 @@ impl Holder {
                         .displaced
                         .iter()
                         .any(|agent| agent.connection == POLLS)
-                    || (REUSED_POLLS_THRESHOLD..REUSED_POLLS_WARNING).contains(&contest.reused)
+                    || (REUSED_POLLS_TO_ASK..REUSED_POLLS_TO_WARN).contains(&contest.reused)
             })
     }
 
@@ -263,7 +249,7 @@ impl Holder {
         let Some(contest) = &mut self.contest else {
             return false;
         };
-        let is_due = contest.reused == REUSED_POLLS_WARNING;
+        let is_due = contest.reused == REUSED_POLLS_TO_WARN;
         contest.reused += u8::from(is_due);
         is_due && contest.displaced.is_empty() && contest.newcomers.is_empty()
     }
@@ -306,7 +292,7 @@ impl Holder {
         self.connection = Some(sender.connection);
         self.fingerprint = sender.fingerprint.or(inherited);
         self.sequence = sender.sequence;
-        self.is_interrupted = false;
+        self.has_sequence_break = false;
     }
 
     fn holder_as_displaced(&self, connection: ConnectionKey, now_ms: u64) -> Displaced {
@@ -320,7 +306,7 @@ impl Holder {
                 .map(|contest| contest.seniority)
                 .unwrap_or_default(),
             at_ms: now_ms,
-            alive_ms: None,
+            alive_at_ms: None,
         }
     }
 
@@ -353,7 +339,7 @@ impl Holder {
             contest.reused = contest.reused.saturating_add(1);
         }
         if sender.fingerprint.is_none() {
-            self.is_interrupted = sender.breaks_sequence();
+            self.has_sequence_break = sender.breaks_sequence();
             return;
         }
         let is_other = self.fingerprint.is_some() && self.fingerprint != sender.fingerprint;
@@ -361,7 +347,9 @@ impl Holder {
         let clone_index = self.find(|agent| {
             agent.fingerprint == sender.fingerprint && agent.sequence == self.sequence
         });
-        if is_other && (self.is_interrupted || sender.breaks_sequence() || clone_index.is_some()) {
+        if is_other
+            && (self.has_sequence_break || sender.breaks_sequence() || clone_index.is_some())
+        {
             let returning_index = self.find(|agent| {
                 agent.fingerprint == sender.fingerprint
                     && (is_recent(agent.at_ms, now_ms) || sender.sequence > agent.sequence)
@@ -399,7 +387,7 @@ impl Holder {
                 return self.handle_sign_of_life(holder, position, sender.fingerprint, now_ms);
             }
             let alive_index =
-                self.find(|agent| agent.alive_ms.is_some_and(|at_ms| is_recent(at_ms, now_ms)));
+                self.find(|agent| agent.alive_at_ms.is_some_and(|ms| is_recent(ms, now_ms)));
             let just_displaced_index =
                 self.find(|agent| now_ms < agent.at_ms.saturating_add(TAKEOVER_MS));
             if alive_index.and(just_displaced_index).is_some() {
@@ -429,7 +417,7 @@ impl Holder {
             if now_ms < agent.at_ms.saturating_add(GRACE_MS) {
                 return Verdict::Bystander;
             }
-            let last_alive_ms = agent.alive_ms.replace(now_ms);
+            let last_alive_ms = agent.alive_at_ms.replace(now_ms);
             if !last_alive_ms.is_some_and(|at_ms| is_recent(at_ms, now_ms)) {
                 return Verdict::Bystander;
             }
@@ -489,6 +477,7 @@ impl Holder {
     }
 }
 
+/// Returns `true` if `at_ms` is less than [`CONTEST_MS`] ago.
 fn is_recent(at_ms: u64, now_ms: u64) -> bool {
     now_ms < at_ms.saturating_add(CONTEST_MS)
 }

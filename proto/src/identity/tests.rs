@@ -1,4 +1,4 @@
-//! Tests of uid aliases, and of each row of the decision table in the documentation of the `holder` module.
+//! Tests of uid aliases, and of the rules in the documentation of the `identity` module.
 //!
 //! Numbers such as C-065 refer to the checklist in `docs/conformance.md`.
 

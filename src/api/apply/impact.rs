@@ -53,9 +53,11 @@ impl Impact {
 
     /// Numbers the groups in the order in which they should be changed.
     ///
-    /// The group that gains agents is changed before the group that loses them. Otherwise the agents would move to a
-    /// third group for a moment, and restart with its configuration. Apart from that, groups are ordered by precedence.
-    /// If two groups each gain agents from the other, no order is safe.
+    /// If agents move from group A to group B, then B is changed first. If A were changed first, the agents could match
+    /// neither group for a moment, fall into a third group, and restart with its configuration.
+    ///
+    /// Apart from that, groups are ordered by [`precedence`]. If two groups each gain agents from the other, no order
+    /// is safe.
     pub(super) fn order(&self, after: &Fleet) -> BTreeMap<Arc<str>, usize> {
         let mut groups: Vec<_> = after.groups(None).collect();
         groups.sort_by_key(|group| precedence(group));

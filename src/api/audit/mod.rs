@@ -109,9 +109,11 @@ async fn read_rows(api: &Api, first: u64, last: u64) -> Vec<AuditRow> {
         .collect()
 }
 
-/// A sequence number and the result of reading its record.
+/// The result of an attempt to read one audit record from the store.
 pub(super) struct AuditRow {
+    /// The number of the record in the audit log.
     pub(super) seq: u64,
+    /// The record, `Ok(None)` if the store does not have it, or an error if it is unreadable.
     pub(super) row: std::io::Result<Option<Arc<AuditRecord>>>,
 }
 
@@ -174,16 +176,17 @@ pub(super) async fn scan_page(
     (page, after): (&PageRequest, Option<Vec<u8>>),
     mut visit: impl FnMut(AuditRow) -> ScanStep,
 ) -> Result<Option<String>, Problem> {
-    let head = view.fleet.audit();
+    // `bounds.first` and `bounds.last` are the numbers of the oldest and the newest record.
+    let bounds = view.fleet.audit();
     let mut next_seq = match after {
-        None => head.last,
-        Some(key) => decode_seq(page, key)?.saturating_sub(1).min(head.last),
+        None => bounds.last,
+        Some(key) => decode_seq(page, key)?.saturating_sub(1).min(bounds.last),
     };
-    let first = head.first.max(1);
+    let first = bounds.first.max(1);
     let (mut taken, mut scanned) = (0, 0);
     while next_seq >= first && scanned < SCANNED_MAX && taken < page.limit {
         let batch_start = next_seq.saturating_sub(RECORDS_PER_READ - 1).max(first);
-        for record in read_rows(api, batch_start, next_seq)
+        for row in read_rows(api, batch_start, next_seq)
             .await
             .into_iter()
             .rev()
@@ -191,8 +194,8 @@ pub(super) async fn scan_page(
             if taken == page.limit {
                 break;
             }
-            (next_seq, scanned) = (record.seq - 1, scanned + 1);
-            match visit(record) {
+            (next_seq, scanned) = (row.seq - 1, scanned + 1);
+            match visit(row) {
                 ScanStep::Take => taken += 1,
                 ScanStep::Skip => {}
                 ScanStep::End => return Ok(None),

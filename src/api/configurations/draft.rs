@@ -74,7 +74,9 @@ impl PipelineBody {
     }
 }
 
-/// `POST /configurations/check`.
+/// `POST /configurations/check`: checks a *draft*, a set of files that is not stored.
+///
+/// The request changes nothing. `write` only supplies its headers and body, and `reader` supplies the caller's role.
 pub(crate) async fn check_draft(
     State(api): State<Api>,
     QueryParams(query): QueryParams<CheckScope>,
@@ -99,6 +101,7 @@ pub(crate) async fn check_draft(
             missing::survey_group(&api, &view.fleet, &group, &report.required_components).await
         }
         (None, Some(text)) => {
+            // Reject a selector with which a viewer could guess redacted values from the agents that it matches.
             probing::authorize(&view.fleet, Some(&text), reader.caller.role, "/selector").await?;
             let selector = parse_selector(&text, "/selector")?;
             missing::survey_selected(&api, &view.fleet, &selector, &report.required_components)

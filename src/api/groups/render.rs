@@ -61,6 +61,7 @@ impl GroupChange {
         preloaded: &BTreeMap<ConfigHash, Files>,
     ) -> Result<PreparedChange, Problem> {
         let GroupChange { group, variables } = self;
+        // Whether the request replaces the group's variables, rather than keeping the stored ones.
         let sets_values = variables.is_some();
         let needs_rendering = sets_values || matches!(group.assign, Assign::Version { .. });
         let values = variables.unwrap_or_else(|| fleet.variables(&group.name).clone());
@@ -84,7 +85,8 @@ impl GroupChange {
                 new_files = Some((VersionRef { hash, ..version }, files));
             }
         }
-        // Older nodes cannot apply `PutRenderedGroup`, so during an upgrade, groups without variables use `PutGroup`.
+        // `SAFETY_LEVEL` is the feature level that introduced `PutRenderedGroup`. Until all nodes support that level,
+        // groups without variables use the older `PutGroup`.
         let supports_rendering = fleet.meta().feature_level >= SAFETY_LEVEL;
         let proposal = if needs_rendering && (supports_rendering || !values.is_empty()) {
             let rendered = Rendered {
@@ -104,8 +106,8 @@ impl GroupChange {
 
     /// If the change names no version number, sets it to that of the newest version.
     ///
-    /// Without a number, a proposal is rejected if a newer version is uploaded between rendering and applying it. With
-    /// a number, further uploads cannot make the retry fail too.
+    /// A proposal without a number is rejected if a newer version is uploaded between rendering and applying it. The
+    /// caller then pins the version and tries again, so that further uploads cannot cause another rejection.
     pub(super) fn pin_version(&mut self, fleet: &Fleet) {
         if let Assign::Version {
             configuration,
@@ -147,13 +149,13 @@ impl PreparedChange {
 
 /// Checks the syntax of rendered files. The parser's message is omitted, because it may quote a secret variable value.
 async fn check_syntax(version: &VersionRef, files: Files) -> Result<(), Problem> {
-    let find_error = heavy(move || {
+    let syntax_check = heavy(move || {
         check::first_unreadable(&files).map(|(file, line)| match &*file.name {
             "" => format!("line {line}"),
             name => format!("line {line} of {name}"),
         })
     });
-    let Some(location) = find_error.await.map_err(|error| read_error(&error))? else {
+    let Some(location) = syntax_check.await.map_err(|error| read_error(&error))? else {
         return Ok(());
     };
     let detail = format!(

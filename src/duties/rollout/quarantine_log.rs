@@ -12,7 +12,9 @@ use ampora_raft::records::Quarantined;
 
 use crate::view::redact;
 
-/// Quarantines older than this when the duty starts are assumed to have been reported by the previous lease holder.
+/// The age below which a quarantine counts as new in the first check after the duty starts on this node.
+///
+/// Older quarantines are assumed to have been reported by the node that ran the duty before.
 const RECENT_MS: u64 = 60_000;
 
 /// Detects new quarantines. It only remembers those that the fleet still has, so its size is bounded.

@@ -60,6 +60,7 @@ enum SortBy {
 pub(crate) struct Order {
     by: SortBy,
     is_descending: bool,
+    /// The caller's role. Agents are sorted by the values that this role may see, so the order reveals no secrets.
     role: Role,
 }
 
@@ -126,6 +127,7 @@ impl Order {
             SortBy::Uid => bytes.extend(agent.uid.as_bytes()),
             SortBy::LastChange => bytes.extend(agent.record.last_change_ms.to_be_bytes()),
             SortBy::Column(Column::State) => bytes.push(agent.condition as u8),
+            // `Config` is the status of the agent's configuration, such as `failed`.
             SortBy::Column(Column::Config) => bytes.push(agent.config as u8),
             SortBy::Column(column) => match column.value(agent, self.role) {
                 None => bytes[0] = 1,
@@ -135,14 +137,17 @@ impl Order {
         }
         bytes.truncate(1 + VALUE_BYTES_MAX);
         if self.is_descending {
-            // Inverting the bytes reverses the order. The inverted terminator is 0xff, so a value sorts after the
-            // longer values that it is a prefix of.
+            // Inverting the bytes reverses the order, except that `a` would still sort before `ab`, being shorter. The
+            // appended 0, which is inverted to 0xff, moves `a` after `ab`.
             bytes.push(0);
             bytes[1..].iter_mut().for_each(|byte| *byte = !*byte);
         }
     }
 }
 
+/// Returns `true` if the column's values contain numbers that should be compared as numbers.
+///
+/// `Configuration` is the agent's desired version, in the form `NAME@VERSION`.
 fn sorts_numerically(column: &Column) -> bool {
     matches!(
         column,

@@ -10,7 +10,7 @@ use ampora_raft::ids::BodyHash;
 
 use super::{Bodies, BodySweep, create_private_dir, log_damage, remove_file};
 
-/// The files of bodies, in one subdirectory for each first byte of their hashes.
+/// The bodies that are stored as files. A body with the hexadecimal hash `abcdef…` has the path `ab/cdef…`.
 #[derive(Debug)]
 pub(super) struct BodyFiles {
     dir: PathBuf,
@@ -75,13 +75,13 @@ impl BodyFiles {
         }
     }
 
-    /// Removes every body that is older than `older_than` and for which `keep` returns false.
+    /// Removes every body that was last modified before `cutoff` and for which `keep` returns false.
     ///
     /// If the remaining bodies exceed `bytes_max`, the oldest of them are removed as well.
     pub(super) fn sweep(
         &self,
         bytes_max: u64,
-        older_than: SystemTime,
+        cutoff: SystemTime,
         keep: impl Fn(BodyHash) -> bool,
     ) -> io::Result<BodySweep> {
         let mut swept = BodySweep::default();
@@ -96,7 +96,7 @@ impl BodyFiles {
                 let metadata = file.metadata()?;
                 let modified = metadata.modified()?;
                 let hash = hash_from_path(&shard.path(), &file.path());
-                if modified >= older_than || hash.is_some_and(&keep) {
+                if modified >= cutoff || hash.is_some_and(&keep) {
                     retained.push((modified, metadata.len(), file.path()));
                 } else {
                     remove_file(&file.path())?;

@@ -86,7 +86,8 @@ impl Bodies {
     /// # Errors
     /// Fails if the disk fails.
     pub fn remove(&self, hash: BodyHash) -> io::Result<()> {
-        // Version 0.2.0 may have stored the same small body as a file. Keep that file: records may refer to it.
+        // A packed body may also exist as a file, because Ampora 0.2.0 stored every body as a file. The caller only
+        // added the packed copy, and older records may still need the file, so the file is not removed.
         if self.packs.lock().remove(hash)? {
             return Ok(());
         }
@@ -104,8 +105,8 @@ impl Bodies {
 
     /// Removes the bodies for which `keep` returns false, unless they were stored recently.
     ///
-    /// A file is recent if it is not older than `older_than`. Packs record no times, so a packed body is removed by the
-    /// third sweep in a row that does not keep it.
+    /// A file is recent if it was modified at or after `cutoff`. Packs record no times, so a packed body is removed
+    /// once `keep` has returned false for it in three consecutive sweeps.
     ///
     /// If the remaining bodies exceed `bytes_max`, the oldest of them are removed as well. Packs may use half of that
     /// limit.
@@ -115,12 +116,12 @@ impl Bodies {
     pub fn sweep(
         &self,
         bytes_max: u64,
-        older_than: SystemTime,
+        cutoff: SystemTime,
         keep: impl Fn(BodyHash) -> bool,
     ) -> io::Result<BodySweep> {
         let packed = self.packs.lock().sweep(bytes_max / 2, &keep);
         let bytes_left = bytes_max.saturating_sub(packed.kept_bytes);
-        let files = self.files.sweep(bytes_left, older_than, &keep)?;
+        let files = self.files.sweep(bytes_left, cutoff, &keep)?;
         // Rewriting a pack reclaims the space of its removed bodies, but first needs free space, so it comes last.
         // The lock is released after each pack.
         let pack_numbers = self.packs.lock().due_for_rewrite();

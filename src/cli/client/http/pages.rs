@@ -14,8 +14,9 @@ const PAGES_MAX: usize = 10_000;
 impl Client {
     /// Fetches one page. `is_continued` is true for every page but the first.
     ///
-    /// A later page can look like the last one only because a region did not respond: it then has no continuation token
-    /// and names the region in `incomplete`. Such a page is requested again, so that the list is not truncated.
+    /// A response lists the regions that did not answer in its `incomplete` field. If such a page has no continuation
+    /// token, it looks like the last page, although those regions may have more items. Unless it is the first page, it
+    /// is requested again, so that the list is not truncated.
     async fn fetch_page(&self, call: Call<'_>, is_continued: bool) -> Result<Value, ClientError> {
         for _ in 0..super::RETRIES_MAX {
             let page = self.get(call.clone()).await?;
@@ -54,7 +55,8 @@ impl Client {
             };
             let is_empty = page.is_empty();
             items.extend(page);
-            // The node sets `complete` to false if some of its data was unavailable or out of date.
+            // History lists set `complete` to false if a store was unavailable or out of date. This field is unrelated
+            // to `incomplete`, which names regions.
             is_complete &= response["complete"] != false;
             let next = response.get("continue").and_then(Value::as_str);
             let is_limit_reached = limit.is_some_and(|limit| items.len() >= limit as usize);
