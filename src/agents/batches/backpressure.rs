@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn only_further_agents_of_a_socket_wait_for_a_congested_log() {
+    fn the_second_agent_of_a_socket_waits_for_a_congested_log() {
         run(async {
             let nodes = TestNodes::start(1).await;
             let server = nodes.node(1);

@@ -147,8 +147,8 @@ impl MemberCounts {
         }
         self.affected += usize::from(is_affected);
         let has_failed = has_failed(fleet, group, record);
-        // After a quarantine, an agent that failed with the assigned version counts as confirmed once it runs the
-        // settled (previous) version again.
+        // A quarantine makes the settled version the target again. An agent that runs it then counts as confirmed,
+        // although it failed with the quarantined version.
         self.confirmed +=
             usize::from(runs_target && (!has_failed || fleet.is_next_quarantined(group)));
         self.failed += usize::from(has_failed);

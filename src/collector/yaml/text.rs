@@ -101,15 +101,15 @@ pub(super) fn check_depth(text: &str) -> Result<(), SyntaxError> {
 /// Replaces characters so that the parser treats them as go-yaml does.
 ///
 /// In a plain scalar inside brackets, go-yaml accepts `:` before a comma or bracket and rejects
-/// `?`; the parser does the opposite. go-yaml also treats a byte order mark after the start as
-/// text. The parser rejects `[` in such a scalar, so `[` replaces `?`.
+/// `?`; the parser does the opposite. To make the parser reject `?` too, it is replaced with `[`.
+/// go-yaml also treats a byte order mark after the start as text.
 ///
 /// In all other contexts, both the originals and their replacements are ordinary text.
 pub(super) fn translate(text: &str) -> Cow<'_, str> {
     let mut translated = String::new();
     let mut copied_up_to = 0;
     let mut previous = ' ';
-    // A line feed until the current line has a non-blank character.
+    // The last non-blank character of the current line, or a line feed if there is none yet.
     let mut last_non_blank = '\n';
     let mut characters = text.char_indices().peekable();
     while let Some((at, character)) = characters.next() {

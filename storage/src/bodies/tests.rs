@@ -134,7 +134,7 @@ fn a_crash_loses_only_the_bodies_after_the_end_of_a_truncated_file() {
 }
 
 #[test]
-fn a_small_file_of_an_earlier_version_is_read_and_left_to_the_sweep() {
+fn a_small_file_of_an_earlier_release_is_read_and_left_to_the_sweep() {
     let (_dir, bodies) = open();
     let hash = Bodies::hash(b"fine");
     bodies.files.put(hash, b"fine").unwrap();
