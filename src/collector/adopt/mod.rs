@@ -28,7 +28,7 @@ pub type RedactedLabels = BTreeMap<Arc<str>, Arc<str>>;
 /// A configuration for an agent, with the issues that an operator should review before assigning it.
 #[derive(Debug, Default)]
 pub struct Adoption {
-    /// The index in the input and the new text of each file that is kept.
+    /// For each file that is kept: its index in the input, and its new text.
     pub files: Vec<(usize, String)>,
     /// The environment variables that replace secrets. Maps each name to the path of the setting that uses it.
     pub secrets: BTreeMap<String, String>,

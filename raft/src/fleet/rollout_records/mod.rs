@@ -291,7 +291,7 @@ impl Fleet {
             changed_at_ms: cx.time_ms,
             ..current.clone()
         };
-        // A pause can keep the version from some agents of the current stage, so that stage may have to soak again.
+        // During a pause, some agents of the current stage may not get the version. The stage must then soak again.
         if let Some(stage) = record.stages.last_mut() {
             stage.may_reopen |= state == RolloutState::Paused && !current.is_between_stages();
         }
