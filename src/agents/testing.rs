@@ -18,7 +18,7 @@ use ampora_raft::ids::{Epoch, InstanceUid, NodeId};
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Proposal, RegisterNode};
 use ampora_raft::records::Session;
-use ampora_raft::time::Clock;
+use ampora_raft::time::{Clock, STEP_MAX_MS};
 use ampora_storage::bodies::Bodies;
 use ampora_storage::flush::{Flusher, untimed};
 use ampora_storage::kv::{CrashKv, Kv};
@@ -249,6 +249,16 @@ impl TestNodes {
     /// Advances the clock of all nodes.
     pub(crate) fn advance(&self, ms: u64) {
         self.clock.0.fetch_add(ms, Ordering::Relaxed);
+    }
+
+    /// Advances the clock in steps and renews all leases after each, so that fleet time advances too.
+    pub(crate) async fn advance_with_ticks(&self, ms: u64) {
+        for _ in 0..ms / STEP_MAX_MS {
+            self.advance(STEP_MAX_MS);
+            let servers = self.servers.iter();
+            let renewals = servers.map(|server| (server.proposer.node, server.liveness.epoch()));
+            tick(&self.consensus, renewals.collect()).await;
+        }
     }
 
     /// Stops the node's lease renewals, as a partition would.

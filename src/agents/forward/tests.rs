@@ -10,6 +10,7 @@ use super::*;
 use crate::agents::connection::AgentEndpoint;
 use crate::agents::testing::{TestNodes, run, until};
 use crate::agents::timers::release_silent_polling_agents;
+use crate::agents::transitions::drop_if_idle;
 use crate::opamp::AgentHandler as _;
 
 /// An in-memory link to another node.
@@ -222,7 +223,9 @@ fn agent_that_polls_every_ten_minutes_times_out_only_once() {
             until(|| server.may_act()).await;
             assert!(agent.poll(server).await.is_some());
             until(|| nodes.owner(agent.uid) == Some(1)).await;
-            nodes.advance(600_000);
+            // The first timeout comes after three minutes, and the node estimates the interval from the time of it.
+            let checked_after_ms = if iteration == 0 { 200_000 } else { 600_000 };
+            nodes.advance(checked_after_ms);
             release_silent_polling_agents(server);
             let presence = server.presence(agent.uid);
             let is_connected =
@@ -234,6 +237,9 @@ fn agent_that_polls_every_ten_minutes_times_out_only_once() {
             );
             if iteration == 0 {
                 until(|| nodes.owner(agent.uid).is_none()).await;
+                drop_if_idle(server, agent.uid);
+                assert!(server.registry.get(agent.uid).is_none());
+                nodes.advance_with_ticks(600_000 - checked_after_ms).await;
             }
         }
         // The agent does time out after three of its intervals, which is 30 minutes.
