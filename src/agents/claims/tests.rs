@@ -362,6 +362,7 @@ fn late_grant_drops_reports_from_a_closed_connection() {
         slow_node.batches.set_paused(true);
         let mut dead = live.reconnect_to(slow_node, 20);
         dead.report_health("old").await;
+        until(|| slow_node.batches.backlog_len() == 1).await;
         let server_side = agent(slow_node, &dead);
         transitions::leave(
             slow_node,
@@ -373,7 +374,8 @@ fn late_grant_drops_reports_from_a_closed_connection() {
         until(|| health_status(&nodes, &dead).as_deref() == Some("new")).await;
         slow_node.batches.set_paused(false);
         until(|| server_side.with(|state| !state.ownership.is_claiming())).await;
-        until(|| nodes.session(dead.uid).is_none()).await;
+        // If the first node notices the takeover only after the release, it claims the agent again.
+        until(|| nodes.owner(dead.uid) != Some(2)).await;
         assert_eq!(health_status(&nodes, &dead).as_deref(), Some("new"));
     });
 }
