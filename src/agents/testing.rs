@@ -72,11 +72,18 @@ impl Timings for NoopTimings {
 
 /// The system clock, with an adjustable offset on boot time.
 #[derive(Default)]
-pub(crate) struct OffsetClock(AtomicU64);
+pub(crate) struct OffsetClock {
+    offset_ms: AtomicU64,
+    /// The system's boot time at which the clock was frozen.
+    frozen_at_ms: Mutex<Option<u64>>,
+}
 
 impl Clock for OffsetClock {
     fn boot_ms(&self) -> u64 {
-        SystemClock.boot_ms() + self.0.load(Ordering::Relaxed)
+        // Read the system clock under the lock, so that freezing cannot move time backwards.
+        let frozen_at_ms = self.frozen_at_ms.lock();
+        let system_ms = frozen_at_ms.unwrap_or_else(|| SystemClock.boot_ms());
+        system_ms + self.offset_ms.load(Ordering::Relaxed)
     }
 
     fn wall_ms(&self) -> u64 {
@@ -172,7 +179,8 @@ impl TestNodes {
             nodes.add_node(changes).await;
         }
         for server in &nodes.servers {
-            until(|| server.may_act()).await;
+            // The first node starts alone. It gives up that lease when it notices the second node.
+            until(|| (count == 1 || !server.liveness.is_alone()) && server.may_act()).await;
         }
         nodes
     }
@@ -248,7 +256,13 @@ impl TestNodes {
 
     /// Advances the clock of all nodes.
     pub(crate) fn advance(&self, ms: u64) {
-        self.clock.0.fetch_add(ms, Ordering::Relaxed);
+        self.clock.offset_ms.fetch_add(ms, Ordering::Relaxed);
+    }
+
+    /// Stops boot time, so that only [`Self::advance`] moves it, however long a thread stalls.
+    pub(crate) fn freeze_clock(&self) {
+        let mut frozen_at_ms = self.clock.frozen_at_ms.lock();
+        *frozen_at_ms = Some(SystemClock.boot_ms());
     }
 
     /// Advances the clock in steps and renews all leases after each, so that fleet time advances too.

@@ -106,6 +106,8 @@ mod tests {
                 reply.await.expect("the first agent should not wait");
             }
             assert!(socket.may_wait());
+            // Discard the wakeup that the batch task leaves behind if it runs while the queue fills up.
+            let _ = server.batches.has_room.notified().now_or_never();
             let mut reply = Box::pin(socket.message(heartbeat(2)));
             assert!((&mut reply).now_or_never().is_none());
             assert!(server.registry.get(uid(2)).is_none());

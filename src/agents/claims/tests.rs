@@ -66,6 +66,7 @@ fn later_connection_wins_and_the_previous_owner_detaches() {
 fn duplicate_uid_stays_with_the_first_agent_and_the_second_gets_a_new_uid() {
     run(async {
         let nodes = TestNodes::start(2).await;
+        nodes.freeze_clock();
         let mut first = TestAgent::new(nodes.node(1), 1, 10);
         first.connect().await;
         let mut second = first.reconnect_to(nodes.node(2), 20);
@@ -119,6 +120,7 @@ async fn overtake_claim(nodes: &TestNodes) -> (TestAgent, TestAgent) {
     server.batches.suspend();
     let mut late = TestAgent::new(server, 1, 10);
     late.send_description().await;
+    until(|| server.batches.backlog_len() == 1).await;
     let mut newer = late.reconnect_to(nodes.node(2), 20);
     newer.connect().await;
     assert_eq!(nodes.owner(late.uid), Some(2));
@@ -142,6 +144,7 @@ fn a_late_claim_of_a_dead_connection_gives_up() {
 fn a_late_claim_of_a_live_connection_wins() {
     run(async {
         let nodes = TestNodes::start(2).await;
+        nodes.freeze_clock();
         let (late, _newer) = overtake_claim(&nodes).await;
         let agent = agent(nodes.node(1), &late);
         nodes.advance(1);
@@ -197,7 +200,7 @@ fn pending_reports_are_dropped_when_the_session_moves() {
     run(async {
         let nodes = TestNodes::start(2).await;
         let mut first = TestAgent::new(nodes.node(1), 1, 10);
-        first.send_description().await;
+        first.connect().await;
         first.report_health("one").await;
         let status = || {
             let view = nodes.consensus.view();
@@ -208,6 +211,7 @@ fn pending_reports_are_dropped_when_the_session_moves() {
                 .map(|health| health.status.to_string())
         };
         until(|| status().as_deref() == Some("one")).await;
+        until(|| nodes.node(1).batches.is_idle()).await;
         // This report is throttled for a minute.
         first.report_health("old").await;
         let mut second = first.reconnect_to(nodes.node(2), 20);
@@ -385,7 +389,7 @@ fn next_owner_requests_full_state_after_reports_were_dropped() {
     run(async {
         let nodes = TestNodes::start(3).await;
         let mut client = TestAgent::new(nodes.node(1), 1, 10);
-        client.send_description().await;
+        client.connect().await;
         transitions::leave(
             nodes.node(1),
             &agent(nodes.node(1), &client),
@@ -426,6 +430,7 @@ fn held_reports_are_committed_after_a_late_grant() {
         slow_node.batches.set_paused(true);
         let mut client = TestAgent::new(slow_node, 1, 10);
         client.send_description().await;
+        until(|| slow_node.batches.backlog_len() == 1).await;
         client.report_health("early").await;
         slow_node.batches.set_paused(false);
         until(|| health_status(&nodes, &client).as_deref() == Some("early")).await;
@@ -438,8 +443,7 @@ fn reports_dropped_when_an_earlier_session_moves_are_requested_again() {
         let nodes = TestNodes::start(2).await;
         let slow_node = nodes.node(1);
         let mut client = TestAgent::new(slow_node, 1, 10);
-        client.send_description().await;
-        until(|| nodes.owner(client.uid) == Some(1)).await;
+        client.connect().await;
         slow_node.batches.set_paused(true);
         let on_node_1 = agent(slow_node, &client);
         transitions::leave(

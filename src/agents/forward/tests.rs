@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ampora_proto::wire;
+use futures_util::FutureExt as _;
 use prost::Message as _;
 
 use super::*;
@@ -77,6 +78,21 @@ impl Poller {
         self.sequence += 1;
         Some(wire::ServerToAgent::decode(reply.bytes).expect("the reply should decode"))
     }
+
+    /// Polls a node that must take the session over and serve the poll.
+    ///
+    /// A poll that outlasts its wait for the claim is told to retry, so this one is suspended until the grant.
+    async fn take_over(&mut self, server: &Arc<AgentServer>) {
+        let uid = self.uid;
+        let mut poll = Box::pin(self.poll(server));
+        let early_reply = (&mut poll).now_or_never();
+        until(|| is_owned_here(server, uid)).await;
+        let reply = match early_reply {
+            Some(reply) => reply,
+            None => poll.await,
+        };
+        assert!(reply.is_some(), "the poll should be served");
+    }
 }
 
 /// Links two nodes in both directions.
@@ -115,7 +131,9 @@ fn polls_to_different_nodes_share_one_session() {
                 iteration == 0 || reply.flags == 0,
                 "{iteration}: the full state was requested again"
             );
-            until(|| nodes.owner(agent.uid) == Some(2)).await;
+            // The owner refuses forwarded polls until it has seen its own grant.
+            until(|| is_owned_here(nodes.node(2), agent.uid)).await;
+            assert_eq!(nodes.owner(agent.uid), Some(2));
         }
         // Half of the 20 polls reached node 1, which forwarded them.
         assert_eq!(link.forwarded_polls.load(Ordering::Relaxed), 10);
@@ -139,16 +157,14 @@ fn poll_that_races_with_the_first_claim_joins_its_session() {
             // `None` means that the agent was told to retry because the claim was slow.
             let flags =
                 [replies.0, replies.1].map(|reply| reply.map_or(u64::MAX, |reply| reply.flags));
-            if flags == [0, 0] && nodes.owner(uid) == Some(2) {
-                assert_eq!(
-                    link.forwarded_polls.load(Ordering::Relaxed),
-                    forwarded_before + 1
-                );
-                assert!(nodes.node(1).registry.get(uid).is_none());
+            let forwarded = link.forwarded_polls.load(Ordering::Relaxed) - forwarded_before;
+            if flags == [0, 0] && forwarded == 1 && nodes.owner(uid) == Some(2) {
+                // The losing claim may end after the reply.
+                until(|| nodes.node(1).registry.get(uid).is_none()).await;
                 return;
             }
         }
-        panic!("the full state of every agent was requested");
+        panic!("no second poll joined the session by being forwarded once");
     });
 }
 
@@ -163,12 +179,12 @@ fn takeover_from_an_unresponsive_owner_happens_at_most_once_a_minute() {
         for link in &links {
             link.is_connected.store(false, Ordering::Relaxed);
         }
-        assert!(agent.poll(nodes.node(1)).await.is_some());
+        agent.take_over(nodes.node(1)).await;
         until(|| nodes.owner(agent.uid) == Some(1)).await;
         let former_owner = nodes.node(2);
         until(|| former_owner.registry.get(agent.uid).is_none()).await;
         // The other node may take the session back once.
-        assert!(agent.poll(former_owner).await.is_some());
+        agent.take_over(former_owner).await;
         until(|| nodes.owner(agent.uid) == Some(2)).await;
         let former_owner = nodes.node(1);
         until(|| former_owner.registry.get(agent.uid).is_none()).await;
@@ -178,7 +194,7 @@ fn takeover_from_an_unresponsive_owner_happens_at_most_once_a_minute() {
         );
         assert_eq!(nodes.owner(agent.uid), Some(2));
         nodes.advance(60_000);
-        assert!(agent.poll(former_owner).await.is_some());
+        agent.take_over(former_owner).await;
         until(|| nodes.owner(agent.uid) == Some(1)).await;
     });
 }
@@ -222,7 +238,7 @@ fn agent_that_polls_every_ten_minutes_times_out_only_once() {
         for iteration in 0..4 {
             until(|| server.may_act()).await;
             assert!(agent.poll(server).await.is_some());
-            until(|| nodes.owner(agent.uid) == Some(1)).await;
+            until(|| is_owned_here(server, agent.uid)).await;
             // The first timeout comes after three minutes, and the node estimates the interval from the time of it.
             let checked_after_ms = if iteration == 0 { 200_000 } else { 600_000 };
             nodes.advance(checked_after_ms);

@@ -249,7 +249,7 @@ fn baseline_follows_changes_made_on_another_node() {
         until(|| take_disconnect_reasons(nodes.node(1)) == [DisconnectReason::Moved]).await;
         until(|| nodes.node(2).batches.is_idle()).await;
         let mut third = second.reconnect_to(nodes.node(1), 30);
-        third.send_description().await;
+        third.connect().await;
         // Node 1 saw `x: 1` in its earlier session, but it must compare the report with `x: 2` from node 2.
         third.send(effective_config("x: 1")).await;
         until(|| nodes.owner(third.uid) == Some(1)).await;

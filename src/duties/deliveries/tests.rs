@@ -43,6 +43,15 @@ fn delivery_state(
     Some(delivery.state.clone())
 }
 
+/// Waits until the agent's session has an instruction, which happens only after the delivery is marked as sent.
+async fn wait_until_instructed(client: &TestAgent) {
+    until(|| {
+        let agent = client.server.registry.get(client.uid);
+        agent.is_some_and(|agent| agent.with(|state| !state.session.is_idle()))
+    })
+    .await;
+}
+
 fn spawn_duty(server: &Arc<AgentServer>, tasks: &Tasks) {
     tasks.spawn(leases::hold(
         server.clone(),
@@ -66,6 +75,7 @@ fn lease_holder_fails_deliveries_of_a_dead_node_without_resending() {
         let dispatch = create_restart(&nodes, Target::Agent(client.uid)).await;
         let current_state = || delivery_state(&nodes, dispatch, client.uid);
         until(|| current_state() == Some(DeliveryState::Sent)).await;
+        wait_until_instructed(&client).await;
         nodes.expire_lease(2).await;
         let unknown = DeliveryState::Failed(DeliveryError::OutcomeUnknown);
         until(|| current_state() == Some(unknown.clone())).await;
@@ -127,6 +137,7 @@ fn unwritten_delivery_fails_when_the_agent_moves_to_another_node() {
         let dispatch = create_restart(&nodes, Target::Agent(client.uid)).await;
         let current_state = || delivery_state(&nodes, dispatch, client.uid);
         until(|| current_state() == Some(DeliveryState::Sent)).await;
+        wait_until_instructed(&client).await;
         let agent = nodes
             .node(2)
             .registry

@@ -75,6 +75,7 @@ fn no_op(node: u64, epoch: Epoch) -> Proposal {
 fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
     run(async {
         let nodes = TestNodes::start(2).await;
+        nodes.freeze_clock();
         let holders = Arc::new(Holders::default());
         let tasks = Tasks::new();
         spawn_holder(nodes.node(2), &holders, &tasks);
@@ -95,18 +96,16 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
             .expect("node 2 should have a liveness lease");
         let died_ms = liveness.lost_ms.expect("node 2 should be dead");
         let delay_ms = u64::try_from(LOCK_DELAY.as_millis()).expect("the delay should fit in u64");
-        while holders.nodes() == [2] {
-            // Slow down near the end of the delay, because the takeover runs in real time.
-            let is_near_end = nodes.consensus.fleet_time_ms() - died_ms + 200 > delay_ms;
+        let waited_ms = || nodes.consensus.fleet_time_ms() - died_ms;
+        while waited_ms() < delay_ms {
+            assert_eq!(holders.nodes(), [2], "after {} ms", waited_ms());
+            // Slow down near the end of the delay, so that an early takeover has time to happen.
+            let is_near_end = waited_ms() + 200 >= delay_ms;
             nodes.advance(if is_near_end { 20 } else { 200 });
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        let waited_ms = nodes.consensus.fleet_time_ms() - died_ms;
-        assert!(
-            (delay_ms..delay_ms + 5_000).contains(&waited_ms),
-            "{waited_ms}"
-        );
-        assert_eq!(holders.nodes(), [2, 1]);
+        // The clock stands still at the end of the delay.
+        until(|| holders.nodes() == [2, 1]).await;
         // The previous holder is fenced regardless of its clock.
         let fence = old_lease.fence.expect("the lease should have a fence");
         let stale_proposal =
