@@ -65,7 +65,7 @@ mod tokens;
 
 pub(crate) use configurations::check_files;
 pub use dashboard::Dashboard;
-pub use openapi::reference;
+pub use openapi::{document as openapi_document, reference};
 pub use router::{admin, admin_and_metrics};
 pub use serve::serve;
 

@@ -1,10 +1,15 @@
-//! Checks documents with a part that is generated from the code.
+//! Checks that documents that are generated from the code are current.
 //!
-//! The generated part lies between two markers and must be current.
+//! The OpenAPI document is generated as a whole. In the others, the generated part lies between two markers.
 //!
-//! Set `AMPORA_REWRITE` to update it, as `make fix` does.
+//! Set `AMPORA_REWRITE` to update them, as `make fix` does.
 
 use std::fs;
+use std::io::{self, Read};
+use std::path::Path;
+
+use flate2::Compression;
+use flate2::read::{GzDecoder, GzEncoder};
 
 use super::tree::root;
 
@@ -22,11 +27,15 @@ fn check(path: &str, part: &str) {
     let path = root().join(path);
     let document = fs::read_to_string(&path).expect("a readable document");
     let current = rewritten(&document, part).expect("both markers should exist");
-    if document == current {
-        return;
+    if document != current {
+        rewrite_or_fail(&path, current.as_bytes());
     }
+}
+
+/// Rewrites an outdated file if `AMPORA_REWRITE` is set, and fails the test otherwise.
+fn rewrite_or_fail(path: &Path, current: &[u8]) {
     if std::env::var_os("AMPORA_REWRITE").is_some() {
-        fs::write(&path, current).expect("a writable document");
+        fs::write(path, current).expect("a writable document");
     } else {
         panic!(
             "the generated part of {} is outdated; run `make fix`",
@@ -46,6 +55,22 @@ fn configuration_reference_is_current() {
 #[test]
 fn rest_reference_is_current() {
     check("docs/rest.md", &ampora::api::reference());
+}
+
+/// Compares the decompressed text, because other versions of the compressor may produce other bytes.
+#[test]
+fn openapi_document_is_current() {
+    let path = root().join("src/api/openapi/openapi.json.gz");
+    let current = ampora::api::openapi_document().to_string();
+    let file = fs::File::open(&path).expect("a readable document");
+    if io::read_to_string(GzDecoder::new(file)).is_ok_and(|stored| stored == current) {
+        return;
+    }
+    let mut compressed = Vec::new();
+    GzEncoder::new(current.as_bytes(), Compression::best())
+        .read_to_end(&mut compressed)
+        .expect("compressing in memory should succeed");
+    rewrite_or_fail(&path, &compressed);
 }
 
 #[test]

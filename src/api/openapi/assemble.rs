@@ -47,8 +47,9 @@ const TAGS: &[(&str, &str)] = &[
     ("about", "This document."),
 ];
 
-/// Builds the OpenAPI document.
-pub(crate) fn document() -> Value {
+/// Builds the OpenAPI document. Only tests may call this, because it adds much code to the binary.
+#[must_use]
+pub fn document() -> Value {
     let mut unmatched_operations = super::operations();
     let mut paths: Map<String, Value> = Map::new();
     let mut schemas = BTreeMap::new();

@@ -2,6 +2,9 @@
 //!
 //! `/api/v1/openapi.json` is generated from the route table, the operation descriptions, and the
 //! request and response types. `/api/docs` is a self-contained page that displays it.
+//!
+//! A node serves the checked-in file `openapi.json.gz`, which `make fix` updates. Only tests call the
+//! generator, so that the linker leaves it out of the binary.
 
 mod assemble;
 mod operation;
@@ -13,16 +16,19 @@ mod tests;
 #[cfg(test)]
 pub(super) mod validate;
 
+use std::io::{self, Read};
 use std::sync::LazyLock;
 
 use axum::response::{IntoResponse, Response};
+use flate2::read::GzDecoder;
 use http::header;
 
-pub(crate) use assemble::document;
+pub use assemble::document;
 pub(crate) use operation::Operation;
 pub(crate) use page::page;
 pub use reference::reference;
 
+use super::problem::{Code, Problem};
 use super::{
     activity, agents, apply, audit, capacity, cluster, configurations, dispatches,
     enrollment_tokens, events, groups, onboarding, probes, regions, rollouts, session, summary,
@@ -73,14 +79,20 @@ fn documentation_operations() -> Vec<Operation> {
     ]
 }
 
-/// The serialized document, which never changes at run time.
-static DOCUMENT: LazyLock<Vec<u8>> = LazyLock::new(|| document().to_string().into_bytes());
+/// The output of [`document`], compressed with gzip.
+const COMPRESSED: &[u8] = include_bytes!("openapi.json.gz");
+
+/// The serialized document. The first request decompresses it, and all responses share it.
+static DOCUMENT: LazyLock<io::Result<Vec<u8>>> = LazyLock::new(|| {
+    let mut bytes = Vec::new();
+    GzDecoder::new(COMPRESSED).read_to_end(&mut bytes)?;
+    Ok(bytes)
+});
 
 /// `GET /api/v1/openapi.json`.
-pub(crate) async fn json() -> Response {
-    (
-        [(header::CONTENT_TYPE, "application/json")],
-        DOCUMENT.as_slice(),
-    )
-        .into_response()
+pub(crate) async fn json() -> Result<Response, Problem> {
+    let bytes = DOCUMENT
+        .as_deref()
+        .map_err(|error| Problem::new(Code::Internal, error))?;
+    Ok(([(header::CONTENT_TYPE, "application/json")], bytes).into_response())
 }
