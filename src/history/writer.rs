@@ -37,7 +37,7 @@ pub trait EventSink: Send + Sync + 'static {
     /// Appends events in order, with the documents that they refer to.
     ///
     /// # Errors
-    /// Fails on an I/O error, possibly after appending some of the events.
+    /// Fails on an I/O error. The next successful flush tells how many events were kept.
     fn append(&self, events: &[Event], documents: &[Document]) -> io::Result<()>;
 
     /// Makes all appended events durable and returns the number of the last one. Numbers are
@@ -70,6 +70,8 @@ pub struct TrimResult {
     pub collapsed: u64,
     /// Events removed, oldest first, to meet the size limit.
     pub dropped: u64,
+    /// Events removed because they cannot be read.
+    pub damaged: u64,
     /// Whether another step may remove more.
     pub more: bool,
 }
@@ -226,6 +228,7 @@ impl HistoryWriter {
                 Ok(trimmed) => {
                     DropReason::Collapsed.count(trimmed.collapsed);
                     DropReason::SpoolFull.count(trimmed.dropped);
+                    DropReason::Damaged.count(trimmed.damaged);
                     if !trimmed.more {
                         break;
                     }

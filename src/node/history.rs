@@ -9,8 +9,7 @@ use ampora_raft::ids::NodeId;
 use ampora_raft::time::Clock;
 use ampora_storage::disk::Disk;
 use ampora_storage::history::event::{Document, Event, StreamId};
-use ampora_storage::history::spool::{ShrinkPolicy, Spool, SpoolLimits};
-use ampora_storage::kv::SledKv;
+use ampora_storage::history::spool::{self, DiskDirectory, ShrinkPolicy, Spool, SpoolLimits};
 
 use crate::agents::server::AgentServer;
 use crate::cluster::peer::Peers;
@@ -25,13 +24,6 @@ use crate::history::writer::{self, EventSink, FlushWatch, TrimResult};
 use crate::tasks::Tasks;
 
 const DAY: Duration = Duration::from_secs(86_400);
-
-/// The size of the spool's page cache, enough for the tail that is being written and exported.
-const CACHE_BYTES: u64 = 16 * 1024 * 1024;
-
-/// The estimated ratio of disk usage to the size of the spool's data. Measurements range from 3 to 9, because sled
-/// is slow to reclaim space.
-const DISK_USAGE_FACTOR: u64 = 4;
 
 /// The components that record history on a running node.
 #[derive(Debug)]
@@ -58,13 +50,20 @@ pub(super) fn start(
     clock: Arc<dyn Clock>,
 ) -> io::Result<HistoryParts> {
     let path = config.node.data_dir.join("history");
-    let on_disk_error = Arc::new(|error: &io::Error| super::fatal("the disk failed", error));
-    let kv = Arc::new(SledKv::open_cached(&path, CACHE_BYTES, on_disk_error)?);
+    let disk = Disk::new(&path, None);
+    let directory = Arc::new(DiskDirectory::create(&path, disk.clone())?);
+    let limits = SpoolLimits::for_size(config.history.spool_max_bytes);
+    if let Err(error) = spool::import_sled(&path, directory.clone(), limits) {
+        tracing::error!(
+            %error,
+            "cannot convert the history of an earlier version; the next start tries again"
+        );
+    }
     let stream = StreamId(u128::from_le_bytes(Entropy::system().bytes()));
-    let spool = Arc::new(Spool::open(kv, node, stream, SpoolLimits::default())?);
+    let spool = Arc::new(Spool::open(directory, node, stream, limits)?);
     let sink = SpoolSink {
         spool: spool.clone(),
-        disk: Disk::new(&path, None),
+        disk,
         rules: SpoolRetention::of(config),
     };
     let (postgres, postgres_config_error) = match PostgresHandle::from_config(&config.postgres) {
@@ -139,7 +138,7 @@ impl SpoolRetention {
         let is_exported = config.postgres.url.is_some();
         let age = DAY.saturating_mul(config.history.retention_days);
         Self {
-            bytes_max: config.history.spool_max_bytes / DISK_USAGE_FACTOR,
+            bytes_max: config.history.spool_max_bytes,
             shrink_policy: if is_exported {
                 ShrinkPolicy::Collapse
             } else {
@@ -171,21 +170,22 @@ impl EventSink for SpoolSink {
     }
 
     fn is_full(&self) -> bool {
-        self.spool.bytes() > self.rules.bytes_max
+        self.spool.disk_bytes() > self.rules.bytes_max
     }
 
     fn trim(&self, wall_ms: u64) -> io::Result<TrimResult> {
-        if self.disk.refusal().is_some() {
-            // Removing events also writes to the disk.
-            return Ok(TrimResult::default());
-        }
-        if let Some(age_max_ms) = self.rules.age_max_ms
-            && self.spool.expire(wall_ms.saturating_sub(age_max_ms))?.more
-        {
-            return Ok(TrimResult {
-                more: true,
-                ..TrimResult::default()
-            });
+        if let Some(age_max_ms) = self.rules.age_max_ms {
+            match self.spool.expire(wall_ms.saturating_sub(age_max_ms)) {
+                Ok(expired) if expired.more => {
+                    return Ok(TrimResult {
+                        more: true,
+                        ..TrimResult::default()
+                    });
+                }
+                Err(error) if !self.is_full() => return Err(error),
+                // Expiry can fail on a full disk, where shrinking still frees space.
+                Ok(_) | Err(_) => {}
+            }
         }
         let shrunk = self
             .spool
@@ -193,12 +193,13 @@ impl EventSink for SpoolSink {
         Ok(TrimResult {
             collapsed: shrunk.collapsed,
             dropped: shrunk.dropped,
+            damaged: shrunk.damaged,
             more: shrunk.more,
         })
     }
 
     fn bytes(&self) -> u64 {
-        self.spool.bytes().saturating_mul(DISK_USAGE_FACTOR)
+        self.spool.bytes()
     }
 
     fn is_final_storage(&self) -> bool {
@@ -210,7 +211,6 @@ impl EventSink for SpoolSink {
 mod tests {
     use ampora_raft::ids::{Fence, InstanceUid};
     use ampora_storage::history::event::EventKind;
-    use ampora_storage::kv::CrashKv;
 
     use super::*;
 
@@ -227,12 +227,15 @@ mod tests {
 
     fn sink(rules: SpoolRetention, watermark: Option<u64>) -> (SpoolSink, tempfile::TempDir) {
         let dir = tempfile::tempdir().expect("the directory should be created");
-        let kv = Arc::new(CrashKv::default());
-        let spool = Spool::open(kv, NodeId(1), StreamId(7), SpoolLimits::default())
+        let disk = Disk::new(dir.path(), watermark);
+        let directory = DiskDirectory::create(dir.path(), disk.clone())
+            .expect("the directory should be created");
+        let limits = SpoolLimits::for_size(rules.bytes_max);
+        let spool = Spool::open(Arc::new(directory), NodeId(1), StreamId(7), limits)
             .expect("the spool should open");
         let sink = SpoolSink {
             spool: Arc::new(spool),
-            disk: Disk::new(dir.path(), watermark),
+            disk,
             rules,
         };
         (sink, dir)

@@ -184,7 +184,7 @@ impl UsageMeter {
     fn postgres_lag_seconds(&self) -> Option<u64> {
         self.config.postgres.url.as_ref()?;
         let now_ms = self.server.clock.wall_ms();
-        let oldest_ms = self.history.spool.oldest_at_ms().ok()?;
+        let oldest_ms = self.history.spool.oldest_at_ms();
         Some(now_ms.saturating_sub(oldest_ms.unwrap_or(now_ms)) / 1000)
     }
 

@@ -71,7 +71,7 @@ pub(super) fn register() {
     describe_gauge!(
         names::HISTORY_SPOOL_BYTES,
         Unit::Bytes,
-        "Disk space used by this node's spool, estimated as four times the size of its contents"
+        "Disk space used by the events in this node's spool"
     );
     describe_gauge!(
         names::HISTORY_LAG,

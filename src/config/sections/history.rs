@@ -71,7 +71,7 @@ impl Default for PostgresSection {
 /// Limits on the size and age of the agents' history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HistorySection {
-    /// The target size of the spool, the files in which this node stores history.
+    /// The maximum size of the spool, the files in which this node stores history.
     pub spool_max_bytes: u64,
     /// Days after which history is deleted.
     pub retention_days: u32,
@@ -251,8 +251,7 @@ pub(super) const HISTORY_AUDIT_AND_LIVE_KEYS: &[ConfigKey] = &[
         name: "history.spool_max_bytes",
         accepts: "bytes, ≥ 16777216",
         default: "1073741824",
-        description: "Target disk usage of this node's spool. Events take up a quarter of it, because the \
-             store reclaims space late. Usage may temporarily reach twice the target.",
+        description: "Maximum disk usage of this node's spool. Usage may briefly exceed it by about 10 MiB.",
         status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.integer(SPOOL_BYTES_MIN..=u64::MAX)

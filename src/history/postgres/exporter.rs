@@ -195,14 +195,10 @@ async fn export_flushed(
 
 /// Sets the lag gauge to the age of the oldest unexported event.
 fn update_lag(context: &ExportContext) {
-    match context.spool.oldest_at_ms() {
-        Ok(Some(at_ms)) => {
-            let lag = Duration::from_millis(context.clock.wall_ms().saturating_sub(at_ms));
-            metrics::gauge!(names::HISTORY_LAG).set(lag.as_secs_f64());
-        }
-        Ok(None) => metrics::gauge!(names::HISTORY_LAG).set(0.0),
-        Err(error) => tracing::debug!(%error, "cannot read the age of the oldest spooled event"),
-    }
+    let now_ms = context.clock.wall_ms();
+    let oldest_ms = context.spool.oldest_at_ms().unwrap_or(now_ms);
+    let lag = Duration::from_millis(now_ms.saturating_sub(oldest_ms));
+    metrics::gauge!(names::HISTORY_LAG).set(lag.as_secs_f64());
 }
 
 /// Formats an error and its causes as one line.

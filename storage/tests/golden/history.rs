@@ -1,21 +1,26 @@
-//! Golden test of every key and value in a history spool, the on-disk queue of agent events that await export.
+//! Golden tests of the history spool: of its files, and of the import of the keys of versions 0.1 and 0.2.
 
+use std::fs;
+use std::path::Path;
 use std::sync::Arc;
 
 use ampora_raft::ids::{BodyHash, Fence, InstanceUid, NodeId};
+use ampora_storage::disk::Disk;
 use ampora_storage::history::event::{Document, Event, EventKind, StreamId};
 use ampora_storage::history::query::Query;
-use ampora_storage::history::spool::{Spool, SpoolLimits};
-use ampora_storage::kv::{CrashKv, Kv, Op};
+use ampora_storage::history::spool::{
+    Directory, DiskDirectory, ShrinkPolicy, Spool, SpoolLimits, import, import_sled,
+};
+use ampora_storage::kv::{CrashKv, Kv, Op, SledKv};
 
 use super::{check_bytes, check_coverage, golden_samples};
 
-const FILE: &str = "history.txt";
+const FILE: &str = "segments.txt";
+
+/// Each sample is the length of a key of the sled database, the key, and its value.
+const SLED_FILE: &str = "history.txt";
 
 const STREAM: StreamId = StreamId(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10);
-
-/// The first byte of each type of key in the spool. A sample is named after this byte and its position in key order.
-const KINDS: [&str; 9] = ["a", "c", "d", "e", "i", "n", "s", "t", "x"];
 
 fn document() -> Document {
     Document {
@@ -37,62 +42,117 @@ fn events() -> Vec<Event> {
     (1..).zip(EventKind::ALL).map(event).collect()
 }
 
+fn directory(path: &Path) -> Arc<dyn Directory> {
+    let directory = DiskDirectory::create(path, Disk::new(path, Some(0)));
+    Arc::new(directory.expect("the directory should be created"))
+}
+
+fn open(path: &Path, stream: StreamId) -> Spool {
+    Spool::open(directory(path), NodeId(9), stream, SpoolLimits::default())
+        .expect("the spool should open")
+}
+
 #[test]
 fn the_spool_format_is_unchanged() {
-    let kv = CrashKv::default();
-    let limits = SpoolLimits::default();
-    let spool = Spool::open(Arc::new(kv.clone()), NodeId(9), STREAM, limits)
-        .expect("the spool should open");
+    let dir = tempfile::tempdir().expect("a temp dir should be created");
+    let spool = open(dir.path(), STREAM);
     spool
         .append(&events(), &[document()])
         .expect("the append should succeed");
+    spool.flush().expect("the flush should succeed");
     spool
         .confirm_sent(STREAM, 1)
         .expect("the write should succeed");
     spool
         .mark_sending(STREAM, 3)
         .expect("the write should succeed");
-    let mut names = Vec::new();
-    for (index, (key, value)) in kv
-        .range(b"a", b"z", 999)
-        .expect("the scan should succeed")
-        .iter()
-        .enumerate()
-    {
-        let name = format!("{}.{index:02}", char::from(key[0]));
-        let length = [u8::try_from(key.len()).expect("the value should fit into u8")];
-        check_bytes(FILE, &name, &[&length[..], key, value].concat());
-        names.push(name);
+    spool.trim(STREAM, 1).expect("trimming should succeed");
+    // the next start seals the segment
+    open(dir.path(), StreamId(2));
+    let mut names = directory(dir.path())
+        .list()
+        .expect("the files should be listed");
+    names.sort();
+    for name in &names {
+        let bytes = fs::read(dir.path().join("segments").join(name));
+        check_bytes(FILE, name, &bytes.expect("the file should be read"));
     }
-    check_coverage(FILE, &KINDS, &names);
+    check_coverage(FILE, &["marks"], &names);
 }
 
-/// Opens a spool that an earlier release wrote, then reads, queries and trims it.
 #[test]
-fn an_old_spool_can_be_opened() {
-    let kv = CrashKv::default();
-    let pairs = golden_samples(FILE).into_values().map(|sample| {
+fn segments_of_an_earlier_release_can_be_opened() {
+    let dir = tempfile::tempdir().expect("a temp dir should be created");
+    directory(dir.path());
+    for (name, sample) in golden_samples(FILE) {
+        let bytes = hex::decode(sample).expect("the sample should be hex");
+        fs::write(dir.path().join("segments").join(name), bytes).expect("the write should succeed");
+    }
+    check_content(&open(dir.path(), StreamId(2)), 1);
+}
+
+/// Writes the samples of the old spool, except for those with these names.
+fn write_old_spool(kv: &dyn Kv, left_out: &[&str]) {
+    let mut samples = golden_samples(SLED_FILE);
+    samples.retain(|name, _| !left_out.contains(&name.as_str()));
+    let pairs = samples.into_values().map(|sample| {
         let bytes = hex::decode(sample).expect("the sample should be hex");
         let (key, value) = bytes[1..].split_at(bytes[0].into());
         Op::Put(key.to_vec(), value.to_vec())
     });
     kv.batch(pairs.collect()).expect("the batch should succeed");
-    let kv: Arc<dyn Kv> = Arc::new(kv);
-    let limits = SpoolLimits::default();
-    let open = |stream| Spool::open(kv.clone(), NodeId(9), stream, limits);
-    assert!(open(STREAM).is_err(), "a stream ID can only be used once");
-    let spool = open(StreamId(2)).expect("opening should succeed");
-    let read = spool
-        .read(STREAM, 0, 99, usize::MAX)
-        .expect("the read should succeed");
-    let read: Vec<Event> = read.into_iter().map(|spooled| spooled.event).collect();
-    assert_eq!(read, events());
+    kv.flush().expect("the flush should succeed");
+}
+
+#[test]
+fn a_sled_spool_is_imported_and_deleted() {
+    let dir = tempfile::tempdir().expect("a temp dir should be created");
+    let (path, limits) = (dir.path(), SpoolLimits::default());
+    // the second round stands for a downgrade, which leaves an empty database
+    for has_events in [true, false] {
+        let kv = SledKv::open(path, Arc::new(|_| {})).expect("sled should open");
+        if has_events {
+            write_old_spool(&kv, &[]);
+        }
+        drop(kv);
+        // sled's threads release its lock a little later
+        let database = fs::File::open(path.join("db")).expect("the database should exist");
+        database.lock().expect("the lock should be released");
+        drop(database);
+        import_sled(path, directory(path), limits).expect("the import should succeed");
+        assert_eq!(fs::read_dir(path).map(Iterator::count).ok(), Some(1));
+    }
+    check_content(&open(path, StreamId(2)), 0);
+}
+
+#[test]
+fn an_interrupted_import_continues_without_duplicates() {
+    let dir = tempfile::tempdir().expect("a temp dir should be created");
+    for left_out in [&["e.13", "e.14", "e.15"][..], &[], &[]] {
+        let kv = CrashKv::default();
+        write_old_spool(&kv, left_out);
+        import(&kv, directory(dir.path()), SpoolLimits::default())
+            .expect("the import should succeed");
+    }
+    check_content(&open(dir.path(), StreamId(2)), 0);
+}
+
+/// Reads, queries and shrinks a spool that has the sample events, except for the first `trimmed` ones.
+fn check_content(spool: &Spool, trimmed: usize) {
+    let expected = &events()[trimmed..];
+    assert_eq!(spool.streams(1)[0].node, NodeId(9));
+    let read = || {
+        spool
+            .read(STREAM, 0, 99, usize::MAX)
+            .expect("the read should succeed")
+    };
+    assert!(read().iter().map(|spooled| &spooled.event).eq(expected));
     let stored = spool
         .document(document().hash)
         .expect("the document query should succeed");
     assert_eq!(stored, Some(document()));
     let query = Query {
-        agent: events()[0].agent,
+        agent: expected[0].agent,
         since_ms: None,
         until_ms: None,
         kinds: Vec::new(),
@@ -100,18 +160,17 @@ fn an_old_spool_can_be_opened() {
         limit: 99,
     };
     let found = spool.query(&query).expect("the query should succeed").items;
-    let found: Vec<String> = found.into_iter().map(|item| item.body).collect();
-    let bodies: Vec<String> = events()
-        .iter()
-        .map(|event| event.body.to_string())
-        .collect();
-    assert_eq!(found, bodies, "newest first");
-    spool.trim(STREAM, 7).expect("trimming should succeed");
-    assert_eq!((spool.bytes(), spool.events()), (0, 0));
-    let remaining = kv.range(b"a", b"z", 99).expect("the scan should succeed");
-    let remaining: Vec<u8> = remaining.into_iter().map(|(key, _)| key[0]).collect();
-    assert_eq!(
-        remaining, *b"ins",
-        "only the current stream and the totals should remain"
+    let bodies = expected.iter().map(|event| &*event.body);
+    assert!(
+        found.iter().map(|item| &item.body).eq(bodies),
+        "newest first"
     );
+    let shrink = || {
+        spool
+            .shrink_to(0, ShrinkPolicy::Oldest)
+            .expect("shrinking should succeed")
+    };
+    let dropped: u64 = (0..3).map(|_| shrink().dropped).sum();
+    let in_flight: Vec<u64> = read().iter().map(|spooled| spooled.seq).collect();
+    assert_eq!((dropped, in_flight), (4, vec![2, 3]));
 }

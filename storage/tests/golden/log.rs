@@ -36,7 +36,9 @@ fn kind_name(kind: EnvelopeKind) -> &'static str {
         EnvelopeKind::Row => "row",
         // these have a test file of their own
         EnvelopeKind::BackupHead | EnvelopeKind::BackupRows | EnvelopeKind::BackupEnd => "backup",
-        EnvelopeKind::HistoryStream | EnvelopeKind::SpooledEvent => "history",
+        EnvelopeKind::HistoryStream | EnvelopeKind::SpooledEvent | EnvelopeKind::SpoolMarks => {
+            "history"
+        }
         // peer messages are not stored
         EnvelopeKind::PeerCall | EnvelopeKind::PeerAnswer => "peer",
     }

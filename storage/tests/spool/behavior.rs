@@ -8,11 +8,17 @@ use ampora_storage::history::event::{
 };
 use ampora_storage::history::query::{PAGE_MAX, Query};
 use ampora_storage::history::spool::{ShrinkPolicy, Spool, SpoolLimits};
-use ampora_storage::kv::{CrashKv, Kv};
 
-fn open(kv: &CrashKv, stream_id: u128) -> std::io::Result<Spool> {
+use super::disk::CrashDisk;
+
+fn open(disk: &CrashDisk, stream_id: u128) -> std::io::Result<Spool> {
     let limits = SpoolLimits::default();
-    Spool::open(Arc::new(kv.clone()), NodeId(1), StreamId(stream_id), limits)
+    Spool::open(
+        Arc::new(disk.clone()),
+        NodeId(1),
+        StreamId(stream_id),
+        limits,
+    )
 }
 
 fn event(at_ms: u64, body_bytes: usize) -> Event {
@@ -35,8 +41,8 @@ fn stored_seqs(spool: &Spool, stream: StreamId) -> Vec<u64> {
 
 #[test]
 fn a_crash_ends_a_stream_and_no_number_is_reused() {
-    let kv = CrashKv::default();
-    let spool = open(&kv, 1).expect("opening should succeed");
+    let disk = CrashDisk::default();
+    let spool = open(&disk, 1).expect("opening should succeed");
     spool
         .append(&[event(1, 2)], &[])
         .expect("the append should succeed");
@@ -49,9 +55,9 @@ fn a_crash_ends_a_stream_and_no_number_is_reused() {
         [1],
         "only flushed events can be read"
     );
-    kv.crash(0);
-    assert!(open(&kv, 1).is_err(), "a stream ID can only be used once");
-    let spool = open(&kv, 2).expect("opening should succeed");
+    let disk = disk.after_crash(0);
+    assert!(open(&disk, 1).is_err(), "a stream ID can only be used once");
+    let spool = open(&disk, 2).expect("opening should succeed");
     spool
         .append(&[event(3, 2)], &[])
         .expect("the append should succeed");
@@ -61,32 +67,28 @@ fn a_crash_ends_a_stream_and_no_number_is_reused() {
         .read(StreamId(2), 0, 9, usize::MAX)
         .expect("the read should succeed");
     assert_eq!((read[0].seq, read[0].event.at_ms), (1, 3));
-    let streams: Vec<u128> = spool
-        .streams(9)
-        .expect("the streams should be listed")
-        .iter()
-        .map(|stream| stream.id.0)
-        .collect();
+    let streams: Vec<u128> = spool.streams(9).iter().map(|stream| stream.id.0).collect();
     assert_eq!(streams, [1, 2]);
 }
 
 /// A killed process may leave unflushed events. Opening the spool flushes them, so only durable events are exported.
 #[test]
 fn existing_events_are_durable_before_they_can_be_read() {
-    let kv = CrashKv::default();
-    let spool = open(&kv, 1).expect("opening should succeed");
+    let disk = CrashDisk::default();
+    let spool = open(&disk, 1).expect("opening should succeed");
     spool
         .append(&[event(1, 2)], &[])
         .expect("the append should succeed");
-    let spool = open(&kv, 2).expect("opening should succeed");
+    let spool = open(&disk, 2).expect("opening should succeed");
     assert_eq!(stored_seqs(&spool, StreamId(1)), [1]);
-    assert_eq!(kv.unflushed(), 0);
+    let spool = open(&disk.after_crash(0), 3).expect("opening should succeed");
+    assert_eq!(stored_seqs(&spool, StreamId(1)), [1]);
 }
 
 #[test]
-fn a_document_is_stored_once_while_an_event_refers_to_it() {
-    let kv = CrashKv::default();
-    let spool = open(&kv, 1).expect("opening should succeed");
+fn a_document_is_stored_once_in_a_segment() {
+    let disk = CrashDisk::default();
+    let spool = open(&disk, 1).expect("opening should succeed");
     let document = Document {
         hash: BodyHash([7; 32]),
         body: Arc::from("d".repeat(DOCUMENT_BYTES_MAX)),
@@ -147,20 +149,20 @@ fn a_document_is_stored_once_while_an_event_refers_to_it() {
             .expect("the read should succeed"),
         Some(document.clone())
     );
-    spool.trim(StreamId(1), 4).expect("trimming should succeed");
+    spool.trim(StreamId(1), 5).expect("trimming should succeed");
     assert_eq!(
         spool
             .document(document.hash)
             .expect("the read should succeed"),
         None
     );
-    assert_eq!(spool.events(), 1);
+    assert_eq!(spool.events(), 0);
 }
 
 #[test]
 fn a_document_that_arrives_after_its_first_event_is_stored() {
-    let kv = CrashKv::default();
-    let spool = open(&kv, 1).expect("opening should succeed");
+    let disk = CrashDisk::default();
+    let spool = open(&disk, 1).expect("opening should succeed");
     let document = Document {
         hash: BodyHash([7; 32]),
         body: Arc::from("{}"),
@@ -199,8 +201,8 @@ fn a_document_that_arrives_after_its_first_event_is_stored() {
 
 #[test]
 fn a_batch_with_an_oversized_event_is_rejected_completely() {
-    let kv = CrashKv::default();
-    let spool = open(&kv, 1).expect("opening should succeed");
+    let disk = CrashDisk::default();
+    let spool = open(&disk, 1).expect("opening should succeed");
     let large = [event(1, 2), event(2, EVENT_BYTES_MAX + 1)];
     assert!(spool.append(&large, &[]).is_err());
     for bytes in [0, DOCUMENT_BYTES_MAX + 1] {
@@ -217,11 +219,10 @@ fn a_batch_with_an_oversized_event_is_rejected_completely() {
     assert_eq!(spool.events(), 1);
 }
 
-/// The largest event and the largest document fit into one batch of the store.
 #[test]
-fn a_batch_of_the_store_is_never_too_large() {
-    let kv = CrashKv::default();
-    let spool = open(&kv, 1).expect("opening should succeed");
+fn the_largest_events_and_documents_survive_a_restart() {
+    let disk = CrashDisk::default();
+    let spool = open(&disk, 1).expect("opening should succeed");
     let documents: Vec<Document> = (0..12)
         .map(|n| Document {
             hash: BodyHash([n; 32]),
@@ -236,15 +237,19 @@ fn a_batch_of_the_store_is_never_too_large() {
     spool
         .append(&events, &documents)
         .expect("the append should succeed");
-    assert!(kv.unflushed() >= 12, "each event is a batch");
+    let spool = open(&disk, 2).expect("opening should succeed");
+    let page = spool
+        .read_with_documents(StreamId(1), 0, 99, usize::MAX)
+        .expect("the read should succeed");
+    assert!(page.events.len() == 12 && page.documents == documents);
     while spool.expire(9).expect("expiry should succeed").more {}
     assert_eq!(spool.bytes(), 0);
 }
 
 #[test]
 fn a_page_is_limited_in_bytes_and_points_to_the_next_page() {
-    let kv = CrashKv::default();
-    let spool = open(&kv, 1).expect("opening should succeed");
+    let disk = CrashDisk::default();
+    let spool = open(&disk, 1).expect("opening should succeed");
     let events: Vec<Event> = (0..100).map(|n| event(n, EVENT_BYTES_MAX)).collect();
     spool
         .append(&events, &[])
@@ -272,17 +277,17 @@ fn a_page_is_limited_in_bytes_and_points_to_the_next_page() {
 
 #[test]
 fn shrinking_is_bounded_and_keeps_events_that_may_be_in_the_sink() {
-    let kv = CrashKv::default();
+    let disk = CrashDisk::default();
     let limits = SpoolLimits {
-        step_events: 10,
+        segment_bytes: 10_000,
         ..SpoolLimits::default()
     };
     let spool =
-        Spool::open(Arc::new(kv), NodeId(1), StreamId(1), limits).expect("the spool should open");
+        Spool::open(Arc::new(disk), NodeId(1), StreamId(1), limits).expect("the spool should open");
     let events: Vec<Event> = (0..100).map(|n| event(n, 1000)).collect();
-    spool
-        .append(&events, &[])
-        .expect("the append should succeed");
+    for batch in events.chunks(5) {
+        spool.append(batch, &[]).expect("the append should succeed");
+    }
     spool.flush().expect("the flush should succeed");
     spool
         .confirm_sent(StreamId(1), 20)
@@ -304,7 +309,7 @@ fn shrinking_is_bounded_and_keeps_events_that_may_be_in_the_sink() {
             .shrink_to(cap / 2, ShrinkPolicy::Oldest)
             .expect("shrinking should succeed");
         assert_eq!(shrunk.collapsed, 0);
-        assert!(shrunk.dropped <= 10, "a step drops at most 10 events");
+        assert!(shrunk.dropped <= 10, "a step drops at most one segment");
         dropped += shrunk.dropped;
         steps += 1;
         if !shrunk.more {
@@ -328,8 +333,8 @@ fn shrinking_is_bounded_and_keeps_events_that_may_be_in_the_sink() {
 
 #[test]
 fn collapsing_keeps_the_last_event_by_fence_then_time() {
-    let kv = CrashKv::default();
-    let spool = open(&kv, 1).expect("opening should succeed");
+    let disk = CrashDisk::default();
+    let spool = open(&disk, 1).expect("opening should succeed");
     let event_with = |fence, at_ms| Event {
         fence: Fence(fence),
         ..event(at_ms, 1000)
@@ -338,7 +343,7 @@ fn collapsing_keeps_the_last_event_by_fence_then_time() {
     spool
         .append(&first, &[])
         .expect("the append should succeed");
-    let spool = open(&kv, 2).expect("opening should succeed");
+    let spool = open(&disk, 2).expect("opening should succeed");
     spool
         .append(&[event_with(2, 5), event_with(1, 99)], &[])
         .expect("the append should succeed");
@@ -360,12 +365,5 @@ fn collapsing_keeps_the_last_event_by_fence_then_time() {
         [1],
         "of two events with the same fence and time, the last one appended is kept"
     );
-    let kv: &dyn Kv = &kv;
-    // the keys of events start with `e`
-    assert_eq!(
-        kv.range(b"e", b"f", 9)
-            .expect("the scan should succeed")
-            .len(),
-        1
-    );
+    assert_eq!((spool.events(), disk.segments().len()), (1, 1));
 }

@@ -1,5 +1,5 @@
-//! Generates random events and documents. Events vary in agent, kind, fence and time. Some bodies exceed the maximum
-//! size of one stored value.
+//! Generates random events and documents. Events vary in agent, kind, fence and time. Some bodies are larger than a
+//! small segment.
 
 use std::sync::Arc;
 

@@ -11,8 +11,8 @@
 //! - trimming the spool up to the larger of the two cursors instead of the smaller
 //! - reusing the numbers of a stream after a crash
 //! - a flush that does nothing
-//! - splitting a batch
-//! - removing a document while a second event still refers to it, or never removing it
+//! - leaving out a sync of a segment, of the directory or of the export cursors
+//! - keeping the torn end of a segment
 //! - writing the latest state before its events, or choosing the latest event by sequence number instead of fence
 //! - shrinking that is not durable, or that removes events on their way to the sink
 
@@ -24,7 +24,7 @@ use proptest::sample::select;
 
 use super::events::event;
 use super::sink::FailurePoint;
-use super::world::World;
+use super::world::{Operation, World};
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -33,11 +33,13 @@ enum Step {
     Export,
     /// Makes the sink fail after this many more requests. `None` ends the failures.
     FailSink(Option<(u8, FailurePoint)>),
-    /// Shrinks the spool to this many eighths of its size.
-    Shrink(u64, ShrinkPolicy),
+    /// Shrinks the spool to this many eighths of its size, in at most this many steps.
+    Shrink(u64, ShrinkPolicy, usize),
     Reopen,
-    /// Crashes and restarts. This many unflushed write batches survive.
-    Crash(usize),
+    /// Crashes and restarts. The seed selects the unsynced changes that survive.
+    Crash(u64),
+    /// Crashes during an operation, after this many changes and syncs of the disk.
+    Interrupt(Operation, usize, u64),
     CopyDisk,
     RestoreDisk,
 }
@@ -58,24 +60,35 @@ fn step() -> impl Strategy<Value = Step> {
             ShrinkPolicy::Oldest,
         ][..],
     );
+    let seed = || prop_oneof![Just(0), any::<u64>()];
+    let operation = prop_oneof![
+        prop::collection::vec(event(), 1..8).prop_map(Operation::Append),
+        Just(Operation::Export),
+        policy.clone().prop_map(Operation::Shrink),
+        Just(Operation::Open),
+    ];
     prop_oneof![
         6 => prop::collection::vec(event(), 1..8).prop_map(Step::Append),
         5 => Just(Step::Flush),
         8 => Just(Step::Export),
         3 => fail_sink_step(),
-        2 => (1..9_u64, policy).prop_map(|(eighths, policy)| Step::Shrink(eighths, policy)),
+        2 => (1..9_u64, policy, select(&[1, 4, 200][..]))
+            .prop_map(|(eighths, policy, steps)| Step::Shrink(eighths, policy, steps)),
         1 => Just(Step::Reopen),
-        2 => (0..12_usize).prop_map(Step::Crash),
+        2 => seed().prop_map(Step::Crash),
+        2 => (operation, 0..14_usize, seed())
+            .prop_map(|(operation, successes, seed)| Step::Interrupt(operation, successes, seed)),
         1 => Just(Step::CopyDisk),
     ]
 }
 
 fn limits() -> impl Strategy<Value = SpoolLimits> {
-    let batch_ops = select(&[1, 9, 40, 512][..]);
+    let segment_bytes = select(&[1, 2000, 20_000, 1 << 20][..]);
     let step_events = select(&[1, 3, 4096][..]);
-    (batch_ops, step_events).prop_map(|(batch_ops, step_events)| SpoolLimits {
-        batch_ops,
+    (segment_bytes, step_events).prop_map(|(segment_bytes, step_events)| SpoolLimits {
+        segment_bytes,
         step_events,
+        ..SpoolLimits::default()
     })
 }
 
@@ -104,9 +117,12 @@ fn run(limits: SpoolLimits, export_limits: ExportLimits, steps: Vec<Step>) {
             Step::Flush => world.flush(),
             Step::Export => drop(world.export()),
             Step::FailSink(fault) => world.fail_sink(fault),
-            Step::Shrink(eighths, policy) => world.shrink(eighths, policy),
+            Step::Shrink(eighths, policy, steps) => world.shrink(eighths, policy, steps),
             Step::Reopen => world.reopen(),
-            Step::Crash(kept_batches) => world.crash(kept_batches),
+            Step::Crash(seed) => world.crash(seed),
+            Step::Interrupt(operation, successes, seed) => {
+                world.interrupt(&operation, successes, seed)
+            }
             Step::CopyDisk => world.copy_disk(),
             Step::RestoreDisk => world.restore_disk(),
         }

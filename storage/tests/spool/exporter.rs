@@ -6,15 +6,20 @@ use ampora_raft::ids::{Fence, InstanceUid, NodeId};
 use ampora_storage::history::event::{Event, EventKind, StreamId};
 use ampora_storage::history::export::{Cursors, ExportLimits, ExportStep, Exporter, SinkError};
 use ampora_storage::history::spool::{ShrinkPolicy, Spool, SpoolLimits};
-use ampora_storage::kv::CrashKv;
 use futures_util::FutureExt;
 
+use super::disk::CrashDisk;
 use super::sink::{FailurePoint, ModelSink};
 
-fn open(kv: &CrashKv, stream_id: u128) -> Spool {
+fn open(disk: &CrashDisk, stream_id: u128) -> Spool {
     let limits = SpoolLimits::default();
-    Spool::open(Arc::new(kv.clone()), NodeId(1), StreamId(stream_id), limits)
-        .expect("the spool should open")
+    Spool::open(
+        Arc::new(disk.clone()),
+        NodeId(1),
+        StreamId(stream_id),
+        limits,
+    )
+    .expect("the spool should open")
 }
 
 fn append_and_flush(spool: &Spool, count: u128) {
@@ -65,7 +70,7 @@ fn exported_seqs(sink: &ModelSink) -> Vec<u64> {
 
 #[test]
 fn cursors_are_cached_until_an_error_occurs() {
-    let spool = open(&CrashKv::default(), 1);
+    let spool = open(&CrashDisk::default(), 1);
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(2, 9));
     append_and_flush(&spool, 5);
@@ -94,7 +99,7 @@ fn cursors_are_cached_until_an_error_occurs() {
 
 #[test]
 fn exported_events_are_reported_once_despite_failures() {
-    let spool = open(&CrashKv::default(), 1);
+    let spool = open(&CrashDisk::default(), 1);
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(2, 1));
     append_and_flush(&spool, 9);
@@ -114,7 +119,7 @@ fn exported_events_are_reported_once_despite_failures() {
 
 #[test]
 fn batches_shrink_after_a_failure_and_grow_again() {
-    let spool = open(&CrashKv::default(), 1);
+    let spool = open(&CrashDisk::default(), 1);
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(8, 99));
     append_and_flush(&spool, 40);
@@ -140,8 +145,8 @@ fn batches_shrink_after_a_failure_and_grow_again() {
 
 #[test]
 fn the_latest_state_is_written_every_few_steps_and_when_a_stream_ends() {
-    let kv = CrashKv::default();
-    let spool = open(&kv, 1);
+    let disk = CrashDisk::default();
+    let spool = open(&disk, 1);
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(1, 4));
     append_and_flush(&spool, 6);
@@ -156,21 +161,18 @@ fn the_latest_state_is_written_every_few_steps_and_when_a_stream_ends() {
         "{seen:?}"
     );
     assert_eq!(spool.events(), 2, "events below both cursors are trimmed");
-    let spool = open(&kv, 2);
+    let spool = open(&disk, 2);
     while step(&mut exporter, &spool, &sink)
         .expect("the step should succeed")
         .more
     {}
     assert_eq!(latest_cursor(&sink, 1), 6);
-    assert_eq!(
-        spool.streams(9).expect("the streams should be listed"),
-        [spool.current()]
-    );
+    assert_eq!(spool.streams(9), [spool.current()]);
 }
 
 #[test]
 fn settle_writes_the_pending_latest_state_at_once() {
-    let spool = open(&CrashKv::default(), 1);
+    let spool = open(&CrashDisk::default(), 1);
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(9, 99));
     append_and_flush(&spool, 3);
@@ -198,7 +200,7 @@ fn settle_writes_the_pending_latest_state_at_once() {
 /// If the sink is restored from an older copy, the exporter resends the events that the spool still has.
 #[test]
 fn a_restored_sink_receives_the_remaining_events_again() {
-    let spool = open(&CrashKv::default(), 1);
+    let spool = open(&CrashDisk::default(), 1);
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(2, 99));
     append_and_flush(&spool, 6);
@@ -221,7 +223,7 @@ fn a_restored_sink_receives_the_remaining_events_again() {
 
 #[test]
 fn events_missing_from_both_sink_and_spool_are_counted_as_lost() {
-    let spool = open(&CrashKv::default(), 1);
+    let spool = open(&CrashDisk::default(), 1);
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(9, 1));
     append_and_flush(&spool, 6);
@@ -246,9 +248,9 @@ fn events_missing_from_both_sink_and_spool_are_counted_as_lost() {
 
 #[test]
 fn a_sink_that_is_ahead_of_the_spool_receives_no_event_twice() {
-    let kv = CrashKv::default();
-    append_and_flush(&open(&kv, 1), 3);
-    let spool = open(&kv, 2);
+    let disk = CrashDisk::default();
+    append_and_flush(&open(&disk, 1), 3);
+    let spool = open(&disk, 2);
     append_and_flush(&spool, 2);
     let sink = ModelSink::default();
     let ahead = Cursors {
@@ -274,16 +276,16 @@ fn a_sink_that_is_ahead_of_the_spool_receives_no_event_twice() {
 /// the spool before it can reach the sink.
 #[test]
 fn events_that_may_be_in_the_sink_are_not_counted_as_dropped() {
-    let kv = CrashKv::default();
-    let spool = open(&kv, 1);
+    let disk = CrashDisk::default();
+    let spool = open(&disk, 1);
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(2, 99));
     append_and_flush(&spool, 6);
     step(&mut exporter, &spool, &sink).expect("the step should succeed");
     sink.tables.lock().fault = Some((0, FailurePoint::After));
     assert!(step(&mut exporter, &spool, &sink).is_err());
-    kv.crash(0);
-    let spool = open(&kv, 2);
+    let disk = disk.after_crash(0);
+    let spool = open(&disk, 2);
     let mut dropped = 0;
     loop {
         let shrunk = spool

@@ -4,9 +4,11 @@
 //! Postgres. After each start, the node appends to a new stream, in which events are numbered from 1.
 
 mod behavior;
+mod disk;
 mod events;
 mod exactly_once;
 mod exporter;
+mod faults;
 mod queries;
 mod sink;
 mod world;

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_raft::ids::NodeId;
+use ampora_storage::disk::Disk;
 use ampora_storage::history::event::{Event, StreamId};
 use ampora_storage::history::query::{Item, Position, Query};
-use ampora_storage::history::spool::{Spool, SpoolLimits};
-use ampora_storage::kv::{CrashKv, Kv, SledKv};
+use ampora_storage::history::spool::{Directory, DiskDirectory, Spool, SpoolLimits};
 use proptest::prelude::*;
 
+use super::disk::CrashDisk;
 use super::events::{AGENT_COUNT, TIME_END_MS, agent, documents_of, event, kinds};
 
 #[derive(Clone, Debug)]
@@ -91,17 +92,18 @@ fn all_pages(spool: &Spool, query: &Query) -> Vec<Item> {
     }
 }
 
-fn open(kv: &Arc<dyn Kv>, number: u16, limits: SpoolLimits) -> Option<Spool> {
+fn open(disk: &Arc<dyn Directory>, number: u16, limits: SpoolLimits) -> Option<Spool> {
     let node = NodeId(u64::from(number));
-    Spool::open(kv.clone(), node, StreamId(number.into()), limits).ok()
+    Spool::open(disk.clone(), node, StreamId(number.into()), limits).ok()
 }
 
-fn run(kv: &Arc<dyn Kv>, steps: Vec<Step>, queries: &[Query]) {
+fn run(disk: &Arc<dyn Directory>, segment_bytes: u64, steps: Vec<Step>, queries: &[Query]) {
     let limits = SpoolLimits {
-        batch_ops: 30,
-        step_events: 7,
+        segment_bytes,
+        expired_ms_max: 3,
+        ..SpoolLimits::default()
     };
-    let mut spool = open(kv, 0, limits).expect("opening should succeed");
+    let mut spool = open(disk, 0, limits).expect("opening should succeed");
     let mut last_seq = 0;
     let mut model = ReferenceModel::new();
     for step in steps {
@@ -123,7 +125,7 @@ fn run(kv: &Arc<dyn Kv>, steps: Vec<Step>, queries: &[Query]) {
             Step::Flush => drop(spool.flush().expect("the flush should succeed")),
             Step::Reopen(number) => {
                 // an existing ID is rejected, and the current stream continues
-                if let Some(other) = open(kv, number, limits) {
+                if let Some(other) = open(disk, number, limits) {
                     spool = other;
                     last_seq = 0;
                 }
@@ -133,7 +135,7 @@ fn run(kv: &Arc<dyn Kv>, steps: Vec<Step>, queries: &[Query]) {
                 model.retain(|position, _| position.at_ms >= before);
             }
             Step::Trim(upto) => {
-                let stream = spool.streams(1).expect("the streams should be listed")[0].id;
+                let stream = spool.streams(1)[0].id;
                 let is_current = stream == spool.current().id;
                 let upto = if is_current {
                     upto.min(spool.flushed())
@@ -160,7 +162,7 @@ fn run(kv: &Arc<dyn Kv>, steps: Vec<Step>, queries: &[Query]) {
     }
     assert_eq!(spool.events(), model.len() as u64);
     let oldest = model.keys().next().map(|position| position.at_ms);
-    assert_eq!(spool.oldest_at_ms().expect("read"), oldest);
+    assert_eq!(spool.oldest_at_ms(), oldest);
     while spool.expire(u64::MAX).expect("removal should succeed").more {}
     assert_eq!((spool.events(), spool.bytes()), (0, 0));
 }
@@ -170,26 +172,29 @@ proptest! {
 
     #[test]
     fn pages_equal_a_scan(
+        segment_bytes in prop::sample::select(&[1, 20_000, 1 << 20][..]),
         steps in prop::collection::vec(step(), 1..30),
         queries in prop::collection::vec(query(), 1..8),
     ) {
-        let kv: Arc<dyn Kv> = Arc::new(CrashKv::default());
-        run(&kv, steps, &queries);
+        let disk: Arc<dyn Directory> = Arc::new(CrashDisk::default());
+        run(&disk, segment_bytes, steps, &queries);
     }
 }
 
 proptest! {
-    // fewer cases, because each one opens a store whose flushes wait for the disk
+    // fewer cases, because flushes wait for the disk
     #![proptest_config(ProptestConfig { cases: 12, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn pages_of_a_store_on_disk_equal_a_scan(
+    fn pages_of_a_spool_on_disk_equal_a_scan(
+        segment_bytes in prop::sample::select(&[1, 20_000, 1 << 20][..]),
         steps in prop::collection::vec(step(), 1..30),
         queries in prop::collection::vec(query(), 1..8),
     ) {
         let dir = tempfile::tempdir().expect("a temp dir should be created");
-        let kv = SledKv::open(dir.path(), Arc::new(|_| {})).expect("opening should succeed");
-        let kv: Arc<dyn Kv> = Arc::new(kv);
-        run(&kv, steps, &queries);
+        let disk = DiskDirectory::create(dir.path(), Disk::new(dir.path(), Some(0)))
+            .expect("opening should succeed");
+        let disk: Arc<dyn Directory> = Arc::new(disk);
+        run(&disk, segment_bytes, steps, &queries);
     }
 }

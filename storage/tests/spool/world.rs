@@ -7,17 +7,26 @@ use ampora_raft::ids::NodeId;
 use ampora_storage::history::event::{Event, StreamId};
 use ampora_storage::history::export::{ExportLimits, ExportStep, Exporter, SinkError};
 use ampora_storage::history::spool::{ShrinkPolicy, Spool, SpoolLimits};
-use ampora_storage::kv::CrashKv;
 use futures_util::FutureExt;
 
+use super::disk::CrashDisk;
 use super::events::documents_of;
 use super::sink::{EventKey, FailurePoint, LatestState, ModelSink, keep_newer};
 
+/// An operation that a power cut can interrupt.
+#[derive(Clone, Debug)]
+pub(crate) enum Operation {
+    Append(Vec<Event>),
+    Export,
+    Shrink(ShrinkPolicy),
+    Open,
+}
+
 #[derive(Debug)]
 pub(crate) struct World {
-    disk: CrashKv,
+    disk: CrashDisk,
     /// An earlier copy of the disk.
-    disk_copy: Option<CrashKv>,
+    disk_copy: Option<CrashDisk>,
     spool: Spool,
     limits: SpoolLimits,
     sink: ModelSink,
@@ -46,14 +55,14 @@ pub(crate) struct World {
     has_all_latest_events: bool,
 }
 
-fn open(disk: &CrashKv, number: u128, limits: SpoolLimits) -> Spool {
+fn open(disk: &CrashDisk, number: u128, limits: SpoolLimits) -> Spool {
     Spool::open(Arc::new(disk.clone()), NodeId(1), StreamId(number), limits)
         .expect("the spool should open")
 }
 
 impl World {
     pub(crate) fn new(limits: SpoolLimits, export_limits: ExportLimits) -> Self {
-        let disk = CrashKv::default();
+        let disk = CrashDisk::default();
         Self {
             spool: open(&disk, 1, limits),
             disk_copy: None,
@@ -79,6 +88,11 @@ impl World {
         self.spool
             .append(events, &documents_of(events))
             .expect("the append should succeed");
+        self.record_appended(events);
+    }
+
+    fn record_appended(&mut self, events: &[Event]) {
+        self.record_flushed();
         for event in events {
             self.last_seq += 1;
             let event_key = (self.spool.current().id, self.last_seq);
@@ -112,9 +126,46 @@ impl World {
         self.discard_lost_events();
     }
 
-    pub(crate) fn crash(&mut self, kept_batches: usize) {
-        self.disk.crash(kept_batches);
+    pub(crate) fn crash(&mut self, seed: u64) {
+        self.disk = self.disk.after_crash(seed);
         self.reopen();
+    }
+
+    /// Cuts the power during an operation, after this many changes and syncs of the disk.
+    pub(crate) fn interrupt(&mut self, operation: &Operation, successes: usize, seed: u64) {
+        self.disk.fail(successes, usize::MAX);
+        let mut removable = BTreeSet::new();
+        match operation {
+            Operation::Append(events) => {
+                let appended = self.spool.append(events, &documents_of(events));
+                drop(appended.and_then(|()| self.spool.flush()));
+                self.record_appended(events);
+            }
+            Operation::Export => drop(self.export()),
+            Operation::Shrink(policy) => {
+                removable = self.stored_events();
+                removable.extend(self.unflushed());
+                let cap = self.spool.disk_bytes() / 2;
+                while self.spool.shrink_to(cap, *policy).is_ok_and(|it| it.more) {}
+                self.record_flushed();
+            }
+            Operation::Open => {
+                let disk = Arc::new(self.disk.clone());
+                drop(Spool::open(disk, NodeId(1), StreamId(0), self.limits));
+            }
+        }
+        self.crash(seed);
+        // the count of the removed events is lost with the process
+        let (stored, exported) = (self.stored_events(), self.exported());
+        removable.retain(|key| self.appended.contains_key(key) && !stored.contains(key));
+        self.has_all_latest_events &= removable.is_empty();
+        self.reported_removed
+            .extend(removable.difference(&exported));
+    }
+
+    fn unflushed(&self) -> impl Iterator<Item = EventKey> {
+        let id = self.spool.current().id;
+        (self.spool.flushed() + 1..=self.last_seq).map(move |seq| (id, seq))
     }
 
     /// Copies the durable content of the disk.
@@ -174,11 +225,7 @@ impl World {
     /// Returns all events that can be read from the spool.
     fn stored_events(&self) -> BTreeSet<EventKey> {
         let mut event_keys = BTreeSet::new();
-        for stream in self
-            .spool
-            .streams(usize::MAX)
-            .expect("the streams should be listed")
-        {
+        for stream in self.spool.streams(usize::MAX) {
             assert_eq!(stream.node, NodeId(1));
             let read = self.spool.read(stream.id, 0, usize::MAX, usize::MAX);
             for spooled in read.expect("the read should succeed") {
@@ -241,23 +288,27 @@ impl World {
         progress
     }
 
-    /// Shrinks the spool to `eighths`/8 of its size, and checks that the lost events are counted.
-    pub(crate) fn shrink(&mut self, eighths: u64, policy: ShrinkPolicy) {
-        let unflushed = |world: &Self| {
-            let id = world.spool.current().id;
-            let from = world.spool.flushed() + 1;
-            (from..=world.last_seq).map(move |seq| (id, seq))
-        };
+    /// Takes up to `steps` steps to shrink the spool to `eighths`/8 of its size.
+    pub(crate) fn shrink(&mut self, eighths: u64, policy: ShrinkPolicy, steps: usize) {
+        let cap = self.spool.disk_bytes() * eighths / 8;
+        for _ in 0..steps {
+            if !self.shrink_step(cap, policy) {
+                break;
+            }
+        }
+    }
+
+    /// Checks that the lost events of one step are counted. Returns whether there is more to do.
+    fn shrink_step(&mut self, cap: u64, policy: ShrinkPolicy) -> bool {
         let mut before = self.stored_events();
-        before.extend(unflushed(self));
-        let cap = self.spool.bytes() * eighths / 8;
+        before.extend(self.unflushed());
         let shrunk = self
             .spool
             .shrink_to(cap, policy)
             .expect("shrinking should succeed");
         self.record_flushed();
         let mut after = self.stored_events();
-        after.extend(unflushed(self));
+        after.extend(self.unflushed());
         let removed: BTreeSet<EventKey> = before.difference(&after).copied().collect();
         let exported = self.exported();
         let lost: BTreeSet<EventKey> = removed.difference(&exported).copied().collect();
@@ -282,9 +333,11 @@ impl World {
             );
         }
         if !shrunk.more {
-            assert!(self.spool.bytes() <= cap || self.is_sink_uncertain || after.is_empty());
+            assert!(self.spool.disk_bytes() <= cap || self.is_sink_uncertain || after.is_empty());
         }
+        assert_eq!(shrunk.damaged, 0);
         self.reported_removed.extend(lost);
+        shrunk.more
     }
 
     /// Returns the removed events that were the newest of their agent and kind, unless the sink's latest state already
@@ -319,6 +372,8 @@ impl World {
         let exported = self.exported();
         let unflushed = self.last_seq - self.spool.flushed();
         assert_eq!(self.spool.events(), stored_events.len() as u64 + unflushed);
+        let file_bytes: u64 = self.disk.segments().iter().map(|(_, bytes)| bytes).sum();
+        assert!(file_bytes <= self.spool.disk_bytes());
         for (stream, seq) in &exported {
             assert!(*seq <= self.flushed_seq(*stream), "{seq} was not flushed");
         }
@@ -360,18 +415,9 @@ impl World {
         }
         assert!(idle_steps > 0, "the export did not finish");
         assert_eq!((self.spool.events(), self.spool.bytes()), (0, 0));
-        let streams = self.spool.streams(9).expect("the streams should be listed");
+        let streams = self.spool.streams(9);
         assert_eq!(streams, [self.spool.current()], "other streams are removed");
-        use ampora_storage::kv::Kv;
-        let left = self
-            .disk
-            .range(b"a", b"z", 99)
-            .expect("the scan should succeed");
-        let left: Vec<u8> = left.into_iter().map(|(key, _)| key[0]).collect();
-        // the first letter of a key is its kind: only the ID (`i`) and header (`s`) of the current stream remain, and
-        // possibly the totals (`n`) and an export cursor (`x`)
-        let stream_keys = left.iter().filter(|letter| !b"nx".contains(letter));
-        assert!(stream_keys.eq(b"is") && left.len() <= 4, "keys: {left:?}");
+        assert_eq!(self.disk.segments(), []);
         if self.has_all_latest_events {
             let mut expected = LatestState::new();
             for (event_key, event) in &self.appended {

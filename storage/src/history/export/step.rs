@@ -132,7 +132,7 @@ impl Exporter {
 
     /// Returns whether there may be more to do.
     async fn try_step(&mut self, spool: &Spool, sink: &dyn Sink) -> Result<bool, SinkError> {
-        let streams = spool.streams(STREAMS_MAX)?;
+        let streams = spool.streams(STREAMS_MAX);
         self.stream_states
             .retain(|id, _| streams.iter().any(|stream| stream.id == *id));
         self.last_cursors

@@ -5,21 +5,29 @@
 //! ```text
 //!  append ─▶ [ stream 3 │ 1 2 3 … appended ]   one stream for each start of the node, numbered from 1
 //!  flush  ─▶             ╰── flushed ──╯        only flushed events are read, exported and queried
-//!  trim, expire, shrink_to ─▶ remove events; a document (a shared body) is removed with its last event
+//!  trim, expire ─▶ hide events, and delete a segment when all its events are hidden
+//!  shrink_to    ─▶ rewrites or deletes segments
 //! ```
-//! Only the end of the current stream is kept in memory. The rest is read from the store (see the `keys` module). An
-//! event, its index entries and the reference count of its document are written in one batch, and batches reach the
-//! disk in order. A crash therefore loses events only at the end of the stream, and never leaves a partial event.
+//! A stream is stored in files called *segments* (see the `format` module). The newest segment is a *draft*: events
+//! are appended to it, and its index is in memory. A full draft is *sealed* by appending the index to the file. Of a
+//! sealed segment, only a summary stays in memory, and the file is open only while it is read.
 
-mod change;
-mod keys;
+mod collapse;
+mod directory;
+mod draft;
+mod format;
+mod import;
+mod marks;
 mod open;
 mod query;
 mod read;
 mod remove;
+mod segment;
 mod shrink;
 mod write;
 
+pub use directory::{Directory, DiskDirectory, SpoolFile};
+pub use import::{import, import_sled};
 pub use open::{Spool, SpoolLimits, Stream};
 pub use read::Page;
 pub use remove::RemovalResult;

@@ -1,9 +1,7 @@
 //! Opens a spool, the node's local store of history events.
 //!
-//! Each run of the node appends to a new *stream* of numbered events. The streams of earlier runs are kept. A stream's
-//! *ordinal* is its number within the spool.
+//! Each run of the node appends to a new *stream* of numbered events. The streams of earlier runs are kept.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,37 +10,55 @@ use ampora_raft::ids::NodeId;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
-use super::keys::{self, EventLocation, SentCursor, Totals};
-use super::shrink::ShrinkState;
-use crate::codec::{EnvelopeKind, decode, encode};
+use super::directory::Directory;
+use super::draft::Draft;
+use super::format::{Name, Summary};
+use super::marks::{MarkFiles, SentCursor};
+use super::remove::REWRITE_FILE;
+use super::segment::{Hidden, Reader, Segment};
+use super::shrink::{ShrinkResult, ShrinkState};
 use crate::history::event::StreamId;
-use crate::kv::{Kv, Op};
-use crate::parts;
 
-/// Number of stream headers that are read at a time.
-const STREAMS_PER_READ: usize = 256;
+const MIB: u64 = 1024 * 1024;
 
-/// Limits on the work that is done at once.
+/// Limits on the files of a spool and on the work that is done at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SpoolLimits {
-    /// Maximum number of changes in a batch, unless a single event needs more (at most 300). The store holds a
-    /// process-wide lock while it applies a batch.
-    pub batch_ops: usize,
-    /// Maximum number of events that one call of [`Spool::trim`], [`Spool::expire`] or [`Spool::shrink_to`] examines.
+    /// The size at which a segment is full. Its last append may take it over this size.
+    pub segment_bytes: u64,
+    /// The number of segments above which [`Spool::shrink_to`] removes the oldest ones, however small they are.
+    pub segments_max: usize,
+    /// Maximum number of events that one call of [`Spool::shrink_to`] compares while it collapses the spool.
     pub step_events: usize,
+    /// How long an expired event may stay in a segment that also has newer events, in milliseconds.
+    pub expired_ms_max: u64,
 }
 
-impl Default for SpoolLimits {
-    fn default() -> Self {
+impl SpoolLimits {
+    /// Returns the limits for a spool of up to `bytes_max` bytes.
+    ///
+    /// A segment takes a sixteenth of the spool, but at most 8 MiB. There may be 4096 more segments than it takes to
+    /// fill the spool twice.
+    pub fn for_size(bytes_max: u64) -> Self {
+        let segment_bytes = (bytes_max / 16).clamp(1, 8 * MIB);
+        let segments = (bytes_max / segment_bytes * 2).saturating_add(4096);
         Self {
-            batch_ops: 512,
-            step_events: 4096,
+            segment_bytes,
+            segments_max: usize::try_from(segments).unwrap_or(usize::MAX),
+            step_events: 65_536,
+            expired_ms_max: 86_400_000,
         }
     }
 }
 
+impl Default for SpoolLimits {
+    fn default() -> Self {
+        Self::for_size(1024 * MIB)
+    }
+}
+
 /// A stream and the node that wrote it. This type is stored, so no field may be added.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Stream {
     /// The ID of the stream.
     pub id: StreamId,
@@ -53,82 +69,102 @@ pub struct Stream {
 /// The history events that this node has recorded, in this run and in earlier ones. Only one process may open it.
 #[derive(Debug)]
 pub struct Spool {
-    pub(super) kv: Arc<dyn Kv>,
+    pub(super) directory: Arc<dyn Directory>,
     pub(super) limits: SpoolLimits,
     pub(super) current: Stream,
-    pub(super) current_ordinal: u32,
+    pub(super) current_ordinal: u64,
     /// The number of the last event of the current stream that survives a crash.
     pub(super) flushed: AtomicU64,
-    /// The lock is held during every write to the store, because a write reads the reference counts and totals
-    /// and stores their new values.
+    /// Number of segments that were rewritten or deleted. The exporter uses it to detect concurrent removals.
+    pub(super) removals: AtomicU64,
+    /// The lock is held during every change, including its syncs.
     pub(super) writer: Mutex<WriteState>,
-    /// Prevents a value with several parts from being removed while it is read. Reads take the shared lock, removals
-    /// take the exclusive lock, and appends take neither.
-    pub(super) removal_lock: RwLock<()>,
+    /// The segments, sorted by name. The lock is never held while a file is read, written or synced.
+    pub(super) segments: RwLock<Vec<Segment>>,
 }
 
-/// In-memory state that is updated together with each write to the store.
+/// The state that only changes need.
 #[derive(Debug)]
 pub(super) struct WriteState {
     /// The number of the last event appended to the current stream.
     pub(super) last_appended_seq: u64,
-    /// Number of removal operations so far. The exporter uses it to detect concurrent removals.
-    pub(super) removals: u64,
-    pub(super) totals: Totals,
+    /// Whether a segment was created, replaced or deleted since the directory was synced.
+    pub(super) is_directory_changed: bool,
     pub(super) shrinking: ShrinkState,
-    /// The export position of each stream, by ordinal. Mirrors the cursors on disk.
-    pub(super) sent: BTreeMap<u32, SentCursor>,
+    /// Removed events that [`Spool::shrink_to`] has not reported yet.
+    pub(super) unreported: ShrinkResult,
+    /// The export position of each stream that has one.
+    pub(super) sent: Vec<(StreamId, SentCursor)>,
+    mark_files: MarkFiles,
+}
+
+impl WriteState {
+    pub(super) fn sent(&self, stream: StreamId) -> SentCursor {
+        let found = self.sent.iter().find(|(id, _)| *id == stream);
+        found.map(|(_, sent)| *sent).unwrap_or_default()
+    }
+
+    pub(super) fn set_sent(&mut self, stream: StreamId, sent: SentCursor) {
+        self.sent.retain(|(id, _)| *id != stream);
+        self.sent.push((stream, sent));
+    }
 }
 
 impl Spool {
-    /// Opens the spool in `kv` and starts a new stream. The stream's event numbers start at 1 and are never reused,
-    /// because a stream ID can only be used once.
+    /// Opens the spool in `directory` and starts a new stream, whose event numbers start at 1. The caller must never
+    /// use the ID of a stream twice.
+    ///
+    /// The events of earlier runs are on the disk when the function returns, so a crash cannot lose an exported event.
     ///
     /// # Errors
-    /// Fails if the store fails, or if `stream` already exists.
+    /// Fails if the disk fails, or if the spool has events of `stream`. Damaged files are not an error.
     pub fn open(
-        kv: Arc<dyn Kv>,
+        directory: Arc<dyn Directory>,
         node: NodeId,
         stream: StreamId,
         limits: SpoolLimits,
     ) -> io::Result<Self> {
-        if kv.get(&keys::stream_id_key(stream))?.is_some() {
+        let files = directory.list()?;
+        let mut names: Vec<Name> = files.iter().filter_map(|file| Name::parse(file)).collect();
+        names.sort_unstable();
+        if names.iter().any(|name| name.stream.id == stream) {
             return Err(io::Error::new(
                 io::ErrorKind::AlreadyExists,
                 format!("the history spool already has a stream {stream}"),
             ));
         }
-        let ordinal = remove_empty_streams(&*kv)?;
-        let current = Stream { id: stream, node };
-        let mut ops = vec![Op::Put(
-            keys::stream_id_key(stream),
-            keys::encode_ordinal(ordinal),
-        )];
-        let header = encode(EnvelopeKind::HistoryStream, &current)?;
-        parts::put_new(&mut ops, &keys::stream_header_key(ordinal), &header)?;
-        kv.batch(ops)?;
-        // Flush the previous run's events before they become readable, so that a crash cannot lose an exported event.
-        kv.flush()?;
-        let totals = match kv.get(keys::TOTALS)? {
-            Some(totals) => Totals::decode(&totals)?,
-            None => Totals::default(),
-        };
-        let sent = read_sent_cursors(&*kv)?;
-        Ok(Self {
-            kv,
+        directory.remove(REWRITE_FILE)?;
+        let (mark_files, mut marks) = MarkFiles::open(&*directory)?;
+        marks.sent.retain(|(id, _)| *id != stream);
+        let spool = Self {
+            directory,
             limits,
-            current,
-            current_ordinal: ordinal,
+            current: Stream { id: stream, node },
+            current_ordinal: names.last().map_or(0, |name| name.ordinal + 1),
             flushed: AtomicU64::new(0),
+            removals: AtomicU64::new(0),
             writer: Mutex::new(WriteState {
                 last_appended_seq: 0,
-                removals: 0,
-                totals,
+                is_directory_changed: true,
                 shrinking: ShrinkState::default(),
-                sent,
+                unreported: ShrinkResult::default(),
+                sent: marks.sent,
+                mark_files,
             }),
-            removal_lock: RwLock::default(),
-        })
+            segments: RwLock::default(),
+        };
+        let mut writer = spool.writer.lock();
+        for name in names {
+            let mut segment = load(&*spool.directory, name)?;
+            let key = (name.stream.id, name.first_seq);
+            let mark = marks.hidden.iter().find(|mark| (mark.0, mark.1) == key);
+            segment.hidden = mark.map(|mark| mark.2).unwrap_or_default();
+            spool.segments.write().push(segment);
+            spool.recount(&mut writer, name)?;
+        }
+        spool.sync_directory(&mut writer)?;
+        drop(writer);
+        Ok(spool)
     }
 
     /// Returns the current stream.
@@ -137,16 +173,13 @@ impl Spool {
     }
 
     /// Returns up to `limit` streams, oldest first. Only the last one may be empty.
-    ///
-    /// # Errors
-    /// Fails if the store fails.
-    pub fn streams(&self, limit: usize) -> io::Result<Vec<Stream>> {
-        let mut streams = Vec::new();
-        for_each_stream(&*self.kv, |_, stream| {
-            streams.push(stream);
-            Ok(streams.len() < limit)
-        })?;
-        Ok(streams)
+    pub fn streams(&self, limit: usize) -> Vec<Stream> {
+        let segments = self.segments.read();
+        let mut streams: Vec<Stream> = segments.iter().map(|it| it.name.stream).collect();
+        streams.push(self.current);
+        streams.dedup();
+        streams.truncate(limit);
+        streams
     }
 
     /// Returns the number of the last flushed event of the current stream.
@@ -154,125 +187,132 @@ impl Spool {
         self.flushed.load(Ordering::Acquire)
     }
 
-    /// Returns the approximate size of all events, index entries and documents.
-    ///
-    /// The files of sled take three to nine times as much space, and hardly shrink when events are removed.
-    pub fn bytes(&self) -> u64 {
-        self.writer.lock().totals.bytes
+    /// Returns the size of all segments, including the space that is needed to seal the newest one.
+    pub fn disk_bytes(&self) -> u64 {
+        self.sum(|segment| segment.summary.file_bytes())
     }
 
-    /// Returns the number of removal operations since the spool was opened.
-    pub(crate) fn removal_count(&self) -> u64 {
-        self.writer.lock().removals
+    /// Returns the approximate part of [`Spool::disk_bytes`] that is not taken by trimmed or expired events.
+    pub fn bytes(&self) -> u64 {
+        self.sum(|segment| {
+            let events = u64::from(segment.summary.events.max(1));
+            segment.summary.file_bytes() * u64::from(segment.live_events) / events
+        })
     }
 
     /// Returns the number of events, including those that are not flushed.
     pub fn events(&self) -> u64 {
-        self.writer.lock().totals.events
+        self.sum(|segment| segment.live_events.into())
+    }
+
+    fn sum(&self, figure: fn(&Segment) -> u64) -> u64 {
+        self.segments.read().iter().map(figure).sum()
     }
 
     /// Returns the wall time of the oldest event, in milliseconds since 1970.
-    ///
-    /// # Errors
-    /// Fails if the store fails.
-    pub fn oldest_at_ms(&self) -> io::Result<Option<u64>> {
-        let (from, to) = keys::time_index_range();
-        let first = self.kv.range(&from, &to, 1)?;
-        first
-            .first()
-            .map(|(key, _)| keys::decode_time_key(key).map(|(at_ms, _)| at_ms))
-            .transpose()
+    pub fn oldest_at_ms(&self) -> Option<u64> {
+        let segments = self.segments.read();
+        let used = segments.iter().filter(|segment| segment.live_events > 0);
+        used.map(|segment| segment.live_oldest_ms).min()
     }
 
-    /// Returns the stream with this ordinal.
-    pub(super) fn stream(&self, ordinal: u32) -> io::Result<Option<Stream>> {
-        let header = parts::get(&*self.kv, &keys::stream_header_key(ordinal))?;
-        header
-            .map(|header| decode(EnvelopeKind::HistoryStream, &header))
-            .transpose()
-    }
-
-    /// Returns the ordinal of a stream.
-    pub(super) fn ordinal_of(&self, stream: StreamId) -> io::Result<Option<u32>> {
-        let value = self.kv.get(&keys::stream_id_key(stream))?;
-        value.map(|value| keys::decode_ordinal(&value)).transpose()
+    /// Returns the number of removal operations since the spool was opened.
+    pub(crate) fn removal_count(&self) -> u64 {
+        self.removals.load(Ordering::Acquire)
     }
 
     /// Returns the highest event number that may be read from a stream. The current stream is readable up to its last
     /// flush; earlier streams have no limit.
-    pub(super) fn last_readable_seq(&self, ordinal: u32) -> u64 {
-        if ordinal == self.current_ordinal {
+    pub(super) fn last_readable_seq(&self, stream: StreamId) -> u64 {
+        if stream == self.current.id {
             self.flushed()
         } else {
-            u64::MAX - 1
+            u64::MAX
         }
     }
-}
 
-/// Removes streams without events. Returns the ordinal of the next stream.
-fn remove_empty_streams(kv: &dyn Kv) -> io::Result<u32> {
-    let mut next = 0;
-    let mut ops = Vec::new();
-    for_each_stream(kv, |ordinal, stream| {
-        next = ordinal
-            .checked_add(1)
-            .ok_or_else(|| io::Error::other("the spool has no free stream number"))?;
-        if is_stream_empty(kv, ordinal)? {
-            remove_stream(kv, &mut ops, ordinal, stream.id)?;
-        }
-        if ops.len() >= STREAMS_PER_READ {
-            kv.batch(std::mem::take(&mut ops))?;
-        }
-        Ok(true)
-    })?;
-    kv.batch(ops)?;
-    Ok(next)
-}
+    /// Returns the names of the segments that `select` accepts, oldest first.
+    pub(super) fn names(&self, select: &dyn Fn(&Segment) -> bool) -> Vec<Name> {
+        let segments = self.segments.read();
+        let selected = segments.iter().filter(|segment| select(segment));
+        selected.map(|segment| segment.name).collect()
+    }
 
-/// Returns whether a stream has no events.
-pub(super) fn is_stream_empty(kv: &dyn Kv, ordinal: u32) -> io::Result<bool> {
-    let first = keys::event_key(EventLocation { ordinal, seq: 0 });
-    Ok(kv.range(&first, &keys::events_end(ordinal), 1)?.is_empty())
-}
-
-/// Appends to `ops` the changes that remove an empty stream.
-pub(super) fn remove_stream(
-    kv: &dyn Kv,
-    ops: &mut Vec<Op>,
-    ordinal: u32,
-    stream: StreamId,
-) -> io::Result<()> {
-    parts::remove(kv, ops, &keys::stream_header_key(ordinal))?;
-    ops.push(Op::Remove(keys::stream_id_key(stream)));
-    ops.push(Op::Remove(keys::sent_cursor_key(ordinal)));
-    Ok(())
-}
-
-/// Calls `visit` with the ordinal and header of each stream, oldest first, until it returns false.
-fn for_each_stream(
-    kv: &dyn Kv,
-    mut visit: impl FnMut(u32, Stream) -> io::Result<bool>,
-) -> io::Result<()> {
-    let (from, to) = keys::stream_header_range();
-    parts::walk(kv, &from, &to, |key, value| {
-        visit(
-            keys::ordinal_in_key(key)?,
-            decode(EnvelopeKind::HistoryStream, &value)?,
-        )
-    })
-}
-
-fn read_sent_cursors(kv: &dyn Kv) -> io::Result<BTreeMap<u32, SentCursor>> {
-    let (mut from, to) = keys::sent_cursor_range();
-    let mut sent = BTreeMap::new();
-    loop {
-        let page = kv.range(&from, &to, STREAMS_PER_READ)?;
-        let Some((last, _)) = page.last() else {
-            return Ok(sent);
+    /// Opens a segment. Returns `None` if it was deleted.
+    pub(super) fn reader(&self, name: Name) -> io::Result<Option<Reader>> {
+        // The file is opened under the lock, so that a rewrite cannot replace it and leave the summary outdated.
+        let segments = self.segments.read();
+        let Some(segment) = position(&segments, name).map(|at| segments[at].clone()) else {
+            return Ok(None);
         };
-        from = [&last[..], &[0]].concat();
-        for (key, value) in page {
-            sent.insert(keys::ordinal_in_key(&key)?, SentCursor::decode(&value)?);
+        let file = match &segment.draft {
+            Some(draft) => Some(draft.file.clone()),
+            None => match self.directory.open(&name.file_name(), false) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+                result => Some(result?),
+            },
+        };
+        Ok(Some(Reader { segment, file }))
+    }
+
+    /// Changes what is known about a segment, unless it was deleted.
+    pub(super) fn update(&self, name: Name, change: impl FnOnce(&mut Segment)) {
+        let mut segments = self.segments.write();
+        if let Some(at) = position(&segments, name) {
+            change(&mut segments[at]);
         }
     }
+
+    pub(super) fn sync_directory(&self, writer: &mut WriteState) -> io::Result<()> {
+        if writer.is_directory_changed {
+            self.directory.sync()?;
+            writer.is_directory_changed = false;
+        }
+        Ok(())
+    }
+
+    /// Writes the marks of all segments and streams. With `sync`, also waits until they are on the disk.
+    pub(super) fn save_marks(&self, writer: &mut WriteState, sync: bool) -> io::Result<()> {
+        // a deleted segment must not come back without its marks
+        self.sync_directory(writer)?;
+        let streams = self.streams(usize::MAX);
+        let exists = |id: StreamId| streams.iter().any(|stream| stream.id == id);
+        writer.sent.retain(|(id, _)| exists(*id));
+        let hidden = (self.segments.read().iter())
+            .filter(|segment| segment.hidden != Hidden::default())
+            .map(|it| (it.name.stream.id, it.name.first_seq, it.hidden))
+            .collect();
+        writer.mark_files.write(writer.sent.clone(), hidden)?;
+        if sync {
+            writer.mark_files.sync()?;
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn position(segments: &[Segment], name: Name) -> Option<usize> {
+    segments.binary_search_by_key(&name, |it| it.name).ok()
+}
+
+/// Reads the summary of a segment. If it has none, keeps its intact records and seals it.
+fn load(directory: &dyn Directory, name: Name) -> io::Result<Segment> {
+    let file = name.file_name();
+    let opened = directory.open(&file, false)?;
+    if let Some(summary) = Summary::read(&*opened)? {
+        return Ok(Segment::new(name, summary, None));
+    }
+    let draft = Draft::recover(opened)?;
+    let summary = draft.summary();
+    let bytes = draft.file.size()? - u64::from(summary.record_bytes);
+    if bytes > 0 {
+        tracing::warn!(
+            file,
+            bytes,
+            "discarding the incomplete or damaged end of a history file"
+        );
+    }
+    draft.cut_tail()?;
+    // The records are durable now. If the disk is too full to seal the draft, its index stays in memory.
+    let draft = draft.seal().is_err().then(|| Arc::new(draft));
+    Ok(Segment::new(name, summary, draft))
 }

@@ -2,15 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::Arc;
 
 use ampora_raft::ids::BodyHash;
 
-use super::keys::{self, EventLocation};
 use super::open::Spool;
-use crate::codec::{EnvelopeKind, decode};
-use crate::history::event::{Document, Event, SpooledEvent, StreamId};
-use crate::parts;
+use super::segment::Reader;
+use crate::history::event::{Document, SpooledEvent, StreamId};
 
 /// A range of a stream, with the documents that it refers to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,12 +18,59 @@ pub struct Page {
     pub documents: Vec<Document>,
 }
 
+/// A page that is being read.
+struct PageReader {
+    page: Page,
+    events_max: usize,
+    bytes_left: usize,
+    /// The hashes of the documents in the page, or `None` if documents are not wanted.
+    hashes: Option<BTreeSet<BodyHash>>,
+    is_full: bool,
+}
+
+impl PageReader {
+    /// Adds the events of a segment after the number `after` and up to `upto`. Returns whether any are damaged.
+    fn add(&mut self, reader: &Reader, after: u64, upto: u64) -> io::Result<bool> {
+        let (entries, mut damaged) =
+            reader.select(&mut |_, it| it.seq > after && it.seq <= upto)?;
+        for entry in entries {
+            let Some(event) = reader.event(&entry)? else {
+                damaged += 1;
+                continue;
+            };
+            let document = match (&self.hashes, event.document) {
+                (Some(hashes), Some(hash)) if !hashes.contains(&hash) => reader.document(hash)?,
+                _ => None,
+            };
+            let bytes = entry.span.bytes as usize + document.as_ref().map_or(0, |it| it.body.len());
+            if bytes > self.bytes_left && !self.page.events.is_empty() {
+                self.is_full = true;
+                break;
+            }
+            self.bytes_left = self.bytes_left.saturating_sub(bytes);
+            if let (Some(hashes), Some(document)) = (&mut self.hashes, document) {
+                hashes.insert(document.hash);
+                self.page.documents.push(document);
+            }
+            let seq = entry.seq;
+            self.page.events.push(SpooledEvent { seq, event });
+            if self.page.events.len() >= self.events_max {
+                self.is_full = true;
+                break;
+            }
+        }
+        Ok(damaged > 0)
+    }
+}
+
 impl Spool {
     /// Returns flushed events of a stream after the number `after`: up to `events_max` events and `bytes_max` bytes,
     /// but at least one. The result is empty for an unknown stream.
     ///
+    /// Damaged events are skipped and removed. [`Spool::shrink_to`] reports their number.
+    ///
     /// # Errors
-    /// Fails if the store fails.
+    /// Fails if the disk fails.
     pub fn read(
         &self,
         stream: StreamId,
@@ -42,7 +86,7 @@ impl Spool {
     /// Like [`Spool::read`], but also returns the documents. Their size counts towards `bytes_max`.
     ///
     /// # Errors
-    /// Fails if the store fails.
+    /// Fails if the disk fails.
     pub fn read_with_documents(
         &self,
         stream: StreamId,
@@ -61,88 +105,41 @@ impl Spool {
         bytes_max: usize,
         with_documents: bool,
     ) -> io::Result<Page> {
-        let mut page = Page::default();
-        let Some(ordinal) = self.ordinal_of(stream)? else {
-            return Ok(page);
+        let mut page = PageReader {
+            page: Page::default(),
+            events_max,
+            bytes_left: bytes_max,
+            hashes: with_documents.then(BTreeSet::new),
+            is_full: events_max == 0,
         };
-        let end = self.last_readable_seq(ordinal);
-        if events_max == 0 || after >= end {
-            return Ok(page);
-        }
-        let from = keys::event_key(EventLocation {
-            ordinal,
-            seq: after + 1,
-        });
-        let to = keys::event_key(EventLocation {
-            ordinal,
-            seq: end + 1,
-        });
-        let mut bytes = 0;
-        let mut included_documents = BTreeSet::new();
-        let _no_removals = self.removal_lock.read();
-        parts::walk(&*self.kv, &from, &to, |key, value| {
-            let location = keys::event_location(key)?;
-            let event: Event = decode(EnvelopeKind::SpooledEvent, &value)?;
-            bytes += value.len();
-            let mut document = None;
-            if let (true, Some(hash)) = (with_documents, event.document)
-                && !included_documents.contains(&hash)
+        let upto = self.last_readable_seq(stream);
+        for name in self.names(&|it| it.name.stream.id == stream && it.summary.last_seq > after) {
+            if page.is_full {
+                break;
+            }
+            if let Some(reader) = self.reader(name)?
+                && page.add(&reader, after, upto)?
+                && let Err(error) = self.rewrite(&mut self.writer.lock(), name, &|_, _| true)
             {
-                document = self.load_document(hash)?;
-                bytes += document.as_ref().map_or(0, |it| it.body.len());
+                let file = name.file_name();
+                tracing::warn!(file, %error, "cannot repair a damaged history file");
             }
-            if bytes > bytes_max && !page.events.is_empty() {
-                return Ok(false);
-            }
-            included_documents.extend(event.document);
-            page.documents.extend(document);
-            page.events.push(SpooledEvent {
-                seq: location.seq,
-                event,
-            });
-            Ok(page.events.len() < events_max)
-        })?;
-        Ok(page)
+        }
+        Ok(page.page)
     }
 
-    /// Returns a document.
+    /// Returns a document. It may still be found for a while after its last event was removed.
     ///
     /// # Errors
-    /// Fails if the store fails.
+    /// Fails if the disk fails.
     pub fn document(&self, hash: BodyHash) -> io::Result<Option<Document>> {
-        let _no_removals = self.removal_lock.read();
-        self.load_document(hash)
-    }
-
-    fn load_document(&self, hash: BodyHash) -> io::Result<Option<Document>> {
-        let Some(text) = parts::get(&*self.kv, &keys::document_key(hash))? else {
-            return Ok(None);
-        };
-        let body = String::from_utf8(text)
-            .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-        Ok(Some(Document {
-            hash,
-            body: Arc::from(body),
-        }))
-    }
-
-    /// Returns an event.
-    pub(super) fn event(&self, location: EventLocation) -> io::Result<Option<Event>> {
-        let _no_removals = self.removal_lock.read();
-        Ok(self.event_with_size(location)?.map(|(event, _)| event))
-    }
-
-    /// Returns an event and its stored size.
-    pub(super) fn event_with_size(
-        &self,
-        location: EventLocation,
-    ) -> io::Result<Option<(Event, usize)>> {
-        let Some(encoded) = parts::get(&*self.kv, &keys::event_key(location))? else {
-            return Ok(None);
-        };
-        Ok(Some((
-            decode(EnvelopeKind::SpooledEvent, &encoded)?,
-            encoded.len(),
-        )))
+        for name in self.names(&|it| it.summary.documents > 0).into_iter().rev() {
+            if let Some(reader) = self.reader(name)?
+                && let Some(document) = reader.document(hash)?
+            {
+                return Ok(Some(document));
+            }
+        }
+        Ok(None)
     }
 }

@@ -1,240 +1,236 @@
-//! Removes events that are exported or too old.
+//! Removes events that are exported or too old, and rewrites and deletes segments.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::atomic::Ordering;
 
-use super::change::{LocatedEvent, SpoolBatch};
-use super::keys::{self, EventLocation};
-use super::open::{Spool, WriteState, is_stream_empty, remove_stream};
-use crate::codec::{EnvelopeKind, decode};
-use crate::history::event::{Event, StreamId};
-use crate::parts;
+use super::draft::{Draft, Numbered};
+use super::format::{Entry, Name, Summary};
+use super::open::{Spool, WriteState, position};
+use super::segment::{Reader, Segment};
+use super::shrink::ShrinkState;
+use crate::history::event::StreamId;
 
-/// Number of events that are removed under one lock. Appends can run between two such chunks.
-const CHUNK_EVENTS: usize = 256;
+/// The name of a segment while it is rewritten.
+pub(super) const REWRITE_FILE: &str = "rewrite.new";
 
-/// Maximum total size of the events in a chunk. The last event may take the chunk over this limit.
-const CHUNK_BYTES: usize = 1024 * 1024;
+/// Maximum number of segments that one call of [`Spool::trim`] examines.
+const TRIM_SEGMENTS_MAX: usize = 8;
+
+/// Number of events that a rewrite copies at a time.
+const EVENTS_PER_COPY: usize = 16;
 
 /// The result of a removal step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RemovalResult {
     /// Number of removed events.
     pub events: u64,
-    /// Whether another step would remove more.
+    /// Whether another step may remove more.
     pub more: bool,
 }
 
-/// An event that is about to be removed.
-#[derive(Debug)]
-pub(super) struct RemovalCandidate {
-    pub(super) location: EventLocation,
-    pub(super) event: Event,
-    /// Stored size.
-    pub(super) bytes: usize,
-}
-
-/// Whether to select an examined event for removal, skip it, or end the search.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RemovalChoice {
-    Take,
-    Leave,
-    Stop,
+/// The numbers of the intact events that a rewrite has removed.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Removed {
+    /// Events that the sink has stored.
+    pub(super) exported: u64,
+    /// Events that no sink has.
+    pub(super) lost: u64,
 }
 
 impl Spool {
-    /// Removes the events of a stream up to `upto`, because they are stored elsewhere. The work of one call is
-    /// bounded. A stream other than the current one is removed when it becomes empty.
+    /// Removes the events of a stream up to `upto`, because they are stored elsewhere. A crash may bring them back.
+    /// One call examines up to eight segments. A stream other than the current one ends with its last event.
     ///
     /// # Errors
-    /// Fails if the store fails.
+    /// Fails if the disk fails.
     pub fn trim(&self, stream: StreamId, upto: u64) -> io::Result<RemovalResult> {
+        let upto = upto.min(self.last_readable_seq(stream));
+        let names = self.names(&|it| {
+            it.name.stream.id == stream && it.name.first_seq <= upto && it.hidden.upto_seq < upto
+        });
         let mut removed = RemovalResult::default();
-        let Some(ordinal) = self.ordinal_of(stream)? else {
+        if names.is_empty() {
             return Ok(removed);
-        };
-        let from = EventLocation { ordinal, seq: 0 };
-        let upto = EventLocation {
-            ordinal,
-            seq: upto.min(self.last_readable_seq(ordinal)),
-        };
-        for _ in 0..self.chunks_per_step() {
-            let mut writer = self.writer.lock();
-            let candidates =
-                self.select_oldest(from, upto, self.events_per_chunk(), |_| RemovalChoice::Take)?;
-            removed.more = !candidates.is_empty();
-            if !removed.more {
-                self.remove_stream_if_empty(&mut writer, ordinal)?;
-                break;
-            }
-            removed.events += candidates.len() as u64;
-            self.remove(&mut writer, &candidates)?;
         }
+        let mut writer = self.writer.lock();
+        for &name in names.iter().take(TRIM_SEGMENTS_MAX) {
+            let mut before = 0;
+            self.update(name, |it| {
+                before = it.hidden.upto_seq;
+                it.hidden.upto_seq = before.max(upto);
+            });
+            // after an error, the next call must select the segment again
+            let undo = |_: &io::Error| self.update(name, |it| it.hidden.upto_seq = before);
+            removed.events += self.recount(&mut writer, name).inspect_err(undo)?;
+        }
+        removed.more = names.len() > TRIM_SEGMENTS_MAX;
+        self.save_marks(&mut writer, false)?;
         Ok(removed)
     }
 
-    /// Removes events with a wall time before `before_ms`, regardless of their sequence numbers. The work of one call
-    /// is bounded.
+    /// Removes events with a wall time before `before_ms`, regardless of their sequence numbers.
+    ///
+    /// The first call hides them all. Each call then counts the events of one segment, or rewrites one that has had
+    /// expired events for [`expired_ms_max`](super::SpoolLimits::expired_ms_max), if the disk has room for that.
     ///
     /// # Errors
-    /// Fails if the store fails.
+    /// Fails if the disk fails.
     pub fn expire(&self, before_ms: u64) -> io::Result<RemovalResult> {
-        let mut removed = RemovalResult::default();
-        let (from, to) = keys::time_range_before(before_ms);
-        for _ in 0..self.chunks_per_step() {
-            let mut writer = self.writer.lock();
-            let page = self.kv.range(&from, &to, self.events_per_chunk())?;
-            removed.more = !page.is_empty();
-            if !removed.more {
-                break;
-            }
-            let mut candidates = Vec::new();
-            for (key, _) in page {
-                let (_, location) = keys::decode_time_key(&key)?;
-                candidates.push(
-                    self.load_candidate(location)?
-                        .ok_or_else(dangling_index_error)?,
-                );
-            }
-            removed.events += candidates.len() as u64;
-            self.remove(&mut writer, &candidates)?;
-        }
-        Ok(removed)
-    }
-
-    /// Returns the number of events of one chunk.
-    pub(super) fn events_per_chunk(&self) -> usize {
-        CHUNK_EVENTS.min(self.limits.step_events).max(1)
-    }
-
-    /// Returns the number of chunks of one step.
-    pub(super) fn chunks_per_step(&self) -> usize {
-        self.limits
-            .step_events
-            .div_ceil(self.events_per_chunk())
-            .max(1)
-    }
-
-    /// Reads the event at `location`, with the details that are needed to remove it.
-    pub(super) fn load_candidate(
-        &self,
-        location: EventLocation,
-    ) -> io::Result<Option<RemovalCandidate>> {
-        let found = self.event_with_size(location)?;
-        Ok(found.map(|(event, bytes)| RemovalCandidate {
-            location,
-            event,
-            bytes,
-        }))
-    }
-
-    /// Returns the oldest events in `from..=upto` that `choose` selects: at most `limit`, or fewer if they are large.
-    ///
-    /// The caller must hold the writer lock from this call until it has removed them.
-    pub(super) fn select_oldest(
-        &self,
-        from: EventLocation,
-        upto: EventLocation,
-        limit: usize,
-        mut choose: impl FnMut(&RemovalCandidate) -> RemovalChoice,
-    ) -> io::Result<Vec<RemovalCandidate>> {
-        let mut candidates = Vec::new();
-        let mut selected_bytes = 0;
-        let to = EventLocation {
-            seq: upto.seq.saturating_add(1),
-            ..upto
+        let mut writer = self.writer.lock();
+        // The limit must not apply to later events, which may be older if the clock is set back.
+        let draft = self.current_draft();
+        let sealed = match draft.filter(|(_, draft)| draft.summary().oldest_ms < before_ms) {
+            Some(_) => self.seal(&mut writer),
+            None => Ok(()),
         };
-        parts::walk(
-            &*self.kv,
-            &keys::event_key(from),
-            &keys::event_key(to),
-            |key, value| {
-                let candidate = RemovalCandidate {
-                    location: keys::event_location(key)?,
-                    event: decode(EnvelopeKind::SpooledEvent, &value)?,
-                    bytes: value.len(),
-                };
-                match choose(&candidate) {
-                    RemovalChoice::Take => {
-                        selected_bytes += candidate.bytes;
-                        candidates.push(candidate);
-                    }
-                    RemovalChoice::Leave => {}
-                    RemovalChoice::Stop => return Ok(false),
-                }
-                Ok(candidates.len() < limit && selected_bytes < CHUNK_BYTES)
-            },
-        )?;
-        Ok(candidates)
-    }
-
-    /// Removes events, and earlier streams that become empty.
-    pub(super) fn remove(
-        &self,
-        writer: &mut WriteState,
-        candidates: &[RemovalCandidate],
-    ) -> io::Result<()> {
-        writer.removals += 1;
-        let mut streams = BTreeMap::new();
-        let mut batch = SpoolBatch::new(self, writer);
-        for candidate in candidates {
-            let ordinal = candidate.location.ordinal;
-            let stream = match streams.get(&ordinal) {
-                Some(stream) => *stream,
-                None => {
-                    let stream = self.stream(ordinal)?.ok_or_else(dangling_index_error)?.id;
-                    streams.insert(ordinal, stream);
-                    stream
-                }
-            };
-            let document_bytes = match candidate.event.document {
-                Some(hash) => batch.freed_bytes(hash)?,
-                None => None,
-            };
-            if batch.would_overflow(SpoolBatch::ops_needed(candidate.bytes, document_bytes)) {
-                self.commit_removal(&mut batch, writer)?;
+        let appendable = self.current_draft().map(|(name, _)| name);
+        for segment in self.segments.write().iter_mut() {
+            if segment.live_oldest_ms < before_ms && Some(segment.name) != appendable {
+                segment.hidden.before_ms = segment.hidden.before_ms.max(before_ms);
             }
-            batch.remove(&LocatedEvent {
-                location: candidate.location,
-                stream,
-                event: &candidate.event,
-                bytes: candidate.bytes,
-            })?;
         }
-        self.commit_removal(&mut batch, writer)?;
-        let ordinals: BTreeSet<u32> = streams.into_keys().collect();
-        for ordinal in ordinals {
-            self.remove_stream_if_empty(writer, ordinal)?;
+        let uncounted = self.names(&|it| it.live_oldest_ms < it.hidden.before_ms);
+        if let Some(&name) = uncounted.first() {
+            let events = self.recount(&mut writer, name)?;
+            self.save_marks(&mut writer, false)?;
+            return Ok(RemovalResult { events, more: true });
         }
+        sealed?;
+        let due_ms = before_ms.saturating_sub(self.limits.expired_ms_max);
+        let due = self.names(&|it| it.summary.oldest_ms < due_ms.min(it.hidden.before_ms));
+        let more = match due.first() {
+            Some(&name) => self.rewrite(&mut writer, name, &|_, _| true)?.is_some(),
+            None => false,
+        };
+        self.sync_directory(&mut writer)?;
+        Ok(RemovalResult { events: 0, more })
+    }
+
+    /// Counts the live events of a segment, and deletes it if there are none. Returns by how much the count fell.
+    pub(super) fn recount(&self, writer: &mut WriteState, name: Name) -> io::Result<u64> {
+        let Some(reader) = self.reader(name)? else {
+            return Ok(0);
+        };
+        let (summary, hidden) = (reader.segment.summary, reader.segment.hidden);
+        let mut live = Summary::default();
+        if hidden.upto_seq < name.first_seq && hidden.before_ms <= summary.oldest_ms {
+            live = summary;
+        } else if hidden.upto_seq < summary.last_seq && hidden.before_ms <= summary.newest_ms {
+            reader.for_each(&mut |_, entry| live.add(entry))?;
+        }
+        if live.events == 0 {
+            self.delete(writer, name)?;
+        }
+        self.update(name, |segment| {
+            (segment.live_events, segment.live_oldest_ms) = (live.events, live.oldest_ms);
+        });
+        Ok(reader
+            .segment
+            .live_events
+            .saturating_sub(live.events)
+            .into())
+    }
+
+    fn delete(&self, writer: &mut WriteState, name: Name) -> io::Result<()> {
+        writer.is_directory_changed = true;
+        self.directory.remove(&name.file_name())?;
+        self.segments.write().retain(|segment| segment.name != name);
+        self.removals.fetch_add(1, Ordering::AcqRel);
         Ok(())
     }
 
-    fn commit_removal(
+    /// Atomically replaces a segment by one that has only the live, intact events that `keep` accepts or that are in
+    /// flight. `keep` receives the row and the entry of an event. If no event remains, deletes the segment.
+    ///
+    /// Returns `None` if the disk has no room for the copy. The change is durable once the directory is synced.
+    pub(super) fn rewrite(
         &self,
-        batch: &mut SpoolBatch<'_>,
         writer: &mut WriteState,
-    ) -> io::Result<()> {
-        let _exclusive = self.removal_lock.write();
-        batch.commit(writer)
+        name: Name,
+        keep: &dyn Fn(u32, &Entry) -> bool,
+    ) -> io::Result<Option<Removed>> {
+        self.flush_locked(writer)?;
+        let mut removed = Removed::default();
+        let Some(reader) = self.reader(name)? else {
+            return Ok(Some(removed));
+        };
+        let sent = writer.sent(name.stream.id);
+        let (kept, mut damaged) = reader.select(&mut |row, entry| {
+            let is_kept = keep(row, entry) || sent.is_in_flight(entry.seq);
+            removed.exported += u64::from(!is_kept && entry.seq <= sent.confirmed);
+            removed.lost += u64::from(!is_kept && entry.seq > sent.confirmed);
+            is_kept
+        })?;
+        if kept.is_empty() {
+            self.delete(writer, name)?;
+        } else if self.directory.has_room(reader.segment.summary.file_bytes()) {
+            let copied = self.replace(writer, &reader, &kept);
+            let copied = copied.inspect_err(|_| drop(self.directory.remove(REWRITE_FILE)))?;
+            damaged += kept.len() as u64 - u64::from(copied);
+        } else {
+            return Ok(None);
+        }
+        if damaged > 0 {
+            let file = name.file_name();
+            tracing::warn!(
+                file,
+                events = damaged,
+                "removed damaged events from history"
+            );
+            writer.unreported.damaged += damaged;
+        }
+        Ok(Some(removed))
     }
 
-    fn remove_stream_if_empty(&self, writer: &mut WriteState, ordinal: u32) -> io::Result<()> {
-        if ordinal == self.current_ordinal || !is_stream_empty(&*self.kv, ordinal)? {
-            return Ok(());
+    /// Replaces a segment by a copy of some of its events. Returns how many of them were intact.
+    fn replace(&self, writer: &mut WriteState, reader: &Reader, kept: &[Entry]) -> io::Result<u32> {
+        let (name, draft) = (reader.segment.name, self.copy(reader, kept)?);
+        let summary = draft.summary();
+        if summary.events == 0 {
+            self.directory.remove(REWRITE_FILE)?;
+            return self.delete(writer, name).map(|()| 0);
         }
-        if let Some(stream) = self.stream(ordinal)? {
-            let mut ops = Vec::new();
-            remove_stream(&*self.kv, &mut ops, ordinal, stream.id)?;
-            self.kv.batch(ops)?;
+        draft.seal()?;
+        writer.is_directory_changed = true;
+        let mut segments = self.segments.write();
+        self.directory.rename(REWRITE_FILE, &name.file_name())?;
+        if let Some(at) = position(&segments, name) {
+            // The marks stay, because a crash may still bring the old file back.
+            segments[at] = Segment {
+                hidden: reader.segment.hidden,
+                ..Segment::new(name, summary, None)
+            };
         }
-        writer.sent.remove(&ordinal);
-        Ok(())
+        self.removals.fetch_add(1, Ordering::AcqRel);
+        // a collapse in progress refers to the rows of the old file
+        writer.shrinking = ShrinkState::Idle;
+        Ok(summary.events)
     }
-}
 
-fn dangling_index_error() -> io::Error {
-    io::Error::new(
-        io::ErrorKind::InvalidData,
-        "an index of the history spool refers to a missing event or stream",
-    )
+    fn copy(&self, reader: &Reader, entries: &[Entry]) -> io::Result<Draft> {
+        let draft = Draft::create(&*self.directory, REWRITE_FILE)?;
+        let mut events = Vec::new();
+        for (at, entry) in entries.iter().enumerate() {
+            let mut document = None;
+            if let Some(event) = reader.event(entry)? {
+                if let Some(hash) = event.document
+                    && !draft.index.read().documents.contains_key(&hash)
+                {
+                    document = reader.document(hash)?;
+                }
+                events.push((entry.seq, event));
+            }
+            // A document is written at once with the last event, so that only one is in memory.
+            if document.is_some() || events.len() == EVENTS_PER_COPY || at + 1 == entries.len() {
+                let mut numbered: Vec<Numbered<'_>> =
+                    events.iter().map(|(seq, it)| (*seq, it, None)).collect();
+                if let Some(last) = numbered.last_mut() {
+                    last.2 = document.as_ref();
+                }
+                draft.append(&numbered)?;
+                events.clear();
+            }
+        }
+        Ok(draft)
+    }
 }

@@ -1,17 +1,15 @@
 //! Keeps a spool (the node's local history files) within its size limit.
 //!
 //! Depending on the policy, shrinking first *collapses* the spool: it removes all but the newest event per agent and
-//! kind. If the spool is still too large, it removes the oldest events.
+//! kind. If the spool is still too large, it removes the oldest segments.
 
 use std::io;
 
-use ampora_raft::ids::Fence;
-
-use super::keys::{self, EventLocation, SentCursor};
+use super::collapse::{Search, Source};
+use super::format::Name;
+use super::marks::SentCursor;
 use super::open::{Spool, WriteState};
-use super::remove::{RemovalCandidate, RemovalChoice};
 use crate::history::event::StreamId;
-use crate::kv::Op;
 
 /// Selects the events to keep in a spool that is too large.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +33,8 @@ pub struct ShrinkResult {
     /// Events that were removed after the sink had stored them. They are not lost, but the sink's latest state of an
     /// agent may not reflect them.
     pub exported: u64,
+    /// Events that were found to be damaged and were removed since the last step.
+    pub damaged: u64,
     /// Whether the spool is still too large.
     pub more: bool,
 }
@@ -48,50 +48,12 @@ pub(super) enum ShrinkState {
     /// Not started.
     #[default]
     Idle,
-    /// Scanning the events by agent and kind.
-    Collapsing {
-        /// The next key to examine.
-        from: Vec<u8>,
-        /// The newest event so far for the agent and kind being scanned.
-        newest: Option<LatestEvent>,
-    },
-    /// Removing the oldest events, except those that may be on their way to a sink.
-    Dropping {
-        /// The last examined event.
-        from: EventLocation,
-    },
-}
-
-/// The newest event of an agent and kind that the scan has found so far.
-#[derive(Debug)]
-pub(super) struct LatestEvent {
-    /// The start of the index key, which identifies the agent and kind.
-    key_prefix: Vec<u8>,
-    /// The fence, time and location of the event. The event with the greater rank is newer.
-    rank: (Fence, u64, EventLocation),
-}
-
-/// How many events were removed.
-#[derive(Debug, Default)]
-struct RemovedCounts {
-    /// Events that the sink has stored.
-    exported: u64,
-    /// Events that no sink has.
-    lost: u64,
-}
-
-impl RemovedCounts {
-    fn count(writer: &WriteState, candidates: &[RemovalCandidate]) -> Self {
-        let is_lost = |candidate: &&RemovalCandidate| {
-            let sent = writer.sent.get(&candidate.location.ordinal);
-            sent.is_none_or(|sent| candidate.location.seq > sent.confirmed)
-        };
-        let lost = candidates.iter().filter(is_lost).count() as u64;
-        Self {
-            exported: candidates.len() as u64 - lost,
-            lost,
-        }
-    }
+    /// Searching for superseded events.
+    Searching(Search),
+    /// Removing the superseded events from these segments, last one first.
+    Collapsing(Vec<Source>),
+    /// Removing the segments after this one, except for the events that may be on their way to a sink.
+    Dropping(Option<Name>),
 }
 
 impl Spool {
@@ -99,199 +61,121 @@ impl Spool {
     ///
     /// Shrinking does not remove them until [`Spool::confirm_sent`] reports the result, so that no event is both stored
     /// in the sink and counted as lost. The announcement is durable when the function returns, because a crash may come
-    /// before the sink responds. Appended events are flushed with it.
+    /// before the sink responds.
     ///
     /// # Errors
-    /// Fails if the store fails.
+    /// Fails if the disk fails.
     pub fn mark_sending(&self, stream: StreamId, upto: u64) -> io::Result<()> {
-        self.update_sent_cursor(stream, |sent| sent.attempted = sent.attempted.max(upto))?;
-        self.flush().map(drop)
+        let mut writer = self.writer.lock();
+        let mut sent = writer.sent(stream);
+        sent.attempted = sent.attempted.max(upto);
+        writer.set_sent(stream, sent);
+        self.save_marks(&mut writer, true)
     }
 
     /// Records that the sink has stored the events of a stream up to `upto`, and no later ones. Shrinking does not
     /// count the stored events as lost.
     ///
     /// # Errors
-    /// Fails if the store fails.
+    /// Fails if the disk fails.
     pub fn confirm_sent(&self, stream: StreamId, upto: u64) -> io::Result<()> {
-        self.update_sent_cursor(stream, |sent| {
-            *sent = SentCursor {
-                confirmed: upto,
-                attempted: upto,
-            };
+        let mut writer = self.writer.lock();
+        let sent = SentCursor {
+            confirmed: upto,
+            attempted: upto,
+        };
+        if writer.sent(stream) == sent {
+            return Ok(());
+        }
+        writer.set_sent(stream, sent);
+        self.save_marks(&mut writer, false)
+    }
+
+    /// Takes one step to shrink a spool whose [`Spool::disk_bytes`] exceed `bytes_max`, or that has too many segments.
+    /// A step rewrites or deletes at most one segment, and is durable when the function returns.
+    ///
+    /// Once a limit is exceeded, further calls continue until the spool is down to 7/8 of both limits. If the disk has
+    /// no room to rewrite segments, they are deleted instead, unless they have events in flight.
+    ///
+    /// # Errors
+    /// Fails if the disk fails. The next successful step reports the events that were removed nevertheless.
+    pub fn shrink_to(&self, bytes_max: u64, policy: ShrinkPolicy) -> io::Result<ShrinkResult> {
+        let mut writer = self.writer.lock();
+        let exceeds = |state: &ShrinkState| {
+            let (segments, segments_max) = (self.segments.read().len(), self.limits.segments_max);
+            let is_started = !matches!(state, ShrinkState::Idle);
+            let target = |max: u64| max - u64::from(is_started) * (max / 8);
+            self.disk_bytes() > target(bytes_max) || segments as u64 > target(segments_max as u64)
+        };
+        let mut state = std::mem::take(&mut writer.shrinking);
+        if exceeds(&state) {
+            state = self.shrink_step(&mut writer, state, policy)?;
+        }
+        let more = !matches!(state, ShrinkState::Idle) && exceeds(&state);
+        writer.shrinking = if more { state } else { ShrinkState::Idle };
+        if writer.unreported != ShrinkResult::default() {
+            self.sync_directory(&mut writer)?;
+        }
+        let shrunk = std::mem::take(&mut writer.unreported);
+        Ok(ShrinkResult { more, ..shrunk })
+    }
+
+    /// Returns the next state, which is `Idle` if nothing more can be removed.
+    fn shrink_step(
+        &self,
+        writer: &mut WriteState,
+        state: ShrinkState,
+        policy: ShrinkPolicy,
+    ) -> io::Result<ShrinkState> {
+        Ok(match state {
+            ShrinkState::Idle if policy == ShrinkPolicy::Oldest => self.drop_next(writer, None)?,
+            ShrinkState::Idle => {
+                // On a full disk, sealing fails. The draft is then left out, so that other segments can be deleted.
+                if let Err(error) = self.seal(writer) {
+                    tracing::debug!(%error, "cannot seal a history file");
+                }
+                ShrinkState::Searching(Search::new(self))
+            }
+            ShrinkState::Searching(mut search) => {
+                if !search.step(self)? {
+                    return Ok(ShrinkState::Searching(search));
+                }
+                search.sources.retain(Source::has_superseded);
+                search.sources.reverse();
+                ShrinkState::Collapsing(search.sources)
+            }
+            ShrinkState::Collapsing(mut sources) => {
+                let Some(source) = sources.pop() else {
+                    return Ok(ShrinkState::Dropping(None));
+                };
+                let keep = |row, _: &_| !source.is_superseded(row);
+                let removed = self
+                    .rewrite(writer, source.name, &keep)?
+                    .unwrap_or_default();
+                writer.unreported.exported += removed.exported;
+                writer.unreported.collapsed += removed.lost;
+                ShrinkState::Collapsing(sources)
+            }
+            ShrinkState::Dropping(after) => self.drop_next(writer, after)?,
         })
     }
 
-    fn update_sent_cursor(
-        &self,
-        stream: StreamId,
-        change: impl FnOnce(&mut SentCursor),
-    ) -> io::Result<()> {
-        let mut writer = self.writer.lock();
-        let Some(ordinal) = self.ordinal_of(stream)? else {
-            return Ok(());
+    /// Removes the oldest segment after `after`, except for its events in flight.
+    fn drop_next(&self, writer: &mut WriteState, after: Option<Name>) -> io::Result<ShrinkState> {
+        let names = self.names(&|segment| {
+            let sent = writer.sent(segment.name.stream.id);
+            let is_all_in_flight = sent.is_in_flight(segment.name.first_seq)
+                && sent.is_in_flight(segment.summary.last_seq);
+            Some(segment.name) > after && !is_all_in_flight
+        });
+        let Some(&name) = names.first() else {
+            return Ok(ShrinkState::Idle);
         };
-        let before = writer.sent.get(&ordinal).copied();
-        let mut sent = before.unwrap_or_default();
-        change(&mut sent);
-        if before.unwrap_or_default() != sent {
-            let op = Op::Put(keys::sent_cursor_key(ordinal), sent.encode());
-            self.kv.batch(vec![op])?;
-            writer.sent.insert(ordinal, sent);
-        }
-        Ok(())
+        let removed = self
+            .rewrite(writer, name, &|_, _| false)?
+            .unwrap_or_default();
+        writer.unreported.exported += removed.exported;
+        writer.unreported.dropped += removed.lost;
+        Ok(ShrinkState::Dropping(Some(name)))
     }
-
-    /// Removes a bounded number of events from a spool that has exceeded `bytes_max`.
-    ///
-    /// Once the limit is exceeded, further calls continue until the spool is down to 7/8 of `bytes_max`. The removals
-    /// are flushed before the function returns.
-    ///
-    /// # Errors
-    /// Fails if the store fails. Some events may have been removed then.
-    pub fn shrink_to(&self, bytes_max: u64, policy: ShrinkPolicy) -> io::Result<ShrinkResult> {
-        let mut shrunk = ShrinkResult::default();
-        for _ in 0..self.chunks_per_step() {
-            let mut writer = self.writer.lock();
-            let target_bytes = match writer.shrinking {
-                ShrinkState::Idle => bytes_max,
-                ShrinkState::Collapsing { .. } | ShrinkState::Dropping { .. } => {
-                    bytes_max - bytes_max / 8
-                }
-            };
-            shrunk.more = writer.totals.bytes > target_bytes;
-            if !shrunk.more {
-                writer.shrinking = ShrinkState::Idle;
-                break;
-            }
-            match std::mem::take(&mut writer.shrinking) {
-                ShrinkState::Idle => {
-                    writer.shrinking = initial_state(policy);
-                }
-                ShrinkState::Collapsing { from, newest } => {
-                    let removed = self.collapse(&mut writer, from, newest)?;
-                    shrunk.exported += removed.exported;
-                    shrunk.collapsed += removed.lost;
-                }
-                ShrinkState::Dropping { from } => {
-                    let removed = self.drop_oldest(&mut writer, from, bytes_max - bytes_max / 8)?;
-                    shrunk.exported += removed.exported;
-                    shrunk.dropped += removed.lost;
-                    // `drop_oldest` leaves the state at `Idle` if no removable event is left
-                    shrunk.more = !matches!(writer.shrinking, ShrinkState::Idle);
-                    if !shrunk.more {
-                        break;
-                    }
-                }
-            }
-        }
-        if shrunk.collapsed + shrunk.dropped + shrunk.exported > 0 {
-            self.flush()?;
-        }
-        Ok(shrunk)
-    }
-
-    /// Reads one page of the agent index and removes the events that have a newer one of the same agent and kind.
-    fn collapse(
-        &self,
-        writer: &mut WriteState,
-        from: Vec<u8>,
-        mut newest: Option<LatestEvent>,
-    ) -> io::Result<RemovedCounts> {
-        let (start, to) = keys::agent_index_range();
-        let from = if from.is_empty() { start } else { from };
-        let page = self.kv.range(&from, &to, self.events_per_chunk())?;
-        let Some((last, _)) = page.last() else {
-            let from = EventLocation { ordinal: 0, seq: 0 };
-            writer.shrinking = ShrinkState::Dropping { from };
-            return Ok(RemovedCounts::default());
-        };
-        let next = [&last[..], &[0]].concat();
-        let mut candidates = Vec::new();
-        for (key, value) in &page {
-            let key_prefix = keys::agent_kind_prefix_of(key)?;
-            let position = keys::agent_index_position(key)?;
-            let (ordinal, fence) = keys::decode_agent_value(value)?;
-            let location = EventLocation {
-                ordinal,
-                seq: position.seq,
-            };
-            let rank = (fence, position.at_ms, location);
-            let superseded = match &mut newest {
-                Some(newest) if newest.key_prefix == key_prefix => {
-                    let older_rank = newest.rank.min(rank);
-                    newest.rank = newest.rank.max(rank);
-                    older_rank.2
-                }
-                Some(_) | None => {
-                    let key_prefix = key_prefix.to_vec();
-                    newest = Some(LatestEvent { key_prefix, rank });
-                    continue;
-                }
-            };
-            if !is_in_flight(writer, superseded) {
-                // the newest event so far may have been exported and removed meanwhile
-                candidates.extend(self.load_candidate(superseded)?);
-            }
-        }
-        let removed = RemovedCounts::count(writer, &candidates);
-        self.remove(writer, &candidates)?;
-        writer.shrinking = ShrinkState::Collapsing { from: next, newest };
-        Ok(removed)
-    }
-
-    /// Removes one chunk of the oldest events.
-    fn drop_oldest(
-        &self,
-        writer: &mut WriteState,
-        from: EventLocation,
-        target_bytes: u64,
-    ) -> io::Result<RemovedCounts> {
-        let mut remaining_bytes = writer.totals.bytes;
-        let mut last_examined = from;
-        let upto = EventLocation {
-            ordinal: u32::MAX,
-            seq: 0,
-        };
-        let candidates = self.select_oldest(from, upto, self.events_per_chunk(), |candidate| {
-            if remaining_bytes <= target_bytes {
-                return RemovalChoice::Stop;
-            }
-            last_examined = candidate.location;
-            if is_in_flight(writer, candidate.location) {
-                return RemovalChoice::Leave;
-            }
-            remaining_bytes = remaining_bytes.saturating_sub(candidate.bytes as u64);
-            RemovalChoice::Take
-        })?;
-        if candidates.is_empty() {
-            return Ok(RemovedCounts::default());
-        }
-        let removed = RemovedCounts::count(writer, &candidates);
-        self.remove(writer, &candidates)?;
-        writer.shrinking = ShrinkState::Dropping {
-            from: last_examined,
-        };
-        Ok(removed)
-    }
-}
-
-fn initial_state(policy: ShrinkPolicy) -> ShrinkState {
-    match policy {
-        ShrinkPolicy::Collapse => ShrinkState::Collapsing {
-            from: Vec::new(),
-            newest: None,
-        },
-        ShrinkPolicy::Oldest => ShrinkState::Dropping {
-            from: EventLocation { ordinal: 0, seq: 0 },
-        },
-    }
-}
-
-/// Returns whether an event may be on its way to the sink.
-fn is_in_flight(writer: &WriteState, location: EventLocation) -> bool {
-    writer
-        .sent
-        .get(&location.ordinal)
-        .is_some_and(|sent| location.seq > sent.confirmed && location.seq <= sent.attempted)
 }

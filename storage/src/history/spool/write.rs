@@ -2,74 +2,145 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ampora_raft::ids::BodyHash;
-
-use super::change::{LocatedEvent, SpoolBatch};
-use super::keys::EventLocation;
-use super::open::Spool;
-use crate::codec::{EnvelopeKind, encode};
+use super::draft::{Draft, Numbered};
+use super::format::Name;
+use super::open::{Spool, WriteState};
+use super::segment::Segment;
 use crate::history::event::{DOCUMENT_BYTES_MAX, Document, EVENT_BYTES_MAX, Event};
+
+/// The number of events at which a segment is full, whatever its size. It limits the index in memory to 2 MiB.
+const SEGMENT_EVENTS: u32 = 30_000;
 
 impl Spool {
     /// Appends events to the current stream, in order. They can be read after [`Spool::flush`]. A crash before the
     /// flush may lose events, but only from the end of the stream.
     ///
-    /// `documents` holds the documents that `events` refer to, if the caller has them. One that is already stored is
-    /// not written again, and one that no event refers to is ignored.
+    /// `documents` holds the documents that `events` refer to. The caller should pass them every time, because each
+    /// segment has its own copy. A document that no event refers to is ignored.
     ///
     /// # Errors
-    /// Fails without adding anything if an event or document exceeds its size limit, or if a document is empty. Also
-    /// fails if the store fails, in which case some of the events may have been added.
+    /// Fails without changing anything if an event or document exceeds its size limit, or if a document is empty. If
+    /// the disk fails, all events that are not flushed are discarded, and the next events take their numbers.
     pub fn append(&self, events: &[Event], documents: &[Document]) -> io::Result<()> {
         check_sizes(events, documents)?;
-        let documents: BTreeMap<BodyHash, &Document> = documents
-            .iter()
-            .map(|document| (document.hash, document))
-            .collect();
+        let mut by_hash = BTreeMap::new();
+        by_hash.extend(documents.iter().map(|document| (document.hash, document)));
+        let document = |event: &Event| by_hash.get(&event.document?).copied();
         let mut writer = self.writer.lock();
-        let mut batch = SpoolBatch::new(self, &writer);
-        let mut seq = writer.last_appended_seq;
-        for event in events {
-            let encoded = encode(EnvelopeKind::SpooledEvent, event)?;
-            let mut document = None;
-            if let Some(hash) = event.document
-                && !batch.has_document(hash)?
-            {
-                document = documents.get(&hash).copied();
+        let numbered: Vec<Numbered<'_>> = (writer.last_appended_seq + 1..)
+            .zip(events)
+            .map(|(seq, event)| (seq, event, document(event)))
+            .collect();
+        self.append_numbered(&mut writer, &numbered)
+    }
+
+    /// Appends events whose numbers increase and are above those of all earlier events.
+    pub(super) fn append_numbered(
+        &self,
+        writer: &mut WriteState,
+        events: &[Numbered<'_>],
+    ) -> io::Result<()> {
+        let (Some(first), Some(last)) = (events.first(), events.last()) else {
+            return Ok(());
+        };
+        let (name, draft) = self.draft_with_room(writer, first.0)?;
+        (draft.append(events)).inspect_err(|_| self.discard_unflushed(writer))?;
+        writer.last_appended_seq = last.0;
+        let summary = draft.summary();
+        let times = events.iter().map(|(_, event, _)| event.at_ms);
+        self.update(name, |segment| {
+            segment.live_events += summary.events - segment.summary.events;
+            segment.live_oldest_ms = times.fold(segment.live_oldest_ms, u64::min);
+            segment.summary = summary;
+        });
+        Ok(())
+    }
+
+    /// Returns the draft of the current stream, if it has one.
+    pub(super) fn current_draft(&self) -> Option<(Name, Arc<Draft>)> {
+        let segments = self.segments.read();
+        let last = segments.iter().rfind(|it| it.name.stream == self.current)?;
+        Some((last.name, last.draft.clone()?))
+    }
+
+    /// Returns the draft to append to. Starts a new one if there is none or if it is full.
+    fn draft_with_room(
+        &self,
+        writer: &mut WriteState,
+        first_seq: u64,
+    ) -> io::Result<(Name, Arc<Draft>)> {
+        if let Some((name, draft)) = self.current_draft() {
+            let summary = draft.summary();
+            let is_full = summary.file_bytes() >= self.limits.segment_bytes
+                || summary.events >= SEGMENT_EVENTS;
+            if !is_full || summary.events == 0 {
+                return Ok((name, draft));
             }
-            let ops = SpoolBatch::ops_needed(encoded.len(), document.map(|it| it.body.len()));
-            if batch.would_overflow(ops) {
-                batch.commit(&mut writer)?;
-                writer.last_appended_seq = seq;
-            }
-            seq += 1;
-            let located = LocatedEvent {
-                location: EventLocation {
-                    ordinal: self.current_ordinal,
-                    seq,
-                },
-                stream: self.current.id,
-                event,
-                bytes: encoded.len(),
-            };
-            batch.add(&located, &encoded, document)?;
+            self.seal(writer)?;
         }
-        batch.commit(&mut writer)?;
-        writer.last_appended_seq = seq;
+        let name = Name {
+            ordinal: self.current_ordinal,
+            first_seq,
+            stream: self.current,
+        };
+        writer.is_directory_changed = true;
+        let draft = Arc::new(Draft::create(&*self.directory, &name.file_name())?);
+        let mut segments = self.segments.write();
+        let at = segments.partition_point(|segment| segment.name < name);
+        segments.insert(at, Segment::new(name, draft.summary(), Some(draft.clone())));
+        Ok((name, draft))
+    }
+
+    /// Flushes and seals the draft of the current stream, if it has one.
+    pub(super) fn seal(&self, writer: &mut WriteState) -> io::Result<()> {
+        self.flush_locked(writer)?;
+        if let Some((name, draft)) = self.current_draft() {
+            draft.seal()?;
+            self.update(name, |segment| segment.draft = None);
+        }
         Ok(())
     }
 
     /// Waits until all previous events are on the disk. Returns the number of the last one.
     ///
     /// # Errors
-    /// Fails if the store fails.
+    /// Fails if the disk fails. The events that were not flushed before are then discarded.
     pub fn flush(&self) -> io::Result<u64> {
-        let appended = self.writer.lock().last_appended_seq;
-        self.kv.flush()?;
-        self.flushed.fetch_max(appended, Ordering::AcqRel);
+        self.flush_locked(&mut self.writer.lock())?;
         Ok(self.flushed())
+    }
+
+    pub(super) fn flush_locked(&self, writer: &mut WriteState) -> io::Result<()> {
+        if writer.last_appended_seq > self.flushed()
+            && let Some((_, draft)) = self.current_draft()
+        {
+            let synced = draft.file.sync().and_then(|()| self.sync_directory(writer));
+            synced.inspect_err(|_| self.discard_unflushed(writer))?;
+            let seq = writer.last_appended_seq;
+            self.flushed.store(seq, Ordering::Release);
+        }
+        Ok(())
+    }
+
+    /// Discards the events after the last flush. A later sync proves nothing about them, because the kernel reports
+    /// a failed write only once. Their numbers can be used again, because nobody has read them.
+    fn discard_unflushed(&self, writer: &mut WriteState) {
+        writer.last_appended_seq = self.flushed();
+        if let Some((name, draft)) = self.current_draft() {
+            draft.discard_after(self.flushed());
+            let summary = draft.summary();
+            self.update(name, |segment| {
+                segment.summary = summary;
+                (segment.live_events, segment.live_oldest_ms) = (summary.events, summary.oldest_ms);
+            });
+            // If the tail cannot be cut now, the next append tries again.
+            if let Err(error) = draft.cut_tail().and(self.recount(writer, name)) {
+                tracing::debug!(%error, "cannot clean up after a failed write of history");
+            }
+        }
     }
 }
 

@@ -1,0 +1,215 @@
+//! Tests the spool with failing writes, a full disk, damaged files, and power cuts at every step of a change.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_raft::ids::{Fence, InstanceUid, NodeId};
+use ampora_storage::history::event::{Event, EventKind, StreamId};
+use ampora_storage::history::spool::{Directory, ShrinkPolicy, ShrinkResult, Spool, SpoolLimits};
+use proptest::prelude::*;
+
+use super::disk::CrashDisk;
+use super::events;
+
+const STREAM: StreamId = StreamId(1);
+
+fn limits() -> SpoolLimits {
+    SpoolLimits {
+        segment_bytes: 1000,
+        segments_max: 16,
+        step_events: 10,
+        expired_ms_max: 10,
+    }
+}
+
+fn open(disk: &CrashDisk, stream: u128) -> Spool {
+    Spool::open(
+        Arc::new(disk.clone()),
+        NodeId(1),
+        StreamId(stream),
+        limits(),
+    )
+    .expect("the spool should open")
+}
+
+/// Returns a spool with `segments` segments of ten events. The time of an event is its number. The first event of each
+/// segment has an agent of its own, and all others share one.
+fn filled(segments: u64) -> (CrashDisk, Spool) {
+    let disk = CrashDisk::default();
+    let spool = open(&disk, 1);
+    let event = |seq: u64| Event {
+        at_ms: seq,
+        agent: InstanceUid::from_u128(if seq % 10 == 1 { seq.into() } else { 0 }),
+        fence: Fence(1),
+        kind: EventKind::Health,
+        body: Arc::from("{}"),
+        document: None,
+    };
+    for segment in 0..segments {
+        let events: Vec<Event> = (1..=10).map(|n| event(segment * 10 + n)).collect();
+        spool
+            .append(&events, &[])
+            .expect("the append should succeed");
+    }
+    spool.flush().expect("the flush should succeed");
+    (disk, spool)
+}
+
+fn stored(spool: &Spool) -> BTreeMap<u64, Event> {
+    let read = spool.read(STREAM, 0, usize::MAX, usize::MAX);
+    let read = read.expect("the read should succeed").into_iter();
+    read.map(|spooled| (spooled.seq, spooled.event)).collect()
+}
+
+fn seqs(spool: &Spool) -> Vec<u64> {
+    stored(spool).into_keys().collect()
+}
+
+fn shrink(spool: &Spool, bytes_max: u64, policy: ShrinkPolicy) -> std::io::Result<ShrinkResult> {
+    let mut sum = ShrinkResult::default();
+    for _ in 0..1000 {
+        let shrunk = spool.shrink_to(bytes_max, policy)?;
+        sum.collapsed += shrunk.collapsed;
+        sum.dropped += shrunk.dropped;
+        sum.damaged += shrunk.damaged;
+        if !shrunk.more {
+            return Ok(sum);
+        }
+    }
+    panic!("shrinking does not end");
+}
+
+#[test]
+fn a_power_cut_while_collapsing_loses_no_latest_event() {
+    for (successes, seed) in (0..40).flat_map(|n| (0..20).map(move |seed| (n, seed))) {
+        let (disk, spool) = filled(3);
+        disk.fail(successes, usize::MAX);
+        let result = shrink(&spool, 800, ShrinkPolicy::Collapse);
+        let left = seqs(&open(&disk.after_crash(seed), 2));
+        let latest = [1, 11, 21, 30];
+        assert!(latest.iter().all(|seq| left.contains(seq)), "{left:?}");
+        assert!(result.is_err() || left == latest, "{left:?}");
+        assert!(
+            result.is_ok() || successes < 39,
+            "some steps are not tested"
+        );
+    }
+}
+
+#[test]
+fn events_that_were_removed_in_a_failed_step_are_reported_later() {
+    for successes in 0..40 {
+        let (disk, spool) = filled(3);
+        disk.fail(successes, 1);
+        let steps = (0..99).filter_map(|_| spool.shrink_to(800, ShrinkPolicy::Collapse).ok());
+        let counted: u64 = steps.map(|shrunk| shrunk.collapsed + shrunk.dropped).sum();
+        assert_eq!(counted + spool.events(), 30);
+    }
+}
+
+#[test]
+fn a_full_disk_deletes_segments_but_rewrites_none() {
+    let (disk, spool) = filled(4);
+    spool
+        .mark_sending(STREAM, 1)
+        .expect("the mark should be stored");
+    disk.fill();
+    let shrunk = shrink(&spool, 2600, ShrinkPolicy::Collapse).expect("shrinking should succeed");
+    assert_eq!((shrunk.collapsed, shrunk.dropped), (0, 20));
+    assert_eq!(seqs(&spool), (1..=10).chain(31..=40).collect::<Vec<_>>());
+    while spool.expire(35).expect("expiry should succeed").more {}
+    assert_eq!((spool.events(), disk.segments().len()), (6, 1));
+}
+
+#[test]
+fn expired_events_are_hidden_at_once_and_leave_the_disk_later() {
+    let (disk, spool) = filled(3);
+    spool.expire(14).expect("expiry should succeed");
+    assert_eq!(seqs(&spool), (14..=30).collect::<Vec<_>>());
+    let expire = |before_ms| {
+        while spool.expire(before_ms).expect("expiry should succeed").more {}
+        disk.segments()
+    };
+    let files = expire(14);
+    assert_eq!((files.len(), &files), (2, &expire(19)));
+    assert_eq!((spool.events(), spool.oldest_at_ms()), (12, Some(19)));
+
+    let (disk, spool) = filled(0);
+    let old = stored(&filled(3).1).into_values().collect::<Vec<_>>();
+    spool.append(&old, &[]).expect("the append should succeed");
+    let size_after = |before_ms| {
+        while spool.expire(before_ms).expect("expiry should succeed").more {}
+        disk.segments()[0].1
+    };
+    let sizes = [2, 11, 12, 22, 23].map(size_after);
+    let shrinks: Vec<bool> = sizes.windows(2).map(|it| it[1] < it[0]).collect();
+    assert_eq!(shrinks, [false, true, false, true]);
+}
+
+#[test]
+fn the_number_of_segments_is_limited() {
+    let (disk, spool) = filled(17);
+    let shrunk = shrink(&spool, u64::MAX, ShrinkPolicy::Oldest).expect("shrinking should succeed");
+    assert_eq!((shrunk.dropped, disk.segments().len()), (30, 14));
+}
+
+#[test]
+fn a_damaged_byte_costs_at_most_one_event_which_is_counted() {
+    let expected = stored(&filled(2).1);
+    let (name, size) = filled(2).0.segments().remove(0);
+    for at in 0..size {
+        let (disk, _) = filled(2);
+        disk.damage(&name, at).expect("the file should exist");
+        let spool = open(&disk, 2);
+        let left = stored(&spool);
+        assert!(left.iter().all(|(seq, event)| expected[seq] == *event));
+        let shrunk =
+            shrink(&spool, u64::MAX, ShrinkPolicy::Oldest).expect("the step should succeed");
+        assert!(shrunk.damaged <= 1, "byte {at}");
+        assert_eq!(left.len() as u64 + shrunk.damaged, 20, "byte {at}");
+        assert_eq!(spool.events(), left.len() as u64, "byte {at}");
+    }
+}
+
+#[test]
+fn the_events_of_a_missing_file_are_counted() {
+    let (disk, spool) = filled(2);
+    disk.remove(&disk.segments()[0].0)
+        .expect("the file should be removed");
+    assert_eq!(seqs(&spool), (11..=20).collect::<Vec<_>>());
+    let shrunk = shrink(&spool, u64::MAX, ShrinkPolicy::Oldest).expect("the step should succeed");
+    assert_eq!((shrunk.damaged, spool.events()), (10, 10));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 500, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn failed_writes_and_syncs_lose_no_flushed_event(
+        steps in prop::collection::vec(
+            (prop::collection::vec(events::event(), 1..3), 0..12_usize, 0..4_usize, any::<bool>()),
+            1..12,
+        ),
+        seed in any::<u64>(),
+    ) {
+        let (disk, spool) = filled(0);
+        let mut model = Vec::new();
+        for (events, successes, failures, flush) in steps {
+            disk.fail(successes, failures);
+            if spool.append(&events, &events::documents_of(&events)).is_ok() {
+                model.extend(events);
+            }
+            if flush && let Ok(flushed) = spool.flush() {
+                prop_assert_eq!(flushed, spool.events());
+            }
+            // a failure discards all events that are not flushed, or none
+            prop_assert!([model.len() as u64, spool.flushed()].contains(&spool.events()));
+            model.truncate(usize::try_from(spool.events())?);
+            let flushed: BTreeMap<u64, Event> = (1..=spool.flushed()).zip(model.clone()).collect();
+            prop_assert_eq!(&stored(&spool), &flushed);
+            let mut recovered = stored(&open(&disk.after_crash(seed), 2));
+            recovered.retain(|seq, _| *seq <= spool.flushed());
+            prop_assert_eq!(recovered, flushed);
+        }
+    }
+}
