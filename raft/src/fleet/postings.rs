@@ -1,149 +1,160 @@
-//! An inverted index that maps the hash of a search term to the sorted list of matching agents (a posting list).
+//! An inverted index: the sorted set of all pairs of a search term and an agent that matches it (*postings*).
 //!
-//! A search must be able to jump quickly to any position in a list. The immutable set type that the other indices use
-//! cannot do that, because its range queries visit all elements before the range.
+//! The fleet is cloned after every log entry, so the first change to a block copies it. New agents are spread over the
+//! whole index, and inserting each posting in its place would copy one block per posting. New postings are therefore
+//! collected in a small set, from which they move to the large set many at a time.
+//!
+//! A search must be able to jump quickly to any position. The immutable set type that the other indices use cannot do
+//! that, because its range queries visit all elements before the range.
 
 use std::sync::Arc;
 
-use immutable_chunkmap::map::Map;
-
-use super::CHUNK;
 use crate::ids::InstanceUid;
 
 /// The hash of a search term. Different terms may have the same hash.
 pub(super) type TermHash = u32;
 
-/// The maximum number of agents in a block. A block that grows beyond this is split into halves.
-const BLOCK_MAX: usize = 256;
+/// The maximum number of postings in a block. A block that grows beyond this is split into halves.
+const BLOCK_MAX: usize = if cfg!(test) { 8 } else { 256 };
 
-/// The lists of all search terms. Cloning takes constant time.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// The number of postings by which the capacity of a block grows. Doubling would leave a third of the memory unused.
+const BLOCK_GROWTH: usize = 16;
+
+/// The maximum number of blocks of recent postings.
+const RECENT_BLOCKS_MAX: usize = if cfg!(test) { 4 } else { 128 };
+
+/// The postings of all search terms. Cloning takes constant time.
+#[derive(Clone, Debug, Default)]
 pub(super) struct Postings {
-    lists: Map<TermHash, PostingList, CHUNK>,
+    recent: PostingSet,
+    /// No posting is in both sets.
+    settled: PostingSet,
 }
 
-/// The agents that match one term. A host name usually matches one agent, while a type or version can match almost all
-/// agents.
-#[derive(Clone, Debug)]
-enum PostingList {
-    One(InstanceUid),
-    /// Sorted blocks of sorted agents. Neither the list nor a block is empty.
-    Many(Arc<Vec<Block>>),
+/// A term and an agent, sorted in that order. The uid is split into words, so that a posting needs no padding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Posting {
+    term: TermHash,
+    uid: [u32; 4],
 }
 
-type Block = Arc<Vec<InstanceUid>>;
+impl Posting {
+    fn new(term: TermHash, uid: InstanceUid) -> Self {
+        let (words, _) = uid.as_bytes().as_chunks();
+        let uid = std::array::from_fn(|at| words.get(at).copied().map_or(0, u32::from_be_bytes));
+        Self { term, uid }
+    }
+
+    fn uid(self) -> InstanceUid {
+        let words = self.uid.into_iter();
+        InstanceUid::from_u128(words.fold(0, |sum, word| sum << 32 | u128::from(word)))
+    }
+}
 
 impl Postings {
+    /// Adds a posting, which must not be in the index yet.
     pub(super) fn insert(&mut self, term: TermHash, uid: InstanceUid) {
-        match self.lists.get_mut_cow(&term) {
-            Some(list) => list.insert(uid),
-            None => {
-                self.lists.insert_cow(term, PostingList::One(uid));
+        let block_index = self.recent.insert(Posting::new(term, uid));
+        if self.recent.blocks.len() > RECENT_BLOCKS_MAX {
+            // The postings of one block are neighbors, so they change only a small part of the large set.
+            let block = Arc::make_mut(&mut self.recent.blocks).remove(block_index);
+            for posting in block.iter() {
+                self.settled.insert(*posting);
             }
         }
     }
 
     pub(super) fn remove(&mut self, term: TermHash, uid: InstanceUid) {
-        let Some(list) = self.lists.get_mut_cow(&term) else {
+        self.recent.remove(Posting::new(term, uid));
+        self.settled.remove(Posting::new(term, uid));
+    }
+
+    /// Returns the first agent that matches `term` and whose uid is equal to or greater than `from`.
+    pub(super) fn seek(&self, term: TermHash, from: InstanceUid) -> Option<InstanceUid> {
+        let from = Posting::new(term, from);
+        let candidates = [self.recent.seek(from), self.settled.seek(from)];
+        let first = candidates.into_iter().flatten().min()?;
+        (first.term == term).then(|| first.uid())
+    }
+
+    fn to_sorted_vec(&self) -> Vec<Posting> {
+        let blocks = self.recent.blocks.iter().chain(&*self.settled.blocks);
+        let mut postings: Vec<Posting> = blocks.flat_map(|block| block.iter().copied()).collect();
+        postings.sort();
+        postings
+    }
+}
+
+/// Indices are equal if they contain the same postings, however these are divided into sets and blocks.
+impl PartialEq for Postings {
+    fn eq(&self, other: &Self) -> bool {
+        self.to_sorted_vec() == other.to_sorted_vec()
+    }
+}
+
+impl Eq for Postings {}
+
+/// A copy-on-write set of postings.
+#[derive(Clone, Debug, Default)]
+struct PostingSet {
+    /// Sorted blocks of sorted postings. No block is empty.
+    blocks: Arc<Vec<Arc<Vec<Posting>>>>,
+}
+
+impl PostingSet {
+    /// Returns the index of the block that contains `posting` or the next one; the number of blocks if there is none.
+    fn block_index(&self, posting: Posting) -> usize {
+        let is_before =
+            |block: &Arc<Vec<Posting>>| block.last().is_some_and(|last| *last < posting);
+        self.blocks.partition_point(is_before)
+    }
+
+    /// Returns the first posting that is equal to or greater than `from`.
+    fn seek(&self, from: Posting) -> Option<Posting> {
+        let block = self.blocks.get(self.block_index(from))?;
+        let position = block.partition_point(|posting| *posting < from);
+        block.get(position).copied()
+    }
+
+    /// Adds a posting. Returns the index of the block that it was added to, or of that block's first half.
+    fn insert(&mut self, posting: Posting) -> usize {
+        let last_index = self.blocks.len().saturating_sub(1);
+        let block_index = self.block_index(posting).min(last_index);
+        let blocks = Arc::make_mut(&mut self.blocks);
+        let Some(block) = blocks.get_mut(block_index) else {
+            blocks.push(Arc::new(vec![posting]));
+            return 0;
+        };
+        let Err(position) = block.binary_search(&posting) else {
+            return block_index;
+        };
+        if Arc::strong_count(block) > 1 || block.len() == block.capacity() {
+            let mut copy = Vec::with_capacity((block.len() + 1).next_multiple_of(BLOCK_GROWTH));
+            copy.extend_from_slice(block);
+            *block = Arc::new(copy);
+        }
+        let block = Arc::make_mut(block);
+        block.insert(position, posting);
+        if block.len() > BLOCK_MAX {
+            let upper_half = block.split_off(BLOCK_MAX / 2);
+            *block = block.to_vec();
+            blocks.insert(block_index + 1, Arc::new(upper_half));
+        }
+        block_index
+    }
+
+    fn remove(&mut self, posting: Posting) {
+        let block_index = self.block_index(posting);
+        let block = self.blocks.get(block_index);
+        let Some(position) = block.and_then(|block| block.binary_search(&posting).ok()) else {
             return;
         };
-        if list.remove(uid) {
-            self.lists.remove_cow(&term);
+        let blocks = Arc::make_mut(&mut self.blocks);
+        match blocks.get_mut(block_index) {
+            Some(block) if block.len() > 1 => drop(Arc::make_mut(block).remove(position)),
+            Some(_) => drop(blocks.remove(block_index)),
+            None => {}
         }
-    }
-
-    /// Returns the first agent in the list of `term` whose uid is equal to or greater than `from`.
-    pub(super) fn seek(&self, term: TermHash, from: InstanceUid) -> Option<InstanceUid> {
-        self.lists.get(&term)?.seek(from)
-    }
-}
-
-/// Lists are equal if they contain the same agents. Their division into blocks does not matter.
-impl PartialEq for PostingList {
-    fn eq(&self, other: &Self) -> bool {
-        self.iter().eq(other.iter())
-    }
-}
-
-impl Eq for PostingList {}
-
-impl PostingList {
-    fn iter(&self) -> impl Iterator<Item = &InstanceUid> {
-        let (one, many) = match self {
-            PostingList::One(uid) => (Some(uid), None),
-            PostingList::Many(blocks) => (None, Some(blocks)),
-        };
-        let many = many.into_iter().flat_map(|blocks| blocks.iter());
-        one.into_iter().chain(many.flat_map(|block| block.iter()))
-    }
-
-    fn insert(&mut self, uid: InstanceUid) {
-        match self {
-            PostingList::One(existing) if *existing == uid => {}
-            PostingList::One(existing) => {
-                let pair = vec![uid.min(*existing), uid.max(*existing)];
-                *self = PostingList::Many(Arc::new(vec![Arc::new(pair)]));
-            }
-            PostingList::Many(blocks) => insert_into_blocks(Arc::make_mut(blocks), uid),
-        }
-    }
-
-    /// Removes an agent. Returns `true` if the list is empty afterwards.
-    fn remove(&mut self, uid: InstanceUid) -> bool {
-        match self {
-            PostingList::One(existing) => *existing == uid,
-            PostingList::Many(blocks) => {
-                remove_from_blocks(Arc::make_mut(blocks), uid);
-                blocks.is_empty()
-            }
-        }
-    }
-
-    fn seek(&self, from: InstanceUid) -> Option<InstanceUid> {
-        match self {
-            PostingList::One(uid) => Some(*uid).filter(|uid| *uid >= from),
-            PostingList::Many(blocks) => {
-                let block = blocks.get(block_of(blocks, from))?;
-                block.get(block.partition_point(|uid| *uid < from)).copied()
-            }
-        }
-    }
-}
-
-/// Returns the index of the block that contains `uid` or the next higher uid; `blocks.len()` if there is none.
-fn block_of(blocks: &[Block], uid: InstanceUid) -> usize {
-    blocks.partition_point(|block| block.last().is_some_and(|last| *last < uid))
-}
-
-fn insert_into_blocks(blocks: &mut Vec<Block>, uid: InstanceUid) {
-    let block_index = block_of(blocks, uid).min(blocks.len().saturating_sub(1));
-    let Some(block) = blocks.get_mut(block_index) else {
-        return blocks.push(Arc::new(vec![uid]));
-    };
-    let Err(position) = block.binary_search(&uid) else {
-        return;
-    };
-    let block = Arc::make_mut(block);
-    block.insert(position, uid);
-    if block.len() > BLOCK_MAX {
-        let upper_half = block.split_off(BLOCK_MAX / 2);
-        block.shrink_to_fit();
-        blocks.insert(block_index + 1, Arc::new(upper_half));
-    }
-}
-
-fn remove_from_blocks(blocks: &mut Vec<Block>, uid: InstanceUid) {
-    let block_index = block_of(blocks, uid);
-    let Some(block) = blocks.get_mut(block_index) else {
-        return;
-    };
-    let Ok(position) = block.binary_search(&uid) else {
-        return;
-    };
-    if block.len() == 1 {
-        blocks.remove(block_index);
-    } else {
-        Arc::make_mut(block).remove(position);
     }
 }
 
@@ -155,48 +166,51 @@ mod tests {
 
     use super::*;
 
-    fn uid(n: u16) -> InstanceUid {
-        InstanceUid::from_u128(u128::from(n))
+    type Model = BTreeSet<(TermHash, InstanceUid)>;
+
+    /// Spreads the bits of a number over all words of a uid.
+    fn uid(n: u8) -> InstanceUid {
+        let bits = |shift: u8| u128::from(n >> shift & 3);
+        InstanceUid::from_u128(bits(6) << 126 | bits(4) << 64 | bits(2) << 32 | bits(0))
+    }
+
+    fn assert_matches(postings: &Postings, model: &Model) {
+        for (term, from) in (0..4).flat_map(|term| (0..=u8::MAX).map(move |n| (term, uid(n)))) {
+            let next = model.range((term, from)..).next();
+            let expected = next.filter(|next| next.0 == term).map(|next| next.1);
+            assert_eq!(postings.seek(term, from), expected);
+        }
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+        #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-        fn lists_behave_like_sets(
-            steps in prop::collection::vec((prop::bool::weighted(0.6), 0..2_000_u16), 0..3_000),
-            from in 0..2_000_u16,
+        fn the_index_and_its_clones_behave_like_sets(
+            steps in prop::collection::vec((0..3_u32, any::<u8>()), 0..1_500),
         ) {
-            let mut postings = Postings::default();
-            let mut model = BTreeSet::new();
-            let mut copy = None;
-            for (step_index, (is_insert, n)) in steps.into_iter().enumerate() {
-                if is_insert {
-                    postings.insert(7, uid(n));
-                    model.insert(uid(n));
+            let (mut postings, mut model) = (Postings::default(), Model::new());
+            let mut copies = Vec::new();
+            for (step_index, (term, n)) in steps.into_iter().enumerate() {
+                if model.insert((term, uid(n))) {
+                    postings.insert(term, uid(n));
                 } else {
-                    postings.remove(7, uid(n));
-                    model.remove(&uid(n));
+                    model.remove(&(term, uid(n)));
+                    postings.remove(term, uid(n));
                 }
-                if step_index == 500 {
-                    copy = Some((postings.clone(), model.clone()));
+                prop_assert!(postings.recent.blocks.len() <= RECENT_BLOCKS_MAX);
+                if step_index % 500 == 250 {
+                    copies.push((postings.clone(), model.clone()));
                 }
             }
-            let agents_in = |postings: &Postings| -> Vec<InstanceUid> {
-                let list = postings.lists.get(&7);
-                list.map(|list| list.iter().copied().collect()).unwrap_or_default()
-            };
-            prop_assert_eq!(agents_in(&postings), model.iter().copied().collect::<Vec<_>>());
-            let next = model.range(uid(from)..).next().copied();
-            prop_assert_eq!(postings.seek(7, uid(from)), next);
-            prop_assert_eq!(postings.seek(8, uid(from)), None);
             let mut rebuilt = Postings::default();
-            for uid in &model {
-                rebuilt.insert(7, *uid);
+            for (term, uid) in &model {
+                rebuilt.insert(*term, *uid);
             }
             prop_assert_eq!(&postings, &rebuilt);
-            if let Some((copy, model)) = copy {
-                prop_assert_eq!(agents_in(&copy), model.into_iter().collect::<Vec<_>>());
+            assert_matches(&postings, &model);
+            for (postings, model) in &copies {
+                assert_matches(postings, model);
             }
         }
     }
