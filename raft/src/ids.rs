@@ -58,7 +58,9 @@ macro_rules! hex {
     ($name:ident) => {
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+                let (halves, _) = self.0.as_chunks();
+                let mut halves = halves.iter().map(|half| u128::from_be_bytes(*half));
+                halves.try_for_each(|half| write!(f, "{half:032x}"))
             }
         }
 

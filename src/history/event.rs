@@ -207,6 +207,12 @@ fn event_fields(pending: &PendingEvent) -> Map<String, Value> {
         .unwrap_or_default()
 }
 
+/// Builds a JSON object. Unlike `json!`, this moves the values instead of copying them.
+fn object<const N: usize>(fields: [(&str, Value); N]) -> Value {
+    let fields = fields.map(|(name, value)| (name.to_owned(), value));
+    Value::Object(fields.into_iter().collect())
+}
+
 fn description_json(description: &Description, capabilities: u64) -> Value {
     // Labels are redacted too, because history is kept for a long time.
     let labels: BTreeMap<_, _> = description
@@ -235,7 +241,7 @@ fn effective_config_json(hash: BodyHash, body: &Bytes) -> Value {
             })
         })
         .collect();
-    json!({ "hash": hash.to_string(), "files": files })
+    object([("hash", hash.to_string().into()), ("files", files.into())])
 }
 
 /// Builds the document as in `GET /agents/{uid}/effective-config`; `None` if it is too large.
@@ -248,15 +254,19 @@ fn build_document(hash: BodyHash, body: &Bytes) -> Option<Document> {
     let files: Vec<_> = files
         .into_iter()
         .map(|(name, file)| {
-            json!({
-                "name": redact::text(&name),
-                "content_type": file.content_type,
-                "body": redact::body(&file.body),
-            })
+            object([
+                ("name", redact::text(&name).into()),
+                ("content_type", file.content_type.into()),
+                ("body", redact::body(&file.body).into()),
+            ])
         })
         .collect();
-    let serialized =
-        json!({ "hash": hash.to_string(), "files": files, "redacted": true }).to_string();
+    let document = object([
+        ("hash", hash.to_string().into()),
+        ("files", files.into()),
+        ("redacted", true.into()),
+    ]);
+    let serialized = serde_json::to_string(&document).ok()?;
     (serialized.len() <= DOCUMENT_BYTES_MAX).then(|| Document {
         hash,
         body: serialized.into(),
@@ -272,7 +282,7 @@ fn serialize_within_limit(mut fields: Map<String, Value>) -> String {
     let mut limits = STRING_LIMITS.iter();
     loop {
         let object = Value::Object(std::mem::take(&mut fields));
-        let serialized = object.to_string();
+        let serialized = serde_json::to_string(&object).unwrap_or_default();
         if serialized.len() <= EVENT_BYTES_MAX {
             return serialized;
         }

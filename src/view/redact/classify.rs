@@ -1,5 +1,7 @@
 //! Classifies setting names as sensitive, and values as harmless.
 
+use std::cell::RefCell;
+
 /// If a normalized name contains one of these, all values nested under it are secret.
 const DEEP_SUBSTRINGS: [&str; 22] = [
     "accesskey",
@@ -116,6 +118,11 @@ pub(super) enum Sensitivity {
 
 /// Normalizes a name to lower case without word separators.
 fn normalize(name: &str) -> String {
+    if name.is_ascii() {
+        let mut normalized = name.to_ascii_lowercase();
+        normalized.retain(|letter| letter.is_ascii_alphanumeric() || matches!(letter, '/' | ':'));
+        return normalized;
+    }
     name.chars()
         .filter(|letter| letter.is_alphanumeric() || matches!(letter, '/' | ':'))
         .flat_map(char::to_lowercase)
@@ -128,11 +135,32 @@ const NAME_BYTES_MIN: usize = 2;
 /// Longer strings are not treated as names.
 const NAME_BYTES_MAX: usize = 512;
 
+/// The number of names whose sensitivity each thread remembers.
+const CACHED_NAMES: usize = 256;
+
+thread_local! {
+    /// Recent names and their sensitivity, at a position that depends on the name. Agents use the same few names.
+    static RECENT_NAMES: RefCell<Vec<(String, Sensitivity)>> = RefCell::new(vec![Default::default(); CACHED_NAMES]);
+}
+
 /// Returns the sensitivity of a key in a document.
 pub(super) fn sensitivity(name: &str) -> Sensitivity {
     if name.len() < NAME_BYTES_MIN || name.len() > NAME_BYTES_MAX {
         return Sensitivity::None;
     }
+    let hash = name.bytes().fold(0_usize, |hash, byte| {
+        hash.wrapping_mul(31).wrapping_add(byte.into())
+    });
+    RECENT_NAMES.with_borrow_mut(|names| {
+        let cached = &mut names[hash % CACHED_NAMES];
+        if cached.0 != name {
+            *cached = (name.to_owned(), classify(name));
+        }
+        cached.1
+    })
+}
+
+fn classify(name: &str) -> Sensitivity {
     let normalized = normalize(name);
     // A collector component is named `type` or `type/name`.
     let component_type = normalized.split('/').next().unwrap_or_default();
@@ -210,7 +238,7 @@ fn last_word(name: &str) -> String {
 
 /// Returns whether a key holds a map of headers. All values in such a map are redacted.
 pub(super) fn is_headers(name: &str) -> bool {
-    normalize(name).ends_with("headers")
+    name.contains(['h', 'H']) && normalize(name).ends_with("headers")
 }
 
 /// Returns whether the string value of a label or variable with this name is secret.

@@ -45,6 +45,10 @@ const SLACK_PREFIX: &str = "xox";
 /// Finds tokens, webhook URLs and credentials in a byte range of a text.
 pub(super) fn find(text: &str, range: &Span, out: &mut Vec<Span>) {
     find_tokens(text, range, out);
+    // Both webhook URLs and data source names contain a colon.
+    if !text.as_bytes()[range.clone()].contains(&b':') {
+        return;
+    }
     for word in words(text, range) {
         find_webhook_path(text, &word, out);
         find_dsn_password(text, &word, out);
@@ -67,7 +71,9 @@ fn find_tokens(text: &str, range: &Span, out: &mut Vec<Span>) {
             .count();
         let word = &text[at..at + len];
         let has_prefix = |(prefix, suffix_min): &(&str, usize)| {
-            word.starts_with(prefix) && word.len() >= prefix.len() + suffix_min
+            word.len() >= prefix.len() + suffix_min
+                && prefix.as_bytes()[0] == bytes[at]
+                && word.starts_with(prefix)
         };
         let is_slack =
             word.starts_with(SLACK_PREFIX) && word.len() > 12 && word.as_bytes()[4] == b'-';
@@ -95,7 +101,7 @@ fn words<'a>(text: &'a str, range: &Span) -> impl Iterator<Item = Span> + use<'a
 /// Finds the path of a webhook URL, which is secret because it is all that a client needs to call the webhook.
 fn find_webhook_path(text: &str, word: &Span, out: &mut Vec<Span>) {
     let address = &text[word.clone()];
-    let Some(scheme_end) = address.find("://") else {
+    let Some(scheme_end) = address.contains('/').then(|| address.find("://")).flatten() else {
         return;
     };
     let lower = address.to_ascii_lowercase();
@@ -137,7 +143,11 @@ fn find_dsn_password(text: &str, word: &Span, out: &mut Vec<Span>) {
 
 /// Finds the argument after a flag such as `--password`.
 pub(super) fn find_flag_values(text: &str, range: &Span, out: &mut Vec<Span>) {
-    if !text[range.clone()].contains('-') {
+    // A flag starts with a dash that does not follow a letter or digit.
+    let bytes = &text.as_bytes()[range.clone()];
+    let may_start_flag =
+        |[before, byte]: &[u8; 2]| *byte == b'-' && !before.is_ascii_alphanumeric();
+    if !bytes.starts_with(b"-") && !bytes.array_windows().any(may_start_flag) {
         return;
     }
     let is_punctuation = |letter: char| matches!(letter, '[' | ']' | ',' | '(' | ')' | '\\');

@@ -18,9 +18,15 @@ const PROSE_WORDS: [&str; 8] = [
 
 /// Finds secrets that are recognizable by their shape alone, without the name of a setting.
 pub(super) fn find_by_shape(text: &str, range: Span, out: &mut Vec<Span>) {
-    find_http_credentials(text, &range, out);
-    find_url_credentials(text, &range, out);
-    find_private_keys(text, &range, out);
+    // Looking for a byte that a secret must contain is much faster than looking for the secret.
+    let bytes = &text.as_bytes()[range.clone()];
+    if bytes.contains(&b' ') || bytes.contains(&b'\t') {
+        find_http_credentials(text, &range, out);
+        find_private_keys(text, &range, out);
+    }
+    if bytes.contains(&b'@') {
+        find_url_credentials(text, &range, out);
+    }
     formats::find(text, &range, out);
     syntaxes::find(text, &range, out);
 }
@@ -31,6 +37,10 @@ fn find_http_credentials(text: &str, range: &Span, out: &mut Vec<Span>) {
     for scheme in ["bearer", "basic"] {
         let mut at = range.start;
         while at + scheme.len() < range.end {
+            if !matches!(bytes[at], b'b' | b'B') {
+                at += 1;
+                continue;
+            }
             let end = at + scheme.len();
             let is_scheme = bytes[at..end].eq_ignore_ascii_case(scheme.as_bytes())
                 && (at == 0 || !bytes[at - 1].is_ascii_alphanumeric());
