@@ -99,6 +99,15 @@ pub fn decode_websocket(payload: Bytes) -> Result<Incoming, Box<Malformed>> {
     }
 }
 
+/// Returns the uid of a binary WebSocket message without decoding its other fields, which may still be malformed.
+pub fn peek_uid(payload: &Bytes) -> Option<InstanceUid> {
+    let body_start = match payload.first()? {
+        &HEADERLESS_START => 0,
+        _ => decode_header(payload)?.1,
+    };
+    Uuid::from_slice(&scan::uid(&payload.slice(body_start..))).ok()
+}
+
 /// Decodes the body of one HTTP request, after decompression.
 ///
 /// # Errors

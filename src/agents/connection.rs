@@ -199,12 +199,9 @@ pub struct AgentSocket {
 
 impl AgentSocket {
     /// Decodes and handles a message. Also returns whether it was malformed.
-    ///
-    /// On the first try, returns `None` instead if the message is from an agent that is new to this socket and
-    /// [`Self::may_wait`] is `true`.
-    fn handle_payload(&self, payload: &Bytes, is_first_try: bool) -> Option<(Reply, bool)> {
+    fn handle_payload(&self, payload: Bytes) -> (Reply, bool) {
         let mut agent = None;
-        let incoming = frame::decode_websocket(payload.clone()).and_then(|incoming| {
+        let incoming = frame::decode_websocket(payload).and_then(|incoming| {
             agent = self.agents.get(&incoming.uid).cloned();
             if agent.is_some() || self.agents.len() < AGENTS_PER_SOCKET_MAX {
                 Ok(incoming)
@@ -213,11 +210,8 @@ impl AgentSocket {
             }
         });
         let malformed = incoming.is_err();
-        if is_first_try && agent.is_none() && !malformed && self.may_wait() {
-            return None;
-        }
         let reply = exchange::handle(&self.server, &self.source, agent, incoming);
-        Some((reply, malformed))
+        (reply, malformed)
     }
 
     /// Returns the next message to send to the agent without waiting for a message from it.
@@ -239,8 +233,7 @@ impl AgentSocket {
         // More pushes may be queued.
         self.wake.wake_for(uid);
         let transport = self.source.transport();
-        // Boxed, so that this rare, large future does not enlarge every idle socket.
-        let push = Box::pin(outgoing::build(&self.server, &agent, transport, outgoing)).await;
+        let push = outgoing::build(&self.server, &agent, transport, outgoing).await;
         self.keep_receipt(push.receipt);
         Some(Push::Message(push.bytes))
     }
@@ -253,16 +246,12 @@ impl AgentSocket {
 impl AgentConnection for AgentSocket {
     async fn message(&mut self, payload: Bytes) -> MessageReply {
         let started = SystemClock.micros();
-        let mut is_first_try = true;
-        let (reply, malformed) = loop {
-            if let Some(handled) = self.handle_payload(&payload, is_first_try) {
-                break handled;
-            }
-            // Keep only the encoded message during the wait, because the decoded one is several times larger.
+        let is_new_agent = |uid| !self.agents.contains_key(&uid);
+        if self.may_wait() && frame::peek_uid(&payload).is_some_and(is_new_agent) {
+            // Wait before decoding, because the decoded message is several times larger.
             Box::pin(self.server.batches.wait_for_room()).await;
-            is_first_try = false;
-        };
-        drop(payload);
+        }
+        let (reply, malformed) = self.handle_payload(payload);
         let (reply, attachment) = reply.resolve().await;
         match attachment {
             Attachment::Attached(agent) => drop(self.agents.insert(agent.uid, agent)),
@@ -313,7 +302,7 @@ impl AgentConnection for AgentSocket {
     }
 
     fn on_written(&mut self) {
-        for receipt in self.pending_receipts.drain(..) {
+        for receipt in std::mem::take(&mut self.pending_receipts) {
             outgoing::record_written(&self.server, receipt);
         }
     }

@@ -1,8 +1,8 @@
 //! A reader that never returns bytes past the end of the current WebSocket frame.
 //!
-//! As a result, the WebSocket library's buffer is empty between messages. It can therefore be tiny for idle sockets and
-//! can be replaced after a large message. Reads go through a thread-local buffer, and only bytes that were read ahead
-//! are stored per socket. The reader parses only frame lengths (RFC 6455 §5.2); the library validates the rest.
+//! As a result, the WebSocket library's buffer is empty between messages and can be dropped. Reads go through a
+//! thread-local buffer, and only bytes that were read ahead are stored per socket. The reader parses frame lengths
+//! (RFC 6455 §5.2) and decodes the simplest kind of message itself; the library validates the rest.
 
 use std::cell::RefCell;
 use std::io;
@@ -97,6 +97,14 @@ impl<S> FrameReader<S> {
     /// Whether the current message is waiting for the memory budget rather than for its sender.
     pub(super) fn is_waiting_for_budget(&self) -> bool {
         self.is_waiting_for_budget
+    }
+
+    /// Drops bytes that were read ahead, and frees their buffer with the last one.
+    fn consume(&mut self, count: usize) {
+        self.read_ahead.advance(count);
+        if self.read_ahead.is_empty() {
+            self.read_ahead = Bytes::new();
+        }
     }
 
     /// Copies from `source` to `buf` up to the end of the frame. Returns the number of bytes.
@@ -208,6 +216,54 @@ fn payload_len(header: &[u8]) -> Option<u64> {
     }
 }
 
+/// If `bytes` start with a complete, valid binary message of one frame and at most `bytes_max`, returns its payload and
+/// the length of the frame.
+fn decode_simple_message(bytes: &[u8], bytes_max: usize) -> Option<(Bytes, usize)> {
+    const BINARY: u8 = 0x02;
+    let [first_byte, second_byte] = *bytes.first_chunk()?;
+    if first_byte != FIN | BINARY || second_byte & MASKED == 0 {
+        return None;
+    }
+    let length = usize::try_from(payload_len(bytes)?).ok();
+    let length = length.filter(|length| *length <= bytes_max)?;
+    let (header, rest) = bytes.split_at_checked(header_len(bytes)?)?;
+    let mask: [u8; 4] = *header.last_chunk()?;
+    let mut payload = rest.get(..length)?.to_vec();
+    let (words, tail) = payload.as_chunks_mut();
+    for word in words {
+        *word = (u32::from_ne_bytes(*word) ^ u32::from_ne_bytes(mask)).to_ne_bytes();
+    }
+    for (byte, mask) in tail.iter_mut().zip(mask) {
+        *byte ^= mask;
+    }
+    Some((payload.into(), header.len() + length))
+}
+
+impl<S: AsyncRead + Unpin> FrameReader<S> {
+    /// Polls for the next message, if it is a single binary frame that has arrived completely. Otherwise returns `None`
+    /// and consumes nothing. Call this only between messages.
+    pub(super) fn poll_simple_message(
+        &mut self,
+        cx: &mut Context<'_>,
+        bytes_max: usize,
+    ) -> Poll<io::Result<Option<Bytes>>> {
+        if !self.read_ahead.is_empty() {
+            // One read may contain thousands of tiny frames, so yield to other tasks.
+            ready!(poll_proceed(cx)).made_progress();
+            let (payload, length) = decode_simple_message(&self.read_ahead, bytes_max).unzip();
+            self.consume(length.unwrap_or(0));
+            return Poll::Ready(Ok(payload));
+        }
+        SCRATCH.with_borrow_mut(|scratch| {
+            let mut read = ReadBuf::new(scratch);
+            ready!(Pin::new(&mut self.stream).poll_read(cx, &mut read))?;
+            let (payload, length) = decode_simple_message(read.filled(), bytes_max).unzip();
+            self.read_ahead = Bytes::copy_from_slice(&read.filled()[length.unwrap_or(0)..]);
+            Poll::Ready(Ok(payload))
+        })
+    }
+}
+
 impl<S: AsyncRead + Unpin> AsyncRead for FrameReader<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
@@ -221,10 +277,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for FrameReader<S> {
             ready!(poll_proceed(cx)).made_progress();
             let read_ahead = this.read_ahead.clone();
             let copied = this.copy_frame(&read_ahead, buf);
-            this.read_ahead.advance(copied);
-            if this.read_ahead.is_empty() {
-                this.read_ahead = Bytes::new();
-            }
+            this.consume(copied);
             return Poll::Ready(Ok(()));
         }
         SCRATCH.with_borrow_mut(|scratch| {
@@ -259,172 +312,4 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for FrameReader<S> {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use futures_util::FutureExt;
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
-
-    use super::*;
-    use crate::tasks::Tasks;
-
-    const LIMIT: usize = 64 * 1024 * 1024;
-
-    /// Builds a masked frame as a client sends it. `first_byte` is the FIN bit (0x80) plus the opcode: 0 for a
-    /// continuation, 2 for binary, 9 for a ping.
-    ///
-    /// The mask is zero, so that the payload stays readable.
-    fn frame(first_byte: u8, payload: &[u8]) -> Vec<u8> {
-        let mut out = vec![first_byte];
-        match payload.len() {
-            short @ 0..126 => out.push(0x80 | u8::try_from(short).expect("the length should fit")),
-            medium @ 126..65_536 => {
-                out.push(0x80 | 126);
-                out.extend(
-                    u16::try_from(medium)
-                        .expect("the length should fit")
-                        .to_be_bytes(),
-                );
-            }
-            long => {
-                out.push(0x80 | 127);
-                out.extend((long as u64).to_be_bytes());
-            }
-        }
-        out.extend([0; 4]);
-        out.extend(payload);
-        out
-    }
-
-    #[tokio::test]
-    async fn no_read_passes_the_end_of_a_frame_however_the_bytes_arrive() {
-        let frames = [
-            frame(0x82, b"hello"),
-            frame(0x89, b""),
-            frame(0x02, &[1; 126]),
-            frame(0x80, &[2; 70_000]),
-            frame(0x82, b"x"),
-        ];
-        let all_bytes: Vec<u8> = frames.concat();
-        let ends: Vec<usize> = frames
-            .iter()
-            .scan(0, |end, frame| {
-                *end += frame.len();
-                Some(*end)
-            })
-            .collect();
-        for (chunk_bytes, capacity) in [(1, 256), (7, 3), (1000, 256), (all_bytes.len(), 4096)] {
-            let (mut client, server) = tokio::io::duplex(1 << 20);
-            let mut reader = FrameReader::new(server, Bytes::new(), MemoryBudget::new(LIMIT));
-            let sent = all_bytes.clone();
-            let sender = Tasks::new().spawn(async move {
-                for chunk in sent.chunks(chunk_bytes) {
-                    client
-                        .write_all(chunk)
-                        .await
-                        .expect("the write should succeed");
-                }
-                client
-            });
-            let mut received: Vec<u8> = Vec::new();
-            let mut saw_buffered_frame = false;
-            let mut buf = vec![0; capacity];
-            while received.len() < all_bytes.len() {
-                let read = reader
-                    .read(&mut buf)
-                    .await
-                    .expect("the read should succeed");
-                let before = received.len();
-                received.extend(&buf[..read]);
-                let crossed = ends
-                    .iter()
-                    .any(|end| before < *end && received.len() > *end);
-                assert!(!crossed, "a read crossed the end of a frame");
-                saw_buffered_frame |= reader.has_buffered_frame();
-            }
-            assert!(
-                saw_buffered_frame || chunk_bytes < 1000,
-                "large chunks should leave a complete frame in the read-ahead buffer"
-            );
-            assert_eq!(received, all_bytes);
-            assert!(!reader.is_inside_message());
-            drop(sender.await.expect("the sender should finish"));
-        }
-    }
-
-    /// Performs one read of at most `capacity` bytes and returns the number of bytes read.
-    async fn read_once(
-        reader: &mut FrameReader<tokio::io::DuplexStream>,
-        capacity: usize,
-    ) -> usize {
-        let mut buf = vec![0; capacity];
-        reader
-            .read(&mut buf)
-            .await
-            .expect("the read should succeed")
-    }
-
-    #[tokio::test]
-    async fn a_message_is_incomplete_until_its_last_frame() {
-        let (mut client, server) = tokio::io::duplex(1 << 20);
-        let mut reader = FrameReader::new(server, Bytes::new(), MemoryBudget::new(LIMIT));
-        client
-            .write_all(&frame(0x02, b"a"))
-            .await
-            .expect("the write should succeed");
-        assert!(read_once(&mut reader, 256).await > 0);
-        assert!(reader.is_inside_message());
-        client
-            .write_all(&frame(0x89, b""))
-            .await
-            .expect("the write should succeed");
-        assert!(read_once(&mut reader, 256).await > 0);
-        assert!(
-            reader.is_inside_message(),
-            "a ping does not end the message"
-        );
-        client
-            .write_all(&frame(0x80, b"b"))
-            .await
-            .expect("the write should succeed");
-        assert!(read_once(&mut reader, 256).await > 0);
-        assert!(!reader.is_inside_message());
-    }
-
-    #[tokio::test]
-    async fn a_large_message_waits_for_the_budget() {
-        let budget = MemoryBudget::new(LIMIT);
-        let mut other = budget.reservation();
-        other.reserve(256 * 1024 * 1024).await;
-        let (mut client, server) = tokio::io::duplex(1 << 20);
-        let mut reader = FrameReader::new(server, Bytes::new(), budget);
-        client
-            .write_all(&frame(0x82, &[0; 100_000]))
-            .await
-            .expect("the write should succeed");
-        assert_eq!(read_once(&mut reader, 14).await, 14, "the header");
-        let blocked_read =
-            tokio::time::timeout(Duration::from_millis(20), read_once(&mut reader, 256));
-        assert!(blocked_read.await.is_err() && reader.is_waiting_for_budget());
-        drop(other);
-        assert_eq!(read_once(&mut reader, 256).await, 256);
-        assert!(!reader.is_waiting_for_budget());
-        reader.finish_message();
-        read_once(&mut reader, 256).await;
-        assert!(reader.reservation.is_none());
-    }
-
-    #[tokio::test]
-    async fn a_slow_sender_of_a_large_message_does_not_wait_for_the_budget() {
-        let (mut client, server) = tokio::io::duplex(1 << 20);
-        let mut reader = FrameReader::new(server, Bytes::new(), MemoryBudget::new(LIMIT));
-        client
-            .write_all(&frame(0x82, &[0; 100_000])[..14])
-            .await
-            .expect("the write should succeed");
-        assert_eq!(read_once(&mut reader, 256).await, 14, "the header");
-        assert!(read_once(&mut reader, 256).now_or_never().is_none());
-        assert!(reader.is_inside_message() && reader.reservation.is_some());
-        assert!(!reader.is_waiting_for_budget());
-    }
-}
+mod tests;

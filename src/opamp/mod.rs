@@ -16,6 +16,8 @@ mod poll;
 mod reply;
 mod route;
 mod socket;
+mod wakeup_filter;
+mod websocket;
 
 pub use exchange::{
     AgentConnection, AgentHandler, AuthFailure, ClientInfo, CloseReason, MessageReply, Push,

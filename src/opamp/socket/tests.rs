@@ -1,11 +1,13 @@
 //! Tests of a socket whose handler is slow to answer.
 
 use std::future::{pending, ready};
-use std::task::Context;
 
-use tokio::io::DuplexStream;
+use futures_util::{SinkExt, StreamExt};
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::protocol::Role;
 
 use super::*;
+use crate::config::Config;
 use crate::opamp::MessageReply;
 use crate::opamp::budget::MemoryBudget;
 
@@ -60,20 +62,8 @@ async fn exchange(draining: impl Future<Output = ()>, count: usize) -> Vec<Messa
     client.feed(Message::binary("first")).await.unwrap();
     client.send(Message::binary("second")).await.unwrap();
     let reader = FrameReader::new(server, Bytes::new(), MemoryBudget::new(1024));
-    let mut socket: Socket<_, DuplexStream> = Socket {
-        stream: wrap_in_websocket(reader, 1024).await,
-        handler: StallingHandler::default(),
-        message_bytes_max: 1024,
-        write_timeout: TIMEOUT,
-        limiter: MalformedLimiter::default(),
-        ping_timer: tokio::time::interval(TIMEOUT),
-        quiet_intervals: 0,
-        unfinished_intervals: 0,
-        buffers_grown: false,
-        needs_flush: false,
-        close_reason: CloseReason::Lost,
-    };
-    socket.ping_timer.reset();
+    let limits = OpampLimits::from_config(&Config::default());
+    let mut socket = Socket::new(reader, StallingHandler::default(), &limits);
     let serving = async {
         socket.serve(pin!(draining)).await;
         pending().await
