@@ -166,6 +166,12 @@ impl Kv for SledKv {
 
     fn batch(&self, ops: Vec<Op>) -> io::Result<()> {
         check_limits(&ops)?;
+        // A single change is atomic by itself. A batch would cost sled a write to the disk before and after it.
+        if let [Op::Put(key, value)] = &ops[..] {
+            return self
+                .report_if_error(self.db.insert(key, &value[..]))
+                .map(drop);
+        }
         let mut batch = ::sled::Batch::default();
         for op in ops {
             match op {
