@@ -159,7 +159,12 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         };
         // If the lease is valid now, but its previous expiry has passed, the renewal came late. Treat that as losing
         // and regaining the lease, so that the work deferred in between is resumed.
-        could_act &= !server.may_act() || server.clock.boot_ms() < previous_expiry_ms;
+        // The same holds if the node was alone until now, because its lease was then invalid until the renewal.
+        let has_gap = match previous_expiry_ms {
+            NEVER_EXPIRES => !server.liveness.is_alone(),
+            expiry_ms => server.clock.boot_ms() >= expiry_ms,
+        };
+        could_act &= !(server.may_act() && has_gap);
         let pause = match lease_check {
             LeaseCheck::Current => server.liveness.ttl / RENEWALS_PER_TTL,
             LeaseCheck::Fenced => {
