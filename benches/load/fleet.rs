@@ -363,7 +363,7 @@ fn agent_record(n: u128) -> AgentRecord {
             ..ConfigState::default()
         },
         effective: Some(BodyHash([2; 32])),
-        components_hash: Some(vec![3; 32]),
+        components_hash: Some([3; 32].into()),
         components: Some(BodyHash([3; 32])),
         packages: None,
         home: NodeId(1),

@@ -2,6 +2,7 @@
 //!
 //! Recursion is at most as deep as the decoder allows messages to nest, which is 100 levels.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use base64::Engine;
@@ -14,11 +15,11 @@ use crate::wire::{self, any_value};
 
 /// One attribute, in the form that selectors match and the API returns.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Attribute {
+pub struct Attribute<'a> {
     /// The attribute's key.
-    pub key: String,
+    pub key: &'a str,
     /// The value as text. Bytes are base64; null, arrays and maps are JSON.
-    pub text: String,
+    pub text: Cow<'a, str>,
     /// Whether the value is a string, boolean or number. Selectors match only such values.
     pub scalar: bool,
 }
@@ -37,7 +38,7 @@ pub struct Identity {
 /// Merges identifying and non-identifying attributes, sorted by key.
 ///
 /// An identifying attribute replaces a non-identifying one; within a list the last value of a key is used (C-107).
-pub fn merged(description: &wire::AgentDescription) -> Vec<Attribute> {
+pub fn merged(description: &wire::AgentDescription) -> Vec<Attribute<'_>> {
     let lists = [
         &description.non_identifying_attributes,
         &description.identifying_attributes,
@@ -51,23 +52,19 @@ pub fn merged(description: &wire::AgentDescription) -> Vec<Attribute> {
         .into_iter()
         .map(|(key, value)| {
             let (text, scalar) = to_text(value);
-            Attribute {
-                key: key.to_owned(),
-                text,
-                scalar,
-            }
+            Attribute { key, text, scalar }
         })
         .collect()
 }
 
 /// Derives name, type and version from merged attributes. Empty values count as absent.
-pub fn identity(attributes: &[Attribute], uid: InstanceUid) -> Identity {
+pub fn identity(attributes: &[Attribute<'_>], uid: InstanceUid) -> Identity {
     let text_of = |key: &str| {
         let index = attributes
-            .binary_search_by(|attribute| attribute.key.as_str().cmp(key))
+            .binary_search_by(|attribute| attribute.key.cmp(key))
             .ok()?;
         let attribute = attributes.get(index)?;
-        (attribute.scalar && !attribute.text.is_empty()).then(|| attribute.text.clone())
+        (attribute.scalar && !attribute.text.is_empty()).then(|| attribute.text.to_string())
     };
     Identity {
         name: text_of("host.name")
@@ -79,10 +76,10 @@ pub fn identity(attributes: &[Attribute], uid: InstanceUid) -> Identity {
 }
 
 /// A stable 64-bit hash of the merged attributes. It distinguishes two agents that use the same uid (C-274).
-pub fn fingerprint(attributes: &[Attribute]) -> u64 {
-    let mut bytes = Vec::new();
+pub fn fingerprint(attributes: &[Attribute<'_>]) -> u64 {
+    let mut bytes = Vec::with_capacity(attributes.len() * 64);
     for attribute in attributes {
-        for part in [&attribute.key, &attribute.text] {
+        for part in [attribute.key, &attribute.text] {
             bytes.extend_from_slice(&part.len().to_le_bytes());
             bytes.extend_from_slice(part.as_bytes());
         }
@@ -91,15 +88,15 @@ pub fn fingerprint(attributes: &[Attribute]) -> u64 {
 }
 
 /// Returns the value as text, and whether it is a scalar.
-fn to_text(value: Option<&wire::AnyValue>) -> (String, bool) {
+fn to_text(value: Option<&wire::AnyValue>) -> (Cow<'_, str>, bool) {
     use any_value::Value as Any;
     match value.and_then(|value| value.value.as_ref()) {
-        Some(Any::StringValue(text)) => (text.clone(), true),
-        Some(Any::BoolValue(value)) => (value.to_string(), true),
-        Some(Any::IntValue(value)) => (value.to_string(), true),
-        Some(Any::DoubleValue(value)) => (value.to_string(), true),
+        Some(Any::StringValue(text)) => (text.into(), true),
+        Some(Any::BoolValue(value)) => (value.to_string().into(), true),
+        Some(Any::IntValue(value)) => (value.to_string().into(), true),
+        Some(Any::DoubleValue(value)) => (value.to_string().into(), true),
         Some(Any::ArrayValue(_) | Any::KvlistValue(_) | Any::BytesValue(_)) | None => {
-            (to_json(value).to_string(), false)
+            (to_json(value).to_string().into(), false)
         }
     }
 }

@@ -166,7 +166,7 @@ fn has_recovered(fleet: &Fleet, delivery: &Delivery) -> bool {
     };
     if !fleet.session_valid(agent) {
         // An agent that came back and was then shut down, like a pod that is scaled away, has not failed.
-        let reason = agent.released.map(|released| released.reason);
+        let reason = agent.released().map(|released| released.reason);
         return is_confirmed && reason == Some(ReleaseReason::Goodbye);
     }
     (is_confirmed || is_unobserved) && agent.health.as_ref().is_none_or(|health| health.healthy)

@@ -30,6 +30,9 @@ const JOBS_MAX: usize = 16_384;
 /// The backlog size above which callers write bodies themselves.
 const BACKLOG_BYTES_MAX: usize = 64 * 1024 * 1024;
 
+/// How much is written between two checks of the free space. A check costs more than writing a small body.
+const UNCHECKED_BYTES_MAX: usize = 256 * 1024;
+
 /// How long the writer waits for more jobs. Waking it costs more than writing a small body.
 const LINGER: Duration = Duration::from_millis(5);
 
@@ -51,14 +54,23 @@ enum BodyJob {
 struct BodyWriter {
     files: Bodies,
     disk: Disk,
+    /// How much may still be written before the free space is checked again.
+    unchecked_bytes: Mutex<usize>,
     backlog: Mutex<Backlog>,
     tracker: Mutex<BodyTracker>,
 }
 
 #[derive(Debug, Default)]
 struct Backlog {
-    bodies: BTreeMap<BodyHash, Bytes>,
+    bodies: BTreeMap<BodyHash, UnwrittenBody>,
     bytes: usize,
+}
+
+#[derive(Clone, Debug)]
+struct UnwrittenBody {
+    bytes: Bytes,
+    /// Whether the tracker knows all the agents that reported the body.
+    is_tracked: bool,
 }
 
 impl ReportedBodies {
@@ -75,6 +87,7 @@ impl ReportedBodies {
         let inner = Arc::new(BodyWriter {
             files,
             disk,
+            unchecked_bytes: Mutex::default(),
             backlog: Mutex::default(),
             tracker: Mutex::default(),
         });
@@ -86,37 +99,55 @@ impl ReportedBodies {
         Ok(Self { inner, jobs })
     }
 
-    /// Stores a body and returns its hash, or `None` if the agent exceeds its rate limit.
-    pub fn put(&self, reporter: &BodyReporter, kind: BodyKind, body: Bytes) -> Option<BodyHash> {
-        let hash = Bodies::hash(&body);
+    /// Stores a body under `hash`, which must be its [`Bodies::hash`]. Returns `false` if the agent exceeds its rate
+    /// limit.
+    pub fn put(
+        &self,
+        reporter: &BodyReporter,
+        kind: BodyKind,
+        hash: BodyHash,
+        body: &Bytes,
+    ) -> bool {
+        let unwritten = UnwrittenBody {
+            bytes: body.clone(),
+            is_tracked: !reporter.is_new_agent,
+        };
+        if !unwritten.is_tracked {
+            self.write(hash, unwritten);
+            return true;
+        }
         let mut tracker = self.inner.tracker.lock();
         let replaced = tracker.add(reporter, (kind, hash), body.len());
         drop(tracker);
         let Some(replaced) = replaced else {
             count_dropped("rate");
-            return None;
+            return false;
         };
-        self.write(hash, body);
+        self.write(hash, unwritten);
         for hash in replaced {
             if self.jobs.try_send(BodyJob::Remove(hash)).is_err() {
                 run_inline(|| self.inner.remove(hash));
             }
         }
-        Some(hash)
+        true
     }
 
-    fn write(&self, hash: BodyHash, body: Bytes) {
+    fn write(&self, hash: BodyHash, body: UnwrittenBody) {
         {
             let mut backlog = self.inner.backlog.lock();
-            if backlog.bodies.contains_key(&hash) {
+            if let Some(queued) = backlog.bodies.get_mut(&hash) {
+                queued.is_tracked &= body.is_tracked;
                 return;
             }
-            if backlog.bytes + body.len() > BACKLOG_BYTES_MAX {
+            if backlog.bytes + body.bytes.len() > BACKLOG_BYTES_MAX {
                 drop(backlog);
-                run_inline(|| self.inner.write(&body));
+                run_inline(|| {
+                    let is_new = self.inner.write(hash, &body.bytes);
+                    self.inner.update_tracker(hash, &body, is_new);
+                });
                 return;
             }
-            backlog.bytes += body.len();
+            backlog.bytes += body.bytes.len();
             backlog.bodies.insert(hash, body);
         }
         match self.jobs.try_send(BodyJob::Write(hash)) {
@@ -149,7 +180,7 @@ impl ReportedBodies {
     /// Fails when the file cannot be read or is damaged.
     pub fn get(&self, hash: BodyHash) -> io::Result<Option<Vec<u8>>> {
         if let Some(body) = self.inner.backlog.lock().bodies.get(&hash) {
-            return Ok(Some(body.to_vec()));
+            return Ok(Some(body.bytes.to_vec()));
         }
         self.inner.files.get(hash)
     }
@@ -159,29 +190,48 @@ impl BodyWriter {
     fn write_from_backlog(&self, hash: BodyHash) {
         let body = self.backlog.lock().bodies.get(&hash).cloned();
         let Some(body) = body else { return };
-        self.write(&body);
+        let is_new = self.write(hash, &body.bytes);
         let mut backlog = self.backlog.lock();
-        if backlog.bodies.remove(&hash).is_some() {
-            backlog.bytes -= body.len();
+        // Another agent may have reported the same body during the write.
+        if let Some(body) = backlog.bodies.remove(&hash) {
+            backlog.bytes -= body.bytes.len();
+            self.update_tracker(hash, &body, is_new);
         }
     }
 
-    /// Writes a body unless disk space is low; the remaining space is reserved for the log. A lost
-    /// body can be requested from the agent again.
-    fn write(&self, body: &[u8]) {
-        if !self.disk.has_spare_space() {
+    /// Tells the tracker whether it may delete a body that has just been written.
+    fn update_tracker(&self, hash: BodyHash, body: &UnwrittenBody, is_new: bool) {
+        if !body.is_tracked {
+            self.tracker.lock().mark_shared(hash);
+        } else if is_new {
+            self.tracker.lock().mark_created(hash);
+        }
+    }
+
+    /// Writes a body and returns whether it is new. Drops it if disk space is low, because the remaining space is
+    /// reserved for the log. A lost body can be requested from the agent again.
+    fn write(&self, hash: BodyHash, body: &[u8]) -> bool {
+        if !self.has_space_for(body.len()) {
             count_dropped("disk");
-            return;
+            return false;
         }
-        match self.files.put(body) {
-            // The flag tells whether the file is new.
-            Ok((hash, true)) => self.tracker.lock().mark_created(hash),
-            Ok((_, false)) => {}
-            Err(error) => {
-                count_dropped("disk");
-                tracing::warn!(%error, "cannot store a body that an agent reported");
-            }
+        self.files.put_as(hash, body).unwrap_or_else(|error| {
+            count_dropped("disk");
+            tracing::warn!(%error, "cannot store a body that an agent reported");
+            false
+        })
+    }
+
+    /// Checks the free space, but only once per [`UNCHECKED_BYTES_MAX`] while there is enough.
+    fn has_space_for(&self, bytes: usize) -> bool {
+        let mut allowance = self.unchecked_bytes.lock();
+        if let Some(rest) = allowance.checked_sub(bytes) {
+            *allowance = rest;
+            return true;
         }
+        let has_space = self.disk.has_spare_space();
+        *allowance = if has_space { UNCHECKED_BYTES_MAX } else { 0 };
+        has_space
     }
 
     /// Removes a file that was replaced, if nothing else may need it.
@@ -235,6 +285,16 @@ mod tests {
         )
     }
 
+    fn put(
+        bodies: &ReportedBodies,
+        agent: &BodyReporter,
+        kind: BodyKind,
+        body: Bytes,
+    ) -> Option<BodyHash> {
+        let hash = Bodies::hash(&body);
+        bodies.put(agent, kind, hash, &body).then_some(hash)
+    }
+
     /// Waits for the writer to finish and returns the sizes of all files.
     async fn wait_for_files(
         dir: &tempfile::TempDir,
@@ -265,7 +325,7 @@ mod tests {
         let report = |n: u32| {
             let mut body = vec![0; 1024 * 1024];
             body[..4].copy_from_slice(&n.to_be_bytes());
-            bodies.put(&agent, BodyKind::Effective, body.into())
+            put(&bodies, &agent, BodyKind::Effective, body.into())
         };
         let accepted: Vec<_> = (0..100).map_while(report).collect();
         // The rate limit allows 16 MiB per minute, and only the newest two bodies are kept.
@@ -279,8 +339,36 @@ mod tests {
                 .is_some()
         );
         let other = BodyReporter::new(InstanceUid::from_u128(2), None, 0);
-        let other = bodies.put(&other, BodyKind::Health, Bytes::from_static(b"fine"));
+        let other = put(
+            &bodies,
+            &other,
+            BodyKind::Health,
+            Bytes::from_static(b"fine"),
+        );
         assert!(other.is_some(), "the limit should not affect other agents");
+    }
+
+    #[tokio::test]
+    async fn a_body_that_a_new_agent_shares_is_not_deleted_when_another_agent_replaces_it() {
+        for is_new_agent_first in [false, true] {
+            let (dir, bodies) = start(Some(1));
+            let report = |agent: u128, number: u8| {
+                let mut reporter = BodyReporter::new(InstanceUid::from_u128(agent), None, 0);
+                reporter.is_new_agent = agent == 2;
+                put(
+                    &bodies,
+                    &reporter,
+                    BodyKind::Effective,
+                    vec![number; 20_000].into(),
+                )
+            };
+            let shared = report(if is_new_agent_first { 2 } else { 1 }, 0);
+            report(if is_new_agent_first { 1 } else { 2 }, 0);
+            let replaced = (1..=3).map(|number| report(1, number)).collect::<Vec<_>>()[0];
+            wait_for_files(&dir, &bodies, 3).await;
+            let is_stored = |hash: Option<BodyHash>| bodies.get(hash.unwrap()).unwrap().is_some();
+            assert_eq!([is_stored(shared), is_stored(replaced)], [true, false]);
+        }
     }
 
     #[tokio::test]
@@ -289,7 +377,12 @@ mod tests {
         let free = free.expect("the disk state should be readable").free_bytes;
         let (dir, bodies) = start(Some(free / 2));
         let agent = BodyReporter::new(InstanceUid::from_u128(1), None, 0);
-        let hash = bodies.put(&agent, BodyKind::Health, Bytes::from_static(b"fine"));
+        let hash = put(
+            &bodies,
+            &agent,
+            BodyKind::Health,
+            Bytes::from_static(b"fine"),
+        );
         wait_for_files(&dir, &bodies, 0).await;
         let hash = hash.expect("the body should be within the rate limit");
         assert_eq!(bodies.get(hash).expect("reading should succeed"), None);

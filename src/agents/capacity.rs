@@ -137,7 +137,7 @@ async fn next_candidate(server: &AgentServer, token: Option<&Arc<str>>) -> Optio
 /// reconnect.
 fn evictable_since_ms(fleet: &Fleet, uid: InstanceUid, token: Option<&Arc<str>>) -> Option<u64> {
     let record = fleet.agent_record(uid)?;
-    let released = record.released?;
+    let released = record.released()?;
     let away_ms = fleet.meta().time_ms.saturating_sub(released.at_ms);
     if released.reason == ReleaseReason::Drained && away_ms < DRAIN_GRACE_MS {
         return None;

@@ -37,45 +37,98 @@ const NAME_BYTES_MAX: usize = 256;
 const TYPE_BYTES_MAX: usize = 128;
 const SHORT_TEXT_BYTES_MAX: usize = 64;
 
-/// The encoded bodies of a report.
-#[derive(Debug, Default)]
-pub struct EncodedBodies {
-    /// The encoded `ComponentHealth` message.
-    pub health: Option<Bytes>,
+/// The parts of a message that are expensive to convert: its description, health and effective configuration.
+///
+/// An agent's first message needs them three times: for the claim, to select a configuration, and for the report.
+#[derive(Debug)]
+pub struct LargeParts {
+    /// The description, truncated to fit into a record.
+    pub description: Option<Arc<Description>>,
+    /// The summary of the health, and the encoded `ComponentHealth` message.
+    pub health: Option<(Health, Body)>,
     /// The encoded `EffectiveConfig` message.
-    pub effective: Option<Bytes>,
+    pub effective: Option<Body>,
 }
 
-/// Converts a report into an update and stores its bodies. If the agent's health has changed, `wall_ms`
-/// is recorded as the time of the change.
+/// An encoded part of a report.
+#[derive(Debug)]
+pub struct Body {
+    /// The encoded message.
+    pub bytes: Bytes,
+    /// The hash under which it is stored.
+    pub hash: BodyHash,
+    is_stored: bool,
+}
+
+impl LargeParts {
+    /// Converts the parts of a message that has not reached the session yet.
+    pub fn of_message(uid: InstanceUid, message: &wire::AgentToServer) -> Box<Self> {
+        let (health, effective) = (message.health.as_ref(), message.effective_config.as_ref());
+        Box::new(Self::new(
+            uid,
+            message.agent_description.as_ref(),
+            health,
+            effective,
+        ))
+    }
+
+    /// Converts the parts of a report.
+    pub fn of_report(uid: InstanceUid, report: &Report) -> Self {
+        let (health, effective) = (report.health.as_ref(), report.effective_config.as_ref());
+        Self::new(uid, report.description.as_ref(), health, effective)
+    }
+
+    fn new(
+        uid: InstanceUid,
+        reported: Option<&wire::AgentDescription>,
+        tree: Option<&wire::ComponentHealth>,
+        effective: Option<&wire::EffectiveConfig>,
+    ) -> Self {
+        Self {
+            description: reported.map(|reported| Arc::new(description(uid, reported))),
+            health: tree.map(|tree| (health(tree), Body::of(tree))),
+            effective: effective.map(Body::of),
+        }
+    }
+}
+
+impl Body {
+    fn of(message: &impl Message) -> Self {
+        let bytes = Bytes::from(message.encode_to_vec());
+        Self {
+            hash: Bodies::hash(&bytes),
+            bytes,
+            is_stored: false,
+        }
+    }
+}
+
+/// Converts a report into an update and stores its bodies. The description, health and effective configuration are
+/// taken from `parts`. If the agent's health has changed, `wall_ms` is recorded as the time of the change.
 pub fn to_update(
     reporter: &BodyReporter,
     report: &Report,
+    parts: &mut LargeParts,
     bodies: &ReportedBodies,
     wall_ms: u64,
-) -> (AgentUpdate, EncodedBodies) {
-    let encoded = EncodedBodies {
-        health: report.health.as_ref().map(encode),
-        effective: report.effective_config.as_ref().map(encode),
+) -> AgentUpdate {
+    let put = |kind, body: &mut Body| {
+        body.is_stored = body.is_stored || bodies.put(reporter, kind, body.hash, &body.bytes);
+        body.is_stored.then_some(body.hash)
     };
-    let put = |kind, body| bodies.put(reporter, kind, body);
-    let health_body = encoded.health.clone();
-    let health_body = health_body.and_then(|body| put(BodyKind::Health, body));
-    let effective = encoded.effective.clone().map(|body| {
-        // Even if the body is dropped, its hash records that the configuration changed.
-        put(BodyKind::Effective, body.clone()).unwrap_or_else(|| Bodies::hash(&body))
+    let health = parts.health.as_mut().map(|(summary, body)| Health {
+        since_ms: wall_ms,
+        body: put(BodyKind::Health, body),
+        ..summary.clone()
     });
+    // Even if the body is dropped, its hash records that the configuration changed.
+    let effective = parts.effective.as_mut();
+    let effective = effective.map(|body| put(BodyKind::Effective, body).unwrap_or(body.hash));
     let components = report.available_components.as_ref();
-    let update = AgentUpdate {
-        description: report
-            .description
-            .as_ref()
-            .map(|description| Arc::new(self::description(reporter.uid, description))),
+    AgentUpdate {
+        description: parts.description.clone(),
         capabilities: report.capabilities,
-        health: report
-            .health
-            .as_ref()
-            .map(|tree| health(tree, health_body, wall_ms)),
+        health,
         config: report.remote_config_status.as_ref().map(config_report),
         sent_hash: None,
         effective,
@@ -84,20 +137,10 @@ pub fn to_update(
             .map(|list| clip_hash(&list.hash)),
         components: components
             .filter(|list| !list.components.is_empty())
-            .and_then(|list| put(BodyKind::Components, encode(list))),
+            .and_then(|list| put(BodyKind::Components, &mut Body::of(list))),
         packages: report.package_statuses.as_ref().map(packages),
         custom_capabilities: report.custom_capabilities.as_ref().map(custom_capabilities),
-    };
-    (update, encoded)
-}
-
-/// Returns the hash under which the body of an effective configuration will be stored.
-pub fn body_hash(effective: &wire::EffectiveConfig) -> BodyHash {
-    Bodies::hash(&encode(effective))
-}
-
-fn encode(message: &impl Message) -> Bytes {
-    message.encode_to_vec().into()
+    }
 }
 
 /// Returns the custom capability names that fit into a record, plus a marker if there are more. Skips names that are
@@ -133,14 +176,15 @@ pub fn description(uid: InstanceUid, reported: &wire::AgentDescription) -> Descr
     }
 }
 
-fn health(tree: &wire::ComponentHealth, body: Option<BodyHash>, wall_ms: u64) -> Health {
+/// Summarizes a health tree, without its time and body.
+fn health(tree: &wire::ComponentHealth) -> Health {
     Health {
         healthy: tree.healthy,
         precedes_offer: false,
         status: excerpt(&tree.status, 2 * SHORT_TEXT_BYTES_MAX).into(),
         last_error: clip_error(&tree.last_error),
-        since_ms: wall_ms,
-        body,
+        since_ms: 0,
+        body: None,
     }
 }
 
@@ -287,7 +331,9 @@ mod tests {
         let bodies = ReportedBodies::start(files).expect("the writer should start");
         let uid = InstanceUid::from_u128(1);
         let reporter = BodyReporter::new(uid, None, 0);
-        let (update, _) = to_update(&reporter, &oversized_report(), &bodies, u64::MAX);
+        let report = oversized_report();
+        let mut parts = LargeParts::of_report(uid, &report);
+        let update = to_update(&reporter, &report, &mut parts, &bodies, u64::MAX);
         let label = |n: usize| (format!("{n:02}").into(), "v".repeat(14).into());
         let server_labels: Vec<_> = (0..SERVER_LABELS_MAX).map(label).collect();
         let config = update.config.expect("the status should be set");
@@ -304,9 +350,9 @@ mod tests {
                 ..ConfigState::default()
             },
             effective: update.effective,
-            components_hash: update.components_hash,
+            components_hash: update.components_hash.map(Vec::into_boxed_slice),
             components: None,
-            packages: update.packages,
+            packages: update.packages.map(Box::new),
             home: ampora_raft::ids::NodeId(u64::MAX),
             session: None,
             released: None,

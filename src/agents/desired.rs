@@ -5,36 +5,33 @@
 //! offer based on its old labels. An agent without a description gets no offer.
 
 use std::borrow::Cow;
-use std::sync::Arc;
 
 use ampora_proto::session::Report;
 use ampora_proto::wire;
 use ampora_raft::fleet::{Fleet, SAFETY_LEVEL};
-use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{AgentRecord, AgentUpdate};
 
 use super::agent::{Agent, ConnectionState};
-use super::convert;
+use super::convert::{self, LargeParts};
 use super::server::AgentServer;
 
 /// Updates the desired configuration from the description in a message, before that description is committed. If the
 /// agent changes groups, the reply already carries the new offer (C-138).
-pub fn apply_description(server: &AgentServer, agent: &Agent, message: &wire::AgentToServer) {
-    let Some(description) = &message.agent_description else {
+pub fn apply_description(server: &AgentServer, agent: &Agent, parts: &LargeParts) {
+    let Some(latest) = parts.description.clone() else {
         return;
     };
     let view = server.consensus.view();
     let Some(record) = view.fleet.agent_record(agent.uid) else {
         return;
     };
-    let latest = Arc::new(convert::description(agent.uid, description));
     let mut record = Cow::Borrowed(&**record);
-    if let Some(effective) = &message.effective_config
+    if let Some(effective) = &parts.effective
         && record.effective.is_none()
     {
         // Whether the agent gets a group's first version depends on whether it already runs a
         // configuration.
-        record.to_mut().effective = Some(convert::body_hash(effective));
+        record.to_mut().effective = Some(effective.hash);
     }
     agent.with(|state| {
         state.pending_description = Some(latest);
@@ -76,27 +73,27 @@ pub fn update_session(fleet: &Fleet, record: &AgentRecord, state: &mut Connectio
 /// cluster's feature level is below [`SAFETY_LEVEL`], from which a claim can contain a report.
 pub fn first_report(
     server: &AgentServer,
-    uid: InstanceUid,
+    agent: &Agent,
     message: &wire::AgentToServer,
+    parts: &mut LargeParts,
 ) -> Option<Box<AgentUpdate>> {
     message.agent_description.as_ref()?;
+    let uid = agent.uid;
     let view = server.consensus.view();
     if view.fleet.meta().feature_level < SAFETY_LEVEL || view.fleet.agent(uid).is_some() {
         return None;
     }
     let report = Report {
-        description: message.agent_description.clone(),
         capabilities: Some(message.capabilities).filter(|bits| *bits != 0),
-        health: message.health.clone(),
-        effective_config: message.effective_config.clone(),
         remote_config_status: message.remote_config_status.clone(),
         package_statuses: message.package_statuses.clone(),
         custom_capabilities: message.custom_capabilities.clone(),
         available_components: message.available_components.clone(),
         ..Report::default()
     };
-    let wall_ms = server.clock.wall_ms();
-    let (update, _) =
-        convert::to_update(&server.body_reporter(uid), &report, &server.bodies, wall_ms);
+    let (mut reporter, wall_ms) = (server.body_reporter(uid), server.clock.wall_ms());
+    // Without a quorum, the fleet may lack the agent for many messages. Only the first one escapes the rate limit.
+    reporter.is_new_agent = agent.with(|state| state.session.last_sequence().is_none());
+    let update = convert::to_update(&reporter, &report, parts, &server.bodies, wall_ms);
     Some(Box::new(update))
 }

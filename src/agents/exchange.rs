@@ -19,6 +19,7 @@ use prost::Message as _;
 
 use super::agent::{Agent, ConnectionState};
 use super::claims::{self, ClaimStatus};
+use super::convert::LargeParts;
 use super::enrollment::{self, EnrollError};
 use super::identity::{self, Arrival, MessageRoute};
 use super::outgoing::{self, AGENT_LIMIT_ERROR, EncodedMessage, acknowledgement, encode};
@@ -156,7 +157,7 @@ fn serve(
                 drop(guard);
                 return serve(&server, &source, None, arrival, true).resolve().await;
             }
-            if let Err(refusal) = prepare(&server, &source, &agent, &arrival.incoming).await {
+            if let Err(refusal) = prepare(&server, &source, &agent, &mut arrival).await {
                 transitions::leave(&server, &agent, source.connection(), ReleaseReason::Lost);
                 return (refusal, Attachment::Unchanged);
             }
@@ -172,15 +173,19 @@ async fn prepare(
     server: &Arc<AgentServer>,
     source: &MessageSource,
     agent: &Arc<Agent>,
-    incoming: &Incoming,
+    arrival: &mut Arrival,
 ) -> Result<(), EncodedMessage> {
-    let (uid, transport) = (incoming.uid, source.transport());
+    let (uid, transport) = (arrival.incoming.uid, source.transport());
     if let Err(error) = enrollment::enroll(server, source, agent.uid).await {
         let reply = enrollment::error_reply(server, source, uid, error);
         return Err(encode(transport, &reply));
     }
     let is_poll = transport == Transport::Http;
-    let first_report = desired::first_report(server, agent.uid, &incoming.message);
+    let message = &arrival.incoming.message;
+    let has_description = message.agent_description.is_some();
+    arrival.parts = has_description.then(|| LargeParts::of_message(agent.uid, message));
+    let parts = arrival.parts.as_deref_mut();
+    let first_report = parts.and_then(|parts| desired::first_report(server, agent, message, parts));
     match claims::ensure_owned(server, agent, source, first_report).await {
         ClaimStatus::Refused => {
             frames::count_rejected(RejectReason::Overload);
@@ -213,12 +218,14 @@ fn process(
     source: &MessageSource,
     agent: &Arc<Agent>,
     mut state: MutexGuard<'_, ConnectionState>,
-    arrival: Arrival,
+    mut arrival: Arrival,
 ) -> Reply {
     let (uid, message) = (agent.uid, &arrival.incoming.message);
+    let mut parts = arrival.parts.take();
     if message.agent_description.is_some() {
         MutexGuard::unlocked(&mut state, || {
-            desired::apply_description(server, agent, message)
+            let parts = parts.get_or_insert_with(|| LargeParts::of_message(uid, message));
+            desired::apply_description(server, agent, parts);
         });
     }
     let mut outcome = run_session(server, source, &mut state, arrival);
@@ -239,13 +246,7 @@ fn process(
     };
     drop(state);
     if let Some(report) = outcome.report {
-        let (reporter, wall_ms) = (server.body_reporter(uid), server.clock.wall_ms());
-        let (update, encoded) = convert::to_update(&reporter, &report, &server.bodies, wall_ms);
-        recorder::record_report(server, agent, &report, &update, encoded);
-        let now_ms = server.clock.boot_ms();
-        server
-            .batches
-            .report(uid, update, &server.consensus, now_ms);
+        record_report(server, agent, &report, parts);
     }
     server.pending_marks.finish_deliveries(uid, outcome.events);
     if outcome.goodbye {
@@ -263,6 +264,21 @@ fn process(
         let message = outgoing::build(&server, &agent, transport, reply).await;
         (message, attachment)
     }))
+}
+
+/// Stores the bodies of a report, and queues it for history and for the log. `parts` are converted now if necessary.
+fn record_report(
+    server: &AgentServer,
+    agent: &Agent,
+    report: &Report,
+    parts: Option<Box<LargeParts>>,
+) {
+    let mut parts = parts.map_or_else(|| LargeParts::of_report(agent.uid, report), |parts| *parts);
+    let (reporter, wall_ms) = (server.body_reporter(agent.uid), server.clock.wall_ms());
+    let update = convert::to_update(&reporter, report, &mut parts, &server.bodies, wall_ms);
+    recorder::record_report(server, agent, report, &update, &parts);
+    let (consensus, now_ms) = (&server.consensus, server.clock.boot_ms());
+    server.batches.report(agent.uid, update, consensus, now_ms);
 }
 
 /// Lets the session handle the message, and schedules the session's next timeout.

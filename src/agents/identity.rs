@@ -18,6 +18,7 @@ use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Transport;
 
 use super::agent::{Agent, ConnectionState, OTHER_NODE, POLLS};
+use super::convert::LargeParts;
 use super::ownership::OwnershipEvent;
 use super::server::AgentServer;
 use super::source::MessageSource;
@@ -34,6 +35,8 @@ pub(super) struct Arrival {
     pub(super) new_uid: Option<InstanceUid>,
     /// The fingerprint of the description in the message.
     fingerprint: Option<u64>,
+    /// The converted parts of the message, if they were needed before the message reached the session.
+    pub(super) parts: Option<Box<LargeParts>>,
 }
 
 impl Arrival {
@@ -83,6 +86,7 @@ pub(super) fn identify(
         incoming,
         new_uid,
         fingerprint,
+        parts: None,
     })
 }
 

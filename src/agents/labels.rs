@@ -25,7 +25,7 @@ pub const DROPPED_KEYS_BYTES_MAX: usize = 256;
 ///
 /// While there is room for its key, a dropped attribute is included as a label without a value.
 pub fn select_within_limits(
-    attributes: Vec<Attribute>,
+    attributes: Vec<Attribute<'_>>,
     reported: &wire::AgentDescription,
 ) -> (Vec<Label>, bool) {
     let identifying = reported.identifying_attributes.iter();
@@ -33,15 +33,15 @@ pub fn select_within_limits(
     let mut ranked: Vec<_> = attributes
         .into_iter()
         .map(|attribute| {
-            let bytes = label_bytes(&attribute.key, &attribute.text);
-            let is_identifying = identifying.contains(attribute.key.as_str());
+            let bytes = label_bytes(attribute.key, &attribute.text);
+            let is_identifying = identifying.contains(attribute.key);
             ((!is_identifying, !attribute.scalar, bytes), attribute)
         })
         .collect();
     // The sort is stable, so ties stay in key order.
     ranked.sort_by_key(|(rank, _)| *rank);
-    let (mut labels, mut bytes_left, mut key_bytes_left) =
-        (Vec::new(), LABELS_BYTES_MAX, DROPPED_KEYS_BYTES_MAX);
+    let mut labels = Vec::new();
+    let (mut bytes_left, mut key_bytes_left) = (LABELS_BYTES_MAX, DROPPED_KEYS_BYTES_MAX);
     let mut has_dropped = false;
     for ((_, _, bytes), attribute) in ranked {
         let key: Arc<str> = attribute.key.into();

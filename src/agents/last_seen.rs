@@ -54,7 +54,7 @@ fn estimate_silence_ms(server: &AgentServer, uid: InstanceUid) -> u64 {
     let released = view
         .fleet
         .agent_record(uid)
-        .and_then(|record| record.released);
+        .and_then(|record| record.released());
     let lost = released.filter(|released| released.reason == ReleaseReason::Lost);
     lost.map_or(0, |released| {
         // A silent agent's session is released after two heartbeat windows.

@@ -27,7 +27,7 @@ use ampora_storage::history::event::EventKind;
 use prost::Message;
 
 use super::agent::{Agent, ConnectionState};
-use super::convert::EncodedBodies;
+use super::convert::LargeParts;
 use super::server::AgentServer;
 use crate::history::event::{AgentEvent, DisconnectReason};
 use crate::history::queue::{EventReservation, PendingEvent};
@@ -195,7 +195,7 @@ pub fn record_dead_owners(server: &AgentServer, before: &Fleet, removal: &Retent
             .fleet
             .agent_record(*uid)
             .filter(|record| record.session.is_none());
-        let released = sessionless_record.and_then(|record| record.released);
+        let released = sessionless_record.and_then(|record| record.released());
         let has_owner_died =
             released.is_some_and(|released| released.reason == ReleaseReason::OwnerDied);
         if let Some(session) = session.filter(|_| has_owner_died) {
@@ -226,14 +226,14 @@ fn record_event(
     });
 }
 
-/// Records the parts of a report that have changed. `update` and `encoded` are derived from
+/// Records the parts of a report that have changed. `update` and `parts` are derived from
 /// `report`.
 pub(super) fn record_report(
     server: &AgentServer,
     agent: &Agent,
     report: &Report,
     update: &AgentUpdate,
-    encoded: EncodedBodies,
+    parts: &LargeParts,
 ) {
     let view = server.consensus.view();
     let record = view.fleet.agent_record(agent.uid).map(|record| &**record);
@@ -258,14 +258,14 @@ pub(super) fn record_report(
             }
         };
         record_description(report, update, record, capabilities, &mut observe);
-        if let (Some(tree), Some(body)) = (&report.health, &encoded.health) {
+        if let (Some(tree), Some((_, body))) = (&report.health, &parts.health) {
             let summary = update.health.as_ref().map(|health| {
                 let texts = (&*health.status, &*health.last_error);
                 hash(&(health.healthy, texts))
             });
             let hashes =
                 ReportHashes::new(EventKind::Health, hash_health(tree), summary.unwrap_or(0));
-            observe(hashes, &|| AgentEvent::Health(body.clone()));
+            observe(hashes, &|| AgentEvent::Health(body.bytes.clone()));
         }
         if let (Some(status), Some(config)) = (&report.remote_config_status, &update.config) {
             let full = hash(&(
@@ -280,12 +280,12 @@ pub(super) fn record_report(
                 error: status.error_message.as_str().into(),
             });
         }
-        if let (Some(body), Some(hash)) = (&encoded.effective, update.effective) {
+        if let (Some(body), Some(hash)) = (&parts.effective, update.effective) {
             let full = self::hash(&hash);
             let hashes = ReportHashes::new(EventKind::EffectiveConfig, full, full);
             observe(hashes, &|| AgentEvent::EffectiveConfig {
                 hash,
-                body: body.clone(),
+                body: body.bytes.clone(),
             });
         }
         if let (Some(statuses), Some(aggregate)) = (&report.package_statuses, &update.packages) {
@@ -348,7 +348,7 @@ fn summary_hash(record: &AgentRecord, kind: EventKind) -> u64 {
             error: record.config.error.clone(),
         })),
         EventKind::EffectiveConfig => record.effective.as_ref().map(hash),
-        EventKind::Packages => record.packages.as_ref().map(hash_counts),
+        EventKind::Packages => record.packages.as_deref().map(hash_counts),
     };
     summary.unwrap_or(0)
 }

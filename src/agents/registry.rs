@@ -14,7 +14,8 @@ use super::agent::{Agent, ConnectionState};
 /// The number of shards: enough to make contention rare, and few enough to iterate quickly.
 const SHARDS: usize = 64;
 
-type Shard = RwLock<BTreeMap<InstanceUid, Arc<Agent>>>;
+/// Agents by the number of their uid, which compares faster than its bytes.
+type Shard = RwLock<BTreeMap<u128, Arc<Agent>>>;
 
 /// A concurrent map from uid to agent.
 #[derive(Debug)]
@@ -54,7 +55,7 @@ impl Registry {
 
     /// Returns the agent if this node serves it.
     pub fn get(&self, uid: InstanceUid) -> Option<Arc<Agent>> {
-        self.shard(uid).read().get(&uid).cloned()
+        self.shard(uid).read().get(&uid.as_u128()).cloned()
     }
 
     /// Returns the agent, creating it with `make` if necessary.
@@ -66,7 +67,7 @@ impl Registry {
             let created = Arc::new(make());
             self.shard(uid)
                 .write()
-                .entry(uid)
+                .entry(uid.as_u128())
                 .or_insert(created)
                 .clone()
         })
@@ -80,10 +81,10 @@ impl Registry {
             state.is_removed
         };
         if shard
-            .get(&uid)
+            .get(&uid.as_u128())
             .is_some_and(|agent| agent.with(flag_removed_if_idle))
         {
-            shard.remove(&uid);
+            shard.remove(&uid.as_u128());
         }
     }
 
@@ -105,6 +106,7 @@ impl Registry {
         self.shards
             .iter()
             .flat_map(|shard| shard.read().keys().copied().collect::<Vec<_>>())
+            .map(InstanceUid::from_u128)
             .collect()
     }
 

@@ -295,11 +295,11 @@ fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
         || differs(update.capabilities.as_ref(), Some(&record.capabilities))
         || differs(update.effective.as_ref(), record.effective.as_ref())
         || differs(
-            update.components_hash.as_ref(),
-            record.components_hash.as_ref(),
+            update.components_hash.as_deref(),
+            record.components_hash.as_deref(),
         )
         || differs(update.components.as_ref(), record.components.as_ref())
-        || differs(update.packages.as_ref(), record.packages.as_ref())
+        || differs(update.packages.as_ref(), record.packages.as_deref())
         || differs(
             update.custom_capabilities.as_ref(),
             Some(&record.custom_capabilities),
@@ -360,7 +360,7 @@ fn recovers_after_offer(update: &AgentUpdate, record: &AgentRecord) -> bool {
 }
 
 /// Whether a value was reported and differs from the stored one.
-fn differs<T: PartialEq>(reported: Option<&T>, stored: Option<&T>) -> bool {
+fn differs<T: PartialEq + ?Sized>(reported: Option<&T>, stored: Option<&T>) -> bool {
     reported.is_some() && reported != stored
 }
 

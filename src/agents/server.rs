@@ -232,7 +232,9 @@ fn stored_state(record: &AgentRecord) -> StoredState {
     let config = &record.config;
     StoredState {
         known: true,
-        last_sequence: record.released.and_then(|released| released.last_sequence),
+        last_sequence: record
+            .released()
+            .and_then(|released| released.last_sequence),
         capabilities: record.capabilities,
         has_description: record.is_described(),
         reported_hash: config.reported_hash.clone().map(Into::into),

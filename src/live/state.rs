@@ -118,7 +118,7 @@ impl StateContext {
     /// Returns the time since the agent's node stopped or died, or `None` if the agent is not expected to reconnect.
     fn ms_without_owner(self, fleet: &Fleet, record: &AgentRecord) -> Option<u64> {
         let Some(session) = record.session else {
-            let released = record.released?;
+            let released = record.released()?;
             let is_drained = released.reason == ReleaseReason::Drained;
             return is_drained.then(|| self.fleet_ms.saturating_sub(released.at_ms));
         };

@@ -43,7 +43,7 @@ fn identifying_attributes_take_precedence_then_the_last_value() {
     };
     let pairs: Vec<_> = merged(&description)
         .into_iter()
-        .map(|a| (a.key, a.text))
+        .map(|a| (a.key.to_owned(), a.text.into_owned()))
         .collect();
     assert_eq!(
         pairs,
@@ -59,7 +59,7 @@ fn identifying_attributes_take_precedence_then_the_last_value() {
 fn every_kind_of_value_is_converted_to_text() {
     use any_value::Value as Any;
     let check = |value: Option<wire::AnyValue>, (text, is_scalar): (&str, bool)| {
-        assert_eq!(to_text(value.as_ref()), (text.to_owned(), is_scalar));
+        assert_eq!(to_text(value.as_ref()), (text.into(), is_scalar));
     };
     check(Some(text_value("x \"y\"")), ("x \"y\"", true));
     check(Some(wrap(Any::BoolValue(true))), ("true", true));
@@ -122,8 +122,8 @@ fn name_type_and_version_are_derived_from_attributes() {
 fn the_fingerprint_distinguishes_keys_from_values() {
     let fingerprint_of = |key: &str, text: &str| {
         fingerprint(&[Attribute {
-            key: key.to_owned(),
-            text: text.to_owned(),
+            key,
+            text: text.into(),
             scalar: true,
         }])
     };

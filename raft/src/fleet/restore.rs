@@ -162,7 +162,7 @@ impl Fleet {
                 last_sequence: None,
             };
             if agent.session.take().is_some() {
-                agent.released = Some(owner_died);
+                agent.released = Some(Box::new(owner_died));
             } else if let Some(released) = &mut agent.released {
                 released.last_sequence = None;
             }

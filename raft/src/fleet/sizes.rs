@@ -45,7 +45,7 @@ pub fn record_bytes(agent: &AgentRecord) -> usize {
         + 3 * HASH
         + agent.components_hash.as_deref().map_or(0, slice_bytes)
         + 1
-        + agent.packages.as_ref().map_or(0, packages_bytes)
+        + agent.packages.as_deref().map_or(0, packages_bytes)
         + NUMBER
         + 1
         + SESSION

@@ -10,6 +10,8 @@ use super::Health;
 use crate::ids::{BodyHash, ConfigHash, Epoch, Fence, InstanceUid, NodeId};
 
 /// The replicated record of one agent.
+///
+/// Every node keeps all records in memory, so the fields that most agents lack are boxed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentRecord {
     /// The agent's uid.
@@ -28,17 +30,17 @@ pub struct AgentRecord {
     /// SHA-256 of the reported effective configuration.
     pub effective: Option<BodyHash>,
     /// The agent's own hash of its components: opaque, at most 64 bytes.
-    pub components_hash: Option<Vec<u8>>,
+    pub components_hash: Option<Box<[u8]>>,
     /// The hash of the stored component list, if the agent sent one.
     pub components: Option<BodyHash>,
     /// A summary of the agent's package statuses.
-    pub packages: Option<PackageAggregate>,
+    pub packages: Option<Box<PackageAggregate>>,
     /// The node that stores the bodies to which this record refers.
     pub home: NodeId,
     /// The current session; `None` if no node owns the agent.
     pub session: Option<Session>,
     /// How the last session ended; `None` while there is a session.
-    pub released: Option<Released>,
+    pub released: Option<Box<Released>>,
     /// Wall time at which the agent first connected, for display.
     pub first_seen_ms: u64,
     /// Wall time of the last change, for display. Changes to the session do not count.
@@ -47,12 +49,20 @@ pub struct AgentRecord {
     pub custom_capabilities: Vec<Arc<str>>,
 }
 
+// With its reference counts, a record fills an allocation of 448 bytes. The allocator's next size is 512.
+const _: () = assert!(size_of::<AgentRecord>() <= 432);
+
 impl AgentRecord {
     /// The maximum size of an encoded record.
     pub const BYTES_MAX: usize = 8192;
 
     /// The last item of `custom_capabilities` if the agent announced more names than fit.
     pub const MORE_CAPABILITIES: &str = "";
+
+    /// Returns how the last session ended; `None` while there is a session.
+    pub fn released(&self) -> Option<Released> {
+        self.released.as_deref().copied()
+    }
 
     /// The stored names of custom capabilities.
     pub fn custom_capability_names(&self) -> impl Iterator<Item = &Arc<str>> {

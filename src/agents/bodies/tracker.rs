@@ -2,7 +2,8 @@
 //!
 //! For each agent and kind of body, the tracker keeps up to three bodies: the one that the agent's record refers to,
 //! and the two newest, whose reports may not be committed yet. Files from before this process started are left to the
-//! periodic sweep, because other records may refer to them. This module does no I/O.
+//! periodic sweep, because other records may refer to them. So are the bodies with which a new agent is claimed. Most
+//! agents rarely change them, and tracking them would take more than 200 bytes per agent. This module does no I/O.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -37,6 +38,8 @@ pub enum BodyKind {
 pub struct BodyReporter {
     /// The agent's uid.
     pub uid: InstanceUid,
+    /// Whether this is the first message of an agent that is new to the fleet. Its bodies are not tracked.
+    pub is_new_agent: bool,
     /// Boot time.
     now_ms: u64,
     effective: Option<BodyHash>,
@@ -49,6 +52,7 @@ impl BodyReporter {
     pub fn new(uid: InstanceUid, record: Option<&AgentRecord>, now_ms: u64) -> Self {
         Self {
             uid,
+            is_new_agent: false,
             now_ms,
             effective: record.and_then(|record| record.effective),
             health: record.and_then(|record| record.health.as_ref()?.body),
@@ -123,6 +127,13 @@ impl BodyTracker {
     /// Records that this process created the file for `hash`.
     pub(super) fn mark_created(&mut self, hash: BodyHash) {
         self.bodies.entry(hash).or_default().is_deletable = true;
+    }
+
+    /// Records that an untracked report refers to `hash`, so that only a sweep may delete its file.
+    pub(super) fn mark_shared(&mut self, hash: BodyHash) {
+        if let Some(body) = self.bodies.get_mut(&hash) {
+            body.is_deletable = false;
+        }
     }
 
     /// Stops tracking a body if it is unreferenced. Returns `true` if it was unreferenced and its file may be deleted.

@@ -172,7 +172,7 @@ impl<'a> AgentPresenter<'a> {
             .get(&record.uid)
             .map(|remote| remote.last_seen_ms);
         // The time at which the session ended also counts as exact, unless it ended because the owner died.
-        let released = record.released.filter(|released| {
+        let released = record.released().filter(|released| {
             record.session.is_none() && released.reason != ReleaseReason::OwnerDied
         });
         let exact_ms = local_ms

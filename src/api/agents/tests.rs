@@ -44,12 +44,12 @@ fn released_agent_is_stale_only_after_a_drain() {
         (ReleaseReason::Drained, 460_000, AgentState::Disconnected),
         (ReleaseReason::OwnerDied, 500_000, AgentState::Disconnected),
     ] {
-        record.released = Some(Released {
+        record.released = Some(Box::new(Released {
             reason,
             at_ms,
             wall_ms: 0,
             last_sequence: None,
-        });
+        }));
         let state = CONTEXT.state(&Fleet::default(), &record);
         assert_eq!(state, expected, "{reason:?} {at_ms}");
     }

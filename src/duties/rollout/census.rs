@@ -211,9 +211,9 @@ fn disconnected_status(
     candidate: &Candidate,
     placement: u64,
 ) -> Option<MemberStatus> {
-    let left_ms = record.released.map(|released| released.at_ms);
+    let left_ms = record.released().map(|released| released.at_ms);
     let left_before_batch = left_ms.is_some_and(|left_ms| left_ms < candidate.opened_at_ms);
-    let reason = record.released.map(|released| released.reason);
+    let reason = record.released().map(|released| released.reason);
     let is_in_open_first_batch = placement < FIRST_BATCH_THRESHOLD && candidate.base == 0;
     let is_counted = if is_in_open_first_batch {
         record.config.has_seen(candidate.hash)

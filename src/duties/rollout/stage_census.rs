@@ -78,7 +78,7 @@ impl StageCensus {
         };
         let left_before_stage = record.session.is_none()
             && record
-                .released
+                .released()
                 .is_none_or(|release| release.wall_ms < stored_stage.opened_ms);
         stage.members += u32::from(member.stage.is_some());
         if member.stage.is_some() && !left_before_stage {
@@ -92,7 +92,7 @@ impl StageCensus {
         );
 
         // The agents of a node that has died or shut down are about to connect to another one.
-        let release = record.released.filter(|release| {
+        let release = record.released().filter(|release| {
             record.session.is_none() && release.at_ms >= stored_stage.counted_since_at_ms
         });
         let reason = release.map(|release| release.reason);

@@ -73,12 +73,19 @@ impl Bodies {
     /// Fails if the body cannot be written.
     pub fn put(&self, body: &[u8]) -> io::Result<(BodyHash, bool)> {
         let hash = Self::hash(body);
-        let is_new = if body.len() <= PACKED_BYTES_MAX {
-            self.packs.lock().put(hash, body)?
+        Ok((hash, self.put_as(hash, body)?))
+    }
+
+    /// Like [`Bodies::put`], for a caller that already knows the hash. A body with a wrong hash counts as damaged.
+    ///
+    /// # Errors
+    /// Fails if the body cannot be written.
+    pub fn put_as(&self, hash: BodyHash, body: &[u8]) -> io::Result<bool> {
+        if body.len() <= PACKED_BYTES_MAX {
+            self.packs.lock().put(hash, body)
         } else {
-            self.files.put(hash, body)?
-        };
-        Ok((hash, is_new))
+            self.files.put(hash, body)
+        }
     }
 
     /// Removes a body that [`Bodies::put`] reported as new. It is not an error if the body is not stored.

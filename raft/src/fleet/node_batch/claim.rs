@@ -50,7 +50,7 @@ impl Fleet {
                         fence: current.fence,
                     });
                 } else if agent.session.is_none() {
-                    last_sequence = agent.released.and_then(|released| released.last_sequence);
+                    last_sequence = agent.released().and_then(|released| released.last_sequence);
                 }
             }
         }

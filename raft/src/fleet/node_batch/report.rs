@@ -94,16 +94,16 @@ pub(super) fn apply_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_m
         agent.effective = Some(effective);
     }
     if let Some(hash) = &update.components_hash
-        && agent.components_hash.as_ref() != Some(hash)
+        && agent.components_hash.as_deref() != Some(hash)
     {
-        agent.components_hash = Some(hash.clone());
+        agent.components_hash = Some(hash.as_slice().into());
         agent.components = None;
     }
     if let Some(components) = update.components {
         agent.components = Some(components);
     }
     if let Some(packages) = &update.packages {
-        agent.packages = Some(packages.clone());
+        agent.packages = Some(Box::new(packages.clone()));
     }
     if let Some(names) = &update.custom_capabilities {
         agent.custom_capabilities.clone_from(names);
@@ -174,12 +174,12 @@ fn clear_resolved_failure(config: &mut ConfigState, is_unhealthy: bool) {
 /// Returns `true` if the record as a whole, and its reported hashes and texts, are within their size limits.
 pub(super) fn is_within_limits(agent: &AgentRecord) -> bool {
     let opaque_hashes = [
-        agent.config.reported_hash.as_ref(),
-        agent.components_hash.as_ref(),
+        agent.config.reported_hash.as_deref(),
+        agent.components_hash.as_deref(),
         agent
             .packages
             .as_ref()
-            .map(|packages| &packages.offered_hash),
+            .map(|packages| packages.offered_hash.as_slice()),
     ];
     let health = agent.health.as_ref();
     let texts = [

@@ -33,7 +33,7 @@ impl Fleet {
             if cx.rows_left() == 0 {
                 return Ok(Outcome::Removed { count, more: true });
             }
-            let Some(released) = agent.released.filter(|_| agent.session.is_none()) else {
+            let Some(released) = agent.released().filter(|_| agent.session.is_none()) else {
                 // The owner died without releasing the session. The retention period starts now.
                 self.mark_disconnected(cx, &agent);
                 continue;
@@ -58,12 +58,12 @@ impl Fleet {
     fn mark_disconnected(&mut self, cx: &mut Context<'_>, agent: &AgentRecord) {
         let mut agent = agent.clone();
         agent.session = None;
-        agent.released = Some(Released {
+        agent.released = Some(Box::new(Released {
             reason: ReleaseReason::OwnerDied,
             at_ms: cx.time_ms,
             wall_ms: cx.wall_ms,
             last_sequence: None,
-        });
+        }));
         let uid = agent.uid;
         self.put_agent(cx, agent);
         cx.effect(Effect::AgentChanged {

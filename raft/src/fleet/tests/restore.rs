@@ -50,12 +50,12 @@ fn a_restore_ends_sessions_and_raises_fences_and_epochs() {
     assert_eq!(fleet.meta().time_ms, log.fleet.meta().time_ms);
     let first = fleet.agent_record(uid(1)).unwrap();
     assert_eq!(first.session, None);
-    let released = first.released.unwrap();
+    let released = first.released().unwrap();
     assert_eq!(
         (released.reason, released.wall_ms),
         (ReleaseReason::OwnerDied, 4_000_000)
     );
-    let second = fleet.agent_record(uid(2)).unwrap().released.unwrap();
+    let second = fleet.agent_record(uid(2)).unwrap().released().unwrap();
     assert_eq!(
         (second.reason, second.last_sequence),
         (ReleaseReason::Goodbye, None)

@@ -212,7 +212,7 @@ fn an_agent_whose_owner_died_counts_as_disconnected_from_the_first_check() {
     log.register(NODE);
     assert_eq!(log.run_retention(forget_agents(&[1])), 0);
     let record = log.fleet.agent_record(uid(1)).expect("agent should exist");
-    let released = record.released.expect("release should be recorded");
+    let released = record.released().expect("release should be recorded");
     assert_eq!(
         (released.reason, released.at_ms),
         (ReleaseReason::OwnerDied, DAY_MS)

@@ -254,7 +254,7 @@ impl RetentionPlanner {
         retention_ms: u64,
         now_ms: u64,
     ) -> bool {
-        match (record.session, record.released) {
+        match (record.session, record.released()) {
             (Some(_), _) if fleet.session_valid(record) => false,
             (Some(session), _) => {
                 self.ms_since_epoch_ended(session, now_ms) >= self.rules.reconnect_grace_ms()
