@@ -181,6 +181,13 @@ impl HistoryQueue {
         batch
     }
 
+    /// Returns whether the queue has reached half of one of its limits.
+    pub(super) fn is_half_full(&self) -> bool {
+        let Some(shared) = &self.0 else { return false };
+        let state = shared.state.lock();
+        state.events.len() >= EVENTS_MAX / 2 || state.bytes >= BYTES_MAX / 2
+    }
+
     /// Returns the number of queued events.
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {

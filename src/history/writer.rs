@@ -23,7 +23,7 @@ use crate::telemetry::names;
 const BATCH_EVENTS_MAX: usize = 1_000;
 const BATCH_WAIT: Duration = Duration::from_millis(100);
 
-/// A batch is appended as soon as it reaches this size. This bounds how far a spool can exceed its limit.
+/// A batch is appended as soon as it reaches this size, so that a full spool is trimmed before it grows much further.
 const BATCH_BYTES: usize = 1024 * 1024;
 
 /// The interval between periodic trims. A full spool is also trimmed after each append.
@@ -31,6 +31,10 @@ const TRIM_PERIOD_MS: u64 = 2_000;
 
 /// The maximum number of trim steps before the writer returns to new events.
 const TRIM_STEPS_MAX: u32 = 64;
+
+/// The number of trim steps after which the writer returns to a queue that is half full. A step may copy a whole
+/// segment, so a long trim would let the queue overflow. A few steps per append still free more than the append adds.
+const TRIM_STEPS_WHEN_BUSY: u32 = 4;
 
 /// The storage to which the writer appends events. Outside of tests, this is the spool.
 pub trait EventSink: Send + Sync + 'static {
@@ -223,13 +227,14 @@ impl HistoryWriter {
             .clock
             .wall_ms()
             .min(start_wall_ms.saturating_add(elapsed_ms));
-        for _ in 0..TRIM_STEPS_MAX {
+        for step in 1..=TRIM_STEPS_MAX {
             match self.sink.trim(wall_ms) {
                 Ok(trimmed) => {
                     DropReason::Collapsed.count(trimmed.collapsed);
                     DropReason::SpoolFull.count(trimmed.dropped);
                     DropReason::Damaged.count(trimmed.damaged);
-                    if !trimmed.more {
+                    if !trimmed.more || (step >= TRIM_STEPS_WHEN_BUSY && self.queue.is_half_full())
+                    {
                         break;
                     }
                 }

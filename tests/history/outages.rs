@@ -182,29 +182,33 @@ fn disk_is_full() {
 /// Size limit of the spool in runs with few agents. The spool holds a node's history until it is exported.
 const SPOOL_BYTES: u64 = 16 << 20;
 /// Spool size per agent, which determines the limit in runs with many agents.
-const SPOOL_BYTES_PER_AGENT: u64 = 80_000;
+const SPOOL_BYTES_PER_AGENT: u64 = 10_000;
+
+/// The number of agents whose configurations fill the smallest spool. Later, an agent adds only about 350 bytes a second.
+const OVERFLOW_AGENTS_MIN: usize = 500;
 
 /// A spool may exceed its limit by this much, because its size is only checked periodically.
 const OVERSHOOT_BYTES: u64 = 12 << 20;
 
-/// Size of the configuration that each agent reports every ten seconds.
+/// Size of the configuration that each agent reports when it connects.
 const EFFECTIVE_BYTES: usize = 32 * 1024;
 
 #[test]
 fn unavailable_until_the_spool_overflows() {
     let (server, database) = start_postgres(&[]);
-    let (tables, agents) = (tables(&server, &database), agent_count());
+    let tables = tables(&server, &database);
+    let agents = agent_count().max(OVERFLOW_AGENTS_MIN);
     let cap = SPOOL_BYTES.max(agents as u64 * SPOOL_BYTES_PER_AGENT);
     let spool_setting = format!("history.spool_max_bytes={cap}");
     let cluster = Cluster::one_with(&[
         &postgres_setting(&server.tcp_url(&database.name)),
         &spool_setting,
     ]);
-    let fleet = Fleet::with_large_configs(agents, &[cluster.node(1).opamp_addr], EFFECTIVE_BYTES);
     cluster.wait_for_export(1);
     server.stop();
     cluster.wait_for_degraded(1, &UNAVAILABLE);
-    eventually("the spool is full", 2 * TIMEOUT, || {
+    let fleet = Fleet::with_large_configs(agents, &[cluster.node(1).opamp_addr], EFFECTIVE_BYTES);
+    eventually("the spool is full", 4 * TIMEOUT, || {
         (dropped(&cluster, 1, "collapsed") > 0.0).then_some(())
     });
     #[expect(clippy::cast_precision_loss, reason = "metrics are floats")]

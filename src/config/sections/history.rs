@@ -251,7 +251,7 @@ pub(super) const HISTORY_AUDIT_AND_LIVE_KEYS: &[ConfigKey] = &[
         name: "history.spool_max_bytes",
         accepts: "bytes, ≥ 16777216",
         default: "1073741824",
-        description: "Maximum disk usage of this node's spool. Usage may briefly exceed it by about 10 MiB.",
+        description: "Maximum disk usage of this node's spool. Usage may briefly exceed it by about 10 MiB, or by a few percent under heavy load.",
         status: KeyStatus::Implemented,
         set: |config, raw| {
             raw.integer(SPOOL_BYTES_MIN..=u64::MAX)

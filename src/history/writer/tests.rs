@@ -32,6 +32,9 @@ struct MemorySink {
     capacity: Option<usize>,
     /// The current and the peak number of stored events.
     stored_counts: Mutex<(usize, usize)>,
+    /// Makes every trim step report that there is more to do.
+    is_trim_endless: bool,
+    trim_steps: Mutex<u32>,
 }
 
 impl EventSink for MemorySink {
@@ -72,8 +75,10 @@ impl EventSink for MemorySink {
             .capacity
             .map_or(0, |capacity| stored_counts.0.saturating_sub(capacity));
         stored_counts.0 -= excess;
+        *self.trim_steps.lock() += 1;
         Ok(TrimResult {
             dropped: excess as u64,
+            more: self.is_trim_endless,
             ..TrimResult::default()
         })
     }
@@ -232,6 +237,27 @@ fn each_event_is_counted_as_written_or_as_dropped() {
     let dropped = "ampora_history_dropped_total{reason=\"spool_failed\"} 8\n";
     assert!(rendered.contains(dropped), "{rendered}");
     assert_eq!(flush_watch.number(), 7);
+}
+
+#[test]
+fn a_long_trim_pauses_before_the_queue_overflows() {
+    let sink = Arc::new(MemorySink {
+        is_trim_endless: true,
+        ..MemorySink::default()
+    });
+    let queue = HistoryQueue::new();
+    let (mut writer, _flush_watch) =
+        HistoryWriter::new(queue.clone(), sink.clone(), Arc::new(SystemClock));
+    writer.trim();
+    assert_eq!(*sink.trim_steps.lock(), TRIM_STEPS_MAX);
+    for number in 1..=10_000 {
+        queue.push(pending(number));
+    }
+    writer.trim();
+    assert_eq!(
+        *sink.trim_steps.lock(),
+        TRIM_STEPS_MAX + TRIM_STEPS_WHEN_BUSY
+    );
 }
 
 #[test]

@@ -11,4 +11,5 @@ mod exporter;
 mod faults;
 mod queries;
 mod sink;
+mod threads;
 mod world;

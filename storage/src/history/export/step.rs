@@ -111,7 +111,7 @@ impl Exporter {
     ///
     /// The latest state is never ahead of the events.
     ///
-    /// A caller that also shrinks the spool must do so between steps.
+    /// Another thread may append to the spool and shrink it during a step.
     ///
     /// # Errors
     /// Fails if the sink or the spool fails. The next step then reads the cursors again, because the failed batch may
