@@ -5,6 +5,8 @@
 # the one before. They are never freed. openraft 0.10.0-alpha.37 creates such a histogram for every Raft node, also
 # without its feature `runtime-stats`, so the tables are almost half of the memory of a small server.
 #
+# Ampora avoids the tables with a stand-in for the crate, raft/no-histograms.
+#
 # Output seen:
 #   0.2.3: 252 buckets, the first histogram adds 26 MB, the second 0 MB
 #   0.2.4: 252 buckets, the first histogram adds 26 MB, the second 0 MB

@@ -113,6 +113,7 @@ impl ReportedBodies {
             is_tracked: !reporter.is_new_agent,
         };
         if !unwritten.is_tracked {
+            self.inner.tracker.lock().mark_shared(hash);
             self.write(hash, unwritten);
             return true;
         }

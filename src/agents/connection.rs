@@ -247,7 +247,7 @@ impl AgentConnection for AgentSocket {
     async fn message(&mut self, payload: Bytes) -> MessageReply {
         let started = SystemClock.micros();
         let is_new_agent = |uid| !self.agents.contains_key(&uid);
-        if self.may_wait() && frame::peek_uid(&payload).is_some_and(is_new_agent) {
+        if self.may_wait() && frame::peek_uid(&payload).is_none_or(is_new_agent) {
             // Wait before decoding, because the decoded message is several times larger.
             Box::pin(self.server.batches.wait_for_room()).await;
         }

@@ -70,12 +70,13 @@ pub fn update_session(fleet: &Fleet, record: &AgentRecord, state: &mut Connectio
 /// to the fleet in one step.
 ///
 /// Returns `None` if the message has no description, if the fleet already has a description of the agent, or if the
-/// cluster's feature level is below [`SAFETY_LEVEL`], from which a claim can contain a report.
+/// cluster's feature level is below [`SAFETY_LEVEL`], from which a claim can contain a report. Otherwise, leaves
+/// the converted parts of the message in `parts`.
 pub fn first_report(
     server: &AgentServer,
     agent: &Agent,
     message: &wire::AgentToServer,
-    parts: &mut LargeParts,
+    parts: &mut Option<Box<LargeParts>>,
 ) -> Option<Box<AgentUpdate>> {
     message.agent_description.as_ref()?;
     let uid = agent.uid;
@@ -92,8 +93,10 @@ pub fn first_report(
         ..Report::default()
     };
     let (mut reporter, wall_ms) = (server.body_reporter(uid), server.clock.wall_ms());
-    // Without a quorum, the fleet may lack the agent for many messages. Only the first one escapes the rate limit.
-    reporter.is_new_agent = agent.with(|state| state.session.last_sequence().is_none());
+    // The fleet may lack the agent for many messages, because it is full or has no quorum. These must be rate limited.
+    let has_room = view.fleet.agent_records_len() < server.proposer.agents_max as usize;
+    reporter.is_new_agent = has_room && agent.with(|state| state.session.last_sequence().is_none());
+    let parts = parts.insert(LargeParts::of_message(uid, message));
     let update = convert::to_update(&reporter, &report, parts, &server.bodies, wall_ms);
     Some(Box::new(update))
 }

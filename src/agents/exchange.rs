@@ -182,10 +182,7 @@ async fn prepare(
     }
     let is_poll = transport == Transport::Http;
     let message = &arrival.incoming.message;
-    let has_description = message.agent_description.is_some();
-    arrival.parts = has_description.then(|| LargeParts::of_message(agent.uid, message));
-    let parts = arrival.parts.as_deref_mut();
-    let first_report = parts.and_then(|parts| desired::first_report(server, agent, message, parts));
+    let first_report = desired::first_report(server, agent, message, &mut arrival.parts);
     match claims::ensure_owned(server, agent, source, first_report).await {
         ClaimStatus::Refused => {
             frames::count_rejected(RejectReason::Overload);

@@ -86,7 +86,10 @@ impl<S> FrameReader<S> {
         let is_final = header
             .first()
             .is_some_and(|first_byte| first_byte & FIN != 0);
-        is_final && frame_bytes().is_some_and(|bytes| bytes <= self.read_ahead.len())
+        let is_at_frame_start = matches!(self.frame, FramePosition::Header(_, 0));
+        is_at_frame_start
+            && is_final
+            && frame_bytes().is_some_and(|bytes| bytes <= self.read_ahead.len())
     }
 
     /// Whether a message has begun and not ended.

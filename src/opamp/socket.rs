@@ -234,7 +234,8 @@ where
             }
             Some(Ok(Message::Close(_))) => {
                 // The answer is already queued, and the socket closes even if it cannot be written.
-                let _ = self.flush(CLOSE_WAIT).await;
+                let flush = poll_fn(|cx| self.stream.poll_flush(cx));
+                drop(tokio::time::timeout(CLOSE_WAIT, flush).await);
                 Err(CloseReason::ByPeer)
             }
             // The library never returns raw frames.
