@@ -2,17 +2,20 @@
 //!
 //! The JSON uses the field names of `GET /agents/{uid}`. It is redacted and limited in size.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ampora_proto::capabilities;
 use ampora_proto::excerpt::excerpt;
+use ampora_proto::wire;
 use ampora_raft::ids::{BodyHash, NodeId};
 use ampora_raft::records::{ConfigStatus, Description, ReleaseReason, Transport};
 use ampora_storage::history::event::{
     DOCUMENT_BYTES_MAX, Document, EVENT_BYTES_MAX, Event, EventKind,
 };
 use bytes::Bytes;
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::queue::PendingEvent;
@@ -139,133 +142,159 @@ pub fn to_stored(
     pending: &PendingEvent,
     stored_documents: &BTreeSet<BodyHash>,
 ) -> (Event, Option<Document>) {
-    let mut fields = event_fields(pending);
     let (mut document, mut document_hash) = (None, None);
-    if let AgentEvent::EffectiveConfig { hash, body } = &pending.event {
-        let is_stored = stored_documents.contains(hash);
-        if !is_stored {
-            document = build_document(*hash, body);
+    let fence = pending.fence.0;
+    let body = match &pending.event {
+        AgentEvent::Connected { transport } => serialize_within_limit(&ConnectedJson {
+            fence,
+            transport: transport_name(*transport),
+        }),
+        AgentEvent::Disconnected(reason) => {
+            let mut value = json!({ "reason": reason.as_str(), "fence": fence });
+            if let DisconnectReason::OwnerDied(owner) = reason {
+                value["owner_node"] = owner.0.into();
+            }
+            serialize_within_limit(&value)
         }
-        if is_stored || document.is_some() {
-            document_hash = Some(*hash);
-        } else {
-            fields.insert("document".to_owned(), "too_large".into());
+        AgentEvent::Health(body) => serialize_redacted(reported::health(body.to_vec()).ok()),
+        AgentEvent::Description {
+            description,
+            capabilities,
+        } => serialize_within_limit(&DescriptionJson::new(description, *capabilities)),
+        AgentEvent::ConfigStatus {
+            hash,
+            status,
+            error,
+        } => serialize_within_limit(&ConfigStatusJson {
+            error: redact::text(error),
+            hash: hex::encode(hash),
+            status: status_name(*status),
+        }),
+        AgentEvent::EffectiveConfig { hash, body } => {
+            let files = reported::files(body.to_vec()).ok();
+            let is_stored = stored_documents.contains(hash);
+            // An oversized body is slow to redact and would almost certainly still be too large afterwards.
+            if !is_stored && body.len() <= DOCUMENT_BYTES_MAX {
+                document = files
+                    .as_ref()
+                    .and_then(|files| build_document(*hash, files));
+            }
+            document_hash = (is_stored || document.is_some()).then_some(*hash);
+            let files = files.iter().flatten();
+            serialize_within_limit(&EffectiveConfigJson {
+                document: document_hash.is_none().then_some("too_large"),
+                files: files.map(FileSizeJson::new).collect(),
+                hash: hash.to_string(),
+            })
         }
-    }
+        AgentEvent::Packages(body) => serialize_redacted(reported::packages(body.to_vec()).ok()),
+    };
     let event = Event {
         at_ms: pending.at_ms,
         agent: pending.agent,
         fence: pending.fence,
         kind: pending.event.kind(),
-        body: serialize_within_limit(fields).into(),
+        body: body.into(),
         document: document_hash,
     };
     (event, document)
 }
 
-fn event_fields(pending: &PendingEvent) -> Map<String, Value> {
-    let mut value = match &pending.event {
-        AgentEvent::Connected { transport } => json!({
-            "transport": transport_name(*transport),
-            "fence": pending.fence.0,
-        }),
-        AgentEvent::Disconnected(reason) => {
-            let mut value = json!({ "reason": reason.as_str(), "fence": pending.fence.0 });
-            if let DisconnectReason::OwnerDied(owner) = reason {
-                value["owner_node"] = owner.0.into();
-            }
-            value
-        }
-        AgentEvent::Health(body) => {
-            let mut tree = reported::health(body.to_vec()).unwrap_or_default();
-            redact::json(&mut tree);
-            tree
-        }
-        AgentEvent::Description {
-            description,
-            capabilities,
-        } => description_json(description, *capabilities),
-        AgentEvent::ConfigStatus {
-            hash,
-            status,
-            error,
-        } => json!({
-            "hash": hex::encode(hash),
-            "status": status_name(*status),
-            "error": redact::text(error),
-        }),
-        AgentEvent::EffectiveConfig { hash, body } => effective_config_json(*hash, body),
-        AgentEvent::Packages(body) => {
-            let mut list = reported::packages(body.to_vec()).unwrap_or_default();
-            redact::json(&mut list);
-            list
-        }
-    };
-    value
-        .as_object_mut()
-        .map(std::mem::take)
-        .unwrap_or_default()
+/// A file of an effective configuration, with its name.
+type NamedFile = (String, wire::AgentConfigFile);
+
+#[derive(Serialize)]
+struct ConnectedJson {
+    fence: u64,
+    transport: &'static str,
 }
 
-/// Builds a JSON object. Unlike `json!`, this moves the values instead of copying them.
-fn object<const N: usize>(fields: [(&str, Value); N]) -> Value {
-    let fields = fields.map(|(name, value)| (name.to_owned(), value));
-    Value::Object(fields.into_iter().collect())
+#[derive(Serialize)]
+struct ConfigStatusJson<'a> {
+    error: Cow<'a, str>,
+    hash: String,
+    status: &'static str,
 }
 
-fn description_json(description: &Description, capabilities: u64) -> Value {
-    // Labels are redacted too, because history is kept for a long time.
-    let labels: BTreeMap<_, _> = description
-        .intact_labels()
-        .map(|label| (&*label.key, redact::labelled(&label.key, &label.value)))
-        .collect();
-    json!({
-        "name": description.name,
-        "agent_type": description.agent_type,
-        "agent_version": description.agent_version,
-        "labels": labels,
-        "labels_truncated": description.truncated,
-        "capabilities": capabilities::names(capabilities),
-    })
+#[derive(Serialize)]
+struct DescriptionJson<'a> {
+    agent_type: &'a str,
+    agent_version: &'a str,
+    capabilities: Vec<Cow<'static, str>>,
+    labels: BTreeMap<&'a str, Arc<str>>,
+    labels_truncated: bool,
+    name: &'a str,
 }
 
-fn effective_config_json(hash: BodyHash, body: &Bytes) -> Value {
-    let files = reported::files(body.to_vec()).unwrap_or_default();
-    let files: Vec<_> = files
-        .into_iter()
-        .map(|(name, file)| {
-            json!({
-                "name": redact::text(&name),
-                "content_type": file.content_type,
-                "bytes": file.body.len(),
-            })
-        })
-        .collect();
-    object([("hash", hash.to_string().into()), ("files", files.into())])
+impl<'a> DescriptionJson<'a> {
+    fn new(description: &'a Description, capabilities: u64) -> Self {
+        // Labels are redacted too, because history is kept for a long time.
+        let labels = description
+            .intact_labels()
+            .map(|label| (&*label.key, redact::labelled(&label.key, &label.value)));
+        Self {
+            agent_type: &description.agent_type,
+            agent_version: &description.agent_version,
+            capabilities: capabilities::names(capabilities),
+            labels: labels.collect(),
+            labels_truncated: description.truncated,
+            name: &description.name,
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct EffectiveConfigJson<'a> {
+    /// The reason why the event has no document.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    document: Option<&'static str>,
+    files: Vec<FileSizeJson<'a>>,
+    hash: String,
+}
+
+#[derive(Serialize)]
+struct FileSizeJson<'a> {
+    bytes: usize,
+    content_type: &'a str,
+    name: Cow<'a, str>,
+}
+
+impl<'a> FileSizeJson<'a> {
+    fn new((name, file): &'a NamedFile) -> Self {
+        Self {
+            bytes: file.body.len(),
+            content_type: &file.content_type,
+            name: redact::text(name),
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct DocumentJson<'a> {
+    files: Vec<FileJson<'a>>,
+    hash: String,
+    redacted: bool,
+}
+
+#[derive(Serialize)]
+struct FileJson<'a> {
+    body: String,
+    content_type: &'a str,
+    name: Cow<'a, str>,
 }
 
 /// Builds the document as in `GET /agents/{uid}/effective-config`; `None` if it is too large.
-fn build_document(hash: BodyHash, body: &Bytes) -> Option<Document> {
-    // An oversized body is slow to redact and would almost certainly still be too large afterwards.
-    if body.len() > DOCUMENT_BYTES_MAX {
-        return None;
-    }
-    let files = reported::files(body.to_vec()).ok()?;
-    let files: Vec<_> = files
-        .into_iter()
-        .map(|(name, file)| {
-            object([
-                ("name", redact::text(&name).into()),
-                ("content_type", file.content_type.into()),
-                ("body", redact::body(&file.body).into()),
-            ])
-        })
-        .collect();
-    let document = object([
-        ("hash", hash.to_string().into()),
-        ("files", files.into()),
-        ("redacted", true.into()),
-    ]);
+fn build_document(hash: BodyHash, files: &[NamedFile]) -> Option<Document> {
+    let files = files.iter().map(|(name, file)| FileJson {
+        body: redact::body(&file.body),
+        content_type: &file.content_type,
+        name: redact::text(name),
+    });
+    let document = DocumentJson {
+        files: files.collect(),
+        hash: hash.to_string(),
+        redacted: true,
+    };
     let serialized = serde_json::to_string(&document).ok()?;
     (serialized.len() <= DOCUMENT_BYTES_MAX).then(|| Document {
         hash,
@@ -273,12 +302,33 @@ fn build_document(hash: BodyHash, body: &Bytes) -> Option<Document> {
     })
 }
 
+/// Redacts and serializes a report. One that could not be decoded becomes an empty object.
+fn serialize_redacted(report: Option<Value>) -> String {
+    let mut value = report.unwrap_or_else(|| json!({}));
+    redact::json(&mut value);
+    serialize_within_limit(&value)
+}
+
 /// The limits for long strings, tried in order until the event fits.
 const STRING_LIMITS: [usize; 3] = [16 * 1024, 4 * 1024, 1024];
 
-/// Serializes an event within the size limit: first shortens long strings, then drops the largest
-/// fields.
-fn serialize_within_limit(mut fields: Map<String, Value>) -> String {
+/// Serializes an event, and shortens it if it exceeds the size limit.
+fn serialize_within_limit(event: &impl Serialize) -> String {
+    let serialized = serde_json::to_string(event).unwrap_or_else(|_| "{}".to_owned());
+    if serialized.len() <= EVENT_BYTES_MAX {
+        return serialized;
+    }
+    let mut value = serde_json::to_value(event).unwrap_or_default();
+    shorten(
+        value
+            .as_object_mut()
+            .map(std::mem::take)
+            .unwrap_or_default(),
+    )
+}
+
+/// Serializes an event within the size limit: first shortens long strings, then drops the largest fields.
+fn shorten(mut fields: Map<String, Value>) -> String {
     let mut limits = STRING_LIMITS.iter();
     loop {
         let object = Value::Object(std::mem::take(&mut fields));

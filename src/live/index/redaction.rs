@@ -17,7 +17,6 @@ type LabelPair = (Arc<str>, Arc<str>);
 /// Redacts the records of one update, and caches the results for repeated texts.
 #[derive(Default)]
 pub(super) struct Redactor {
-    labels: HashMap<LabelPair, LabelPair>,
     texts: HashMap<Arc<str>, Arc<str>>,
 }
 
@@ -41,7 +40,7 @@ impl Redactor {
         } else {
             redacted.description = Arc::new(self.redact_description(&record.description));
             for label in &mut redacted.server_labels {
-                *label = self.redact_label(&label.0, &label.1);
+                *label = redact_label(&label.0, &label.1);
             }
         }
         redacted.config.error = self.redact_text(&record.config.error);
@@ -58,7 +57,7 @@ impl Redactor {
 
     fn redact_description(&mut self, description: &Description) -> Description {
         let labels = description.labels.iter().map(|label| {
-            let (key, value) = self.redact_label(&label.key, &label.value);
+            let (key, value) = redact_label(&label.key, &label.value);
             Label {
                 key,
                 value,
@@ -74,29 +73,18 @@ impl Redactor {
         }
     }
 
-    fn redact_label(&mut self, key: &Arc<str>, value: &Arc<str>) -> LabelPair {
-        let label = (Arc::clone(key), Arc::clone(value));
-        cached(&mut self.labels, &label, |_| {
-            (redact::shared(key), redact::labelled(key, value))
-        })
-    }
-
     fn redact_text(&mut self, text: &Arc<str>) -> Arc<str> {
-        cached(&mut self.texts, text, redact::shared)
+        if let Some(hit) = self.texts.get(text) {
+            return Arc::clone(hit);
+        }
+        let redacted = redact::shared(text);
+        if self.texts.len() < CACHE_MAX {
+            self.texts.insert(Arc::clone(text), Arc::clone(&redacted));
+        }
+        redacted
     }
 }
 
-fn cached<T: Clone + Eq + std::hash::Hash>(
-    cache: &mut HashMap<T, T>,
-    input: &T,
-    compute: impl FnOnce(&T) -> T,
-) -> T {
-    if let Some(hit) = cache.get(input) {
-        return hit.clone();
-    }
-    let output = compute(input);
-    if cache.len() < CACHE_MAX {
-        cache.insert(input.clone(), output.clone());
-    }
-    output
+fn redact_label(key: &Arc<str>, value: &Arc<str>) -> LabelPair {
+    (redact::shared(key), redact::labelled(key, value))
 }

@@ -1,7 +1,7 @@
 //! Finds secrets by their format: tokens of well-known services, webhook URLs, `user:password@host`
 //! without a scheme, and arguments such as `--password x`.
 
-use super::{Span, classify};
+use super::{ByteSet, Span, classify};
 
 /// Token prefixes of well-known services, with the minimum number of characters that follow.
 const PREFIXES: [(&str, usize); 32] = [
@@ -42,11 +42,14 @@ const PREFIXES: [(&str, usize); 32] = [
 /// The prefix of Slack tokens such as `xoxb-`, whose fourth character varies.
 const SLACK_PREFIX: &str = "xox";
 
+/// The length of the shortest token, including its prefix.
+const TOKEN_BYTES_MIN: usize = 13;
+
 /// Finds tokens, webhook URLs and credentials in a byte range of a text.
-pub(super) fn find(text: &str, range: &Span, out: &mut Vec<Span>) {
+pub(super) fn find(text: &str, range: &Span, present: &ByteSet, out: &mut Vec<Span>) {
     find_tokens(text, range, out);
     // Both webhook URLs and data source names contain a colon.
-    if !text.as_bytes()[range.clone()].contains(&b':') {
+    if !present.contains(b':') {
         return;
     }
     for word in words(text, range) {
@@ -77,7 +80,7 @@ fn find_tokens(text: &str, range: &Span, out: &mut Vec<Span>) {
         };
         let is_slack =
             word.starts_with(SLACK_PREFIX) && word.len() > 12 && word.as_bytes()[4] == b'-';
-        if is_slack || PREFIXES.iter().any(has_prefix) {
+        if len >= TOKEN_BYTES_MIN && (is_slack || PREFIXES.iter().any(has_prefix)) {
             out.push(at..at + len);
         }
         at += len;

@@ -34,6 +34,23 @@ pub const REPLACEMENT: &str = "[REDACTED]";
 /// A byte range in a text.
 type Span = Range<usize>;
 
+/// The bytes that occur in a text. A search for a secret is skipped if the text lacks a byte that the secret must have.
+struct ByteSet([bool; 256]);
+
+impl ByteSet {
+    fn of(text: &str) -> Self {
+        let mut present = [false; 256];
+        for byte in text.bytes() {
+            present[usize::from(byte)] = true;
+        }
+        Self(present)
+    }
+
+    fn contains(&self, byte: u8) -> bool {
+        self.0[usize::from(byte)]
+    }
+}
+
 /// Redacts a configuration body. Invalid UTF-8 becomes replacement characters.
 #[must_use]
 pub fn body(bytes: &[u8]) -> String {

@@ -2,7 +2,7 @@
 //! `key=value` pairs, and lines of unparsable documents.
 
 use super::classify::Sensitivity;
-use super::{Span, classify, formats, syntaxes};
+use super::{ByteSet, Span, classify, formats, syntaxes};
 
 /// Words that are not credentials when they follow `Bearer` or `Basic`, as in "basic authentication".
 const PROSE_WORDS: [&str; 8] = [
@@ -18,17 +18,18 @@ const PROSE_WORDS: [&str; 8] = [
 
 /// Finds secrets that are recognizable by their shape alone, without the name of a setting.
 pub(super) fn find_by_shape(text: &str, range: Span, out: &mut Vec<Span>) {
-    // Looking for a byte that a secret must contain is much faster than looking for the secret.
-    let bytes = &text.as_bytes()[range.clone()];
-    if bytes.contains(&b' ') || bytes.contains(&b'\t') {
+    let present = ByteSet::of(&text[range.clone()]);
+    if present.contains(b' ') || present.contains(b'\t') {
         find_http_credentials(text, &range, out);
-        find_private_keys(text, &range, out);
     }
-    if bytes.contains(&b'@') {
+    if present.contains(b'@') {
         find_url_credentials(text, &range, out);
     }
-    formats::find(text, &range, out);
-    syntaxes::find(text, &range, out);
+    if present.contains(b' ') && present.contains(b'-') {
+        find_private_keys(text, &range, out);
+    }
+    formats::find(text, &range, &present, out);
+    syntaxes::find(text, &range, &present, out);
 }
 
 /// Finds the credentials after `Bearer` and `Basic`.
@@ -296,6 +297,13 @@ fn closing_quote(text: &str, quote: char) -> Option<usize> {
 /// Finds secrets in an unparsable document: key-value pairs, and lines indented under a sensitive
 /// key.
 pub(super) fn find_in_lines(text: &str, out: &mut Vec<Span>) {
+    // Prose, as in most comments, has no separator, quote or dash, and therefore no keys or flags.
+    let is_prose = |byte: u8| {
+        byte.is_ascii_alphanumeric() || matches!(byte, b' ' | b'\n' | b'#' | b'.' | b',')
+    };
+    if text.bytes().all(is_prose) {
+        return;
+    }
     find_in_pairs(text, 0..text.len(), out);
     let mut block: Option<IndentedBlock> = None;
     let mut at = 0;

@@ -5,8 +5,8 @@ use std::sync::OnceLock;
 
 use regex::bytes::{Regex, RegexBuilder};
 
-use super::Span;
 use super::classify::{self, Sensitivity};
+use super::{ByteSet, Span};
 
 /// Patterns that capture a `secret`. If a pattern also captures a `name`, that name must be sensitive.
 ///
@@ -51,7 +51,7 @@ fn compile(pattern: &str) -> Regex {
 }
 
 /// Appends the spans of all secrets in a byte range of a text.
-pub(super) fn find(text: &str, range: &Span, out: &mut Vec<Span>) {
+pub(super) fn find(text: &str, range: &Span, present: &ByteSet, out: &mut Vec<Span>) {
     let text = &text[range.clone()];
     if text.len() < MATCH_BYTES_MIN {
         return;
@@ -60,7 +60,7 @@ pub(super) fn find(text: &str, range: &Span, out: &mut Vec<Span>) {
     let matching = PATTERNS
         .iter()
         .zip(&COMPILED)
-        .filter(|((required, _), _)| text.as_bytes().contains(required))
+        .filter(|((required, _), _)| present.contains(*required))
         .map(|((_, pattern), compiled)| compiled.get_or_init(|| compile(pattern)))
         .filter(|pattern| pattern.is_match(text.as_bytes()));
     for found in matching.flat_map(|pattern| pattern.captures_iter(text.as_bytes())) {
