@@ -2,7 +2,6 @@
 //!
 //! A socket may carry many agents, so messages are routed by uid, never by connection (C-277).
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -17,7 +16,7 @@ use ampora_raft::records::ReleaseReason;
 use bytes::Bytes;
 use http::HeaderMap;
 
-use super::agent::Agent;
+use super::attached::AttachedAgents;
 use super::enrollment;
 use super::exchange::{self, Attachment, Reply};
 use super::forward::{self, ForwardResult};
@@ -109,7 +108,7 @@ impl AgentHandler for AgentEndpoint {
                 token: peer.token,
             },
             wake,
-            agents: BTreeMap::new(),
+            agents: AttachedAgents::default(),
             pending_receipts: Vec::new(),
             must_prompt: false,
         }
@@ -190,7 +189,7 @@ pub struct AgentSocket {
     server: Arc<AgentServer>,
     source: MessageSource,
     wake: Arc<SocketWakeup>,
-    agents: BTreeMap<InstanceUid, Arc<Agent>>,
+    agents: AttachedAgents,
     /// Receipts to record once their messages have been written to the socket.
     pending_receipts: Vec<WriteReceipt>,
     /// Whether to prompt the socket's only agent for a message, so that the reply can assign a new uid.
@@ -202,7 +201,7 @@ impl AgentSocket {
     fn handle_payload(&self, payload: Bytes) -> (Reply, bool) {
         let mut agent = None;
         let incoming = frame::decode_websocket(payload).and_then(|incoming| {
-            agent = self.agents.get(&incoming.uid).cloned();
+            agent = self.agents.get(incoming.uid).cloned();
             if agent.is_some() || self.agents.len() < AGENTS_PER_SOCKET_MAX {
                 Ok(incoming)
             } else {
@@ -216,7 +215,7 @@ impl AgentSocket {
 
     /// Returns the next message to send to the agent without waiting for a message from it.
     async fn next_push_for(&mut self, uid: InstanceUid) -> Option<Push> {
-        let agent = self.agents.get(&uid)?.clone();
+        let agent = self.agents.get(uid)?.clone();
         if std::mem::take(&mut self.must_prompt) {
             let request = full_state_request(Bytes::copy_from_slice(uid.as_bytes()));
             return Some(Push::Message(frame::encode_websocket(
@@ -246,7 +245,7 @@ impl AgentSocket {
 impl AgentConnection for AgentSocket {
     async fn message(&mut self, payload: Bytes) -> MessageReply {
         let started = SystemClock.micros();
-        let is_new_agent = |uid| !self.agents.contains_key(&uid);
+        let is_new_agent = |uid| self.agents.get(uid).is_none();
         if self.may_wait() && frame::peek_uid(&payload).is_none_or(is_new_agent) {
             // Wait before decoding, because the decoded message is several times larger.
             Box::pin(self.server.batches.wait_for_room()).await;
@@ -254,8 +253,8 @@ impl AgentConnection for AgentSocket {
         let (reply, malformed) = self.handle_payload(payload);
         let (reply, attachment) = reply.resolve().await;
         match attachment {
-            Attachment::Attached(agent) => drop(self.agents.insert(agent.uid, agent)),
-            Attachment::Left(uid) => drop(self.agents.remove(&uid)),
+            Attachment::Attached(agent) => self.agents.insert(agent),
+            Attachment::Left(uid) => self.agents.remove(uid),
             Attachment::Unchanged => {}
         }
         self.keep_receipt(reply.receipt);
@@ -290,7 +289,7 @@ impl AgentConnection for AgentSocket {
                 reason: "the enrollment token was revoked",
             }),
             Wakeup::Detached(uid) => {
-                self.agents.remove(&uid);
+                self.agents.remove(uid);
                 self.agents.is_empty().then_some(Push::Close {
                     code: POLICY_VIOLATION,
                     reason: "the agent was forgotten",
@@ -308,11 +307,11 @@ impl AgentConnection for AgentSocket {
     }
 
     fn on_pong(&mut self) {
-        for agent in self.agents.values() {
+        for agent in self.agents.iter() {
             last_seen::record_pong(&self.server, agent, self.source.connection());
         }
         if self.agents.len() == 1
-            && let Some(agent) = self.agents.values().next()
+            && let Some(agent) = self.agents.iter().next()
             && identity::handle_pong(&self.server, &self.source, agent)
         {
             self.must_prompt = true;
@@ -327,7 +326,7 @@ impl AgentConnection for AgentSocket {
             self.server.sockets.remove(token, connection);
         }
         for uid in self.wake.take_detached() {
-            self.agents.remove(&uid);
+            self.agents.remove(uid);
         }
         let reason = match close_reason {
             CloseReason::Draining => ReleaseReason::Drained,
@@ -338,7 +337,7 @@ impl AgentConnection for AgentSocket {
             | CloseReason::Violation
             | CloseReason::ByUs => ReleaseReason::Lost,
         };
-        for agent in self.agents.values() {
+        for agent in self.agents.iter() {
             transitions::leave(&self.server, agent, self.source.connection(), reason);
         }
         self.server

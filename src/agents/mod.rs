@@ -11,6 +11,7 @@
 
 pub mod agent;
 pub mod agent_types;
+mod attached;
 pub mod batches;
 pub mod bodies;
 pub mod budget;

@@ -1,8 +1,8 @@
 //! The agents that this node serves, by uid.
 //!
-//! The map is sharded to reduce lock contention, and ordered to make iteration deterministic.
+//! The map is sharded to reduce lock contention, and each shard is sorted for iteration to make that deterministic.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use ampora_raft::ids::InstanceUid;
@@ -14,8 +14,7 @@ use super::agent::{Agent, ConnectionState};
 /// The number of shards: enough to make contention rare, and few enough to iterate quickly.
 const SHARDS: usize = 64;
 
-/// Agents by the number of their uid, which compares faster than its bytes.
-type Shard = RwLock<BTreeMap<u128, Arc<Agent>>>;
+type Shard = RwLock<HashMap<InstanceUid, Arc<Agent>>>;
 
 /// A concurrent map from uid to agent.
 #[derive(Debug)]
@@ -55,7 +54,7 @@ impl Registry {
 
     /// Returns the agent if this node serves it.
     pub fn get(&self, uid: InstanceUid) -> Option<Arc<Agent>> {
-        self.shard(uid).read().get(&uid.as_u128()).cloned()
+        self.shard(uid).read().get(&uid).cloned()
     }
 
     /// Returns the agent, creating it with `make` if necessary.
@@ -67,7 +66,7 @@ impl Registry {
             let created = Arc::new(make());
             self.shard(uid)
                 .write()
-                .entry(uid.as_u128())
+                .entry(uid)
                 .or_insert(created)
                 .clone()
         })
@@ -81,18 +80,24 @@ impl Registry {
             state.is_removed
         };
         if shard
-            .get(&uid.as_u128())
+            .get(&uid)
             .is_some_and(|agent| agent.with(flag_removed_if_idle))
         {
-            shard.remove(&uid.as_u128());
+            shard.remove(&uid);
         }
     }
 
     /// Iterates over all agents. No lock is held between items.
     pub fn agents(&self) -> impl Iterator<Item = Arc<Agent>> {
-        self.shards
-            .iter()
-            .flat_map(|shard| shard.read().values().cloned().collect::<Vec<_>>())
+        self.shards.iter().flat_map(|shard| {
+            let mut agents: Vec<_> = shard
+                .read()
+                .iter()
+                .map(|(uid, agent)| (*uid, agent.clone()))
+                .collect();
+            agents.sort_unstable_by_key(|(uid, _)| uid.as_u128());
+            agents.into_iter().map(|(_, agent)| agent)
+        })
     }
 
     /// Returns the transport over which the agent is connected to this node.
@@ -103,11 +108,13 @@ impl Registry {
 
     /// Returns all uids, shard by shard.
     pub fn uids(&self) -> Vec<InstanceUid> {
-        self.shards
-            .iter()
-            .flat_map(|shard| shard.read().keys().copied().collect::<Vec<_>>())
-            .map(InstanceUid::from_u128)
-            .collect()
+        let mut uids = Vec::new();
+        for shard in &self.shards {
+            let start = uids.len();
+            uids.extend(shard.read().keys().copied());
+            uids[start..].sort_unstable_by_key(InstanceUid::as_u128);
+        }
+        uids
     }
 
     /// Returns the connection state of an agent. `window_ms` is the configured heartbeat window.

@@ -50,7 +50,7 @@ pub(super) fn open<A: AgentHandler>(
     let client = connection.client(request.headers());
     let connection = connection.clone();
     let shared = connection.shared.clone();
-    // Rare paths are boxed, to keep the task's future small: every socket allocates one, even if it is idle.
+    // Everything but the waiting is boxed, to keep the task's future small: every idle socket holds one.
     let opening = Box::pin(async move {
         let upgraded = upgrading.await.ok()?;
         let Ok(parts) = upgraded.downcast::<TokioIo<UpgradableStream>>() else {
@@ -130,7 +130,7 @@ where
             }
             let result = match poll_fn(|cx| self.poll_event(cx, draining.as_mut())).await {
                 SocketEvent::Incoming(Some(Ok(Message::Binary(payload)))) => {
-                    self.handle_message(payload).await
+                    Box::pin(self.handle_message(payload)).await
                 }
                 SocketEvent::Incoming(other) => Box::pin(self.handle_other(other)).await,
                 SocketEvent::Push => Ok(()),
@@ -251,7 +251,7 @@ where
         self.stream.reader.finish_message();
         if response.malformed {
             let delay_ms = self.limiter.record(SystemClock.boot_ms());
-            Box::pin(tokio::time::sleep(Duration::from_millis(delay_ms))).await;
+            tokio::time::sleep(Duration::from_millis(delay_ms)).await;
         }
         self.write(response.bytes).await
     }

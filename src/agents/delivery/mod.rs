@@ -186,7 +186,9 @@ pub async fn drive_deliveries(server: Arc<AgentServer>, stop: CancellationToken)
             AgentSet::All => server.registry.uids(),
         };
         for uid in uids {
-            if server.registry.transport(uid) == Some(Transport::WebSocket) {
+            if has_pending_deliveries(&server, uid)
+                && server.registry.transport(uid) == Some(Transport::WebSocket)
+            {
                 hand_over(&server, uid).await;
             }
         }
