@@ -21,7 +21,7 @@ use clap::FromArgMatches;
 ///
 /// With glibc, each agent that has ever sent a message of 256 KiB costs 200 kB.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     let Err(error) = cli::run(parse_args(), &process_context()) else {

@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use super::{Kv, Op, Pair, check_limits};
 
-/// Size of sled's page cache. It is large enough for the newest log entries and the rows that they change.
-const CACHE_BYTES: u64 = 64 * 1024 * 1024;
+/// Size of sled's page cache. The fleet is in memory anyway, and other pages come from the operating system's cache.
+const CACHE_BYTES: u64 = 4 * 1024 * 1024;
 
 /// Key of a counter that is incremented at each start, so that the disk barrier check has something to flush.
 const START_COUNT_KEY: &[u8] = b"m:starts";
@@ -40,21 +40,9 @@ impl SledKv {
     /// # Errors
     /// Fails if the disk fails, if a flush does not reach the disk barrier, or if `blobs/` is not empty.
     pub fn open(path: &Path, on_fatal_error: FatalErrorHandler) -> io::Result<Self> {
-        Self::open_cached(path, CACHE_BYTES, on_fatal_error)
-    }
-
-    /// Opens the database with a page cache of `cache_bytes` bytes.
-    ///
-    /// # Errors
-    /// Fails in the same cases as [`SledKv::open`].
-    pub fn open_cached(
-        path: &Path,
-        cache_bytes: u64,
-        on_fatal_error: FatalErrorHandler,
-    ) -> io::Result<Self> {
         let db = ::sled::Config::new()
             .path(path)
-            .cache_capacity(cache_bytes)
+            .cache_capacity(CACHE_BYTES)
             .flush_every_ms(None)
             .open()?;
         let kv = Self {

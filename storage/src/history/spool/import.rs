@@ -23,9 +23,6 @@ use crate::history::event::{Document, Event, StreamId};
 use crate::kv::{Kv, SledKv};
 use crate::parts;
 
-/// The size of sled's page cache during the import.
-const CACHE_BYTES: u64 = 4 * 1024 * 1024;
-
 /// Imports the sled database in `path`, if there is one, and then deletes its files. Call this before [`Spool::open`].
 ///
 /// # Errors
@@ -38,7 +35,7 @@ pub fn import_sled(
     let database = path.join("db");
     if database.try_exists()? {
         tracing::info!("converting the history spool of an earlier version");
-        let kv = SledKv::open_cached(path, CACHE_BYTES, Arc::new(|_| {}))?;
+        let kv = SledKv::open(path, Arc::new(|_| {}))?;
         import(&kv, directory, limits)?;
         drop(kv);
         // This file goes first, so that an incomplete database is never opened.
