@@ -103,8 +103,10 @@ impl Body {
     }
 }
 
-/// Converts a report into an update and stores its bodies. The description, health and effective configuration are
-/// taken from `parts`. If the agent's health has changed, `wall_ms` is recorded as the time of the change.
+/// Converts a report into an update and stores its bodies.
+///
+/// The description, health and effective configuration are taken from `parts`. If the agent's health has changed,
+/// `wall_ms` is recorded as the time of the change.
 pub fn to_update(
     reporter: &BodyReporter,
     report: &Report,

@@ -88,6 +88,7 @@ impl Registry {
     }
 
     /// Iterates over all agents. No lock is held between items.
+    #[expect(clippy::disallowed_methods, reason = "each shard is sorted")]
     pub fn agents(&self) -> impl Iterator<Item = Arc<Agent>> {
         self.shards.iter().flat_map(|shard| {
             let mut agents: Vec<_> = shard
@@ -107,6 +108,7 @@ impl Registry {
     }
 
     /// Returns all uids, shard by shard.
+    #[expect(clippy::disallowed_methods, reason = "each shard is sorted")]
     pub fn uids(&self) -> Vec<InstanceUid> {
         let mut uids = Vec::new();
         for shard in &self.shards {
