@@ -85,9 +85,20 @@ impl Proposal {
     /// The lowest feature level at which every voter can apply this proposal. It must not be proposed below that
     /// level.
     pub fn level(&self) -> u16 {
+        // Rust 1.95 miscompiles the recursive form. See findings/rustc-misjudges-recursive-max.sh.
+        let (mut layer, mut level) = (self, self.own_level());
+        while let Self::ByOperator { proposal, .. } | Self::UnderLease { proposal, .. } = layer {
+            layer = proposal;
+            level = level.max(layer.own_level());
+        }
+        level
+    }
+
+    /// The feature level of this proposal, without that of a proposal which it wraps.
+    fn own_level(&self) -> u16 {
         match self {
-            Self::ByOperator { proposal, .. } => proposal.level(),
-            Self::UnderLease { proposal, .. } => proposal.level().max(2),
+            Self::ByOperator { .. } => 1,
+            Self::UnderLease { .. } => 2,
             Self::NodeBatch(batch) => batch.level(),
             Self::CreateDispatch(create) if create.target.bulk().is_some() => SAFETY_LEVEL,
             Self::CreateVersion(_)
