@@ -115,6 +115,14 @@ mod tests {
             let reply = tokio::time::timeout(WAIT_MAX - Duration::from_secs(1), reply);
             let reply = reply.await.expect("a batch should wake the gateway");
             assert!(!reply.malformed);
+            // One wait admits sixteen agents.
+            server.batches.set_paused(true);
+            congest(&server.batches);
+            for agent in 3..=17 {
+                assert!(!socket.may_wait(), "agent {agent}");
+                socket.message(heartbeat(agent)).await;
+            }
+            assert!(socket.may_wait());
         });
     }
 
