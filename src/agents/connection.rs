@@ -35,8 +35,8 @@ use crate::telemetry::frames::{RejectReason, count_rejected};
 /// The maximum number of agents on one socket. Gateways typically carry hundreds.
 const AGENTS_PER_SOCKET_MAX: usize = 4096;
 
-/// The number of new agents that a gateway may introduce after one wait. Their replies can then share a write.
-const AGENTS_PER_WAIT: u8 = 16;
+/// The number of messages that a gateway may send after one wait. Their replies can then share a write.
+const MESSAGES_PER_WAIT: u8 = 16;
 
 /// Close code for a socket whose agents were all forgotten, or whose token was revoked (RFC 6455: policy violation).
 const POLICY_VIOLATION: u16 = 1008;
@@ -114,7 +114,7 @@ impl AgentHandler for AgentEndpoint {
             agents: AttachedAgents::default(),
             pending_receipts: Vec::new(),
             must_prompt: false,
-            admitted_agents: 0,
+            admitted_messages: 0,
         }
     }
 
@@ -198,8 +198,8 @@ pub struct AgentSocket {
     pending_receipts: Vec<WriteReceipt>,
     /// Whether to prompt the socket's only agent for a message, so that the reply can assign a new uid.
     must_prompt: bool,
-    /// How many more new agents may pass without waiting for the log.
-    admitted_agents: u8,
+    /// How many more messages may pass without waiting for the log.
+    admitted_messages: u8,
 }
 
 impl AgentSocket {
@@ -255,18 +255,15 @@ impl AgentConnection for AgentSocket {
         if self.may_wait() && frame::peek_uid(&payload).is_none_or(is_new_agent) {
             // Wait before decoding, because the decoded message is several times larger.
             Box::pin(self.server.batches.wait_for_room()).await;
-            self.admitted_agents = AGENTS_PER_WAIT;
+            self.admitted_messages = MESSAGES_PER_WAIT;
         }
+        self.admitted_messages = self.admitted_messages.saturating_sub(1);
         let (reply, malformed) = self.handle_payload(payload);
         let (reply, attachment) = reply.resolve().await;
-        let agent_count = self.agents.len();
         match attachment {
             Attachment::Attached(agent) => self.agents.insert(agent),
             Attachment::Left(uid) => self.agents.remove(uid),
             Attachment::Unchanged => {}
-        }
-        if self.agents.len() > agent_count {
-            self.admitted_agents = self.admitted_agents.saturating_sub(1);
         }
         self.keep_receipt(reply.receipt);
         exchange::record_latency(started);
@@ -282,7 +279,7 @@ impl AgentConnection for AgentSocket {
     /// while the node has no lease, because the log may then be unavailable for a long time.
     fn may_wait(&self) -> bool {
         let server = &self.server;
-        let is_admitted = self.agents.is_empty() || self.admitted_agents > 0;
+        let is_admitted = self.agents.is_empty() || self.admitted_messages > 0;
         server.batches.is_congested() && !is_admitted && server.may_act()
     }
 

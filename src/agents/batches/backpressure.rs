@@ -115,7 +115,7 @@ mod tests {
             let reply = tokio::time::timeout(WAIT_MAX - Duration::from_secs(1), reply);
             let reply = reply.await.expect("a batch should wake the gateway");
             assert!(!reply.malformed);
-            // One wait admits sixteen agents.
+            // One wait admits sixteen messages.
             server.batches.set_paused(true);
             congest(&server.batches);
             for agent in 3..=17 {
