@@ -109,7 +109,7 @@ fn frames() -> impl Strategy<Value = Vec<u8>> {
         3 => Just(fragmented.concat()),
         1 => Just(encode(&header(OpCode::Control(Control::Close), true), 0)),
         1 => Just(encode(&header(binary, false), 1)),
-        1 => Just(encode(&FrameHeader { mask: None, ..header(binary, true) }, 9)),
+        1 => Just(encode(&FrameHeader { mask: None, ..header(binary, true) }, 130)),
         1 => Just(encode(&FrameHeader { rsv1: true, ..header(binary, true) }, 9)),
         1 => arbitrary.prop_map(|(opcode, (is_final, rsv1, mask), len)| {
             encode(&FrameHeader { rsv1, mask, ..header(opcode.into(), is_final) }, len)
