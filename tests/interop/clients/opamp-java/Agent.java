@@ -21,6 +21,8 @@ import java.util.List;
 import java.util.Map;
 import java.util.UUID;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
 import okhttp3.OkHttpClient;
 import okio.ByteString;
 import opamp.proto.AgentConfigFile;
@@ -38,10 +40,13 @@ public final class Agent implements OpampClient.Callbacks {
   private static final Duration PING = Duration.ofSeconds(5);
   private static final Duration RETRY = Duration.ofSeconds(1);
   private static final Duration GOODBYE = Duration.ofSeconds(1);
+  private static final Duration ANSWER = Duration.ofSeconds(5);
   private static final Duration LOOK = Duration.ofMillis(100);
   private static final int LOOKS_OF_THE_RESTLESS = 30;
 
   private final Effective effective = new Effective();
+  // over HTTP, one permit for each poll that was answered
+  private final Semaphore answers = new Semaphore(0);
 
   private static final class Effective extends State.EffectiveConfig {
     private volatile String body = "";
@@ -67,6 +72,7 @@ public final class Agent implements OpampClient.Callbacks {
   @Override
   public void onConnect(OpampClient client) {
     say("connected", "");
+    answers.release();
   }
 
   @Override
@@ -103,6 +109,11 @@ public final class Agent implements OpampClient.Callbacks {
       status.status(RemoteConfigStatuses.RemoteConfigStatuses_APPLIED);
     }
     client.setRemoteConfigStatus(status.build());
+  }
+
+  private void awaitNextAnswer() throws InterruptedException {
+    answers.drainPermits();
+    answers.tryAcquire(ANSWER.toMillis(), TimeUnit.MILLISECONDS);
   }
 
   private static RequestService service(String endpoint) {
@@ -172,8 +183,17 @@ public final class Agent implements OpampClient.Callbacks {
         }
       }
     } catch (InterruptedException asked) {
+      boolean polls = endpoint.startsWith("http");
+      if (polls) {
+        // the goodbye goes with the next poll, and a client that is closed during a poll schedules no next one
+        agent.awaitNextAnswer();
+        Thread.sleep(POLLING.toMillis() / 2);
+      }
       client.close();
       // the goodbye is sent by a thread that does not keep the process alive
+      if (polls) {
+        agent.awaitNextAnswer();
+      }
       Thread.sleep(GOODBYE.toMillis());
       say("stopped", "");
     } finally {
