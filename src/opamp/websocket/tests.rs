@@ -42,7 +42,7 @@ impl AsyncRead for Connection {
     }
 }
 
-/// What the server read, with errors as text, and what it wrote.
+/// The messages that the server read, with errors as text, and the bytes that it wrote.
 type Transcript = (Vec<Result<Message, String>>, Vec<u8>);
 
 async fn run_ours(input: Connection) -> Transcript {

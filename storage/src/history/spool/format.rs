@@ -69,7 +69,7 @@ pub(super) struct Span {
     pub(super) bytes: u32,
 }
 
-/// What the index knows about an event. The order of entries is the order of the event rows.
+/// The index entry of an event. Entries sort in the same order as the event rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Entry {
     pub(super) agent: InstanceUid,

@@ -1,4 +1,4 @@
-//! What the spool knows about a segment, and how it reads one.
+//! The in-memory state of a segment, and the reader of its file.
 
 use std::io;
 use std::ops::Range;
