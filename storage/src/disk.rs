@@ -3,6 +3,7 @@
 //! sled does not survive a full disk, so writes stop before the disk is full.
 
 use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -99,6 +100,20 @@ impl DiskState {
                 self.watermark_bytes >> 20
             )
         })
+    }
+}
+
+/// Creates a directory that only this user can read, with any missing parents.
+pub(crate) fn create_private_dir(dir: &Path) -> io::Result<()> {
+    let mut builder = std::fs::DirBuilder::new();
+    builder.recursive(true).mode(0o700).create(dir)
+}
+
+/// Removes a file. It is not an error if the file does not exist.
+pub(crate) fn remove_file(path: &Path) -> io::Result<()> {
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        Ok(()) | Err(_) => Ok(()),
     }
 }
 

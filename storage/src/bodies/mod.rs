@@ -8,7 +8,6 @@ mod pack;
 mod packs;
 
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -19,6 +18,7 @@ use sha2::{Digest, Sha256};
 
 use self::files::BodyFiles;
 use self::packs::Packs;
+use crate::disk::{create_private_dir, remove_file};
 
 /// The size of the largest body that is stored in a pack. Creating a file costs more than writing this many bytes.
 const PACKED_BYTES_MAX: usize = 16 * 1024;
@@ -48,6 +48,7 @@ impl Bodies {
     /// # Errors
     /// Fails if the directory cannot be created or read.
     pub fn open(dir: &Path) -> io::Result<Self> {
+        // Bodies can contain secrets.
         create_private_dir(dir)?;
         Ok(Self {
             dir: dir.to_owned(),
@@ -140,20 +141,6 @@ impl Bodies {
             kept_bytes: packed.kept_bytes + files.kept_bytes,
             removed: packed.removed + files.removed,
         })
-    }
-}
-
-/// Creates a directory that only this user can read, because bodies can contain secrets.
-fn create_private_dir(dir: &Path) -> io::Result<()> {
-    let mut builder = std::fs::DirBuilder::new();
-    builder.recursive(true).mode(0o700).create(dir)
-}
-
-/// Removes a file. It is not an error if the file does not exist.
-fn remove_file(path: &Path) -> io::Result<()> {
-    match std::fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        Ok(()) | Err(_) => Ok(()),
     }
 }
 

@@ -1,13 +1,13 @@
 //! The spool's interface to the file system. Tests implement it with a model of crashes.
 
 use std::fmt::Debug;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::disk::Disk;
+use crate::disk::{Disk, create_private_dir, remove_file};
 
 /// A directory without subdirectories. A crash may undo any change that was made after the last [`Directory::sync`].
 ///
@@ -67,8 +67,7 @@ impl DiskDirectory {
     /// Fails if the directories cannot be created.
     pub fn create(parent: &Path, disk: Disk) -> io::Result<Self> {
         let path = parent.join("segments");
-        let mut builder = DirBuilder::new();
-        builder.recursive(true).mode(0o700).create(&path)?;
+        create_private_dir(&path)?;
         File::open(parent)?.sync_all()?;
         File::open(parent.join(".."))?.sync_all()?;
         Ok(Self { path, disk })
@@ -93,10 +92,7 @@ impl Directory for DiskDirectory {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        match fs::remove_file(self.path.join(name)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            result => result,
-        }
+        remove_file(&self.path.join(name))
     }
 
     fn sync(&self) -> io::Result<()> {
