@@ -151,30 +151,6 @@ impl Agent {
         self.lock().ownership.fence()
     }
 
-    /// Queues a restart. The log must already record its delivery as sent.
-    ///
-    /// # Errors
-    /// Fails if the agent does not accept restarts or its mailbox is full.
-    pub fn restart(&self, id: InstructionId) -> Result<(), InstructionError> {
-        self.state.lock().session.restart(id)?;
-        self.wake();
-        Ok(())
-    }
-
-    /// Queues a custom message. The log must already record its delivery as sent.
-    ///
-    /// # Errors
-    /// Fails if the agent lacks the capability or its mailbox is full.
-    pub fn custom_message(
-        &self,
-        id: InstructionId,
-        message: ampora_proto::wire::CustomMessage,
-    ) -> Result<(), InstructionError> {
-        self.state.lock().session.custom_message(id, message)?;
-        self.wake();
-        Ok(())
-    }
-
     /// Whether the mailbox has room for another custom message.
     pub fn can_queue_message(&self) -> bool {
         self.state.lock().session.can_queue_message()

@@ -6,6 +6,7 @@
 //! push is marked afterwards (at least once).
 
 pub mod accepted;
+mod at_most_once;
 mod in_doubt;
 mod restarts;
 
@@ -30,6 +31,7 @@ use super::server::AgentServer;
 use crate::cluster::origin;
 use crate::telemetry::names;
 
+use at_most_once::OneTimeAction;
 use in_doubt::{InDoubt, MarkStatus};
 
 /// The maximum number of marks per log entry.
@@ -261,17 +263,13 @@ pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
         match action {
             Action::Restart => {
                 if mutants::is_active(Mutant::RestartBeforeMark) {
-                    if agent.restart(InstructionId(dispatch.0)).is_ok() {
+                    if at_most_once::queue(&agent, dispatch, fence, OneTimeAction::Restart).is_ok()
+                    {
                         let _ = mark_sent(server, dispatch, uid, fence, None).await;
                     }
                     continue;
                 }
-                if acquire_right_to_write(server, dispatch, uid, fence).await {
-                    record_dispatch_age(server, dispatch);
-                    if let Err(error) = agent.restart(InstructionId(dispatch.0)) {
-                        fail(server, dispatch, uid, to_delivery_error(&error));
-                    }
-                }
+                at_most_once::send(server, &agent, dispatch, fence, OneTimeAction::Restart).await;
             }
             Action::PushConfig => push_config(server, &view.fleet, dispatch, &agent, fence).await,
             Action::CustomMessage {
@@ -283,17 +281,12 @@ pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
                 if !agent.can_queue_message() {
                     return;
                 }
-                if acquire_right_to_write(server, dispatch, uid, fence).await {
-                    record_dispatch_age(server, dispatch);
-                    let message = wire::CustomMessage {
-                        capability: capability.to_string(),
-                        r#type: message_type.to_string(),
-                        data: data.into(),
-                    };
-                    if let Err(error) = agent.custom_message(InstructionId(dispatch.0), message) {
-                        fail(server, dispatch, uid, to_delivery_error(&error));
-                    }
-                }
+                let action = OneTimeAction::CustomMessage(wire::CustomMessage {
+                    capability: capability.to_string(),
+                    r#type: message_type.to_string(),
+                    data: data.into(),
+                });
+                at_most_once::send(server, &agent, dispatch, fence, action).await;
             }
         }
     }
