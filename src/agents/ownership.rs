@@ -245,7 +245,6 @@ impl Ownership {
         if !self.is_connected() {
             actions.push(Action::DiscardReports);
         }
-        self.settle_claim(actions);
         let assumed_record = std::mem::replace(&mut self.has_record, true);
         if assumed_record && grant.created {
             // The session assumed an existing record, but the claim created one, so the old record was deleted.
@@ -255,9 +254,12 @@ impl Ownership {
             actions.push(Action::RecordAllReports);
         }
         if self.is_connected() {
-            self.phase = Phase::Owned(grant.fence);
+            // `Begin` compares the held reports with the fleet record, so they must not be proposed before it.
             actions.push(Action::Begin(grant.fence));
+            self.settle_claim(actions);
+            self.phase = Phase::Owned(grant.fence);
         } else {
+            self.settle_claim(actions);
             actions.push(Action::Release(grant.fence, ReleaseReason::Lost));
         }
     }

@@ -110,7 +110,7 @@ fn each_way_of_ending_a_session_returns_the_expected_actions() {
     };
     assert_eq!(
         owned.handle(Event::Granted(grant)),
-        [SettleClaim, RecordAllReports, Begin(fence)]
+        [RecordAllReports, Begin(fence), SettleClaim]
     );
 
     let actions_for = |event| { owned }.handle(event);
@@ -149,6 +149,23 @@ fn each_way_of_ending_a_session_returns_the_expected_actions() {
         expected.insert(0, RecordEnd(fence, end));
         assert_eq!(actions_for(Event::SessionEnded(fence, end)), expected);
     }
+}
+
+/// History omits a held report that the fleet record already contains when the session begins.
+#[test]
+fn session_begins_before_held_reports_can_be_committed() {
+    let mut ownership = Ownership::new(true);
+    assert_eq!(ownership.handle(Event::Connected(POLLS)), []);
+    assert_eq!(ownership.handle(Event::ClaimWanted), [Action::Claim]);
+    let grant = Grant {
+        fence: Fence(1),
+        created: false,
+        reported: false,
+    };
+    assert_eq!(
+        ownership.handle(Event::Granted(grant)),
+        [Action::Begin(grant.fence), Action::SettleClaim]
+    );
 }
 
 proptest! {
