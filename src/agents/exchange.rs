@@ -158,13 +158,24 @@ fn serve(
                 return serve(&server, &source, None, arrival, true).resolve().await;
             }
             if let Err(refusal) = prepare(&server, &source, &agent, &mut arrival).await {
-                transitions::leave(&server, &agent, source.connection(), ReleaseReason::Lost);
+                if !(refusal.is_claim_lost && is_taking_over(&source, &agent)) {
+                    transitions::leave(&server, &agent, source.connection(), ReleaseReason::Lost);
+                }
                 return (refusal, Attachment::Unchanged);
             }
             let reply = process(&server, &source, &agent, agent.lock(), arrival);
             reply.resolve().await
         }));
     }
+}
+
+/// Whether this node is taking the session from another node, or has just done so.
+///
+/// If a poll stops waiting for such a claim, its agent must stay connected, or the grant would be released at once. The
+/// poll itself is not processed: its reports could overwrite newer ones that the owner receives before the grant.
+fn is_taking_over(source: &MessageSource, agent: &Agent) -> bool {
+    source.may_take_over()
+        && agent.with(|state| state.ownership.is_claiming() || state.ownership.is_owned())
 }
 
 /// Enrolls and claims the agent. For a poll, also queues pending instructions in the session. If this node may not
@@ -191,6 +202,7 @@ async fn prepare(
             return Err(encode(transport, &reply));
         }
         // Another node claimed the session for an earlier poll, and this node has only just applied that claim.
+        // Alternatively, this node's takeover of the session is not committed yet.
         ClaimStatus::Pending if is_poll && server.owned_elsewhere(agent.uid).is_some() => {
             return Err(EncodedMessage {
                 is_claim_lost: true,

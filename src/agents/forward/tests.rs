@@ -200,6 +200,28 @@ fn takeover_from_an_unresponsive_owner_happens_at_most_once_a_minute() {
 }
 
 #[test]
+fn takeover_that_outlasts_its_poll_keeps_the_session() {
+    run(async {
+        let nodes = TestNodes::start(2).await;
+        let [link, _reverse_link] = link_nodes(&nodes);
+        let mut agent = new_poller();
+        assert!(agent.poll(nodes.node(2)).await.is_some());
+        until(|| is_owned_here(nodes.node(2), agent.uid)).await;
+        link.is_connected.store(false, Ordering::Relaxed);
+        let server = nodes.node(1);
+        server.batches.set_paused(true);
+        assert!(
+            agent.poll(server).await.is_none(),
+            "the agent is told to retry"
+        );
+        server.batches.set_paused(false);
+        until(|| is_owned_here(server, agent.uid)).await;
+        assert_eq!(nodes.owner(agent.uid), Some(1));
+        assert!(agent.poll(server).await.is_some());
+    });
+}
+
+#[test]
 fn forwarded_poll_is_never_forwarded_again() {
     run(async {
         let nodes = TestNodes::start(1).await;
