@@ -320,3 +320,47 @@ async fn register(consensus: &Consensus, node: NodeId, origin: &Origin) -> Optio
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+    use crate::agents::changes::AgentSet;
+    use crate::agents::testing::{TTL, TestNodes, run, until};
+
+    /// Takes the pending changes, and returns whether they ask for a check of all agents.
+    fn take_full_check(server: &AgentServer) -> bool {
+        let changes = server.changes.next_desired().now_or_never();
+        changes.is_some_and(|(agents, _)| agents == AgentSet::All)
+    }
+
+    #[test]
+    fn deferred_work_resumes_after_the_first_peer_joins() {
+        run(async {
+            let nodes = TestNodes::start(1).await;
+            let server = nodes.node(1);
+            nodes.freeze_clock();
+            // Stop the reconciler, so that only this test takes the changes.
+            server.tasks.stop();
+            assert!(server.tasks.finished(TTL).await);
+            // The renewal task asks for one check when it starts. Restart it, in order to take exactly that check.
+            nodes.stop_renewals(1).await;
+            take_full_check(server);
+            nodes.resume_renewals(1);
+            until(|| take_full_check(server)).await;
+            assert!(server.liveness.is_alone());
+
+            let register = Proposal::RegisterNode(RegisterNode {
+                node: NodeId(2),
+                name: "node-2".into(),
+                version: "1".into(),
+                opamp_address: "a:1".into(),
+                admin_address: "a:2".into(),
+            });
+            nodes.propose(register).await;
+            until(|| take_full_check(server)).await;
+            assert!(server.may_act() && !server.liveness.is_alone());
+        });
+    }
+}
