@@ -22,6 +22,7 @@ use crate::history::queue::HistoryQueue;
 use crate::history::reader::HistoryReader;
 use crate::history::writer::{self, EventSink, FlushWatch, TrimResult};
 use crate::tasks::Tasks;
+use crate::telemetry::history::DropReason;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -53,11 +54,12 @@ pub(super) fn start(
     let disk = Disk::new(&path, None);
     let directory = Arc::new(DiskDirectory::create(&path, disk.clone())?);
     let limits = SpoolLimits::for_size(config.history.spool_max_bytes);
-    if let Err(error) = spool::import_sled(&path, directory.clone(), limits) {
-        tracing::error!(
+    match spool::import_sled(&path, directory.clone(), limits) {
+        Ok(damaged) => DropReason::Damaged.count(damaged),
+        Err(error) => tracing::error!(
             %error,
             "cannot convert the history of an earlier version; the next start tries again"
-        );
+        ),
     }
     let stream = StreamId(u128::from_le_bytes(Entropy::system().bytes()));
     let spool = Arc::new(Spool::open(directory, node, stream, limits)?);

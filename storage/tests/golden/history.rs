@@ -137,6 +137,35 @@ fn an_interrupted_import_continues_without_duplicates() {
     check_content(&open(dir.path(), StreamId(2)), 0);
 }
 
+#[test]
+fn an_import_skips_a_damaged_record_and_counts_the_lost_events() {
+    // the prefix and position of the damaged key, and the events that remain
+    let cases: [(&str, usize, &[u64]); 5] = [
+        ("e", 4, &[1, 2, 3, 4, 6, 7]),
+        ("e", 6, &[1, 2, 3, 4, 5, 6]),
+        ("d", 0, &[1, 2, 3, 4, 5, 6, 7]),
+        ("x", 0, &[1, 2, 3, 4, 5, 6, 7]),
+        ("s", 0, &[]),
+    ];
+    for (prefix, at, expected) in cases {
+        let dir = tempfile::tempdir().expect("a temp dir should be created");
+        let kv = CrashKv::default();
+        write_old_spool(&kv, &[]);
+        let pairs = kv.range(prefix.as_bytes(), b"z", 99);
+        let (key, mut value) = pairs.expect("the read should succeed").remove(at);
+        value.pop();
+        kv.batch(vec![Op::Put(key, value)])
+            .expect("the batch should succeed");
+        let damaged = import(&kv, directory(dir.path()), SpoolLimits::default())
+            .expect("the import should succeed");
+        let read = open(dir.path(), StreamId(2)).read(STREAM, 0, 99, usize::MAX);
+        let read = read.expect("the read should succeed");
+        let seqs: Vec<u64> = read.iter().map(|spooled| spooled.seq).collect();
+        assert_eq!(seqs, expected, "{prefix}");
+        assert_eq!(damaged, 7 - expected.len() as u64, "{prefix}");
+    }
+}
+
 /// Reads, queries and shrinks a spool that has the sample events, except for the first `trimmed` ones.
 fn check_content(spool: &Spool, trimmed: usize) {
     let expected = &events()[trimmed..];

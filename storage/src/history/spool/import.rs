@@ -24,6 +24,7 @@ use crate::kv::{Kv, SledKv};
 use crate::parts;
 
 /// Imports the sled database in `path`, if there is one, and then deletes its files. Call this before [`Spool::open`].
+/// Returns the number of damaged events that were skipped.
 ///
 /// # Errors
 /// Fails in the same cases as [`import`], or if the files cannot be deleted. The call can then be repeated.
@@ -31,12 +32,13 @@ pub fn import_sled(
     path: &Path,
     directory: Arc<dyn Directory>,
     limits: SpoolLimits,
-) -> io::Result<()> {
+) -> io::Result<u64> {
     let database = path.join("db");
+    let mut damaged = 0;
     if database.try_exists()? {
         tracing::info!("converting the history spool of an earlier version");
         let kv = SledKv::open(path, Arc::new(|_| {}))?;
-        import(&kv, directory, limits)?;
+        damaged = import(&kv, directory, limits)?;
         drop(kv);
         // This file goes first, so that an incomplete database is never opened.
         fs::remove_file(database)?;
@@ -50,22 +52,38 @@ pub fn import_sled(
             _ => {}
         }
     }
-    Ok(())
+    Ok(damaged)
 }
 
 /// Durably adds the streams of an old spool to the spool in `directory`, with their events, documents and export
 /// cursors. It continues where an earlier call has stopped.
 ///
+/// Damaged records are logged and skipped. Returns the number of events that are lost because of them.
+///
 /// # Errors
-/// Fails if the disk fails or is nearly full, or if the old spool is damaged.
-pub fn import(kv: &dyn Kv, directory: Arc<dyn Directory>, limits: SpoolLimits) -> io::Result<()> {
+/// Fails if the disk fails or is nearly full, or if the keys of the old spool cannot be listed.
+pub fn import(kv: &dyn Kv, directory: Arc<dyn Directory>, limits: SpoolLimits) -> io::Result<u64> {
     // nothing is appended to this stream
     let mut spool = Spool::open(directory, NodeId(0), StreamId(0), limits)?;
-    parts::walk(kv, b"s", b"t", |key, value| {
-        let ordinal = key.get(1..5).ok_or_else(damaged)?;
-        spool.resume(decode(EnvelopeKind::HistoryStream, &value)?);
-        spool.import_stream(kv, ordinal).map(|()| true)
-    })
+    let mut damaged = 0;
+    parts::walk_keys(kv, b"s", b"t", |key| {
+        let Some(ordinal) = key.get(1..5) else {
+            return Ok(());
+        };
+        let stream: Option<Stream> =
+            read(kv, key, |value| decode(EnvelopeKind::HistoryStream, value))?;
+        let Some(stream) = stream else {
+            // events cannot be stored without the ID of their stream
+            return walk_events(kv, ordinal, 1, |_| {
+                damaged += 1;
+                Ok(())
+            });
+        };
+        spool.resume(stream);
+        damaged += spool.import_stream(kv, ordinal)?;
+        Ok(())
+    })?;
+    Ok(damaged)
 }
 
 impl Spool {
@@ -81,47 +99,75 @@ impl Spool {
         self.writer.get_mut().last_appended_seq = seq;
     }
 
-    fn import_stream(&self, kv: &dyn Kv, ordinal: &[u8]) -> io::Result<()> {
+    /// Returns the number of damaged events.
+    fn import_stream(&self, kv: &dyn Kv, ordinal: &[u8]) -> io::Result<u64> {
         let mut writer = self.writer.lock();
         // The cursor goes first, so that no event in flight is ever without it.
         if let Some(value) = kv.get(&[b"x", ordinal].concat())? {
             let (mut fields, known) = (Fields(&value), writer.sent(self.current.id));
-            let sent = SentCursor {
-                confirmed: fields.u64().ok_or_else(damaged)?.max(known.confirmed),
-                attempted: fields.u64().ok_or_else(damaged)?.max(known.attempted),
-            };
-            writer.set_sent(self.current.id, sent);
-            self.save_marks(&mut writer, true)?;
+            if let (Some(confirmed), Some(attempted)) = (fields.u64(), fields.u64()) {
+                let sent = SentCursor {
+                    confirmed: confirmed.max(known.confirmed),
+                    attempted: attempted.max(known.attempted),
+                };
+                writer.set_sent(self.current.id, sent);
+                self.save_marks(&mut writer, true)?;
+            } else {
+                tracing::warn!("skipping a damaged export cursor of an earlier version");
+            }
         }
-        let from = [b"e", ordinal, &(self.flushed() + 1).to_be_bytes()].concat();
-        let to = [b"e", ordinal, &[0xff; 9]].concat();
-        parts::walk(kv, &from, &to, |key, value| {
+        let mut damaged = 0;
+        walk_events(kv, ordinal, self.flushed() + 1, |key| {
             let seq = key.get(5..).and_then(|seq| Fields(seq).u64());
-            let event: Event = decode(EnvelopeKind::SpooledEvent, &value)?;
+            let event: Option<Event> =
+                read(kv, key, |value| decode(EnvelopeKind::SpooledEvent, value))?;
+            let (Some(seq), Some(event)) = (seq, event) else {
+                damaged += 1;
+                return Ok(());
+            };
             let document = event.document.map(|hash| document(kv, hash));
             let document = document.transpose()?.flatten();
             if !self.directory.has_room(0) {
                 return Err(io::ErrorKind::StorageFull.into());
             }
-            let numbered = (seq.ok_or_else(damaged)?, &event, document.as_ref());
-            self.append_numbered(&mut writer, &[numbered])
-                .map(|()| true)
+            self.append_numbered(&mut writer, &[(seq, &event, document.as_ref())])
         })?;
-        self.seal(&mut writer)
+        self.seal(&mut writer)?;
+        Ok(damaged)
     }
 }
 
-fn document(kv: &dyn Kv, hash: BodyHash) -> io::Result<Option<Document>> {
-    let Some(text) = parts::get(kv, &[b"d", &hash.0[..]].concat())? else {
-        return Ok(None);
-    };
-    let body = str::from_utf8(&text).map_err(|_| damaged())?.into();
-    Ok(Some(Document { hash, body }))
+/// Calls `visit` with the key of each event of a stream, starting at the number `first_seq`.
+fn walk_events(
+    kv: &dyn Kv,
+    ordinal: &[u8],
+    first_seq: u64,
+    visit: impl FnMut(&[u8]) -> io::Result<()>,
+) -> io::Result<()> {
+    let from = [b"e", ordinal, &first_seq.to_be_bytes()].concat();
+    let to = [b"e", ordinal, &[0xff; 9]].concat();
+    parts::walk_keys(kv, &from, &to, visit)
 }
 
-fn damaged() -> io::Error {
-    io::Error::new(
-        io::ErrorKind::InvalidData,
-        "the history spool of an earlier version is damaged",
-    )
+fn document(kv: &dyn Kv, hash: BodyHash) -> io::Result<Option<Document>> {
+    read(kv, &[b"d", &hash.0[..]].concat(), |text| {
+        let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
+        let body = str::from_utf8(text).map_err(invalid)?.into();
+        Ok(Document { hash, body })
+    })
+}
+
+/// Reads and parses a value. Returns `None` if it is missing or damaged.
+fn read<T>(
+    kv: &dyn Kv,
+    key: &[u8],
+    parse: impl FnOnce(&[u8]) -> io::Result<T>,
+) -> io::Result<Option<T>> {
+    match parts::get(kv, key).and_then(|value| value.as_deref().map(parse).transpose()) {
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+            tracing::warn!(%error, "skipping a damaged history record of an earlier version");
+            Ok(None)
+        }
+        result => result,
+    }
 }
