@@ -52,6 +52,7 @@ struct State {
     /// The number of changes and syncs that still succeed, and the number that fail after them.
     fault: (usize, usize),
     is_full: bool,
+    rejects_writes: bool,
 }
 
 impl State {
@@ -127,6 +128,11 @@ impl CrashDisk {
     /// Makes the disk report that it has no room.
     pub(crate) fn fill(&self) {
         self.0.lock().is_full = true;
+    }
+
+    /// Makes all writes fail or succeed. The disk still reports that it has room, and files can still be removed.
+    pub(crate) fn reject_writes(&self, rejects_writes: bool) {
+        self.0.lock().rejects_writes = rejects_writes;
     }
 
     /// Returns the names and sizes of the segments, oldest first.
@@ -207,6 +213,9 @@ impl SpoolFile for CrashFile {
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut state = self.0.0.lock();
+        if state.rejects_writes {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         let result = state.attempt();
         let written = bytes.len() / if result.is_ok() { 1 } else { 2 };
         state.change(

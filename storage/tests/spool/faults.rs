@@ -79,6 +79,12 @@ fn shrink(spool: &Spool, bytes_max: u64, policy: ShrinkPolicy) -> std::io::Resul
     panic!("shrinking does not end");
 }
 
+/// Takes many steps, even if some fail. Returns the number of events that are reported as lost.
+fn shrink_despite_errors(spool: &Spool, bytes_max: u64, policy: ShrinkPolicy) -> u64 {
+    let steps = (0..99).filter_map(|_| spool.shrink_to(bytes_max, policy).ok());
+    steps.map(|shrunk| shrunk.collapsed + shrunk.dropped).sum()
+}
+
 #[test]
 fn a_power_cut_while_collapsing_loses_no_latest_event() {
     for (successes, seed) in (0..40).flat_map(|n| (0..20).map(move |seed| (n, seed))) {
@@ -101,8 +107,7 @@ fn events_that_were_removed_in_a_failed_step_are_reported_later() {
     for successes in 0..40 {
         let (disk, spool) = filled(3);
         disk.fail(successes, 1);
-        let steps = (0..99).filter_map(|_| spool.shrink_to(800, ShrinkPolicy::Collapse).ok());
-        let counted: u64 = steps.map(|shrunk| shrunk.collapsed + shrunk.dropped).sum();
+        let counted = shrink_despite_errors(&spool, 800, ShrinkPolicy::Collapse);
         assert_eq!(counted + spool.events(), 30);
     }
 }
@@ -119,6 +124,40 @@ fn a_full_disk_deletes_segments_but_rewrites_none() {
     assert_eq!(seqs(&spool), (1..=10).chain(31..=40).collect::<Vec<_>>());
     while spool.expire(35).expect("expiry should succeed").more {}
     assert_eq!((spool.events(), disk.segments().len()), (6, 1));
+}
+
+#[test]
+fn rewrites_that_keep_failing_delete_the_oldest_segments_without_events_in_flight() {
+    for policy in [ShrinkPolicy::Collapse, ShrinkPolicy::Oldest] {
+        let (disk, spool) = filled(4);
+        spool
+            .mark_sending(STREAM, 1)
+            .expect("the mark should be stored");
+        disk.reject_writes(true);
+        assert_eq!(shrink_despite_errors(&spool, 2200, policy), 20);
+        assert_eq!(seqs(&spool), (1..=10).chain(31..=40).collect::<Vec<_>>());
+    }
+}
+
+#[test]
+fn a_rewrite_that_fails_briefly_deletes_no_segment() {
+    let (disk, spool) = filled(3);
+    let events = Vec::from_iter(stored(&spool).into_values());
+    // The second round checks that the failures of the first one no longer count.
+    for _ in 0..2 {
+        disk.reject_writes(true);
+        for _ in 0..2 {
+            assert!(shrink(&spool, 1000, ShrinkPolicy::Collapse).is_err());
+        }
+        disk.reject_writes(false);
+        let shrunk =
+            shrink(&spool, 1000, ShrinkPolicy::Collapse).expect("shrinking should succeed");
+        assert_eq!((shrunk.dropped, spool.events()), (0, 4));
+        for batch in events.chunks(10) {
+            spool.append(batch, &[]).expect("the append should succeed");
+        }
+        spool.flush().expect("the flush should succeed");
+    }
 }
 
 #[test]

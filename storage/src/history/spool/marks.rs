@@ -31,6 +31,11 @@ impl SentCursor {
     pub(super) fn is_in_flight(self, seq: u64) -> bool {
         seq > self.confirmed && seq <= self.attempted
     }
+
+    /// Returns whether any of the events from `first_seq` to `last_seq` may be on its way to the sink.
+    pub(super) fn is_any_in_flight(self, first_seq: u64, last_seq: u64) -> bool {
+        first_seq.max(self.confirmed.saturating_add(1)) <= last_seq.min(self.attempted)
+    }
 }
 
 /// The content of a file. This type is stored.

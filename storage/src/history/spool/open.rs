@@ -91,6 +91,8 @@ pub(super) struct WriteState {
     /// Whether a segment was created, replaced or deleted since the directory was synced.
     pub(super) is_directory_changed: bool,
     pub(super) shrinking: ShrinkState,
+    /// The number of shrinking steps that have failed since shrinking last ran to its end.
+    pub(super) failed_steps: u32,
     /// Removed events that [`Spool::shrink_to`] has not reported yet.
     pub(super) unreported: ShrinkResult,
     /// The export position of each stream that has one.
@@ -147,6 +149,7 @@ impl Spool {
                 last_appended_seq: 0,
                 is_directory_changed: true,
                 shrinking: ShrinkState::default(),
+                failed_steps: 0,
                 unreported: ShrinkResult::default(),
                 sent: marks.sent,
                 mark_files,

@@ -131,7 +131,7 @@ impl Spool {
             .into())
     }
 
-    fn delete(&self, writer: &mut WriteState, name: Name) -> io::Result<()> {
+    pub(super) fn delete(&self, writer: &mut WriteState, name: Name) -> io::Result<()> {
         writer.is_directory_changed = true;
         self.directory.remove(&name.file_name())?;
         self.segments.write().retain(|segment| segment.name != name);

@@ -9,7 +9,11 @@ use super::collapse::{Search, Source};
 use super::format::Name;
 use super::marks::SentCursor;
 use super::open::{Spool, WriteState};
+use super::remove::Removed;
 use crate::history::event::StreamId;
+
+/// The number of failed steps at which shrinking starts to delete whole segments.
+const FAILED_STEPS_MAX: u32 = 3;
 
 /// Selects the events to keep in a spool that is too large.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,10 +96,13 @@ impl Spool {
     }
 
     /// Takes one step to shrink a spool whose [`Spool::disk_bytes`] exceed `bytes_max`, or that has too many segments.
-    /// A step rewrites or deletes at most one segment, and is durable when the function returns.
+    /// A step normally rewrites or deletes at most one segment. It is durable when the function returns.
     ///
     /// Once a limit is exceeded, further calls continue until the spool is down to 7/8 of both limits. If the disk has
     /// no room to rewrite segments, they are deleted instead, unless they have events in flight.
+    ///
+    /// If steps keep failing, a single step deletes as many of the oldest segments without events in flight as the
+    /// limits require. It does not continue to 7/8, because the next attempt to rewrite segments may succeed.
     ///
     /// # Errors
     /// Fails if the disk fails. The next successful step reports the events that were removed nevertheless.
@@ -109,7 +116,23 @@ impl Spool {
         };
         let mut state = std::mem::take(&mut writer.shrinking);
         if exceeds(&state) {
-            state = self.shrink_step(&mut writer, state, policy)?;
+            state = match self.shrink_step(&mut writer, state, policy) {
+                Ok(next) => {
+                    if matches!(next, ShrinkState::Idle) || !exceeds(&next) {
+                        writer.failed_steps = 0;
+                    }
+                    next
+                }
+                Err(error) => {
+                    writer.failed_steps = writer.failed_steps.saturating_add(1);
+                    if writer.failed_steps < FAILED_STEPS_MAX {
+                        return Err(error);
+                    }
+                    tracing::warn!(%error, "cannot shrink the history spool; deleting its oldest files");
+                    self.delete_oldest(&mut writer, &|| exceeds(&ShrinkState::Idle))?;
+                    ShrinkState::Idle
+                }
+            };
         }
         let more = !matches!(state, ShrinkState::Idle) && exceeds(&state);
         writer.shrinking = if more { state } else { ShrinkState::Idle };
@@ -177,5 +200,40 @@ impl Spool {
         writer.unreported.exported += removed.exported;
         writer.unreported.dropped += removed.lost;
         Ok(ShrinkState::Dropping(Some(name)))
+    }
+
+    /// Deletes the oldest segments without events in flight while `exceeds` returns true. This works even if the
+    /// segments cannot be read or copied.
+    fn delete_oldest(&self, writer: &mut WriteState, exceeds: &dyn Fn() -> bool) -> io::Result<()> {
+        self.flush_locked(writer)?;
+        let segments = self.segments.read().clone();
+        for segment in segments {
+            if !exceeds() {
+                break;
+            }
+            let (name, last_seq) = (segment.name, segment.summary.last_seq);
+            let sent = writer.sent(name.stream.id);
+            if sent.is_any_in_flight(name.first_seq, last_seq) {
+                continue;
+            }
+            // A rewrite that keeps no event writes nothing, but it reads the index to count the events.
+            let removed = match self.rewrite(writer, name, &|_, _| false) {
+                Ok(removed) => removed.unwrap_or_default(),
+                Err(error) => {
+                    self.delete(writer, name)?;
+                    let file = name.file_name();
+                    tracing::warn!(file, %error, "deleted a history file that cannot be read");
+                    let live = u64::from(segment.live_events);
+                    let lost = live.min(last_seq.saturating_sub(sent.confirmed));
+                    Removed {
+                        exported: live - lost,
+                        lost,
+                    }
+                }
+            };
+            writer.unreported.exported += removed.exported;
+            writer.unreported.dropped += removed.lost;
+        }
+        self.sync_directory(writer)
     }
 }
