@@ -53,6 +53,8 @@ struct State {
     fault: (usize, usize),
     is_full: bool,
     rejects_writes: bool,
+    /// The inode and offset of each byte that cannot be read.
+    unreadable: Vec<(usize, usize)>,
 }
 
 impl State {
@@ -135,6 +137,18 @@ impl CrashDisk {
         self.0.lock().rejects_writes = rejects_writes;
     }
 
+    /// Makes all reads that include one byte of a file fail with `EIO`.
+    pub(crate) fn fail_reads(&self, name: &str, at: usize) {
+        let mut state = self.0.lock();
+        let inode = state.visible[name];
+        state.unreadable.push((inode, at));
+    }
+
+    /// Makes all bytes readable again.
+    pub(crate) fn allow_reads(&self) {
+        self.0.lock().unreadable.clear();
+    }
+
     /// Returns the names and sizes of the segments, oldest first.
     pub(crate) fn segments(&self) -> Vec<(String, u64)> {
         let state = self.0.lock();
@@ -206,7 +220,12 @@ impl SpoolFile for CrashFile {
 
     fn read(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         let (state, at) = (self.0.0.lock(), index(offset)?);
-        let bytes = state.inodes[self.1].visible.get(at..at + buffer.len());
+        let range = at..at + buffer.len();
+        let is_hit = |(inode, byte): &(usize, usize)| *inode == self.1 && range.contains(byte);
+        if state.unreadable.iter().any(is_hit) {
+            return Err(io::Error::from_raw_os_error(libc::EIO));
+        }
+        let bytes = state.inodes[self.1].visible.get(range);
         buffer.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
     }

@@ -5,13 +5,22 @@ use std::sync::Arc;
 
 use ampora_raft::ids::{Fence, InstanceUid, NodeId};
 use ampora_storage::history::event::{Event, EventKind, StreamId};
-use ampora_storage::history::spool::{Directory, ShrinkPolicy, ShrinkResult, Spool, SpoolLimits};
+use ampora_storage::history::query::Query;
+use ampora_storage::history::spool::{
+    Directory, ShrinkPolicy, ShrinkResult, Spool, SpoolLimits, import,
+};
+use ampora_storage::kv::CrashKv;
 use proptest::prelude::*;
 
 use super::disk::CrashDisk;
 use super::events;
 
 const STREAM: StreamId = StreamId(1);
+
+// Offsets in a sealed segment of `filled`.
+const IN_RECORD: usize = 0;
+const IN_TABLE: usize = 600;
+const IN_SUMMARY: usize = 1089;
 
 fn limits() -> SpoolLimits {
     SpoolLimits {
@@ -218,6 +227,74 @@ fn the_events_of_a_missing_file_are_counted() {
     assert_eq!(seqs(&spool), (11..=20).collect::<Vec<_>>());
     let shrunk = shrink(&spool, u64::MAX, ShrinkPolicy::Oldest).expect("the step should succeed");
     assert_eq!((shrunk.damaged, spool.events()), (10, 10));
+}
+
+#[test]
+fn a_transient_read_error_loses_no_event() {
+    // the second segment is not sealed
+    for (segment, at) in [
+        (0, IN_RECORD),
+        (0, IN_TABLE),
+        (0, IN_SUMMARY),
+        (1, IN_RECORD),
+    ] {
+        let (disk, _) = filled(2);
+        let (name, _) = disk.segments().remove(segment);
+        disk.fail_reads(&name, at);
+        let spool = open(&disk, 2);
+        assert_eq!(
+            shrink_despite_errors(&spool, u64::MAX, ShrinkPolicy::Oldest),
+            0
+        );
+        let read = spool.read(STREAM, 0, usize::MAX, usize::MAX);
+        let error = read.expect_err("the read should not skip events");
+        assert!(error.to_string().contains(&name), "{error}");
+        disk.allow_reads();
+        assert_eq!(
+            shrink_despite_errors(&spool, u64::MAX, ShrinkPolicy::Oldest),
+            0
+        );
+        assert_eq!(seqs(&spool), (1..=20).collect::<Vec<_>>(), "byte {at}");
+    }
+}
+
+#[test]
+fn a_permanent_read_error_stops_neither_startup_nor_queries_nor_shrinking() {
+    let query = Query {
+        agent: InstanceUid::from_u128(11),
+        since_ms: None,
+        until_ms: None,
+        kinds: Vec::new(),
+        below: None,
+        limit: 9,
+    };
+    // without its summary, the events of a segment cannot be counted
+    for (at, known_events) in [(IN_RECORD, 40), (IN_TABLE, 40), (IN_SUMMARY, 30)] {
+        for policy in [ShrinkPolicy::Collapse, ShrinkPolicy::Oldest] {
+            let (disk, _) = filled(4);
+            disk.fail_reads(&disk.segments()[0].0, at);
+            disk.fail_reads("marks.0", 0);
+            let spool = open(&disk, 2);
+            let found = spool.query(&query).expect("the query should succeed");
+            assert_eq!(found.items.len(), 1, "byte {at}");
+            let lost = shrink_despite_errors(&spool, 3400, policy);
+            let bytes: u64 = disk.segments().iter().map(|(_, bytes)| bytes).sum();
+            assert!(bytes <= 3400, "byte {at}");
+            assert_eq!(lost + seqs(&spool).len() as u64, known_events, "byte {at}");
+        }
+    }
+}
+
+#[test]
+fn an_unreadable_segment_delays_the_import_and_can_be_deleted_by_hand() {
+    let (disk, _) = filled(2);
+    let (name, _) = disk.segments().remove(0);
+    disk.fail_reads(&name, IN_SUMMARY);
+    assert!(import(&CrashKv::default(), Arc::new(disk.clone()), limits()).is_err());
+    let spool = open(&disk, 2);
+    disk.remove(&name).expect("the file should be removed");
+    shrink(&spool, u64::MAX, ShrinkPolicy::Oldest).expect("the step should succeed");
+    assert_eq!(seqs(&spool), (11..=20).collect::<Vec<_>>());
 }
 
 proptest! {

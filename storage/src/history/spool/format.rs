@@ -291,13 +291,14 @@ impl Summary {
     }
 }
 
-/// Reads a part of a file. Returns `None` if the file is too short or the disk cannot read the part.
+/// Reads a part of a file. Returns `None` if the file is too short.
+///
+/// An error of the disk is not damage, because the next read may succeed.
 pub(super) fn read(file: &dyn SpoolFile, offset: u64, bytes: usize) -> io::Result<Option<Vec<u8>>> {
     let mut buffer = vec![0; bytes];
     match file.read(offset, &mut buffer) {
         Ok(()) => Ok(Some(buffer)),
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
-        Err(error) if error.raw_os_error() == Some(libc::EIO) => Ok(None),
         Err(error) => Err(error),
     }
 }

@@ -65,6 +65,10 @@ pub fn import_sled(
 pub fn import(kv: &dyn Kv, directory: Arc<dyn Directory>, limits: SpoolLimits) -> io::Result<u64> {
     // nothing is appended to this stream
     let mut spool = Spool::open(directory, NodeId(0), StreamId(0), limits)?;
+    if !spool.names(&|segment| !segment.is_loaded).is_empty() {
+        // the point at which an earlier import has stopped is unknown
+        return Err(io::Error::other("a history file cannot be read"));
+    }
     let mut damaged = 0;
     parts::walk_keys(kv, b"s", b"t", |key| {
         let Some(ordinal) = key.get(1..5) else {

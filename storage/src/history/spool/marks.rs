@@ -61,7 +61,13 @@ impl MarkFiles {
     pub(super) fn open(directory: &dyn Directory) -> io::Result<(Self, Marks)> {
         let open = |name| directory.open(name, true);
         let mut files = [open("marks.0")?, open("marks.1")?];
-        let (mut marks, other) = (read(&*files[0])?, read(&*files[1])?);
+        // Lost marks cost no event: hidden events come back, and the exporter reads its cursors from the sink.
+        let [mut marks, other] = files.each_ref().map(|file| {
+            read(&**file).unwrap_or_else(|error| {
+                tracing::warn!(%error, "cannot read the marks of the history spool");
+                Marks::default()
+            })
+        });
         if other.generation > marks.generation {
             files.reverse();
             marks = other;

@@ -10,16 +10,19 @@ use ampora_raft::ids::NodeId;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
-use super::directory::Directory;
+use super::directory::{Directory, SpoolFile};
 use super::draft::Draft;
 use super::format::{Name, Summary};
 use super::marks::{MarkFiles, SentCursor};
 use super::remove::REWRITE_FILE;
-use super::segment::{Hidden, Reader, Segment};
+use super::segment::{Hidden, Reader, Segment, log_unreadable};
 use super::shrink::{ShrinkResult, ShrinkState};
 use crate::history::event::StreamId;
 
 const MIB: u64 = 1024 * 1024;
+
+/// The number of shrinking steps between two attempts to load an unreadable segment. A failing read can be slow.
+const STEPS_PER_LOAD: u32 = 30;
 
 /// Limits on the files of a spool and on the work that is done at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,6 +96,8 @@ pub(super) struct WriteState {
     pub(super) shrinking: ShrinkState,
     /// The number of shrinking steps that have failed since shrinking last ran to its end.
     pub(super) failed_steps: u32,
+    /// The number of shrinking steps before the next attempt to load unreadable segments.
+    steps_until_load: u32,
     /// Removed events that [`Spool::shrink_to`] has not reported yet.
     pub(super) unreported: ShrinkResult,
     /// The export position of each stream that has one.
@@ -119,7 +124,8 @@ impl Spool {
     /// The events of earlier runs are on the disk when the function returns, so a crash cannot lose an exported event.
     ///
     /// # Errors
-    /// Fails if the disk fails, or if the spool has events of `stream`. Damaged files are not an error.
+    /// Fails if the disk fails, or if the spool has events of `stream`. Damaged or unreadable segments are not an
+    /// error. [`Spool::shrink_to`] tries to load the unreadable ones again.
     pub fn open(
         directory: Arc<dyn Directory>,
         node: NodeId,
@@ -150,6 +156,7 @@ impl Spool {
                 is_directory_changed: true,
                 shrinking: ShrinkState::default(),
                 failed_steps: 0,
+                steps_until_load: 0,
                 unreported: ShrinkResult::default(),
                 sent: marks.sent,
                 mark_files,
@@ -158,16 +165,50 @@ impl Spool {
         };
         let mut writer = spool.writer.lock();
         for name in names {
-            let mut segment = load(&*spool.directory, name)?;
             let key = (name.stream.id, name.first_seq);
             let mark = marks.hidden.iter().find(|mark| (mark.0, mark.1) == key);
-            segment.hidden = mark.map(|mark| mark.2).unwrap_or_default();
-            spool.segments.write().push(segment);
-            spool.recount(&mut writer, name)?;
+            let hidden = mark.map(|mark| mark.2).unwrap_or_default();
+            spool.segments.write().push(Segment::unloaded(name, hidden));
         }
+        spool.load_all(&mut writer);
         spool.sync_directory(&mut writer)?;
         drop(writer);
         Ok(spool)
+    }
+
+    /// Tries again to load the unreadable segments, at every [`STEPS_PER_LOAD`] calls.
+    pub(super) fn retry_loading(&self, writer: &mut WriteState) {
+        if writer.steps_until_load == 0 {
+            writer.steps_until_load = STEPS_PER_LOAD;
+            self.load_all(writer);
+        }
+        writer.steps_until_load -= 1;
+    }
+
+    fn load_all(&self, writer: &mut WriteState) {
+        for name in self.names(&|segment| !segment.is_loaded) {
+            if let Err(error) = self.load(writer, name) {
+                log_unreadable(name, &error);
+            }
+        }
+    }
+
+    fn load(&self, writer: &mut WriteState, name: Name) -> io::Result<()> {
+        let file = match self.directory.open(&name.file_name(), false) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return self.delete(writer, name);
+            }
+            result => result?,
+        };
+        // the file counts towards the size limit even if it cannot be read
+        let bytes = u32::try_from(file.size()?).unwrap_or(u32::MAX);
+        self.update(name, |segment| segment.summary.record_bytes = bytes);
+        let loaded = read_segment(file, name)?;
+        self.update(name, |segment| {
+            let hidden = segment.hidden;
+            *segment = Segment { hidden, ..loaded };
+        });
+        self.recount(writer, name).map(drop)
     }
 
     /// Returns the current stream.
@@ -241,13 +282,18 @@ impl Spool {
         selected.map(|segment| segment.name).collect()
     }
 
-    /// Opens a segment. Returns `None` if it was deleted.
+    /// Opens a segment. Returns `None` if it was deleted, and fails if it is not loaded.
     pub(super) fn reader(&self, name: Name) -> io::Result<Option<Reader>> {
         // The file is opened under the lock, so that a rewrite cannot replace it and leave the summary outdated.
         let segments = self.segments.read();
         let Some(segment) = position(&segments, name).map(|at| segments[at].clone()) else {
             return Ok(None);
         };
+        if !segment.is_loaded {
+            return Err(io::Error::other(
+                "the file has been unreadable since startup",
+            ));
+        }
         let file = match &segment.draft {
             Some(draft) => Some(draft.file.clone()),
             None => match self.directory.open(&name.file_name(), false) {
@@ -298,9 +344,8 @@ pub(super) fn position(segments: &[Segment], name: Name) -> Option<usize> {
 }
 
 /// Reads the summary of a segment. If it has none, keeps its intact records and seals it.
-fn load(directory: &dyn Directory, name: Name) -> io::Result<Segment> {
+fn read_segment(opened: Arc<dyn SpoolFile>, name: Name) -> io::Result<Segment> {
     let file = name.file_name();
-    let opened = directory.open(&file, false)?;
     if let Some(summary) = Summary::read(&*opened)? {
         return Ok(Segment::new(name, summary, None));
     }

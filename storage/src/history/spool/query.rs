@@ -6,7 +6,7 @@ use std::io;
 
 use super::format::Entry;
 use super::open::Spool;
-use super::segment::Reader;
+use super::segment::{Reader, log_unreadable};
 use crate::history::event::EventKind;
 use crate::history::query::{Item, PAGE_BYTES_MAX, PAGE_MAX, PartialPage, Position, Query};
 
@@ -66,10 +66,10 @@ impl Newest {
 
 impl Spool {
     /// Returns a page of the flushed history of an agent. A page ends at the limit of the query or at
-    /// [`PAGE_BYTES_MAX`]. Damaged events are left out.
+    /// [`PAGE_BYTES_MAX`]. Damaged events are left out, and a read error may leave out the events of its segment.
     ///
     /// # Errors
-    /// Fails if the disk fails.
+    /// Fails if a segment cannot be opened.
     pub fn query(&self, query: &Query) -> io::Result<PartialPage> {
         let mut newest = Newest {
             items: Vec::new(),
@@ -84,7 +84,8 @@ impl Spool {
         let flushed = self.flushed();
         let names = self.names(&|segment| {
             let (oldest_ms, newest_ms) = (segment.live_oldest_ms, segment.summary.newest_ms);
-            query.since_ms.is_none_or(|since| newest_ms >= since)
+            segment.is_loaded
+                && query.since_ms.is_none_or(|since| newest_ms >= since)
                 && query.until_ms.is_none_or(|until| oldest_ms < until)
                 && query.below.is_none_or(|below| oldest_ms <= below.at_ms)
         });
@@ -97,9 +98,14 @@ impl Spool {
                 continue;
             }
             for kind in &kinds {
-                let mut entries = reader.find(query.agent, *kind)?;
-                entries.retain(|entry| name.stream != self.current || entry.seq <= flushed);
-                newest.add(&reader, &entries, query)?;
+                let added = reader.find(query.agent, *kind).and_then(|mut entries| {
+                    entries.retain(|entry| name.stream != self.current || entry.seq <= flushed);
+                    newest.add(&reader, &entries, query)
+                });
+                if let Err(error) = added {
+                    log_unreadable(name, &error);
+                    break;
+                }
             }
         }
         Ok(PartialPage::new(newest.items, newest.limit))

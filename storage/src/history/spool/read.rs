@@ -6,7 +6,7 @@ use std::io;
 use ampora_raft::ids::BodyHash;
 
 use super::open::Spool;
-use super::segment::Reader;
+use super::segment::{Reader, log_unreadable};
 use crate::history::event::{Document, SpooledEvent, StreamId};
 
 /// A range of a stream, with the documents that it refers to.
@@ -70,7 +70,7 @@ impl Spool {
     /// Damaged events are skipped and removed. [`Spool::shrink_to`] reports their number.
     ///
     /// # Errors
-    /// Fails if the disk fails.
+    /// Fails if the disk fails. Unreadable events are not skipped, because the exporter would never return to them.
     pub fn read(
         &self,
         stream: StreamId,
@@ -117,8 +117,15 @@ impl Spool {
             if page.is_full {
                 break;
             }
-            if let Some(reader) = self.reader(name)?
-                && page.add(&reader, after, upto)?
+            let with_name = |error: io::Error| {
+                let file = name.file_name();
+                io::Error::new(
+                    error.kind(),
+                    format!("cannot read the history file {file}: {error}"),
+                )
+            };
+            if let Some(reader) = self.reader(name).map_err(with_name)?
+                && page.add(&reader, after, upto).map_err(with_name)?
                 && let Err(error) = self.rewrite(&mut self.writer.lock(), name, &|_, _| true)
             {
                 let file = name.file_name();
@@ -131,13 +138,13 @@ impl Spool {
     /// Returns a document. It may still be found for a while after its last event was removed.
     ///
     /// # Errors
-    /// Fails if the disk fails.
+    /// Fails if a segment cannot be opened. A segment that cannot be read is skipped.
     pub fn document(&self, hash: BodyHash) -> io::Result<Option<Document>> {
         for name in self.names(&|it| it.summary.documents > 0).into_iter().rev() {
-            if let Some(reader) = self.reader(name)?
-                && let Some(document) = reader.document(hash)?
-            {
-                return Ok(Some(document));
+            match self.reader(name)?.map(|reader| reader.document(hash)) {
+                Some(Ok(Some(document))) => return Ok(Some(document)),
+                Some(Err(error)) => log_unreadable(name, &error),
+                Some(Ok(None)) | None => {}
             }
         }
         Ok(None)

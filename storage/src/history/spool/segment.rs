@@ -37,6 +37,8 @@ pub(super) struct Segment {
     pub(super) live_oldest_ms: u64,
     /// `None` once the segment is sealed.
     pub(super) draft: Option<Arc<Draft>>,
+    /// Whether the summary has been read. Until then, the segment counts as empty but may have any event.
+    pub(super) is_loaded: bool,
 }
 
 impl Segment {
@@ -48,12 +50,32 @@ impl Segment {
             live_events: summary.events,
             live_oldest_ms: summary.oldest_ms,
             draft,
+            is_loaded: true,
+        }
+    }
+
+    /// Returns a segment whose file has not been read yet.
+    pub(super) fn unloaded(name: Name, hidden: Hidden) -> Self {
+        let summary = Summary {
+            last_seq: u64::MAX,
+            ..Summary::default()
+        };
+        Self {
+            hidden,
+            is_loaded: false,
+            ..Self::new(name, summary, None)
         }
     }
 
     pub(super) fn is_live(&self, entry: &Entry) -> bool {
         entry.seq > self.hidden.upto_seq && entry.at_ms >= self.hidden.before_ms
     }
+}
+
+/// Logs a read error that the caller does not return.
+pub(super) fn log_unreadable(name: Name, error: &io::Error) {
+    let file = name.file_name();
+    tracing::warn!(file, %error, "cannot read a history file");
 }
 
 /// An open segment. It can still be read after the segment is rewritten or deleted.

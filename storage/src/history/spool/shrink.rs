@@ -108,6 +108,7 @@ impl Spool {
     /// Fails if the disk fails. The next successful step reports the events that were removed nevertheless.
     pub fn shrink_to(&self, bytes_max: u64, policy: ShrinkPolicy) -> io::Result<ShrinkResult> {
         let mut writer = self.writer.lock();
+        self.retry_loading(&mut writer);
         let exceeds = |state: &ShrinkState| {
             let (segments, segments_max) = (self.segments.read().len(), self.limits.segments_max);
             let is_started = !matches!(state, ShrinkState::Idle);
