@@ -67,17 +67,8 @@ impl Bodies {
         &self.dir
     }
 
-    /// Stores a body, or only marks it as recent if it is already stored. Returns the hash of the body, and whether
-    /// the body is new.
-    ///
-    /// # Errors
-    /// Fails if the body cannot be written.
-    pub fn put(&self, body: &[u8]) -> io::Result<(BodyHash, bool)> {
-        let hash = Self::hash(body);
-        Ok((hash, self.put_as(hash, body)?))
-    }
-
-    /// Like [`Bodies::put`], for a caller that already knows the hash. A body with a wrong hash counts as damaged.
+    /// Stores a body under its hash, or only marks it as recent if it is already stored. Returns whether the body is
+    /// new. A body with a wrong hash counts as damaged.
     ///
     /// # Errors
     /// Fails if the body cannot be written.
@@ -89,7 +80,7 @@ impl Bodies {
         }
     }
 
-    /// Removes a body that [`Bodies::put`] reported as new. It is not an error if the body is not stored.
+    /// Removes a body that [`Bodies::put_as`] reported as new. It is not an error if the body is not stored.
     ///
     /// # Errors
     /// Fails if the disk fails.

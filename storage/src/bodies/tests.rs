@@ -25,8 +25,14 @@ fn body(number: u32, size: usize) -> Vec<u8> {
     body
 }
 
+/// Stores a body. Returns its hash, and whether it is new.
+fn store(bodies: &Bodies, body: &[u8]) -> (BodyHash, bool) {
+    let hash = Bodies::hash(body);
+    (hash, bodies.put_as(hash, body).unwrap())
+}
+
 fn put(bodies: &Bodies, number: u32, size: usize) -> BodyHash {
-    bodies.put(&body(number, size)).unwrap().0
+    store(bodies, &body(number, size)).0
 }
 
 fn has(bodies: &Bodies, hash: BodyHash) -> bool {
@@ -57,10 +63,10 @@ fn pack_bytes(dir: &TempDir) -> u64 {
 fn a_body_is_stored_once_and_survives_a_restart() {
     for size in [0, 300, PACKED_BYTES_MAX, LARGE] {
         let (dir, bodies) = open();
-        let (hash, is_new) = bodies.put(&body(1, size)).unwrap();
+        let (hash, is_new) = store(&bodies, &body(1, size));
         assert!(is_new);
         let bodies = Bodies::open(dir.path()).unwrap();
-        assert_eq!(bodies.put(&body(1, size)).unwrap(), (hash, false));
+        assert_eq!(store(&bodies, &body(1, size)), (hash, false));
         assert_eq!(bodies.get(hash).unwrap(), Some(body(1, size)));
         bodies.remove(hash).unwrap();
         assert!(!has(&bodies, hash));
@@ -89,7 +95,7 @@ fn a_damaged_body_is_missing_until_it_is_stored_again() {
     std::fs::write(bodies.files.path(large), b"something else").unwrap();
     for (hash, number, size) in [(small, 1, 300), (large, 2, LARGE)] {
         assert!(!has(&bodies, hash));
-        assert_eq!(bodies.put(&body(number, size)).unwrap(), (hash, true));
+        assert_eq!(store(&bodies, &body(number, size)), (hash, true));
         assert!(has(&bodies, hash));
     }
 }
@@ -128,7 +134,7 @@ fn a_crash_loses_only_the_bodies_after_the_end_of_a_truncated_file() {
         file.unwrap().set_len(length).unwrap();
         let bodies = Bodies::open(dir.path()).unwrap();
         sweep(&bodies, u64::MAX, |_| true);
-        assert!(bodies.put(&body(2, 100)).unwrap().1, "{name}");
+        assert!(store(&bodies, &body(2, 100)).1, "{name}");
         assert!(hashes.iter().all(|hash| has(&bodies, *hash)), "{name}");
     }
 }
@@ -138,7 +144,7 @@ fn a_small_file_of_an_earlier_release_is_read_and_left_to_the_sweep() {
     let (_dir, bodies) = open();
     let hash = Bodies::hash(b"fine");
     bodies.files.put(hash, b"fine").unwrap();
-    bodies.put(b"fine").unwrap();
+    store(&bodies, b"fine");
     bodies.remove(hash).unwrap();
     assert!(has(&bodies, hash));
     sweep(&bodies, u64::MAX, |_| false);
