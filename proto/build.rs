@@ -6,6 +6,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     prost_build::Config::new()
         .bytes(["."])
         .btree_map(["."])
+        // These offers are large and rare. Inline, they would be copied with every reply.
+        .boxed(".opamp.proto.v1.ServerToAgent.connection_settings")
+        .boxed(".opamp.proto.v1.ServerToAgent.packages_available")
         .compile_fds(descriptors)?;
     Ok(())
 }

@@ -34,8 +34,8 @@ const ECHOED_UID_BYTES_MAX: usize = 64;
 pub struct Incoming {
     /// The agent's instance UID from the message. It is never all zeros.
     pub uid: InstanceUid,
-    /// The decoded message.
-    pub message: wire::AgentToServer,
+    /// The decoded message. It is boxed because it is large and passes through many functions.
+    pub message: Box<wire::AgentToServer>,
     /// A hash of the body, used to detect byte-identical repetitions (C-296); see [`digest()`].
     pub digest: u64,
 }
@@ -113,17 +113,11 @@ pub fn peek_uid(payload: &Bytes) -> Option<InstanceUid> {
 /// # Errors
 /// Returns [`Malformed`] as C-061, C-062 and C-117 require. An empty body has no uid.
 pub fn decode_http(body: Bytes) -> Result<Incoming, Box<Malformed>> {
-    let message = match wire::AgentToServer::decode(body.clone()) {
-        Ok(message) => message,
-        Err(error) => {
-            let detail = Some(error.to_string());
-            return Err(malformed(
-                MalformedReason::Protobuf,
-                detail,
-                scan::uid(&body),
-            ));
-        }
-    };
+    let mut message = Box::<wire::AgentToServer>::default();
+    if let Err(error) = message.merge(body.clone()) {
+        let (detail, uid) = (Some(error.to_string()), scan::uid(&body));
+        return Err(malformed(MalformedReason::Protobuf, detail, uid));
+    }
     match Uuid::from_slice(&message.instance_uid) {
         Ok(uid) if !uid.is_nil() => Ok(Incoming {
             uid,

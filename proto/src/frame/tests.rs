@@ -50,7 +50,7 @@ fn the_header_may_be_zero_or_padded_or_missing() {
     let body = encode_body(&heartbeat());
     let expected = Incoming {
         uid: UID,
-        message: heartbeat(),
+        message: Box::new(heartbeat()),
         digest: digest(&body),
     };
     assert_eq!(decode_ws(&[&[0x00], &body]).as_ref(), Ok(&expected));

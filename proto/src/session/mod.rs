@@ -188,7 +188,7 @@ impl Session {
             None
         } else {
             self.offers.message_received();
-            self.apply_report(message, context.now_ms)
+            self.apply_report(&mut message, context.now_ms)
         };
         // The disconnect takes effect last. The rest of its message is processed as usual (C-264).
         self.is_attached = !goodbye;

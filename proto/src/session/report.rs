@@ -35,18 +35,18 @@ pub struct Report {
 /// Moves the parts out of a message, or returns `None` if there are none.
 ///
 /// The caller sets `capabilities` to 0 if they are not to be reported.
-pub(super) fn extract(message: wire::AgentToServer) -> Option<Box<Report>> {
+pub(super) fn extract(message: &mut wire::AgentToServer) -> Option<Box<Report>> {
     let report = Report {
-        description: message.agent_description,
+        description: message.agent_description.take(),
         capabilities: Some(message.capabilities).filter(|bits| *bits != 0),
-        health: message.health,
-        effective_config: message.effective_config,
-        remote_config_status: message.remote_config_status,
-        package_statuses: message.package_statuses,
-        custom_capabilities: message.custom_capabilities,
-        custom_message: message.custom_message,
-        available_components: message.available_components,
-        connection_settings_status: message.connection_settings_status,
+        health: message.health.take(),
+        effective_config: message.effective_config.take(),
+        remote_config_status: message.remote_config_status.take(),
+        package_statuses: message.package_statuses.take(),
+        custom_capabilities: message.custom_capabilities.take(),
+        custom_message: message.custom_message.take(),
+        available_components: message.available_components.take(),
+        connection_settings_status: message.connection_settings_status.take(),
     };
     (report != Report::default()).then(|| Box::new(report))
 }
@@ -86,7 +86,7 @@ impl Session {
     /// Updates the session from the parts of a message, and returns those parts as a report.
     pub(super) fn apply_report(
         &mut self,
-        message: wire::AgentToServer,
+        message: &mut wire::AgentToServer,
         now_ms: u64,
     ) -> Option<Box<Report>> {
         if let Some(custom) = &message.custom_capabilities {

@@ -156,7 +156,7 @@ fn the_schema_contains_all_fields_of_the_vectors() {
         );
         assert_eq!(
             wire::AgentToServer::decode(message.encode_to_vec().as_slice()),
-            Ok(message),
+            Ok(*message),
             "{name}"
         );
     }
