@@ -167,10 +167,22 @@ impl Kv for SledKv {
                 Op::Remove(key) => batch.remove(key),
             }
         }
-        self.report_if_error(self.db.apply_batch(batch))
+        self.report_if_error(self.db.apply_batch(batch))?;
+        release_garbage();
+        Ok(())
     }
 
     fn flush(&self) -> io::Result<()> {
-        self.report_if_error(self.db.flush()).map(drop)
+        self.report_if_error(self.db.flush())?;
+        release_garbage();
+        Ok(())
     }
+}
+
+/// Lets sled free the memory that this thread's calls have retired.
+///
+/// sled frees memory through `crossbeam_epoch`, which holds up to 64 objects per thread before it frees any of them.
+/// After a burst of writes, many of those objects are log buffers of 512 KiB.
+fn release_garbage() {
+    crossbeam_epoch::pin().flush();
 }
