@@ -92,14 +92,14 @@ impl AgentRow {
             }),
             config: RowConfig {
                 why: agent.config,
-                desired: agent.desired.as_ref().map(DesiredVersion::of),
+                desired: agent.assignment.desired.as_ref().map(DesiredVersion::of),
                 error: if has_failed {
                     Arc::clone(&agent.redacted.config.error)
                 } else {
                     Arc::default()
                 },
             },
-            group: agent.group.clone(),
+            group: agent.assignment.group.clone(),
             labels: BTreeMap::new(),
             last_change: rfc3339(agent.record.last_change_ms),
             last_seen: None,

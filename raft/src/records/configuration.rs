@@ -63,7 +63,7 @@ pub struct BodyMeta {
 }
 
 /// A reference to a version.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct VersionRef {
     /// The configuration.
     pub configuration: Arc<str>,

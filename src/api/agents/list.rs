@@ -210,7 +210,7 @@ impl Criteria {
             && self
                 .group
                 .as_deref()
-                .is_none_or(|group| agent.group.as_deref() == Some(group))
+                .is_none_or(|group| agent.assignment.group.as_deref() == Some(group))
             && self
                 .selector
                 .as_ref()

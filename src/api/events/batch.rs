@@ -119,6 +119,8 @@ pub(super) fn between(
             .agent_record(*uid)
             .is_some_and(|record| !record.is_described())
     };
+    // The batch is kept for minutes.
+    builder.events.shrink_to_fit();
     EventBatch {
         from,
         id,

@@ -85,10 +85,15 @@ pub(crate) fn count_members_by_group(
         return BTreeMap::new();
     }
     for agent in index.agents(None) {
-        if let Some((group, counts)) = agent.group.as_ref().and_then(|name| groups.get_mut(name)) {
+        if let Some((group, counts)) = agent
+            .assignment
+            .group
+            .as_ref()
+            .and_then(|name| groups.get_mut(name))
+        {
             let desired = Desired {
                 group: Some(Arc::clone(group)),
-                version: agent.desired.clone(),
+                version: agent.assignment.desired.clone(),
             };
             counts.add(fleet, group, &desired, &agent.record);
         }

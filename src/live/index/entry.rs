@@ -1,5 +1,6 @@
 //! The entry that the agent index stores for each agent.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use ampora_raft::fleet::Fleet;
@@ -23,13 +24,37 @@ pub(crate) struct IndexedAgent {
     pub(crate) state: AgentState,
     pub(crate) condition: Condition,
     pub(crate) config: ConfigCondition,
-    pub(crate) group: Option<Arc<str>>,
-    pub(crate) desired: Option<VersionRef>,
-    /// The latest rollout of the agent's group.
-    pub(crate) rollout: Option<RolloutId>,
+    pub(crate) assignment: Arc<Assignment>,
     pub(super) owner: Option<NodeId>,
     /// Wall time of the last message, if the agent is silent.
     pub(super) silent_since_ms: Option<u64>,
+}
+
+// With its reference counts, an entry fills an allocation of 160 bytes. The allocator's next size is 192.
+const _: () = assert!(size_of::<IndexedAgent>() <= 144);
+
+/// An agent's group and the configuration that the agent should run. Most members of a group share one value.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Assignment {
+    pub(crate) group: Option<Arc<str>>,
+    pub(crate) desired: Option<VersionRef>,
+    /// The latest rollout of the group.
+    pub(crate) rollout: Option<RolloutId>,
+}
+
+/// The distinct assignments of the agents in one update of the index.
+#[derive(Default)]
+pub(super) struct Assignments(HashSet<Arc<Assignment>>);
+
+impl Assignments {
+    fn intern(&mut self, assignment: Assignment) -> Arc<Assignment> {
+        if let Some(shared) = self.0.get(&assignment) {
+            return Arc::clone(shared);
+        }
+        let shared = Arc::new(assignment);
+        self.0.insert(Arc::clone(&shared));
+        shared
+    }
 }
 
 impl IndexedAgent {
@@ -39,6 +64,7 @@ impl IndexedAgent {
         redacted: Arc<AgentRecord>,
         group: Option<&Arc<Group>>,
         context: StateContext,
+        assignments: &mut Assignments,
     ) -> Self {
         let fleet = &index.fleet;
         let state = context.state(fleet, record);
@@ -58,11 +84,13 @@ impl IndexedAgent {
             state,
             condition: Condition::of(record, state),
             config: ConfigCondition::of(record, &desired, fleet, state),
-            group: group.map(|group| Arc::clone(&group.name)),
-            desired: desired.version,
-            rollout: group
-                .and_then(|group| index.rollouts.get(&group.name))
-                .copied(),
+            assignment: assignments.intern(Assignment {
+                group: group.map(|group| Arc::clone(&group.name)),
+                desired: desired.version,
+                rollout: group
+                    .and_then(|group| index.rollouts.get(&group.name))
+                    .copied(),
+            }),
             owner: context.session(fleet, record).map(|session| session.node),
             silent_since_ms: fleet.silence(record).map(|silence| silence.since_ms),
         }

@@ -18,6 +18,7 @@ use ampora_raft::ids::{InstanceUid, NodeId, RolloutId};
 use ampora_raft::records::{AgentRecord, Group};
 use immutable_chunkmap::map::Map;
 
+use self::entry::Assignments;
 pub(crate) use self::entry::IndexedAgent;
 use self::problems::Problems;
 pub(crate) use self::problems::{ProblemKind, SharedProblem};
@@ -68,6 +69,7 @@ impl GroupChanges {
     fn may_change_group(&self, agent: &IndexedAgent) -> bool {
         let mut changed = self.memberships.values().flatten();
         agent
+            .assignment
             .group
             .as_ref()
             .is_some_and(|name| self.memberships.contains_key(name))
@@ -76,6 +78,7 @@ impl GroupChanges {
 
     fn may_affect(&self, agent: &IndexedAgent) -> bool {
         agent
+            .assignment
             .group
             .as_ref()
             .is_some_and(|name| self.assignments.contains(name))
@@ -125,18 +128,21 @@ impl AgentIndex {
             uids.sort();
             uids.dedup();
         }
-        let mut redactor = Redactor::default();
+        let (mut redactor, mut assignments) = (Redactor::default(), Assignments::default());
         for uid in uids {
             let new = fleet.agent(uid).map(|record| {
                 let previous = self
                     .agent(uid)
                     .filter(|old| have_same_labels(&old.record, record));
                 let group = match previous.filter(|old| !group_changes.may_change_group(old)) {
-                    Some(old) => old.group.as_ref().and_then(|name| fleet.group(name)),
+                    Some(old) => {
+                        let name = old.assignment.group.as_ref();
+                        name.and_then(|name| fleet.group(name))
+                    }
                     None => fleet.group_of(record),
                 };
                 let redacted = redactor.redact_record(record, previous.map(Arc::as_ref));
-                IndexedAgent::new(&next, record, redacted, group, context)
+                IndexedAgent::new(&next, record, redacted, group, context, &mut assignments)
             });
             next.replace(uid, new.map(Arc::new));
         }
@@ -191,7 +197,7 @@ impl AgentIndex {
             if let Some(owner) = agent.owner {
                 adjust(self.by_owner.entry(owner).or_default());
             }
-            if let Some(group) = &agent.group {
+            if let Some(group) = &agent.assignment.group {
                 problems::adjust_count(&mut self.by_group, Arc::clone(group), delta);
             }
             if agent.is_awaiting_reconnect() {

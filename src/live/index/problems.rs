@@ -77,7 +77,7 @@ impl Problems {
         if size > 0 {
             self.ranking.insert_cow(rank(size));
         }
-        if let Some(group) = &agent.group {
+        if let Some(group) = &agent.assignment.group {
             adjust_count(&mut self.groups, (cause.clone(), Arc::clone(group)), delta);
         }
         let entry = (cause, since_ms, agent.uid);

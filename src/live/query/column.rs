@@ -52,12 +52,12 @@ impl Column {
         Some(match self {
             Self::State => agent.condition.as_str().into(),
             Self::Config => agent.config.as_str().into(),
-            Self::Group => agent.group.as_deref()?.into(),
+            Self::Group => agent.assignment.group.as_deref()?.into(),
             Self::Configuration => {
-                let desired = agent.desired.as_ref()?;
+                let desired = agent.assignment.desired.as_ref()?;
                 format!("{}@{}", desired.configuration, desired.version).into()
             }
-            Self::Rollout => agent.rollout?.to_string().into(),
+            Self::Rollout => agent.assignment.rollout?.to_string().into(),
             Self::Error => Cow::Borrowed(agent.error()?),
             Self::Text => return None,
             Self::Attribute(Key::Field(Field::Name)) => agent.name(role).into(),

@@ -200,6 +200,7 @@ fn broader_value<'a>(column: &Column, agent: &'a IndexedAgent) -> Option<&'a str
         return Some(agent.state.as_str());
     }
     let desired = agent
+        .assignment
         .desired
         .as_ref()
         .filter(|_| *column == Column::Configuration);
