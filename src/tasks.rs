@@ -7,6 +7,7 @@ use std::io;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -58,6 +59,15 @@ impl Tasks {
     {
         // Tokio compiles its task machinery once for each type of future. Boxing keeps that out of the binary.
         self.tracker.spawn(task.boxed())
+    }
+
+    /// Like [`Tasks::spawn`], but on `runtime` instead of the caller's runtime.
+    pub fn spawn_on<F>(&self, runtime: &Handle, task: F) -> JoinHandle<F::Output>
+    where
+        F: Future + Send + 'static,
+        F::Output: Send + 'static,
+    {
+        self.tracker.spawn_on(task.boxed(), runtime)
     }
 
     /// Runs `work` on the blocking thread pool.

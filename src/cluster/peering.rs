@@ -101,8 +101,15 @@ impl Peering {
             (None, _) | (_, None) => TrustedKeys::new(),
         };
         let tasks = Tasks::new();
+        let runtime = runtime.cloned().unwrap_or_else(Handle::current);
         let peering = Self {
-            peers: Peers::new(key.clone(), book.clone(), &tasks, Entropy::system()),
+            peers: Peers::new(
+                key.clone(),
+                book.clone(),
+                &tasks,
+                runtime.clone(),
+                Entropy::system(),
+            ),
             key,
             initial_endpoints: BTreeMap::clone(&book.all()),
             book,
@@ -110,7 +117,7 @@ impl Peering {
             listen: config.peer.listen,
             advertise: config.peer.advertise.clone(),
             data_dir,
-            runtime: runtime.cloned().unwrap_or_else(Handle::current),
+            runtime,
             tasks,
             address_changes: parking_lot::Mutex::default(),
             advertised_address: Mutex::default(),

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use ampora_storage::store::Store;
+use tokio::runtime::Handle;
 
 use super::history::HistoryParts;
 use super::wall_time;
@@ -29,6 +30,7 @@ pub(super) fn start(
     server: &Arc<AgentServer>,
     history: &HistoryParts,
     background: &Tasks,
+    opamp_runtime: &Handle,
 ) -> Tasks {
     background.spawn(reconcile::drive(server.clone(), background.stopping()));
     background.spawn(timers::drive(server.clone(), background.stopping()));
@@ -43,8 +45,12 @@ pub(super) fn start(
     background.spawn(wall_time::drive(server.clone(), background.stopping()));
     // These tasks stop last, because the node must keep its liveness lease until its last proposals are committed.
     let final_tasks = &server.tasks;
-    final_tasks.spawn(batches::drive(server.clone(), final_tasks.stopping()));
     final_tasks.spawn(liveness::drive(server.clone(), final_tasks.stopping()));
+    // This task takes turns with the sockets, so the busier they are, the larger and cheaper its batches become.
+    final_tasks.spawn_on(
+        opamp_runtime,
+        batches::drive(server.clone(), final_tasks.stopping()),
+    );
     server.changes.check_all();
     let duties = background.child_group();
     let export_progress = ExportProgress::new(config.postgres.url.is_some());

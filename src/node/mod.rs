@@ -17,6 +17,7 @@ pub mod recover;
 mod restore;
 mod resume;
 mod run;
+mod runtime;
 mod startup;
 mod usage;
 pub mod wall_time;

@@ -20,7 +20,8 @@ use super::drain::ShutdownReason;
 use super::history::{self, HistoryParts};
 use super::listeners::{BoundListeners, ListenerCertificates, OperatorListeners, certificate_file};
 use super::peer_service::PeerService;
-use super::startup::{self, RaftRuntime, RunningLog};
+use super::runtime::DedicatedRuntime;
+use super::startup::{self, RunningLog};
 use super::usage::UsageMeter;
 use super::{drain, duties, resume};
 use crate::agents::batches::Proposer;
@@ -158,8 +159,8 @@ pub async fn run(
     RunningNode::remove(&data_dir).map_err(setup_error("node.json"))?;
     let (listeners, operator_listeners) = BoundListeners::open(&config)?;
     let metrics = Metrics::install()?;
-    let runtime = RaftRuntime::start()?;
-    let peering = Peering::new(&config, runtime.handle())?;
+    let runtime = DedicatedRuntime::for_raft()?;
+    let peering = Peering::new(&config, Some(runtime.handle()))?;
     if !resume::may_use_log(log_state, stored, &store, &peering).await? {
         return Ok(RunOutcome::Restart);
     }
@@ -204,7 +205,7 @@ pub async fn run(
     let (server, history) = build_server(&config, &log, clock, changes, (node, epoch))?;
     let agents = (&server, &history);
     expose_agents(&config, agents, &peering, &peer_service, &backend);
-    let tasks = serve(&config, listeners, admin, &certificates, agents, metrics);
+    let tasks = serve(&config, listeners, admin, &certificates, agents, metrics)?;
     duties::start_backups(&config, &server, &store, &tasks.duties);
     start_cluster_tasks(&config, &server, &peering, lag, &tasks.background);
     let info = tasks.node_info(node, &config);
@@ -366,6 +367,8 @@ fn build_server(
 pub(super) struct NodeTasks {
     /// The agents' listener and its sockets.
     pub(super) opamp: Tasks,
+    /// Runs the tasks of `opamp` and some of `batches`, until the drain is over.
+    _opamp_runtime: DedicatedRuntime,
     /// The bound address of the OpAMP listener.
     pub(super) opamp_address: SocketAddr,
     /// The operators' listener.
@@ -407,9 +410,10 @@ fn serve(
     certificates: &ListenerCertificates,
     (server, history): (&Arc<AgentServer>, &HistoryParts),
     metrics: Metrics,
-) -> NodeTasks {
+) -> Result<NodeTasks, RunError> {
+    let opamp_runtime = DedicatedRuntime::for_agents()?;
     let background = Tasks::new();
-    let duties = duties::start(config, server, history, &background);
+    let duties = duties::start(config, server, history, &background, opamp_runtime.handle());
     let export = history.start_export(config, server, &background);
     background.spawn(run_metrics_upkeep(metrics, background.stopping()));
     let batches = server.tasks.clone();
@@ -418,9 +422,13 @@ fn serve(
     certificates.watch(&background);
     let agents = AgentEndpoint::new(server.clone());
     let acceptor = certificates.opamp_acceptor(config);
-    crate::opamp::serve(listeners.opamp, acceptor, agents, config, &opamp);
-    NodeTasks {
+    {
+        let _spawn_on_opamp_runtime = opamp_runtime.handle().enter();
+        crate::opamp::serve(listeners.opamp, acceptor, agents, config, &opamp);
+    }
+    Ok(NodeTasks {
         opamp,
+        _opamp_runtime: opamp_runtime,
         opamp_address: listeners.opamp_address,
         admin,
         admin_address: listeners.admin_address,
@@ -429,7 +437,7 @@ fn serve(
         background,
         batches,
         export,
-    }
+    })
 }
 
 /// Serves the admin and metrics listeners. They start early, to report health while the node waits for its cluster.

@@ -15,10 +15,10 @@ use ampora_raft::proposal::{Origin, Proposal, RegisterNode};
 use ampora_raft::records::RolloutRules;
 use ampora_raft::time::Clock;
 use ampora_storage::store::Store;
-use tokio::runtime::{Builder, Handle, Runtime};
 
 use super::listeners::BoundListeners;
 use super::run::RunError;
+use super::runtime::DedicatedRuntime;
 use crate::access::admin_token;
 use crate::cluster::identity::NodeIdentity;
 use crate::cluster::origin;
@@ -51,44 +51,7 @@ impl Timings for ProposalMetrics {
 pub(super) struct RunningLog {
     /// The handle for proposals and reads.
     pub(super) consensus: Consensus,
-    raft_runtime: RaftRuntime,
-}
-
-/// The dedicated runtime for Raft and peer connections.
-#[derive(Debug)]
-pub(super) struct RaftRuntime(Option<Runtime>);
-
-impl RaftRuntime {
-    /// Starts the runtime.
-    ///
-    /// # Errors
-    /// Fails if its thread cannot be created.
-    pub(super) fn start() -> Result<Self, RunError> {
-        let runtime = Builder::new_multi_thread()
-            .worker_threads(1)
-            .thread_name("raft")
-            .enable_all()
-            .build();
-        let runtime = runtime.map_err(|source| RunError::File {
-            what: "the threads of the replicated log",
-            source,
-        })?;
-        Ok(Self(Some(runtime)))
-    }
-
-    /// Returns the handle of the runtime, unless it has been shut down.
-    pub(super) fn handle(&self) -> Option<&Handle> {
-        self.0.as_ref().map(Runtime::handle)
-    }
-}
-
-impl Drop for RaftRuntime {
-    fn drop(&mut self) {
-        // Dropping a runtime inside an async task would panic.
-        if let Some(runtime) = self.0.take() {
-            runtime.shutdown_background();
-        }
-    }
+    raft_runtime: DedicatedRuntime,
 }
 
 impl RunningLog {
@@ -98,14 +61,14 @@ impl RunningLog {
     /// Fails when the runtime or the log does not start.
     pub(super) async fn start(
         config: ConsensusConfig,
-        raft_runtime: RaftRuntime,
+        raft_runtime: DedicatedRuntime,
         store: &Store,
         clock: Arc<dyn Clock>,
         effects: Arc<dyn EffectSink>,
     ) -> Result<Self, RunError> {
         let log = store.log();
         let rows = store.rows();
-        let runtime = raft_runtime.handle().ok_or(ProposeError::Stopped)?.clone();
+        let runtime = raft_runtime.handle().clone();
         let consensus = runtime
             .spawn(async move {
                 Consensus::start(config, log, rows, clock, effects, Arc::new(ProposalMetrics)).await

@@ -12,4 +12,5 @@ mod proxies;
 mod real;
 mod refusals;
 mod reload;
+mod threads;
 mod tls;

@@ -18,6 +18,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use super::address_book::{AddressBook, PeerEndpoint};
@@ -45,6 +46,8 @@ pub struct Peers {
 struct PeersInner {
     context: LinkContext,
     tasks: Tasks,
+    /// Runs the links. A link outlives the call that creates it, so it must not depend on the runtime of that caller.
+    runtime: Handle,
     links: Mutex<BTreeMap<(NodeId, Lane), PeerLink>>,
 }
 
@@ -58,7 +61,13 @@ impl fmt::Debug for Peers {
 impl Peers {
     /// Creates a client for the nodes in `book` that authenticates with `key`. Each connection runs
     /// in `tasks`, on the runtime that first needs it.
-    pub fn new(key: Arc<NodeKey>, book: AddressBook, tasks: &Tasks, entropy: Entropy) -> Self {
+    pub fn new(
+        key: Arc<NodeKey>,
+        book: AddressBook,
+        tasks: &Tasks,
+        runtime: Handle,
+        entropy: Entropy,
+    ) -> Self {
         Self {
             shared: Arc::new(PeersInner {
                 context: LinkContext {
@@ -68,6 +77,7 @@ impl Peers {
                     outages: Outages::default(),
                 },
                 tasks: tasks.clone(),
+                runtime,
                 links: Mutex::default(),
             }),
         }
@@ -252,12 +262,14 @@ impl Peers {
         }
         let (link, driver) = PeerLink::new(node, lane, self.shared.context.clone());
         let stopping = self.shared.tasks.stopping();
-        self.shared.tasks.spawn(async move {
-            tokio::select! {
-                () = driver => {}
-                () = stopping.cancelled() => {}
-            }
-        });
+        self.shared
+            .tasks
+            .spawn_on(&self.shared.runtime, async move {
+                tokio::select! {
+                    () = driver => {}
+                    () = stopping.cancelled() => {}
+                }
+            });
         links.insert((node, lane), link.clone());
         Ok(link)
     }

@@ -198,6 +198,7 @@ pub(super) async fn node(id: u64) -> TestPeer {
         key.clone(),
         book.clone(),
         &tasks,
+        tokio::runtime::Handle::current(),
         crate::entropy::Entropy::from_fn(|| u64::MAX / 2),
     );
     TestPeer {

@@ -135,6 +135,7 @@ async fn a_join_token_only_allows_hello_and_join() {
         Arc::new(token_key.clone()),
         newcomer.book.clone(),
         &newcomer.tasks,
+        tokio::runtime::Handle::current(),
         entropy,
     );
     let polled = client

@@ -1,0 +1,60 @@
+//! Runtimes with their own threads, for work that must not share a queue with the rest of the node.
+//!
+//! A runtime runs its ready tasks in order, so every wakeup of a task waits for all tasks that were ready before it.
+//! See `docs/adr/2026-12-26-runtimes.md`.
+
+use tokio::runtime::{Builder, Handle, Runtime};
+
+use super::run::RunError;
+
+/// A runtime that an async task may drop. Dropping it cancels its tasks.
+#[derive(Debug)]
+pub(super) struct DedicatedRuntime {
+    handle: Handle,
+    /// `None` only while this value is being dropped.
+    runtime: Option<Runtime>,
+}
+
+impl DedicatedRuntime {
+    /// Starts the runtime for Raft and peer connections, with one thread.
+    ///
+    /// # Errors
+    /// Fails if the runtime cannot be created.
+    pub(super) fn for_raft() -> Result<Self, RunError> {
+        let mut builder = Builder::new_multi_thread();
+        builder.worker_threads(1).thread_name("raft");
+        Self::start(builder, "the threads of the replicated log")
+    }
+
+    /// Starts the runtime for the connections of agents, with one thread per core.
+    ///
+    /// # Errors
+    /// Fails if the runtime cannot be created.
+    pub(super) fn for_agents() -> Result<Self, RunError> {
+        let mut builder = Builder::new_multi_thread();
+        builder.thread_name("opamp");
+        Self::start(builder, "the threads that serve agents")
+    }
+
+    fn start(mut builder: Builder, what: &'static str) -> Result<Self, RunError> {
+        let runtime = builder.enable_all().build();
+        let runtime = runtime.map_err(|source| RunError::File { what, source })?;
+        Ok(Self {
+            handle: runtime.handle().clone(),
+            runtime: Some(runtime),
+        })
+    }
+
+    pub(super) fn handle(&self) -> &Handle {
+        &self.handle
+    }
+}
+
+impl Drop for DedicatedRuntime {
+    fn drop(&mut self) {
+        // Dropping a runtime inside an async task would panic.
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
