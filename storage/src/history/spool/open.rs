@@ -164,11 +164,14 @@ impl Spool {
             segments: RwLock::default(),
         };
         let mut writer = spool.writer.lock();
-        for name in names {
+        for (at, &name) in names.iter().enumerate() {
+            let next = names.get(at + 1).filter(|next| next.stream == name.stream);
+            let last_seq_max = next.map_or(u64::MAX, |next| next.first_seq.saturating_sub(1));
             let key = (name.stream.id, name.first_seq);
             let mark = marks.hidden.iter().find(|mark| (mark.0, mark.1) == key);
             let hidden = mark.map(|mark| mark.2).unwrap_or_default();
-            spool.segments.write().push(Segment::unloaded(name, hidden));
+            let segment = Segment::unloaded(name, hidden, last_seq_max);
+            spool.segments.write().push(segment);
         }
         spool.load_all(&mut writer);
         spool.sync_directory(&mut writer)?;

@@ -54,10 +54,10 @@ impl Segment {
         }
     }
 
-    /// Returns a segment whose file has not been read yet.
-    pub(super) fn unloaded(name: Name, hidden: Hidden) -> Self {
+    /// Returns a segment whose file has not been read yet. None of its events has a number above `last_seq_max`.
+    pub(super) fn unloaded(name: Name, hidden: Hidden, last_seq_max: u64) -> Self {
         let summary = Summary {
-            last_seq: u64::MAX,
+            last_seq: last_seq_max,
             ..Summary::default()
         };
         Self {
