@@ -34,7 +34,7 @@ const PONG_TIMEOUT_MS: u64 = 3_000;
 /// The interval between checks for that answer.
 const PONG_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The number of agents reclaimed concurrently, which fills one batch.
+/// The number of agents reclaimed concurrently, a little more than one batch holds.
 const RECLAIM_CHUNK: usize = 512;
 
 /// Whether an agent may be served.

@@ -158,7 +158,8 @@ fn serve(
                 return serve(&server, &source, None, arrival, true).resolve().await;
             }
             if let Err(refusal) = prepare(&server, &source, &agent, &mut arrival).await {
-                if !(refusal.is_claim_lost && is_taking_over(&source, &agent)) {
+                let is_goodbye = arrival.incoming.message.agent_disconnect.is_some();
+                if is_goodbye || !(refusal.is_claim_lost && is_taking_over(&source, &agent)) {
                     transitions::leave(&server, &agent, source.connection(), ReleaseReason::Lost);
                 }
                 return (refusal, Attachment::Unchanged);

@@ -58,11 +58,20 @@ struct Poller {
 impl Poller {
     /// Returns the reply, or `None` if the agent is told to retry.
     async fn poll(&mut self, server: &Arc<AgentServer>) -> Option<wire::ServerToAgent> {
+        self.send(server, wire::AgentToServer::default()).await
+    }
+
+    /// Like [`Self::poll`], with the additional fields of `parts`.
+    async fn send(
+        &mut self,
+        server: &Arc<AgentServer>,
+        parts: wire::AgentToServer,
+    ) -> Option<wire::ServerToAgent> {
         let mut message = wire::AgentToServer {
             instance_uid: Bytes::copy_from_slice(self.uid.as_bytes()),
             sequence_num: self.sequence,
             capabilities: 0x1,
-            ..Default::default()
+            ..parts
         };
         if self.sequence == 0 {
             message.agent_description = Some(wire::AgentDescription::default());
@@ -218,6 +227,26 @@ fn takeover_that_outlasts_its_poll_keeps_the_session() {
         until(|| is_owned_here(server, agent.uid)).await;
         assert_eq!(nodes.owner(agent.uid), Some(1));
         assert!(agent.poll(server).await.is_some());
+    });
+}
+
+#[test]
+fn goodbye_during_a_slow_takeover_disconnects_the_agent() {
+    run(async {
+        let nodes = TestNodes::start(2).await;
+        let [link, _reverse_link] = link_nodes(&nodes);
+        let mut agent = new_poller();
+        assert!(agent.poll(nodes.node(2)).await.is_some());
+        until(|| is_owned_here(nodes.node(2), agent.uid)).await;
+        link.is_connected.store(false, Ordering::Relaxed);
+        let server = nodes.node(1);
+        server.batches.set_paused(true);
+        let goodbye = wire::AgentToServer {
+            agent_disconnect: Some(wire::AgentDisconnect::default()),
+            ..Default::default()
+        };
+        assert!(agent.send(server, goodbye).await.is_none());
+        assert_eq!(server.registry.transport(agent.uid), None);
     });
 }
 
