@@ -1,7 +1,9 @@
 //! Assigns a configuration to many connected agents at once, and measures the time until the last agent receives it.
 //!
-//! Also reports the time until all agents are registered, and the server's memory before and after they connect.
+//! Also reports the time until all agents are registered, the server's memory before and after they connect, and the
+//! longest response time of the API during the rollout.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use ampora::clock::SystemClock;
@@ -65,27 +67,19 @@ impl Assign {
         server
             .request(Method::POST, path, Some(("text/yaml", body)))
             .await?;
-        let group =
-            json!({"selector": "*", "pace": "all-at-once", "configuration": {"name": "load"}});
-        let body = Some(("application/json", group.to_string()));
         let (began_us, cpu_before) = (SystemClock.micros(), server.cpu_seconds()?);
-        server.request(Method::PUT, "/groups/all", body).await?;
-        let answered_after = SystemClock.elapsed(began_us);
-        let agent_count = u64::try_from(self.agents)?;
-        let all_offered = async {
-            while fleet.summary().offers_applied < agent_count {
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
+        let mut slowest_probe = Duration::ZERO;
+        let (answered_after, applied_after) = tokio::select! {
+            durations = self.assign(&server) => durations?,
+            Err(error) = probe(&server, &mut slowest_probe) => return Err(error),
         };
-        tokio::time::timeout(DEADLINE, all_offered).await?;
         let offered_us = fleet.summary().last_offer_boot_us.saturating_sub(began_us);
-        let applied_after = self.wait_until_applied(&server, began_us).await?;
         let cpu_used = server.cpu_seconds()? - cpu_before;
         let peak_bytes = server.peak_memory()?;
         let dropped = server.metric(DROPPED_METRIC).await?;
         let summary = fleet.stop().await;
         ensure!(
-            summary.offers_applied == agent_count,
+            summary.offers_applied == u64::try_from(self.agents)?,
             "an agent was offered the configuration twice"
         );
         Ok(json!({
@@ -98,6 +92,7 @@ impl Assign {
             "history_events_dropped": dropped,
             "configuration_bytes": self.bytes,
             "assignment_answered_ms": answered_after.as_millis(),
+            "slowest_probe_ms": slowest_probe.as_millis(),
             "last_offer_ms": offered_us / 1000,
             "all_shown_applied_ms": applied_after.as_millis(),
             "processor_seconds": cpu_used,
@@ -117,17 +112,34 @@ impl Assign {
         Ok(SystemClock.elapsed(began_us))
     }
 
-    /// Waits until the API reports that all agents have applied the configuration.
-    async fn wait_until_applied(&self, server: &Server, began_us: u64) -> anyhow::Result<Duration> {
+    /// Assigns the configuration. Returns the time until the API answers, and the time until it reports that all agents
+    /// have applied the configuration.
+    async fn assign(&self, server: &Server) -> anyhow::Result<(Duration, Duration)> {
+        let group =
+            json!({"selector": "*", "pace": "all-at-once", "configuration": {"name": "load"}});
+        let body = Some(("application/json", group.to_string()));
+        let began_us = SystemClock.micros();
+        server.request(Method::PUT, "/groups/all", body).await?;
+        let answered_after = SystemClock.elapsed(began_us);
         let all_applied = async {
             loop {
                 let group = server.request(Method::GET, "/groups/all", None).await?;
                 if group["confirmed"].as_u64() == u64::try_from(self.agents).ok() {
-                    return anyhow::Ok(SystemClock.elapsed(began_us));
+                    return anyhow::Ok((answered_after, SystemClock.elapsed(began_us)));
                 }
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
         };
         tokio::time::timeout(DEADLINE, all_applied).await?
+    }
+}
+
+/// Sends a cheap API request ten times a second, until one fails, and records the longest response time.
+async fn probe(server: &Server, slowest: &mut Duration) -> anyhow::Result<Infallible> {
+    loop {
+        let began_us = SystemClock.micros();
+        server.request(Method::GET, "/tokens", None).await?;
+        *slowest = SystemClock.elapsed(began_us).max(*slowest);
+        tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }

@@ -6,6 +6,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -118,8 +120,7 @@ impl Server {
 
     /// Stops the process and returns its data directory.
     pub(crate) async fn stop(mut self) -> anyhow::Result<TempDir> {
-        let pid = self.pid()?.to_string();
-        Command::new("kill").arg("-TERM").arg(pid).status().await?;
+        self.signal(Signal::SIGTERM)?;
         self.child.wait().await?;
         let data = self
             .data
@@ -152,6 +153,18 @@ impl Server {
         })
     }
 
+    /// Sends a signal to the process.
+    pub(crate) fn signal(&self, signal: Signal) -> anyhow::Result<()> {
+        Ok(kill(Pid::from_raw(self.pid()?.try_into()?), signal)?)
+    }
+
+    /// Lets the process run for `duration`, and then suspends it.
+    pub(crate) async fn run_for(&self, duration: Duration) -> anyhow::Result<()> {
+        self.signal(Signal::SIGCONT)?;
+        tokio::time::sleep(duration).await;
+        self.signal(Signal::SIGSTOP)
+    }
+
     /// Returns the resident memory in bytes.
     pub(crate) fn memory(&self) -> anyhow::Result<u64> {
         resident_bytes(self.pid()?)
@@ -173,10 +186,8 @@ impl Server {
     /// Returns the value of a metric, or 0 if it is missing. `name` includes the labels.
     pub(crate) async fn metric(&self, name: &str) -> anyhow::Result<f64> {
         let (admin, _) = self.admin.as_ref().context("this server has no metrics")?;
-        let text = reqwest::get(format!("{admin}/metrics"))
-            .await?
-            .text()
-            .await?;
+        let response = self.client.get(format!("{admin}/metrics")).send().await?;
+        let text = response.text().await?;
         let value = text.lines().find_map(|line| {
             let rest = line.strip_prefix(name)?;
             rest.strip_prefix(' ')?.parse().ok()

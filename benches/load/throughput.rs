@@ -1,6 +1,6 @@
-//! Measures replies per second of processor time, with one and with sixteen messages in flight on each connection.
+//! Measures replies per second of processor time, with a fixed number of messages in flight on each connection.
 //!
-//! Compares Ampora with a plain echo server and a minimal server based on opamp-go. Each server is limited to one
+//! Compares Ampora with a plain echo server and a minimal server based on opamp-go. The servers take turns on one
 //! processor while the agents use the other one.
 
 use std::path::PathBuf;
@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ampora::simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan};
 use clap::Args;
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use super::process::Server;
@@ -18,10 +19,13 @@ pub(crate) struct Throughput {
     /// Number of connections
     #[arg(long, default_value_t = 500)]
     connections: usize,
-    /// Duration of the measurement in seconds
+    /// Seconds that each server runs in a round
     #[arg(long, default_value_t = 8)]
     seconds: u64,
-    /// Number of rounds. The result is their median
+    /// Messages in flight on each connection
+    #[arg(long, value_delimiter = ',', default_value = "1,16")]
+    in_flight: Vec<usize>,
+    /// Number of rounds. Each result is the median of the rounds
     #[arg(long, default_value_t = 3)]
     rounds: usize,
     /// Path of the server based on opamp-go, built from `benches/peers/opamp-go`
@@ -32,46 +36,75 @@ pub(crate) struct Throughput {
 /// The core to which the servers are pinned. The caller must start this program on a different core.
 const CORE: u32 = 0;
 
+/// How long a server runs before it is the next one's turn. The speed of a shared machine drifts by a third within
+/// seconds, so the servers must take turns much more often than that.
+const TURN: Duration = Duration::from_millis(200);
+
+/// How long a server runs before it is measured.
+const WARM_UP: Duration = Duration::from_secs(2);
+
 impl Throughput {
     pub(crate) async fn run(&self) -> anyhow::Result<Value> {
         let mut results = serde_json::Map::new();
-        for in_flight in [1, 16] {
-            let (mut ours, mut echo, mut go) = (Vec::new(), Vec::new(), Vec::new());
+        for &in_flight in &self.in_flight {
+            let mut rounds = Vec::new();
             for _ in 0..self.rounds.max(1) {
-                let rate = ["opamp.accept_rate_per_second=100000"];
-                ours.push(
-                    self.measure(Server::ampora(Some(CORE), &rate).await?, in_flight)
-                        .await?,
-                );
-                let program = super::sibling_program("echo")?;
-                echo.push(
-                    self.measure(Server::peer(&program, Some(CORE)).await?, in_flight)
-                        .await?,
-                );
-                if let Some(program) = &self.opamp_go {
-                    go.push(
-                        self.measure(Server::peer(program, Some(CORE)).await?, in_flight)
-                            .await?,
-                    );
-                }
+                rounds.push(self.measure_round(in_flight).await?);
             }
-            let (ours, echo) = (median(ours), median(echo));
-            let go = (!go.is_empty()).then(|| median(go));
+            let rate = |server: usize| {
+                median(
+                    rounds
+                        .iter()
+                        .filter_map(|rates| rates.get(server).copied())
+                        .collect(),
+                )
+            };
+            let ratios = |server: usize| {
+                let ratio = |rates: &Vec<f64>| Some(rates.first()? / rates.get(server)?);
+                Vec::from_iter(rounds.iter().filter_map(ratio))
+            };
             results.insert(
                 format!("in_flight_{in_flight}"),
                 json!({
-                    "replies_per_processor_second": ours,
-                    "bare_echo": echo,
-                    "opamp_go": go,
-                    "share_of_bare_echo": ours / echo,
-                    "times_opamp_go": go.map(|go| ours / go),
+                    "replies_per_processor_second": rate(0),
+                    "bare_echo": rate(1),
+                    "opamp_go": rate(2),
+                    "share_of_bare_echo": median(ratios(1)),
+                    "times_opamp_go": median(ratios(2)),
+                    "times_opamp_go_by_round": ratios(2),
                 }),
             );
         }
         Ok(Value::Object(results))
     }
 
-    async fn measure(&self, server: Server, in_flight: usize) -> anyhow::Result<f64> {
+    /// Returns the replies per processor second of Ampora, the echo server and, if given, opamp-go, in that order.
+    async fn measure_round(&self, in_flight: usize) -> anyhow::Result<Vec<f64>> {
+        let ampora = Server::ampora(Some(CORE), &["opamp.accept_rate_per_second=100000"]).await?;
+        let mut contestants = vec![self.warm_up(ampora, in_flight).await?];
+        let echo = super::sibling_program("echo")?;
+        for program in [&echo].into_iter().chain(&self.opamp_go) {
+            let server = Server::peer(program, Some(CORE)).await?;
+            contestants.push(self.warm_up(server, in_flight).await?);
+        }
+        for _ in 0..Duration::from_secs(self.seconds).as_millis() / TURN.as_millis() {
+            for Contestant { server, .. } in &contestants {
+                server.run_for(TURN).await?;
+            }
+        }
+        let mut rates = Vec::new();
+        for contestant in contestants {
+            let replies = contestant.fleet.summary().replies - contestant.replies_before;
+            let cpu_used = contestant.server.cpu_seconds()? - contestant.cpu_before;
+            rates.push(replies as f64 / cpu_used);
+            contestant.server.signal(Signal::SIGCONT)?;
+            contestant.fleet.stop().await;
+        }
+        Ok(rates)
+    }
+
+    /// Connects the agents, lets the server warm up, and leaves it suspended.
+    async fn warm_up(&self, server: Server, in_flight: usize) -> anyhow::Result<Contestant> {
         let mut fleet = SimulatedFleet::start(SimulationPlan {
             urls: vec![server.agents.clone()],
             agents: self.connections,
@@ -88,17 +121,25 @@ impl Throughput {
         .await?;
         let no_progress: ProgressCallback = Box::new(|_| {});
         fleet.run(None, &no_progress).await;
-        tokio::time::sleep(Duration::from_secs(2)).await;
-        let (replies, cpu_used) = (fleet.summary().replies, server.cpu_seconds()?);
-        tokio::time::sleep(Duration::from_secs(self.seconds)).await;
-        let replies = fleet.summary().replies - replies;
-        let cpu_used = server.cpu_seconds()? - cpu_used;
-        fleet.stop().await;
-        Ok(replies as f64 / cpu_used)
+        server.run_for(WARM_UP).await?;
+        Ok(Contestant {
+            replies_before: fleet.summary().replies,
+            cpu_before: server.cpu_seconds()?,
+            server,
+            fleet,
+        })
     }
 }
 
-fn median(mut values: Vec<f64>) -> f64 {
+/// A server and its agents, with their counters at the end of the warm-up.
+struct Contestant {
+    server: Server,
+    fleet: SimulatedFleet,
+    replies_before: u64,
+    cpu_before: f64,
+}
+
+fn median(mut values: Vec<f64>) -> Option<f64> {
     values.sort_by(f64::total_cmp);
-    values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
+    values.get(values.len() / 2).copied()
 }
