@@ -3,7 +3,7 @@
 //! Covers the header of a WebSocket message, the protobuf body, and the error reply to a malformed message. References
 //! such as C-010 name rows of the conformance tables in `tests/conformance`.
 
-use bytes::{BufMut, Bytes};
+use bytes::{Buf, BufMut, Bytes};
 use prost::Message;
 use uuid::Uuid;
 
@@ -84,13 +84,16 @@ pub struct Malformed {
 ///
 /// # Errors
 /// Returns [`Malformed`] as C-010 to C-016, C-061, C-062 and C-117 require.
-pub fn decode_websocket(payload: Bytes) -> Result<Incoming, Box<Malformed>> {
+pub fn decode_websocket(mut payload: Bytes) -> Result<Incoming, Box<Malformed>> {
     match payload.first() {
         None => Err(malformed(MalformedReason::Empty, None, Bytes::new())),
         Some(&HEADERLESS_START) => decode_http(payload),
         Some(_) => match decode_header(&payload) {
             None => Err(malformed(MalformedReason::Header, None, Bytes::new())),
-            Some((0, length)) => decode_http(payload.slice(length..)),
+            Some((0, length)) => {
+                payload.advance(length);
+                decode_http(payload)
+            }
             Some((_, length)) => {
                 let uid = scan::uid(&payload.slice(length..));
                 Err(malformed(MalformedReason::UnknownHeader, None, uid))

@@ -1,16 +1,17 @@
 //! The agents that use one socket.
 //!
-//! Most sockets carry one agent, for which a sorted vector takes a tenth of the memory of a map.
+//! Most sockets carry one agent. It is stored inline, which saves an allocation and a cache miss for each message.
 
 use std::sync::Arc;
 
 use ampora_raft::ids::InstanceUid;
+use smallvec::SmallVec;
 
 use super::agent::Agent;
 
 /// A set of agents, sorted by uid.
 #[derive(Debug, Default)]
-pub(super) struct AttachedAgents(Vec<(InstanceUid, Arc<Agent>)>);
+pub(super) struct AttachedAgents(SmallVec<[(InstanceUid, Arc<Agent>); 1]>);
 
 impl AttachedAgents {
     fn position(&self, uid: InstanceUid) -> Result<usize, usize> {

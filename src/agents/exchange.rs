@@ -2,7 +2,7 @@
 //!
 //! Every message enters through [`handle`] and reaches its session through `process`. In between, it waits only if the
 //! agent must first be enrolled, claimed by this node or given pending instructions, or if an earlier message is still
-//! being processed. A heartbeat locks the agent's state once and never waits for the replicated log.
+//! being processed. A heartbeat on a socket locks the agent's state once and never waits for the replicated log.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -147,7 +147,7 @@ fn serve(
             .then_some(arrival.incoming.message.sequence_num);
         last_seen::record(server, uid, &mut state, source, kind, sequence, now_ms);
         if !needs_commit && state.ownership.is_owned() && guard.is_some() {
-            return process(server, source, &agent, state, arrival);
+            return process(server, source, &agent, state, arrival, now_ms);
         }
         let (server, source, agent) = (server.clone(), source.clone(), agent.clone());
         return Reply::Pending(Box::pin(async move {
@@ -164,7 +164,14 @@ fn serve(
                 }
                 return (refusal, Attachment::Unchanged);
             }
-            let reply = process(&server, &source, &agent, agent.lock(), arrival);
+            let reply = process(
+                &server,
+                &source,
+                &agent,
+                agent.lock(),
+                arrival,
+                server.clock.boot_ms(),
+            );
             reply.resolve().await
         }));
     }
@@ -229,6 +236,7 @@ fn process(
     agent: &Arc<Agent>,
     mut state: MutexGuard<'_, ConnectionState>,
     mut arrival: Arrival,
+    mut now_ms: u64,
 ) -> Reply {
     let (uid, message) = (agent.uid, &arrival.incoming.message);
     let mut parts = arrival.parts.take();
@@ -237,8 +245,9 @@ fn process(
             let parts = parts.get_or_insert_with(|| LargeParts::of_message(uid, message));
             desired::apply_description(server, agent, parts);
         });
+        now_ms = server.clock.boot_ms();
     }
-    let mut outcome = run_session(server, source, &mut state, arrival);
+    let mut outcome = run_session(server, source, &mut state, arrival, now_ms);
     if let Some(report) = &mut outcome.report {
         record_apply_duration(server, uid, &mut state, report);
         shared_uid::append_conflict_hint(server, &state, report);
@@ -297,8 +306,8 @@ fn run_session(
     source: &MessageSource,
     state: &mut ConnectionState,
     arrival: Arrival,
+    now_ms: u64,
 ) -> MessageOutcome {
-    let now_ms = server.clock.boot_ms();
     let (uid, incoming) = (arrival.uid(), arrival.incoming);
     if state.full_state_reserved.is_outstanding() && incoming.message.agent_description.is_some() {
         let reserved = std::mem::take(&mut state.full_state_reserved);
