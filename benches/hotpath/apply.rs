@@ -7,7 +7,9 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::fleet::limits::OPS_MAX;
 use ampora_raft::ids::{Epoch, InstanceUid, NodeId};
 use ampora_raft::outcome::{OpOutcome, Outcome};
-use ampora_raft::proposal::{Entry, NodeBatch, Origin, Proposal, RegisterNode, SessionOp};
+use ampora_raft::proposal::{
+    Entry, Initialize, NodeBatch, Origin, Proposal, RegisterNode, SessionOp,
+};
 use ampora_raft::records::{AgentUpdate, Description, Health, Label, Transport};
 
 /// Number of agents in the fleet.
@@ -40,7 +42,7 @@ impl Reports {
             index: 0,
             entries: Vec::new(),
         };
-        reports.apply(&entry(Proposal::Initialize { lineage: 1 }));
+        reports.apply(&entry(Proposal::Initialize(Initialize { lineage: 1 })));
         let registered = reports.apply(&entry(Proposal::RegisterNode(RegisterNode {
             node: NodeId(1),
             name: "node".into(),

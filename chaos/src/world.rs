@@ -13,7 +13,7 @@ use ampora::tasks::Tasks;
 use ampora_raft::consensus::{BootstrapMode, MemberStep};
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::NodeId;
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{Proposal, SetFeatureLevel};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -324,9 +324,9 @@ async fn form_cluster(handles: &[NodeHandle]) {
         return;
     };
     // the fleet must support leases before it has a second node
-    let level = Proposal::SetFeatureLevel {
+    let level = Proposal::SetFeatureLevel(SetFeatureLevel {
         level: FEATURE_LEVEL,
-    };
+    });
     retry_until_success(first, |reply_tx| OperatorRequest::Propose {
         origin: origin::of_node(first.node),
         proposal: Box::new(level.clone().by_operator("10.0.0.1".into())),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ampora_raft::fleet::limits::OPS_MAX;
 use ampora_raft::fleet::{Fleet, SAFETY_LEVEL};
 use ampora_raft::ids::InstanceUid;
-use ampora_raft::proposal::{Proposal, SilenceNote};
+use ampora_raft::proposal::{NoteSilence, Proposal, SilenceNote};
 use ampora_raft::records::Silence;
 use tokio_util::sync::CancellationToken;
 
@@ -58,7 +58,9 @@ async fn propose_changes(server: &AgentServer, check_all_agents: bool) {
         tokio::task::yield_now().await;
     }
     for notes in notes.chunks(OPS_MAX) {
-        let proposal = Proposal::NoteSilence(notes.to_vec());
+        let proposal = Proposal::NoteSilence(NoteSilence {
+            notes: notes.to_vec(),
+        });
         if let Err(error) = server
             .consensus
             .propose(origin::of_node(server.proposer.node), proposal)

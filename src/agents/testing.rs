@@ -16,7 +16,7 @@ use ampora_raft::effect::Effect;
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::{Epoch, InstanceUid, NodeId};
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{Proposal, RegisterNode};
+use ampora_raft::proposal::{Initialize, Proposal, RegisterNode, SetFeatureLevel, Tick};
 use ampora_raft::records::Session;
 use ampora_raft::time::{Clock, STEP_MAX_MS};
 use ampora_storage::bodies::Bodies;
@@ -114,10 +114,10 @@ fn spawn_renewals(server: &Arc<AgentServer>) -> Tasks {
 
 /// Commits the renewals as the leader would. Returns the nodes whose epoch has ended.
 async fn tick(consensus: &Consensus, renewals: Vec<(NodeId, Epoch)>) -> Vec<NodeId> {
-    let proposal = Proposal::Tick {
+    let proposal = Proposal::Tick(Tick {
         ttl_ms: u64::try_from(TTL.as_millis()).expect("the TTL should fit"),
         renewals,
-    };
+    });
     let origin = origin::of_node(NodeId(1));
     let ticked = consensus.propose(origin, proposal).await;
     let outcome = ticked.expect("the proposal should commit").outcome;
@@ -172,9 +172,13 @@ impl TestNodes {
             renewal_tasks: Mutex::default(),
             _dir: dir,
         };
-        nodes.propose(Proposal::Initialize { lineage: 1 }).await;
+        nodes
+            .propose(Proposal::Initialize(Initialize { lineage: 1 }))
+            .await;
         let level = FEATURE_LEVEL;
-        nodes.propose(Proposal::SetFeatureLevel { level }).await;
+        nodes
+            .propose(Proposal::SetFeatureLevel(SetFeatureLevel { level }))
+            .await;
         for changes in changes {
             nodes.add_node(changes).await;
         }

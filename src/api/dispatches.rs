@@ -14,7 +14,7 @@ use ampora_proto::capabilities::agent;
 use ampora_raft::fleet::limits::{EXPAND_SCAN_MAX, EXPIRY_MAX_MS, EXPIRY_MIN_MS};
 use ampora_raft::ids::{DispatchId, InstanceUid};
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{CreateDispatch, Proposal};
+use ampora_raft::proposal::{CancelDispatch, CreateDispatch, ExpandDispatch, Proposal};
 use ampora_raft::records::{Action, Dispatch, DispatchState, Target};
 use ampora_raft::rows::RowKey;
 use axum::Json;
@@ -271,7 +271,7 @@ async fn finish_if_unmatched(
             return current;
         };
         let dispatch = created.id;
-        let proposal = Proposal::ExpandDispatch { dispatch, cursor };
+        let proposal = Proposal::ExpandDispatch(ExpandDispatch { dispatch, cursor });
         let result = api.backend.propose(write.step_origin(), proposal).await;
         if result.is_err() {
             return current;
@@ -355,7 +355,7 @@ pub(crate) async fn cancel(
     write: WriteRequest,
 ) -> Result<Json<DispatchBody>, Problem> {
     let id = parse_id(&id)?;
-    let proposal = || Proposal::CancelDispatch { dispatch: id };
+    let proposal = || Proposal::CancelDispatch(CancelDispatch { dispatch: id });
     let mut committed = write.propose(&api, proposal()).await?;
     for _ in 0..CANCEL_STEPS_MAX {
         let Outcome::Deliveries { more, .. } = committed.outcome else {

@@ -8,7 +8,7 @@ use ampora_raft::fleet::limits::{
     SERVER_LABELS_MAX, TOKEN_USES_MAX,
 };
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{CreateEnrollmentToken, DeleteEnrollmentToken, Proposal};
 use ampora_raft::records::{EnrollmentToken, Role};
 use axum::Json;
 use axum::extract::State;
@@ -191,7 +191,7 @@ pub(crate) async fn create(
         created_ms: now.wall_ms,
         created_by: write.origin.actor.clone(),
     };
-    let proposal = Proposal::CreateEnrollmentToken { token };
+    let proposal = Proposal::CreateEnrollmentToken(CreateEnrollmentToken { token });
     let committed = write.propose(&api, proposal).await?;
     let Outcome::EnrollmentToken(created) = committed.outcome else {
         return Err(outcome_error(committed.outcome));
@@ -210,7 +210,7 @@ pub(crate) async fn delete(
     PathParams(id): PathParams<String>,
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
-    let proposal = Proposal::DeleteEnrollmentToken { id: id.into() };
+    let proposal = Proposal::DeleteEnrollmentToken(DeleteEnrollmentToken { id: id.into() });
     let committed = write.propose(&api, proposal).await?;
     if committed.outcome != Outcome::Done {
         return Err(outcome_error(committed.outcome));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ampora_raft::fleet::limits::DISPATCH_KEPT_MS;
 use ampora_raft::ids::{DispatchId, InstanceUid};
-use ampora_raft::proposal::{Proposal, Retention};
+use ampora_raft::proposal::{ExpandDispatch, Proposal, Retention};
 use ampora_raft::records::{DispatchState, ReleaseReason};
 use http::Method;
 use proptest::prelude::*;
@@ -168,7 +168,10 @@ fn expand_first_dispatch(app: &TestApp) {
     let dispatch = DispatchId(1);
     let found = app.memory.view().fleet.dispatch(dispatch).cloned();
     if let Some(DispatchState::Expanding { cursor }) = found.map(|found| found.state) {
-        app.apply(Proposal::ExpandDispatch { dispatch, cursor });
+        app.apply(Proposal::ExpandDispatch(ExpandDispatch {
+            dispatch,
+            cursor,
+        }));
     }
 }
 

@@ -17,7 +17,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{BodyHash, ConfigHash, Epoch, InstanceUid, NodeId};
 use ampora_raft::outcome::{OpOutcome, Outcome};
 use ampora_raft::proposal::{
-    Entry, NodeBatch, Origin, Proposal, ProposerKind, RegisterNode, SessionOp,
+    Entry, Initialize, NodeBatch, Origin, Proposal, ProposerKind, PutToken, RegisterNode, SessionOp,
 };
 use ampora_raft::records::{
     AgentUpdate, AuditRecord, ConfigReport, ConfigStatus, Description, Label, MemberRole,
@@ -112,7 +112,7 @@ impl Backend for MemoryBackend {
         origin: Origin,
         proposal: Proposal,
     ) -> BoxFuture<'_, Result<Committed, ProposeError>> {
-        let is_audited = matches!(proposal, Proposal::ByOperator { .. });
+        let is_audited = matches!(proposal, Proposal::ByOperator(_));
         assert!(
             is_audited
                 || proposal.proposer() != ProposerKind::Operator
@@ -292,7 +292,7 @@ impl TestApp {
             fleet_ms: 5_000,
         };
         let app = TestApp::with_backend(&memory, settings);
-        app.apply(Proposal::Initialize { lineage: 0xa1 });
+        app.apply(Proposal::Initialize(Initialize { lineage: 0xa1 }));
         app.apply(Proposal::RegisterNode(RegisterNode {
             node: NodeId(1),
             name: Arc::from("node-one"),
@@ -311,7 +311,7 @@ impl TestApp {
     }
 
     pub(crate) fn add_token(&self, name: &str, role: Role, expires_at_ms: Option<u64>) {
-        self.apply(Proposal::PutToken {
+        self.apply(Proposal::PutToken(PutToken {
             token: Token {
                 id: Arc::from(name),
                 name: Arc::from(name),
@@ -320,7 +320,7 @@ impl TestApp {
                 created_ms: WALL_MS,
                 expires_at_ms,
             },
-        });
+        }));
     }
 
     /// Applies a proposal on behalf of the node.

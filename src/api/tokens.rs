@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{CreateToken, DeleteToken, Proposal};
 use ampora_raft::records::{Role, Token};
 use axum::Json;
 use axum::extract::State;
@@ -159,10 +159,10 @@ pub(crate) async fn create(
         created_ms: now.wall_ms,
         expires_at_ms: expiry.deadline_ms,
     };
-    let proposal = Proposal::CreateToken {
+    let proposal = Proposal::CreateToken(CreateToken {
         token,
         expires_wall_ms: expiry.wall_ms,
-    };
+    });
     let committed = write.propose(&api, proposal).await?;
     let Outcome::Token(created) = committed.outcome else {
         return Err(outcome_error(committed.outcome));
@@ -181,7 +181,7 @@ pub(crate) async fn delete(
     PathParams(id): PathParams<String>,
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
-    let proposal = Proposal::DeleteToken { id: id.into() };
+    let proposal = Proposal::DeleteToken(DeleteToken { id: id.into() });
     let committed = write.propose(&api, proposal).await?;
     if committed.outcome != Outcome::Done {
         return Err(outcome_error(committed.outcome));

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use ampora_raft::consensus::Consensus;
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{CreateJoinToken, Proposal, RemoveNode, SetMemberRole};
 use ampora_raft::records::{JoinToken, MemberRole};
 use ampora_raft::time::Clock;
 use futures_util::future::join_all;
@@ -205,13 +205,18 @@ pub async fn prepare_admission(
         commit(
             consensus,
             address,
-            Proposal::SetMemberRole { node, before, role },
+            Proposal::SetMemberRole(SetMemberRole { node, before, role }),
         )
         .await?;
         if !wait_for_role(consensus, node, role).await {
             return Err(format!("node {node} has not stopped voting yet"));
         }
-        commit(consensus, address, Proposal::RemoveNode { node }).await?;
+        commit(
+            consensus,
+            address,
+            Proposal::RemoveNode(RemoveNode { node }),
+        )
+        .await?;
         tracing::warn!(
             peer.id = node.0,
             address,
@@ -230,7 +235,12 @@ pub async fn prepare_admission(
         created_by: Arc::from(""),
         redeemed: Vec::new(),
     };
-    commit(consensus, address, Proposal::CreateJoinToken { token }).await?;
+    commit(
+        consensus,
+        address,
+        Proposal::CreateJoinToken(CreateJoinToken { token }),
+    )
+    .await?;
     Ok(hash)
 }
 

@@ -11,7 +11,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{DispatchId, InstanceUid};
 use ampora_raft::mutants::{self, Mutant};
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{Mark, MarkDeliveries, Proposal};
+use ampora_raft::proposal::{ExpandDispatch, ExpireDeliveries, Mark, MarkDeliveries, Proposal};
 use ampora_raft::records::DispatchState;
 
 use crate::agents::delivery::{MARKS_MAX, infer_outcome};
@@ -57,7 +57,7 @@ async fn expand(lease: &LeaseGuard) -> bool {
         let DispatchState::Expanding { cursor } = record.state else {
             return true;
         };
-        let step = Proposal::ExpandDispatch { dispatch, cursor };
+        let step = Proposal::ExpandDispatch(ExpandDispatch { dispatch, cursor });
         if let Err(error) = lease.propose(step).await {
             tracing::debug!(%error, %dispatch, "a dispatch could not be expanded");
             return false;
@@ -75,9 +75,9 @@ async fn expire(lease: &LeaseGuard) {
         if next_ms.is_none_or(|due_ms| due_ms > now_ms) {
             return;
         }
-        let step = Proposal::ExpireDeliveries {
+        let step = Proposal::ExpireDeliveries(ExpireDeliveries {
             limit: EXPIRED_PER_ENTRY_MAX,
-        };
+        });
         match lease.propose(step).await {
             Ok(committed)
                 if matches!(committed.outcome, Outcome::Deliveries { more: true, .. }) => {}

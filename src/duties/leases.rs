@@ -11,7 +11,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{Epoch, Fence};
 use ampora_raft::mutants::{self, Mutant};
 use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{AcquireLease, Proposal};
 use ampora_storage::postgres;
 use tokio_util::sync::CancellationToken;
 
@@ -197,12 +197,12 @@ async fn acquire(
             count_acquisition(name);
             return new_guard(None, epoch);
         }
-        let proposal = Proposal::AcquireLease {
+        let proposal = Proposal::AcquireLease(AcquireLease {
             name: name.into(),
             node: server.proposer.node,
             epoch,
             lock_delay_ms: u64::try_from(lock_delay.as_millis()).unwrap_or(u64::MAX),
-        };
+        });
         let origin = origin::of_node(server.proposer.node);
         match server.consensus.propose(origin, proposal).await {
             Ok(committed) => {

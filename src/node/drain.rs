@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_raft::consensus::{Consensus, MemberStep};
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{DrainNode, LeaveNode, Proposal};
 use ampora_raft::records::{ReleaseReason, Transport};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -171,7 +171,7 @@ async fn drain(
 /// Releases the named leases and transfers leadership. Sessions stay valid until they are closed.
 async fn hand_over(server: &AgentServer) {
     let (node, epoch) = (server.proposer.node, server.liveness.epoch());
-    let drain = Proposal::DrainNode { node, epoch };
+    let drain = Proposal::DrainNode(DrainNode { node, epoch });
     let origin = origin::of_node(node);
     if let Err(error) = server.consensus.propose(origin, drain).await {
         tracing::warn!(%error, "the leases of this node were not released");
@@ -189,7 +189,7 @@ async fn hand_over(server: &AgentServer) {
 /// Ends this node's registration (its epoch), so that peers need not wait for its liveness lease to expire.
 async fn leave(server: &AgentServer) {
     let (node, epoch) = (server.proposer.node, server.liveness.epoch());
-    let leave = Proposal::LeaveNode { node, epoch };
+    let leave = Proposal::LeaveNode(LeaveNode { node, epoch });
     let origin = origin::of_node(node);
     if let Err(error) = server.consensus.propose(origin, leave).await {
         tracing::warn!(%error, "the shutdown of this node could not be recorded in the cluster");

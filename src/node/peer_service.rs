@@ -6,7 +6,7 @@ use ampora_raft::consensus::{Consensus, ProposeError, RaftRequest, RaftResponse}
 use ampora_raft::fleet::{FEATURE_LEVEL, Fleet};
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{Proposal, RedeemJoinToken};
 use ampora_raft::records::Peer;
 use ampora_storage::history::query::{PartialPage, Query};
 use bytes::Bytes;
@@ -121,7 +121,7 @@ impl PeerService {
     async fn admit(&self, token: KeyHash, key: KeyHash, join: JoinRequest) -> JoinResponse {
         let (consensus, peering) = self.wait_for_log().await;
         let node = consensus.status().node;
-        let proposal = Proposal::RedeemJoinToken {
+        let proposal = Proposal::RedeemJoinToken(RedeemJoinToken {
             hash: token,
             peer: Peer {
                 id: join.wanted.unwrap_or_default(),
@@ -130,7 +130,7 @@ impl PeerService {
                 level: join.level,
             },
             name: join.name.clone(),
-        };
+        });
         let proposed = consensus.propose(origin::of_node(node), proposal).await;
         let (code, message) = match proposed.map(|committed| committed.outcome) {
             Ok(Outcome::Joined { node, lineage }) => {

@@ -11,7 +11,9 @@ use ampora_raft::consensus::{Consensus, ConsensusConfig, EffectSink, ProposeErro
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::{Epoch, NodeId};
 use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{Origin, Proposal, RegisterNode};
+use ampora_raft::proposal::{
+    Initialize, Origin, Proposal, PutPeer, PutRolloutRules, PutToken, RegisterNode, SetFeatureLevel,
+};
 use ampora_raft::records::RolloutRules;
 use ampora_raft::time::Clock;
 use ampora_storage::store::Store;
@@ -195,13 +197,23 @@ pub(super) async fn register(
     }
     if consensus.view().fleet.meta().lineage == 0 {
         let lineage = u128::from_be_bytes(entropy::bytes());
-        let outcome = propose_at_startup(consensus, node, Proposal::Initialize { lineage }).await?;
+        let outcome = propose_at_startup(
+            consensus,
+            node,
+            Proposal::Initialize(Initialize { lineage }),
+        )
+        .await?;
         let already_founded = Outcome::Rejected(Rejection::AlreadyFounded);
         if outcome != Outcome::Done && outcome != already_founded {
             return Err(RunError::Refused(Box::new(outcome)));
         }
         let level = FEATURE_LEVEL;
-        propose_at_startup(consensus, node, Proposal::SetFeatureLevel { level }).await?;
+        propose_at_startup(
+            consensus,
+            node,
+            Proposal::SetFeatureLevel(SetFeatureLevel { level }),
+        )
+        .await?;
     }
     let proposal = Proposal::RegisterNode(RegisterNode {
         node,
@@ -257,7 +269,12 @@ pub(super) async fn announce(
     if consensus.view().fleet.peer(node).map(|peer| &**peer) == Some(&own_peer) {
         return Ok(());
     }
-    let outcome = propose_at_startup(consensus, node, Proposal::PutPeer { peer: own_peer }).await?;
+    let outcome = propose_at_startup(
+        consensus,
+        node,
+        Proposal::PutPeer(PutPeer { peer: own_peer }),
+    )
+    .await?;
     if outcome == Outcome::Done {
         return Ok(());
     }
@@ -281,7 +298,12 @@ pub(super) async fn publish_rollout_rules(
     if consensus.view().fleet.rollout_rules() == rules {
         return Ok(());
     }
-    let outcome = propose_at_startup(consensus, node, Proposal::PutRolloutRules { rules }).await?;
+    let outcome = propose_at_startup(
+        consensus,
+        node,
+        Proposal::PutRolloutRules(PutRolloutRules { rules }),
+    )
+    .await?;
     if outcome == Outcome::Done {
         return Ok(());
     }
@@ -311,7 +333,8 @@ pub(super) async fn renew_admin_token(
         source,
     })?;
     let Some(token) = token else { return Ok(()) };
-    let outcome = propose_at_startup(consensus, node, Proposal::PutToken { token }).await?;
+    let outcome =
+        propose_at_startup(consensus, node, Proposal::PutToken(PutToken { token })).await?;
     if outcome == Outcome::Done {
         return Ok(());
     }

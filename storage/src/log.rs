@@ -362,7 +362,7 @@ impl RaftLogStorage<TypeConfig> for Log {
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use ampora_raft::proposal::{Origin, Proposal};
+    use ampora_raft::proposal::{Origin, Proposal, SweepTokens};
 
     use super::*;
     use crate::kv::Pair;
@@ -388,7 +388,7 @@ mod tests {
                 time_ms: 0,
                 wall_ms: 0,
                 origin,
-                proposal: Proposal::SweepTokens { limit: 1 },
+                proposal: Proposal::SweepTokens(SweepTokens { limit: 1 }),
             };
             let entry = Entry {
                 log_id: id,

@@ -13,7 +13,9 @@ use ampora_raft::consensus::{BootstrapMode, Consensus, MemberStep, MembershipBas
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::{ConfigHash, Epoch, NodeId};
 use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{Assign, Proposal, PutGroup, RegisterNode, StageBody};
+use ampora_raft::proposal::{
+    Assign, Initialize, Proposal, PutGroup, RegisterNode, SetFeatureLevel, StageBody,
+};
 use ampora_raft::selector::Selector;
 use ampora_storage::kv::CrashKv;
 
@@ -68,12 +70,12 @@ async fn put_group(member: &Member, name: &str) {
 async fn start_cluster() -> (Arc<Cluster>, [Member; 3]) {
     let cluster = Cluster::new();
     let one = cluster.start(NodeId(1), BootstrapMode::Create).await;
-    one.propose(Proposal::Initialize { lineage: 7 })
+    one.propose(Proposal::Initialize(Initialize { lineage: 7 }))
         .await
         .expect("initialization should succeed");
-    let level = Proposal::SetFeatureLevel {
+    let level = Proposal::SetFeatureLevel(SetFeatureLevel {
         level: FEATURE_LEVEL,
-    };
+    });
     one.propose(level)
         .await
         .expect("the level should be raised");

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use ampora::duties::leases::LeaseGuard;
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{ExpireDeliveries, Proposal};
 
 use crate::handle::NodeHandle;
 use crate::invariants::Oracle;
@@ -21,7 +21,7 @@ pub(super) async fn perform(lease: LeaseGuard, handle: NodeHandle, oracle: Oracl
     handle.with(|process| process.lease = Some(lease.clone()));
     loop {
         // this proposal changes nothing if no delivery has expired
-        let proposal = Proposal::ExpireDeliveries { limit: 1 };
+        let proposal = Proposal::ExpireDeliveries(ExpireDeliveries { limit: 1 });
         if lease.is_held()
             && let Ok(committed) = lease.propose(proposal).await
         {

@@ -12,7 +12,7 @@ use ampora::tasks::Tasks;
 use ampora_raft::consensus::{self, BootstrapMode, Consensus};
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::NodeId;
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{Proposal, PutPeer};
 use ampora_raft::records::Peer;
 use ampora_storage::flush::Flusher;
 use ampora_storage::kv::{CrashKv, Kv};
@@ -168,7 +168,7 @@ pub(super) fn spawn(environment: &Environment, consensus: &Consensus, tasks: &Ta
                     .peer(node)
                     .is_none_or(|peer| peer.address != own.address)
             {
-                let put = Proposal::PutPeer { peer: own.clone() };
+                let put = Proposal::PutPeer(PutPeer { peer: own.clone() });
                 drop(log.propose(origin::of_node(node), put).await);
             }
         }

@@ -21,7 +21,7 @@ use ampora::tasks::Tasks;
 use ampora_raft::consensus::{BootstrapMode, Consensus, ConsensusConfig, LogLimits, Timings};
 use ampora_raft::ids::{Epoch, NodeId};
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{Proposal, RegisterNode};
+use ampora_raft::proposal::{Initialize, Proposal, RegisterNode};
 use ampora_raft::time::Clock;
 use ampora_storage::bodies::Bodies;
 use ampora_storage::flush::Flusher;
@@ -299,7 +299,7 @@ fn entropy(rng: Rng) -> Entropy {
 async fn register(consensus: &Consensus, node: NodeId) -> Epoch {
     loop {
         if node == NodeId(1) && consensus.view().fleet.meta().lineage == 0 {
-            let initialize = Proposal::Initialize { lineage: 1 };
+            let initialize = Proposal::Initialize(Initialize { lineage: 1 });
             drop(consensus.propose(origin::of_node(node), initialize).await);
         }
         let proposal = Proposal::RegisterNode(RegisterNode {

@@ -11,7 +11,7 @@ use super::wire::RaftRequest;
 use crate::fleet::SAFETY_LEVEL;
 use crate::ids::NodeId;
 use crate::mutants::{self, Mutant};
-use crate::proposal::{NoteClock, Proposal};
+use crate::proposal::{NoteClock, NoteWallTime, Proposal};
 
 /// How long to wait for the clock of one member.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
@@ -65,7 +65,7 @@ impl Consensus {
     /// which has no field for a corrected time.
     pub fn clock_proposal(&self, begins: bool, correction_ms: i64) -> Proposal {
         if self.view().fleet.meta().feature_level < SAFETY_LEVEL {
-            return Proposal::NoteWallTime { begins };
+            return Proposal::NoteWallTime(NoteWallTime { begins });
         }
         let wall_ms = self.clock.wall_ms().saturating_add_signed(correction_ms);
         Proposal::NoteClock(NoteClock { begins, wall_ms })

@@ -14,7 +14,7 @@ use super::propose::unexpected_response;
 use super::wire::{ProposeError, RaftRequest, Request, Response};
 use crate::ids::{Epoch, NodeId};
 use crate::outcome::Outcome;
-use crate::proposal::{Origin, Proposal};
+use crate::proposal::{LeaderStart, Origin, Proposal, Tick};
 
 /// The interval between entries with renewals.
 const TICK_PERIOD: Duration = Duration::from_millis(500);
@@ -139,7 +139,7 @@ impl Consensus {
                 continue;
             }
             if started_term != Some(status.term) {
-                let start = Proposal::LeaderStart { grace_ms: GRACE_MS };
+                let start = Proposal::LeaderStart(LeaderStart { grace_ms: GRACE_MS });
                 if self.uses_leases() && self.propose_as_leader(start).await.is_err() {
                     continue;
                 }
@@ -173,10 +173,10 @@ impl Consensus {
             .iter()
             .map(|renewal| (renewal.node, renewal.epoch))
             .collect();
-        let proposal = Proposal::Tick {
+        let proposal = Proposal::Tick(Tick {
             ttl_ms: self.renewals.ttl_ms,
             renewals,
-        };
+        });
         let outcome = self.propose_as_leader(proposal).await;
         for renewal in pending {
             let result = match &outcome {

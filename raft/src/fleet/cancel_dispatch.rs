@@ -3,15 +3,44 @@
 //! A dispatch has one delivery for each agent. Each entry cancels a limited number of queued deliveries. No further
 //! deliveries are created, and those already sent are not affected.
 
+use serde::{Deserialize, Serialize};
+
 use super::Fleet;
 use super::audit::Json;
 use super::context::Context;
 use super::expand_dispatch::deliveries_outcome;
 use super::limits::DELIVERIES_STEP;
 use super::mark_deliveries::finished;
+use super::sizes::NUMBER;
 use crate::ids::DispatchId;
 use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
 use crate::records::{DeliveryState, DispatchState, StopReason};
+
+/// Cancels the queued deliveries of a dispatch.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CancelDispatch {
+    /// The dispatch.
+    pub dispatch: DispatchId,
+}
+
+impl Command for CancelDispatch {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        NUMBER
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        fleet.cancel_dispatch(cx, self.dispatch)
+    }
+}
 
 impl Fleet {
     pub(super) fn cancel_dispatch(

@@ -2,13 +2,155 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::audit::Json;
 use super::context::{Context, check_length};
-use super::{Fleet, limit_reached};
+use super::sizes::{HASH, NUMBER, UID, text_bytes};
+use super::{Fleet, SCALE_LEVEL, limit_reached};
+use crate::ids::RolloutId;
 use crate::outcome::{Outcome, RegionRejection, Rejection};
-use crate::proposal::{ChangeRegion, RegionStep};
+use crate::proposal::{Command, ProposerKind, RolloutCommand, StartRollout};
 use crate::records::{Invitation, Region, Regions, Roster};
 use crate::rows::RowKey;
+
+/// Changes the link to another cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeRegion {
+    /// The name of the other cluster.
+    pub name: Arc<str>,
+    /// The name that this cluster must have. If this cluster has no name yet, it adopts this one.
+    pub own_name: Option<Arc<str>>,
+    /// The change.
+    pub step: RegionStep,
+}
+
+/// A change to the link to one cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RegionStep {
+    /// Creates an invitation, or replaces one that has not been accepted.
+    Invite(Invitation),
+    /// Accepts the invitation with this hash. Repeating it with the same keys has no further effect.
+    Accept([u8; 32], Roster),
+    /// Removes an invitation, and cancels its rollouts that have made no offer.
+    Revoke,
+    /// Adds a region whose invitation this cluster has accepted.
+    Add(Region),
+    /// Removes a region.
+    Remove,
+    /// Records the roster (node keys and addresses) that a region has reported, unless a newer roster is stored.
+    UpdateRegion(Roster),
+    /// Records the roster that an invited cluster has reported, unless a newer roster is stored.
+    UpdateInvited(Roster),
+    /// Records that an operator sends this version of a configuration, with its secrets, to a region.
+    SendVersion(Arc<str>, u32),
+    /// Starts a rollout for an invited cluster.
+    StartRollout(Box<StartRollout>),
+    /// Applies a command to a rollout that an invited cluster controls.
+    SteerRollout(RolloutId, RolloutCommand),
+}
+
+impl RegionStep {
+    /// Returns the roster that the step contains.
+    pub fn roster(&self) -> Option<&Roster> {
+        match self {
+            Self::Invite(invitation) => invitation.roster.as_ref(),
+            Self::Add(region) => Some(&region.roster),
+            Self::Accept(_, roster) | Self::UpdateRegion(roster) | Self::UpdateInvited(roster) => {
+                Some(roster)
+            }
+            Self::Revoke
+            | Self::Remove
+            | Self::SendVersion(..)
+            | Self::StartRollout(_)
+            | Self::SteerRollout(..) => None,
+        }
+    }
+
+    /// Returns `true` if the step updates a roster. Nodes propose such steps without an operator.
+    fn is_roster_update(&self) -> bool {
+        matches!(self, Self::UpdateRegion(_) | Self::UpdateInvited(_))
+    }
+}
+
+impl Command for ChangeRegion {
+    fn proposer(&self) -> ProposerKind {
+        if self.step.is_roster_update() {
+            ProposerKind::System
+        } else {
+            ProposerKind::Operator
+        }
+    }
+
+    fn level(&self) -> u16 {
+        SCALE_LEVEL
+    }
+
+    fn size(&self) -> usize {
+        let roster = self.step.roster().map_or(0, |roster| {
+            let addresses: usize = roster
+                .addresses
+                .iter()
+                .map(|address| text_bytes(address))
+                .sum();
+            UID + 3 * NUMBER + roster.keys.len() * HASH + addresses
+        });
+        let step = match &self.step {
+            RegionStep::Invite(invitation) => {
+                HASH + (3 + invitation.rollouts.len()) * NUMBER
+                    + 4
+                    + invitation.selector.as_deref().map_or(0, text_bytes)
+            }
+            RegionStep::Accept(..) => HASH,
+            RegionStep::StartRollout(start) => start.size(),
+            RegionStep::SteerRollout(..) => NUMBER + 3,
+            RegionStep::Add(_) => 1,
+            RegionStep::SendVersion(configuration, _) => text_bytes(configuration) + NUMBER,
+            RegionStep::Revoke
+            | RegionStep::Remove
+            | RegionStep::UpdateRegion(_)
+            | RegionStep::UpdateInvited(_) => 0,
+        };
+        text_bytes(&self.name) + 2 + self.own_name.as_deref().map_or(0, text_bytes) + roster + step
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        for name in self.own_name.iter().chain([&self.name]) {
+            check_length(name, Regions::NAME_BYTES_MAX, "name of a cluster")?;
+        }
+        if let RegionStep::StartRollout(start) = &self.step {
+            return fleet.start_invited_rollout(cx, &self.name, start);
+        }
+        if let RegionStep::SteerRollout(id, to) = self.step {
+            return fleet.steer_invited_rollout(cx, &self.name, id, to);
+        }
+        if let Some(roster) = self.step.roster() {
+            if !roster.is_valid() {
+                return Err(Rejection::TooLarge(
+                    "keys and addresses of a cluster".into(),
+                ));
+            }
+            if roster.lineage == fleet.meta.lineage {
+                return Err(RegionRejection::OwnCluster.into());
+            }
+        }
+        let mut regions = Regions::clone(&fleet.regions);
+        regions.perform(cx, &self.name, &self.step)?;
+        regions.check_same_cluster(&self.name)?;
+        regions.set_or_check_name(self.own_name.as_ref())?;
+        if regions.added.len().max(regions.invitations.len()) > Regions::MAX {
+            return Err(limit_reached("regions or invitations", Regions::MAX));
+        }
+        if self.step == RegionStep::Revoke
+            && let Some(before) = fleet.regions.invitations.get(&self.name).cloned()
+        {
+            fleet.cancel_invited_rollouts(cx, &before);
+            cx.audit("region.revoke", &self.name, Json::from(&before), Json::Null);
+        }
+        fleet.put_regions(cx, regions);
+        Ok(Outcome::Done)
+    }
+}
 
 impl Fleet {
     /// Returns the name of this cluster and its regions and invitations.
@@ -19,52 +161,6 @@ impl Fleet {
     /// Returns the content of the `Regions` row. The row does not exist while the record has its default value.
     pub(super) fn regions_row(&self) -> Option<&Arc<Regions>> {
         (*self.regions != Regions::default()).then_some(&self.regions)
-    }
-
-    pub(super) fn change_region(
-        &mut self,
-        cx: &mut Context<'_>,
-        change: &ChangeRegion,
-    ) -> Result<Outcome, Rejection> {
-        for name in change.own_name.iter().chain([&change.name]) {
-            check_length(name, Regions::NAME_BYTES_MAX, "name of a cluster")?;
-        }
-        if let RegionStep::StartRollout(start) = &change.step {
-            return self.start_invited_rollout(cx, &change.name, start);
-        }
-        if let RegionStep::SteerRollout(id, to) = change.step {
-            return self.steer_invited_rollout(cx, &change.name, id, to);
-        }
-        if let Some(roster) = change.step.roster() {
-            if !roster.is_valid() {
-                return Err(Rejection::TooLarge(
-                    "keys and addresses of a cluster".into(),
-                ));
-            }
-            if roster.lineage == self.meta.lineage {
-                return Err(RegionRejection::OwnCluster.into());
-            }
-        }
-        let mut regions = Regions::clone(&self.regions);
-        regions.perform(cx, &change.name, &change.step)?;
-        regions.check_same_cluster(&change.name)?;
-        regions.set_or_check_name(change.own_name.as_ref())?;
-        if regions.added.len().max(regions.invitations.len()) > Regions::MAX {
-            return Err(limit_reached("regions or invitations", Regions::MAX));
-        }
-        if change.step == RegionStep::Revoke
-            && let Some(before) = self.regions.invitations.get(&change.name).cloned()
-        {
-            self.cancel_invited_rollouts(cx, &before);
-            cx.audit(
-                "region.revoke",
-                &change.name,
-                Json::from(&before),
-                Json::Null,
-            );
-        }
-        self.put_regions(cx, regions);
-        Ok(Outcome::Done)
     }
 
     /// Ends all invitations after a restore, because they may have been used or revoked since the backup.

@@ -15,7 +15,7 @@ use crate::rows::{Row, RowKey};
 use crate::selector::Selector;
 
 /// The context of one entry.
-pub(super) struct Context<'a> {
+pub(crate) struct Context<'a> {
     /// The log index of the entry.
     pub(super) index: u64,
     /// Fleet time, the replicated monotonic clock: the later of its current value and the entry's timestamp.

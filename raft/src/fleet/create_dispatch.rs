@@ -5,36 +5,64 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::audit::Json;
 use super::context::{Context, check_length, check_selector_size};
 use super::limits::{
     DELIVERIES_MAX, DISPATCHES_MAX, DISPATCHES_SLACK, EXPIRY_MAX_MS, EXPIRY_MIN_MS, KEY_BYTES_MAX,
     MESSAGE_BYTES_MAX, SELECTOR_BYTES_MAX,
 };
-use super::{Fleet, limit_reached};
+use super::sizes::{NUMBER, UID, slice_bytes, text_bytes};
+use super::{Fleet, SAFETY_LEVEL, limit_reached};
 use crate::ids::{DispatchId, InstanceUid};
 use crate::outcome::{Outcome, Rejection};
-use crate::proposal::CreateDispatch;
+use crate::proposal::{Command, ProposerKind};
 use crate::records::{
     Action, AgentRecord, Bulk, BulkProgress, Counts, Delivery, DeliveryState, Dispatch,
     DispatchState, Selection, Target,
 };
 
-impl Fleet {
-    pub(super) fn create_dispatch(
-        &mut self,
-        cx: &mut Context<'_>,
-        proposal: &CreateDispatch,
-    ) -> Result<Outcome, Rejection> {
-        check_action(&proposal.action)?;
-        self.check_target(proposal)?;
-        self.check_capacity()?;
-        self.retire_oldest_dispatches(cx);
-        let meta = self.meta_mut();
+/// Creates a dispatch.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreateDispatch {
+    /// The action to perform.
+    pub action: Action,
+    /// The agents to address.
+    pub target: Target,
+    /// The capability bits that an agent needs.
+    pub requires: u64,
+    /// The time until the dispatch expires. It is clamped to between one second and seven days.
+    pub expires_in_ms: u64,
+}
+
+impl Command for CreateDispatch {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        if self.target.bulk().is_some() {
+            SAFETY_LEVEL
+        } else {
+            1
+        }
+    }
+
+    fn size(&self) -> usize {
+        2 + action_bytes(&self.action) + target_bytes(&self.target) + 2 * NUMBER
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        check_action(&self.action)?;
+        fleet.check_target(self)?;
+        fleet.check_capacity()?;
+        fleet.retire_oldest_dispatches(cx);
+        let meta = fleet.meta_mut();
         meta.dispatch = meta.dispatch.saturating_add(1);
         let id = DispatchId(meta.dispatch);
-        let ttl_ms = proposal.expires_in_ms.clamp(EXPIRY_MIN_MS, EXPIRY_MAX_MS);
-        let state = match &proposal.target {
+        let ttl_ms = self.expires_in_ms.clamp(EXPIRY_MIN_MS, EXPIRY_MAX_MS);
+        let state = match &self.target {
             Target::Agent(_) => DispatchState::Active,
             Target::Bulk(bulk) if bulk.eligible == 0 => DispatchState::Done {
                 finished_ms: cx.wall_ms,
@@ -44,9 +72,9 @@ impl Fleet {
         };
         let dispatch = Dispatch {
             id,
-            action: proposal.action.clone(),
-            target: proposal.target.clone(),
-            requires: proposal.requires,
+            action: self.action.clone(),
+            target: self.target.clone(),
+            requires: self.requires,
             created_ms: cx.wall_ms,
             created_by: Arc::clone(cx.actor),
             expires_at_ms: cx.deadline_ms.saturating_add(ttl_ms),
@@ -55,16 +83,18 @@ impl Fleet {
             counts: Counts::default(),
         };
         cx.audit("dispatch.create", &id, Json::Null, Json::from(&dispatch));
-        self.put_dispatch(cx, dispatch);
-        if let Target::Agent(agent) = &proposal.target {
-            self.put_delivery(cx, new_delivery(cx, id, *agent, DeliveryState::Queued));
+        fleet.put_dispatch(cx, dispatch);
+        if let Target::Agent(agent) = &self.target {
+            fleet.put_delivery(cx, new_delivery(cx, id, *agent, DeliveryState::Queued));
         }
-        let created = self.dispatches.get(&id).cloned();
+        let created = fleet.dispatches.get(&id).cloned();
         created
             .map(Outcome::Dispatch)
             .ok_or(Rejection::UnknownDispatch(id))
     }
+}
 
+impl Fleet {
     fn check_target(&self, proposal: &CreateDispatch) -> Result<(), Rejection> {
         let uid = match &proposal.target {
             Target::Agent(uid) => uid,
@@ -153,5 +183,31 @@ pub(super) fn new_delivery(
         finished_ms: finished.then_some(cx.wall_ms),
         sent_by: None,
         sent_hash: None,
+    }
+}
+
+fn target_bytes(target: &Target) -> usize {
+    match target {
+        Target::Agent(_) => UID,
+        Target::Selector(selector) => selector.bytes(),
+        Target::Bulk(bulk) => {
+            let selection = match &bulk.selection {
+                Selection::Selector(selector) => selector.bytes(),
+                Selection::Agents => 0,
+                Selection::Filter { text: filter, .. } => text_bytes(filter) + NUMBER,
+            };
+            4 + selection + 6 * NUMBER + bulk.progress.unhealthy.len() * UID
+        }
+    }
+}
+
+fn action_bytes(action: &Action) -> usize {
+    match action {
+        Action::Restart | Action::PushConfig => 0,
+        Action::CustomMessage {
+            capability,
+            message_type,
+            data,
+        } => text_bytes(capability) + text_bytes(message_type) + slice_bytes(data),
     }
 }

@@ -5,37 +5,60 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::audit::Json;
 use super::context::{Context, check_length};
 use super::limits::{
     CONFIGURATIONS_MAX, DETAIL_BYTES_MAX, FILE_NAMES_BYTES_MAX, FILES_MAX, KEY_BYTES_MAX,
     VERSION_LIST_BYTES_MAX, VERSIONS_MAX,
 };
+use super::sizes::{HASH, NUMBER, text_bytes};
 use super::{Fleet, limit_reached};
+use crate::ids::ConfigHash;
 use crate::outcome::{Outcome, Rejection};
-use crate::proposal::CreateVersion;
+use crate::proposal::{Command, ProposerKind};
 use crate::records::{BodyMeta, Configuration, FileMeta, Version};
 
-impl Fleet {
-    /// Like [`Self::create_version`], but rejects the proposal unless the number of the newest version is
-    /// `expected_newest`.
-    pub(super) fn create_version_after(
-        &mut self,
-        cx: &mut Context<'_>,
-        expected_newest: u32,
-        proposal: &CreateVersion,
-    ) -> Result<Outcome, Rejection> {
-        let stored = self.configurations.get(&proposal.configuration);
-        let current = stored.map_or(0, |stored| stored.newest);
-        if current != expected_newest {
-            return Err(Rejection::RevisionMismatch {
-                current: current.into(),
-                expected: expected_newest.into(),
-            });
-        }
-        self.create_version(cx, proposal)
+/// Creates a version of a configuration whose body is complete.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreateVersion {
+    /// The configuration. It is created if it does not exist.
+    pub configuration: Arc<str>,
+    /// The hash of all files.
+    pub hash: ConfigHash,
+    /// The files, sorted by name.
+    pub files: Vec<FileMeta>,
+    /// The operator's comment, at most 512 bytes.
+    pub comment: Arc<str>,
+}
+
+impl Command for CreateVersion {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
     }
 
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        let files = self.files.iter();
+        let files =
+            files.map(|file| text_bytes(&file.name) + text_bytes(&file.content_type) + NUMBER);
+        text_bytes(&self.configuration)
+            + HASH
+            + NUMBER
+            + files.sum::<usize>()
+            + text_bytes(&self.comment)
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        fleet.create_version(cx, self)
+    }
+}
+
+impl Fleet {
     pub(super) fn create_version(
         &mut self,
         cx: &mut Context<'_>,

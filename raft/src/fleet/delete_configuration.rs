@@ -4,21 +4,41 @@
 
 use std::sync::Arc;
 
-use super::Fleet;
+use serde::{Deserialize, Serialize};
+
 use super::audit::Json;
 use super::context::Context;
 use super::retention::BODY_ROWS;
+use super::sizes::text_bytes;
+use super::{Fleet, SAFETY_LEVEL};
 use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
 
-impl Fleet {
-    pub(super) fn delete_configuration(
-        &mut self,
-        cx: &mut Context<'_>,
-        name: &Arc<str>,
-    ) -> Result<Outcome, Rejection> {
-        let stored = self.configurations.get(name).cloned();
+/// Removes a configuration that no group uses. Takes several entries if it has many versions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteConfiguration {
+    /// Its name.
+    pub name: Arc<str>,
+}
+
+impl Command for DeleteConfiguration {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        SAFETY_LEVEL
+    }
+
+    fn size(&self) -> usize {
+        text_bytes(&self.name)
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let name = &self.name;
+        let stored = fleet.configurations.get(name).cloned();
         let stored = stored.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
-        if let Some(group) = self.first_group_using(name) {
+        if let Some(group) = fleet.first_group_using(name) {
             return Err(Rejection::ConfigurationInUse {
                 configuration: Arc::clone(name),
                 group,
@@ -35,23 +55,25 @@ impl Fleet {
             if cx.rows_left() <= BODY_ROWS {
                 break;
             }
-            self.release_body(cx, version.hash);
+            fleet.release_body(cx, version.hash);
             count += 1;
         }
         let more = count < stored.versions.len();
         if more {
             let mut remaining = Arc::unwrap_or_clone(stored);
             remaining.versions.drain(..count);
-            self.put_configuration(cx, remaining);
+            fleet.put_configuration(cx, remaining);
         } else {
-            self.remove_configuration(cx, name);
+            fleet.remove_configuration(cx, name);
         }
         Ok(Outcome::Removed {
             count: u32::try_from(count).unwrap_or(u32::MAX),
             more,
         })
     }
+}
 
+impl Fleet {
     /// Returns the first group that uses a version of the configuration.
     fn first_group_using(&self, name: &str) -> Option<Arc<str>> {
         let mut groups = self.groups(None);

@@ -2,23 +2,44 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::Fleet;
 use super::audit::Json;
 use super::context::Context;
+use super::sizes::{NUMBER, text_bytes};
 use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
 use crate::records::RolloutState;
 
-impl Fleet {
-    pub(super) fn delete_group(
-        &mut self,
-        cx: &mut Context<'_>,
-        name: &Arc<str>,
-        revision: Option<u64>,
-    ) -> Result<Outcome, Rejection> {
-        let group = self.group_at_revision(name, revision)?;
+/// Removes a group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteGroup {
+    /// The group.
+    pub name: Arc<str>,
+    /// The revision from `If-Match`.
+    pub revision: Option<u64>,
+}
+
+impl Command for DeleteGroup {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        text_bytes(&self.name) + 1 + NUMBER
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let Self { ref name, revision } = *self;
+        let group = fleet.group_at_revision(name, revision)?;
         cx.audit("group.delete", name, Json::from(&*group), Json::Null);
-        self.remove_group(cx, name);
-        self.end_rollout(cx, name, RolloutState::Cancelled, "the group was deleted");
+        fleet.remove_group(cx, name);
+        fleet.end_rollout(cx, name, RolloutState::Cancelled, "the group was deleted");
         Ok(Outcome::Done)
     }
 }

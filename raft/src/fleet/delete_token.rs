@@ -1,29 +1,45 @@
-//! `DeleteToken`, `DeleteEnrollmentToken` and `SweepTokens`: revoke tokens, and remove expired API tokens.
+//! `DeleteToken`: revokes an API token.
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
+use super::Fleet;
 use super::audit::Json;
 use super::context::Context;
-use super::limits::SWEEP_STEP;
-use super::{Fleet, first};
+use super::sizes::text_bytes;
 use crate::effect::Effect;
 use crate::ids::NodeId;
 use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
 use crate::records::{Role, Token, TokenNote};
 use crate::rows::RowKey;
 
-/// The number of rows that change when one token is removed: the token, its note and its browser sessions.
-const TOKEN_ROWS: usize = 3;
+/// Revokes a token.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteToken {
+    /// The id.
+    pub id: Arc<str>,
+}
 
-impl Fleet {
+impl Command for DeleteToken {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        text_bytes(&self.id)
+    }
+
     /// Revokes an API token. An admin token can only be revoked if another admin token is valid for at least as long,
     /// so that administrators cannot lock themselves out.
-    pub(super) fn delete_token(
-        &mut self,
-        cx: &mut Context<'_>,
-        id: &Arc<str>,
-    ) -> Result<Outcome, Rejection> {
-        let token = self.tokens.get(id).cloned();
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let id = &self.id;
+        let token = fleet.tokens.get(id).cloned();
         let token = token.ok_or_else(|| Rejection::UnknownToken(Arc::clone(id)))?;
         let outlasts = |other: &Token| match (other.expires_at_ms, token.expires_at_ms) {
             (None, _) => true,
@@ -32,47 +48,16 @@ impl Fleet {
         };
         let is_replacement =
             |other: &Token| other.role == Role::Admin && other.id != *id && outlasts(other);
-        if token.role == Role::Admin && !self.tokens().any(|other| is_replacement(other)) {
+        if token.role == Role::Admin && !fleet.tokens().any(|other| is_replacement(other)) {
             return Err(Rejection::LastAdminToken);
         }
         cx.audit("token.delete", id, Json::from(&*token), Json::Null);
-        self.remove_token(cx, &token);
+        fleet.remove_token(cx, &token);
         Ok(Outcome::Done)
     }
+}
 
-    pub(super) fn delete_enrollment_token(
-        &mut self,
-        cx: &mut Context<'_>,
-        id: &Arc<str>,
-    ) -> Result<Outcome, Rejection> {
-        let token = self.enrollment_token(id);
-        let token = token.ok_or_else(|| Rejection::UnknownToken(Arc::clone(id)))?;
-        let before = Json::from(&**token);
-        cx.audit("enrollment_token.delete", id, before, Json::Null);
-        self.remove_enrollment_token(cx, id);
-        Ok(Outcome::Done)
-    }
-
-    /// Removes up to `limit` expired API tokens, and up to `limit` enrollments of revoked enrollment tokens.
-    pub(super) fn sweep_tokens(&mut self, cx: &mut Context<'_>, limit: u16) -> Outcome {
-        let limit = usize::from(limit).min(SWEEP_STEP);
-        for _ in 0..limit {
-            let due = first(&self.derived.token_expiry).filter(|(at, _)| *at <= cx.deadline_ms);
-            let token = due.and_then(|(_, id)| self.tokens.get(&id).cloned());
-            let Some(token) = token.filter(|_| cx.rows_left() >= TOKEN_ROWS) else {
-                break;
-            };
-            self.remove_token(cx, &token);
-        }
-        self.sweep_orphans(cx, limit);
-        Outcome::Done
-    }
-
-    /// Returns `true` if a sweep at deadline time `now_ms` would remove something.
-    pub fn has_tokens_to_sweep(&self, now_ms: u64) -> bool {
-        first(&self.derived.token_expiry).is_some_and(|(at, _)| at <= now_ms) || self.has_orphans()
-    }
-
+impl Fleet {
     /// Returns the creator of an API token and the wall time of its expiry; `None` for tokens that nodes created
     /// themselves.
     pub fn token_note(&self, id: &str) -> Option<&Arc<TokenNote>> {
@@ -101,7 +86,7 @@ impl Fleet {
         }
     }
 
-    fn remove_token(&mut self, cx: &mut Context<'_>, token: &Token) {
+    pub(super) fn remove_token(&mut self, cx: &mut Context<'_>, token: &Token) {
         let id = &token.id;
         self.tokens.remove_cow(id);
         self.derived.unindex_token(token);

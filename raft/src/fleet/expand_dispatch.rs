@@ -2,33 +2,47 @@
 //!
 //! A dispatch is an operator's instruction. It has one delivery per agent.
 
+use serde::{Deserialize, Serialize};
+
 use super::context::Context;
 use super::create_dispatch::{new_delivery, supports_action};
 use super::limits::{DELIVERIES_MAX, DELIVERIES_STEP, EXPAND_SCAN_MAX};
+use super::sizes::{NUMBER, UID};
 use super::{Fleet, limit_reached};
 use crate::ids::{DispatchId, InstanceUid};
 use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
 use crate::records::{DeliveryError, DeliveryState, Dispatch, DispatchState};
 
-/// The result of one step.
-struct ExpansionStep {
-    /// Matching agents, and whether each has the capability.
-    matching: Vec<(InstanceUid, bool)>,
-    /// The last agent that was examined.
-    cursor: Option<InstanceUid>,
-    /// Whether there are more agents after the cursor.
-    more: bool,
+/// Creates the next deliveries of a dispatch with a selector.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExpandDispatch {
+    /// The dispatch.
+    pub dispatch: DispatchId,
+    /// The cursor that the proposer read. If it changed, another proposal expanded the dispatch first.
+    pub cursor: Option<InstanceUid>,
 }
 
-impl Fleet {
-    /// Creates the next deliveries of a dispatch, unless its cursor has moved away from `expected_cursor`.
-    pub(super) fn expand(
-        &mut self,
-        cx: &mut Context<'_>,
-        id: DispatchId,
-        expected_cursor: Option<InstanceUid>,
-    ) -> Result<Outcome, Rejection> {
-        let dispatch = self
+impl Command for ExpandDispatch {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::System
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        NUMBER + 1 + UID
+    }
+
+    /// Creates the next deliveries of a dispatch, unless its cursor has moved away from `cursor`.
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let Self {
+            dispatch: id,
+            cursor: expected_cursor,
+        } = *self;
+        let dispatch = fleet
             .dispatches
             .get(&id)
             .ok_or(Rejection::UnknownDispatch(id))?;
@@ -41,8 +55,8 @@ impl Fleet {
             return Err(Rejection::CursorMoved);
         }
         let dispatch = dispatch.clone();
-        let capacity = self.make_room_for_deliveries(cx)?;
-        let step = self.find_matching_agents(&dispatch, expected_cursor, capacity);
+        let capacity = fleet.make_room_for_deliveries(cx)?;
+        let step = fleet.find_matching_agents(&dispatch, expected_cursor, capacity);
         for (uid, is_capable) in &step.matching {
             let state = if !is_capable {
                 DeliveryState::Failed(DeliveryError::LacksCapability)
@@ -52,9 +66,9 @@ impl Fleet {
                 DeliveryState::Queued
             };
             let delivery = new_delivery(cx, id, *uid, state);
-            self.put_delivery(cx, delivery);
+            fleet.put_delivery(cx, delivery);
         }
-        self.change_dispatch(cx, id, |dispatch| {
+        fleet.change_dispatch(cx, id, |dispatch| {
             dispatch.state = if step.more {
                 DispatchState::Expanding {
                     cursor: step.cursor,
@@ -65,7 +79,19 @@ impl Fleet {
         });
         Ok(deliveries_outcome(step.matching.len(), step.more))
     }
+}
 
+/// The result of one step.
+struct ExpansionStep {
+    /// Matching agents, and whether each has the capability.
+    matching: Vec<(InstanceUid, bool)>,
+    /// The last agent that was examined.
+    cursor: Option<InstanceUid>,
+    /// Whether there are more agents after the cursor.
+    more: bool,
+}
+
+impl Fleet {
     /// Removes finished dispatches if necessary, and returns how many deliveries this entry may create.
     pub(super) fn make_room_for_deliveries(
         &mut self,

@@ -1,12 +1,16 @@
 //! `ForgetAgent`: removes a disconnected agent and all its data. If it connects again, it counts as new.
 
+use serde::{Deserialize, Serialize};
+
 use super::Fleet;
 use super::audit::Json;
 use super::context::Context;
 use super::mark_deliveries::finished;
+use super::sizes::{NUMBER, UID};
 use crate::effect::Effect;
 use crate::ids::{Fence, InstanceUid};
 use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
 use crate::records::{DeliveryError, DeliveryState};
 
 /// The number of rows per agent: the record and its enrollment.
@@ -15,16 +19,33 @@ const ROWS_PER_AGENT: usize = 2;
 /// The number of rows that may change when one delivery ends: the delivery and its dispatch.
 const ROWS_PER_DELIVERY: usize = 2;
 
-impl Fleet {
+/// Removes a disconnected agent from the fleet. Takes several entries if many deliveries wait for the agent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForgetAgent {
+    /// The agent.
+    pub agent: InstanceUid,
+    /// The fence of a silent agent's session. That session is ended instead of preventing the removal.
+    pub fence: Option<Fence>,
+}
+
+impl Command for ForgetAgent {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        UID + 1 + NUMBER
+    }
+
     /// Removes an agent. A connected agent is only removed if `fence` is that of its session, which then ends.
-    pub(super) fn forget_agent(
-        &mut self,
-        cx: &mut Context<'_>,
-        uid: InstanceUid,
-        fence: Option<Fence>,
-    ) -> Result<Outcome, Rejection> {
-        let agent = self.agents.get(&uid).ok_or(Rejection::UnknownAgent(uid))?;
-        if let Some(current) = self.valid_session(agent) {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let Self { agent: uid, fence } = *self;
+        let agent = fleet.agents.get(&uid).ok_or(Rejection::UnknownAgent(uid))?;
+        if let Some(current) = fleet.valid_session(agent) {
             if fence != Some(current.fence) {
                 return Err(Rejection::AgentConnected(uid));
             }
@@ -34,7 +55,7 @@ impl Fleet {
                 fence: current.fence,
             });
         }
-        let queued = self.queued_dispatches(uid).count() as u64;
+        let queued = fleet.queued_dispatches(uid).count() as u64;
         let before = Json::object([
             ("agent_type", Json::from(&agent.description.agent_type)),
             ("labels", Json::labels(&agent.server_labels)),
@@ -42,13 +63,15 @@ impl Fleet {
             ("queued", Json::from(queued)),
         ]);
         cx.audit("agent.forget", &uid, before, Json::Null);
-        let is_removed = self.forget(cx, uid);
+        let is_removed = fleet.forget(cx, uid);
         Ok(Outcome::Removed {
             count: u32::from(is_removed),
             more: !is_removed,
         })
     }
+}
 
+impl Fleet {
     /// Ends the queued deliveries of an agent, then removes its record. Returns `false` if the entry's row limit is
     /// reached first.
     ///

@@ -2,9 +2,12 @@
 //!
 //! The lineage is a random id that identifies the cluster's log. This module also defines the feature levels.
 
+use serde::{Deserialize, Serialize};
+
 use super::Fleet;
 use super::context::Context;
 use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
 
 /// The highest feature level that this version supports.
 ///
@@ -46,16 +49,32 @@ const _: () = assert!(first_version(FEATURE_LEVEL).is_some());
 /// The value must not change, because later versions replay the first entry and must get the same result.
 const FIRST_LEVEL: u16 = 1;
 
-impl Fleet {
-    pub(super) fn initialize(
-        &mut self,
-        cx: &mut Context<'_>,
-        lineage: u128,
-    ) -> Result<Outcome, Rejection> {
-        if self.meta.lineage != 0 {
+/// Sets the lineage: the random id of the cluster's log. Rejected if the lineage is already set.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Initialize {
+    /// Chosen at random by the first node.
+    pub lineage: u128,
+}
+
+impl Command for Initialize {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::System
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        17
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let lineage = self.lineage;
+        if fleet.meta.lineage != 0 {
             return Err(Rejection::AlreadyFounded);
         }
-        let meta = self.meta_mut();
+        let meta = fleet.meta_mut();
         meta.lineage = lineage;
         meta.feature_level = meta.feature_level.max(FIRST_LEVEL);
         meta.founded_ms = cx.wall_ms;

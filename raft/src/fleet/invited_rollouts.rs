@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use super::audit::Json;
 use super::context::Context;
 use super::{Fleet, limit_reached};
 use crate::ids::RolloutId;
@@ -68,30 +67,6 @@ impl Fleet {
     ) -> Result<Outcome, Rejection> {
         self.check_rollout_grant(name, Some(id))?;
         self.steer_rollout(cx, id, command)
-    }
-
-    /// Applies a local operator's command. A pause or a rollback takes control away from an invited cluster.
-    pub(super) fn steer_as_local_operator(
-        &mut self,
-        cx: &mut Context<'_>,
-        id: RolloutId,
-        command: RolloutCommand,
-    ) -> Result<Outcome, Rejection> {
-        let mut regions = Regions::clone(&self.regions);
-        let is_stop_command = matches!(command, RolloutCommand::Pause | RolloutCommand::RollBack);
-        if is_stop_command
-            && regions
-                .invitations
-                .values_mut()
-                .any(|invitation| invitation.rollouts.remove(&id))
-        {
-            // If the other cluster has already given the same command, `steer_rollout` changes nothing, and this
-            // audit record remains. Otherwise the record of `steer_rollout` replaces it.
-            cx.audit("rollout.take_over", &id, Json::Null, Json::Null);
-        }
-        let outcome = self.steer_rollout(cx, id, command)?;
-        self.put_regions(cx, regions);
-        Ok(outcome)
     }
 
     /// Cancels each rollout of a removed invitation, unless the rollout has already made an offer.

@@ -4,22 +4,43 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::Fleet;
 use super::audit::Json;
 use super::context::Context;
+use super::sizes::{NUMBER, text_bytes};
 use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
 use crate::records::{Candidate, Group};
 
-impl Fleet {
-    pub(super) fn lift_quarantine(
-        &mut self,
-        cx: &mut Context<'_>,
-        name: &Arc<str>,
-        revision: Option<u64>,
-    ) -> Result<Outcome, Rejection> {
-        let stored = self.group_at_revision(name, revision)?;
-        let old_target = self.target_version(&stored).cloned();
-        let mut rollout = self.rollout_of(name);
+/// Offers the quarantined version of a group again.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LiftQuarantine {
+    /// The group.
+    pub name: Arc<str>,
+    /// The revision from `If-Match`.
+    pub revision: Option<u64>,
+}
+
+impl Command for LiftQuarantine {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        text_bytes(&self.name) + 1 + NUMBER
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let Self { ref name, revision } = *self;
+        let stored = fleet.group_at_revision(name, revision)?;
+        let old_target = fleet.target_version(&stored).cloned();
+        let mut rollout = fleet.rollout_of(name);
         if rollout.quarantined.is_empty() {
             return Err(Rejection::NothingQuarantined(Arc::clone(name)));
         }
@@ -33,15 +54,17 @@ impl Fleet {
             rollout.candidate = Some(Candidate::new(version.hash));
         }
         rollout.quarantined.clear();
-        let group = self.record_operator_change(cx, "group.lift", &stored, (*stored).clone());
-        self.put_rollout(cx, rollout);
-        self.record_target_change(cx, Some(&stored), old_target, &group);
+        let group = fleet.record_operator_change(cx, "group.lift", &stored, (*stored).clone());
+        fleet.put_rollout(cx, rollout);
+        fleet.record_target_change(cx, Some(&stored), old_target, &group);
         Ok(Outcome::Group {
             group,
             created: false,
         })
     }
+}
 
+impl Fleet {
     /// Stores a group that an operator changed, gives it a new revision, and writes the audit record.
     pub(super) fn record_operator_change(
         &mut self,

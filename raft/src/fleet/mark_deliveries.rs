@@ -5,44 +5,95 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::Fleet;
 use super::context::Context;
 use super::limits::{DETAIL_BYTES_MAX, MARKS_MAX};
-use crate::ids::{ConfigHash, Epoch, Fence, NodeId};
+use super::sizes::{HASH, NUMBER, UID, text_bytes};
+use crate::ids::{ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId};
 use crate::outcome::{Outcome, Rejection};
-use crate::proposal::{Mark, MarkDeliveries, MarkTo};
+use crate::proposal::{Command, ProposerKind};
 use crate::records::{Delivery, DeliveryError, DeliveryState};
 
 /// Rows that one mark may change: the delivery and its dispatch.
 const ROWS_PER_MARK: usize = 2;
 
-impl Fleet {
-    pub(super) fn mark_deliveries(
-        &mut self,
-        cx: &mut Context<'_>,
-        proposal: &MarkDeliveries,
-    ) -> Result<Outcome, Rejection> {
-        if proposal.marks.len() > MARKS_MAX {
+/// Changes the state of deliveries.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MarkDeliveries {
+    /// The node that sends the marks.
+    pub node: NodeId,
+    /// The node's epoch. The marks are rejected unless this epoch is live.
+    pub epoch: Epoch,
+    /// The marks, at most 256.
+    pub marks: Vec<Mark>,
+}
+
+/// The new state of one delivery.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mark {
+    /// The dispatch.
+    pub dispatch: DispatchId,
+    /// The agent.
+    pub agent: InstanceUid,
+    /// The new state.
+    pub to: MarkTo,
+}
+
+/// The states that a node can set.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MarkTo {
+    /// Marks a queued delivery as sent. Rejected unless `fence` belongs to the agent's current session.
+    Sent {
+        /// The fence of the session.
+        fence: Fence,
+        /// The pushed configuration, if any.
+        hash: Option<ConfigHash>,
+    },
+    /// Marks a sent delivery as succeeded.
+    Succeeded,
+    /// Marks a queued or sent delivery as failed.
+    Failed(DeliveryError),
+}
+
+impl Command for MarkDeliveries {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::System
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        3 * NUMBER + self.marks.iter().map(mark_bytes).sum::<usize>()
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        if self.marks.len() > MARKS_MAX {
             return Err(Rejection::TooLarge("marks".into()));
         }
-        if !self.is_live(proposal.node, proposal.epoch) {
-            return Err(Rejection::Fenced(proposal.epoch));
+        if !fleet.is_live(self.node, self.epoch) {
+            return Err(Rejection::Fenced(self.epoch));
         }
-        let proposer = (proposal.node, proposal.epoch);
+        let proposer = (self.node, self.epoch);
         // The positions of the marks that took effect.
         let mut taken = Vec::new();
-        for (index, mark) in (0_u16..).zip(&proposal.marks) {
+        for (index, mark) in (0_u16..).zip(&self.marks) {
             if cx.rows_left() < ROWS_PER_MARK {
                 return Ok(Outcome::Deliveries { taken, more: true });
             }
-            if let Some(delivery) = self.delivery_after_mark(cx, proposer, mark) {
-                self.put_delivery(cx, delivery);
+            if let Some(delivery) = fleet.delivery_after_mark(cx, proposer, mark) {
+                fleet.put_delivery(cx, delivery);
                 taken.push(index);
             }
         }
         Ok(Outcome::Deliveries { taken, more: false })
     }
+}
 
+impl Fleet {
     /// Returns the delivery with the mark applied, or `None` if the mark is not allowed.
     fn delivery_after_mark(
         &self,
@@ -147,4 +198,13 @@ fn failed(error: &DeliveryError) -> DeliveryState {
         | DeliveryError::Offline
         | DeliveryError::AgentForgotten => error.clone(),
     })
+}
+
+fn mark_bytes(mark: &Mark) -> usize {
+    let to = match &mark.to {
+        MarkTo::Sent { .. } => NUMBER + 1 + HASH,
+        MarkTo::Failed(DeliveryError::AgentFailed(error)) => 1 + text_bytes(error),
+        MarkTo::Succeeded | MarkTo::Failed(_) => 1,
+    };
+    NUMBER + UID + 1 + to
 }

@@ -4,82 +4,96 @@
 //! [`Fleet::apply`] is deterministic: it uses no clock, randomness, storage or network. It returns the rows (key-value
 //! pairs) that the caller must write to the store.
 //!
-//! A proposal is a requested change. The handler for each kind of proposal has its own file, and performs all checks
-//! before it changes anything, so that a rejected proposal has no effect. Records are only changed through the
-//! functions in `tables`, which also update the indices and report the changed rows.
+//! A proposal is a requested change. Each kind of proposal has its own file. Its `apply` performs all checks before it
+//! changes anything, so that a rejected proposal has no effect. Records are only changed through the functions in
+//! `tables`, which also update the indices and report the changed rows.
 //!
-//! Proposals of operators are wrapped in `Proposal::ByOperator`, and each change leaves an [`audit`] record. To add a
-//! kind of proposal, classify it in `Proposal::proposer`. If operators can make it, call
-//! `cx.audit(action, &target, before, after)` once after all checks, unless nothing changes. The values are
-//! [`audit::Json`]: use `Json::or_null(option)`, `Json::object([..])`, or add a `From` implementation to
-//! `audit/shapes.rs`.
+//! Proposals of operators are wrapped in `Proposal::ByOperator`, and each change leaves an [`audit`] record. If
+//! operators can make a proposal, its `apply` must call `cx.audit(action, &target, before, after)` once after all
+//! checks, unless nothing changes. The values are [`audit::Json`]: use `Json::or_null(option)`, `Json::object([..])`,
+//! or add a `From` implementation to `audit/shapes.rs`.
 
+pub(crate) mod acquire_lease;
 mod apply;
 mod assignment;
 pub mod audit;
-mod browser_sessions;
-mod cancel_dispatch;
-mod change_region;
+pub(crate) mod by_operator;
+pub(crate) mod cancel_dispatch;
+pub(crate) mod change_browser_sessions;
+pub(crate) mod change_region;
 mod cluster;
 mod context;
-mod create_dispatch;
-mod create_token;
-mod create_version;
-mod delete_configuration;
-mod delete_group;
-mod delete_token;
+pub(crate) mod create_dispatch;
+pub(crate) mod create_enrollment_token;
+pub(crate) mod create_join_token;
+pub(crate) mod create_token;
+pub(crate) mod create_version;
+pub(crate) mod create_version_after;
+pub(crate) mod delete_configuration;
+pub(crate) mod delete_enrollment_token;
+pub(crate) mod delete_group;
+pub(crate) mod delete_join_token;
+pub(crate) mod delete_token;
 mod desired;
 mod diff;
 mod digest;
+pub(crate) mod drain_node;
 mod enrollment;
-mod expand_dispatch;
-mod expire_deliveries;
+pub(crate) mod expand_dispatch;
+pub(crate) mod expire_deliveries;
 mod failure_threshold;
-mod forget_agent;
-mod forget_failures;
+pub(crate) mod forget_agent;
+pub(crate) mod forget_failures;
 mod group_index;
-mod initialize;
+pub(crate) mod initialize;
 mod invited_rollouts;
-mod join_cluster;
-mod leader_start;
-mod leave_node;
-mod lift_quarantine;
+pub(crate) mod leader_start;
+pub(crate) mod leave_node;
+pub(crate) mod lift_quarantine;
 pub mod limits;
 mod load;
-mod mark_deliveries;
+pub(crate) mod mark_deliveries;
 mod member_notes;
-mod move_dispatch;
-mod move_rollout;
-mod named_lease;
-mod node_batch;
-mod note_backup;
-mod note_progress;
-mod note_read;
-mod note_silence;
-mod note_snapshot;
-mod note_wall_time;
-mod peers;
+pub(crate) mod move_dispatch;
+pub(crate) mod move_rollout;
+pub(crate) mod node_batch;
+pub(crate) mod note_backup;
+pub(crate) mod note_clock;
+pub(crate) mod note_progress;
+pub(crate) mod note_read;
+pub(crate) mod note_silence;
+pub(crate) mod note_snapshot;
+pub(crate) mod note_version_read;
+pub(crate) mod note_wall_time;
 mod postings;
-mod put_group;
-mod put_rollout_rules;
-mod put_token;
+pub(crate) mod put_group;
+pub(crate) mod put_peer;
+pub(crate) mod put_rendered_group;
+pub(crate) mod put_rollout_rules;
+pub(crate) mod put_token;
 mod read;
-mod register_node;
+pub(crate) mod redeem_join_token;
+pub(crate) mod register_node;
+pub(crate) mod release_lease;
+pub(crate) mod remove_node;
 mod restore;
-mod retention;
+pub(crate) mod retention;
 mod retire;
-mod revert_group;
+pub(crate) mod revert_group;
 mod rollout_failures;
-mod rollout_records;
+pub(crate) mod rollout_records;
 mod search;
-mod set_labels;
-mod set_member_role;
+pub(crate) mod set_feature_level;
+pub(crate) mod set_labels;
+pub(crate) mod set_member_role;
 pub mod sizes;
-mod stage_body;
+pub(crate) mod stage_body;
+pub(crate) mod sweep_tokens;
 mod tables;
-mod tick;
-mod transfer_leader;
-mod trim_audit;
+pub(crate) mod tick;
+pub(crate) mod transfer_leader;
+pub(crate) mod trim_audit;
+pub(crate) mod under_lease;
 mod variables;
 
 use std::sync::Arc;
@@ -87,6 +101,7 @@ use std::sync::Arc;
 use immutable_chunkmap::map::Map;
 use immutable_chunkmap::set::Set;
 
+pub(crate) use context::Context;
 pub use create_dispatch::supports_action;
 pub use desired::{Desired, FIRST_BATCH_THRESHOLD, placement};
 pub use diff::changed_keys;

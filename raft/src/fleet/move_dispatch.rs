@@ -6,45 +6,95 @@
 
 use std::sync::Arc;
 
-use super::Fleet;
+use serde::{Deserialize, Serialize};
+
 use super::context::Context;
 use super::create_dispatch::new_delivery;
 use super::expand_dispatch::deliveries_outcome;
 use super::limits::{DELIVERIES_STEP, FAILURES_MAX};
 use super::mark_deliveries::finished;
+use super::sizes::{NUMBER, UID};
+use super::{Fleet, SAFETY_LEVEL};
 use crate::ids::{DispatchId, InstanceUid};
 use crate::outcome::{Outcome, Rejection};
-use crate::proposal::DispatchMove;
+use crate::proposal::{Command, ProposerKind};
 use crate::records::{
-    BulkProgress, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchState, Target,
+    BulkProgress, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchState, StopReason,
+    Target,
 };
 
-impl Fleet {
-    /// Iterates over the bulk actions that are not finished, oldest first.
-    pub fn open_bulk_actions(&self) -> impl Iterator<Item = &Arc<Dispatch>> {
-        let ids = (&self.derived.open_bulk).into_iter();
-        ids.filter_map(|id| self.dispatch(*id))
+/// Advances a bulk action.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoveDispatch {
+    /// The dispatch.
+    pub dispatch: DispatchId,
+    /// The step.
+    pub to: DispatchMove,
+}
+
+/// A step of a bulk action. New variants must be added at the end.
+///
+/// A step changes at most [`crate::fleet::limits::DELIVERIES_STEP`] deliveries, and can be repeated safely.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DispatchMove {
+    /// Creates held deliveries for these agents, until the dispatch has one for each eligible agent.
+    Add(Vec<InstanceUid>),
+    /// Moves held deliveries to the queue, so that they can be sent.
+    Release {
+        /// The number of the batch. The current number extends the current batch; the next number opens a new batch.
+        batch: u32,
+        /// The agents.
+        agents: Vec<InstanceUid>,
+        /// The agents of all batches so far that were not healthy after their restart.
+        unhealthy: Vec<InstanceUid>,
+    },
+    /// Fails the pending deliveries of these agents, except for agents that are connected.
+    Skip(Vec<InstanceUid>),
+    /// Stops releasing held deliveries, and cancels those that are pending.
+    Stop {
+        /// The reason. Only the first one is kept.
+        reason: StopReason,
+        /// All agents that were not healthy after their restart.
+        unhealthy: Vec<InstanceUid>,
+    },
+}
+
+impl DispatchMove {
+    /// The agents whose deliveries change, and the agents that are reported as unhealthy.
+    fn agent_lists(&self) -> (&[InstanceUid], &[InstanceUid]) {
+        match self {
+            Self::Add(agents) | Self::Skip(agents) => (agents, &[]),
+            Self::Release {
+                agents, unhealthy, ..
+            } => (agents, unhealthy),
+            Self::Stop { unhealthy, .. } => (&[], unhealthy),
+        }
+    }
+}
+
+impl Command for MoveDispatch {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::System
     }
 
-    /// Iterates over the dispatches that can be sent to this agent now, oldest first.
-    pub fn sendable_to(&self, agent: InstanceUid) -> impl Iterator<Item = DispatchId> {
-        self.queued_dispatches(agent).filter(move |id| {
-            let delivery = self.delivery(*id, agent);
-            delivery.is_some_and(|delivery| delivery.state == DeliveryState::Queued)
-        })
+    fn level(&self) -> u16 {
+        SAFETY_LEVEL
     }
 
-    pub(super) fn move_dispatch(
-        &mut self,
-        cx: &mut Context<'_>,
-        id: DispatchId,
-        to: &DispatchMove,
-    ) -> Result<Outcome, Rejection> {
+    fn size(&self) -> usize {
+        dispatch_move_bytes(&self.to)
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let Self {
+            dispatch: id,
+            ref to,
+        } = *self;
         let (agents, unhealthy) = to.agent_lists();
         if agents.len() > DELIVERIES_STEP || unhealthy.len() > FAILURES_MAX {
             return Err(Rejection::TooLarge("agents".into()));
         }
-        let dispatch = self.dispatch(id).cloned();
+        let dispatch = fleet.dispatch(id).cloned();
         let dispatch = dispatch.ok_or(Rejection::UnknownDispatch(id))?;
         let bulk = dispatch.target.bulk().ok_or(Rejection::CursorMoved)?;
         match (to, dispatch.state) {
@@ -52,7 +102,7 @@ impl Fleet {
                 if dispatch.target.selector().is_none() =>
             {
                 let missing = bulk.eligible.saturating_sub(dispatch.counts.total());
-                self.add_deliveries(cx, id, agents, missing as usize)
+                fleet.add_deliveries(cx, id, agents, missing as usize)
             }
             (DispatchMove::Release { batch, .. }, DispatchState::Active) => {
                 // A step may continue the current batch or open the next one.
@@ -67,25 +117,43 @@ impl Fleet {
                         unhealthy: unhealthy.to_vec(),
                         stopped: None,
                     };
-                    self.change_progress(cx, id, |progress| *progress = new_progress);
+                    fleet.change_progress(cx, id, |progress| *progress = new_progress);
                 }
-                Ok(self.release_deliveries(cx, id, agents))
+                Ok(fleet.release_deliveries(cx, id, agents))
             }
-            (DispatchMove::Skip(_), DispatchState::Active) => Ok(self.skip_offline(cx, id, agents)),
+            (DispatchMove::Skip(_), DispatchState::Active) => {
+                Ok(fleet.skip_offline(cx, id, agents))
+            }
             (
                 DispatchMove::Stop { reason, .. },
                 DispatchState::Expanding { .. } | DispatchState::Active,
             ) => {
                 if bulk.progress.stopped.is_none() {
-                    self.change_progress(cx, id, |progress| {
+                    fleet.change_progress(cx, id, |progress| {
                         progress.stopped = Some(*reason);
                         progress.unhealthy = unhealthy.to_vec();
                     });
                 }
-                self.cancel_dispatch(cx, id)
+                fleet.cancel_dispatch(cx, id)
             }
             _ => Err(Rejection::CursorMoved),
         }
+    }
+}
+
+impl Fleet {
+    /// Iterates over the bulk actions that are not finished, oldest first.
+    pub fn open_bulk_actions(&self) -> impl Iterator<Item = &Arc<Dispatch>> {
+        let ids = (&self.derived.open_bulk).into_iter();
+        ids.filter_map(|id| self.dispatch(*id))
+    }
+
+    /// Iterates over the dispatches that can be sent to this agent now, oldest first.
+    pub fn sendable_to(&self, agent: InstanceUid) -> impl Iterator<Item = DispatchId> {
+        self.queued_dispatches(agent).filter(move |id| {
+            let delivery = self.delivery(*id, agent);
+            delivery.is_some_and(|delivery| delivery.state == DeliveryState::Queued)
+        })
     }
 
     /// Changes the progress of a bulk action. Does nothing for other kinds of dispatches.
@@ -177,4 +245,9 @@ impl Fleet {
         }
         deliveries_outcome(skipped, false)
     }
+}
+
+fn dispatch_move_bytes(to: &DispatchMove) -> usize {
+    let (agents, unhealthy) = to.agent_lists();
+    1 + 4 * NUMBER + (agents.len() + unhealthy.len()) * UID
 }

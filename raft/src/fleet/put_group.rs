@@ -3,14 +3,77 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::assignment::{DesiredAssignment, plan_assignment};
 use super::context::{Context, check_length, check_selector_size};
 use super::limits::{GROUPS_MAX, KEY_BYTES_MAX};
+use super::sizes::{NUMBER, text_bytes};
 use super::{Fleet, limit_reached};
 use crate::mutants::{self, Mutant};
 use crate::outcome::{Outcome, Rejection};
-use crate::proposal::{Assign, PutGroup, Rendered};
+use crate::proposal::{Command, ProposerKind, Rendered};
 use crate::records::{Group, Pace, VersionRef};
+use crate::selector::Selector;
+
+/// Creates or changes a group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutGroup {
+    /// The group.
+    pub name: Arc<str>,
+    /// The expected revision; `Some(0)` if the group must not exist.
+    pub revision: Option<u64>,
+    /// Selects the members; `None` keeps the current selector.
+    pub selector: Option<Selector>,
+    /// `None` keeps the current priority, or uses 0 for a new group.
+    pub priority: Option<i32>,
+    /// The change to the assignment.
+    pub assign: Assign,
+    /// `None` keeps the current pace.
+    pub pace: Option<Pace>,
+}
+
+/// How [`PutGroup`] changes the assignment.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Assign {
+    /// Keeps it.
+    Keep,
+    /// Removes it.
+    Nothing,
+    /// Assigns a version.
+    Version {
+        /// The configuration.
+        configuration: Arc<str>,
+        /// The number; `None` for the newest version.
+        version: Option<u32>,
+    },
+}
+
+impl Command for PutGroup {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        let assign = match &self.assign {
+            Assign::Keep | Assign::Nothing => 0,
+            Assign::Version { configuration, .. } => text_bytes(configuration) + 1 + NUMBER,
+        };
+        let selector = self
+            .selector
+            .as_ref()
+            .map_or(0, |selector| selector.bytes());
+        text_bytes(&self.name) + 2 * NUMBER + 6 + selector + assign
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        fleet.put_group(cx, self, None)
+    }
+}
 
 /// Returns `true`, unless the simulation injects the bug `NoSlowStart` to verify that its checks detect it.
 fn is_pace_honored(_pace: &Pace) -> bool {
@@ -140,9 +203,7 @@ impl Fleet {
             hash: version.hash,
         })
     }
-}
 
-impl Fleet {
     /// Returns a group if it has the revision that the operator expects.
     pub(super) fn group_at_revision(
         &self,

@@ -1,28 +1,48 @@
 //! `PutToken`: creates an API token, or replaces the one with the same id.
 
+use serde::{Deserialize, Serialize};
+
 use super::audit::Json;
 use super::context::{Context, check_length};
 use super::limits::{KEY_BYTES_MAX, TEXT_BYTES_MAX, TOKENS_MAX};
+use super::sizes::token_bytes;
 use super::{Fleet, limit_reached};
 use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
 use crate::records::Token;
 
-impl Fleet {
-    pub(super) fn put_token(
-        &mut self,
-        cx: &mut Context<'_>,
-        token: &Token,
-    ) -> Result<Outcome, Rejection> {
+/// Creates a token, or replaces the one with the same id.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutToken {
+    /// The token.
+    pub token: Token,
+}
+
+impl Command for PutToken {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        token_bytes(&self.token)
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let token = &self.token;
         check_length(&token.id, KEY_BYTES_MAX, "id of a token")?;
         check_length(&token.name, TEXT_BYTES_MAX, "name of a token")?;
         // A node that was removed during its startup must not recreate its own API token.
-        if let Some(node) = token.node().filter(|node| self.is_removed(*node)) {
+        if let Some(node) = token.node().filter(|node| fleet.is_removed(*node)) {
             return Err(Rejection::UnknownNode(node));
         }
-        let stored = self.tokens.get(&token.id);
+        let stored = fleet.tokens.get(&token.id);
         match stored {
             Some(stored) if **stored == *token => return Ok(Outcome::Done),
-            None if self.tokens.len() >= TOKENS_MAX => {
+            None if fleet.tokens.len() >= TOKENS_MAX => {
                 return Err(limit_reached("tokens", TOKENS_MAX));
             }
             Some(_) | None => {}
@@ -33,7 +53,7 @@ impl Fleet {
             Json::or_null(stored.map(|stored| &**stored)),
             Json::from(token),
         );
-        self.put_token_record(cx, token.clone());
+        fleet.put_token_record(cx, token.clone());
         Ok(Outcome::Done)
     }
 }

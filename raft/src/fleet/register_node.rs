@@ -5,61 +5,95 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::Fleet;
 use super::audit::Json;
 use super::context::{Context, check_length};
 use super::limits::{NODES_MAX, TEXT_BYTES_MAX};
+use super::sizes::{NUMBER, text_bytes};
 use crate::effect::Effect;
-use crate::ids::Epoch;
+use crate::ids::{Epoch, NodeId};
 use crate::outcome::{Outcome, Rejection};
-use crate::proposal::RegisterNode;
+use crate::proposal::{Command, ProposerKind};
 use crate::records::Node;
 
-impl Fleet {
-    pub(super) fn register_node(
-        &mut self,
-        cx: &mut Context<'_>,
-        proposal: &RegisterNode,
-    ) -> Result<Outcome, Rejection> {
+/// Registers a starting node. It gets a new epoch, and all sessions of its older epochs become void.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RegisterNode {
+    /// The node.
+    pub node: NodeId,
+    /// The display name.
+    pub name: Arc<str>,
+    /// The version of the program.
+    pub version: Arc<str>,
+    /// The address for agents.
+    pub opamp_address: Arc<str>,
+    /// The address for operators.
+    pub admin_address: Arc<str>,
+}
+
+impl Command for RegisterNode {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::System
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        let texts = [
+            &self.name,
+            &self.version,
+            &self.opamp_address,
+            &self.admin_address,
+        ];
+        NUMBER
+            + texts
+                .into_iter()
+                .map(|value| text_bytes(value))
+                .sum::<usize>()
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
         for text in [
-            &proposal.name,
-            &proposal.version,
-            &proposal.opamp_address,
-            &proposal.admin_address,
+            &self.name,
+            &self.version,
+            &self.opamp_address,
+            &self.admin_address,
         ] {
             check_length(text, TEXT_BYTES_MAX, "text of a node")?;
         }
-        if self.is_removed(proposal.node) {
-            return Err(Rejection::UnknownNode(proposal.node));
+        if fleet.is_removed(self.node) {
+            return Err(Rejection::UnknownNode(self.node));
         }
-        let last_epoch = self.nodes.get(&proposal.node).map(|node| node.epoch);
-        if last_epoch.is_none() && self.nodes.len() >= NODES_MAX {
+        let last_epoch = fleet.nodes.get(&self.node).map(|node| node.epoch);
+        if last_epoch.is_none() && fleet.nodes.len() >= NODES_MAX {
             return Err(super::limit_reached("nodes", NODES_MAX));
         }
         // A node that was draining shut down in an orderly way, so it does not count as lost.
-        let liveness = self.liveness(proposal.node);
+        let liveness = fleet.liveness(self.node);
         let was_lost = liveness.is_some_and(|lease| lease.lost_ms.is_some() && !lease.draining);
         let epoch = Epoch(last_epoch.unwrap_or_default().0.saturating_add(1));
         let node = Node {
-            id: proposal.node,
-            name: Arc::clone(&proposal.name),
+            id: self.node,
+            name: Arc::clone(&self.name),
             epoch,
             live: true,
             batch: 0,
-            version: Arc::clone(&proposal.version),
-            opamp_address: Arc::clone(&proposal.opamp_address),
-            admin_address: Arc::clone(&proposal.admin_address),
+            version: Arc::clone(&self.version),
+            opamp_address: Arc::clone(&self.opamp_address),
+            admin_address: Arc::clone(&self.admin_address),
             registered_ms: cx.wall_ms,
         };
-        self.put_node(cx, node);
-        self.renew_liveness(cx, proposal.node);
-        self.end_leases_after_failure(cx, proposal.node);
-        cx.effect(Effect::NodeChanged {
-            node: proposal.node,
-        });
+        fleet.put_node(cx, node);
+        fleet.renew_liveness(cx, self.node);
+        fleet.end_leases_after_failure(cx, self.node);
+        cx.effect(Effect::NodeChanged { node: self.node });
         if was_lost {
-            let after = Json::object([("node", Json::from(proposal.node.0))]);
-            self.record_event(cx, "cluster", ("node.up", &proposal.name), after);
+            let after = Json::object([("node", Json::from(self.node.0))]);
+            fleet.record_event(cx, "cluster", ("node.up", &self.name), after);
         }
         Ok(Outcome::Registered { epoch })
     }

@@ -16,7 +16,7 @@ use super::mark_deliveries::finished;
 use super::{Applied, Fleet};
 use crate::ids::{DispatchId, Epoch, InstanceUid, NodeId};
 use crate::outcome::Outcome;
-use crate::proposal::{Entry, Origin, Proposal};
+use crate::proposal::{Entry, Initialize, Origin, Proposal};
 use crate::records::{
     Action, DeliveryError, DeliveryState, DispatchState, ReleaseReason, Released,
 };
@@ -87,9 +87,9 @@ impl Fleet {
                 request_id: "".into(),
                 idempotency: None,
             },
-            proposal: Proposal::Initialize {
+            proposal: Proposal::Initialize(Initialize {
                 lineage: restore.lineage,
-            },
+            }),
         };
         let no_address: Arc<str> = "".into();
         let (time_ms, downtime_ms) = (self.meta.time_ms, self.downtime.total_ms);

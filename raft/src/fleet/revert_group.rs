@@ -6,26 +6,49 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::Fleet;
 use super::context::Context;
+use super::sizes::{NUMBER, text_bytes};
 use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
 use crate::records::{Assignment, Group, Rollout, RolloutState, VersionRef};
 
-impl Fleet {
-    pub(super) fn revert_group(
-        &mut self,
-        cx: &mut Context<'_>,
-        name: &Arc<str>,
-        revision: Option<u64>,
-    ) -> Result<Outcome, Rejection> {
-        let stored = self.group_at_revision(name, revision)?;
-        let group = self.revert_to_previous(cx, "group.revert", &stored)?;
+/// Reverts a group to its previously settled version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RevertGroup {
+    /// The group.
+    pub name: Arc<str>,
+    /// The revision from `If-Match`.
+    pub revision: Option<u64>,
+}
+
+impl Command for RevertGroup {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        text_bytes(&self.name) + 1 + NUMBER
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let Self { ref name, revision } = *self;
+        let stored = fleet.group_at_revision(name, revision)?;
+        let group = fleet.revert_to_previous(cx, "group.revert", &stored)?;
         Ok(Outcome::Group {
             group,
             created: false,
         })
     }
+}
 
+impl Fleet {
     /// Reverts a group at an operator's request. Rolls back the open rollout, or starts one to the previous version.
     ///
     /// `action` is the name under which the change is audited, such as `group.revert`.

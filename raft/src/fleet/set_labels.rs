@@ -5,36 +5,59 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::Fleet;
 use super::audit::Json;
 use super::context::{Context, check_length};
-use super::create_token::labels_fit;
+use super::create_enrollment_token::labels_fit;
 use super::limits::{
     SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX,
     SERVER_LABELS_MAX,
 };
-use super::sizes::record_bytes;
+use super::sizes::{NUMBER, UID, record_bytes, text_bytes};
 use crate::effect::Effect;
+use crate::ids::InstanceUid;
 use crate::outcome::{Outcome, Rejection};
-use crate::proposal::SetLabels;
+use crate::proposal::{Command, ProposerKind};
 use crate::records::AgentRecord;
 
-impl Fleet {
-    pub(super) fn set_labels(
-        &mut self,
-        cx: &mut Context<'_>,
-        proposal: &SetLabels,
-    ) -> Result<Outcome, Rejection> {
-        let mut labels = validated_labels(proposal)?;
-        labels.extend(self.token_labels(proposal.agent).iter().cloned());
+/// Replaces the labels that operators gave an agent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetLabels {
+    /// The agent.
+    pub agent: InstanceUid,
+    /// The complete new set of labels. If a key is repeated, its last value is used. Limits are
+    /// [`crate::fleet::limits::SERVER_LABELS_MAX`] and related constants.
+    pub labels: Vec<(Arc<str>, Arc<str>)>,
+}
+
+impl Command for SetLabels {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        let labels = self.labels.iter();
+        let labels = labels.map(|(key, value)| text_bytes(key) + text_bytes(value));
+        UID + NUMBER + labels.sum::<usize>()
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let mut labels = validated_labels(self)?;
+        labels.extend(fleet.token_labels(self.agent).iter().cloned());
         let labels: Vec<_> = labels.into_iter().collect();
         if !labels_fit(&labels) {
             return Err(Rejection::TooLarge(
                 "labels with those of the enrollment token".into(),
             ));
         }
-        let stored = self.agent(proposal.agent);
-        let stored = stored.ok_or(Rejection::UnknownAgent(proposal.agent))?;
+        let stored = fleet.agent(self.agent);
+        let stored = stored.ok_or(Rejection::UnknownAgent(self.agent))?;
         if stored.server_labels == labels {
             return Ok(Outcome::Done);
         }
@@ -46,14 +69,14 @@ impl Fleet {
         }
         cx.audit(
             "agent.label",
-            &proposal.agent,
+            &self.agent,
             Json::labels(&stored.server_labels),
             Json::labels(&agent.server_labels),
         );
         agent.last_change_ms = cx.wall_ms;
-        self.put_agent(cx, agent);
+        fleet.put_agent(cx, agent);
         cx.effect(Effect::AgentChanged {
-            uid: proposal.agent,
+            uid: self.agent,
             may_change_group: true,
         });
         Ok(Outcome::Done)

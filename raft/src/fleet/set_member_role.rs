@@ -3,33 +3,54 @@
 //! The leader changes the membership accordingly, with separate Raft membership entries. Because the role is stored,
 //! later leaders respect it too.
 
-use super::Fleet;
+use serde::{Deserialize, Serialize};
+
 use super::audit::Json;
 use super::context::Context;
+use super::sizes::NUMBER;
+use super::{Fleet, MEMBERS_LEVEL};
 use crate::ids::NodeId;
 use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
 use crate::records::{MemberNote, MemberRole};
 
-impl Fleet {
-    /// Sets the role. `old_role` is the role that the proposer read; it is only used for the audit record.
-    pub(super) fn set_member_role(
-        &mut self,
-        cx: &mut Context<'_>,
-        node: NodeId,
-        old_role: MemberRole,
-        role: MemberRole,
-    ) -> Result<Outcome, Rejection> {
-        if self.nodes.get(&node).is_none() && self.peers.get(&node).is_none() {
+/// Sets the desired role of a member. The leader carries it out.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetMemberRole {
+    /// The member.
+    pub node: NodeId,
+    /// The role that the proposer read, for the audit record.
+    pub before: MemberRole,
+    /// The new role.
+    pub role: MemberRole,
+}
+
+impl Command for SetMemberRole {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        MEMBERS_LEVEL
+    }
+
+    fn size(&self) -> usize {
+        NUMBER + 2
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let Self { node, before, role } = *self;
+        if fleet.nodes.get(&node).is_none() && fleet.peers.get(&node).is_none() {
             return Err(Rejection::UnknownNode(node));
         }
-        let (was_demoted, is_demoted) = (self.is_demoted(node), role == MemberRole::Learner);
+        let (was_demoted, is_demoted) = (fleet.is_demoted(node), role == MemberRole::Learner);
         let to_json = |is_demoted: bool, role: MemberRole| {
             Json::object([
                 ("held", Json::from(is_demoted)),
                 ("role", Json::from(role.as_str())),
             ])
         };
-        if old_role != role || was_demoted != is_demoted {
+        if before != role || was_demoted != is_demoted {
             let action = match role {
                 MemberRole::Voter => "node.promote",
                 MemberRole::Learner => "node.demote",
@@ -37,14 +58,14 @@ impl Fleet {
             cx.audit(
                 action,
                 &node,
-                to_json(was_demoted, old_role),
+                to_json(was_demoted, before),
                 to_json(is_demoted, role),
             );
         }
         if !is_demoted {
-            self.drop_member_note(cx, node);
+            fleet.drop_member_note(cx, node);
         } else if !was_demoted {
-            self.put_member_note(cx, node, MemberNote::Held);
+            fleet.put_member_note(cx, node, MemberNote::Held);
         }
         Ok(Outcome::Done)
     }

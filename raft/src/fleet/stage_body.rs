@@ -2,34 +2,59 @@
 //!
 //! Parts can arrive in any order, and are kept on disk, not in memory.
 
+use serde::{Deserialize, Serialize};
+
 use super::context::Context;
 use super::limits::{BODY_BYTES_MAX, BODY_PART_BYTES_MAX, BODY_PARTS_MAX, STAGED_BODIES_MAX};
+use super::sizes::{HASH, NUMBER, slice_bytes};
 use super::{Fleet, first};
+use crate::ids::ConfigHash;
 use crate::outcome::{Outcome, Rejection};
-use crate::proposal::StageBody;
+use crate::proposal::{Command, ProposerKind};
 use crate::records::BodyMeta;
 use crate::rows::{Row, RowKey};
 
-impl Fleet {
-    pub(super) fn stage_body(
-        &mut self,
-        cx: &mut Context<'_>,
-        proposal: &StageBody,
-    ) -> Result<Outcome, Rejection> {
-        if proposal.bytes.len() > BODY_PART_BYTES_MAX || proposal.parts > BODY_PARTS_MAX {
+/// Stores one part of a configuration body.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StageBody {
+    /// The hash of the version that the part belongs to.
+    pub hash: ConfigHash,
+    /// The number of the part, from 0.
+    pub part: u16,
+    /// The number of parts, 1 to 64.
+    pub parts: u16,
+    /// The content, at most 256 KiB.
+    pub bytes: bytes::Bytes,
+}
+
+impl Command for StageBody {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Preparation
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        HASH + 2 * NUMBER + slice_bytes(&self.bytes)
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        if self.bytes.len() > BODY_PART_BYTES_MAX || self.parts > BODY_PARTS_MAX {
             return Err(Rejection::TooLarge("part of a body".into()));
         }
-        if proposal.part >= proposal.parts {
-            return Err(Rejection::BodyMismatch(proposal.hash));
+        if self.part >= self.parts {
+            return Err(Rejection::BodyMismatch(self.hash));
         }
-        let stored = self.bodies.get(&proposal.hash);
+        let stored = fleet.bodies.get(&self.hash);
         let mut body = match stored {
-            Some(body) if body.parts != proposal.parts => {
-                return Err(Rejection::BodyMismatch(proposal.hash));
+            Some(body) if body.parts != self.parts => {
+                return Err(Rejection::BodyMismatch(self.hash));
             }
             Some(body) => (**body).clone(),
             None => BodyMeta {
-                parts: proposal.parts,
+                parts: self.parts,
                 present: 0,
                 size: 0,
                 references: 0,
@@ -37,25 +62,25 @@ impl Fleet {
                 staged_index: cx.index,
             },
         };
-        let part_bit = 1 << proposal.part;
+        let part_bit = 1 << self.part;
         if body.present & part_bit != 0 {
             return Ok(Outcome::Done);
         }
-        let size = body.size as usize + proposal.bytes.len();
+        let size = body.size as usize + self.bytes.len();
         body.size = u32::try_from(size)
             .ok()
             .filter(|_| size <= BODY_BYTES_MAX)
             .ok_or_else(|| Rejection::TooLarge("body".into()))?;
         body.present |= part_bit;
-        self.put_body(cx, proposal.hash, body);
+        fleet.put_body(cx, self.hash, body);
         cx.put(
-            RowKey::BodyPart(proposal.hash, proposal.part),
-            Some(Row::BodyPart(proposal.bytes.clone())),
+            RowKey::BodyPart(self.hash, self.part),
+            Some(Row::BodyPart(self.bytes.clone())),
         );
-        if self.derived.staged.len() > STAGED_BODIES_MAX
-            && let Some((_, oldest)) = first(&self.derived.staged)
+        if fleet.derived.staged.len() > STAGED_BODIES_MAX
+            && let Some((_, oldest)) = first(&fleet.derived.staged)
         {
-            self.remove_body(cx, oldest);
+            fleet.remove_body(cx, oldest);
         }
         Ok(Outcome::Done)
     }

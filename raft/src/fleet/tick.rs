@@ -5,45 +5,71 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::audit::Json;
 use super::context::Context;
 use super::limits::{AUDIT_ROWS, RENEWALS_MAX};
+use super::sizes::NUMBER;
 use super::{Fleet, SAFETY_LEVEL};
 use crate::effect::Effect;
 use crate::ids::{Epoch, NodeId};
 use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
 use crate::records::Liveness;
 
 /// The number of rows that change when a node is marked dead: the node and its liveness. Each named lease of the node
 /// adds one more.
 const ROWS_PER_DEAD_NODE: usize = 2;
 
-impl Fleet {
-    pub(super) fn tick(
-        &mut self,
-        cx: &mut Context<'_>,
-        ttl_ms: u64,
-        renewals: &[(NodeId, Epoch)],
-    ) -> Result<Outcome, Rejection> {
+/// Renews liveness leases, then marks the nodes whose lease has expired as dead.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tick {
+    /// The duration of the renewed leases.
+    pub ttl_ms: u64,
+    /// The nodes and epochs to renew, at most [`crate::fleet::limits::RENEWALS_MAX`].
+    pub renewals: Vec<(NodeId, Epoch)>,
+}
+
+impl Command for Tick {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::System
+    }
+
+    fn level(&self) -> u16 {
+        2
+    }
+
+    fn size(&self) -> usize {
+        2 * NUMBER + self.renewals.len() * 2 * NUMBER
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let Self {
+            ttl_ms,
+            ref renewals,
+        } = *self;
         if renewals.len() > RENEWALS_MAX {
             return Err(Rejection::TooLarge("renewals of a tick".into()));
         }
         let mut fenced = Vec::new();
         for (node, epoch) in renewals {
-            if self.live_node(*node, *epoch).is_some() {
-                self.renew(cx, *node, ttl_ms);
+            if fleet.live_node(*node, *epoch).is_some() {
+                fleet.renew(cx, *node, ttl_ms);
             } else if !fenced.contains(node) {
                 fenced.push(*node);
             }
         }
-        self.create_missing_leases(cx, ttl_ms);
+        fleet.create_missing_leases(cx, ttl_ms);
         // No node is marked dead during the grace period after an election.
-        if cx.time_ms >= self.head.floor_ms {
-            self.mark_expired_nodes_dead(cx);
+        if cx.time_ms >= fleet.head.floor_ms {
+            fleet.mark_expired_nodes_dead(cx);
         }
         Ok(Outcome::Ticked { fenced })
     }
+}
 
+impl Fleet {
     /// Renews a node's lease. The expiry never moves earlier, even if a new leader uses a shorter TTL.
     fn renew(&mut self, cx: &mut Context<'_>, node: NodeId, ttl_ms: u64) {
         let lease = self.liveness(node).filter(|lease| lease.ttl_ms > 0);

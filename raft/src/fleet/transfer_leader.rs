@@ -3,24 +3,50 @@
 //! The fleet does not change. The node that made the proposal carries out the transfer, unless the Raft term has
 //! advanced past the term in the outcome.
 
-use super::Fleet;
+use serde::{Deserialize, Serialize};
+
 use super::audit::Json;
 use super::context::Context;
+use super::sizes::NUMBER;
+use super::{Fleet, MEMBERS_LEVEL};
 use crate::ids::NodeId;
 use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
 
-impl Fleet {
-    /// Records a request to transfer leadership from the node `from` to the node `to`, or to any node if `to` is
+/// Records a transfer of leadership. The node that proposed it carries it out.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TransferLeader {
+    /// The previous leader, for the audit record.
+    pub before: Option<NodeId>,
+    /// The new leader; `None` for the member with the most complete log.
+    pub to: Option<NodeId>,
+    /// The term that the proposer read. The transfer is not carried out in a later term.
+    pub term: u64,
+}
+
+impl Command for TransferLeader {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        MEMBERS_LEVEL
+    }
+
+    fn size(&self) -> usize {
+        3 * NUMBER + 2
+    }
+
+    /// Records a request to transfer leadership from the node `before` to the node `to`, or to any node if `to` is
     /// `None`.
-    pub(super) fn transfer(
-        &mut self,
-        cx: &mut Context<'_>,
-        from: Option<NodeId>,
-        to: Option<NodeId>,
-        term: u64,
-    ) -> Result<Outcome, Rejection> {
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let Self {
+            before: from,
+            to,
+            term,
+        } = *self;
         let is_unknown =
-            |node: &NodeId| self.nodes.get(node).is_none() && self.peers.get(node).is_none();
+            |node: &NodeId| fleet.nodes.get(node).is_none() && fleet.peers.get(node).is_none();
         if let Some(unknown) = to.filter(is_unknown) {
             return Err(Rejection::UnknownNode(unknown));
         }

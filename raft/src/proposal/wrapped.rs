@@ -6,41 +6,49 @@ use std::sync::Arc;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
-use super::Proposal;
+use super::{ByOperator, Proposal, UnderLease};
 use crate::ids::Fence;
 
 impl Proposal {
     /// The proposal without its wrapper.
     pub fn inner(&self) -> &Self {
-        if let Self::ByOperator { proposal, .. } | Self::UnderLease { proposal, .. } = self {
-            proposal
+        self.wrapped().unwrap_or(self)
+    }
+
+    /// The proposal that this one wraps, if any.
+    pub(super) fn wrapped(&self) -> Option<&Self> {
+        if let Self::ByOperator(ByOperator { proposal, .. })
+        | Self::UnderLease(UnderLease { proposal, .. }) = self
+        {
+            Some(proposal)
         } else {
-            self
+            None
         }
     }
 
     /// Wraps the proposal to record that an operator made it from the address `from`.
     #[must_use]
     pub fn by_operator(self, from: Arc<str>) -> Self {
-        Self::ByOperator {
+        Self::ByOperator(ByOperator {
             from,
             proposal: Box::new(self),
-        }
+        })
     }
+
     /// Wraps the proposal so that it is rejected if the lease is no longer held.
     #[must_use]
     pub fn under_lease(self, name: Arc<str>, fence: Fence) -> Self {
-        Self::UnderLease {
+        Self::UnderLease(UnderLease {
             name,
             fence,
             proposal: Box::new(self),
-        }
+        })
     }
 }
 
 /// Deserializes the inner proposal. Fails if that proposal is a wrapper too, so that malicious input cannot nest
 /// without limit.
-pub(super) fn deserialize_inner<'de, D: Deserializer<'de>>(
+pub(crate) fn deserialize_inner<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Box<Proposal>, D::Error> {
     thread_local! {

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use ampora_raft::ids::{Epoch, NodeId};
-use ampora_raft::proposal::{Entry, Idempotency, Origin, Proposal};
+use ampora_raft::proposal::{Entry, Idempotency, Origin, Proposal, Tick};
 use ampora_raft::time::{RenewalStart, STEP_MAX_MS, Stamper};
 
 use crate::world::DisabledRule;
@@ -160,10 +160,10 @@ impl Leader {
         let requests = std::mem::take(&mut self.renewals);
         let renewals = requests.iter();
         let renewals = renewals.map(|(node, epoch, _)| (node_id(*node), *epoch));
-        let tick = Proposal::Tick {
+        let tick = Proposal::Tick(Tick {
             ttl_ms,
             renewals: renewals.collect(),
-        };
+        });
         (tick, Waiter::Renewals(requests))
     }
 }

@@ -2,7 +2,7 @@
 
 use ampora_raft::ids::NodeId;
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{CreateDispatch, Proposal};
+use ampora_raft::proposal::{CreateDispatch, ForgetAgent, Proposal};
 use ampora_raft::records::{Action, DeliveryState, ReleaseReason, Target};
 
 use crate::agents::agent::Agent;
@@ -306,10 +306,10 @@ fn forgotten_agent_is_detached() {
         let mut client = TestAgent::new(nodes.node(1), 1, 10);
         client.connect().await;
         let fence = nodes.session(client.uid).map(|session| session.fence);
-        let forget = Proposal::ForgetAgent {
+        let forget = Proposal::ForgetAgent(ForgetAgent {
             agent: client.uid,
             fence,
-        };
+        });
         nodes.propose(forget.by_operator("".into())).await;
         until(|| client.was_woken(Wakeup::Detached(client.uid))).await;
         until(|| nodes.node(1).registry.get(client.uid).is_none()).await;

@@ -1,7 +1,7 @@
 //! Tests that each change is recorded once, under the right session.
 
 use ampora_raft::ids::NodeId;
-use ampora_raft::proposal::{Proposal, Retention};
+use ampora_raft::proposal::{ForgetAgent, Proposal, Retention};
 use ampora_raft::records::ReleaseReason;
 use bytes::Bytes;
 
@@ -305,10 +305,10 @@ fn disconnect_events_carry_their_reason() {
         let session = nodes
             .session(agent.uid)
             .expect("the agent should have a session");
-        let forget = Proposal::ForgetAgent {
+        let forget = Proposal::ForgetAgent(ForgetAgent {
             agent: agent.uid,
             fence: Some(session.fence),
-        };
+        });
         nodes.propose(forget).await;
         until(|| server.history.len() > 1).await;
         assert_eq!(

@@ -1,7 +1,7 @@
 //! Tests of the activity list for each role.
 
 use ampora_raft::fleet::FEATURE_LEVEL;
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{Proposal, PutRolloutRules, SetFeatureLevel};
 use ampora_raft::records::{ConfigStatus, RolloutRules};
 use http::Method;
 use serde_json::{Value, json};
@@ -38,13 +38,13 @@ async fn put_group(app: &TestApp, body: &Value) {
 async fn app_with_quarantine() -> TestApp {
     let app = TestApp::new();
     let level = FEATURE_LEVEL;
-    app.apply(Proposal::SetFeatureLevel { level });
-    app.apply(Proposal::PutRolloutRules {
+    app.apply(Proposal::SetFeatureLevel(SetFeatureLevel { level }));
+    app.apply(Proposal::PutRolloutRules(PutRolloutRules {
         rules: RolloutRules {
             quarantine_failures: 1,
             ..RolloutRules::default()
         },
-    });
+    }));
     let uid = app.add_agent(1, &[("env", "prod")]);
     let version = app.upload_version("edge", "a: 1\n").await;
     let configuration = json!({"name": "edge"});

@@ -2,7 +2,7 @@
 
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{ForgetAgent, Proposal};
 use axum::extract::State;
 use http::StatusCode;
 
@@ -68,5 +68,5 @@ fn forget_proposal(api: &Api, uid: InstanceUid) -> Result<Proposal, Problem> {
             .map(|session| session.fence),
         Some((_, AgentState::Connected)) | None => None,
     };
-    Ok(Proposal::ForgetAgent { agent: uid, fence })
+    Ok(Proposal::ForgetAgent(ForgetAgent { agent: uid, fence }))
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ampora_raft::ids::{Epoch, InstanceUid, NodeId};
-use ampora_raft::proposal::{Proposal, SilenceNote};
+use ampora_raft::proposal::{LeaveNode, NoteSilence, Proposal, SilenceNote};
 use ampora_raft::records::{AgentUpdate, ConfigStatus, Description, Health, ReleaseReason};
 use http::Method;
 use rand::rngs::StdRng;
@@ -295,7 +295,9 @@ async fn silence_reports_from_an_earlier_session_are_ignored() {
         (SilenceNote::Ended(old.fence), 1),
         (SilenceNote::Ended(new.fence), 0),
     ] {
-        app.apply(Proposal::NoteSilence(vec![(uid(5), note)]));
+        app.apply(Proposal::NoteSilence(NoteSilence {
+            notes: vec![(uid(5), note)],
+        }));
         assert_eq!(
             app.filter_agents("state=stale").await.len(),
             stale_count,
@@ -310,10 +312,10 @@ async fn agents_of_a_stopped_node_are_stale_during_the_grace_period() {
     app.release(uid(1), ReleaseReason::Drained);
     assert_eq!(app.filter_agents("state=stale").await, [1, 5]);
     app.advance_fleet_time(10_000);
-    app.apply(Proposal::LeaveNode {
+    app.apply(Proposal::LeaveNode(LeaveNode {
         node: NodeId(1),
         epoch: Epoch(1),
-    });
+    }));
     for (ms, stale_count) in [(0, 5), (29_000, 5), (1_000, 4), (10_000, 0)] {
         app.advance_fleet_time(ms);
         assert_eq!(

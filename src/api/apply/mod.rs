@@ -12,7 +12,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{DeleteConfiguration, Proposal};
 use axum::Json;
 use axum::extract::{Request, State};
 use http::Method;
@@ -149,7 +149,7 @@ async fn propose_step(api: &Api, request: &WriteRequest, step: &ApplyStep) -> Re
     let key = request.origin.idempotency.as_ref();
     write.origin.idempotency = key.map(|key| idempotency::key_for_step(key, &step.change.id));
     for proposal in step.proposals.iter().cloned() {
-        if let Proposal::DeleteConfiguration { name } = &proposal {
+        if let Proposal::DeleteConfiguration(DeleteConfiguration { name }) = &proposal {
             let name = PathParams(name.to_string());
             configurations::delete(State(api.clone()), name, write.clone()).await?;
             continue;

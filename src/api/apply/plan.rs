@@ -7,7 +7,9 @@ use ampora_proto::config::{self, Files};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::outcome::Rejection;
-use ampora_raft::proposal::{Assign, CreateVersion, Origin, Proposal};
+use ampora_raft::proposal::{
+    Assign, CreateVersion, CreateVersionAfter, DeleteConfiguration, DeleteGroup, Origin, Proposal,
+};
 use ampora_raft::records::Pace;
 
 use super::ApplyRequest;
@@ -197,7 +199,10 @@ impl Planner<'_> {
             files: file_metadata(&files),
             comment: comment.into(),
         };
-        proposals.push(Proposal::CreateVersionAfter { newest, version });
+        proposals.push(Proposal::CreateVersionAfter(CreateVersionAfter {
+            newest,
+            version,
+        }));
         self.files.insert(hash, files);
         self.simulate_step(change, proposals).map(Some)
     }
@@ -289,7 +294,10 @@ impl Planner<'_> {
         let steps = groups.into_iter().rev().map(|group| {
             let change = PlannedChange::delete(PlannedKind::Group, &group.name, group.revision);
             let (name, revision) = (Arc::clone(&group.name), Some(group.revision));
-            self.simulate_step(change, vec![Proposal::DeleteGroup { name, revision }])
+            self.simulate_step(
+                change,
+                vec![Proposal::DeleteGroup(DeleteGroup { name, revision })],
+            )
         });
         steps.collect()
     }
@@ -319,9 +327,9 @@ impl Planner<'_> {
                 PlannedChange::delete(PlannedKind::Configuration, name, existing.newest.into());
             match self.simulate_step(
                 change,
-                vec![Proposal::DeleteConfiguration {
+                vec![Proposal::DeleteConfiguration(DeleteConfiguration {
                     name: Arc::clone(name),
-                }],
+                })],
             ) {
                 Err(problem) if problem.code() == Code::ConfigurationInUse => {
                     self.warnings.push(format!("the configuration {name} is kept until the rollout that replaces it has settled"));

@@ -1,6 +1,6 @@
 //! Tests of audit records, filters, pagination and tamper detection.
 
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{NoteWallTime, Proposal, TrimAudit};
 use ampora_raft::records::{AgentUpdate, Health, Role};
 use http::Method;
 use serde_json::{Value, json};
@@ -136,10 +136,10 @@ async fn chain_verifies_before_and_after_trimming() {
         ),
         (&json!(1), &json!(600), &json!(600))
     );
-    app.apply(Proposal::TrimAudit {
+    app.apply(Proposal::TrimAudit(TrimAudit {
         first: 1,
         count: 100,
-    });
+    }));
     let trimmed = get_as_admin(&app, "/audit/verify").await.ok(200);
     assert_eq!(trimmed["ok"], true, "{trimmed}");
     assert_eq!(
@@ -297,7 +297,7 @@ async fn downtime_counts_toward_token_expiry() {
     const HOUR_MS: u64 = 3_600_000;
     let app = TestApp::new();
     // Tokens expire by *deadline time*. Each new leader advances that time by the duration of the preceding outage.
-    let new_leader = || Proposal::NoteWallTime { begins: true };
+    let new_leader = || Proposal::NoteWallTime(NoteWallTime { begins: true });
     app.apply(new_leader());
     app.add_token("short", Role::Viewer, Some(5_000 + HOUR_MS));
     let request = || {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ampora_raft::fleet::limits::JOIN_USES_MAX;
 use ampora_raft::ids::NodeId;
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{CreateJoinToken, Proposal};
 use ampora_raft::records;
 use axum::Json;
 use axum::extract::State;
@@ -169,7 +169,10 @@ pub(crate) async fn create_token(
         redeemed: Vec::new(),
     };
     let committed = write
-        .propose(&api, Proposal::CreateJoinToken { token: record })
+        .propose(
+            &api,
+            Proposal::CreateJoinToken(CreateJoinToken { token: record }),
+        )
         .await?;
     let Outcome::JoinToken(stored_id) = committed.outcome else {
         return Err(outcome_error(committed.outcome));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{DeleteJoinToken, Proposal};
 use ampora_raft::records;
 use axum::Json;
 use axum::extract::State;
@@ -95,7 +95,7 @@ pub(crate) async fn delete(
     PathParams(id): PathParams<String>,
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
-    let proposal = Proposal::DeleteJoinToken { id: id.into() };
+    let proposal = Proposal::DeleteJoinToken(DeleteJoinToken { id: id.into() });
     let committed = write.propose(&api, proposal).await?;
     if committed.outcome != Outcome::Done {
         return Err(outcome_error(committed.outcome));

@@ -5,7 +5,7 @@
 use ampora_raft::fleet::{FEATURE_LEVEL, first_version};
 use ampora_raft::ids::NodeId;
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{Proposal, SetFeatureLevel, TransferLeader};
 use axum::Json;
 use axum::extract::State;
 use http::Method;
@@ -107,11 +107,11 @@ pub(crate) async fn transfer(
     }
     let mut must_transfer = target.is_none() || target != status.leader;
     if stores_roles_in_log(&view) {
-        let proposal = Proposal::TransferLeader {
+        let proposal = Proposal::TransferLeader(TransferLeader {
             before: status.leader,
             to: target,
             term: status.term,
-        };
+        });
         let committed = write.propose(&api, proposal).await?;
         let Outcome::LeaderAsked { term } = committed.outcome else {
             return Err(outcome_error(committed.outcome));
@@ -166,7 +166,7 @@ pub(crate) async fn finalize(
     }
     if !dry_run {
         let committed = write
-            .propose(&api, Proposal::SetFeatureLevel { level })
+            .propose(&api, Proposal::SetFeatureLevel(SetFeatureLevel { level }))
             .await?;
         if committed.outcome != Outcome::Done {
             return Err(outcome_error(committed.outcome));

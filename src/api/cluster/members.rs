@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ampora_raft::fleet::MEMBERS_LEVEL;
 use ampora_raft::ids::NodeId;
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{Proposal, RemoveNode, SetMemberRole};
 use ampora_raft::records::MemberRole;
 use ampora_raft::rows::{IdempotencyRow, Row, RowKey};
 use axum::Json;
@@ -107,7 +107,7 @@ pub(crate) async fn set_role(
         return Ok((StatusCode::OK, Json(membership(&api.backend.status()))));
     }
     let before = role_of(&status, node);
-    let proposal = Proposal::SetMemberRole { node, before, role };
+    let proposal = Proposal::SetMemberRole(SetMemberRole { node, before, role });
     let committed = write.propose(&api, proposal).await?;
     if committed.outcome != Outcome::Done {
         return Err(outcome_error(committed.outcome));
@@ -193,7 +193,9 @@ pub(crate) async fn remove(
             demote_before_removal(&api, &write, node).await?;
         }
     }
-    let committed = write.propose(&api, Proposal::RemoveNode { node }).await?;
+    let committed = write
+        .propose(&api, Proposal::RemoveNode(RemoveNode { node }))
+        .await?;
     if committed.outcome != Outcome::Done {
         return Err(outcome_error(committed.outcome));
     }
@@ -217,7 +219,7 @@ async fn demote_before_removal(
         return set_role_directly(api, &status, node, role).await;
     }
     let before = role_of(&status, node);
-    let proposal = Proposal::SetMemberRole { node, before, role };
+    let proposal = Proposal::SetMemberRole(SetMemberRole { node, before, role });
     let audited = proposal.by_operator(write.client.0.to_string().into());
     let committed = api.backend.propose(write.step_origin(), audited).await?;
     if committed.outcome != Outcome::Done {

@@ -2,18 +2,18 @@
 
 use ampora_raft::ids::{Epoch, NodeId};
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{AcquireLease, LeaveNode, Proposal, Tick};
 use serde_json::{Value, json};
 
 use crate::api::testing::TestApp;
 
 fn acquire_lease(name: &str, epoch: u64) -> Proposal {
-    Proposal::AcquireLease {
+    Proposal::AcquireLease(AcquireLease {
         name: name.into(),
         node: NodeId(1),
         epoch: Epoch(epoch),
         lock_delay_ms: 10_000,
-    }
+    })
 }
 
 #[tokio::test]
@@ -35,16 +35,16 @@ async fn leases_report_holder_and_remaining_time() {
             "node_id": 1,
         })
     );
-    app.apply(Proposal::Tick {
+    app.apply(Proposal::Tick(Tick {
         ttl_ms: 10_000,
         renewals: vec![(NodeId(1), Epoch(1))],
-    });
+    }));
     let lease = app.get("/cluster/leases").await.ok(200)["items"][0].clone();
     assert_eq!(lease["expires_in_ms"], 10_000);
-    app.apply(Proposal::LeaveNode {
+    app.apply(Proposal::LeaveNode(LeaveNode {
         node: NodeId(1),
         epoch: Epoch(1),
-    });
+    }));
     assert_eq!(app.get("/cluster/leases").await.ok(200)["items"], json!([]));
 }
 
@@ -89,10 +89,10 @@ async fn sessions_are_paginated_and_report_validity() {
     app.get("/cluster/sessions?node=x")
         .await
         .problem(400, "invalid_parameter");
-    app.apply(Proposal::LeaveNode {
+    app.apply(Proposal::LeaveNode(LeaveNode {
         node: NodeId(1),
         epoch: Epoch(1),
-    });
+    }));
     let after_leave = app.get("/cluster/sessions").await.ok(200);
     assert_eq!(after_leave["items"][0]["valid"], false);
 }
@@ -101,10 +101,10 @@ async fn sessions_are_paginated_and_report_validity() {
 async fn agents_of_a_dead_node_are_stale_before_they_are_disconnected() {
     let app = TestApp::new();
     let uid = app.add_agent(1, &[]);
-    app.apply(Proposal::LeaveNode {
+    app.apply(Proposal::LeaveNode(LeaveNode {
         node: NodeId(1),
         epoch: Epoch(1),
-    });
+    }));
     let path = format!("/agents/{uid}");
     assert_eq!(app.get(&path).await.ok(200)["state"], "stale");
     // The agent counts as disconnected exactly 40 seconds after its node has left.

@@ -1,7 +1,7 @@
 //! Tests of the cluster endpoints.
 
 use ampora_raft::ids::{Epoch, InstanceUid, NodeId};
-use ampora_raft::proposal::{Proposal, SessionOp};
+use ampora_raft::proposal::{LeaveNode, Proposal, SessionOp};
 use ampora_raft::records::{ConfigStatus, Transport};
 use http::Method;
 use serde_json::{Value, json};
@@ -32,7 +32,7 @@ impl TestApp {
     /// Marks a node as stopped.
     pub(super) fn stop_node(&self, id: u64) {
         let (node, epoch) = (NodeId(id), Epoch(1));
-        self.apply(Proposal::LeaveNode { node, epoch });
+        self.apply(Proposal::LeaveNode(LeaveNode { node, epoch }));
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{DeleteConfiguration, Proposal};
 use axum::extract::State;
 use http::StatusCode;
 
@@ -23,8 +23,10 @@ pub(crate) async fn delete(
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
     let name: Arc<str> = name.into();
-    let proposal = || Proposal::DeleteConfiguration {
-        name: Arc::clone(&name),
+    let proposal = || {
+        Proposal::DeleteConfiguration(DeleteConfiguration {
+            name: Arc::clone(&name),
+        })
     };
     let mut committed = write.propose(&api, proposal()).await?;
     for _ in 0..STEPS_MAX {

@@ -23,7 +23,9 @@ use std::sync::Arc;
 use ampora_proto::config::{self, Files};
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{CreateVersion, NoteVersionRead, Proposal, StageBody};
+use ampora_raft::proposal::{
+    CreateVersion, CreateVersionAfter, NoteVersionRead, Proposal, StageBody,
+};
 use ampora_raft::records::{Configuration, FileMeta, Rendering, Role, Version};
 use axum::Json;
 use axum::extract::State;
@@ -368,10 +370,10 @@ pub(crate) async fn create(
     let proposal = match expected_newest {
         None => Proposal::CreateVersion(version),
         // An out-of-range `If-Match` value never matches the newest version.
-        Some(newest) => Proposal::CreateVersionAfter {
+        Some(newest) => Proposal::CreateVersionAfter(CreateVersionAfter {
             newest: u32::try_from(newest).unwrap_or(u32::MAX),
             version,
-        },
+        }),
     };
     let committed = write.propose(&api, proposal).await?;
     let Outcome::Version { version, created } = committed.outcome else {

@@ -9,7 +9,7 @@ use ampora_raft::bulk::FIRST_BATCH;
 use ampora_raft::fleet::limits::DELIVERIES_STEP;
 use ampora_raft::ids::{DispatchId, InstanceUid};
 use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{DispatchMove, Proposal};
+use ampora_raft::proposal::{DispatchMove, MoveDispatch, Proposal};
 use ampora_raft::records::{Bulk, BulkProgress, Dispatch, DispatchState, Role, Selection, Target};
 use ampora_raft::selector::Selector;
 use futures_util::future::try_join_all;
@@ -242,7 +242,7 @@ async fn propose_add(
 ) -> Result<(), Problem> {
     for _ in 0..ADD_ATTEMPTS {
         let to = DispatchMove::Add(agents.to_vec());
-        let step = Proposal::MoveDispatch { dispatch, to };
+        let step = Proposal::MoveDispatch(MoveDispatch { dispatch, to });
         let outcome = api
             .backend
             .propose(write.step_origin(), step)

@@ -1,7 +1,7 @@
 //! Tests of the dispatch endpoints.
 
 use ampora_raft::ids::InstanceUid;
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{ExpandDispatch, Proposal};
 use ampora_raft::records::AgentUpdate;
 use http::Method;
 use serde_json::{Value, json};
@@ -167,10 +167,10 @@ async fn a_dry_run_or_exceeding_max_affected_creates_no_dispatch() {
 /// Creates the first deliveries of a dispatch whose target is a selector, as the delivery task does.
 fn expand(app: &TestApp, body: &Value) {
     let dispatch = ampora_raft::ids::DispatchId(body["id"].as_str().unwrap().parse().unwrap());
-    app.apply(Proposal::ExpandDispatch {
+    app.apply(Proposal::ExpandDispatch(ExpandDispatch {
         dispatch,
         cursor: None,
-    });
+    }));
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{Assign, Proposal, PutGroup};
+use ampora_raft::proposal::{Assign, DeleteGroup, Proposal, PutGroup};
 use ampora_raft::records::{Group, Pace, Role, Variables};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -329,10 +329,10 @@ pub(crate) async fn delete(
 ) -> Result<Response, Problem> {
     let revision = precondition::expected_revision(&write.headers, current_revision(&api, &name))?;
     let name: Arc<str> = Arc::from(name);
-    let proposal = Proposal::DeleteGroup {
+    let proposal = Proposal::DeleteGroup(DeleteGroup {
         name: Arc::clone(&name),
         revision,
-    };
+    });
     let dry_run = dry_run::run_if_requested(&api, query, &write, &proposal).await?;
     if let Some(dry_run) = dry_run.filter(|_| query.is_dry_run()) {
         let body = DeleteDryRun {

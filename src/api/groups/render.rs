@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use ampora_proto::config::{self, Files};
 use ampora_raft::fleet::{Fleet, SAFETY_LEVEL};
 use ampora_raft::ids::ConfigHash;
-use ampora_raft::proposal::{Assign, Proposal, PutGroup, Rendered};
+use ampora_raft::proposal::{Assign, Proposal, PutGroup, PutRenderedGroup, Rendered};
 use ampora_raft::records::{Variables, VersionRef};
 
 use crate::api::Api;
@@ -94,7 +94,10 @@ impl GroupChange {
                 sets_values,
                 hashes,
             };
-            Proposal::PutRenderedGroup(group, Box::new(rendered))
+            Proposal::PutRenderedGroup(PutRenderedGroup {
+                group,
+                rendered: Box::new(rendered),
+            })
         } else {
             Proposal::PutGroup(group)
         };

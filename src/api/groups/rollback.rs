@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{LiftQuarantine, Proposal, RevertGroup};
 use axum::extract::State;
 use axum::response::Response;
 
@@ -21,7 +21,7 @@ pub(crate) async fn lift(
 ) -> Result<Response, Problem> {
     let revision = precondition::expected_revision(&write.headers, current_revision(&api, &name))?;
     let name = Arc::from(name);
-    let proposal = Proposal::LiftQuarantine { name, revision };
+    let proposal = Proposal::LiftQuarantine(LiftQuarantine { name, revision });
     change_group(&api, query, write, proposal).await
 }
 
@@ -34,6 +34,6 @@ pub(crate) async fn revert(
 ) -> Result<Response, Problem> {
     let revision = precondition::expected_revision(&write.headers, current_revision(&api, &name))?;
     let name = Arc::from(name);
-    let proposal = Proposal::RevertGroup { name, revision };
+    let proposal = Proposal::RevertGroup(RevertGroup { name, revision });
     change_group(&api, query, write, proposal).await
 }

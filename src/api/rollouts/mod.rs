@@ -12,7 +12,7 @@ mod tests;
 
 use ampora_raft::ids::RolloutId;
 use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{Proposal, RegionStep, RolloutCommand};
+use ampora_raft::proposal::{Proposal, RegionStep, RolloutCommand, SteerRollout};
 use axum::extract::State;
 use axum::{Extension, Json};
 use serde::Deserialize;
@@ -185,10 +185,10 @@ async fn propose_command(
         Some(cluster) => {
             regions::region_proposal(cluster, None, RegionStep::SteerRollout(rollout, command))
         }
-        None => Proposal::SteerRollout {
+        None => Proposal::SteerRollout(SteerRollout {
             rollout,
             to: command,
-        },
+        }),
     };
     let committed = write.propose(api, proposal).await?;
     rollout_response(api, committed.outcome)

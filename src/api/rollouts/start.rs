@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ampora_proto::config::Files;
 use ampora_raft::ids::{ConfigHash, RolloutId};
 use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{Proposal, RegionStep, Rendered, StartRollout};
+use ampora_raft::proposal::{Proposal, PutRenderedGroup, RegionStep, Rendered, StartRollout};
 use ampora_raft::records::StagedPlan;
 use axum::Json;
 use axum::extract::State;
@@ -193,7 +193,7 @@ impl RolloutStarter<'_> {
             variables: None,
         };
         let prepared = change.prepare(api, &view.fleet, new_files).await?;
-        if let Proposal::PutRenderedGroup(_, rendered) = &prepared.proposal {
+        if let Proposal::PutRenderedGroup(PutRenderedGroup { rendered, .. }) = &prepared.proposal {
             start.rendered.clone_from(rendered);
         }
         let boxed_start = Box::new(start.clone());

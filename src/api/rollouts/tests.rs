@@ -4,7 +4,7 @@ mod start;
 
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::RolloutId;
-use ampora_raft::proposal::{Proposal, RolloutNote};
+use ampora_raft::proposal::{NoteRollouts, Proposal, RolloutNote, SetFeatureLevel};
 use ampora_raft::records::{ConfigStatus, RolloutCounts, RolloutState};
 use http::Method;
 use serde_json::{Value, json};
@@ -14,9 +14,9 @@ use crate::api::testing::{TestApp, TestResponse};
 /// Creates three agents and two configuration versions.
 async fn app() -> (TestApp, Vec<Value>) {
     let app = TestApp::new();
-    app.apply(Proposal::SetFeatureLevel {
+    app.apply(Proposal::SetFeatureLevel(SetFeatureLevel {
         level: FEATURE_LEVEL,
-    });
+    }));
     for number in 1..=3 {
         app.add_agent(number, &[("env", "prod")]);
     }
@@ -43,13 +43,15 @@ async fn send_command(app: &TestApp, id: &str, action: &str) -> TestResponse {
 }
 
 fn record_counts(app: &TestApp, id: &str, counts: RolloutCounts) {
-    app.apply(Proposal::NoteRollouts(vec![RolloutNote {
-        rollout: RolloutId(id.parse().expect("the ID should be a number")),
-        seen: RolloutState::Running,
-        counts,
-        is_over: false,
-        stages: Vec::new(),
-    }]));
+    app.apply(Proposal::NoteRollouts(NoteRollouts {
+        notes: vec![RolloutNote {
+            rollout: RolloutId(id.parse().expect("the ID should be a number")),
+            seen: RolloutState::Running,
+            counts,
+            is_over: false,
+            stages: Vec::new(),
+        }],
+    }));
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_raft::proposal::{Origin, Proposal};
+use ampora_raft::proposal::{ChangeBrowserSessions, Origin, Proposal};
 use ampora_raft::records::{BrowserChange, BrowserSessions, Role, Token};
 use parking_lot::Mutex;
 
@@ -86,7 +86,10 @@ impl SessionScope {
             request_id: format!("{}{TOKEN_SEPARATOR}{}", author.request_id.0, token.id).into(),
             idempotency: None,
         };
-        let proposal = Proposal::ChangeBrowserSessions(token.id.clone(), change);
+        let proposal = Proposal::ChangeBrowserSessions(ChangeBrowserSessions {
+            token: token.id.clone(),
+            change,
+        });
         // Do not audit a viewer's sessions: repeated sign-ins could evict other records from the bounded audit log.
         let proposal = if token.role > Role::Viewer {
             proposal.by_operator(author.client.0.to_string().into())

@@ -1,6 +1,6 @@
 //! Tests of signing in, through the router.
 
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{DeleteToken, Proposal};
 use ampora_raft::records::Role;
 use http::Method;
 use serde_json::{Value, json};
@@ -103,9 +103,9 @@ async fn a_session_ends_after_twelve_hours_or_with_its_token() {
     let revoked = sign_in(&app, "viewer").await;
     let replaced = sign_in(&app, "operator").await;
     let lasting = sign_in(&app, "admin").await;
-    app.apply(Proposal::DeleteToken {
+    app.apply(Proposal::DeleteToken(DeleteToken {
         id: "viewer".into(),
-    });
+    }));
     app.add_token("viewer", Role::Viewer, None);
     app.add_token("operator", Role::Admin, None);
     app.advance_fleet_time(SESSION_LIFETIME_MS - 1);

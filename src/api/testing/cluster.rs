@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::{InstanceUid, NodeId};
-use ampora_raft::proposal::{Origin, Proposal, RegisterNode};
+use ampora_raft::proposal::{Origin, Proposal, PutPeer, RegisterNode, SetFeatureLevel};
 use ampora_raft::records::{MemberRole, Peer};
 
 use super::{MemoryBackend, TestApp};
@@ -49,7 +49,7 @@ impl MemoryBackend {
             request_id: Arc::from("test"),
             idempotency: None,
         };
-        state.apply(origin, Proposal::PutPeer { peer: peer(1) });
+        state.apply(origin, Proposal::PutPeer(PutPeer { peer: peer(1) }));
         Ok(())
     }
 
@@ -110,7 +110,7 @@ impl TestApp {
     /// Raises the feature level and creates live members: nodes 1 to `voters` are voters, and the rest are learners.
     pub(crate) fn add_members(&self, voters: u64, learners: u64) {
         let level = FEATURE_LEVEL;
-        self.apply(Proposal::SetFeatureLevel { level });
+        self.apply(Proposal::SetFeatureLevel(SetFeatureLevel { level }));
         self.add_members_before_upgrade(voters, learners);
     }
 
@@ -124,7 +124,7 @@ impl TestApp {
                 opamp_address: Arc::from(""),
                 admin_address: Arc::from(""),
             }));
-            self.apply(Proposal::PutPeer { peer: peer(id) });
+            self.apply(Proposal::PutPeer(PutPeer { peer: peer(id) }));
         }
         let ids = |ids: std::ops::RangeInclusive<u64>| ids.map(NodeId).collect();
         let members = (ids(1..=voters), ids(voters + 1..=voters + learners));

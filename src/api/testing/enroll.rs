@@ -2,7 +2,7 @@
 
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::outcome::OpOutcome;
-use ampora_raft::proposal::{Proposal, SessionOp};
+use ampora_raft::proposal::{CreateEnrollmentToken, Proposal, SessionOp};
 use ampora_raft::records::EnrollmentToken;
 
 use super::{TestApp, WALL_MS};
@@ -24,7 +24,9 @@ impl TestApp {
             created_ms: WALL_MS,
             created_by: "".into(),
         };
-        self.apply(Proposal::CreateEnrollmentToken { token });
+        self.apply(Proposal::CreateEnrollmentToken(CreateEnrollmentToken {
+            token,
+        }));
         let enrolled = self.batch(SessionOp::Enroll {
             uid,
             token: "edge".into(),

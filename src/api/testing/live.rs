@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::InstanceUid;
-use ampora_raft::proposal::{Proposal, SilenceNote};
+use ampora_raft::proposal::{NoteSilence, Proposal, SetFeatureLevel, SilenceNote};
 use ampora_raft::records::{AgentUpdate, Health, Silence};
 use http::Method;
 use serde_json::Value;
@@ -23,9 +23,9 @@ impl TestApp {
     /// Returns a node at the newest feature level.
     pub(crate) fn upgraded(settings: Settings) -> Self {
         let app = Self::with(settings);
-        app.apply(Proposal::SetFeatureLevel {
+        app.apply(Proposal::SetFeatureLevel(SetFeatureLevel {
             level: FEATURE_LEVEL,
-        });
+        }));
         app
     }
 
@@ -77,10 +77,9 @@ impl TestApp {
             since_ms: WALL_MS,
             is_long,
         };
-        self.apply(Proposal::NoteSilence(vec![(
-            uid,
-            SilenceNote::Silent(silence),
-        )]));
+        self.apply(Proposal::NoteSilence(NoteSilence {
+            notes: vec![(uid, SilenceNote::Silent(silence))],
+        }));
         silence
     }
 

@@ -16,7 +16,7 @@ use std::time::Duration;
 use ampora_raft::consensus::RowStore;
 use ampora_raft::fleet::{Fleet, SCALE_LEVEL};
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{NoteBackup, Proposal};
 use ampora_raft::records::LastBackup;
 use ampora_storage::backup::{self, Header, Reader};
 use ampora_storage::disk::Disk;
@@ -150,7 +150,10 @@ impl BackupDuty {
         }
         destination.put(&name, prepared).await?;
         let outcome = lease
-            .propose(Proposal::NoteBackup(name.as_str().into(), record))
+            .propose(Proposal::NoteBackup(NoteBackup {
+                name: name.as_str().into(),
+                backup: record,
+            }))
             .await?
             .outcome;
         ensure!(outcome == Outcome::Done, "it was {outcome}");

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ampora_raft::ids::NodeId;
-use ampora_raft::proposal::MarkDeliveries;
+use ampora_raft::proposal::{DrainNode, MarkDeliveries};
 use parking_lot::Mutex;
 
 use super::*;
@@ -152,10 +152,10 @@ fn a_draining_node_releases_its_lease() {
         spawn_holder(nodes.node(2), &holders, &tasks);
         until(|| holders.nodes() == [2]).await;
         spawn_holder(nodes.node(1), &holders, &tasks);
-        let drain = Proposal::DrainNode {
+        let drain = Proposal::DrainNode(DrainNode {
             node: NodeId(2),
             epoch: nodes.node(2).liveness.epoch(),
-        };
+        });
         nodes.propose(drain).await;
         until(|| holders.nodes() == [2, 1]).await;
         tasks.stop();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ampora_raft::fleet::limits::SWEEP_STEP;
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{Proposal, SweepTokens};
 
 use crate::agents::enrollment::deadline_ms;
 use crate::duties::leases::LeaseGuard;
@@ -33,7 +33,7 @@ async fn sweep(lease: &LeaseGuard) {
     };
     while has_work() {
         let limit = u16::try_from(SWEEP_STEP).unwrap_or(u16::MAX);
-        let proposal = Proposal::SweepTokens { limit };
+        let proposal = Proposal::SweepTokens(SweepTokens { limit });
         if let Err(error) = lease.propose(proposal).await {
             tracing::debug!(%error, "failed to remove expired tokens");
             return;

@@ -1,6 +1,6 @@
 //! A sample record and proposal for the most recent scheduled backup.
 
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{NoteBackup, Proposal};
 use ampora_raft::records::LastBackup;
 
 pub(crate) const RECORD: LastBackup = LastBackup {
@@ -9,5 +9,8 @@ pub(crate) const RECORD: LastBackup = LastBackup {
 };
 
 pub(crate) fn proposal() -> Proposal {
-    Proposal::NoteBackup("a.backup".into(), RECORD)
+    Proposal::NoteBackup(NoteBackup {
+        name: "a.backup".into(),
+        backup: RECORD,
+    })
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ampora_raft::consensus::type_config::{Runtime, TypeConfig};
 use ampora_raft::consensus::{EffectSink, RowStore, StateMachine};
 use ampora_raft::effect::Effect;
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{Initialize, Proposal};
 use ampora_storage::codec::EnvelopeKind;
 use ampora_storage::flush::{Flusher, untimed};
 use ampora_storage::kv::{CrashKv, Kv};
@@ -60,7 +60,7 @@ fn entries() -> Vec<EntryOf<TypeConfig>> {
     let members = BTreeMap::from([(1, BasicNode::new("a:1")), (2, BasicNode::new("b:2"))]);
     let membership = Membership::new(vec![[1].into(), [1, 2].into()], members)
         .expect("the membership should be valid");
-    let normal = super::proposals::entry(Proposal::Initialize { lineage: 1 });
+    let normal = super::proposals::entry(Proposal::Initialize(Initialize { lineage: 1 }));
     let payloads = [
         EntryPayload::Membership(membership),
         EntryPayload::Blank,

@@ -84,64 +84,64 @@ const KINDS: &[&str] = &[
 
 fn kind(proposal: &Proposal) -> &'static str {
     match proposal {
-        Proposal::Initialize { .. } => "found",
+        Proposal::Initialize(_) => "found",
         Proposal::RegisterNode(_) => "register_node",
         Proposal::NodeBatch(_) => "node_batch",
         Proposal::StageBody(_) => "stage_body",
         Proposal::CreateVersion(_) => "create_version",
         Proposal::PutGroup(_) => "put_group",
-        Proposal::DeleteGroup { .. } => "delete_group",
+        Proposal::DeleteGroup(_) => "delete_group",
         Proposal::CreateDispatch(_) => "create_dispatch",
-        Proposal::ExpandDispatch { .. } => "expand_dispatch",
-        Proposal::MoveDispatch { .. } => "move_dispatch",
+        Proposal::ExpandDispatch(_) => "expand_dispatch",
+        Proposal::MoveDispatch(_) => "move_dispatch",
         Proposal::MarkDeliveries(_) => "mark_deliveries",
-        Proposal::CancelDispatch { .. } => "cancel_dispatch",
-        Proposal::ExpireDeliveries { .. } => "expire_deliveries",
-        Proposal::PutToken { .. } => "put_token",
-        Proposal::ByOperator { .. } => "asked",
-        Proposal::NoteWallTime { .. } => "note_wall_time",
-        Proposal::TrimAudit { .. } => "trim_audit",
+        Proposal::CancelDispatch(_) => "cancel_dispatch",
+        Proposal::ExpireDeliveries(_) => "expire_deliveries",
+        Proposal::PutToken(_) => "put_token",
+        Proposal::ByOperator(_) => "asked",
+        Proposal::NoteWallTime(_) => "note_wall_time",
+        Proposal::TrimAudit(_) => "trim_audit",
         Proposal::NoteRead(_) => "note_read",
         Proposal::SetLabels(_) => "set_labels",
-        Proposal::ForgetAgent { .. } => "forget_agent",
+        Proposal::ForgetAgent(_) => "forget_agent",
         Proposal::Retention(_) => "retention",
-        Proposal::CreateVersionAfter { .. } => "create_version_after",
+        Proposal::CreateVersionAfter(_) => "create_version_after",
         Proposal::MoveRollout(_) => "move_rollout",
         Proposal::ForgetFailures(_) => "forget_failures",
-        Proposal::LiftQuarantine { .. } => "lift_quarantine",
-        Proposal::RevertGroup { .. } => "revert_group",
-        Proposal::PutRolloutRules { .. } => "put_rollout_rules",
-        Proposal::CreateToken { .. } => "create_token",
-        Proposal::DeleteToken { .. } => "delete_token",
-        Proposal::CreateEnrollmentToken { .. } => "create_enrollment_token",
-        Proposal::DeleteEnrollmentToken { .. } => "delete_enrollment_token",
-        Proposal::SweepTokens { .. } => "sweep_tokens",
-        Proposal::NoteBackup(..) => "note_backup",
+        Proposal::LiftQuarantine(_) => "lift_quarantine",
+        Proposal::RevertGroup(_) => "revert_group",
+        Proposal::PutRolloutRules(_) => "put_rollout_rules",
+        Proposal::CreateToken(_) => "create_token",
+        Proposal::DeleteToken(_) => "delete_token",
+        Proposal::CreateEnrollmentToken(_) => "create_enrollment_token",
+        Proposal::DeleteEnrollmentToken(_) => "delete_enrollment_token",
+        Proposal::SweepTokens(_) => "sweep_tokens",
+        Proposal::NoteBackup(_) => "note_backup",
         Proposal::NoteSnapshot(_) => "note_snapshot",
-        Proposal::LeaderStart { .. } => "leader_start",
-        Proposal::Tick { .. } => "tick",
-        Proposal::DrainNode { .. } => "drain_node",
-        Proposal::LeaveNode { .. } => "leave_node",
-        Proposal::AcquireLease { .. } => "acquire_lease",
-        Proposal::ReleaseLease { .. } => "release_lease",
-        Proposal::UnderLease { .. } => "under_lease",
-        Proposal::PutPeer { .. } => "put_peer",
-        Proposal::CreateJoinToken { .. } => "create_join_token",
-        Proposal::RedeemJoinToken { .. } => "redeem_join_token",
-        Proposal::RemoveNode { .. } => "remove_node",
-        Proposal::SetFeatureLevel { .. } => "set_feature_level",
-        Proposal::SetMemberRole { .. } => "set_member_role",
-        Proposal::TransferLeader { .. } => "transfer_leader",
+        Proposal::LeaderStart(_) => "leader_start",
+        Proposal::Tick(_) => "tick",
+        Proposal::DrainNode(_) => "drain_node",
+        Proposal::LeaveNode(_) => "leave_node",
+        Proposal::AcquireLease(_) => "acquire_lease",
+        Proposal::ReleaseLease(_) => "release_lease",
+        Proposal::UnderLease(_) => "under_lease",
+        Proposal::PutPeer(_) => "put_peer",
+        Proposal::CreateJoinToken(_) => "create_join_token",
+        Proposal::RedeemJoinToken(_) => "redeem_join_token",
+        Proposal::RemoveNode(_) => "remove_node",
+        Proposal::SetFeatureLevel(_) => "set_feature_level",
+        Proposal::SetMemberRole(_) => "set_member_role",
+        Proposal::TransferLeader(_) => "transfer_leader",
         Proposal::NoteProgress(_) => "note_progress",
         Proposal::NoteClock(_) => "note_clock",
         Proposal::NoteVersionRead(_) => "note_version_read",
-        Proposal::ChangeBrowserSessions(..) => "change_browser_sessions",
-        Proposal::DeleteJoinToken { .. } => "delete_join_token",
+        Proposal::ChangeBrowserSessions(_) => "change_browser_sessions",
+        Proposal::DeleteJoinToken(_) => "delete_join_token",
         Proposal::NoteSilence(_) => "note_silence",
         Proposal::NoteRollouts(_) => "note_rollouts",
-        Proposal::SteerRollout { .. } => "steer_rollout",
-        Proposal::DeleteConfiguration { .. } => "delete_configuration",
-        Proposal::PutRenderedGroup(..) => "put_rendered_group",
+        Proposal::SteerRollout(_) => "steer_rollout",
+        Proposal::DeleteConfiguration(_) => "delete_configuration",
+        Proposal::PutRenderedGroup(_) => "put_rendered_group",
         Proposal::StartRollout(_) => "start_rollout",
         Proposal::ChangeRegion(_) => "change_region",
     }
@@ -333,10 +333,10 @@ fn groups() -> Vec<Proposal> {
         group(Assign::Nothing, Some(Pace::SlowStart), Some(0)),
         group(version(None), Some(Pace::AllAtOnce), Some(u64::MAX)),
         group(version(Some(3)), None, None),
-        Proposal::DeleteGroup {
+        Proposal::DeleteGroup(DeleteGroup {
             name: "edge".into(),
             revision: Some(9),
-        },
+        }),
     ]
 }
 
@@ -358,10 +358,10 @@ fn dispatches() -> Vec<Proposal> {
         Target::Selector(selector()),
     ));
     for cursor in [None, Some(uid(7))] {
-        samples.push(Proposal::ExpandDispatch {
+        samples.push(Proposal::ExpandDispatch(ExpandDispatch {
             dispatch: DispatchId(3),
             cursor,
-        });
+        }));
     }
     let sent = |hash| MarkTo::Sent {
         fence: Fence(8),
@@ -379,10 +379,10 @@ fn dispatches() -> Vec<Proposal> {
         epoch: Epoch(2),
         marks: marks.into_iter().chain(failed).map(mark).collect(),
     }));
-    samples.push(Proposal::CancelDispatch {
+    samples.push(Proposal::CancelDispatch(CancelDispatch {
         dispatch: DispatchId(u64::MAX),
-    });
-    samples.push(Proposal::ExpireDeliveries { limit: 256 });
+    }));
+    samples.push(Proposal::ExpireDeliveries(ExpireDeliveries { limit: 256 }));
     samples
 }
 
@@ -393,7 +393,7 @@ fn proposals() -> Vec<Proposal> {
         size: 1_000,
     };
     let mut samples = vec![
-        Proposal::Initialize { lineage: u128::MAX },
+        Proposal::Initialize(Initialize { lineage: u128::MAX }),
         Proposal::RegisterNode(RegisterNode {
             node: NodeId(1),
             name: "n".into(),
@@ -426,17 +426,17 @@ fn proposals() -> Vec<Proposal> {
     samples.extend(bulk::proposals());
     samples.extend(
         [Role::Viewer, Role::Operator, Role::Admin]
-            .map(|role| Proposal::PutToken { token: token(role) }),
+            .map(|role| Proposal::PutToken(PutToken { token: token(role) })),
     );
-    let cancel = Proposal::CancelDispatch {
+    let cancel = Proposal::CancelDispatch(CancelDispatch {
         dispatch: DispatchId(7),
-    };
+    });
     samples.push(cancel.by_operator("192.0.2.7".into()));
-    samples.extend([true, false].map(|begins| Proposal::NoteWallTime { begins }));
-    samples.push(Proposal::TrimAudit {
+    samples.extend([true, false].map(|begins| Proposal::NoteWallTime(NoteWallTime { begins })));
+    samples.push(Proposal::TrimAudit(TrimAudit {
         first: 300,
         count: 256,
-    });
+    }));
     samples.extend(access::sensitive_reads());
     samples.extend(cluster::proposals());
     samples.extend(changes::agents_and_retention());

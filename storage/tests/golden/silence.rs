@@ -1,7 +1,7 @@
 //! A sample record and proposal for agents that have stopped sending messages.
 
 use ampora_raft::ids::Fence;
-use ampora_raft::proposal::{Proposal, SilenceNote};
+use ampora_raft::proposal::{NoteSilence, Proposal, SilenceNote};
 use ampora_raft::records::Silence;
 
 use super::proposals::uid;
@@ -13,8 +13,10 @@ pub(crate) const SILENCE: Silence = Silence {
 };
 
 pub(crate) fn proposal() -> Proposal {
-    Proposal::NoteSilence(vec![
-        (uid(1), SilenceNote::Silent(SILENCE)),
-        (uid(2), SilenceNote::Ended(Fence(301))),
-    ])
+    Proposal::NoteSilence(NoteSilence {
+        notes: vec![
+            (uid(1), SilenceNote::Silent(SILENCE)),
+            (uid(2), SilenceNote::Ended(Fence(301))),
+        ],
+    })
 }

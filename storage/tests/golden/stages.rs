@@ -87,7 +87,7 @@ pub(crate) fn proposals() -> Vec<Proposal> {
         RolloutCommand::Advance { stage: Some(2) },
         RolloutCommand::Cancel,
     ];
-    samples.extend(commands.map(|to| Proposal::SteerRollout { rollout: ID, to }));
+    samples.extend(commands.map(|to| Proposal::SteerRollout(SteerRollout { rollout: ID, to })));
     samples
 }
 

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{Proposal, Rendered, RolloutCommand, SetLabels, StartRollout};
+use ampora_raft::proposal::{
+    Proposal, Rendered, RolloutCommand, SetLabels, StartRollout, SteerRollout,
+};
 use ampora_raft::records::{Gates, Pace, Stage, StageScope, StagedPlan};
 use ampora_raft::selector::Selector;
 use anyhow::{Context, bail};
@@ -79,9 +81,11 @@ pub(crate) async fn roll_out(
         tokio::time::sleep(RETRY_DELAY).await;
     }
 
-    let steer = |to| Proposal::SteerRollout {
-        rollout: record.id,
-        to,
+    let steer = |to| {
+        Proposal::SteerRollout(SteerRollout {
+            rollout: record.id,
+            to,
+        })
     };
     operator
         .propose_retrying(steer(RolloutCommand::Pause))

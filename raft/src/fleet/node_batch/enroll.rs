@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::super::Fleet;
 use super::super::context::Context;
-use super::super::create_token::labels_fit;
+use super::super::create_enrollment_token::labels_fit;
 use super::super::enrollment::{EnrollmentCheck, EnrollmentLimits};
 use super::super::sizes::record_bytes;
 use super::Owner;

@@ -10,34 +10,85 @@ pub use agents::is_bare;
 pub(super) use agents::never_configured;
 pub use dispatches::is_past_retention;
 
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
 use super::context::Context;
 use super::limits::{BODY_PARTS_MAX, KEY_KEPT_MS};
+use super::sizes::{NUMBER, UID, text_bytes};
 use super::{Fleet, first};
+use crate::ids::{DispatchId, InstanceUid};
 use crate::outcome::{Outcome, Rejection};
-use crate::proposal::Retention;
+use crate::proposal::{Command, ProposerKind};
 
 /// The maximum number of rows that one body occupies: its metadata and its parts.
 pub(super) const BODY_ROWS: usize = 1 + BODY_PARTS_MAX as usize;
 
-impl Fleet {
-    pub(super) fn retention(
-        &mut self,
-        cx: &mut Context<'_>,
-        retention: &Retention,
-    ) -> Result<Outcome, Rejection> {
-        match retention {
+/// Removes data that has reached the end of its retention.
+///
+/// The proposer lists what to remove, and `apply` checks by fleet time that each item is
+/// due.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Retention {
+    /// Removes disconnected agents at the end of their retention. If the node that owned an agent has died, the
+    /// retention period starts with this entry.
+    ForgetAgents {
+        /// The candidates, at most [`crate::fleet::limits::AGENTS_STEP`].
+        agents: Vec<InstanceUid>,
+        /// How long an agent must have been disconnected, in fleet time, before it is removed.
+        after_ms: u64,
+        /// Replaces `after_ms` for agents without configuration and labels.
+        bare_after_ms: u64,
+    },
+    /// Removes unreferenced versions beyond [`crate::fleet::limits::VERSIONS_KEPT`], with their bodies.
+    TrimVersions {
+        /// The configuration.
+        configuration: Arc<str>,
+    },
+    /// Removes dispatches that finished [`crate::fleet::limits::DISPATCH_KEPT_MS`] ago, with their deliveries.
+    RetireDispatches {
+        /// The candidates, at most [`crate::fleet::limits::DISPATCHES_STEP`].
+        dispatches: Vec<DispatchId>,
+    },
+    /// Removes idempotency keys older than [`crate::fleet::limits::KEY_KEPT_MS`].
+    ExpireKeys,
+    /// Removes bodies that were uploaded but never used by a version.
+    DropStaged {
+        /// Removes only bodies whose first part has this log index or a lower one.
+        until_index: u64,
+    },
+}
+
+impl Command for Retention {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::System
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        1 + retention_bytes(self)
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        match self {
             Retention::ForgetAgents {
                 agents,
                 after_ms,
                 bare_after_ms,
-            } => self.forget_agents(cx, agents, *after_ms, *bare_after_ms),
-            Retention::TrimVersions { configuration } => self.trim_versions(cx, configuration),
-            Retention::RetireDispatches { dispatches } => self.retire_dispatches(cx, dispatches),
-            Retention::ExpireKeys => Ok(self.expire_idempotency_keys(cx)),
-            Retention::DropStaged { until_index } => Ok(self.drop_staged_bodies(cx, *until_index)),
+            } => fleet.forget_agents(cx, agents, *after_ms, *bare_after_ms),
+            Retention::TrimVersions { configuration } => fleet.trim_versions(cx, configuration),
+            Retention::RetireDispatches { dispatches } => fleet.retire_dispatches(cx, dispatches),
+            Retention::ExpireKeys => Ok(fleet.expire_idempotency_keys(cx)),
+            Retention::DropStaged { until_index } => Ok(fleet.drop_staged_bodies(cx, *until_index)),
         }
     }
+}
 
+impl Fleet {
     fn expire_idempotency_keys(&mut self, cx: &mut Context<'_>) -> Outcome {
         let mut count = 0;
         while self
@@ -85,4 +136,14 @@ impl Fleet {
 /// Returns `true` if at least `duration_ms` have passed since `at_ms`.
 fn has_elapsed(at_ms: u64, duration_ms: u64, now_ms: u64) -> bool {
     at_ms.saturating_add(duration_ms) <= now_ms
+}
+
+fn retention_bytes(retention: &Retention) -> usize {
+    match retention {
+        Retention::ForgetAgents { agents, .. } => 3 * NUMBER + agents.len() * UID,
+        Retention::TrimVersions { configuration } => text_bytes(configuration),
+        Retention::RetireDispatches { dispatches } => NUMBER + dispatches.len() * NUMBER,
+        Retention::ExpireKeys => 0,
+        Retention::DropStaged { .. } => NUMBER,
+    }
 }

@@ -5,10 +5,10 @@
 //! as finished. The steps of a rollout are implemented in `assignment`, `move_rollout` and `rollout_failures`.
 
 mod failures;
-mod note;
+pub(crate) mod note;
 mod stages;
-mod start;
-mod steer;
+pub(crate) mod start;
+pub(crate) mod steer;
 
 pub(super) use self::failures::CountedFailure;
 

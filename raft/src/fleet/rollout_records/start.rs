@@ -2,14 +2,85 @@
 
 use std::sync::Arc;
 
-use super::super::Fleet;
+use serde::{Deserialize, Serialize};
+
 use super::super::assignment::{DesiredAssignment, is_quarantined, plan_assignment};
 use super::super::context::Context;
+use super::super::sizes::{NUMBER, rendered_bytes, text_bytes};
+use super::super::{Fleet, SAFETY_LEVEL};
 use super::steer::audit_rollout;
 use crate::ids::RolloutId;
 use crate::outcome::{Outcome, Rejection};
-use crate::proposal::StartRollout;
+use crate::proposal::{Assign, Command, ProposerKind, PutGroup, Rendered};
 use crate::records::{Assignment, Group, RolloutPlan, RolloutState, StagedPlan, VersionRef};
+
+/// Starts rolling out a version to a group according to a plan, unless the group has an open rollout.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StartRollout {
+    /// The group.
+    pub group: Arc<str>,
+    /// The configuration.
+    pub configuration: Arc<str>,
+    /// The version; `None` for the newest.
+    pub version: Option<u32>,
+    /// The version as rendered with the group's variables.
+    pub rendered: Rendered,
+    /// The plan; `None` for the default plan of the group's pace.
+    pub plan: Option<Arc<StagedPlan>>,
+    /// Wall time at which the plan's schedule first allows offers; `None` if it allows them now.
+    pub held_until_ms: Option<u64>,
+    /// The open rollout that this one is allowed to replace.
+    pub replaces: Option<RolloutId>,
+}
+
+impl StartRollout {
+    /// The change of the group that the rollout makes.
+    pub fn group_change(&self) -> PutGroup {
+        PutGroup {
+            name: Arc::clone(&self.group),
+            revision: None,
+            selector: None,
+            priority: None,
+            assign: Assign::Version {
+                configuration: Arc::clone(&self.configuration),
+                version: self.version,
+            },
+            pace: None,
+        }
+    }
+}
+
+impl Command for StartRollout {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        SAFETY_LEVEL
+    }
+
+    fn size(&self) -> usize {
+        let plan = self.plan.as_ref().map_or(0, |plan| {
+            let stages = plan.stages.iter().map(|stage| {
+                let scope = stage.selector().map_or(NUMBER, |selector| selector.bytes());
+                stage.name.as_deref().map_or(0, text_bytes) + scope + NUMBER + 3
+            });
+            let window = plan.window.as_ref();
+            stages.sum::<usize>()
+                + 7 * NUMBER
+                + window.map_or(0, |window| 3 * NUMBER + text_bytes(&window.time_zone))
+        });
+        text_bytes(&self.group)
+            + text_bytes(&self.configuration)
+            + rendered_bytes(&self.rendered)
+            + plan
+            + 4 * NUMBER
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        fleet.start_requested_rollout(cx, self)
+    }
+}
 
 impl Fleet {
     pub(in super::super) fn start_requested_rollout(

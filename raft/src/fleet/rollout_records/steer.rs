@@ -2,13 +2,80 @@
 
 use std::sync::Arc;
 
-use super::super::Fleet;
+use serde::{Deserialize, Serialize};
+
 use super::super::audit::Json;
 use super::super::context::Context;
+use super::super::sizes::NUMBER;
+use super::super::{Fleet, SAFETY_LEVEL};
 use crate::ids::RolloutId;
 use crate::outcome::{Outcome, Rejection};
-use crate::proposal::RolloutCommand;
-use crate::records::{PerGate, RolloutPlan, RolloutRecord, RolloutState, StageState};
+use crate::proposal::{Command, ProposerKind};
+use crate::records::{PerGate, Regions, RolloutPlan, RolloutRecord, RolloutState, StageState};
+
+/// Pauses, resumes or rolls back a rollout.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SteerRollout {
+    /// The rollout.
+    pub rollout: RolloutId,
+    /// The action to perform.
+    pub to: RolloutCommand,
+}
+
+/// An operator's action on a rollout. New variants must be added at the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RolloutCommand {
+    /// Makes no further offers. Only agents that were already sent the version run it.
+    Pause,
+    /// Continues a paused rollout. Failures are counted from zero.
+    Resume,
+    /// Returns all agents that were sent the version to the previous one.
+    RollBack,
+    /// Closes the current stage. If no stage has been opened yet, removes the scheduled start time instead.
+    Advance {
+        /// The index of the stage to close, or -1 if none has been opened. If it is not current, nothing changes.
+        stage: Option<i8>,
+    },
+    /// Withdraws a rollout that has made no offer.
+    Cancel,
+}
+
+impl Command for SteerRollout {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        SAFETY_LEVEL
+    }
+
+    fn size(&self) -> usize {
+        NUMBER + 3
+    }
+
+    /// Applies a local operator's command. A pause or a rollback takes control away from an invited cluster.
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let Self {
+            rollout: id,
+            to: command,
+        } = *self;
+        let mut regions = Regions::clone(&fleet.regions);
+        let is_stop_command = matches!(command, RolloutCommand::Pause | RolloutCommand::RollBack);
+        if is_stop_command
+            && regions
+                .invitations
+                .values_mut()
+                .any(|invitation| invitation.rollouts.remove(&id))
+        {
+            // If the other cluster has already given the same command, `steer_rollout` changes nothing, and this
+            // audit record remains. Otherwise the record of `steer_rollout` replaces it.
+            cx.audit("rollout.take_over", &id, Json::Null, Json::Null);
+        }
+        let outcome = fleet.steer_rollout(cx, id, command)?;
+        fleet.put_regions(cx, regions);
+        Ok(outcome)
+    }
+}
 
 impl Fleet {
     /// Applies the command. If the rollout is already in the requested state, nothing changes.

@@ -4,7 +4,9 @@ use super::labels::set_labels;
 use super::*;
 use crate::fleet::limits::{AUDIT_RECORDS_MAX, TEXT_BYTES_MAX};
 use crate::outcome::Rejection;
-use crate::proposal::{NoteRead, RawBody};
+use crate::proposal::{
+    DeleteGroup, ForgetAgent, Initialize, NoteRead, PutToken, RawBody, TrimAudit,
+};
 use crate::records::{AuditHead, AuditRecord, Role, Token};
 use crate::rows::{Row, RowKey};
 
@@ -100,10 +102,10 @@ fn setting_labels_and_removing_agents_leave_a_record() {
         "nothing changed"
     );
     log.create_restart(Target::Agent(uid(1)));
-    let forget = Proposal::ForgetAgent {
+    let forget = Proposal::ForgetAgent(ForgetAgent {
         agent: uid(1),
         fence: None,
-    };
+    });
     let refused = apply_as_operator(&mut log, forget.clone());
     assert!(matches!(refused.outcome, Outcome::Rejected(_)));
     assert_eq!(written_record(&refused), None);
@@ -152,10 +154,10 @@ fn entries_without_effect_leave_no_record() {
         written_record(&apply_as_operator(&mut log, put_group(5))),
         None
     );
-    let missing = Proposal::DeleteGroup {
+    let missing = Proposal::DeleteGroup(DeleteGroup {
         name: "none".into(),
         revision: None,
-    };
+    });
     let refused = apply_as_operator(&mut log, missing);
     assert!(matches!(refused.outcome, Outcome::Rejected(_)));
     let proposal = put_group(6).by_operator("".into());
@@ -173,7 +175,7 @@ fn system_proposals_are_not_audited_and_operators_cannot_make_them() {
     let mut log = Log::default();
     assert_eq!(written_record(&log.apply(put_group(5))), None);
     let not_allowed = Outcome::Rejected(Rejection::NotForOperators);
-    let initialize = Proposal::Initialize { lineage: 7 };
+    let initialize = Proposal::Initialize(Initialize { lineage: 7 });
     assert_eq!(apply_as_operator(&mut log, initialize).outcome, not_allowed);
     let nested = put_group(6).by_operator("a".into());
     assert_eq!(apply_as_operator(&mut log, nested).outcome, not_allowed);
@@ -197,8 +199,11 @@ fn records_contain_neither_token_hashes_nor_message_data() {
         created_ms: 1,
         expires_at_ms: Some(2),
     };
-    let audit_record = written_record(&apply_as_operator(&mut log, Proposal::PutToken { token }))
-        .expect("a record should be written");
+    let audit_record = written_record(&apply_as_operator(
+        &mut log,
+        Proposal::PutToken(PutToken { token }),
+    ))
+    .expect("a record should be written");
     let after = r#"{"expires_at_ms":2,"name":"ann","role":"operator"}"#;
     assert_eq!(
         (&*audit_record.action, &*audit_record.after),
@@ -255,7 +260,7 @@ fn the_oldest_record_is_removed_when_there_are_too_many() {
 #[test]
 fn old_records_are_removed_in_steps_and_the_chain_continues() {
     let mut log = Log::default();
-    let trim = |first, count| Proposal::TrimAudit { first, count };
+    let trim = |first, count| Proposal::TrimAudit(TrimAudit { first, count });
     assert!(log.apply(trim(0, 9)).puts.is_empty());
     for priority in 0..300 {
         apply_as_operator(&mut log, put_group(priority));

@@ -7,7 +7,7 @@ use proptest::prelude::Strategy;
 use super::*;
 use crate::bulk::{INCOMPLETE_MS, RECONNECT_MS, SETTLE_MS, plan};
 use crate::outcome::Rejection;
-use crate::proposal::DispatchMove;
+use crate::proposal::{CancelDispatch, DispatchMove, ExpandDispatch, MoveDispatch};
 use crate::records::{
     Bulk, BulkProgress, DeliveryError, Dispatch, DispatchState, Health, ReleaseReason, Selection,
     StopReason,
@@ -82,10 +82,10 @@ impl BulkRestart {
     }
 
     fn apply(&mut self, to: DispatchMove) -> Outcome {
-        self.log.outcome(Proposal::MoveDispatch {
+        self.log.outcome(Proposal::MoveDispatch(MoveDispatch {
             dispatch: self.id,
             to,
-        })
+        }))
     }
 
     fn dispatch_record(&self) -> &Dispatch {
@@ -237,10 +237,10 @@ fn a_restart_by_selector_waits_for_disconnected_agents_and_uses_batches() {
     for n in 0..30 {
         restart.disconnect(n, ReleaseReason::Lost);
     }
-    restart.log.apply(Proposal::ExpandDispatch {
+    restart.log.apply(Proposal::ExpandDispatch(ExpandDispatch {
         dispatch: restart.id,
         cursor: None,
-    });
+    }));
     assert_eq!(restart.step(), None);
     for n in 0..30 {
         restart.log.claim(n);
@@ -271,9 +271,9 @@ fn no_agent_is_restarted_if_the_list_of_agents_is_incomplete() {
 fn an_interrupted_cancellation_is_completed() {
     // One entry cancels at most 256 deliveries, so the planner has to cancel the rest.
     let mut restart = BulkRestart::with_agents(300);
-    restart.log.apply(Proposal::CancelDispatch {
+    restart.log.apply(Proposal::CancelDispatch(CancelDispatch {
         dispatch: restart.id,
-    });
+    }));
     restart.step();
     assert_eq!(restart.dispatch_record().counts.cancelled, 300);
     assert_eq!(restart.progress().stopped, Some(StopReason::Cancelled));

@@ -5,6 +5,7 @@ use super::*;
 use crate::effect::Effect;
 use crate::fleet::limits::{DELIVERIES_STEP, DISPATCHES_MAX, EXPAND_SCAN_MAX, EXPIRY_MIN_MS};
 use crate::outcome::Rejection;
+use crate::proposal::{CancelDispatch, ExpandDispatch, ExpireDeliveries};
 use crate::records::{Counts, DeliveryError, DispatchState, ReleaseReason};
 
 fn sent(fence: Fence) -> MarkTo {
@@ -24,10 +25,10 @@ fn expand(log: &mut Log, id: DispatchId) -> Applied {
         DispatchState::Expanding { cursor } => cursor,
         other => panic!("{other:?}"),
     };
-    log.apply(Proposal::ExpandDispatch {
+    log.apply(Proposal::ExpandDispatch(ExpandDispatch {
         dispatch: id,
         cursor,
-    })
+    }))
 }
 
 #[test]
@@ -49,7 +50,7 @@ fn a_delivery_finishes_once() {
     for late in [sent(fence), MarkTo::Succeeded, unknown] {
         assert!(!log.mark(id, 1, late));
     }
-    let cancelled = log.outcome(Proposal::CancelDispatch { dispatch: id });
+    let cancelled = log.outcome(Proposal::CancelDispatch(CancelDispatch { dispatch: id }));
     assert!(matches!(cancelled, Outcome::Deliveries { taken, .. } if taken.is_empty()));
     assert_eq!(log.delivery_state(id, 1), Some(DeliveryState::Succeeded));
     assert_eq!(counts(&log, id).succeeded, 1);
@@ -133,10 +134,10 @@ fn a_selector_is_expanded_in_the_order_of_uids() {
     assert!(
         matches!(&step.outcome, Outcome::Deliveries { taken, more: true } if taken.len() == DELIVERIES_STEP)
     );
-    let repeated = log.outcome(Proposal::ExpandDispatch {
+    let repeated = log.outcome(Proposal::ExpandDispatch(ExpandDispatch {
         dispatch: id,
         cursor: None,
-    });
+    }));
     assert_eq!(repeated, Outcome::Rejected(Rejection::CursorMoved));
     // An agent that is added during the expansion gets a delivery only if its uid follows the cursor.
     log.add_agent(agents + 5, "prod");
@@ -199,12 +200,12 @@ fn after_the_deadline_queued_deliveries_expire_and_are_not_sent() {
     let (first, second) = (create_expiring(&mut log), create_expiring(&mut log));
     assert!(log.mark(second, 1, sent(fence)));
     log.time_ms += EXPIRY_MIN_MS - 1;
-    let early = log.outcome(Proposal::ExpireDeliveries { limit: 100 });
+    let early = log.outcome(Proposal::ExpireDeliveries(ExpireDeliveries { limit: 100 }));
     assert!(matches!(early, Outcome::Deliveries { taken, more: false } if taken.is_empty()));
     log.time_ms += 1;
     assert!(!log.mark(first, 1, sent(fence)), "its deadline has passed");
     log.time_ms -= EXPIRY_MIN_MS;
-    let expired = log.outcome(Proposal::ExpireDeliveries { limit: 100 });
+    let expired = log.outcome(Proposal::ExpireDeliveries(ExpireDeliveries { limit: 100 }));
     assert!(
         matches!(expired, Outcome::Deliveries { taken, more: false } if taken == [0]),
         "fleet time does not decrease"
@@ -227,7 +228,7 @@ fn a_cancellation_proceeds_in_steps_and_keeps_sent_deliveries() {
     let mut steps = 0;
     loop {
         steps += 1;
-        match log.outcome(Proposal::CancelDispatch { dispatch: id }) {
+        match log.outcome(Proposal::CancelDispatch(CancelDispatch { dispatch: id })) {
             Outcome::Deliveries { more: true, .. } => {}
             Outcome::Deliveries { more: false, .. } => break,
             other => panic!("{other:?}"),

@@ -4,6 +4,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::proposal::DeleteGroup;
 use crate::records::{Assignment, VersionRef};
 
 fn group_and_version(log: &Log, n: u64) -> (Option<String>, Option<(String, u32)>) {
@@ -53,10 +54,10 @@ fn groups_are_matched_by_priority_then_by_name() {
     );
     log.put_group("z", 1, "env=dev", Assign::Keep);
     assert_eq!(group_and_version(&log, 1).0, Some("m".into()));
-    let deleted = log.outcome(Proposal::DeleteGroup {
+    let deleted = log.outcome(Proposal::DeleteGroup(DeleteGroup {
         name: "m".into(),
         revision: None,
-    });
+    }));
     assert_eq!(deleted, Outcome::Done);
     assert_eq!(group_and_version(&log, 1), (Some("a".into()), None));
 }
@@ -93,10 +94,10 @@ fn at_equal_priority_a_group_with_conditions_wins_over_a_match_all_group() {
         );
         log.put_group("prod", 0, "*", Assign::Nothing);
         assert_eq!(group_and_version(&log, 1).0, Some("a".into()));
-        log.outcome(Proposal::DeleteGroup {
+        log.outcome(Proposal::DeleteGroup(DeleteGroup {
             name: "a".into(),
             revision: None,
-        });
+        }));
         assert_eq!(group_and_version(&log, 1).0, Some("prod".into()));
     }
     let rows = log.fleet.row_keys();

@@ -4,6 +4,7 @@
 
 use super::*;
 use crate::fleet::limits::DOWNTIME_MAX_MS;
+use crate::proposal::{ExpireDeliveries, NoteWallTime};
 
 const HOUR_MS: u64 = 3_600_000;
 const WALL_MS: u64 = 1_700_000_000_000;
@@ -14,9 +15,9 @@ fn record_clock(log: &mut Log, is_new_leader: bool, fleet_ms: u64, wall_ms: u64)
     let mut entry = stamped(
         fleet_ms,
         None,
-        Proposal::NoteWallTime {
+        Proposal::NoteWallTime(NoteWallTime {
             begins: is_new_leader,
-        },
+        }),
     );
     entry.wall_ms = wall_ms;
     log.time_ms = fleet_ms;
@@ -30,7 +31,7 @@ fn stopped_at(fleet_ms: u64) -> Log {
     assert_eq!(record_clock(&mut log, true, 0, WALL_MS), 0);
     log.add_agent(1, "prod");
     log.time_ms = fleet_ms;
-    log.outcome(Proposal::ExpireDeliveries { limit: 1 });
+    log.outcome(Proposal::ExpireDeliveries(ExpireDeliveries { limit: 1 }));
     log
 }
 
@@ -43,13 +44,13 @@ fn a_dispatch_expires_while_there_is_no_leader() {
         other => panic!("{other:?}"),
     });
     log.time_ms = 5_000;
-    log.outcome(Proposal::ExpireDeliveries { limit: 9 });
+    log.outcome(Proposal::ExpireDeliveries(ExpireDeliveries { limit: 9 }));
     assert_eq!(log.delivery_state(ids[0], 1), Some(DeliveryState::Queued));
     assert_eq!(
         record_clock(&mut log, true, 5_000, WALL_MS + 5_000 + HOUR_MS),
         HOUR_MS
     );
-    log.outcome(Proposal::ExpireDeliveries { limit: 9 });
+    log.outcome(Proposal::ExpireDeliveries(ExpireDeliveries { limit: 9 }));
     assert_eq!(log.delivery_state(ids[0], 1), Some(DeliveryState::Expired));
     assert_eq!(log.delivery_state(ids[1], 1), Some(DeliveryState::Queued));
     // Earlier downtime does not shorten the lifetime of a new dispatch.

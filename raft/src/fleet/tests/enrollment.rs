@@ -6,6 +6,10 @@ use crate::effect::Effect;
 use crate::fleet::limits::{OPS_MAX, ROWS_MAX, SWEEP_STEP};
 use crate::fleet::{EnrollmentCheck, EnrollmentLimits, SAFETY_LEVEL};
 use crate::outcome::{EnrollmentRefusal, Rejection};
+use crate::proposal::{
+    CreateEnrollmentToken, CreateToken, DeleteEnrollmentToken, DeleteToken, Initialize,
+    SetFeatureLevel, SweepTokens,
+};
 use crate::records::{EnrollmentToken, Role, Token};
 
 const LIMITS: EnrollmentLimits = EnrollmentLimits {
@@ -44,7 +48,9 @@ fn enroll(n: u64, token: &str) -> SessionOp {
 
 impl Log {
     fn add_enrollment_token(&mut self, token: EnrollmentToken) {
-        let outcome = self.outcome(Proposal::CreateEnrollmentToken { token });
+        let outcome = self.outcome(Proposal::CreateEnrollmentToken(CreateEnrollmentToken {
+            token,
+        }));
         assert!(
             matches!(outcome, Outcome::EnrollmentToken(_)),
             "{outcome:?}"
@@ -56,7 +62,9 @@ impl Log {
     }
 
     fn revoke(&mut self, id: &str) -> Applied {
-        self.apply(Proposal::DeleteEnrollmentToken { id: id.into() })
+        self.apply(Proposal::DeleteEnrollmentToken(DeleteEnrollmentToken {
+            id: id.into(),
+        }))
     }
 
     fn server_labels(&self, n: u64) -> Vec<(Arc<str>, Arc<str>)> {
@@ -108,7 +116,9 @@ fn an_agent_is_bound_to_its_token_until_the_token_is_revoked() {
     assert_eq!(log.try_enroll(1, "a"), refused(EnrollmentRefusal::Revoked));
     assert_eq!(log.try_enroll(1, "b"), OpOutcome::Done);
     assert_eq!(log.server_labels(1), labels(&[("env", "b")]));
-    let again = log.outcome(Proposal::DeleteEnrollmentToken { id: "a".into() });
+    let again = log.outcome(Proposal::DeleteEnrollmentToken(DeleteEnrollmentToken {
+        id: "a".into(),
+    }));
     assert_eq!(
         again,
         Outcome::Rejected(Rejection::UnknownToken("a".into()))
@@ -149,7 +159,7 @@ fn a_removed_agent_keeps_its_enrollment_and_its_uid() {
     log.add_enrollment_token(token("b", None, None));
     assert_eq!(log.try_enroll(1, "a"), OpOutcome::Done);
     assert_eq!(log.try_enroll(2, "b"), OpOutcome::Done);
-    let entry = stamped(0, None, Proposal::SweepTokens { limit: 1 });
+    let entry = stamped(0, None, Proposal::SweepTokens(SweepTokens { limit: 1 }));
     let mut cx = crate::fleet::context::Context::new(99, 0, 0, &entry);
     for n in [1, 2] {
         log.fleet.remove_agent(&mut cx, uid(n));
@@ -214,7 +224,7 @@ fn a_revoked_token_is_invalid_immediately_and_removed_in_steps() {
     assert_eq!(check, EnrollmentCheck::Refused(EnrollmentRefusal::Revoked));
     let mut sweeps = 0;
     while log.fleet.has_tokens_to_sweep(0) {
-        let swept = log.apply(Proposal::SweepTokens { limit: u16::MAX });
+        let swept = log.apply(Proposal::SweepTokens(SweepTokens { limit: u16::MAX }));
         assert!((1..=2 * SWEEP_STEP + 1).contains(&swept.dirty.len()));
         sweeps += 1;
     }
@@ -253,7 +263,7 @@ fn revoking_a_token_removes_its_agents_unless_labeled_or_configured() {
 }
 
 fn create_api_token(id: &str, role: Role, expires_at_ms: Option<u64>) -> Proposal {
-    Proposal::CreateToken {
+    Proposal::CreateToken(CreateToken {
         token: Token {
             id: id.into(),
             name: id.into(),
@@ -263,7 +273,7 @@ fn create_api_token(id: &str, role: Role, expires_at_ms: Option<u64>) -> Proposa
             expires_at_ms,
         },
         expires_wall_ms: expires_at_ms,
-    }
+    })
 }
 
 #[test]
@@ -282,7 +292,7 @@ fn the_last_admin_token_is_kept_and_expired_tokens_are_removed() {
         duplicate,
         Outcome::Rejected(Rejection::TokenExists("a".into()))
     );
-    let delete = |id: &str| Proposal::DeleteToken { id: id.into() };
+    let delete = |id: &str| Proposal::DeleteToken(DeleteToken { id: id.into() });
     let deletion = log.outcome(delete("a"));
     assert_eq!(
         deletion,
@@ -297,7 +307,7 @@ fn the_last_admin_token_is_kept_and_expired_tokens_are_removed() {
         Some("somebody")
     );
     assert!(log.fleet.has_tokens_to_sweep(100));
-    log.outcome(Proposal::SweepTokens { limit: 100 });
+    log.outcome(Proposal::SweepTokens(SweepTokens { limit: 100 }));
     let remaining: Vec<_> = log.fleet.tokens().map(|token| &*token.id).collect();
     assert_eq!(remaining, ["a"]);
     assert!(log.fleet.token_note("v").is_none() && log.fleet.token(&[b'v'; 32]).is_none());
@@ -319,14 +329,16 @@ fn labels_of_a_token_take_precedence_if_not_all_fit() {
         labels: labels(&[("k", &"v".repeat(129))]),
         ..token("c", None, None)
     };
-    let refused = log.outcome(Proposal::CreateEnrollmentToken { token: large });
+    let refused = log.outcome(Proposal::CreateEnrollmentToken(CreateEnrollmentToken {
+        token: large,
+    }));
     assert!(matches!(refused, Outcome::Rejected(Rejection::TooLarge(_))));
     assert_eq!(log.try_enroll(1, "a"), OpOutcome::Done);
     // These operator labels take 390 of the 512 bytes allowed, which leaves no room for the label of token `b`.
     let mut record = (**log.fleet.agent_record(uid(1)).expect("agent should exist")).clone();
     let operator_labels = (0..3).map(|n| (Arc::from(format!("o{n}")), Arc::from("x".repeat(128))));
     record.server_labels = operator_labels.collect();
-    let entry = stamped(0, None, Proposal::SweepTokens { limit: 1 });
+    let entry = stamped(0, None, Proposal::SweepTokens(SweepTokens { limit: 1 }));
     let mut cx = crate::fleet::context::Context::new(99, 0, 0, &entry);
     log.fleet.put_agent(&mut cx, record);
     log.revoke("a");
@@ -364,9 +376,9 @@ fn operators_cannot_remove_the_labels_of_a_token() {
 #[test]
 fn enrolling_with_a_new_token_removes_the_labels_of_the_revoked_token() {
     let mut log = Log::with_node();
-    log.outcome(Proposal::Initialize { lineage: 5 });
+    log.outcome(Proposal::Initialize(Initialize { lineage: 5 }));
     for level in 2..=SAFETY_LEVEL {
-        log.outcome(Proposal::SetFeatureLevel { level });
+        log.outcome(Proposal::SetFeatureLevel(SetFeatureLevel { level }));
     }
     let zone = labels(&[("zone", "secret")]);
     let first_token = EnrollmentToken {

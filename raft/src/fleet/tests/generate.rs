@@ -11,8 +11,12 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::proposal::{
-    ForgetFailures, MoveRollout, NoteRead, NoteSnapshot, NoteVersionRead, ProposerKind, RawBody,
-    RolloutCommand, RolloutMove, RolloutNote, SnapshotStep,
+    CancelDispatch, ChangeBrowserSessions, CreateEnrollmentToken, CreateToken, CreateVersionAfter,
+    DeleteConfiguration, DeleteEnrollmentToken, DeleteGroup, DeleteToken, ExpandDispatch,
+    ExpireDeliveries, ForgetAgent, ForgetFailures, Initialize, LiftQuarantine, MoveDispatch,
+    MoveRollout, NoteRead, NoteRollouts, NoteSnapshot, NoteVersionRead, NoteWallTime, ProposerKind,
+    PutRolloutRules, PutToken, RawBody, RevertGroup, RolloutCommand, RolloutMove, RolloutNote,
+    SnapshotStep, SteerRollout, SweepTokens, TrimAudit,
 };
 use crate::records::{
     BrowserChange, BrowserSession, ConfigReport, ConfigStatus, DeliveryError, EnrollmentToken,
@@ -220,7 +224,8 @@ fn groups() -> impl Strategy<Value = Proposal> {
                     pace,
                 })
             }),
-        (text(), revision()).prop_map(|(name, revision)| Proposal::DeleteGroup { name, revision }),
+        (text(), revision())
+            .prop_map(|(name, revision)| Proposal::DeleteGroup(DeleteGroup { name, revision })),
     ]
 }
 
@@ -235,12 +240,12 @@ fn rollouts() -> BoxedStrategy<Proposal> {
             .prop_map(|(unhealthy, members)| RolloutMove::Count { unhealthy, members }),
     ];
     let rules = (0..3_u32, number()).prop_map(|(quarantine_failures, confirm_timeout_ms)| {
-        Proposal::PutRolloutRules {
+        Proposal::PutRolloutRules(PutRolloutRules {
             rules: RolloutRules {
                 quarantine_failures,
                 confirm_timeout_ms,
             },
-        }
+        })
     });
     prop_oneof![
         4 => (text(), number(), to).prop_map(|(group, seen, to)| {
@@ -249,9 +254,9 @@ fn rollouts() -> BoxedStrategy<Proposal> {
         1 => (config_hash(), vec(agent(), 0..4))
             .prop_map(|(hash, agents)| Proposal::ForgetFailures(ForgetFailures { hash, agents })),
         8 => (text(), revision())
-            .prop_map(|(name, revision)| Proposal::LiftQuarantine { name, revision }),
+            .prop_map(|(name, revision)| Proposal::LiftQuarantine(LiftQuarantine { name, revision })),
         2 => (text(), revision())
-            .prop_map(|(name, revision)| Proposal::RevertGroup { name, revision }),
+            .prop_map(|(name, revision)| Proposal::RevertGroup(RevertGroup { name, revision })),
         1 => rules,
         4 => rollout_changes(),
     ]
@@ -280,9 +285,9 @@ fn rollout_changes() -> impl Strategy<Value = Proposal> {
         }
     });
     prop_oneof![
-        2 => vec(note, 0..3).prop_map(Proposal::NoteRollouts),
-        2 => (id(), command).prop_map(|(rollout, to)| Proposal::SteerRollout { rollout, to }),
-        1 => text().prop_map(|name| Proposal::DeleteConfiguration { name }),
+        2 => vec(note, 0..3).prop_map(|notes| Proposal::NoteRollouts(NoteRollouts { notes })),
+        2 => (id(), command).prop_map(|(rollout, to)| Proposal::SteerRollout(SteerRollout { rollout, to })),
+        1 => text().prop_map(|name| Proposal::DeleteConfiguration(DeleteConfiguration { name })),
     ]
 }
 
@@ -308,13 +313,14 @@ fn dispatches() -> impl Strategy<Value = Proposal> {
             Proposal::CreateDispatch(CreateDispatch { action, target, requires, expires_in_ms })
         }),
         3 => (id(), option::weighted(0.1, agent()))
-            .prop_map(|(dispatch, cursor)| Proposal::ExpandDispatch { dispatch, cursor }),
+            .prop_map(|(dispatch, cursor)| Proposal::ExpandDispatch(ExpandDispatch { dispatch, cursor })),
         4 => (1..3_u64, 1..4_u64, vec(mark(), 0..6)).prop_map(|(node, epoch, marks)| {
             Proposal::MarkDeliveries(MarkDeliveries { node: NodeId(node), epoch: Epoch(epoch), marks })
         }),
-        3 => (id(), super::bulk::any_move(agent())).prop_map(|(dispatch, to)| Proposal::MoveDispatch { dispatch, to }),
-        3 => id().prop_map(|dispatch| Proposal::CancelDispatch { dispatch }),
-        3 => any::<u16>().prop_map(|limit| Proposal::ExpireDeliveries { limit }),
+        3 => (id(), super::bulk::any_move(agent()))
+            .prop_map(|(dispatch, to)| Proposal::MoveDispatch(MoveDispatch { dispatch, to })),
+        3 => id().prop_map(|dispatch| Proposal::CancelDispatch(CancelDispatch { dispatch })),
+        3 => any::<u16>().prop_map(|limit| Proposal::ExpireDeliveries(ExpireDeliveries { limit })),
     ]
 }
 
@@ -323,7 +329,7 @@ fn nodes() -> impl Strategy<Value = Proposal> {
     let body = prop::sample::select(vec![RawBody::EffectiveConfig, RawBody::Health]);
     let role = prop::sample::select(vec![Role::Viewer, Role::Operator, Role::Admin]);
     prop_oneof![
-        1 => (any::<u8>()).prop_map(|lineage| Proposal::Initialize { lineage: u128::from(lineage) }),
+        1 => (any::<u8>()).prop_map(|lineage| Proposal::Initialize(Initialize { lineage: u128::from(lineage) })),
         2 => (1..5_u64, text()).prop_map(|(node, name)| Proposal::RegisterNode(RegisterNode {
             node: NodeId(node),
             version: name.clone(),
@@ -340,8 +346,8 @@ fn nodes() -> impl Strategy<Value = Proposal> {
                 ops,
             })
         ),
-        1 => any::<bool>().prop_map(|begins| Proposal::NoteWallTime { begins }),
-        1 => (number(), 0..3_u16).prop_map(|(first, count)| Proposal::TrimAudit { first, count }),
+        1 => any::<bool>().prop_map(|begins| Proposal::NoteWallTime(NoteWallTime { begins })),
+        1 => (number(), 0..3_u16).prop_map(|(first, count)| Proposal::TrimAudit(TrimAudit { first, count })),
         1 => (agent(), body).prop_map(|(agent, body)| {
             Proposal::NoteRead(NoteRead { agent, body, hash: None })
         }),
@@ -353,9 +359,9 @@ fn nodes() -> impl Strategy<Value = Proposal> {
             Proposal::NoteSnapshot(NoteSnapshot { id, step: SnapshotStep::Take })
         }),
         1 => (text(), text(), role, 0..3_u8, option::of(number())).prop_map(
-            |(id, name, role, hash, expires_at_ms)| Proposal::PutToken {
+            |(id, name, role, hash, expires_at_ms)| Proposal::PutToken(PutToken {
                 token: Token { id, name, role, hash: [hash; 32], created_ms: 5, expires_at_ms },
-            }
+            })
         ),
     ]
 }
@@ -386,13 +392,13 @@ fn cleanup() -> impl Strategy<Value = Proposal> {
     prop_oneof![
         2 => (agent(), labels)
             .prop_map(|(agent, labels)| Proposal::SetLabels(SetLabels { agent, labels })),
-        1 => (agent(), option::of(number())).prop_map(|(agent, fence)| Proposal::ForgetAgent {
+        1 => (agent(), option::of(number())).prop_map(|(agent, fence)| Proposal::ForgetAgent(ForgetAgent {
             agent,
             fence: fence.map(Fence)
-        }),
+        })),
         2 => retention.prop_map(Proposal::Retention),
         1 => (0..4_u32, version)
-            .prop_map(|(newest, version)| Proposal::CreateVersionAfter { newest, version }),
+            .prop_map(|(newest, version)| Proposal::CreateVersionAfter(CreateVersionAfter { newest, version })),
     ]
 }
 
@@ -401,20 +407,20 @@ fn tokens() -> impl Strategy<Value = Proposal> {
     let labels = vec((text(), text()), 0..3);
     prop_oneof![
         2 => (text(), text(), role, 0..3_u8, option::of(number())).prop_map(
-            |(id, name, role, hash, expires_at_ms)| Proposal::CreateToken {
+            |(id, name, role, hash, expires_at_ms)| Proposal::CreateToken(CreateToken {
                 token: Token { id, name, role, hash: [hash; 32], created_ms: 5, expires_at_ms },
                 expires_wall_ms: expires_at_ms,
-            }
+            })
         ),
         2 => ("[ab]", 0..2_u8, option::weighted(0.8, any::<u64>())).prop_map(|(id, hash, expiry)| {
             let hash = [hash; 32];
             let session = expiry.map(|expires_at_ms| BrowserSession { hash, expires_at_ms });
             let change = session.map_or(BrowserChange::SignOut(hash), BrowserChange::SignIn);
-            Proposal::ChangeBrowserSessions(id.into(), change)
+            Proposal::ChangeBrowserSessions(ChangeBrowserSessions {token: id.into(), change})
         }),
-        2 => "[ab]".prop_map(|id| Proposal::DeleteToken { id: id.into() }),
+        2 => "[ab]".prop_map(|id| Proposal::DeleteToken(DeleteToken { id: id.into() })),
         3 => ("[ef]", option::of(0..4_u32), option::of(number()), labels).prop_map(
-            |(id, uses, expires_at_ms, labels)| Proposal::CreateEnrollmentToken {
+            |(id, uses, expires_at_ms, labels)| Proposal::CreateEnrollmentToken(CreateEnrollmentToken {
                 token: EnrollmentToken {
                     hash: [id.as_bytes()[0]; 32],
                     id: id.into(),
@@ -426,10 +432,10 @@ fn tokens() -> impl Strategy<Value = Proposal> {
                     created_ms: 5,
                     created_by: "".into(),
                 },
-            }
+            })
         ),
-        1 => "[ef]".prop_map(|id| Proposal::DeleteEnrollmentToken { id: id.into() }),
-        1 => any::<u16>().prop_map(|limit| Proposal::SweepTokens { limit }),
+        1 => "[ef]".prop_map(|id| Proposal::DeleteEnrollmentToken(DeleteEnrollmentToken { id: id.into() })),
+        1 => any::<u16>().prop_map(|limit| Proposal::SweepTokens(SweepTokens { limit })),
     ]
 }
 

@@ -7,6 +7,7 @@ use crate::fleet::limits::{
 };
 use crate::fleet::sizes::entry_bytes;
 use crate::outcome::Rejection;
+use crate::proposal::{ExpireDeliveries, Initialize};
 use crate::rows::RowKey;
 
 fn row_count(applied: &Applied) -> usize {
@@ -227,7 +228,7 @@ fn an_idempotency_key_replays_its_outcome_and_rejects_other_requests() {
 #[test]
 fn the_oldest_idempotency_key_is_removed_at_the_limit() {
     let mut log = Log::default();
-    let expire = || Proposal::ExpireDeliveries { limit: 1 };
+    let expire = || Proposal::ExpireDeliveries(ExpireDeliveries { limit: 1 });
     for n in 0..IDEMPOTENCY_MAX {
         log.apply_entry(stamped(0, Some(key(&n.to_string(), 1)), expire()));
     }
@@ -277,11 +278,11 @@ fn the_log_accepts_every_entry_that_the_fleet_accepts() {
 fn a_fleet_can_be_initialized_only_once() {
     let mut log = Log::default();
     assert_eq!(
-        log.outcome(Proposal::Initialize { lineage: 7 }),
+        log.outcome(Proposal::Initialize(Initialize { lineage: 7 })),
         Outcome::Done
     );
     assert_eq!(
-        log.outcome(Proposal::Initialize { lineage: 8 }),
+        log.outcome(Proposal::Initialize(Initialize { lineage: 8 })),
         Outcome::Rejected(Rejection::AlreadyFounded)
     );
     assert_eq!(log.fleet.meta().lineage, 7);

@@ -14,7 +14,11 @@ use super::*;
 use crate::effect::Effect;
 use crate::fleet::limits::ROWS_MAX;
 use crate::fleet::sizes::record_bytes;
-use crate::proposal::ProposerKind;
+use crate::proposal::{
+    ByOperator, CreateVersionAfter, ExpandDispatch, ForgetAgent, LiftQuarantine, MoveDispatch,
+    NoteRollouts, ProposerKind, RevertGroup, SetMemberRole, SteerRollout, TransferLeader,
+    TrimAudit, UnderLease,
+};
 use crate::records::{AgentRecord, Delivery};
 use crate::rows::{Row, RowKey};
 
@@ -100,7 +104,7 @@ fn system_audit_count(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
             let records = open.filter_map(|open| after.rollout_record(open.id));
             records.filter(|record| !record.is_open()).count()
         }
-        Proposal::Tick { .. } => {
+        Proposal::Tick(_) => {
             let live = before.nodes().filter(|node| node.live);
             live.filter(|node| !after.node(node.id).expect("node should exist").live)
                 .count()
@@ -143,14 +147,14 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
     // These proposals write an audit record without changing the fleet.
     let is_audit_only = match entry.proposal.inner() {
         Proposal::NoteRead(_) | Proposal::NoteSnapshot(_) | Proposal::NoteVersionRead(_) => true,
-        Proposal::SetMemberRole { before, role, .. } => before != role,
-        Proposal::TransferLeader { before, to, .. } => to.is_none() || before != to,
+        Proposal::SetMemberRole(SetMemberRole { before, role, .. }) => before != role,
+        Proposal::TransferLeader(TransferLeader { before, to, .. }) => to.is_none() || before != to,
         _ => false,
     };
     let writes_audit_only = is_audit_only && !repeated && !refused;
-    let by_operator = matches!(entry.proposal, Proposal::ByOperator { .. })
+    let by_operator = matches!(entry.proposal, Proposal::ByOperator(_))
         && entry.proposal.inner().proposer() == ProposerKind::Operator;
-    let joined = matches!(entry.proposal, Proposal::RedeemJoinToken { .. })
+    let joined = matches!(entry.proposal, Proposal::RedeemJoinToken(_))
         && (&after.join_tokens).into_iter().ne(&before.join_tokens);
     let system_count = if by_operator {
         0
@@ -353,8 +357,8 @@ fn aim_at_changes(proposal: &mut Proposal, fleet: &Fleet) {
     }
     if let Some(open) = fleet.open_rollouts().next() {
         match proposal {
-            Proposal::SteerRollout { rollout, .. } => *rollout = open.id,
-            Proposal::NoteRollouts(notes) => {
+            Proposal::SteerRollout(SteerRollout { rollout, .. }) => *rollout = open.id,
+            Proposal::NoteRollouts(NoteRollouts { notes }) => {
                 for note in notes {
                     (note.rollout, note.seen) = (open.id, open.state);
                 }
@@ -365,7 +369,7 @@ fn aim_at_changes(proposal: &mut Proposal, fleet: &Fleet) {
     let mut quarantined = fleet
         .rollouts()
         .filter(|rollout| !rollout.quarantined.is_empty());
-    if let Proposal::LiftQuarantine { name, .. } = proposal
+    if let Proposal::LiftQuarantine(LiftQuarantine { name, .. }) = proposal
         && let Some(quarantined) = quarantined.next()
     {
         *name = Arc::clone(&quarantined.group);
@@ -373,7 +377,7 @@ fn aim_at_changes(proposal: &mut Proposal, fleet: &Fleet) {
     let mut assigned = fleet
         .groups(None)
         .filter(|group| group.assignment.is_some());
-    if let Proposal::RevertGroup { name, .. } = proposal
+    if let Proposal::RevertGroup(RevertGroup { name, .. }) = proposal
         && let Some(assigned) = assigned.next()
     {
         *name = Arc::clone(&assigned.name);
@@ -389,70 +393,72 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
         Some(session.fence)
     };
     let proposal = match &mut entry.proposal {
-        Proposal::ByOperator { proposal, .. } => &mut **proposal,
+        Proposal::ByOperator(ByOperator { proposal, .. }) => &mut **proposal,
         plain => plain,
     };
     cluster::aim(proposal, fleet);
     let proposal = match proposal {
-        Proposal::UnderLease { proposal, .. } => &mut **proposal,
+        Proposal::UnderLease(UnderLease { proposal, .. }) => &mut **proposal,
         plain => plain,
     };
     aim_at_changes(proposal, fleet);
     match proposal {
         Proposal::NodeBatch(batch) => aim_batch(batch, fleet),
         Proposal::MarkDeliveries(marks) => aim_marks(marks, fleet),
-        Proposal::TrimAudit { first, .. } => *first = fleet.audit().first,
-        Proposal::ExpandDispatch { dispatch, cursor } => aim_expansion(dispatch, cursor, fleet),
-        Proposal::MoveDispatch { dispatch, .. } => super::bulk::aim(dispatch, fleet),
+        Proposal::TrimAudit(TrimAudit { first, .. }) => *first = fleet.audit().first,
+        Proposal::ExpandDispatch(ExpandDispatch { dispatch, cursor }) => {
+            aim_expansion(dispatch, cursor, fleet)
+        }
+        Proposal::MoveDispatch(MoveDispatch { dispatch, .. }) => super::bulk::aim(dispatch, fleet),
         Proposal::MoveRollout(_)
-        | Proposal::LiftQuarantine { .. }
-        | Proposal::RevertGroup { .. }
-        | Proposal::Initialize { .. }
+        | Proposal::LiftQuarantine(_)
+        | Proposal::RevertGroup(_)
+        | Proposal::Initialize(_)
         | Proposal::ForgetFailures(_)
-        | Proposal::PutRolloutRules { .. }
+        | Proposal::PutRolloutRules(_)
         | Proposal::RegisterNode(_)
         | Proposal::StageBody(_)
         | Proposal::CreateVersion(_)
         | Proposal::PutGroup(_)
-        | Proposal::PutRenderedGroup(..)
+        | Proposal::PutRenderedGroup(_)
         | Proposal::StartRollout(_)
-        | Proposal::DeleteGroup { .. }
+        | Proposal::DeleteGroup(_)
         | Proposal::CreateDispatch(_)
-        | Proposal::CancelDispatch { .. }
-        | Proposal::ExpireDeliveries { .. }
-        | Proposal::PutToken { .. }
-        | Proposal::ByOperator { .. }
-        | Proposal::NoteWallTime { .. }
+        | Proposal::CancelDispatch(_)
+        | Proposal::ExpireDeliveries(_)
+        | Proposal::PutToken(_)
+        | Proposal::ByOperator(_)
+        | Proposal::NoteWallTime(_)
         | Proposal::NoteRead(_)
-        | Proposal::CreateToken { .. }
-        | Proposal::DeleteToken { .. }
-        | Proposal::CreateEnrollmentToken { .. }
-        | Proposal::DeleteEnrollmentToken { .. }
-        | Proposal::SweepTokens { .. }
-        | Proposal::LeaderStart { .. }
-        | Proposal::Tick { .. }
-        | Proposal::DrainNode { .. }
-        | Proposal::LeaveNode { .. }
-        | Proposal::AcquireLease { .. }
-        | Proposal::ReleaseLease { .. }
-        | Proposal::PutPeer { .. }
-        | Proposal::CreateJoinToken { .. }
-        | Proposal::RedeemJoinToken { .. }
-        | Proposal::RemoveNode { .. }
-        | Proposal::SetFeatureLevel { .. }
-        | Proposal::SetMemberRole { .. }
-        | Proposal::TransferLeader { .. }
+        | Proposal::CreateToken(_)
+        | Proposal::DeleteToken(_)
+        | Proposal::CreateEnrollmentToken(_)
+        | Proposal::DeleteEnrollmentToken(_)
+        | Proposal::SweepTokens(_)
+        | Proposal::LeaderStart(_)
+        | Proposal::Tick(_)
+        | Proposal::DrainNode(_)
+        | Proposal::LeaveNode(_)
+        | Proposal::AcquireLease(_)
+        | Proposal::ReleaseLease(_)
+        | Proposal::PutPeer(_)
+        | Proposal::CreateJoinToken(_)
+        | Proposal::RedeemJoinToken(_)
+        | Proposal::RemoveNode(_)
+        | Proposal::SetFeatureLevel(_)
+        | Proposal::SetMemberRole(_)
+        | Proposal::TransferLeader(_)
         | Proposal::NoteProgress(_)
-        | Proposal::NoteBackup(..)
+        | Proposal::NoteBackup(_)
         | Proposal::NoteClock(_)
-        | Proposal::ChangeBrowserSessions(..)
+        | Proposal::ChangeBrowserSessions(_)
         | Proposal::ChangeRegion(_)
-        | Proposal::DeleteJoinToken { .. }
+        | Proposal::DeleteJoinToken(_)
         | Proposal::NoteRollouts(_)
         | Proposal::NoteSilence(_)
-        | Proposal::SteerRollout { .. }
-        | Proposal::DeleteConfiguration { .. }
-        | Proposal::UnderLease { .. }
+        | Proposal::SteerRollout(_)
+        | Proposal::DeleteConfiguration(_)
+        | Proposal::UnderLease(_)
         | Proposal::SetLabels(_)
         | Proposal::NoteSnapshot(_) => {}
         Proposal::NoteVersionRead(read) => {
@@ -460,12 +466,12 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
                 (read.configuration, read.version) = (Arc::clone(&existing.name), existing.newest);
             }
         }
-        Proposal::ForgetAgent { agent, fence } => *fence = fence.and(fence_of(*agent)),
+        Proposal::ForgetAgent(ForgetAgent { agent, fence }) => *fence = fence.and(fence_of(*agent)),
         Proposal::Retention(Retention::RetireDispatches { dispatches }) => {
             dispatches.extend(fleet.dispatches(None).map(|dispatch| dispatch.id).take(3));
         }
         Proposal::Retention(_) => {}
-        Proposal::CreateVersionAfter { newest, version } => {
+        Proposal::CreateVersionAfter(CreateVersionAfter { newest, version }) => {
             let existing = fleet.configuration(&version.configuration);
             *newest = existing.map_or(0, |existing| existing.newest);
         }

@@ -9,6 +9,7 @@ use proptest::test_runner::{Config, TestRng, TestRunner};
 use super::generate::entry;
 use super::model::{CheckedLog, aim};
 use super::*;
+use crate::proposal::{ByOperator, PutRolloutRules, SetFeatureLevel};
 use crate::records::{ConfigReport, ConfigStatus, Pace, RolloutRules};
 use crate::rows::RowKey;
 
@@ -17,66 +18,66 @@ type KindCounts = Mutex<BTreeMap<&'static str, usize>>;
 
 fn kind(proposal: &Proposal) -> &'static str {
     match proposal {
-        Proposal::Initialize { .. } => "initialize",
+        Proposal::Initialize(_) => "initialize",
         Proposal::RegisterNode(_) => "register",
         Proposal::NodeBatch(_) => "batch",
         Proposal::StageBody(_) => "stage",
         Proposal::CreateVersion(_) => "version",
-        Proposal::PutGroup(_) | Proposal::PutRenderedGroup(..) | Proposal::StartRollout(_) => {
+        Proposal::PutGroup(_) | Proposal::PutRenderedGroup(_) | Proposal::StartRollout(_) => {
             "put group"
         }
-        Proposal::DeleteGroup { .. } => "delete group",
+        Proposal::DeleteGroup(_) => "delete group",
         Proposal::CreateDispatch(_) => "dispatch",
-        Proposal::ExpandDispatch { .. } => "expand",
-        Proposal::MoveDispatch { .. } => "move dispatch",
+        Proposal::ExpandDispatch(_) => "expand",
+        Proposal::MoveDispatch(_) => "move dispatch",
         Proposal::MarkDeliveries(_) => "mark",
-        Proposal::CancelDispatch { .. } => "cancel",
-        Proposal::ExpireDeliveries { .. } => "expire",
-        Proposal::PutToken { .. } => "token",
-        Proposal::ByOperator { proposal, .. } => kind(proposal),
-        Proposal::NoteWallTime { .. } => "wall time",
-        Proposal::TrimAudit { .. } => "trim audit",
+        Proposal::CancelDispatch(_) => "cancel",
+        Proposal::ExpireDeliveries(_) => "expire",
+        Proposal::PutToken(_) => "token",
+        Proposal::ByOperator(ByOperator { proposal, .. }) => kind(proposal),
+        Proposal::NoteWallTime(_) => "wall time",
+        Proposal::TrimAudit(_) => "trim audit",
         Proposal::NoteRead(_) => "note read",
         Proposal::SetLabels(_) => "labels",
-        Proposal::ForgetAgent { .. } => "forget",
+        Proposal::ForgetAgent(_) => "forget",
         Proposal::Retention(_) => "retention",
-        Proposal::CreateVersionAfter { .. } => "version after",
+        Proposal::CreateVersionAfter(_) => "version after",
         Proposal::MoveRollout(_) => "move",
         Proposal::ForgetFailures(_) => "forget failures",
-        Proposal::LiftQuarantine { .. } => "lift",
-        Proposal::RevertGroup { .. } => "revert",
-        Proposal::PutRolloutRules { .. } => "rules",
-        Proposal::CreateToken { .. } => "create token",
-        Proposal::DeleteToken { .. } => "delete token",
-        Proposal::CreateEnrollmentToken { .. } => "create enrollment token",
-        Proposal::DeleteEnrollmentToken { .. } => "delete enrollment token",
-        Proposal::SweepTokens { .. } => "sweep tokens",
-        Proposal::NoteBackup(..) => "note backup",
+        Proposal::LiftQuarantine(_) => "lift",
+        Proposal::RevertGroup(_) => "revert",
+        Proposal::PutRolloutRules(_) => "rules",
+        Proposal::CreateToken(_) => "create token",
+        Proposal::DeleteToken(_) => "delete token",
+        Proposal::CreateEnrollmentToken(_) => "create enrollment token",
+        Proposal::DeleteEnrollmentToken(_) => "delete enrollment token",
+        Proposal::SweepTokens(_) => "sweep tokens",
+        Proposal::NoteBackup(_) => "note backup",
         Proposal::NoteSnapshot(_) => "note snapshot",
-        Proposal::UnderLease { .. } => "under lease",
-        Proposal::LeaderStart { .. } => "leader start",
-        Proposal::Tick { .. } => "tick",
-        Proposal::DrainNode { .. } => "drain",
-        Proposal::LeaveNode { .. } => "leave",
-        Proposal::AcquireLease { .. } => "acquire",
-        Proposal::ReleaseLease { .. } => "release",
-        Proposal::PutPeer { .. } => "put peer",
-        Proposal::CreateJoinToken { .. } => "create join token",
-        Proposal::RedeemJoinToken { .. } => "redeem",
-        Proposal::RemoveNode { .. } => "remove node",
-        Proposal::SetFeatureLevel { .. } => "level",
-        Proposal::SetMemberRole { .. } => "role",
-        Proposal::TransferLeader { .. } => "transfer",
+        Proposal::UnderLease(_) => "under lease",
+        Proposal::LeaderStart(_) => "leader start",
+        Proposal::Tick(_) => "tick",
+        Proposal::DrainNode(_) => "drain",
+        Proposal::LeaveNode(_) => "leave",
+        Proposal::AcquireLease(_) => "acquire",
+        Proposal::ReleaseLease(_) => "release",
+        Proposal::PutPeer(_) => "put peer",
+        Proposal::CreateJoinToken(_) => "create join token",
+        Proposal::RedeemJoinToken(_) => "redeem",
+        Proposal::RemoveNode(_) => "remove node",
+        Proposal::SetFeatureLevel(_) => "level",
+        Proposal::SetMemberRole(_) => "role",
+        Proposal::TransferLeader(_) => "transfer",
         Proposal::NoteProgress(_) => "note progress",
         Proposal::NoteClock(_) => "note clock",
         Proposal::NoteVersionRead(_) => "note version read",
-        Proposal::ChangeBrowserSessions(..) => "browser sessions",
+        Proposal::ChangeBrowserSessions(_) => "browser sessions",
         Proposal::ChangeRegion(_) => "region",
-        Proposal::DeleteJoinToken { .. } => "delete join token",
+        Proposal::DeleteJoinToken(_) => "delete join token",
         Proposal::NoteSilence(_) => "note silence",
         Proposal::NoteRollouts(_) => "note rollouts",
-        Proposal::SteerRollout { .. } => "steer rollout",
-        Proposal::DeleteConfiguration { .. } => "delete configuration",
+        Proposal::SteerRollout(_) => "steer rollout",
+        Proposal::DeleteConfiguration(_) => "delete configuration",
     }
 }
 
@@ -119,10 +120,10 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
         quarantine_failures: 1,
         confirm_timeout_ms: u64::MAX,
     };
-    let rules = Proposal::PutRolloutRules { rules };
-    let level = Proposal::SetFeatureLevel {
+    let rules = Proposal::PutRolloutRules(PutRolloutRules { rules });
+    let level = Proposal::SetFeatureLevel(SetFeatureLevel {
         level: crate::fleet::FEATURE_LEVEL,
-    };
+    });
     let mut proposals = vec![register, level, batch(NODE, Epoch(1), 1, claims), rules];
     for n in [1, 2] {
         proposals.push(Proposal::StageBody(StageBody {

@@ -6,7 +6,7 @@ use super::model::CheckedLog;
 use super::*;
 use crate::fleet::{Restore, SCALE_LEVEL};
 use crate::outcome::{RegionRejection, Rejection};
-use crate::proposal::{ChangeRegion, ProposerKind, RegionStep};
+use crate::proposal::{ChangeRegion, Initialize, ProposerKind, RegionStep};
 use crate::records::{Grant, Invitation, Region, Regions, Roster};
 
 const EXPIRES_MS: u64 = 1_000;
@@ -54,7 +54,11 @@ struct Cluster {
 impl Cluster {
     fn new() -> Self {
         let mut log = CheckedLog::default();
-        log.apply(&stamped(0, None, Proposal::Initialize { lineage: 1 }));
+        log.apply(&stamped(
+            0,
+            None,
+            Proposal::Initialize(Initialize { lineage: 1 }),
+        ));
         Self {
             log,
             own_name: "eu",

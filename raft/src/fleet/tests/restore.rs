@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::fleet::{RESTORE_OFFSET, Restore};
-use crate::proposal::{NoteSnapshot, SnapshotStep};
+use crate::proposal::{Initialize, NoteSnapshot, PutToken, SnapshotStep};
 use crate::records::{DeliveryError, DispatchState, ReleaseReason, Role, Token};
 use crate::rows::{Row, RowKey};
 
@@ -28,7 +28,7 @@ fn restored(fleet: &Fleet) -> (Fleet, Applied) {
 #[test]
 fn a_restore_ends_sessions_and_raises_fences_and_epochs() {
     let mut log = Log::with_node();
-    log.outcome(Proposal::Initialize { lineage: 5 });
+    log.outcome(Proposal::Initialize(Initialize { lineage: 5 }));
     let old_fence = log.add_agent(1, "prod");
     log.add_agent(2, "prod");
     let release = SessionOp::Release {
@@ -122,7 +122,7 @@ fn queued_pushes_are_kept_and_restarts_are_not() {
 #[test]
 fn the_audit_chain_continues_with_the_change_of_lineage() {
     let mut log = Log::with_node();
-    log.outcome(Proposal::Initialize { lineage: 5 });
+    log.outcome(Proposal::Initialize(Initialize { lineage: 5 }));
     let note = Proposal::NoteSnapshot(NoteSnapshot {
         id: "snap".into(),
         step: SnapshotStep::Take,
@@ -181,16 +181,18 @@ proptest::proptest! {
 #[test]
 fn tokens_created_by_other_nodes_are_removed() {
     let mut log = Log::with_node();
-    log.outcome(Proposal::Initialize { lineage: 5 });
-    let put_token = |id: Arc<str>, n: u8| Proposal::PutToken {
-        token: Token {
-            id,
-            name: "admin".into(),
-            role: Role::Admin,
-            hash: [n; 32],
-            created_ms: 1,
-            expires_at_ms: None,
-        },
+    log.outcome(Proposal::Initialize(Initialize { lineage: 5 }));
+    let put_token = |id: Arc<str>, n: u8| {
+        Proposal::PutToken(PutToken {
+            token: Token {
+                id,
+                name: "admin".into(),
+                role: Role::Admin,
+                hash: [n; 32],
+                created_ms: 1,
+                expires_at_ms: None,
+            },
+        })
     };
     for n in [1, 2] {
         let id = Token::id_of_node(NodeId(n.into()));

@@ -4,6 +4,9 @@ use super::labels::set_labels;
 use super::*;
 use crate::fleet::limits::{AGENTS_STEP, DISPATCH_KEPT_MS, KEY_KEPT_MS, ROWS_MAX, VERSIONS_KEPT};
 use crate::outcome::Rejection;
+use crate::proposal::{
+    CancelDispatch, CreateVersionAfter, ExpandDispatch, ExpireDeliveries, ForgetAgent,
+};
 use crate::records::{DeliveryError, DispatchState, ReleaseReason};
 use crate::rows::RowKey;
 
@@ -34,10 +37,10 @@ impl Log {
     }
 
     fn forget(&mut self, n: u64, fence: Option<Fence>) -> Outcome {
-        self.outcome(Proposal::ForgetAgent {
+        self.outcome(Proposal::ForgetAgent(ForgetAgent {
             agent: uid(n),
             fence,
-        })
+        }))
     }
 
     /// Repeats the proposal until nothing is left to remove, and returns the number of removed items. Checks the row
@@ -105,10 +108,10 @@ fn an_agent_can_be_removed_while_no_node_owns_it() {
 fn removing_a_silent_agent_ends_its_session() {
     let mut log = Log::with_node();
     let fence = log.add_agent(1, "prod");
-    let applied = log.apply(Proposal::ForgetAgent {
+    let applied = log.apply(Proposal::ForgetAgent(ForgetAgent {
         agent: uid(1),
         fence: Some(fence),
-    });
+    }));
     assert_eq!(count_and_more(&applied.outcome), (1, false));
     let moved = crate::effect::Effect::SessionMoved {
         uid: uid(1),
@@ -131,10 +134,10 @@ fn an_agent_with_many_deliveries_is_removed_in_steps() {
     log.disconnect(1);
     let mut steps = 0;
     loop {
-        let applied = log.apply(Proposal::ForgetAgent {
+        let applied = log.apply(Proposal::ForgetAgent(ForgetAgent {
             agent: uid(1),
             fence: None,
-        });
+        }));
         assert!(applied.dirty.len() <= ROWS_MAX, "{}", applied.dirty.len());
         steps += 1;
         let (count, more) = count_and_more(&applied.outcome);
@@ -337,12 +340,15 @@ fn finished_dispatches_are_removed_after_a_week_with_all_deliveries() {
     };
     while let Some(cursor) = cursor_of(&log) {
         let dispatch = large;
-        log.outcome(Proposal::ExpandDispatch { dispatch, cursor });
+        log.outcome(Proposal::ExpandDispatch(ExpandDispatch {
+            dispatch,
+            cursor,
+        }));
     }
     let unfinished = log.create_restart(Target::Agent(uid(1)));
     log.time_ms = 5_000;
     while matches!(
-        log.outcome(Proposal::CancelDispatch { dispatch: large }),
+        log.outcome(Proposal::CancelDispatch(CancelDispatch { dispatch: large })),
         Outcome::Deliveries { more: true, .. }
     ) {}
     let retire = || Retention::RetireDispatches {
@@ -367,7 +373,11 @@ fn idempotency_keys_are_removed_after_a_day() {
     let mut log = Log::with_node();
     let entry = |n: u64, time_ms| {
         let key = Some(key(&n.to_string(), 1));
-        stamped(time_ms, key, Proposal::ExpireDeliveries { limit: 1 })
+        stamped(
+            time_ms,
+            key,
+            Proposal::ExpireDeliveries(ExpireDeliveries { limit: 1 }),
+        )
     };
     for n in 0..1_200 {
         log.apply_entry(entry(n, n));
@@ -416,7 +426,7 @@ fn a_conditional_version_is_created_only_after_the_expected_predecessor() {
             parts: 1,
             bytes: vec![n].into(),
         }));
-        log.outcome(Proposal::CreateVersionAfter {
+        log.outcome(Proposal::CreateVersionAfter(CreateVersionAfter {
             newest,
             version: CreateVersion {
                 configuration: "edge".into(),
@@ -424,7 +434,7 @@ fn a_conditional_version_is_created_only_after_the_expected_predecessor() {
                 files: Vec::new(),
                 comment: "".into(),
             },
-        })
+        }))
     };
     let refused =
         |current, expected| Outcome::Rejected(Rejection::RevisionMismatch { current, expected });

@@ -6,7 +6,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::*;
 use crate::outcome::Rejection;
-use crate::proposal::{MoveRollout, RolloutMove};
+use crate::proposal::{LiftQuarantine, MoveRollout, PutRolloutRules, RevertGroup, RolloutMove};
 use crate::records::{ConfigReport, ConfigStatus, Group, Health, Pace, RolloutRules};
 
 /// Creates the group `g` with four agents that run version 1 of `edge`. Versions 1 to 3 exist, and version `n` has the
@@ -118,17 +118,17 @@ fn quarantined_versions(log: &Log) -> Vec<u32> {
 }
 
 fn lift() -> Proposal {
-    Proposal::LiftQuarantine {
+    Proposal::LiftQuarantine(LiftQuarantine {
         name: "g".into(),
         revision: None,
-    }
+    })
 }
 
 pub(super) fn revert() -> Proposal {
-    Proposal::RevertGroup {
+    Proposal::RevertGroup(RevertGroup {
         name: "g".into(),
         revision: None,
-    }
+    })
 }
 
 #[test]
@@ -243,7 +243,7 @@ fn the_stored_rules_set_the_failure_limit() {
         quarantine_failures: 1,
         confirm_timeout_ms: 5,
     };
-    log.outcome(Proposal::PutRolloutRules { rules });
+    log.outcome(Proposal::PutRolloutRules(PutRolloutRules { rules }));
     assign_version(&mut log, 2, Pace::SlowStart);
     report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
     assert_eq!(quarantined_versions(&log), [2]);

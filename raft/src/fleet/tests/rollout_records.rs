@@ -10,7 +10,10 @@ use super::*;
 use crate::fleet::FEATURE_LEVEL;
 use crate::fleet::limits::{ROLLOUT_KEPT_MS, ROLLOUT_RECORDS_MAX};
 use crate::outcome::Rejection;
-use crate::proposal::{RolloutCommand, RolloutMove, RolloutNote};
+use crate::proposal::{
+    DeleteConfiguration, DeleteGroup, LiftQuarantine, NoteRollouts, RolloutCommand, RolloutMove,
+    RolloutNote, SetFeatureLevel, SteerRollout,
+};
 use crate::records::{ConfigStatus, Pace, RolloutCounts, RolloutPlan, RolloutRecord, RolloutState};
 
 /// Like `settled_log`, but at a feature level at which rollouts are recorded.
@@ -18,7 +21,7 @@ fn log_with_records() -> Log {
     let mut log = settled_log();
     let level = FEATURE_LEVEL;
     assert_eq!(
-        log.outcome(Proposal::SetFeatureLevel { level }),
+        log.outcome(Proposal::SetFeatureLevel(SetFeatureLevel { level })),
         Outcome::Done
     );
     log
@@ -38,7 +41,7 @@ fn states(log: &Log) -> Vec<RolloutState> {
 /// Applies an operator's command to the newest rollout.
 fn steer(log: &mut Log, to: RolloutCommand) -> Outcome {
     let rollout = newest_record(log).id;
-    log.outcome(Proposal::SteerRollout { rollout, to })
+    log.outcome(Proposal::SteerRollout(SteerRollout { rollout, to }))
 }
 
 /// Records that three of four agents have confirmed, and that the newest rollout is still in progress.
@@ -67,7 +70,7 @@ fn note_confirmed(log: &mut Log, confirmed: u32, is_over: bool) {
         stages: Vec::new(),
     };
     assert_eq!(
-        log.outcome(Proposal::NoteRollouts(vec![note])),
+        log.outcome(Proposal::NoteRollouts(NoteRollouts { notes: vec![note] })),
         Outcome::Done
     );
 }
@@ -106,10 +109,10 @@ fn each_change_of_the_target_version_starts_one_rollout() {
     assert_eq!(newest_record(&log).state, RolloutState::Cancelled);
     assert!(log.fleet.open_rollout("g").is_none());
     assign_version(&mut log, 2, Pace::SlowStart);
-    log.outcome(Proposal::DeleteGroup {
+    log.outcome(Proposal::DeleteGroup(DeleteGroup {
         name: "g".into(),
         revision: None,
-    });
+    }));
     assert_eq!(newest_record(&log).state, RolloutState::Cancelled);
     assert_eq!(
         states(&log).len(),
@@ -185,10 +188,10 @@ fn a_rolled_back_rollout_keeps_its_failures() {
     };
     assert_eq!((&*failure.message, failure.agents), ("broken pipe", 3));
     assert_eq!(failure.examples, [uid(1), uid(2), uid(3)]);
-    log.outcome(Proposal::LiftQuarantine {
+    log.outcome(Proposal::LiftQuarantine(LiftQuarantine {
         name: "g".into(),
         revision: None,
-    });
+    }));
     assert_eq!(newest_record(&log).state, RolloutState::Running);
     assert!(
         newest_record(&log).id > record.id,
@@ -273,8 +276,10 @@ fn old_or_excess_rollouts_are_removed() {
 #[test]
 fn a_configuration_can_be_removed_unless_a_group_uses_it() {
     let mut log = log_with_records();
-    let delete = || Proposal::DeleteConfiguration {
-        name: "edge".into(),
+    let delete = || {
+        Proposal::DeleteConfiguration(DeleteConfiguration {
+            name: "edge".into(),
+        })
     };
     let in_use = Rejection::ConfigurationInUse {
         configuration: "edge".into(),

@@ -9,7 +9,10 @@ use super::*;
 use crate::fleet::FEATURE_LEVEL;
 use crate::fleet::limits::VARIABLES_BYTES_MAX;
 use crate::outcome::Rejection;
-use crate::proposal::{MoveRollout, Rendered, RolloutMove};
+use crate::proposal::{
+    DeleteGroup, LiftQuarantine, MoveRollout, PutRenderedGroup, PutRolloutRules, Rendered,
+    RevertGroup, RolloutMove, SetFeatureLevel,
+};
 use crate::records::{ConfigReport, ConfigStatus, Pace, RolloutRules, Variables};
 use crate::rows::{Row, RowKey};
 
@@ -48,7 +51,10 @@ fn a_rendering_of_outdated_inputs_is_rejected() {
     let mut put_with = |change: fn(&mut Rendered)| {
         let (group, mut rendered) = assignment(1, 1, Pace::AllAtOnce);
         change(&mut rendered);
-        log.outcome(Proposal::PutRenderedGroup(group, rendered))
+        log.outcome(Proposal::PutRenderedGroup(PutRenderedGroup {
+            group,
+            rendered,
+        }))
     };
     let outdated = Outcome::Rejected(Rejection::RenderingOutdated("prod".into()));
     assert_eq!(put_with(|input| input.hashes = None), outdated);
@@ -83,10 +89,10 @@ fn log_with_two_versions() -> CheckedLog {
             opamp_address: text.clone(),
             admin_address: text.clone(),
         }),
-        Proposal::SetFeatureLevel {
+        Proposal::SetFeatureLevel(SetFeatureLevel {
             level: FEATURE_LEVEL,
-        },
-        Proposal::PutRolloutRules { rules },
+        }),
+        Proposal::PutRolloutRules(PutRolloutRules { rules }),
         batch(NODE, Epoch(1), 1, vec![claim_described(0, env_update("a"))]),
     ];
     for hash in [1, 2].map(hash) {
@@ -125,7 +131,7 @@ fn proposal_for_step(
     };
     let (group, rendered) = assignment(version, value, pace);
     let proposal = match kind {
-        0..4 => Proposal::PutRenderedGroup(group, rendered),
+        0..4 => Proposal::PutRenderedGroup(PutRenderedGroup { group, rendered }),
         4 => Proposal::PutGroup(PutGroup {
             assign: Assign::Keep,
             priority: Some(value.into()),
@@ -135,9 +141,9 @@ fn proposal_for_step(
             assign: Assign::Nothing,
             ..group
         }),
-        6 => Proposal::RevertGroup { name, revision },
-        7 => Proposal::LiftQuarantine { name, revision },
-        8 => Proposal::DeleteGroup { name, revision },
+        6 => Proposal::RevertGroup(RevertGroup { name, revision }),
+        7 => Proposal::LiftQuarantine(LiftQuarantine { name, revision }),
+        8 => Proposal::DeleteGroup(DeleteGroup { name, revision }),
         9 => {
             let (seen, to) = (fleet.rollout("prod")?.revision, RolloutMove::Settle);
             return Some(Proposal::MoveRollout(MoveRollout {

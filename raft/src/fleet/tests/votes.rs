@@ -7,7 +7,9 @@
 use super::*;
 use crate::fleet::SAFETY_LEVEL;
 use crate::fleet::limits::FAILURES_MAX;
-use crate::proposal::{MoveRollout, RolloutMove};
+use crate::proposal::{
+    CreateEnrollmentToken, Initialize, MoveRollout, PutRolloutRules, RolloutMove, SetFeatureLevel,
+};
 use crate::records::{ConfigReport, ConfigStatus, EnrollmentToken, Pace, RolloutRules};
 
 /// Returns a log in which the group `g` has started a rollout of version 2.
@@ -16,9 +18,9 @@ use crate::records::{ConfigReport, ConfigStatus, EnrollmentToken, Pace, RolloutR
 /// tokens `other` and `third` have no labels, so their agents only report that label.
 fn log_with_rollout(token_has_label: bool, selector_text: &str) -> Log {
     let mut log = Log::with_node();
-    log.outcome(Proposal::Initialize { lineage: 5 });
+    log.outcome(Proposal::Initialize(Initialize { lineage: 5 }));
     for level in 2..=SAFETY_LEVEL {
-        log.outcome(Proposal::SetFeatureLevel { level });
+        log.outcome(Proposal::SetFeatureLevel(SetFeatureLevel { level }));
     }
     let label = (Arc::from("env"), Arc::from("prod"));
     for (id, labels) in [("prod", vec![label]), ("other", vec![]), ("third", vec![])] {
@@ -33,7 +35,9 @@ fn log_with_rollout(token_has_label: bool, selector_text: &str) -> Log {
             created_ms: 1,
             created_by: "".into(),
         };
-        log.outcome(Proposal::CreateEnrollmentToken { token });
+        log.outcome(Proposal::CreateEnrollmentToken(CreateEnrollmentToken {
+            token,
+        }));
     }
     for n in 1..=4 {
         enroll_agent(&mut log, n, "prod");
@@ -172,7 +176,7 @@ fn the_settings_determine_the_number_of_votes() {
         quarantine_failures: 1,
         ..RolloutRules::default()
     };
-    log.outcome(Proposal::PutRolloutRules { rules });
+    log.outcome(Proposal::PutRolloutRules(PutRolloutRules { rules }));
     enroll_agent(&mut log, 10, "other");
     report_failure(&mut log, 10);
     assert!(is_quarantined(&log), "one vote is enough");

@@ -1,7 +1,9 @@
 //! The behaviour of a node: it renews its lease, claims unowned resources, writes, and releases resources.
 
 use ampora_raft::ids::{Epoch, Fence};
-use ampora_raft::proposal::{Proposal, RegisterNode, SessionOp};
+use ampora_raft::proposal::{
+    AcquireLease, NoteWallTime, Proposal, RegisterNode, ReleaseLease, SessionOp,
+};
 use ampora_raft::records::{ReleaseReason, Transport};
 
 use super::{
@@ -97,12 +99,12 @@ impl World {
             .resources
             .contains_key(&Resource::Lease(name))
         {
-            let acquire = Proposal::AcquireLease {
+            let acquire = Proposal::AcquireLease(AcquireLease {
                 name: name.into(),
                 node: node_id(node_index),
                 epoch,
                 lock_delay_ms: LOCK_DELAY_MS,
-            };
+            });
             self.send(
                 node_index,
                 Message::Propose(acquire, Waiter::Lease(node_index, epoch, name)),
@@ -129,7 +131,7 @@ impl World {
                 let slow = self.rng.chance(100_000);
                 let delay_ms = self.rng.within(1, if slow { 20_000 } else { 500 });
                 // Only the fence matters, so an arbitrary proposal serves as the write.
-                let write = Proposal::NoteWallTime { begins: false };
+                let write = Proposal::NoteWallTime(NoteWallTime { begins: false });
                 let write = if self.disabled_rule == DisabledRule::Fences {
                     write
                 } else {
@@ -158,7 +160,7 @@ impl World {
             }
             Resource::Lease(name) => {
                 let name = name.into();
-                let release = Proposal::ReleaseLease { name, fence };
+                let release = Proposal::ReleaseLease(ReleaseLease { name, fence });
                 self.send(node_index, Message::Propose(release, Waiter::NoCaller));
             }
         }

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use ampora_raft::proposal::Proposal;
+use ampora_raft::proposal::{DrainNode, LeaderStart, LeaveNode, Proposal};
 
 use super::{FAULTS_END_MS, GRACE_MS, Message, NODES, World};
 use crate::leader::{Leader, Waiter, node_id};
@@ -57,8 +57,8 @@ impl World {
         let node = node_id(node_index);
         let delay_ms = 10;
         for proposal in [
-            Proposal::DrainNode { node, epoch },
-            Proposal::LeaveNode { node, epoch },
+            Proposal::DrainNode(DrainNode { node, epoch }),
+            Proposal::LeaveNode(LeaveNode { node, epoch }),
         ] {
             self.schedule_message(delay_ms, Message::Propose(proposal, Waiter::NoCaller));
         }
@@ -115,7 +115,7 @@ impl World {
             self.disabled_rule,
         ));
         self.election_timer = None;
-        let start = Proposal::LeaderStart { grace_ms: GRACE_MS };
+        let start = Proposal::LeaderStart(LeaderStart { grace_ms: GRACE_MS });
         self.propose(start, Waiter::NoCaller);
     }
 }

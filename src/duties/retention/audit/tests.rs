@@ -7,7 +7,7 @@ use ampora_raft::consensus::{ConsensusConfig, EffectSink, LogLimits, ProposeErro
 use ampora_raft::effect::Effect;
 use ampora_raft::ids::NodeId;
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{Assign, PutGroup};
+use ampora_raft::proposal::{Assign, PutGroup, TrimAudit};
 use ampora_raft::selector::Selector;
 use ampora_raft::time::Clock;
 use ampora_storage::flush::{Flusher, untimed};
@@ -131,7 +131,7 @@ async fn trim(
     else {
         return Ok(false);
     };
-    let proposal = Proposal::TrimAudit { first, count };
+    let proposal = Proposal::TrimAudit(TrimAudit { first, count });
     consensus.propose(origin::of_node(node), proposal).await?;
     Ok(count == AUDIT_TRIM_MAX)
 }

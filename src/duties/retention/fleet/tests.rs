@@ -7,8 +7,8 @@ use ampora_raft::fleet::limits::{DISPATCH_KEPT_MS, KEY_KEPT_MS, VERSIONS_KEPT};
 use ampora_raft::ids::{ConfigHash, Epoch, InstanceUid, NodeId};
 use ampora_raft::outcome::{OpOutcome, Outcome};
 use ampora_raft::proposal::{
-    CreateDispatch, CreateVersion, Entry, Idempotency, NodeBatch, Proposal, RegisterNode,
-    SessionOp, SetLabels, StageBody,
+    CreateDispatch, CreateVersion, Entry, ExpireDeliveries, Idempotency, NodeBatch, Proposal,
+    RegisterNode, SessionOp, SetLabels, StageBody,
 };
 use ampora_raft::records::{Action, AgentUpdate, Description, ReleaseReason, Target, Transport};
 
@@ -146,7 +146,7 @@ impl TestFleet {
         });
         self.apply_with_key(Some(n), restart);
         self.now_ms += 10 * MINUTE_MS;
-        self.apply(Proposal::ExpireDeliveries { limit: 256 });
+        self.apply(Proposal::ExpireDeliveries(ExpireDeliveries { limit: 256 }));
     }
 
     fn upload(&mut self, n: u32) -> ConfigHash {

@@ -6,8 +6,8 @@ use ampora_raft::ids::{ConfigHash, NodeId};
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{
     Assign, CreateVersion, Entry, MoveRollout, NodeBatch, Proposal, PutGroup, RegisterNode,
-    Rendered, RolloutCommand, RolloutMove, SessionOp, SetLabels, StageBody, StageMove,
-    StartRollout,
+    Rendered, RolloutCommand, RolloutMove, SessionOp, SetFeatureLevel, SetLabels, StageBody,
+    StageMove, StartRollout, SteerRollout,
 };
 use ampora_raft::records::{
     AgentUpdate, ConfigReport, ConfigStatus, Description, Health, Stage, StageScope, StagedPlan,
@@ -48,9 +48,9 @@ impl TestRollout {
                 opamp_address: "a".into(),
                 admin_address: "b".into(),
             }),
-            Proposal::SetFeatureLevel {
+            Proposal::SetFeatureLevel(SetFeatureLevel {
                 level: FEATURE_LEVEL,
-            },
+            }),
             Proposal::StageBody(StageBody {
                 hash: HASH,
                 part: 0,
@@ -279,7 +279,7 @@ async fn unhealthy_agent_does_not_count_as_confirmed_after_a_resume() {
     fixture.report_applied(1, false);
     let rollout = fixture.fleet.open_rollout("g").unwrap().id;
     for to in [RolloutCommand::Pause, RolloutCommand::Resume] {
-        fixture.apply(Proposal::SteerRollout { rollout, to });
+        fixture.apply(Proposal::SteerRollout(SteerRollout { rollout, to }));
     }
     let census = fixture.census().await;
     assert!(

@@ -1,5 +1,9 @@
 //! Sample proposals that manage tokens, and proposals that record a read of data that may contain secrets.
 
+use ampora_raft::proposal::{
+    CreateEnrollmentToken, CreateToken, DeleteEnrollmentToken, DeleteToken, SweepTokens,
+};
+
 use super::*;
 
 pub(super) fn tokens() -> Vec<Proposal> {
@@ -9,16 +13,16 @@ pub(super) fn tokens() -> Vec<Proposal> {
         per_token_max,
     };
     vec![
-        Proposal::CreateToken {
+        Proposal::CreateToken(CreateToken {
             token: token(Role::Operator),
             expires_wall_ms: Some(7),
-        },
-        Proposal::DeleteToken { id: "id".into() },
-        Proposal::CreateEnrollmentToken {
+        }),
+        Proposal::DeleteToken(DeleteToken { id: "id".into() }),
+        Proposal::CreateEnrollmentToken(CreateEnrollmentToken {
             token: enrollment_token(),
-        },
-        Proposal::DeleteEnrollmentToken { id: "id".into() },
-        Proposal::SweepTokens { limit: 128 },
+        }),
+        Proposal::DeleteEnrollmentToken(DeleteEnrollmentToken { id: "id".into() }),
+        Proposal::SweepTokens(SweepTokens { limit: 128 }),
         Proposal::NodeBatch(NodeBatch {
             node: NodeId(1),
             epoch: Epoch(2),

@@ -1,7 +1,7 @@
 //! Samples of bulk actions and their steps.
 
 use ampora_raft::ids::DispatchId;
-use ampora_raft::proposal::{CreateDispatch, DispatchMove, Proposal};
+use ampora_raft::proposal::{CreateDispatch, DispatchMove, MoveDispatch, Proposal};
 use ampora_raft::records::{Action, Bulk, BulkProgress, Selection, StopReason, Target};
 
 use super::{selector, uid};
@@ -52,6 +52,6 @@ pub(super) fn proposals() -> Vec<Proposal> {
         },
     ];
     let dispatch = DispatchId(7);
-    let moves = moves.map(|to| Proposal::MoveDispatch { dispatch, to });
+    let moves = moves.map(|to| Proposal::MoveDispatch(MoveDispatch { dispatch, to }));
     creations.into_iter().chain(moves).collect()
 }

@@ -13,9 +13,11 @@ pub(super) fn agents_and_retention() -> Vec<Proposal> {
         agent: uid(1),
         labels: vec![("team".into(), "core".into()), ("zone".into(), "".into())],
     })];
-    proposals.extend([None, Some(Fence(300))].map(|fence| Proposal::ForgetAgent {
-        agent: uid(1),
-        fence,
+    proposals.extend([None, Some(Fence(300))].map(|fence| {
+        Proposal::ForgetAgent(ForgetAgent {
+            agent: uid(1),
+            fence,
+        })
     }));
     let retention = [
         Retention::ForgetAgents {
@@ -35,7 +37,7 @@ pub(super) fn agents_and_retention() -> Vec<Proposal> {
         },
     ];
     proposals.extend(retention.map(Proposal::Retention));
-    proposals.push(Proposal::CreateVersionAfter {
+    proposals.push(Proposal::CreateVersionAfter(CreateVersionAfter {
         newest: 7,
         version: CreateVersion {
             configuration: "conf".into(),
@@ -43,7 +45,7 @@ pub(super) fn agents_and_retention() -> Vec<Proposal> {
             files: Vec::new(),
             comment: "why".into(),
         },
-    });
+    }));
     proposals
 }
 
@@ -71,20 +73,20 @@ pub(super) fn rollouts() -> Vec<Proposal> {
             hash: hash(1),
             agents: vec![uid(1), uid(2)],
         }),
-        Proposal::LiftQuarantine {
+        Proposal::LiftQuarantine(LiftQuarantine {
             name: "edge".into(),
             revision: Some(9),
-        },
-        Proposal::RevertGroup {
+        }),
+        Proposal::RevertGroup(RevertGroup {
             name: "edge".into(),
             revision: None,
-        },
-        Proposal::PutRolloutRules {
+        }),
+        Proposal::PutRolloutRules(PutRolloutRules {
             rules: RolloutRules {
                 quarantine_failures: 1_000,
                 confirm_timeout_ms: u64::MAX,
             },
-        },
+        }),
     ]);
     proposals
 }
@@ -114,13 +116,19 @@ pub(super) fn record_changes() -> Vec<Proposal> {
         RolloutCommand::RollBack,
     ];
     let mut proposals = vec![
-        Proposal::NoteRollouts(notes.into()),
-        Proposal::DeleteConfiguration {
+        Proposal::NoteRollouts(NoteRollouts {
+            notes: notes.into(),
+        }),
+        Proposal::DeleteConfiguration(DeleteConfiguration {
             name: "conf".into(),
-        },
+        }),
     ];
-    proposals.extend(commands.map(|to| Proposal::SteerRollout { rollout, to }));
-    proposals
-        .extend(BROWSER_CHANGES.map(|change| Proposal::ChangeBrowserSessions("id".into(), change)));
+    proposals.extend(commands.map(|to| Proposal::SteerRollout(SteerRollout { rollout, to })));
+    proposals.extend(BROWSER_CHANGES.map(|change| {
+        Proposal::ChangeBrowserSessions(ChangeBrowserSessions {
+            token: "id".into(),
+            change,
+        })
+    }));
     proposals
 }

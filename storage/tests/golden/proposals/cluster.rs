@@ -1,7 +1,12 @@
 //! Sample proposals that concern cluster members.
 
 use ampora_raft::ids::{DispatchId, Epoch, Fence, NodeId};
-use ampora_raft::proposal::{Entry, NoteClock, NoteProgress, NoteVersionRead, Proposal};
+use ampora_raft::proposal::{
+    AcquireLease, CancelDispatch, CreateJoinToken, DeleteJoinToken, DrainNode, Entry,
+    ExpandDispatch, LeaderStart, LeaveNode, NoteClock, NoteProgress, NoteVersionRead, Proposal,
+    PutPeer, RedeemJoinToken, ReleaseLease, RemoveNode, SetFeatureLevel, SetMemberRole, Tick,
+    TransferLeader,
+};
 use ampora_raft::records::{JoinToken, MemberRole, Peer};
 use ampora_storage::codec::{EnvelopeKind, decode, encode};
 
@@ -30,44 +35,44 @@ pub(crate) fn join_token() -> JoinToken {
 
 pub(super) fn proposals() -> Vec<Proposal> {
     let (node, epoch) = (NodeId(2), Epoch(300));
-    let expand = Proposal::ExpandDispatch {
+    let expand = Proposal::ExpandDispatch(ExpandDispatch {
         dispatch: DispatchId(7),
         cursor: None,
-    };
+    });
     let mut samples = vec![
-        Proposal::LeaderStart { grace_ms: 2_000 },
-        Proposal::Tick {
+        Proposal::LeaderStart(LeaderStart { grace_ms: 2_000 }),
+        Proposal::Tick(Tick {
             ttl_ms: 10_000,
             renewals: Vec::new(),
-        },
-        Proposal::Tick {
+        }),
+        Proposal::Tick(Tick {
             ttl_ms: u64::MAX,
             renewals: vec![(NodeId(1), Epoch(2)), (node, epoch)],
-        },
-        Proposal::DrainNode { node, epoch },
-        Proposal::LeaveNode { node, epoch },
-        Proposal::AcquireLease {
+        }),
+        Proposal::DrainNode(DrainNode { node, epoch }),
+        Proposal::LeaveNode(LeaveNode { node, epoch }),
+        Proposal::AcquireLease(AcquireLease {
             name: "rollout".into(),
             node,
             epoch,
             lock_delay_ms: 5_000,
-        },
-        Proposal::ReleaseLease {
+        }),
+        Proposal::ReleaseLease(ReleaseLease {
             name: "rollout".into(),
             fence: Fence(301),
-        },
+        }),
         expand.under_lease("expand".into(), Fence(302)),
-        Proposal::PutPeer { peer: peer(2) },
-        Proposal::CreateJoinToken {
+        Proposal::PutPeer(PutPeer { peer: peer(2) }),
+        Proposal::CreateJoinToken(CreateJoinToken {
             token: join_token(),
-        },
-        Proposal::RedeemJoinToken {
+        }),
+        Proposal::RedeemJoinToken(RedeemJoinToken {
             hash: [8; 32],
             peer: peer(0),
             name: "host".into(),
-        },
-        Proposal::RemoveNode { node },
-        Proposal::SetFeatureLevel { level: 2 },
+        }),
+        Proposal::RemoveNode(RemoveNode { node }),
+        Proposal::SetFeatureLevel(SetFeatureLevel { level: 2 }),
     ];
     samples.extend(operator_requests());
     samples.extend([
@@ -90,8 +95,9 @@ pub(super) fn proposals() -> Vec<Proposal> {
 fn operator_requests() -> Vec<Proposal> {
     let (node, term) = (NodeId(2), 300);
     let (voter, learner) = (MemberRole::Voter, MemberRole::Learner);
-    let set_role = |before, role| Proposal::SetMemberRole { node, before, role };
-    let transfer_leader = |before, to| Proposal::TransferLeader { before, to, term };
+    let set_role = |before, role| Proposal::SetMemberRole(SetMemberRole { node, before, role });
+    let transfer_leader =
+        |before, to| Proposal::TransferLeader(TransferLeader { before, to, term });
     let note_read = |compared_with| {
         Proposal::NoteVersionRead(NoteVersionRead {
             configuration: "edge".into(),
@@ -106,7 +112,7 @@ fn operator_requests() -> Vec<Proposal> {
         set_role(learner, voter),
         transfer_leader(Some(NodeId(1)), Some(node)),
         transfer_leader(None, None),
-        Proposal::DeleteJoinToken { id: "id".into() },
+        Proposal::DeleteJoinToken(DeleteJoinToken { id: "id".into() }),
     ]
 }
 
@@ -116,9 +122,9 @@ fn operator_requests() -> Vec<Proposal> {
 fn a_wrapped_proposal_inside_another_is_rejected() {
     let by_operator = |proposal: Proposal| proposal.by_operator("".into());
     let under_lease = |proposal: Proposal| proposal.under_lease("expand".into(), Fence(7));
-    let cancel = Proposal::CancelDispatch {
+    let cancel = Proposal::CancelDispatch(CancelDispatch {
         dispatch: DispatchId(7),
-    };
+    });
     for wrapped in [by_operator(cancel.clone()), under_lease(cancel)] {
         let bytes = encode(EnvelopeKind::LogEntry, &entry(wrapped.clone()))
             .expect("the value should encode");

@@ -4,15 +4,19 @@ use super::*;
 use crate::effect::Effect;
 use crate::fleet::limits::{JOIN_TOKENS_MAX, JOIN_USES_MAX, NODE_ID_MAX, REMOVED_MAX};
 use crate::fleet::{RESTORE_OFFSET, Restore};
+use crate::proposal::{
+    CreateJoinToken, Initialize, LeaderStart, NoteWallTime, PutPeer, RedeemJoinToken, RemoveNode,
+    SetFeatureLevel,
+};
 use crate::rows::{Row, RowKey};
 
 /// Builds the proposal with which `peer` joins, using the token with the id `token`.
 pub(super) fn redeem(token: &str, peer: Peer) -> Proposal {
-    Proposal::RedeemJoinToken {
+    Proposal::RedeemJoinToken(RedeemJoinToken {
         hash: [token.as_bytes()[0]; 32],
         peer,
         name: "new".into(),
-    }
+    })
 }
 
 /// Returns the outcome of a successful join that assigned the id `node`.
@@ -26,23 +30,23 @@ impl Log {
     pub(super) fn with_token(uses: u32, expires_ms: u64) -> Self {
         let mut log = Self::with_node();
         for proposal in [
-            Proposal::Initialize { lineage: 5 },
-            Proposal::SetFeatureLevel {
+            Proposal::Initialize(Initialize { lineage: 5 }),
+            Proposal::SetFeatureLevel(SetFeatureLevel {
                 level: FEATURE_LEVEL,
-            },
-            Proposal::PutPeer { peer: peer(1, 1) },
+            }),
+            Proposal::PutPeer(PutPeer { peer: peer(1, 1) }),
         ] {
             assert_eq!(log.outcome(proposal), Outcome::Done);
         }
         let token = token("a", uses, expires_ms);
-        let outcome = log.outcome(Proposal::CreateJoinToken { token });
+        let outcome = log.outcome(Proposal::CreateJoinToken(CreateJoinToken { token }));
         assert_eq!(outcome, Outcome::JoinToken("a".into()));
         log
     }
 
     pub(super) fn remove_node(&mut self, node: u64) -> Outcome {
         let node = NodeId(node);
-        self.outcome(Proposal::RemoveNode { node }.by_operator("192.0.2.7".into()))
+        self.outcome(Proposal::RemoveNode(RemoveNode { node }).by_operator("192.0.2.7".into()))
     }
 }
 
@@ -123,7 +127,11 @@ fn an_unknown_or_expired_token_changes_nothing() {
 #[test]
 fn a_join_token_expires_while_there_is_no_leader() {
     let mut log = Log::with_token(1, 10_000);
-    let mut leader_start = stamped(0, None, Proposal::NoteWallTime { begins: true });
+    let mut leader_start = stamped(
+        0,
+        None,
+        Proposal::NoteWallTime(NoteWallTime { begins: true }),
+    );
     log.apply_entry(leader_start.clone());
     leader_start.wall_ms += 10_000;
     log.apply_entry(leader_start);
@@ -194,7 +202,7 @@ fn a_removed_node_loses_its_sessions_and_leases_and_cannot_register() {
     });
     assert_eq!(log.outcome(again), unknown_node);
     assert_eq!(
-        log.outcome(Proposal::PutPeer { peer: peer(2, 2) }),
+        log.outcome(Proposal::PutPeer(PutPeer { peer: peer(2, 2) })),
         unknown_node
     );
     assert_eq!(log.remove_node(2), unknown_node);
@@ -228,7 +236,7 @@ fn removed_ids_stay_reserved() {
 fn node_keys_can_be_rotated_and_are_unique() {
     let mut log = Log::with_token(1, 1_000);
     log.outcome(redeem("a", peer(0, 2)));
-    let put = |peer| Proposal::PutPeer { peer };
+    let put = |peer| Proposal::PutPeer(PutPeer { peer });
     assert_eq!(
         log.outcome(put(peer(2, 1))),
         rejected(Rejection::PeerKeyTaken(NODE))
@@ -253,7 +261,7 @@ fn the_oldest_expired_join_token_is_replaced_at_the_limit() {
         let mut token = token(id, uses, 2_000);
         token.hash = [0; 32];
         token.hash[..id.len()].copy_from_slice(id.as_bytes());
-        Proposal::CreateJoinToken { token }
+        Proposal::CreateJoinToken(CreateJoinToken { token })
     };
     for n in 1..JOIN_TOKENS_MAX {
         let outcome = log.outcome(create(&format!("t{n}"), JOIN_USES_MAX));
@@ -293,7 +301,11 @@ fn joins_and_removals_write_audit_records() {
     };
     let by_operator = |proposal: Proposal| proposal.by_operator("192.0.2.7".into());
     let token = token("b", 1, 1_000);
-    let created = record_of(log.apply(by_operator(Proposal::CreateJoinToken { token })));
+    let created = record_of(
+        log.apply(by_operator(Proposal::CreateJoinToken(CreateJoinToken {
+            token,
+        }))),
+    );
     assert_eq!(
         (&*created.action, &*created.target),
         ("join_token.create", "b")
@@ -317,7 +329,9 @@ fn joins_and_removals_write_audit_records() {
         "a repeated join leaves no record"
     );
     log.register(SECOND);
-    let removal = record_of(log.apply(by_operator(Proposal::RemoveNode { node: SECOND })));
+    let removal = record_of(log.apply(by_operator(Proposal::RemoveNode(RemoveNode {
+        node: SECOND,
+    }))));
     assert_eq!(
         (&*removal.action, &*removal.actor),
         ("node.remove", "somebody")
@@ -332,7 +346,7 @@ fn joins_and_removals_write_audit_records() {
 #[test]
 fn the_feature_level_is_limited_by_the_oldest_peer_and_never_decreases() {
     let mut log = Log::with_node();
-    log.outcome(Proposal::Initialize { lineage: 5 });
+    log.outcome(Proposal::Initialize(Initialize { lineage: 5 }));
     assert_eq!(
         log.fleet.meta().feature_level,
         1,
@@ -342,11 +356,12 @@ fn the_feature_level_is_limited_by_the_oldest_peer_and_never_decreases() {
         level: 1,
         ..peer(1, 1)
     };
-    log.outcome(Proposal::PutPeer { peer: old_peer });
-    let set_level = |level| Proposal::SetFeatureLevel { level }.by_operator("".into());
+    log.outcome(Proposal::PutPeer(PutPeer { peer: old_peer }));
+    let set_level =
+        |level| Proposal::SetFeatureLevel(SetFeatureLevel { level }).by_operator("".into());
     let too_high = |level, highest| rejected(Rejection::LevelTooHigh { level, highest });
     assert_eq!(log.outcome(set_level(2)), too_high(2, 1));
-    log.outcome(Proposal::PutPeer { peer: peer(1, 1) });
+    log.outcome(Proposal::PutPeer(PutPeer { peer: peer(1, 1) }));
     let raised = log.apply(set_level(2));
     assert_eq!((raised.outcome, raised.puts.len()), (Outcome::Done, 1));
     let unchanged = log.apply(set_level(2));
@@ -363,7 +378,7 @@ fn the_feature_level_is_limited_by_the_oldest_peer_and_never_decreases() {
         level: 9,
         ..peer(1, 1)
     };
-    log.outcome(Proposal::PutPeer { peer: newer_peer });
+    log.outcome(Proposal::PutPeer(PutPeer { peer: newer_peer }));
     let beyond = FEATURE_LEVEL + 1;
     assert_eq!(
         log.outcome(set_level(beyond)),
@@ -374,14 +389,18 @@ fn the_feature_level_is_limited_by_the_oldest_peer_and_never_decreases() {
 #[test]
 fn a_member_cannot_return_to_a_build_below_the_feature_level() {
     let mut log = Log::with_node();
-    log.outcome(Proposal::Initialize { lineage: 5 });
+    log.outcome(Proposal::Initialize(Initialize { lineage: 5 }));
     let current = crate::fleet::FEATURE_LEVEL;
-    log.outcome(Proposal::SetFeatureLevel { level: current }.by_operator("".into()));
-    let announce = |level| Proposal::PutPeer {
-        peer: Peer {
-            level,
-            ..peer(1, 1)
-        },
+    log.outcome(
+        Proposal::SetFeatureLevel(SetFeatureLevel { level: current }).by_operator("".into()),
+    );
+    let announce = |level| {
+        Proposal::PutPeer(PutPeer {
+            peer: Peer {
+                level,
+                ..peer(1, 1)
+            },
+        })
     };
     assert_eq!(log.outcome(announce(current)), Outcome::Done);
     let level = current - 1;
@@ -393,18 +412,18 @@ fn a_member_cannot_return_to_a_build_below_the_feature_level() {
 
 #[test]
 fn each_proposal_reports_the_feature_level_it_requires() {
-    let note = Proposal::NoteWallTime { begins: true };
+    let note = Proposal::NoteWallTime(NoteWallTime { begins: true });
     assert_eq!(note.level(), 1);
     assert_eq!(note.clone().by_operator("".into()).level(), 1);
     assert_eq!(note.under_lease("a".into(), Fence(1)).level(), 2);
     assert_eq!(
-        Proposal::RemoveNode { node: NODE }
+        Proposal::RemoveNode(RemoveNode { node: NODE })
             .by_operator("".into())
             .level(),
         2
     );
     assert_eq!(
-        Proposal::SetFeatureLevel { level: 2 }.level(),
+        Proposal::SetFeatureLevel(SetFeatureLevel { level: 2 }).level(),
         1,
         "a new fleet starts at level 1"
     );
@@ -417,7 +436,7 @@ fn a_restore_creates_a_single_node_cluster() {
     log.register(SECOND);
     log.tick(&[]);
     log.acquire_ok("rollout", SECOND);
-    log.outcome(Proposal::LeaderStart { grace_ms: 500 });
+    log.outcome(Proposal::LeaderStart(LeaderStart { grace_ms: 500 }));
     let restore = Restore {
         node: NODE,
         lineage: 77,
@@ -457,9 +476,9 @@ fn a_restore_creates_a_single_node_cluster() {
         );
     }
     log.register(NODE);
-    log.outcome(Proposal::CreateJoinToken {
+    log.outcome(Proposal::CreateJoinToken(CreateJoinToken {
         token: token("a", 1, 9_000),
-    });
+    }));
     let (node, lineage) = (NodeId(3 + RESTORE_OFFSET), 77);
     assert_eq!(
         log.outcome(redeem("a", peer(0, 2))),

@@ -5,7 +5,9 @@
 
 use super::*;
 use crate::fleet::limits::LEASES_MAX;
-use crate::proposal::{MoveRollout, RolloutMove};
+use crate::proposal::{
+    CancelDispatch, DrainNode, LeaveNode, MoveRollout, NoteWallTime, ReleaseLease, RolloutMove,
+};
 
 fn busy(node: NodeId, fence: Fence) -> Outcome {
     rejected(Rejection::LeaseBusy { node, fence })
@@ -19,9 +21,11 @@ fn a_holder_can_repeat_its_request_and_others_are_rejected() {
     assert_eq!(log.acquire("rollout", SECOND), busy(NODE, fence));
     let retention_fence = log.acquire_ok("retention", SECOND);
     assert!(retention_fence > fence && log.fleet.leases().count() == 2);
-    let release = |fence| Proposal::ReleaseLease {
-        name: "rollout".into(),
-        fence,
+    let release = |fence| {
+        Proposal::ReleaseLease(ReleaseLease {
+            name: "rollout".into(),
+            fence,
+        })
     };
     assert_eq!(log.outcome(release(retention_fence)), Outcome::Done);
     assert_eq!(
@@ -70,18 +74,18 @@ fn a_restart_ends_the_leases_of_the_previous_epoch() {
 fn an_orderly_shutdown_releases_leases_immediately() {
     let mut log = Log::with_two_live_nodes();
     let fence = log.acquire_ok("rollout", NODE);
-    log.outcome(Proposal::DrainNode {
+    log.outcome(Proposal::DrainNode(DrainNode {
         node: NODE,
         epoch: Epoch(1),
-    });
+    }));
     assert!(!log.fleet.holds("rollout", fence));
     let draining = rejected(Rejection::NodeDraining(NODE));
     assert_eq!(log.acquire("rollout", NODE), draining);
     let fence = log.acquire_ok("rollout", SECOND);
-    log.outcome(Proposal::LeaveNode {
+    log.outcome(Proposal::LeaveNode(LeaveNode {
         node: SECOND,
         epoch: Epoch(1),
-    });
+    }));
     assert!(!log.fleet.holds("rollout", fence));
     let fenced = rejected(Rejection::Fenced(Epoch(1)));
     assert_eq!(log.acquire("rollout", SECOND), fenced);
@@ -93,7 +97,7 @@ fn an_orderly_shutdown_releases_leases_immediately() {
 fn proposals_under_a_lease_need_its_fence_and_a_live_holder() {
     let mut log = Log::with_two_live_nodes();
     let fence = log.acquire_ok("rollout", NODE);
-    let note = Proposal::NoteWallTime { begins: false };
+    let note = Proposal::NoteWallTime(NoteWallTime { begins: false });
     let propose = |log: &mut Log, proposal: &Proposal, fence| {
         log.outcome(proposal.clone().under_lease("rollout".into(), fence))
     };
@@ -128,10 +132,10 @@ fn proposals_under_a_lease_need_its_fence_and_a_live_holder() {
 fn operator_and_wrapped_proposals_are_rejected_under_a_lease() {
     let mut log = Log::with_two_live_nodes();
     let fence = log.acquire_ok("rollout", NODE);
-    let note = Proposal::NoteWallTime { begins: false };
-    let cancel = Proposal::CancelDispatch {
+    let note = Proposal::NoteWallTime(NoteWallTime { begins: false });
+    let cancel = Proposal::CancelDispatch(CancelDispatch {
         dispatch: DispatchId(1),
-    };
+    });
     for inner in [
         note.clone().under_lease("rollout".into(), fence),
         note.clone().by_operator("".into()),

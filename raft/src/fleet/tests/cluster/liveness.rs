@@ -5,6 +5,7 @@
 use super::*;
 use crate::effect::Effect;
 use crate::fleet::limits::{RENEWALS_MAX, ROWS_MAX};
+use crate::proposal::{DrainNode, LeaderStart, LeaveNode, Tick};
 
 const FIRST_EPOCH: Epoch = Epoch(1);
 
@@ -19,10 +20,10 @@ fn a_node_that_does_not_renew_is_dead_and_loses_its_sessions() {
     log.at(TTL_MS - 1).tick(&[(SECOND, FIRST_EPOCH)]);
     assert!(is_owned(&log) && log.is_live(NODE));
     log.at(TTL_MS);
-    let applied = log.apply(Proposal::Tick {
+    let applied = log.apply(Proposal::Tick(Tick {
         ttl_ms: TTL_MS,
         renewals: Vec::new(),
-    });
+    }));
     assert!(!is_owned(&log) && !log.is_live(NODE) && log.is_live(SECOND));
     assert_eq!(applied.effects, [Effect::NodeChanged { node: NODE }]);
     assert_eq!(
@@ -81,7 +82,7 @@ fn an_ended_epoch_cannot_renew() {
 fn a_new_leader_grants_a_grace_period() {
     let mut log = Log::with_two_live_nodes();
     log.at(TTL_MS - 1_000);
-    let leader_start = |grace_ms| Proposal::LeaderStart { grace_ms };
+    let leader_start = |grace_ms| Proposal::LeaderStart(LeaderStart { grace_ms });
     assert_eq!(log.outcome(leader_start(2_000)), Outcome::Done);
     assert_eq!(log.outcome(leader_start(0)), Outcome::Done);
     log.at(TTL_MS + 999).tick(&[]);
@@ -96,10 +97,10 @@ fn a_new_leader_grants_a_grace_period() {
 #[test]
 fn a_shorter_ttl_does_not_shorten_granted_leases() {
     let mut log = Log::with_two_live_nodes();
-    let ticked = log.outcome(Proposal::Tick {
+    let ticked = log.outcome(Proposal::Tick(Tick {
         ttl_ms: 1_000,
         renewals: vec![(NODE, FIRST_EPOCH)],
-    });
+    }));
     assert_eq!(ticked, Outcome::Ticked { fenced: Vec::new() });
     let liveness = log.fleet.liveness(NODE).expect("node should have a lease");
     assert_eq!((liveness.ttl_ms, liveness.expires_ms), (1_000, TTL_MS));
@@ -109,7 +110,7 @@ fn a_shorter_ttl_does_not_shorten_granted_leases() {
 fn a_draining_node_keeps_its_sessions_and_must_renew() {
     let mut log = Log::with_two_live_nodes();
     log.add_agent(1, "prod");
-    let drain = |epoch| Proposal::DrainNode { node: NODE, epoch };
+    let drain = |epoch| Proposal::DrainNode(DrainNode { node: NODE, epoch });
     assert_eq!(
         log.outcome(drain(Epoch(2))),
         rejected(Rejection::Fenced(Epoch(2)))
@@ -120,10 +121,10 @@ fn a_draining_node_keeps_its_sessions_and_must_renew() {
         .tick(&[(NODE, FIRST_EPOCH), (SECOND, FIRST_EPOCH)]);
     log.at(TTL_MS + 1).tick(&[]);
     assert!(log.is_live(NODE) && log.fleet.is_draining(NODE));
-    let leave = Proposal::LeaveNode {
+    let leave = Proposal::LeaveNode(LeaveNode {
         node: NODE,
         epoch: FIRST_EPOCH,
-    };
+    });
     assert_eq!(log.outcome(leave.clone()), Outcome::Done);
     assert!(!log.is_live(NODE), "the lease ends immediately");
     assert_eq!(log.outcome(leave), rejected(Rejection::Fenced(FIRST_EPOCH)));
@@ -141,10 +142,10 @@ fn a_draining_node_keeps_its_sessions_and_must_renew() {
 #[test]
 fn a_draining_node_has_no_deadline_before_the_first_tick() {
     let mut log = Log::with_node();
-    let drain = Proposal::DrainNode {
+    let drain = Proposal::DrainNode(DrainNode {
         node: NODE,
         epoch: FIRST_EPOCH,
-    };
+    });
     assert_eq!(log.outcome(drain), Outcome::Done);
     log.at(10 * TTL_MS);
     log.register(SECOND);
@@ -164,10 +165,10 @@ fn many_dead_nodes_are_marked_in_several_entries() {
     let mut live_after_ticks = |time_ms, tick_count: usize| {
         for _ in 0..tick_count {
             log.at(time_ms);
-            let applied = log.apply(Proposal::Tick {
+            let applied = log.apply(Proposal::Tick(Tick {
                 ttl_ms: TTL_MS,
                 renewals: Vec::new(),
-            });
+            }));
             assert!(applied.dirty.len() <= ROWS_MAX);
         }
         let live = log.fleet.nodes().filter(|node| node.live);
@@ -177,9 +178,9 @@ fn many_dead_nodes_are_marked_in_several_entries() {
     assert!(live_after_ticks(TTL_MS, 1) > 300);
     assert_eq!(live_after_ticks(TTL_MS, 2), 0);
     let renewals = vec![(NODE, FIRST_EPOCH); RENEWALS_MAX + 1];
-    let refusal = log.outcome(Proposal::Tick {
+    let refusal = log.outcome(Proposal::Tick(Tick {
         ttl_ms: TTL_MS,
         renewals,
-    });
+    }));
     assert!(matches!(refusal, Outcome::Rejected(Rejection::TooLarge(_))));
 }

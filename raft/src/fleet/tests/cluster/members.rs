@@ -5,13 +5,17 @@ use super::*;
 use crate::effect::Effect;
 use crate::fleet::MEMBERS_LEVEL;
 use crate::fleet::limits::REMOVED_MAX;
+use crate::proposal::{
+    DeleteJoinToken, Initialize, LeaderStart, PutPeer, PutToken, RemoveNode, SetFeatureLevel,
+    SetMemberRole, TransferLeader,
+};
 use crate::records::{AuditRecord, MemberNote, MemberRole, Role, Token};
 use crate::rows::{Row, RowKey};
 
 const ROLES: [MemberRole; 2] = [MemberRole::Voter, MemberRole::Learner];
 
 fn set_role(node: NodeId, before: MemberRole, role: MemberRole) -> Proposal {
-    let set = Proposal::SetMemberRole { node, before, role };
+    let set = Proposal::SetMemberRole(SetMemberRole { node, before, role });
     set.by_operator("192.0.2.7".into())
 }
 
@@ -54,7 +58,7 @@ fn a_demoted_node_stays_demoted_until_an_operator_promotes_it() {
     assert_eq!(&*record.after, "{\"held\":true,\"role\":\"learner\"}");
     assert!(log.fleet.is_demoted(SECOND) && log.fleet.demoted_nodes().eq([SECOND]));
     assert_eq!(log.reloaded(), log.fleet);
-    log.outcome(Proposal::LeaderStart { grace_ms: 1 });
+    log.outcome(Proposal::LeaderStart(LeaderStart { grace_ms: 1 }));
     log.register(SECOND);
     assert!(
         log.fleet.is_demoted(SECOND),
@@ -88,11 +92,11 @@ fn unknown_nodes_get_neither_a_role_nor_leadership() {
             unknown
         );
     }
-    let transfer = Proposal::TransferLeader {
+    let transfer = Proposal::TransferLeader(TransferLeader {
         before: Some(NODE),
         to: Some(NodeId(9)),
         term: 1,
-    };
+    });
     assert_eq!(log.outcome(transfer.by_operator("".into())), unknown);
     assert_eq!(log.fleet, before);
 }
@@ -102,7 +106,8 @@ fn a_transfer_leaves_a_record_and_returns_its_term() {
     let mut log = Log::with_two_nodes();
     let transfer = |to| {
         let (before, term) = (Some(NODE), 7);
-        Proposal::TransferLeader { before, to, term }.by_operator("192.0.2.7".into())
+        Proposal::TransferLeader(TransferLeader { before, to, term })
+            .by_operator("192.0.2.7".into())
     };
     let transferred = log.apply(transfer(Some(SECOND)));
     assert_eq!(transferred.outcome, Outcome::LeaderAsked { term: 7 });
@@ -163,7 +168,7 @@ fn keys_and_ids_of_removed_nodes_are_retained_up_to_the_same_limit() {
         log.register(NodeId(node));
         let mut member = peer(node, 0);
         member.key[..8].copy_from_slice(&node.to_le_bytes());
-        log.outcome(Proposal::PutPeer { peer: member });
+        log.outcome(Proposal::PutPeer(PutPeer { peer: member }));
     }
     // The lowest id is removed last, when the list is full.
     for node in (2..2 + node_count).rev() {
@@ -186,11 +191,11 @@ fn keys_and_ids_of_removed_nodes_are_retained_up_to_the_same_limit() {
 #[test]
 fn member_notes_are_not_written_below_their_feature_level() {
     let mut log = Log::with_node();
-    log.outcome(Proposal::Initialize { lineage: 5 });
+    log.outcome(Proposal::Initialize(Initialize { lineage: 5 }));
     let level = MEMBERS_LEVEL - 1;
-    log.outcome(Proposal::SetFeatureLevel { level });
+    log.outcome(Proposal::SetFeatureLevel(SetFeatureLevel { level }));
     log.register(SECOND);
-    log.outcome(Proposal::PutPeer { peer: peer(2, 2) });
+    log.outcome(Proposal::PutPeer(PutPeer { peer: peer(2, 2) }));
     assert_eq!(log.remove_node(2), Outcome::Done);
     assert_eq!(log.fleet.removed_peer(&[2; 32]), None);
     for wanted in ROLES {
@@ -206,20 +211,23 @@ fn member_notes_are_not_written_below_their_feature_level() {
 #[test]
 fn removing_a_node_removes_its_token() {
     let mut log = Log::with_two_nodes();
-    let put_token = |node: NodeId| Proposal::PutToken {
-        token: Token {
-            id: Token::id_of_node(node),
-            name: "admin".into(),
-            role: Role::Admin,
-            hash: [u8::try_from(node.0).expect("id should fit a byte"); 32],
-            created_ms: 5,
-            expires_at_ms: None,
-        },
+    let put_token = |node: NodeId| {
+        Proposal::PutToken(PutToken {
+            token: Token {
+                id: Token::id_of_node(node),
+                name: "admin".into(),
+                role: Role::Admin,
+                hash: [u8::try_from(node.0).expect("id should fit a byte"); 32],
+                created_ms: 5,
+                expires_at_ms: None,
+            },
+        })
     };
     for node in [NODE, SECOND] {
         assert_eq!(log.outcome(put_token(node)), Outcome::Done);
     }
-    let removed = log.apply(Proposal::RemoveNode { node: SECOND }.by_operator("192.0.2.7".into()));
+    let removed = log
+        .apply(Proposal::RemoveNode(RemoveNode { node: SECOND }).by_operator("192.0.2.7".into()));
     assert_eq!(removed.outcome, Outcome::Done);
     assert!(removed.effects.contains(&Effect::TokensChanged));
     assert!(log.fleet.token(&[2; 32]).is_none() && log.fleet.token(&[1; 32]).is_some());
@@ -231,7 +239,7 @@ fn removing_a_node_removes_its_token() {
 fn a_revoked_join_token_admits_no_nodes() {
     let mut log = Log::with_token(9, 1_000);
     assert_eq!(log.outcome(redeem("a", peer(0, 2))), joined(2));
-    let delete = Proposal::DeleteJoinToken { id: "a".into() };
+    let delete = Proposal::DeleteJoinToken(DeleteJoinToken { id: "a".into() });
     let applied = log.apply(delete.clone().by_operator("192.0.2.7".into()));
     assert_eq!(
         &*audit_record(&applied)

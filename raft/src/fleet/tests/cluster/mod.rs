@@ -9,6 +9,7 @@ mod progress;
 use super::*;
 use crate::fleet::FEATURE_LEVEL;
 use crate::outcome::Rejection;
+use crate::proposal::{AcquireLease, Tick};
 use crate::records::{JoinToken, Peer};
 
 /// The duration of a liveness lease, in milliseconds.
@@ -38,10 +39,10 @@ impl Log {
     /// Applies a tick, the entry that renews and expires liveness leases. Returns the nodes whose renewals were
     /// rejected because their epoch has ended.
     fn tick(&mut self, renewals: &[(NodeId, Epoch)]) -> Vec<NodeId> {
-        let ticked = self.outcome(Proposal::Tick {
+        let ticked = self.outcome(Proposal::Tick(Tick {
             ttl_ms: TTL_MS,
             renewals: renewals.to_vec(),
-        });
+        }));
         match ticked {
             Outcome::Ticked { fenced } => fenced,
             other => panic!("{other:?}"),
@@ -50,12 +51,12 @@ impl Log {
 
     fn acquire(&mut self, name: &str, node: NodeId) -> Outcome {
         let epoch = self.fleet.node(node).map_or(Epoch(1), |node| node.epoch);
-        self.outcome(Proposal::AcquireLease {
+        self.outcome(Proposal::AcquireLease(AcquireLease {
             name: name.into(),
             node,
             epoch,
             lock_delay_ms: 5_000,
-        })
+        }))
     }
 
     /// Acquires a lease and returns its fence. Panics if the request is rejected.

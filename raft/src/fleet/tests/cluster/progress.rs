@@ -4,7 +4,7 @@ use super::joining::{joined, redeem};
 use super::*;
 use crate::fleet::SAFETY_LEVEL;
 use crate::fleet::limits::CONFIRMED_MAX;
-use crate::proposal::NoteProgress;
+use crate::proposal::{NoteProgress, RemoveNode};
 use crate::rows::RowKey;
 
 /// Builds a proposal from pairs of a node id and its confirmed log index.
@@ -48,7 +48,7 @@ fn confirmed_indices_grow_until_a_member_is_reset_or_removed() {
     log.apply(progress(&[(2, 0)]));
     assert_eq!(log.fleet.confirmed(SECOND), 0);
     log.apply(progress(&[(2, 4)]));
-    log.outcome(Proposal::RemoveNode { node: SECOND }.by_operator("".into()));
+    log.outcome(Proposal::RemoveNode(RemoveNode { node: SECOND }).by_operator("".into()));
     assert_eq!(log.fleet.confirmed(SECOND), 0);
     assert!(log.fleet.row(&RowKey::LogProgress).is_none());
 }

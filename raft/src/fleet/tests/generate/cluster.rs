@@ -5,7 +5,11 @@ use proptest::prelude::*;
 
 use super::super::*;
 use super::number;
-use crate::proposal::{NoteClock, NoteProgress};
+use crate::proposal::{
+    AcquireLease, CreateJoinToken, DeleteJoinToken, DrainNode, LeaderStart, LeaveNode, NoteClock,
+    NoteProgress, PutPeer, RedeemJoinToken, ReleaseLease, RemoveNode, SetFeatureLevel,
+    SetMemberRole, Tick, TransferLeader,
+};
 use crate::records::{JoinToken, MemberRole, Peer};
 
 fn node() -> impl Strategy<Value = NodeId> {
@@ -35,16 +39,18 @@ fn peer() -> impl Strategy<Value = Peer> {
 }
 
 fn create_join_token() -> impl Strategy<Value = Proposal> {
-    ("[jk]", 0..4_u32, number()).prop_map(|(id, uses, expires_ms)| Proposal::CreateJoinToken {
-        token: JoinToken {
-            hash: [id.as_bytes()[0]; 32],
-            id: id.into(),
-            uses,
-            expires_ms,
-            created_ms: 5,
-            created_by: "".into(),
-            redeemed: vec![([9; 32], NodeId(9))],
-        },
+    ("[jk]", 0..4_u32, number()).prop_map(|(id, uses, expires_ms)| {
+        Proposal::CreateJoinToken(CreateJoinToken {
+            token: JoinToken {
+                hash: [id.as_bytes()[0]; 32],
+                id: id.into(),
+                uses,
+                expires_ms,
+                created_ms: 5,
+                created_by: "".into(),
+                redeemed: vec![([9; 32], NodeId(9))],
+            },
+        })
     })
 }
 
@@ -57,25 +63,31 @@ pub(super) fn under_lease(
 
 pub(super) fn proposals() -> impl Strategy<Value = Proposal> {
     let renewals = vec((node(), epoch()), 0..4);
-    let drain = (node(), epoch()).prop_map(|(node, epoch)| Proposal::DrainNode { node, epoch });
-    let leave = (node(), epoch()).prop_map(|(node, epoch)| Proposal::LeaveNode { node, epoch });
+    let drain =
+        (node(), epoch()).prop_map(|(node, epoch)| Proposal::DrainNode(DrainNode { node, epoch }));
+    let leave =
+        (node(), epoch()).prop_map(|(node, epoch)| Proposal::LeaveNode(LeaveNode { node, epoch }));
     let acquire =
         (name(), node(), epoch(), 0..900_u64).prop_map(|(name, node, epoch, lock_delay_ms)| {
-            Proposal::AcquireLease {
+            Proposal::AcquireLease(AcquireLease {
                 name,
                 node,
                 epoch,
                 lock_delay_ms,
-            }
+            })
         });
-    let release = (name(), number()).prop_map(|(name, fence)| Proposal::ReleaseLease {
-        name,
-        fence: Fence(fence),
+    let release = (name(), number()).prop_map(|(name, fence)| {
+        Proposal::ReleaseLease(ReleaseLease {
+            name,
+            fence: Fence(fence),
+        })
     });
-    let redeem = ("[jk]", peer(), name()).prop_map(|(id, peer, name)| Proposal::RedeemJoinToken {
-        hash: [id.as_bytes()[0]; 32],
-        peer,
-        name,
+    let redeem = ("[jk]", peer(), name()).prop_map(|(id, peer, name)| {
+        Proposal::RedeemJoinToken(RedeemJoinToken {
+            hash: [id.as_bytes()[0]; 32],
+            peer,
+            name,
+        })
     });
     let confirmed = vec((node(), 0..9_u64), 0..4);
     let progress = (confirmed, any::<bool>()).prop_map(|(confirmed, takes_digest)| {
@@ -89,25 +101,25 @@ pub(super) fn proposals() -> impl Strategy<Value = Proposal> {
         1 => progress,
         1 => (any::<bool>(), number())
             .prop_map(|(begins, wall_ms)| Proposal::NoteClock(NoteClock { begins, wall_ms })),
-        1 => (0..300_u64).prop_map(|grace_ms| Proposal::LeaderStart { grace_ms }),
+        1 => (0..300_u64).prop_map(|grace_ms| Proposal::LeaderStart(LeaderStart { grace_ms })),
         4 => (0..1_500_u64, renewals)
-            .prop_map(|(ttl_ms, renewals)| Proposal::Tick { ttl_ms, renewals }),
+            .prop_map(|(ttl_ms, renewals)| Proposal::Tick(Tick { ttl_ms, renewals })),
         1 => drain,
         1 => leave,
         6 => acquire,
         1 => release,
-        1 => peer().prop_map(|peer| Proposal::PutPeer { peer }),
+        1 => peer().prop_map(|peer| Proposal::PutPeer(PutPeer { peer })),
         2 => create_join_token(),
         4 => redeem,
-        1 => node().prop_map(|node| Proposal::RemoveNode { node }),
-        1 => (0..5_u16).prop_map(|level| Proposal::SetFeatureLevel { level }),
-        1 => "[jk]".prop_map(|id| Proposal::DeleteJoinToken { id: id.into() }),
+        1 => node().prop_map(|node| Proposal::RemoveNode(RemoveNode { node })),
+        1 => (0..5_u16).prop_map(|level| Proposal::SetFeatureLevel(SetFeatureLevel { level })),
+        1 => "[jk]".prop_map(|id| Proposal::DeleteJoinToken(DeleteJoinToken { id: id.into() })),
         2 => (node(), role(), role())
-            .prop_map(|(node, before, role)| Proposal::SetMemberRole { node, before, role }),
-        1 => (node(), node(), number()).prop_map(|(before, to, term)| Proposal::TransferLeader {
+            .prop_map(|(node, before, role)| Proposal::SetMemberRole(SetMemberRole { node, before, role })),
+        1 => (node(), node(), number()).prop_map(|(before, to, term)| Proposal::TransferLeader(TransferLeader {
             before: Some(before),
             to: Some(to),
             term,
-        }),
+        })),
     ]
 }

@@ -2,6 +2,9 @@
 
 use super::super::*;
 use crate::effect::Effect;
+use crate::proposal::{
+    AcquireLease, DrainNode, LeaveNode, PutPeer, RedeemJoinToken, ReleaseLease, Tick, UnderLease,
+};
 use crate::records::Lease;
 
 pub(super) fn check(before: &Fleet, after: &Fleet, applied: &Applied) {
@@ -90,27 +93,27 @@ fn assert_valid_takeover(before: &Fleet, after: &Fleet, old: &Lease, new: &Lease
 pub(super) fn aim(proposal: &mut Proposal, fleet: &Fleet) {
     let epoch_of = |node: &NodeId| fleet.node(*node).map(|node| node.epoch);
     let held = fleet.leases().find(|lease| fleet.is_lease_held(lease));
-    if let Proposal::DrainNode { node, epoch }
-    | Proposal::LeaveNode { node, epoch }
-    | Proposal::AcquireLease { node, epoch, .. } = proposal
+    if let Proposal::DrainNode(DrainNode { node, epoch })
+    | Proposal::LeaveNode(LeaveNode { node, epoch })
+    | Proposal::AcquireLease(AcquireLease { node, epoch, .. }) = proposal
     {
         *epoch = epoch_of(node).unwrap_or(*epoch);
     }
-    if let Proposal::Tick { renewals, .. } = proposal {
+    if let Proposal::Tick(Tick { renewals, .. }) = proposal {
         for (node, epoch) in renewals.iter_mut().skip(1) {
             *epoch = epoch_of(node).unwrap_or(*epoch);
         }
     }
     if let Some(held) = held
-        && let Proposal::ReleaseLease { name, fence } | Proposal::UnderLease { name, fence, .. } =
-            proposal
+        && let Proposal::ReleaseLease(ReleaseLease { name, fence })
+        | Proposal::UnderLease(UnderLease { name, fence, .. }) = proposal
     {
         (*name, *fence) = (held.name.clone(), held.fence);
     }
-    if let Proposal::RedeemJoinToken { peer, .. } = proposal {
+    if let Proposal::RedeemJoinToken(RedeemJoinToken { peer, .. }) = proposal {
         peer.level = crate::fleet::FEATURE_LEVEL;
     }
-    if let Proposal::PutPeer { peer } = proposal
+    if let Proposal::PutPeer(PutPeer { peer }) = proposal
         && let Some(node) = fleet.nodes().last()
     {
         peer.id = node.id;

@@ -3,7 +3,7 @@
 use super::*;
 use crate::effect::Effect;
 use crate::fleet::limits::QUARANTINED_MAX;
-use crate::proposal::ForgetFailures;
+use crate::proposal::{DeleteGroup, ForgetFailures};
 use crate::rows::Row;
 
 #[test]
@@ -307,9 +307,9 @@ fn quarantined_versions_and_failures_are_limited() {
         assert_eq!(desired_versions(&log), [Some(1); 4]);
     }
     assert_eq!(quarantined_versions(&log).len(), QUARANTINED_MAX);
-    log.outcome(Proposal::DeleteGroup {
+    log.outcome(Proposal::DeleteGroup(DeleteGroup {
         name: "g".into(),
         revision: None,
-    });
+    }));
     assert!(log.fleet.rollout("g").is_none());
 }

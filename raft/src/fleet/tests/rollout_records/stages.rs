@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::fleet::GateReading;
-use crate::proposal::{Rendered, StageMove, StartRollout};
+use crate::proposal::{Rendered, StageMove, StartRollout, SteerRollout};
 use crate::records::{
     Gate, GateAction, Gates, OpenedStage, RolloutRules, Stage, StageScope, StagedPlan,
 };
@@ -341,10 +341,10 @@ fn apply_action(log: &mut Log, action: usize, n: u8) {
     let rollout = newest_record(log).id;
     let proposal = match action {
         0..7 => step_proposal(log, moves[action].clone()),
-        7..12 => Proposal::SteerRollout {
+        7..12 => Proposal::SteerRollout(SteerRollout {
             rollout,
             to: commands[action - 7],
-        },
+        }),
         12 | 13 => Proposal::StartRollout(Box::new(StartRollout {
             replaces: Some(rollout),
             ..canary_request(n, [GateAction::RollBack, GateAction::Pause][action - 12])

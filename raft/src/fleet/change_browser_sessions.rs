@@ -3,34 +3,48 @@
 
 use std::sync::Arc;
 
-use super::Fleet;
+use serde::{Deserialize, Serialize};
+
 use super::audit::Json;
 use super::context::Context;
+use super::sizes::{HASH, text_bytes};
+use super::{Fleet, SAFETY_LEVEL};
 use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
 use crate::records::{BrowserChange, BrowserSessions, Token};
 use crate::rows::RowKey;
 
-impl Fleet {
-    /// Returns the API token with this id.
-    pub fn token_with_id(&self, id: &str) -> Option<&Arc<Token>> {
-        self.tokens.get(id)
+/// Signs a browser in or out under the API token with this id. An expired or used login link starts no session.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeBrowserSessions {
+    /// The id of the API token.
+    pub token: Arc<str>,
+    /// The change.
+    pub change: BrowserChange,
+}
+
+impl Command for ChangeBrowserSessions {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
     }
 
-    /// Returns the browser sessions of the API token with this id.
-    pub fn browser_sessions(&self, token_id: &str) -> Option<&Arc<BrowserSessions>> {
-        self.browser_sessions.get(token_id)
+    fn level(&self) -> u16 {
+        SAFETY_LEVEL
     }
 
-    pub(super) fn change_browser_sessions(
-        &mut self,
-        cx: &mut Context<'_>,
-        id: &Arc<str>,
-        change: BrowserChange,
-    ) -> Result<Outcome, Rejection> {
-        if self.tokens.get(id).is_none() {
+    fn size(&self) -> usize {
+        text_bytes(&self.token) + 1 + 2 * HASH
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let Self {
+            token: ref id,
+            change,
+        } = *self;
+        if fleet.tokens.get(id).is_none() {
             return Err(Rejection::UnknownToken(Arc::clone(id)));
         }
-        let before = self.browser_sessions(id).cloned().unwrap_or_default();
+        let before = fleet.browser_sessions(id).cloned().unwrap_or_default();
         let Some(after) = before.with_change(change, cx.deadline_ms) else {
             return Ok(Outcome::Done);
         };
@@ -41,9 +55,22 @@ impl Fleet {
         };
         cx.audit(action, id, Json::Null, Json::Null);
         cx.dirty(RowKey::BrowserSessions(Arc::clone(id)));
-        self.browser_sessions
+        fleet
+            .browser_sessions
             .insert_cow(Arc::clone(id), Arc::new(after));
         Ok(Outcome::Done)
+    }
+}
+
+impl Fleet {
+    /// Returns the API token with this id.
+    pub fn token_with_id(&self, id: &str) -> Option<&Arc<Token>> {
+        self.tokens.get(id)
+    }
+
+    /// Returns the browser sessions of the API token with this id.
+    pub fn browser_sessions(&self, token_id: &str) -> Option<&Arc<BrowserSessions>> {
+        self.browser_sessions.get(token_id)
     }
 
     /// Ends the sessions of a token that is removed or replaced.
