@@ -16,18 +16,18 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::{Context, Fleet};
 use crate::outcome::{Outcome, Rejection};
 
-pub use crate::fleet::change_region::RegionStep;
-pub use crate::fleet::mark_deliveries::{Mark, MarkTo};
-pub use crate::fleet::move_dispatch::DispatchMove;
-pub use crate::fleet::move_rollout::{RolloutMove, StageMove};
-pub use crate::fleet::node_batch::SessionOp;
-pub use crate::fleet::note_read::RawBody;
-pub use crate::fleet::note_silence::SilenceNote;
-pub use crate::fleet::note_snapshot::SnapshotStep;
-pub use crate::fleet::put_group::Assign;
-pub use crate::fleet::put_rendered_group::Rendered;
-pub use crate::fleet::rollout_records::note::{RolloutNote, StageNote};
-pub use crate::fleet::rollout_records::steer::RolloutCommand;
+pub use crate::fleet::agents::node_batch::SessionOp;
+pub use crate::fleet::agents::note_read::RawBody;
+pub use crate::fleet::agents::note_silence::SilenceNote;
+pub use crate::fleet::backups::note_snapshot::SnapshotStep;
+pub use crate::fleet::dispatches::mark_deliveries::{Mark, MarkTo};
+pub use crate::fleet::dispatches::move_dispatch::DispatchMove;
+pub use crate::fleet::groups::put_group::Assign;
+pub use crate::fleet::groups::put_rendered_group::Rendered;
+pub use crate::fleet::regions::change_region::RegionStep;
+pub use crate::fleet::rollouts::move_rollout::{RolloutMove, StageMove};
+pub use crate::fleet::rollouts::note_rollouts::{RolloutNote, StageNote};
+pub use crate::fleet::rollouts::steer_rollout::RolloutCommand;
 pub(crate) use wrapped::deserialize_inner;
 
 /// A log entry: a proposal with its time and origin.
@@ -127,66 +127,66 @@ macro_rules! proposals {
 
 // The position in this list is the encoded tag. Append new proposals, and never remove or reorder any.
 proposals! {
-    Initialize(Initialize) in initialize,
-    RegisterNode(RegisterNode) in register_node,
-    NodeBatch(NodeBatch) in node_batch,
-    StageBody(StageBody) in stage_body,
-    CreateVersion(CreateVersion) in create_version,
-    PutGroup(PutGroup) in put_group,
-    DeleteGroup(DeleteGroup) in delete_group,
-    CreateDispatch(CreateDispatch) in create_dispatch,
-    ExpandDispatch(ExpandDispatch) in expand_dispatch,
-    MarkDeliveries(MarkDeliveries) in mark_deliveries,
-    CancelDispatch(CancelDispatch) in cancel_dispatch,
-    ExpireDeliveries(ExpireDeliveries) in expire_deliveries,
-    PutToken(PutToken) in put_token,
-    ByOperator(ByOperator) in by_operator,
-    NoteWallTime(NoteWallTime) in note_wall_time,
-    TrimAudit(TrimAudit) in trim_audit,
-    NoteRead(NoteRead) in note_read,
-    SetLabels(SetLabels) in set_labels,
-    ForgetAgent(ForgetAgent) in forget_agent,
+    Initialize(Initialize) in cluster::initialize,
+    RegisterNode(RegisterNode) in cluster::register_node,
+    NodeBatch(NodeBatch) in agents::node_batch,
+    StageBody(StageBody) in configurations::stage_body,
+    CreateVersion(CreateVersion) in configurations::create_version,
+    PutGroup(PutGroup) in groups::put_group,
+    DeleteGroup(DeleteGroup) in groups::delete_group,
+    CreateDispatch(CreateDispatch) in dispatches::create_dispatch,
+    ExpandDispatch(ExpandDispatch) in dispatches::expand_dispatch,
+    MarkDeliveries(MarkDeliveries) in dispatches::mark_deliveries,
+    CancelDispatch(CancelDispatch) in dispatches::cancel_dispatch,
+    ExpireDeliveries(ExpireDeliveries) in dispatches::expire_deliveries,
+    PutToken(PutToken) in tokens::put_token,
+    ByOperator(ByOperator) in audit::by_operator,
+    NoteWallTime(NoteWallTime) in cluster::note_wall_time,
+    TrimAudit(TrimAudit) in audit::trim_audit,
+    NoteRead(NoteRead) in agents::note_read,
+    SetLabels(SetLabels) in agents::set_labels,
+    ForgetAgent(ForgetAgent) in agents::forget_agent,
     Retention(Retention) in retention,
-    CreateVersionAfter(CreateVersionAfter) in create_version_after,
-    MoveRollout(MoveRollout) in move_rollout,
-    ForgetFailures(ForgetFailures) in forget_failures,
-    LiftQuarantine(LiftQuarantine) in lift_quarantine,
-    RevertGroup(RevertGroup) in revert_group,
-    PutRolloutRules(PutRolloutRules) in put_rollout_rules,
-    CreateToken(CreateToken) in create_token,
-    DeleteToken(DeleteToken) in delete_token,
-    CreateEnrollmentToken(CreateEnrollmentToken) in create_enrollment_token,
-    DeleteEnrollmentToken(DeleteEnrollmentToken) in delete_enrollment_token,
-    SweepTokens(SweepTokens) in sweep_tokens,
-    NoteSnapshot(NoteSnapshot) in note_snapshot,
-    LeaderStart(LeaderStart) in leader_start,
-    Tick(Tick) in tick,
-    DrainNode(DrainNode) in drain_node,
-    LeaveNode(LeaveNode) in leave_node,
-    AcquireLease(AcquireLease) in acquire_lease,
-    ReleaseLease(ReleaseLease) in release_lease,
-    UnderLease(UnderLease) in under_lease,
-    PutPeer(PutPeer) in put_peer,
-    CreateJoinToken(CreateJoinToken) in create_join_token,
-    RedeemJoinToken(RedeemJoinToken) in redeem_join_token,
-    RemoveNode(RemoveNode) in remove_node,
-    SetFeatureLevel(SetFeatureLevel) in set_feature_level,
-    SetMemberRole(SetMemberRole) in set_member_role,
-    TransferLeader(TransferLeader) in transfer_leader,
-    NoteProgress(NoteProgress) in note_progress,
-    NoteClock(NoteClock) in note_clock,
-    NoteVersionRead(NoteVersionRead) in note_version_read,
-    DeleteJoinToken(DeleteJoinToken) in delete_join_token,
-    NoteRollouts(NoteRollouts) in rollout_records::note,
-    SteerRollout(SteerRollout) in rollout_records::steer,
-    DeleteConfiguration(DeleteConfiguration) in delete_configuration,
-    ChangeBrowserSessions(ChangeBrowserSessions) in change_browser_sessions,
-    NoteSilence(NoteSilence) in note_silence,
-    MoveDispatch(MoveDispatch) in move_dispatch,
-    PutRenderedGroup(PutRenderedGroup) in put_rendered_group,
-    StartRollout(Box<StartRollout>) in rollout_records::start,
-    ChangeRegion(Box<ChangeRegion>) in change_region,
-    NoteBackup(NoteBackup) in note_backup,
+    CreateVersionAfter(CreateVersionAfter) in configurations::create_version_after,
+    MoveRollout(MoveRollout) in rollouts::move_rollout,
+    ForgetFailures(ForgetFailures) in rollouts::forget_failures,
+    LiftQuarantine(LiftQuarantine) in rollouts::lift_quarantine,
+    RevertGroup(RevertGroup) in groups::revert_group,
+    PutRolloutRules(PutRolloutRules) in rollouts::put_rollout_rules,
+    CreateToken(CreateToken) in tokens::create_token,
+    DeleteToken(DeleteToken) in tokens::delete_token,
+    CreateEnrollmentToken(CreateEnrollmentToken) in tokens::create_enrollment_token,
+    DeleteEnrollmentToken(DeleteEnrollmentToken) in tokens::delete_enrollment_token,
+    SweepTokens(SweepTokens) in tokens::sweep_tokens,
+    NoteSnapshot(NoteSnapshot) in backups::note_snapshot,
+    LeaderStart(LeaderStart) in cluster::leader_start,
+    Tick(Tick) in cluster::tick,
+    DrainNode(DrainNode) in cluster::drain_node,
+    LeaveNode(LeaveNode) in cluster::leave_node,
+    AcquireLease(AcquireLease) in leases::acquire_lease,
+    ReleaseLease(ReleaseLease) in leases::release_lease,
+    UnderLease(UnderLease) in leases::under_lease,
+    PutPeer(PutPeer) in cluster::put_peer,
+    CreateJoinToken(CreateJoinToken) in cluster::create_join_token,
+    RedeemJoinToken(RedeemJoinToken) in cluster::redeem_join_token,
+    RemoveNode(RemoveNode) in cluster::remove_node,
+    SetFeatureLevel(SetFeatureLevel) in cluster::set_feature_level,
+    SetMemberRole(SetMemberRole) in cluster::set_member_role,
+    TransferLeader(TransferLeader) in cluster::transfer_leader,
+    NoteProgress(NoteProgress) in cluster::note_progress,
+    NoteClock(NoteClock) in cluster::note_clock,
+    NoteVersionRead(NoteVersionRead) in configurations::note_version_read,
+    DeleteJoinToken(DeleteJoinToken) in cluster::delete_join_token,
+    NoteRollouts(NoteRollouts) in rollouts::note_rollouts,
+    SteerRollout(SteerRollout) in rollouts::steer_rollout,
+    DeleteConfiguration(DeleteConfiguration) in configurations::delete_configuration,
+    ChangeBrowserSessions(ChangeBrowserSessions) in tokens::change_browser_sessions,
+    NoteSilence(NoteSilence) in agents::note_silence,
+    MoveDispatch(MoveDispatch) in dispatches::move_dispatch,
+    PutRenderedGroup(PutRenderedGroup) in groups::put_rendered_group,
+    StartRollout(Box<StartRollout>) in rollouts::start_rollout,
+    ChangeRegion(Box<ChangeRegion>) in regions::change_region,
+    NoteBackup(NoteBackup) in backups::note_backup,
 }
 
 impl Proposal {

@@ -4,115 +4,57 @@
 //! [`Fleet::apply`] is deterministic: it uses no clock, randomness, storage or network. It returns the rows (key-value
 //! pairs) that the caller must write to the store.
 //!
-//! A proposal is a requested change. Each kind of proposal has its own file. Its `apply` performs all checks before it
-//! changes anything, so that a rejected proposal has no effect. Records are only changed through the functions in
-//! `tables`, which also update the indices and report the changed rows.
+//! A proposal is a requested change. Each kind of proposal has its own file, in the folder of the resource that it
+//! changes. Its `apply` performs all checks before it changes anything, so that a rejected proposal has no effect.
+//! Records are only changed through the functions in `tables`, which also update the indices and report the changed
+//! rows.
 //!
 //! Proposals of operators are wrapped in `Proposal::ByOperator`, and each change leaves an [`audit`] record. If
 //! operators can make a proposal, its `apply` must call `cx.audit(action, &target, before, after)` once after all
 //! checks, unless nothing changes. The values are [`audit::Json`]: use `Json::or_null(option)`, `Json::object([..])`,
 //! or add a `From` implementation to `audit/shapes.rs`.
 
-pub(crate) mod acquire_lease;
+pub(crate) mod agents;
 mod apply;
-mod assignment;
 pub mod audit;
-pub(crate) mod by_operator;
-pub(crate) mod cancel_dispatch;
-pub(crate) mod change_browser_sessions;
-pub(crate) mod change_region;
-mod cluster;
+pub(crate) mod backups;
+pub(crate) mod cluster;
+pub(crate) mod configurations;
 mod context;
-pub(crate) mod create_dispatch;
-pub(crate) mod create_enrollment_token;
-pub(crate) mod create_join_token;
-pub(crate) mod create_token;
-pub(crate) mod create_version;
-pub(crate) mod create_version_after;
-pub(crate) mod delete_configuration;
-pub(crate) mod delete_enrollment_token;
-pub(crate) mod delete_group;
-pub(crate) mod delete_join_token;
-pub(crate) mod delete_token;
-mod desired;
 mod diff;
 mod digest;
-pub(crate) mod drain_node;
-mod enrollment;
-pub(crate) mod expand_dispatch;
-pub(crate) mod expire_deliveries;
-mod failure_threshold;
-pub(crate) mod forget_agent;
-pub(crate) mod forget_failures;
-mod group_index;
-pub(crate) mod initialize;
-mod invited_rollouts;
-pub(crate) mod leader_start;
-pub(crate) mod leave_node;
-pub(crate) mod lift_quarantine;
+pub(crate) mod dispatches;
+pub(crate) mod groups;
+pub(crate) mod leases;
 pub mod limits;
 mod load;
-pub(crate) mod mark_deliveries;
-mod member_notes;
-pub(crate) mod move_dispatch;
-pub(crate) mod move_rollout;
-pub(crate) mod node_batch;
-pub(crate) mod note_backup;
-pub(crate) mod note_clock;
-pub(crate) mod note_progress;
-pub(crate) mod note_read;
-pub(crate) mod note_silence;
-pub(crate) mod note_snapshot;
-pub(crate) mod note_version_read;
-pub(crate) mod note_wall_time;
-mod postings;
-pub(crate) mod put_group;
-pub(crate) mod put_peer;
-pub(crate) mod put_rendered_group;
-pub(crate) mod put_rollout_rules;
-pub(crate) mod put_token;
 mod read;
-pub(crate) mod redeem_join_token;
-pub(crate) mod register_node;
-pub(crate) mod release_lease;
-pub(crate) mod remove_node;
-mod restore;
+pub(crate) mod regions;
 pub(crate) mod retention;
-mod retire;
-pub(crate) mod revert_group;
-mod rollout_failures;
-pub(crate) mod rollout_records;
-mod search;
-pub(crate) mod set_feature_level;
-pub(crate) mod set_labels;
-pub(crate) mod set_member_role;
+pub(crate) mod rollouts;
 pub mod sizes;
-pub(crate) mod stage_body;
-pub(crate) mod sweep_tokens;
 mod tables;
-pub(crate) mod tick;
-pub(crate) mod transfer_leader;
-pub(crate) mod trim_audit;
-pub(crate) mod under_lease;
-mod variables;
+pub(crate) mod tokens;
 
 use std::sync::Arc;
 
 use immutable_chunkmap::map::Map;
 use immutable_chunkmap::set::Set;
 
+pub use agents::desired::{Desired, FIRST_BATCH_THRESHOLD, placement};
+pub use agents::search::{Search, SearchStep};
+pub use backups::restore::{RESTORE_OFFSET, Restore};
+pub use cluster::initialize::{
+    FEATURE_LEVEL, MEMBERS_LEVEL, SAFETY_LEVEL, SCALE_LEVEL, first_version,
+};
 pub(crate) use context::Context;
-pub use create_dispatch::supports_action;
-pub use desired::{Desired, FIRST_BATCH_THRESHOLD, placement};
 pub use diff::changed_keys;
-pub use enrollment::{EnrollmentCheck, EnrollmentLimits};
-pub use failure_threshold::GateReading;
-pub use initialize::{FEATURE_LEVEL, MEMBERS_LEVEL, SAFETY_LEVEL, SCALE_LEVEL, first_version};
+pub use dispatches::create_dispatch::supports_action;
+pub use groups::variables::check_variables_size;
 pub use load::LoadError;
-pub use restore::{RESTORE_OFFSET, Restore};
 pub use retention::{is_bare, is_past_retention};
-pub use search::{Search, SearchStep};
-pub use variables::check_variables_size;
+pub use rollouts::failure_threshold::GateReading;
+pub use tokens::enrollment::{EnrollmentCheck, EnrollmentLimits};
 
 use crate::effect::Effect;
 use crate::ids::{ConfigHash, DispatchId, InstanceUid, NodeId, RolloutId};
@@ -175,7 +117,7 @@ pub struct Fleet {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Derived {
     /// Groups by the label values that their selectors require.
-    groups: group_index::GroupIndex,
+    groups: groups::group_index::GroupIndex,
     /// Agents without a description.
     undescribed: Index<InstanceUid>,
     /// Held or queued deliveries by agent, oldest dispatch first.
@@ -196,8 +138,8 @@ struct Derived {
     token_hashes: Index<([u8; 32], Arc<str>)>,
     /// Idempotency keys, oldest first.
     idempotency_order: Index<(u64, Arc<str>)>,
-    /// The search index of agents; see `search`.
-    postings: postings::Postings,
+    /// The search index of agents; see `agents::search`.
+    postings: agents::postings::Postings,
     /// Bodies that no version uses, oldest first.
     staged: Index<(u64, ConfigHash)>,
     /// Pairs of a candidate version and its group. The candidate is the version of the group's current or latest

@@ -10,8 +10,10 @@
 //! A proposal that changes nothing reports nothing. `shapes` defines how objects are represented. Records never
 //! contain secrets or hashes of secrets; bodies and long texts are replaced with their hashes.
 
+pub(crate) mod by_operator;
 mod json;
 mod shapes;
+pub(crate) mod trim_audit;
 
 use std::sync::Arc;
 

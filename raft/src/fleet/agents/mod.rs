@@ -1,0 +1,10 @@
+//! Agents: their sessions, reports and labels, their desired configuration, and the search for them.
+
+pub(super) mod desired;
+pub(crate) mod forget_agent;
+pub(crate) mod node_batch;
+pub(crate) mod note_read;
+pub(crate) mod note_silence;
+pub(super) mod postings;
+pub(super) mod search;
+pub(crate) mod set_labels;

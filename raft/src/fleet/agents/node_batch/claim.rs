@@ -1,0 +1,137 @@
+//! Makes a node the owner of an agent's session.
+//!
+//! Each session has a fence, a number that grows with every claim. To take over a session from another node, the claim
+//! must contain that session's current fence. As a result, the latest connection wins and a delayed claim for a closed
+//! connection fails.
+
+use std::sync::Arc;
+
+use super::Owner;
+use super::report::{apply_update, is_within_limits};
+use crate::effect::Effect;
+use crate::fleet::context::Context;
+use crate::fleet::rollouts::rollout_failures::ReportedFailure;
+use crate::fleet::{Fleet, SAFETY_LEVEL};
+use crate::ids::{Fence, InstanceUid};
+use crate::outcome::OpOutcome;
+use crate::records::{AgentRecord, AgentUpdate, ConfigState, Session, Transport};
+
+impl Fleet {
+    /// Grants `owner` a new session for the agent, and creates the agent's record if there is none.
+    ///
+    /// `first_report` is applied only if the agent has no description yet.
+    ///
+    /// The feature level `SAFETY_LEVEL` records an unhealthy first report by setting `since_ms` to `first_seen_ms`.
+    /// Later levels do not. This special case remains so that replaying old entries produces the same state.
+    pub(super) fn claim(
+        &mut self,
+        cx: &mut Context<'_>,
+        owner: Owner,
+        uid: InstanceUid,
+        expected_fence: Option<Fence>,
+        (transport, first_report): (Transport, Option<&AgentUpdate>),
+    ) -> OpOutcome {
+        let stored = self.agents.get(&uid).cloned();
+        let created = stored.is_none();
+        let mut last_sequence = None;
+        match &stored {
+            None if self.agents.len() >= owner.agents_max as usize => {
+                return OpOutcome::AgentLimit;
+            }
+            None => {}
+            Some(agent) => {
+                if let Some(current) = self.valid_session(agent) {
+                    if !owner.owns(agent) && expected_fence != Some(current.fence) {
+                        return OpOutcome::Conflict(current);
+                    }
+                    cx.effect(Effect::SessionMoved {
+                        uid,
+                        from: current.node,
+                        fence: current.fence,
+                    });
+                } else if agent.session.is_none() {
+                    last_sequence = agent.released().and_then(|released| released.last_sequence);
+                }
+            }
+        }
+        let fence = self.next_fence();
+        let mut agent = stored.map_or_else(|| new_record(cx, owner, uid), Arc::unwrap_or_clone);
+        agent.session = Some(Session {
+            node: owner.node,
+            epoch: owner.epoch,
+            fence,
+            transport,
+        });
+        agent.released = None;
+        let first_report = first_report.filter(|_| !agent.is_described());
+        let mut updated =
+            first_report.and_then(|report| with_report(&agent, owner, report, cx.wall_ms));
+        if let Some(health) = updated.as_mut().and_then(|updated| updated.health.as_mut())
+            && !health.healthy
+            && agent.health.is_none()
+            && self.meta.feature_level == SAFETY_LEVEL
+        {
+            health.since_ms = agent.first_seen_ms;
+        }
+        let failure = updated
+            .as_ref()
+            .and_then(|updated| ReportedFailure::of(&agent, updated));
+        let may_change_group = created || updated.is_some();
+        self.put_agent(cx, updated.unwrap_or(agent));
+        cx.effect(Effect::AgentChanged {
+            uid,
+            may_change_group,
+        });
+        if let Some(failure) = failure {
+            self.record_failure(cx, uid, &failure);
+        }
+        OpOutcome::Granted {
+            fence,
+            last_sequence,
+            created,
+        }
+    }
+
+    /// Allocates a fence that is higher than all earlier ones.
+    pub(in crate::fleet) fn next_fence(&mut self) -> Fence {
+        let meta = self.meta_mut();
+        meta.fence = meta.fence.saturating_add(1);
+        Fence(meta.fence)
+    }
+}
+
+/// Returns a copy of the record with the first report applied. Returns `None` if the record would be too large; the
+/// session is then granted without the report.
+fn with_report(
+    agent: &AgentRecord,
+    owner: Owner,
+    first_report: &AgentUpdate,
+    wall_ms: u64,
+) -> Option<AgentRecord> {
+    let mut updated = agent.clone();
+    apply_update(&mut updated, first_report, wall_ms);
+    updated.home = owner.node;
+    updated.last_change_ms = wall_ms;
+    is_within_limits(&updated).then_some(updated)
+}
+
+pub(super) fn new_record(cx: &Context<'_>, owner: Owner, uid: InstanceUid) -> AgentRecord {
+    AgentRecord {
+        uid,
+        description: Arc::default(),
+        server_labels: Vec::new(),
+        capabilities: 0,
+        health: None,
+        config: ConfigState::default(),
+        effective: None,
+        components_hash: None,
+        components: None,
+        packages: None,
+        home: owner.node,
+        session: None,
+        released: None,
+        first_seen_ms: cx.wall_ms,
+        last_change_ms: cx.wall_ms,
+        custom_capabilities: Vec::new(),
+    }
+}

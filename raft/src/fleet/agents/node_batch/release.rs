@@ -1,0 +1,45 @@
+//! Ends a node's ownership of an agent's session.
+//!
+//! Only the owner can release a session. It must pass the fence (the number that it received for its claim), so that a
+//! delayed release cannot end a newer session.
+
+use super::Owner;
+use crate::effect::Effect;
+use crate::fleet::Fleet;
+use crate::fleet::context::Context;
+use crate::ids::{Fence, InstanceUid};
+use crate::outcome::OpOutcome;
+use crate::records::{ReleaseReason, Released};
+
+impl Fleet {
+    pub(super) fn release(
+        &mut self,
+        cx: &mut Context<'_>,
+        owner: Owner,
+        uid: InstanceUid,
+        fence: Fence,
+        (reason, last_sequence): (ReleaseReason, Option<u64>),
+    ) -> OpOutcome {
+        let Some(agent) = self.agents.get(&uid) else {
+            return OpOutcome::NotOwner;
+        };
+        let current_fence = agent.session.map(|session| session.fence);
+        if !owner.owns(agent) || current_fence != Some(fence) {
+            return OpOutcome::NotOwner;
+        }
+        let mut agent = (**agent).clone();
+        agent.session = None;
+        agent.released = Some(Box::new(Released {
+            reason,
+            at_ms: cx.time_ms,
+            wall_ms: cx.wall_ms,
+            last_sequence,
+        }));
+        self.put_agent(cx, agent);
+        cx.effect(Effect::AgentChanged {
+            uid,
+            may_change_group: false,
+        });
+        OpOutcome::Done
+    }
+}

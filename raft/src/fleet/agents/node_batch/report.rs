@@ -1,0 +1,199 @@
+//! Updates an agent's record with a status report, which the node that owns the agent's session has forwarded.
+//!
+//! A report that only repeats stored values changes nothing.
+
+use std::sync::Arc;
+
+use super::Owner;
+use crate::effect::Effect;
+use crate::fleet::context::Context;
+use crate::fleet::limits::{DETAIL_BYTES_MAX, OPAQUE_HASH_BYTES_MAX};
+use crate::fleet::rollouts::rollout_failures::{ReportedFailure, to_config_hash};
+use crate::fleet::sizes::record_bytes;
+use crate::fleet::{Fleet, SCALE_LEVEL};
+use crate::ids::InstanceUid;
+use crate::outcome::OpOutcome;
+use crate::records::{AgentRecord, AgentUpdate, ConfigReport, ConfigState, ConfigStatus, Health};
+
+impl Fleet {
+    pub(super) fn report(
+        &mut self,
+        cx: &mut Context<'_>,
+        owner: Owner,
+        uid: InstanceUid,
+        update: &AgentUpdate,
+    ) -> OpOutcome {
+        let Some(stored) = self.agents.get(&uid) else {
+            return OpOutcome::NotOwner;
+        };
+        if !owner.owns(stored) {
+            return OpOutcome::NotOwner;
+        }
+        let mut agent = (**stored).clone();
+        // If the agent is already unhealthy when it is offered a new configuration, record that the offer is not the
+        // cause. Lower feature levels do not record this.
+        if self.meta.feature_level >= SCALE_LEVEL
+            && update
+                .sent_hash
+                .is_some_and(|hash| !stored.config.has_seen(hash))
+            && let Some(health) = &mut agent.health
+        {
+            health.precedes_offer = !health.healthy;
+        }
+        apply_update(&mut agent, update, cx.wall_ms);
+        agent.home = owner.node;
+        if agent == **stored {
+            return OpOutcome::Done;
+        }
+        if !is_within_limits(&agent) {
+            return OpOutcome::TooLarge;
+        }
+        let may_change_group = agent.description != stored.description;
+        agent.last_change_ms = cx.wall_ms;
+        let failure = ReportedFailure::of(stored, &agent);
+        let recovered_hash = stored
+            .config
+            .failed_hash
+            .filter(|_| agent.config.failed_hash.is_none());
+        self.put_agent(cx, agent);
+        cx.effect(Effect::AgentChanged {
+            uid,
+            may_change_group,
+        });
+        if let Some(failure) = failure {
+            self.record_failure(cx, uid, &failure);
+        }
+        if let Some(hash) = recovered_hash {
+            self.withdraw_failure(cx, uid, hash);
+        }
+        OpOutcome::Done
+    }
+}
+
+/// Merges the parts that are present in `update` into the record.
+pub(super) fn apply_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_ms: u64) {
+    if let Some(description) = &update.description {
+        agent.description = Arc::clone(description);
+    }
+    if let Some(capabilities) = update.capabilities.filter(|bits| *bits != 0) {
+        agent.capabilities = capabilities;
+    }
+    if let Some(health) = &update.health {
+        agent.health = Some(merge_health(agent.health.as_ref(), health, wall_ms));
+    }
+    // Record the offer before the status: if an update contains both, the offer happened first.
+    if let Some(hash) = update.sent_hash {
+        agent.config.sent_hash = Some(hash);
+    }
+    let is_unhealthy = agent.health.as_ref().is_some_and(|health| !health.healthy);
+    if let Some(report) = &update.config {
+        apply_config_report(&mut agent.config, report, is_unhealthy);
+    }
+    clear_resolved_failure(&mut agent.config, is_unhealthy);
+    if let Some(effective) = update.effective {
+        agent.effective = Some(effective);
+    }
+    if let Some(hash) = &update.components_hash
+        && agent.components_hash.as_deref() != Some(hash)
+    {
+        agent.components_hash = Some(hash.as_slice().into());
+        agent.components = None;
+    }
+    if let Some(components) = update.components {
+        agent.components = Some(components);
+    }
+    if let Some(packages) = &update.packages {
+        agent.packages = Some(Box::new(packages.clone()));
+    }
+    if let Some(names) = &update.custom_capabilities {
+        agent.custom_capabilities.clone_from(names);
+    }
+}
+
+/// Combines the reported health with the stored one. `since_ms` only changes when `healthy` changes.
+fn merge_health(stored: Option<&Health>, reported: &Health, wall_ms: u64) -> Health {
+    let unchanged = stored.filter(|stored| stored.healthy == reported.healthy);
+    Health {
+        since_ms: unchanged.map_or(wall_ms, |stored| stored.since_ms),
+        precedes_offer: unchanged.is_some_and(|stored| stored.precedes_offer),
+        ..reported.clone()
+    }
+}
+
+/// Updates the configuration status.
+///
+/// A failure and its message are kept until the same hash is applied or another hash fails. Applying another hash, for
+/// example after a rollback, does not clear the failure. A hash that cannot be from this server, because its length
+/// differs, is never recorded as failed.
+fn apply_config_report(config: &mut ConfigState, report: &ConfigReport, is_unhealthy: bool) {
+    let previous_hash = to_config_hash(config.reported_hash.as_deref());
+    let previous_status = std::mem::replace(&mut config.status, report.status);
+    config.reported_hash = (!report.hash.is_empty()).then(|| report.hash.clone());
+    let Some(hash) = to_config_hash(Some(&report.hash)) else {
+        return;
+    };
+    let error = match report.status {
+        ConfigStatus::Failed => Arc::clone(&report.error),
+        // A supervisor reports APPLIED for an unchanged hash, even while its collector crashes.
+        ConfigStatus::Applied
+            if is_unhealthy
+                && previous_status == ConfigStatus::Failed
+                && previous_hash == Some(hash) =>
+        {
+            if config.failed_hash == Some(hash) {
+                return;
+            }
+            "the agent is still unhealthy".into()
+        }
+        // The agent returned to its previous configuration without reporting a result for the newest offer.
+        ConfigStatus::Applied
+            if previous_status == ConfigStatus::Applying
+                && previous_hash.is_some_and(|previous_hash| previous_hash != hash)
+                && previous_hash == config.sent_hash =>
+        {
+            config.failed_hash = previous_hash;
+            config.error = "the agent went back to another configuration".into();
+            return;
+        }
+        ConfigStatus::Applied | ConfigStatus::Applying | ConfigStatus::Unset => return,
+    };
+    config.failed_hash = Some(hash);
+    config.error = error;
+}
+
+/// Clears a failure once the agent has reported both APPLIED for the failed hash and good health, in either order.
+fn clear_resolved_failure(config: &mut ConfigState, is_unhealthy: bool) {
+    let running_hash = to_config_hash(config.reported_hash.as_deref());
+    let is_applied = config.status == ConfigStatus::Applied && running_hash == config.failed_hash;
+    if is_applied && running_hash.is_some() && !is_unhealthy {
+        config.failed_hash = None;
+        config.error = Arc::default();
+    }
+}
+
+/// Returns `true` if the record as a whole, and its reported hashes and texts, are within their size limits.
+pub(super) fn is_within_limits(agent: &AgentRecord) -> bool {
+    let opaque_hashes = [
+        agent.config.reported_hash.as_deref(),
+        agent.components_hash.as_deref(),
+        agent
+            .packages
+            .as_ref()
+            .map(|packages| packages.offered_hash.as_slice()),
+    ];
+    let health = agent.health.as_ref();
+    let texts = [
+        health.map(|health| &health.status),
+        health.map(|health| &health.last_error),
+        Some(&agent.config.error),
+    ];
+    opaque_hashes
+        .into_iter()
+        .flatten()
+        .all(|hash| hash.len() <= OPAQUE_HASH_BYTES_MAX)
+        && texts
+            .into_iter()
+            .flatten()
+            .all(|text| text.len() <= DETAIL_BYTES_MAX)
+        && record_bytes(agent) <= AgentRecord::BYTES_MAX
+}

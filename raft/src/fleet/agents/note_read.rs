@@ -1,0 +1,64 @@
+//! `NoteRead`: records that an operator has read an agent's report unredacted. Its only effect is an audit record.
+
+use serde::{Deserialize, Serialize};
+
+use crate::fleet::Fleet;
+use crate::fleet::audit::Json;
+use crate::fleet::context::Context;
+use crate::fleet::sizes::{HASH, UID};
+use crate::ids::{BodyHash, InstanceUid};
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
+
+/// Records that an operator reads unredacted data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteRead {
+    /// The agent.
+    pub agent: InstanceUid,
+    /// The kind of data.
+    pub body: RawBody,
+    /// The hash of the body, if it has one.
+    pub hash: Option<BodyHash>,
+}
+
+/// A reported body that operators can read unredacted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RawBody {
+    /// The effective configuration.
+    EffectiveConfig,
+    /// The health tree.
+    Health,
+    /// The component list.
+    Components,
+}
+
+impl Command for NoteRead {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        UID + 1 + 1 + HASH
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        if fleet.agent(self.agent).is_none() {
+            return Err(Rejection::UnknownAgent(self.agent));
+        }
+        let body = match self.body {
+            RawBody::EffectiveConfig => "effective-config",
+            RawBody::Health => "health",
+            RawBody::Components => "components",
+        };
+        let details = Json::object([
+            ("body", Json::from(body)),
+            ("hash", Json::or_null(self.hash.map(Json::text))),
+        ]);
+        cx.audit("agent.read_raw", &self.agent, Json::Null, details);
+        Ok(Outcome::Done)
+    }
+}

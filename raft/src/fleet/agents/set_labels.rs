@@ -1,0 +1,101 @@
+//! `SetLabels`: replaces the labels that operators gave an agent. This may change the agent's group.
+//!
+//! Labels of the enrollment token are always kept, because they identify the team or system that the agent belongs to.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::effect::Effect;
+use crate::fleet::Fleet;
+use crate::fleet::audit::Json;
+use crate::fleet::context::{Context, check_length};
+use crate::fleet::limits::{
+    SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX,
+    SERVER_LABELS_MAX,
+};
+use crate::fleet::sizes::{NUMBER, UID, record_bytes, text_bytes};
+use crate::fleet::tokens::create_enrollment_token::labels_fit;
+use crate::ids::InstanceUid;
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
+use crate::records::AgentRecord;
+
+/// Replaces the labels that operators gave an agent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetLabels {
+    /// The agent.
+    pub agent: InstanceUid,
+    /// The complete new set of labels. If a key is repeated, its last value is used. Limits are
+    /// [`crate::fleet::limits::SERVER_LABELS_MAX`] and related constants.
+    pub labels: Vec<(Arc<str>, Arc<str>)>,
+}
+
+impl Command for SetLabels {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        let labels = self.labels.iter();
+        let labels = labels.map(|(key, value)| text_bytes(key) + text_bytes(value));
+        UID + NUMBER + labels.sum::<usize>()
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let mut labels = validated_labels(self)?;
+        labels.extend(fleet.token_labels(self.agent).iter().cloned());
+        let labels: Vec<_> = labels.into_iter().collect();
+        if !labels_fit(&labels) {
+            return Err(Rejection::TooLarge(
+                "labels with those of the enrollment token".into(),
+            ));
+        }
+        let stored = fleet.agent(self.agent);
+        let stored = stored.ok_or(Rejection::UnknownAgent(self.agent))?;
+        if stored.server_labels == labels {
+            return Ok(Outcome::Done);
+        }
+        let mut agent = (**stored).clone();
+        agent.server_labels = labels;
+        // This only happens if an older version of Ampora stored a report without leaving space for these labels.
+        if record_bytes(&agent) > AgentRecord::BYTES_MAX {
+            return Err(Rejection::TooLarge("record".into()));
+        }
+        cx.audit(
+            "agent.label",
+            &self.agent,
+            Json::labels(&stored.server_labels),
+            Json::labels(&agent.server_labels),
+        );
+        agent.last_change_ms = cx.wall_ms;
+        fleet.put_agent(cx, agent);
+        cx.effect(Effect::AgentChanged {
+            uid: self.agent,
+            may_change_group: true,
+        });
+        Ok(Outcome::Done)
+    }
+}
+
+/// Checks the limits. Returns the labels sorted by key, without duplicates.
+fn validated_labels(proposal: &SetLabels) -> Result<BTreeMap<Arc<str>, Arc<str>>, Rejection> {
+    if proposal.labels.len() > SERVER_LABELS_MAX {
+        return Err(Rejection::TooLarge("number of labels".into()));
+    }
+    let mut bytes = 0;
+    for (key, value) in &proposal.labels {
+        check_length(key, SERVER_LABEL_KEY_BYTES_MAX, "key of a label")?;
+        check_length(value, SERVER_LABEL_VALUE_BYTES_MAX, "value of a label")?;
+        bytes += key.len() + value.len();
+    }
+    if bytes > SERVER_LABELS_BYTES_MAX {
+        return Err(Rejection::TooLarge("labels".into()));
+    }
+    Ok(proposal.labels.iter().cloned().collect())
+}

@@ -1,0 +1,49 @@
+//! `ByOperator`: applies an operator's proposal and appends its audit record.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::fleet::Fleet;
+use crate::fleet::context::{Context, check_length};
+use crate::fleet::limits::TEXT_BYTES_MAX;
+use crate::fleet::sizes::text_bytes;
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, Proposal, ProposerKind, deserialize_inner};
+
+/// A proposal by an operator. Changes leave an audit record in the same entry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ByOperator {
+    /// The client's address; empty if unknown.
+    pub from: Arc<str>,
+    /// The operator's proposal; see [`Proposal::proposer`] for the allowed ones.
+    #[serde(deserialize_with = "deserialize_inner")]
+    pub proposal: Box<Proposal>,
+}
+
+impl Command for ByOperator {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::System
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        text_bytes(&self.from) + 1 + self.proposal.size()
+    }
+
+    /// Performs an operator's proposal and appends the audit record of its changes. `from` is the operator's address.
+    fn apply<'a>(&'a self, fleet: &mut Fleet, cx: &mut Context<'a>) -> Result<Outcome, Rejection> {
+        let Self { from, proposal } = self;
+        check_length(from, TEXT_BYTES_MAX, "address")?;
+        match proposal.proposer() {
+            ProposerKind::Operator | ProposerKind::Preparation => cx.by_operator(from),
+            ProposerKind::System => return Err(Rejection::NotForOperators),
+        }
+        let outcome = proposal.apply(fleet, cx)?;
+        fleet.append_audit_record(cx);
+        Ok(outcome)
+    }
+}

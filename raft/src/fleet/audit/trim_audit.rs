@@ -1,0 +1,54 @@
+//! `TrimAudit`: removes the oldest audit records, in steps. The rest of the chain does not change.
+
+use serde::{Deserialize, Serialize};
+
+use crate::fleet::Fleet;
+use crate::fleet::context::Context;
+use crate::fleet::limits::AUDIT_TRIM_MAX;
+use crate::fleet::sizes::NUMBER;
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
+use crate::rows::RowKey;
+
+/// Drops the oldest audit records.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TrimAudit {
+    /// The oldest record that the proposer read. If it changed, another proposal removed records first.
+    pub first: u64,
+    /// The number of records, at most [`crate::fleet::limits::AUDIT_TRIM_MAX`].
+    pub count: u16,
+}
+
+impl Command for TrimAudit {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::System
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        2 * NUMBER
+    }
+
+    /// Removes `count` records, starting with `first`. Does nothing if they have already been removed.
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let Self { first, count } = *self;
+        let mut head = (*fleet.audit).clone();
+        if head.last == 0 || head.first != first {
+            return Ok(Outcome::Done);
+        }
+        let stored_count = (head.last + 1).saturating_sub(first);
+        let count = u64::from(count.min(AUDIT_TRIM_MAX)).min(stored_count);
+        if count == 0 {
+            return Ok(Outcome::Done);
+        }
+        for seq in first..first + count {
+            cx.put(RowKey::Audit(seq), None);
+        }
+        head.first += count;
+        fleet.put_audit_head(cx, head);
+        Ok(Outcome::Done)
+    }
+}

@@ -1,0 +1,60 @@
+//! `NoteBackup`: records a scheduled backup, so that every node can report the age of the last backup and the schedule
+//! survives a failover.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::fleet::audit::Json;
+use crate::fleet::context::{Context, check_length};
+use crate::fleet::limits::KEY_BYTES_MAX;
+use crate::fleet::sizes::{NUMBER, text_bytes};
+use crate::fleet::{Fleet, SCALE_LEVEL};
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
+use crate::records::LastBackup;
+use crate::rows::RowKey;
+
+/// Records that a scheduled backup was stored under this name. The name has at most 128 bytes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteBackup {
+    /// The name of the backup.
+    pub name: Arc<str>,
+    /// The backup.
+    pub backup: LastBackup,
+}
+
+impl Command for NoteBackup {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::System
+    }
+
+    fn level(&self) -> u16 {
+        SCALE_LEVEL
+    }
+
+    fn size(&self) -> usize {
+        text_bytes(&self.name) + 2 * NUMBER
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let Self { ref name, backup } = *self;
+        check_length(name, KEY_BYTES_MAX, "name of a backup")?;
+        fleet.last_backup = Some(backup);
+        cx.dirty(RowKey::LastBackup);
+        let after = Json::object([("index", Json::from(backup.index))]);
+        fleet.record_event(cx, "backup", ("backup.save", name), after);
+        Ok(Outcome::Done)
+    }
+}
+
+impl Fleet {
+    /// Returns the age of the last scheduled backup at the fleet time `fleet_ms`. The age includes periods in which the
+    /// cluster was stopped.
+    pub fn backup_age_ms(&self, fleet_ms: u64) -> Option<u64> {
+        Some(
+            self.deadline_ms(fleet_ms)
+                .saturating_sub(self.last_backup?.taken_ms),
+        )
+    }
+}

@@ -1,0 +1,84 @@
+//! `CreateJoinToken`: creates a token with which new nodes can join the cluster.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::fleet::audit::Json;
+use crate::fleet::context::{Context, check_length};
+use crate::fleet::limits::{JOIN_TOKENS_MAX, JOIN_USES_MAX, KEY_BYTES_MAX};
+use crate::fleet::sizes::{HASH, NUMBER, text_bytes};
+use crate::fleet::{Fleet, limit_reached};
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
+use crate::records::JoinToken;
+
+/// Creates a join token with a new id.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreateJoinToken {
+    /// The token.
+    pub token: JoinToken,
+}
+
+impl Command for CreateJoinToken {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        2
+    }
+
+    fn size(&self) -> usize {
+        join_token_bytes(&self.token)
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let new_token = &self.token;
+        check_length(&new_token.id, KEY_BYTES_MAX, "id of a token")?;
+        if new_token.uses == 0 || new_token.uses > JOIN_USES_MAX {
+            return Err(Rejection::TooLarge("uses of a join token".into()));
+        }
+        if fleet.join_tokens.get(&new_token.id).is_some()
+            || fleet.join_token(&new_token.hash).is_some()
+        {
+            return Err(Rejection::TokenExists(Arc::clone(&new_token.id)));
+        }
+        let is_full = fleet.join_tokens.len() >= JOIN_TOKENS_MAX;
+        let expired = is_full
+            .then(|| fleet.oldest_expired(cx.deadline_ms))
+            .flatten();
+        if is_full && expired.is_none() {
+            return Err(limit_reached("join tokens", JOIN_TOKENS_MAX));
+        }
+        if let Some(expired) = expired {
+            fleet.remove_join_token(cx, &expired);
+        }
+        let token = JoinToken {
+            created_by: Arc::clone(cx.actor),
+            redeemed: Vec::new(),
+            ..new_token.clone()
+        };
+        let after = Json::from(&token);
+        cx.audit("join_token.create", &token.id, Json::Null, after);
+        fleet.put_join_token(cx, token);
+        Ok(Outcome::JoinToken(Arc::clone(&new_token.id)))
+    }
+}
+
+impl Fleet {
+    /// Finds the expired token to remove when there are too many. Other expired tokens are kept, so that a node whose
+    /// join response was lost can repeat the request.
+    fn oldest_expired(&self, now_ms: u64) -> Option<Arc<str>> {
+        let expired = self
+            .join_tokens()
+            .filter(|token| token.expires_ms <= now_ms);
+        let oldest = expired.min_by(|a, b| (a.expires_ms, &a.id).cmp(&(b.expires_ms, &b.id)));
+        oldest.map(|token| Arc::clone(&token.id))
+    }
+}
+
+fn join_token_bytes(token: &JoinToken) -> usize {
+    let redeemed = NUMBER + token.redeemed.len() * (HASH + NUMBER);
+    text_bytes(&token.id) + HASH + 3 * NUMBER + text_bytes(&token.created_by) + redeemed
+}

@@ -1,0 +1,44 @@
+//! `DeleteJoinToken`: revokes a join token.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::fleet::audit::Json;
+use crate::fleet::context::Context;
+use crate::fleet::sizes::text_bytes;
+use crate::fleet::{Fleet, SAFETY_LEVEL};
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
+
+/// Revokes a join token.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteJoinToken {
+    /// The id.
+    pub id: Arc<str>,
+}
+
+impl Command for DeleteJoinToken {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        SAFETY_LEVEL
+    }
+
+    fn size(&self) -> usize {
+        text_bytes(&self.id)
+    }
+
+    /// Revokes a join token. Nodes that joined with it stay members.
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let id = &self.id;
+        let token = fleet.join_tokens.get(id);
+        let token = token.ok_or_else(|| Rejection::UnknownToken(Arc::clone(id)))?;
+        let before = Json::from(&**token);
+        cx.audit("join_token.delete", id, before, Json::Null);
+        fleet.remove_join_token(cx, id);
+        Ok(Outcome::Done)
+    }
+}

@@ -1,0 +1,55 @@
+//! `DrainNode`: starts the shutdown of a node.
+
+use serde::{Deserialize, Serialize};
+
+use crate::effect::Effect;
+use crate::fleet::Fleet;
+use crate::fleet::context::Context;
+use crate::fleet::sizes::NUMBER;
+use crate::ids::{Epoch, NodeId};
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
+use crate::records::Liveness;
+
+/// Starts the shutdown of a node. Its leases are released; its sessions stay until the node releases them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DrainNode {
+    /// The node.
+    pub node: NodeId,
+    /// The node's epoch. The proposal is rejected unless this epoch is live.
+    pub epoch: Epoch,
+}
+
+impl Command for DrainNode {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::System
+    }
+
+    fn level(&self) -> u16 {
+        2
+    }
+
+    fn size(&self) -> usize {
+        2 * NUMBER
+    }
+
+    /// Starts the shutdown of a node. The node keeps its agent sessions until it releases them, and must renew its
+    /// liveness lease until then.
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let Self { node, epoch } = *self;
+        if fleet.live_node(node, epoch).is_none() {
+            return Err(Rejection::Fenced(epoch));
+        }
+        if !fleet.is_draining(node) {
+            let lease = fleet.liveness(node).map(|lease| **lease);
+            let liveness = Liveness {
+                draining: true,
+                ..lease.unwrap_or(Liveness::UNSEEN)
+            };
+            fleet.put_liveness(cx, node, liveness);
+            cx.effect(Effect::NodeChanged { node });
+        }
+        fleet.release_leases(cx, node);
+        Ok(Outcome::Done)
+    }
+}

@@ -1,0 +1,39 @@
+//! `LeaderStart`: starts a grace period after an election, so that nodes can find the new leader before any of them is
+//! marked dead.
+
+use serde::{Deserialize, Serialize};
+
+use crate::fleet::Fleet;
+use crate::fleet::context::Context;
+use crate::fleet::sizes::NUMBER;
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
+
+/// Announces a new leader, and starts a grace period during which no node is marked dead.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaderStart {
+    /// The length of the grace period in fleet time.
+    pub grace_ms: u64,
+}
+
+impl Command for LeaderStart {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::System
+    }
+
+    fn level(&self) -> u16 {
+        2
+    }
+
+    fn size(&self) -> usize {
+        NUMBER
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let grace_ms = self.grace_ms;
+        let mut head = (*fleet.head).clone();
+        head.floor_ms = head.floor_ms.max(cx.time_ms.saturating_add(grace_ms));
+        fleet.put_cluster_head(cx, head);
+        Ok(Outcome::Done)
+    }
+}

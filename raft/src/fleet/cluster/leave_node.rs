@@ -1,0 +1,44 @@
+//! `LeaveNode`: completes the shutdown of a node.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::fleet::Fleet;
+use crate::fleet::context::Context;
+use crate::fleet::sizes::NUMBER;
+use crate::ids::{Epoch, NodeId};
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
+
+/// Completes the orderly shutdown of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaveNode {
+    /// The node.
+    pub node: NodeId,
+    /// The node's epoch. The proposal is rejected unless this epoch is live.
+    pub epoch: Epoch,
+}
+
+impl Command for LeaveNode {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::System
+    }
+
+    fn level(&self) -> u16 {
+        2
+    }
+
+    fn size(&self) -> usize {
+        2 * NUMBER
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let Self { node, epoch } = *self;
+        let record = fleet.live_node(node, epoch).map(Arc::clone);
+        let record = record.ok_or(Rejection::Fenced(epoch))?;
+        fleet.mark_node_dead(cx, Arc::unwrap_or_clone(record));
+        fleet.release_leases(cx, node);
+        Ok(Outcome::Done)
+    }
+}

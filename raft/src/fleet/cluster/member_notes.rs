@@ -1,0 +1,98 @@
+//! Records which nodes an operator has demoted to learners or removed from the cluster.
+
+use std::sync::Arc;
+
+use crate::fleet::context::Context;
+use crate::fleet::load::contradiction;
+use crate::fleet::{Fleet, LoadError, MEMBERS_LEVEL};
+use crate::ids::NodeId;
+use crate::records::MemberNote;
+use crate::rows::RowKey;
+
+impl Fleet {
+    /// Iterates over the nodes that an operator demoted, sorted by id. They may still be voters until the leader has
+    /// changed the membership.
+    pub fn demoted_nodes(&self) -> impl Iterator<Item = NodeId> {
+        let notes = (&self.member_notes).into_iter();
+        notes
+            .filter(|(_, note)| ***note == MemberNote::Held)
+            .map(|(node, _)| *node)
+    }
+
+    /// Returns `true` if an operator demoted the node.
+    pub fn is_demoted(&self, node: NodeId) -> bool {
+        let note = self.member_notes.get(&node);
+        note.is_some_and(|note| **note == MemberNote::Held)
+    }
+
+    /// Iterates over the last [`crate::fleet::limits::REMOVED_MAX`] removed nodes with their keys, sorted by id.
+    pub fn removed_peers(&self) -> impl Iterator<Item = (NodeId, [u8; 32])> {
+        let notes = (&self.member_notes).into_iter();
+        notes.filter_map(|(node, note)| match **note {
+            MemberNote::Removed { key, .. } => Some((*node, key)),
+            MemberNote::Held => None,
+        })
+    }
+
+    /// Returns the removed node that had this key, or `None` if that node has since joined again with the same key.
+    pub fn removed_peer(&self, key: &[u8; 32]) -> Option<NodeId> {
+        let removed = self.removed_peers().filter(|(_, other)| other == key);
+        let last = removed.last().map(|(node, _)| node);
+        last.filter(|_| self.peer_with_key(key).is_none())
+    }
+
+    pub(in crate::fleet) fn put_member_note(
+        &mut self,
+        cx: &mut Context<'_>,
+        node: NodeId,
+        note: MemberNote,
+    ) {
+        cx.dirty(RowKey::MemberNote(node));
+        self.member_notes.insert_cow(node, Arc::new(note));
+    }
+
+    pub(in crate::fleet) fn drop_member_note(&mut self, cx: &mut Context<'_>, node: NodeId) {
+        if self.member_notes.remove_cow(&node).is_some() {
+            cx.dirty(RowKey::MemberNote(node));
+        }
+    }
+
+    /// Records the removal of a node. Below [`MEMBERS_LEVEL`] nothing is recorded, because older versions cannot read
+    /// the row.
+    pub(in crate::fleet) fn record_node_removal(&mut self, cx: &mut Context<'_>, node: NodeId) {
+        let key = self.peer(node).map(|peer| peer.key);
+        let is_listed = self.head.removed.binary_search(&node).is_ok();
+        let should_record = is_listed && self.meta.feature_level >= MEMBERS_LEVEL;
+        let Some(key) = key.filter(|_| should_record) else {
+            self.drop_member_note(cx, node);
+            return;
+        };
+        let name = self.node(node).map(|record| Arc::clone(&record.name));
+        let note = MemberNote::Removed {
+            key,
+            name: name.unwrap_or_default(),
+            removed_ms: cx.wall_ms,
+        };
+        self.put_member_note(cx, node, note);
+    }
+
+    pub(in crate::fleet) fn member_note_keys(&self) -> impl Iterator<Item = RowKey> {
+        let notes = (&self.member_notes).into_iter();
+        notes.map(|(node, _)| RowKey::MemberNote(*node))
+    }
+
+    pub(in crate::fleet) fn check_member_notes(&self) -> Result<(), LoadError> {
+        for (node, note) in &self.member_notes {
+            let is_removed = self.is_removed(*node);
+            let is_consistent = match **note {
+                MemberNote::Held => !is_removed,
+                MemberNote::Removed { .. } => is_removed,
+            };
+            if !is_consistent {
+                let message = "it does not match the state of the node";
+                return Err(contradiction(RowKey::MemberNote(*node), message));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,76 @@
+//! `RemoveNode`: removes a node from the fleet.
+
+use serde::{Deserialize, Serialize};
+
+use crate::fleet::audit::Json;
+use crate::fleet::context::Context;
+use crate::fleet::limits::REMOVED_MAX;
+use crate::fleet::sizes::NUMBER;
+use crate::fleet::{Fleet, MEMBERS_LEVEL};
+use crate::ids::NodeId;
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
+
+/// Removes a node that is no longer a member. Its sessions and leases become void, and its id is never reused.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveNode {
+    /// The node.
+    pub node: NodeId,
+}
+
+impl Command for RemoveNode {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        2
+    }
+
+    fn size(&self) -> usize {
+        NUMBER
+    }
+
+    /// Removes a node. The proposer must ensure that it is no longer a member of the cluster.
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let node = self.node;
+        if fleet.nodes.get(&node).is_none() && fleet.peers.get(&node).is_none() {
+            return Err(Rejection::UnknownNode(node));
+        }
+        let name = fleet.nodes.get(&node).map(|record| &record.name);
+        let address = fleet.peers.get(&node).map(|peer| &peer.address);
+        let before = Json::object([
+            ("address", Json::or_null(address)),
+            ("name", Json::or_null(name)),
+        ]);
+        cx.audit("node.remove", &node, before, Json::Null);
+        fleet.retire_node(cx, node);
+        Ok(Outcome::Done)
+    }
+}
+
+impl Fleet {
+    /// Removes the rows of a node, and reserves its id.
+    pub(in crate::fleet) fn retire_node(&mut self, cx: &mut Context<'_>, node: NodeId) {
+        let mut head = (*self.head).clone();
+        head.next_node = self.next_node_id();
+        if let Err(index) = head.removed.binary_search(&node) {
+            head.removed.insert(index, node);
+        }
+        if head.removed.len() > REMOVED_MAX {
+            let oldest = head.removed.remove(0);
+            // Never lower `removed_below`, so that all ids dropped from the list stay reserved.
+            // Below `MEMBERS_LEVEL` it is overwritten anyway, so that the result is the same as in older versions.
+            let is_lower = oldest.0 < head.removed_below;
+            if !is_lower || self.meta.feature_level < MEMBERS_LEVEL {
+                head.removed_below = oldest.0;
+            }
+            self.drop_member_note(cx, oldest);
+        }
+        self.put_cluster_head(cx, head);
+        self.record_node_removal(cx, node);
+        self.end_leases_after_failure(cx, node);
+        self.remove_node_rows(cx, node);
+        self.remove_node_token(cx, node);
+    }
+}

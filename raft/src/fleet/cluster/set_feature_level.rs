@@ -1,0 +1,59 @@
+//! `SetFeatureLevel`: raises the feature level of the cluster.
+
+use serde::{Deserialize, Serialize};
+
+use crate::fleet::audit::Json;
+use crate::fleet::context::Context;
+use crate::fleet::sizes::NUMBER;
+use crate::fleet::{FEATURE_LEVEL, Fleet};
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
+
+/// Raises the feature level to one that every node supports.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetFeatureLevel {
+    /// The new level, not lower than the current one.
+    pub level: u16,
+}
+
+impl Command for SetFeatureLevel {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        NUMBER
+    }
+
+    /// Raises the feature level. Only the current nodes are checked here; a node that joins later is checked when it
+    /// joins.
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let level = self.level;
+        let current = fleet.meta.feature_level;
+        if level < current {
+            return Err(Rejection::LevelTooLow { level, current });
+        }
+        let lowest_peer_level = fleet.peers().map(|peer| peer.level).min();
+        let highest = lowest_peer_level
+            .unwrap_or(FEATURE_LEVEL)
+            .min(FEATURE_LEVEL);
+        if level > highest && level > current {
+            return Err(Rejection::LevelTooHigh { level, highest });
+        }
+        if level > current {
+            let to_json = |level: u16| Json::from(u32::from(level));
+            cx.audit(
+                "feature_level.set",
+                &level,
+                to_json(current),
+                to_json(level),
+            );
+            fleet.meta_mut().feature_level = level;
+        }
+        Ok(Outcome::Done)
+    }
+}

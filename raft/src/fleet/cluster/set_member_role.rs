@@ -1,0 +1,72 @@
+//! `SetMemberRole`: stores the role (voter or learner) that an operator wants a member to have.
+//!
+//! The leader changes the membership accordingly, with separate Raft membership entries. Because the role is stored,
+//! later leaders respect it too.
+
+use serde::{Deserialize, Serialize};
+
+use crate::fleet::audit::Json;
+use crate::fleet::context::Context;
+use crate::fleet::sizes::NUMBER;
+use crate::fleet::{Fleet, MEMBERS_LEVEL};
+use crate::ids::NodeId;
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
+use crate::records::{MemberNote, MemberRole};
+
+/// Sets the desired role of a member. The leader carries it out.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetMemberRole {
+    /// The member.
+    pub node: NodeId,
+    /// The role that the proposer read, for the audit record.
+    pub before: MemberRole,
+    /// The new role.
+    pub role: MemberRole,
+}
+
+impl Command for SetMemberRole {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        MEMBERS_LEVEL
+    }
+
+    fn size(&self) -> usize {
+        NUMBER + 2
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let Self { node, before, role } = *self;
+        if fleet.nodes.get(&node).is_none() && fleet.peers.get(&node).is_none() {
+            return Err(Rejection::UnknownNode(node));
+        }
+        let (was_demoted, is_demoted) = (fleet.is_demoted(node), role == MemberRole::Learner);
+        let to_json = |is_demoted: bool, role: MemberRole| {
+            Json::object([
+                ("held", Json::from(is_demoted)),
+                ("role", Json::from(role.as_str())),
+            ])
+        };
+        if before != role || was_demoted != is_demoted {
+            let action = match role {
+                MemberRole::Voter => "node.promote",
+                MemberRole::Learner => "node.demote",
+            };
+            cx.audit(
+                action,
+                &node,
+                to_json(was_demoted, before),
+                to_json(is_demoted, role),
+            );
+        }
+        if !is_demoted {
+            fleet.drop_member_note(cx, node);
+        } else if !was_demoted {
+            fleet.put_member_note(cx, node, MemberNote::Held);
+        }
+        Ok(Outcome::Done)
+    }
+}

@@ -1,0 +1,88 @@
+//! `DeleteConfiguration`: removes a configuration that no group uses, oldest versions first.
+//!
+//! The name can be used again. Version numbers then start at 1.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::fleet::audit::Json;
+use crate::fleet::context::Context;
+use crate::fleet::retention::BODY_ROWS;
+use crate::fleet::sizes::text_bytes;
+use crate::fleet::{Fleet, SAFETY_LEVEL};
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
+
+/// Removes a configuration that no group uses. Takes several entries if it has many versions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteConfiguration {
+    /// Its name.
+    pub name: Arc<str>,
+}
+
+impl Command for DeleteConfiguration {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        SAFETY_LEVEL
+    }
+
+    fn size(&self) -> usize {
+        text_bytes(&self.name)
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let name = &self.name;
+        let stored = fleet.configurations.get(name).cloned();
+        let stored = stored.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
+        if let Some(group) = fleet.first_group_using(name) {
+            return Err(Rejection::ConfigurationInUse {
+                configuration: Arc::clone(name),
+                group,
+            });
+        }
+        let before = Json::object([
+            ("newest", Json::from(stored.newest)),
+            ("versions", Json::from(stored.versions.len() as u64)),
+        ]);
+        cx.audit("configuration.delete", name, before, Json::Null);
+        let mut count = 0_usize;
+        for version in &stored.versions {
+            // One more row is needed for the configuration itself.
+            if cx.rows_left() <= BODY_ROWS {
+                break;
+            }
+            fleet.release_body(cx, version.hash);
+            count += 1;
+        }
+        let more = count < stored.versions.len();
+        if more {
+            let mut remaining = Arc::unwrap_or_clone(stored);
+            remaining.versions.drain(..count);
+            fleet.put_configuration(cx, remaining);
+        } else {
+            fleet.remove_configuration(cx, name);
+        }
+        Ok(Outcome::Removed {
+            count: u32::try_from(count).unwrap_or(u32::MAX),
+            more,
+        })
+    }
+}
+
+impl Fleet {
+    /// Returns the first group that uses a version of the configuration.
+    fn first_group_using(&self, name: &str) -> Option<Arc<str>> {
+        let mut groups = self.groups(None);
+        let found = groups.find(|group| {
+            let assignment = group.assignment.iter();
+            let mut versions =
+                assignment.flat_map(|assigned| assigned.settled.iter().chain(&assigned.next));
+            versions.any(|version| *version.configuration == *name)
+        });
+        found.map(|group| Arc::clone(&group.name))
+    }
+}

@@ -1,0 +1,80 @@
+//! `CancelDispatch`: cancels an operator's instruction to agents.
+//!
+//! A dispatch has one delivery for each agent. Each entry cancels a limited number of queued deliveries. No further
+//! deliveries are created, and those already sent are not affected.
+
+use serde::{Deserialize, Serialize};
+
+use super::expand_dispatch::deliveries_outcome;
+use super::mark_deliveries::finished;
+use crate::fleet::Fleet;
+use crate::fleet::audit::Json;
+use crate::fleet::context::Context;
+use crate::fleet::limits::DELIVERIES_STEP;
+use crate::fleet::sizes::NUMBER;
+use crate::ids::DispatchId;
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
+use crate::records::{DeliveryState, DispatchState, StopReason};
+
+/// Cancels the queued deliveries of a dispatch.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CancelDispatch {
+    /// The dispatch.
+    pub dispatch: DispatchId,
+}
+
+impl Command for CancelDispatch {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        NUMBER
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        fleet.cancel_dispatch(cx, self.dispatch)
+    }
+}
+
+impl Fleet {
+    pub(in crate::fleet) fn cancel_dispatch(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: DispatchId,
+    ) -> Result<Outcome, Rejection> {
+        let dispatch = self
+            .dispatches
+            .get(&id)
+            .ok_or(Rejection::UnknownDispatch(id))?;
+        let is_expanding = matches!(dispatch.state, DispatchState::Expanding { .. });
+        let mut queued: Vec<_> = self.queued_agents(id).take(DELIVERIES_STEP + 1).collect();
+        let has_more = queued.len() > DELIVERIES_STEP;
+        queued.truncate(DELIVERIES_STEP);
+        if is_expanding || !queued.is_empty() {
+            let before = Json::object([
+                ("expanding", Json::from(is_expanding)),
+                ("queued", Json::from(dispatch.counts.queued)),
+            ]);
+            cx.audit("dispatch.cancel", &id, before, Json::Null);
+            self.change_progress(cx, id, |progress| {
+                progress.stopped.get_or_insert(StopReason::Cancelled);
+            });
+        }
+        for uid in &queued {
+            if let Some(delivery) = self.delivery(id, *uid) {
+                let cancelled = finished(delivery, cx, DeliveryState::Cancelled);
+                self.put_delivery(cx, cancelled);
+            }
+        }
+        if is_expanding {
+            self.change_dispatch(cx, id, |dispatch| dispatch.state = DispatchState::Active);
+        }
+        Ok(deliveries_outcome(queued.len(), has_more))
+    }
+}

@@ -1,0 +1,175 @@
+//! Stores the variables of groups.
+//!
+//! The files of a version may refer to variables. *Rendering* replaces these references with the values of a group. The
+//! unrendered version is called the *template*.
+//!
+//! An assignment refers to a version by the hash of its rendered files. Rollouts, quarantines and agents therefore
+//! treat a changed value like any other new version.
+
+use std::sync::Arc;
+
+use crate::fleet::Fleet;
+use crate::fleet::audit::Json;
+use crate::fleet::context::Context;
+use crate::fleet::limits::{VARIABLES_BYTES_MAX, VARIABLES_MAX};
+use crate::ids::ConfigHash;
+use crate::outcome::Rejection;
+use crate::proposal::{PutGroup, Rendered};
+use crate::records::{Group, GroupVariables, Rendering, Rollout, Variables, VersionRef};
+use crate::rows::RowKey;
+
+/// Checks the number and the total size of a group's variables.
+///
+/// # Errors
+/// If they exceed [`VARIABLES_MAX`] or [`VARIABLES_BYTES_MAX`].
+pub fn check_variables_size(values: &Variables) -> Result<(), Rejection> {
+    let sizes = values.iter().map(|(name, value)| name.len() + value.len());
+    if values.len() > VARIABLES_MAX || sizes.sum::<usize>() > VARIABLES_BYTES_MAX {
+        return Err(Rejection::TooLarge("set of variables".into()));
+    }
+    Ok(())
+}
+
+impl Fleet {
+    /// The variables of a group; empty if the group does not exist.
+    pub fn variables(&self, group: &str) -> &Variables {
+        static NONE: Variables = Variables::new();
+        self.variables.get(group).map_or(&NONE, |row| &row.values)
+    }
+
+    /// Returns the renderings that have this hash and a stored template. Visits every group that has variables.
+    pub fn renderings(&self, hash: ConfigHash) -> impl Iterator<Item = &Rendering> {
+        let rows = (&self.variables).into_iter();
+        rows.flat_map(|(_, row)| &row.renderings)
+            .filter(move |rendering| rendering.hash == hash)
+            .filter(|rendering| {
+                self.body(&rendering.template)
+                    .is_some_and(|body| body.is_complete())
+            })
+    }
+
+    /// Returns `true` if the version still exists, and the group has what is needed to render it.
+    pub(in crate::fleet) fn can_offer(&self, group: &str, version: &VersionRef) -> bool {
+        // If the hashes are equal, rendering changed nothing, and the stored files are offered as they are.
+        self.template_hash_of(version) == Some(version.hash)
+            || self.rendering_of(group, version).is_some()
+    }
+
+    /// Returns the hash of the version before rendering, or `None` if the version no longer exists.
+    fn template_hash_of(&self, version: &VersionRef) -> Option<ConfigHash> {
+        let found = self.find_version(&version.configuration, Some(version.version));
+        found.ok().map(|found| found.hash)
+    }
+
+    fn rendering_of(&self, group: &str, version: &VersionRef) -> Option<&Rendering> {
+        let mut renderings = self.variables.get(group)?.renderings.iter();
+        let template = self.template_hash_of(version)?;
+        renderings
+            .find(|rendering| rendering.hash == version.hash && rendering.template == template)
+    }
+
+    /// Returns the version to assign, with the hash of its rendered files. Fails if the proposer rendered an outdated
+    /// version or used outdated values.
+    pub(in crate::fleet) fn rendered_version(
+        &self,
+        request: &PutGroup,
+        rendered: &Rendered,
+    ) -> Result<Option<VersionRef>, Rejection> {
+        check_variables_size(&rendered.values)?;
+        let are_values_current =
+            rendered.sets_values || rendered.values == *self.variables(&request.name);
+        match (self.version_to_assign(request)?, rendered.hashes) {
+            (None, None) if are_values_current => Ok(None),
+            (Some(version), Some((template, hash)))
+                if are_values_current && version.hash == template =>
+            {
+                Ok(Some(VersionRef { hash, ..version }))
+            }
+            _ => Err(Rejection::RenderingOutdated(Arc::clone(&request.name))),
+        }
+    }
+
+    /// Returns the variables and renderings to store for a changed group.
+    ///
+    /// Only the renderings of the next, settled and previous versions are kept. No others are needed, because
+    /// rollouts and reverts only switch between these versions until the group is changed again.
+    pub(in crate::fleet) fn variables_after_change(
+        &self,
+        group: &Group,
+        rollout: &Rollout,
+        rendered: Option<&Rendered>,
+    ) -> GroupVariables {
+        let values = rendered.map_or(self.variables(&group.name), |rendered| &rendered.values);
+        let hashes = rendered.and_then(|rendered| rendered.hashes);
+        let new_rendering =
+            hashes
+                .filter(|(template, hash)| template != hash)
+                .map(|(template, hash)| Rendering {
+                    hash,
+                    template,
+                    values: values.clone(),
+                });
+        let mut renderings = Vec::from_iter(new_rendering);
+        let assignment = group.assignment.iter();
+        let versions =
+            assignment.flat_map(|assignment| assignment.next.iter().chain(&assignment.settled));
+        for version in versions.chain(&rollout.previous) {
+            let kept = self.rendering_of(&group.name, version).filter(|old| {
+                !renderings
+                    .iter()
+                    .any(|new| new.hash == old.hash && new.template == old.template)
+            });
+            renderings.extend(kept.cloned());
+        }
+        GroupVariables {
+            values: values.clone(),
+            renderings,
+        }
+    }
+
+    /// After a revert, resets the group's variables to the values with which its version was rendered. Otherwise the
+    /// next assignment would reuse the values that were just reverted.
+    pub(in crate::fleet) fn revert_variables(&mut self, cx: &mut Context<'_>, group: &Group) {
+        let rendering = group
+            .assigned()
+            .and_then(|version| self.rendering_of(&group.name, version));
+        if let Some((rendering, row)) = rendering.zip(self.variables.get(&group.name)) {
+            let row = GroupVariables {
+                values: rendering.values.clone(),
+                renderings: row.renderings.clone(),
+            };
+            self.put_variables(cx, &group.name, row);
+        }
+    }
+
+    /// Audits a group change before it is stored. Values may be secret, so only the variable names are recorded.
+    pub(in crate::fleet) fn audit_put_group(
+        &self,
+        cx: &mut Context<'_>,
+        group: &Group,
+        values: &Variables,
+    ) {
+        let old = self.variables(&group.name);
+        let removed = old.keys().filter(|name| !values.contains_key(*name));
+        let added_or_updated = values
+            .keys()
+            .filter(|name| old.get(*name) != values.get(*name));
+        let changed: Vec<&str> = added_or_updated
+            .chain(removed)
+            .map(|name| &**name)
+            .collect();
+        let mut after = Json::from(group);
+        if let Json::Object(fields) = &mut after
+            && !changed.is_empty()
+        {
+            fields.insert("changed_variables", Json::Text(changed.join(", ")));
+        }
+        let before = Json::or_null(self.group(&group.name).map(|old| &**old));
+        cx.audit("group.put", &group.name, before, after);
+    }
+
+    pub(in crate::fleet) fn variable_row_keys(&self) -> impl Iterator<Item = RowKey> {
+        let rows = (&self.variables).into_iter();
+        rows.map(|(name, _)| RowKey::Variables(Arc::clone(name)))
+    }
+}

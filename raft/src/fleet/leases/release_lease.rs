@@ -1,0 +1,44 @@
+//! `ReleaseLease`: releases a named lease, so that another node can acquire it.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::fleet::Fleet;
+use crate::fleet::context::Context;
+use crate::fleet::sizes::{NUMBER, text_bytes};
+use crate::ids::Fence;
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
+
+/// Releases a named lease that is still held under this fence.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReleaseLease {
+    /// The lease.
+    pub name: Arc<str>,
+    /// The fence.
+    pub fence: Fence,
+}
+
+impl Command for ReleaseLease {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::System
+    }
+
+    fn level(&self) -> u16 {
+        2
+    }
+
+    fn size(&self) -> usize {
+        text_bytes(&self.name) + NUMBER
+    }
+
+    /// Releases a lease. Does nothing if the lease is no longer held with this fence.
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let Self { ref name, fence } = *self;
+        if fleet.holds(name, fence) {
+            fleet.remove_lease(cx, name);
+        }
+        Ok(Outcome::Done)
+    }
+}

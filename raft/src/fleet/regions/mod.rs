@@ -1,0 +1,4 @@
+//! Regions: the links to other clusters, and the rollouts that those clusters start here.
+
+pub(crate) mod change_region;
+mod invited_rollouts;

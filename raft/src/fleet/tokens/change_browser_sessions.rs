@@ -1,0 +1,97 @@
+//! `ChangeBrowserSessions`: signs browsers in and out. The sessions of an API token are stored in one row, which is
+//! removed with the token.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::fleet::audit::Json;
+use crate::fleet::context::Context;
+use crate::fleet::sizes::{HASH, text_bytes};
+use crate::fleet::{Fleet, SAFETY_LEVEL};
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
+use crate::records::{BrowserChange, BrowserSessions, Token};
+use crate::rows::RowKey;
+
+/// Signs a browser in or out under the API token with this id. An expired or used login link starts no session.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeBrowserSessions {
+    /// The id of the API token.
+    pub token: Arc<str>,
+    /// The change.
+    pub change: BrowserChange,
+}
+
+impl Command for ChangeBrowserSessions {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        SAFETY_LEVEL
+    }
+
+    fn size(&self) -> usize {
+        text_bytes(&self.token) + 1 + 2 * HASH
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let Self {
+            token: ref id,
+            change,
+        } = *self;
+        if fleet.tokens.get(id).is_none() {
+            return Err(Rejection::UnknownToken(Arc::clone(id)));
+        }
+        let before = fleet.browser_sessions(id).cloned().unwrap_or_default();
+        let Some(after) = before.with_change(change, cx.deadline_ms) else {
+            return Ok(Outcome::Done);
+        };
+        let action = match change {
+            BrowserChange::SignIn(_) | BrowserChange::RedeemLink { .. } => "session.create",
+            BrowserChange::CreateLink(_) => "session.link",
+            BrowserChange::SignOut(_) => "session.delete",
+        };
+        cx.audit(action, id, Json::Null, Json::Null);
+        cx.dirty(RowKey::BrowserSessions(Arc::clone(id)));
+        fleet
+            .browser_sessions
+            .insert_cow(Arc::clone(id), Arc::new(after));
+        Ok(Outcome::Done)
+    }
+}
+
+impl Fleet {
+    /// Returns the API token with this id.
+    pub fn token_with_id(&self, id: &str) -> Option<&Arc<Token>> {
+        self.tokens.get(id)
+    }
+
+    /// Returns the browser sessions of the API token with this id.
+    pub fn browser_sessions(&self, token_id: &str) -> Option<&Arc<BrowserSessions>> {
+        self.browser_sessions.get(token_id)
+    }
+
+    /// Ends the sessions of a token that is removed or replaced.
+    pub(in crate::fleet) fn end_browser_sessions(
+        &mut self,
+        cx: &mut Context<'_>,
+        token_id: &Arc<str>,
+    ) {
+        if self.browser_sessions.remove_cow(token_id).is_some() {
+            cx.dirty(RowKey::BrowserSessions(Arc::clone(token_id)));
+        }
+    }
+
+    /// Ends all sessions after a restore. The backup may contain sessions whose users have since signed out.
+    pub(in crate::fleet) fn end_all_browser_sessions(&mut self, cx: &mut Context<'_>) {
+        self.browser_session_keys().for_each(|key| cx.dirty(key));
+        self.browser_sessions = Default::default();
+    }
+
+    pub(in crate::fleet) fn browser_session_keys(&self) -> impl Iterator<Item = RowKey> {
+        let rows = (&self.browser_sessions).into_iter();
+        rows.map(|(token_id, _)| RowKey::BrowserSessions(Arc::clone(token_id)))
+    }
+}

@@ -1,0 +1,87 @@
+//! `CreateEnrollmentToken`: creates an enrollment token with a new id.
+//!
+//! As with `CreateToken`, the outcome contains the created token.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::fleet::audit::Json;
+use crate::fleet::context::{Context, check_length};
+use crate::fleet::limits::{
+    ENROLLMENT_TOKENS_MAX, KEY_BYTES_MAX, SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX,
+    SERVER_LABELS_BYTES_MAX, SERVER_LABELS_MAX, TEXT_BYTES_MAX,
+};
+use crate::fleet::sizes::{HASH, NUMBER, text_bytes};
+use crate::fleet::{Fleet, limit_reached};
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
+use crate::records::EnrollmentToken;
+
+/// Creates an enrollment token with a new id.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreateEnrollmentToken {
+    /// The token. `apply` sets its creator.
+    pub token: EnrollmentToken,
+}
+
+impl Command for CreateEnrollmentToken {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        enrollment_token_bytes(&self.token)
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let token = &self.token;
+        check_length(&token.id, KEY_BYTES_MAX, "id of a token")?;
+        check_length(&token.name, TEXT_BYTES_MAX, "name of a token")?;
+        for (key, value) in &token.labels {
+            check_length(key, SERVER_LABEL_KEY_BYTES_MAX, "key of a label")?;
+            check_length(value, SERVER_LABEL_VALUE_BYTES_MAX, "value of a label")?;
+        }
+        if !labels_fit(&token.labels) {
+            return Err(Rejection::TooLarge("labels of a token".into()));
+        }
+        // The id of a revoked token stays taken until all its enrollments have been removed.
+        let has_old_enrollments = fleet.enrolled_agent_count(&token.id) > 0;
+        if has_old_enrollments || fleet.enrollment_tokens.get(&token.id).is_some() {
+            return Err(Rejection::TokenExists(Arc::clone(&token.id)));
+        }
+        if fleet.enrollment_tokens.len() >= ENROLLMENT_TOKENS_MAX {
+            return Err(limit_reached("enrollment tokens", ENROLLMENT_TOKENS_MAX));
+        }
+        let token = EnrollmentToken {
+            created_by: Arc::clone(cx.actor),
+            ..token.clone()
+        };
+        let after = Json::from(&token);
+        cx.audit("enrollment_token.create", &token.id, Json::Null, after);
+        fleet.put_enrollment_token(cx, token.clone());
+        Ok(Outcome::EnrollmentToken(Arc::new(token)))
+    }
+}
+
+/// Returns `true` if the labels fit into an agent record.
+pub(in crate::fleet) fn labels_fit(labels: &[(Arc<str>, Arc<str>)]) -> bool {
+    let bytes = labels.iter().map(|(key, value)| key.len() + value.len());
+    labels.len() <= SERVER_LABELS_MAX && bytes.sum::<usize>() <= SERVER_LABELS_BYTES_MAX
+}
+
+fn enrollment_token_bytes(token: &EnrollmentToken) -> usize {
+    let labels = token.labels.iter();
+    let labels = labels.map(|(key, value)| text_bytes(key) + text_bytes(value));
+    text_bytes(&token.id)
+        + text_bytes(&token.name)
+        + HASH
+        + 5 * NUMBER
+        + 3
+        + labels.sum::<usize>()
+        + text_bytes(&token.created_by)
+}

@@ -1,0 +1,64 @@
+//! `CreateToken`: creates an API token with a new id.
+//!
+//! The outcome contains the created token. If a caller retries a request with a newly generated secret, the outcome
+//! shows that the stored token still has the secret of the first attempt.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::fleet::audit::Json;
+use crate::fleet::context::{Context, check_length};
+use crate::fleet::limits::{KEY_BYTES_MAX, TEXT_BYTES_MAX, TOKENS_MAX};
+use crate::fleet::sizes::{NUMBER, token_bytes};
+use crate::fleet::{Fleet, limit_reached};
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
+use crate::records::{Token, TokenNote};
+
+/// Creates a token with a new id.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreateToken {
+    /// The token.
+    pub token: Token,
+    /// Wall time at which the token expires, for display.
+    pub expires_wall_ms: Option<u64>,
+}
+
+impl Command for CreateToken {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        token_bytes(&self.token) + 1 + NUMBER
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let Self {
+            ref token,
+            expires_wall_ms,
+        } = *self;
+        check_length(&token.id, KEY_BYTES_MAX, "id of a token")?;
+        check_length(&token.name, TEXT_BYTES_MAX, "name of a token")?;
+        if fleet.tokens.get(&token.id).is_some() {
+            return Err(Rejection::TokenExists(Arc::clone(&token.id)));
+        }
+        if fleet.tokens.len() >= TOKENS_MAX {
+            return Err(limit_reached("tokens", TOKENS_MAX));
+        }
+        cx.audit("token.create", &token.id, Json::Null, Json::from(token));
+        fleet.put_token_record(cx, token.clone());
+        let note = TokenNote {
+            token: Arc::clone(&token.id),
+            created_by: Arc::clone(cx.actor),
+            expires_wall_ms,
+        };
+        fleet.put_token_note(cx, note);
+        Ok(Outcome::Token(Arc::new(token.clone())))
+    }
+}

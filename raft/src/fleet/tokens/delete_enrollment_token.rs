@@ -1,0 +1,43 @@
+//! `DeleteEnrollmentToken`: revokes an enrollment token.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::fleet::Fleet;
+use crate::fleet::audit::Json;
+use crate::fleet::context::Context;
+use crate::fleet::sizes::text_bytes;
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
+
+/// Revokes an enrollment token. The enrollments of its agents become void.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteEnrollmentToken {
+    /// The id.
+    pub id: Arc<str>,
+}
+
+impl Command for DeleteEnrollmentToken {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        text_bytes(&self.id)
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let id = &self.id;
+        let token = fleet.enrollment_token(id);
+        let token = token.ok_or_else(|| Rejection::UnknownToken(Arc::clone(id)))?;
+        let before = Json::from(&**token);
+        cx.audit("enrollment_token.delete", id, before, Json::Null);
+        fleet.remove_enrollment_token(cx, id);
+        Ok(Outcome::Done)
+    }
+}

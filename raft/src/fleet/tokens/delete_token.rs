@@ -1,0 +1,104 @@
+//! `DeleteToken`: revokes an API token.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::effect::Effect;
+use crate::fleet::Fleet;
+use crate::fleet::audit::Json;
+use crate::fleet::context::Context;
+use crate::fleet::sizes::text_bytes;
+use crate::ids::NodeId;
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
+use crate::records::{Role, Token, TokenNote};
+use crate::rows::RowKey;
+
+/// Revokes a token.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteToken {
+    /// The id.
+    pub id: Arc<str>,
+}
+
+impl Command for DeleteToken {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        text_bytes(&self.id)
+    }
+
+    /// Revokes an API token. An admin token can only be revoked if another admin token is valid for at least as long,
+    /// so that administrators cannot lock themselves out.
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let id = &self.id;
+        let token = fleet.tokens.get(id).cloned();
+        let token = token.ok_or_else(|| Rejection::UnknownToken(Arc::clone(id)))?;
+        let outlasts = |other: &Token| match (other.expires_at_ms, token.expires_at_ms) {
+            (None, _) => true,
+            (Some(_), None) => false,
+            (Some(other), Some(own)) => other >= own && cx.deadline_ms < other,
+        };
+        let is_replacement =
+            |other: &Token| other.role == Role::Admin && other.id != *id && outlasts(other);
+        if token.role == Role::Admin && !fleet.tokens().any(|other| is_replacement(other)) {
+            return Err(Rejection::LastAdminToken);
+        }
+        cx.audit("token.delete", id, Json::from(&*token), Json::Null);
+        fleet.remove_token(cx, &token);
+        Ok(Outcome::Done)
+    }
+}
+
+impl Fleet {
+    /// Returns the creator of an API token and the wall time of its expiry; `None` for tokens that nodes created
+    /// themselves.
+    pub fn token_note(&self, id: &str) -> Option<&Arc<TokenNote>> {
+        self.token_notes.get(id)
+    }
+
+    pub(in crate::fleet) fn put_token_note(&mut self, cx: &mut Context<'_>, note: TokenNote) {
+        cx.dirty(RowKey::TokenNote(Arc::clone(&note.token)));
+        self.token_notes
+            .insert_cow(Arc::clone(&note.token), Arc::new(note));
+    }
+
+    /// Removes the token that a node created for its own `admin.token`.
+    pub(in crate::fleet) fn remove_node_token(&mut self, cx: &mut Context<'_>, node: NodeId) {
+        if let Some(token) = self.tokens.get(&Token::id_of_node(node)).cloned() {
+            self.remove_token(cx, &token);
+        }
+    }
+
+    /// Removes the tokens that nodes other than `except` created for their own `admin.token`. This is needed when
+    /// the cluster of those nodes no longer exists.
+    pub(in crate::fleet) fn remove_other_node_tokens(
+        &mut self,
+        cx: &mut Context<'_>,
+        except: NodeId,
+    ) {
+        let nodes: Vec<NodeId> = self.tokens().filter_map(|token| token.node()).collect();
+        for node in nodes.into_iter().filter(|node| *node != except) {
+            self.remove_node_token(cx, node);
+        }
+    }
+
+    pub(in crate::fleet) fn remove_token(&mut self, cx: &mut Context<'_>, token: &Token) {
+        let id = &token.id;
+        self.tokens.remove_cow(id);
+        self.derived.unindex_token(token);
+        self.end_browser_sessions(cx, id);
+        cx.dirty(RowKey::Token(Arc::clone(id)));
+        cx.effect(Effect::TokensChanged);
+        if self.token_notes.remove_cow(id).is_some() {
+            cx.dirty(RowKey::TokenNote(Arc::clone(id)));
+        }
+    }
+}

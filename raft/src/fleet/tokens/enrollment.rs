@@ -1,0 +1,398 @@
+//! Enrollment: decides whether an agent may use an enrollment token, and stores which agents use which token.
+//!
+//! An enrolled agent keeps its enrollment while the token exists, even if the token has expired or reached its limit.
+//! An enrollment is *vacant* if its agent was removed, and an *orphan* if its token was revoked.
+
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::Arc;
+
+use crate::effect::Effect;
+use crate::fleet::context::Context;
+use crate::fleet::limits::{ENROLLMENTS_MAX, VACANT_ENROLLMENTS_MAX};
+use crate::fleet::retention::never_configured;
+use crate::fleet::{Fleet, SAFETY_LEVEL, first};
+use crate::ids::InstanceUid;
+use crate::outcome::EnrollmentRefusal;
+use crate::records::{Enrollment, EnrollmentToken};
+use crate::rows::RowKey;
+
+/// The placeholder token id for agents whose token was revoked. Their enrollments are only kept for the labels of that
+/// token.
+const NO_TOKEN: &str = "";
+
+/// The limits configured on a node, in addition to those of the token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EnrollmentLimits {
+    /// `agents.max`.
+    pub agents: u32,
+    /// `agents.max_per_token`.
+    pub per_token: Option<u32>,
+}
+
+/// The result of checking an agent's enrollment token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EnrollmentCheck {
+    /// The agent is enrolled with this token, and the fleet has its record.
+    Enrolled,
+    /// The agent can enroll.
+    Eligible,
+    /// The agent is rejected.
+    Refused(EnrollmentRefusal),
+}
+
+impl Fleet {
+    /// Checks whether an agent can use the token with this id at deadline time `now_ms`.
+    pub fn check_enrollment(
+        &self,
+        agent: InstanceUid,
+        token: &str,
+        now_ms: u64,
+        limits: EnrollmentLimits,
+    ) -> EnrollmentCheck {
+        let refused = EnrollmentCheck::Refused;
+        let Some(token) = self.enrollment_tokens.get(token) else {
+            return refused(EnrollmentRefusal::Revoked);
+        };
+        let has_record = self.agent_record(agent).is_some();
+        let existing = self.enrollments.get(&agent);
+        let is_same_token = existing.is_some_and(|existing| existing.token == token.id);
+        if is_same_token && has_record {
+            return EnrollmentCheck::Enrolled;
+        }
+        let is_bound =
+            existing.is_some_and(|existing| self.enrollment_tokens.get(&existing.token).is_some());
+        if is_bound && !is_same_token {
+            return refused(EnrollmentRefusal::Foreign);
+        }
+        if !has_record && self.agent_records_len() >= limits.agents as usize {
+            return refused(EnrollmentRefusal::AgentLimit);
+        }
+        let present_count = self.present_agent_count(&token.id);
+        let is_full = limits.per_token.is_some_and(|max| present_count >= max);
+        if is_same_token && is_full {
+            return refused(EnrollmentRefusal::TokenLimit);
+        }
+        if is_same_token {
+            return EnrollmentCheck::Eligible;
+        }
+        if token.expires_at_ms.is_some_and(|at| at <= now_ms) {
+            return refused(EnrollmentRefusal::Expired);
+        }
+        let used = self.enrolled_agent_count(&token.id);
+        if token.uses.is_some_and(|uses| used >= uses) {
+            return refused(EnrollmentRefusal::Spent);
+        }
+        if is_full {
+            return refused(EnrollmentRefusal::TokenLimit);
+        }
+        if existing.is_none() && self.enrollments.len() >= ENROLLMENTS_MAX {
+            return refused(EnrollmentRefusal::AgentLimit);
+        }
+        EnrollmentCheck::Eligible
+    }
+
+    /// The number of agents that are enrolled with a token and were not removed. `agents.max_per_token` limits it.
+    pub fn present_agent_count(&self, token: &str) -> u32 {
+        self.enrolled_agent_count(token)
+            .saturating_sub(self.vacant_count(token))
+    }
+
+    /// Returns the enrollment token whose secret has this SHA-256.
+    pub fn enrollment_token_by_hash(&self, hash: &[u8; 32]) -> Option<&Arc<EnrollmentToken>> {
+        let from = Included((*hash, Arc::<str>::from("")));
+        let mut entries = self
+            .derived
+            .enrollment_hashes
+            .range::<([u8; 32], Arc<str>), _>((from, Unbounded));
+        let (_, id) = entries.next().filter(|(found, _)| found == hash)?;
+        self.enrollment_tokens.get(id)
+    }
+
+    /// Returns the enrollment token with this id.
+    pub fn enrollment_token(&self, id: &str) -> Option<&Arc<EnrollmentToken>> {
+        self.enrollment_tokens.get(id)
+    }
+
+    /// Iterates over the enrollment tokens after `after`, sorted by id.
+    pub fn enrollment_tokens(
+        &self,
+        after: Option<&str>,
+    ) -> impl Iterator<Item = &Arc<EnrollmentToken>> {
+        let from = after.map_or(Unbounded, |id| Excluded(Arc::<str>::from(id)));
+        self.enrollment_tokens
+            .range::<Arc<str>, _>((from, Unbounded))
+            .map(|(_, token)| token)
+    }
+
+    /// Returns the token and labels of an enrolled agent.
+    pub fn enrollment(&self, agent: InstanceUid) -> Option<&Arc<Enrollment>> {
+        self.enrollments.get(&agent)
+    }
+
+    /// Returns the labels that an agent has from its enrollment token. Operators cannot change them while that token
+    /// exists.
+    pub fn token_labels(&self, agent: InstanceUid) -> &[(Arc<str>, Arc<str>)] {
+        let binding = self.enrollments.get(&agent);
+        let binding =
+            binding.filter(|binding| self.enrollment_tokens.get(&binding.token).is_some());
+        binding.map_or(&[][..], |binding| &binding.labels)
+    }
+
+    /// The number of enrollments of a token. Includes agents that were removed.
+    pub fn enrolled_agent_count(&self, token: &str) -> u32 {
+        self.derived
+            .enrolled_agent_count
+            .get(token)
+            .map_or(0, |len| **len)
+    }
+
+    /// The number of enrollments of a token whose agents were removed.
+    fn vacant_count(&self, token: &str) -> u32 {
+        self.derived.vacant_count.get(token).map_or(0, |len| **len)
+    }
+
+    /// Returns `true` if there are enrollments of revoked tokens, which a sweep must remove.
+    pub fn has_orphans(&self) -> bool {
+        first(&self.derived.orphans).is_some()
+    }
+
+    pub(in crate::fleet) fn put_enrollment_token(
+        &mut self,
+        cx: &mut Context<'_>,
+        token: EnrollmentToken,
+    ) {
+        cx.dirty(RowKey::EnrollmentToken(Arc::clone(&token.id)));
+        cx.effect(Effect::TokensChanged);
+        self.derived
+            .enrollment_hashes
+            .insert_cow((token.hash, Arc::clone(&token.id)));
+        self.enrollment_tokens
+            .insert_cow(Arc::clone(&token.id), Arc::new(token));
+    }
+
+    /// Revokes a token. Its enrollments become void immediately. This entry removes as many of them as its row limit
+    /// allows.
+    pub(in crate::fleet) fn remove_enrollment_token(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: &Arc<str>,
+    ) {
+        let Some(token) = self.enrollment_tokens.remove_cow(id) else {
+            return;
+        };
+        cx.dirty(RowKey::EnrollmentToken(Arc::clone(id)));
+        cx.effect(Effect::TokensChanged);
+        self.derived
+            .enrollment_hashes
+            .remove_cow(&(token.hash, Arc::clone(id)));
+        if self.enrolled_agent_count(id) > 0 {
+            self.derived.orphans.insert_cow(Arc::clone(id));
+        }
+        self.sweep_orphans(cx, usize::MAX);
+    }
+
+    /// Removes up to `limit` enrollments of revoked tokens.
+    ///
+    /// Agents that never had a configuration or a label from an operator are removed too. The others keep the labels
+    /// of the revoked token until they enroll with another token. If the labels were kept beyond that, an agent with
+    /// any other token could obtain them by using the same uid.
+    pub(in crate::fleet) fn sweep_orphans(&mut self, cx: &mut Context<'_>, limit: usize) {
+        for _ in 0..limit {
+            let Some(token) = first(&self.derived.orphans) else {
+                return;
+            };
+            let Some(agent) = self.enrolled_with(&token).next() else {
+                return;
+            };
+            if cx.rows_left() == 0 || self.is_unmanaged(agent) && !self.evict_agent(cx, agent) {
+                return;
+            }
+            let binding = self.take_enrollment(cx, agent);
+            // From `SAFETY_LEVEL` on, a placeholder enrollment records which labels came from the revoked token.
+            let keeps_labels =
+                self.meta.feature_level >= SAFETY_LEVEL && self.agent_record(agent).is_some();
+            if let Some(binding) =
+                binding.filter(|binding| keeps_labels && !binding.labels.is_empty())
+            {
+                let binding = Enrollment {
+                    token: NO_TOKEN.into(),
+                    ..Arc::unwrap_or_clone(binding)
+                };
+                self.put_enrollment(cx, binding);
+            }
+        }
+    }
+
+    /// Returns `true` if the agent never had a configuration, and all its server labels come from its enrollment token.
+    fn is_unmanaged(&self, agent: InstanceUid) -> bool {
+        let (Some(record), Some(binding)) =
+            (self.agent_record(agent), self.enrollments.get(&agent))
+        else {
+            return false;
+        };
+        let mut labels = record.server_labels.iter();
+        labels.all(|label| binding.labels.contains(label)) && never_configured(record)
+    }
+
+    /// Removes an agent, whether it is connected or not. Returns `false` if that would exceed the entry's row limit.
+    fn evict_agent(&mut self, cx: &mut Context<'_>, uid: InstanceUid) -> bool {
+        let session = self
+            .agent_record(uid)
+            .and_then(|agent| self.valid_session(agent));
+        let is_removed = self.forget(cx, uid);
+        if let Some(session) = session.filter(|_| is_removed) {
+            cx.effect(Effect::SessionMoved {
+                uid,
+                from: session.node,
+                fence: session.fence,
+            });
+        }
+        is_removed
+    }
+
+    /// Iterates over the agents enrolled with a token, sorted by uid.
+    pub fn enrolled_with(&self, token: &Arc<str>) -> impl Iterator<Item = InstanceUid> {
+        let range =
+            (Arc::clone(token), InstanceUid::nil())..=(Arc::clone(token), InstanceUid::max());
+        self.derived
+            .enrolled
+            .range::<(Arc<str>, InstanceUid), _>(range)
+            .map(|(_, agent)| *agent)
+    }
+
+    pub(in crate::fleet) fn put_enrollment(
+        &mut self,
+        cx: &mut Context<'_>,
+        enrollment: Enrollment,
+    ) {
+        self.take_enrollment(cx, enrollment.agent);
+        cx.dirty(RowKey::Enrollment(enrollment.agent));
+        self.index_enrollment(&enrollment);
+        self.enrollments
+            .insert_cow(enrollment.agent, Arc::new(enrollment));
+    }
+
+    pub(in crate::fleet) fn take_enrollment(
+        &mut self,
+        cx: &mut Context<'_>,
+        agent: InstanceUid,
+    ) -> Option<Arc<Enrollment>> {
+        self.mark_occupied(agent);
+        let enrollment = self.enrollments.remove_cow(&agent)?;
+        cx.dirty(RowKey::Enrollment(agent));
+        let token = &enrollment.token;
+        self.derived
+            .enrolled
+            .remove_cow(&(Arc::clone(token), agent));
+        let remaining = self.enrolled_agent_count(token).saturating_sub(1);
+        if remaining == 0 {
+            self.derived.enrolled_agent_count.remove_cow(token);
+            self.derived.orphans.remove_cow(token);
+        } else {
+            self.derived
+                .enrolled_agent_count
+                .insert_cow(Arc::clone(token), Arc::new(remaining));
+        }
+        Some(enrollment)
+    }
+
+    /// Marks the enrollment of a removed agent as vacant.
+    ///
+    /// It is kept, so that no agent with another token can take the uid. If there are too many vacant enrollments,
+    /// one whose token has no use limit is removed.
+    pub(in crate::fleet) fn vacate_enrollment(&mut self, cx: &mut Context<'_>, agent: InstanceUid) {
+        let Some(enrollment) = self.enrollments.get(&agent).cloned() else {
+            return;
+        };
+        if self.enrollment_tokens.get(&enrollment.token).is_none() {
+            self.take_enrollment(cx, agent);
+            return;
+        }
+        self.mark_vacant(&enrollment);
+        if self.derived.vacant.len() > VACANT_ENROLLMENTS_MAX
+            && let Some(evicted) = self.evictable_enrollment()
+        {
+            self.take_enrollment(cx, evicted);
+        }
+    }
+
+    /// Finds a vacant enrollment whose token has no limit of uses.
+    fn evictable_enrollment(&self) -> Option<InstanceUid> {
+        let has_unlimited_uses = |token: &Arc<str>| {
+            let token = self.enrollment_tokens.get(token);
+            token.is_none_or(|token| token.uses.is_none())
+        };
+        let mut tokens = self.derived.vacant_count.into_iter();
+        let (token, _) = tokens.find(|(token, _)| has_unlimited_uses(token))?;
+        let from = Included((Arc::clone(token), InstanceUid::nil()));
+        let mut bindings = self
+            .derived
+            .vacant
+            .range::<(Arc<str>, InstanceUid), _>((from, Unbounded));
+        bindings.next().map(|(_, agent)| *agent)
+    }
+
+    fn mark_vacant(&mut self, enrollment: &Enrollment) {
+        let token = &enrollment.token;
+        self.derived
+            .vacant
+            .insert_cow((Arc::clone(token), enrollment.agent));
+        let len = self.vacant_count(token).saturating_add(1);
+        self.derived
+            .vacant_count
+            .insert_cow(Arc::clone(token), Arc::new(len));
+    }
+
+    /// Marks an enrollment as no longer vacant, because the agent returned or the enrollment is removed.
+    pub(in crate::fleet) fn mark_occupied(&mut self, agent: InstanceUid) {
+        let Some(enrollment) = self.enrollments.get(&agent) else {
+            return;
+        };
+        let key = (Arc::clone(&enrollment.token), agent);
+        if !self.derived.vacant.remove_cow(&key) {
+            return;
+        }
+        let token = key.0;
+        match self.vacant_count(&token).saturating_sub(1) {
+            0 => drop(self.derived.vacant_count.remove_cow(&token)),
+            remaining => drop(
+                self.derived
+                    .vacant_count
+                    .insert_cow(token, Arc::new(remaining)),
+            ),
+        }
+    }
+
+    /// Rebuilds the index of enrollments whose agents were removed.
+    pub(in crate::fleet) fn index_vacant(&mut self) {
+        let bindings = (&self.enrollments).into_iter();
+        let vacant = bindings.filter(|(agent, _)| self.agents.get(agent).is_none());
+        let vacant: Vec<_> = vacant.map(|(_, binding)| Arc::clone(binding)).collect();
+        for binding in vacant {
+            self.mark_vacant(&binding);
+        }
+    }
+
+    pub(in crate::fleet) fn index_enrollment(&mut self, enrollment: &Enrollment) {
+        let token = &enrollment.token;
+        let len = self.enrolled_agent_count(token).saturating_add(1);
+        self.derived
+            .enrolled_agent_count
+            .insert_cow(Arc::clone(token), Arc::new(len));
+        self.derived
+            .enrolled
+            .insert_cow((Arc::clone(token), enrollment.agent));
+    }
+
+    /// Rebuilds the index of revoked tokens that still have enrollments.
+    pub(in crate::fleet) fn index_orphans(&mut self) {
+        let counts = self.derived.enrolled_agent_count.into_iter();
+        let revoked = counts.filter(|(token, _)| {
+            ***token != *NO_TOKEN && self.enrollment_tokens.get(*token).is_none()
+        });
+        let revoked: Vec<_> = revoked.map(|(token, _)| Arc::clone(token)).collect();
+        for token in revoked {
+            self.derived.orphans.insert_cow(token);
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! `PutToken`: creates an API token, or replaces the one with the same id.
+
+use serde::{Deserialize, Serialize};
+
+use crate::fleet::audit::Json;
+use crate::fleet::context::{Context, check_length};
+use crate::fleet::limits::{KEY_BYTES_MAX, TEXT_BYTES_MAX, TOKENS_MAX};
+use crate::fleet::sizes::token_bytes;
+use crate::fleet::{Fleet, limit_reached};
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::{Command, ProposerKind};
+use crate::records::Token;
+
+/// Creates a token, or replaces the one with the same id.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutToken {
+    /// The token.
+    pub token: Token,
+}
+
+impl Command for PutToken {
+    fn proposer(&self) -> ProposerKind {
+        ProposerKind::Operator
+    }
+
+    fn level(&self) -> u16 {
+        1
+    }
+
+    fn size(&self) -> usize {
+        token_bytes(&self.token)
+    }
+
+    fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
+        let token = &self.token;
+        check_length(&token.id, KEY_BYTES_MAX, "id of a token")?;
+        check_length(&token.name, TEXT_BYTES_MAX, "name of a token")?;
+        // A node that was removed during its startup must not recreate its own API token.
+        if let Some(node) = token.node().filter(|node| fleet.is_removed(*node)) {
+            return Err(Rejection::UnknownNode(node));
+        }
+        let stored = fleet.tokens.get(&token.id);
+        match stored {
+            Some(stored) if **stored == *token => return Ok(Outcome::Done),
+            None if fleet.tokens.len() >= TOKENS_MAX => {
+                return Err(limit_reached("tokens", TOKENS_MAX));
+            }
+            Some(_) | None => {}
+        }
+        cx.audit(
+            "token.put",
+            &token.id,
+            Json::or_null(stored.map(|stored| &**stored)),
+            Json::from(token),
+        );
+        fleet.put_token_record(cx, token.clone());
+        Ok(Outcome::Done)
+    }
+}
