@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::outcome::Outcome;
-use crate::proposal::{Entry, Proposal};
+use crate::proposal::Entry;
 
 openraft::declare_raft_types!(
     /// The associated types for openraft.
@@ -16,12 +16,7 @@ pub type Runtime =
 
 impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let proposal = self.proposal.inner();
-        let name = if matches!(proposal, Proposal::ByOperator(_)) {
-            "Asked"
-        } else {
-            proposal.name()
-        };
+        let name = self.proposal.inner().name();
         write!(f, "{name} by {}", self.origin.actor)
     }
 }
