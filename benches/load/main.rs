@@ -7,6 +7,7 @@ mod cluster;
 mod events;
 mod fleet;
 mod flood;
+mod heartbeats;
 mod idle;
 mod nodes;
 mod operator;

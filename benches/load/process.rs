@@ -154,7 +154,7 @@ impl Server {
     }
 
     /// Sends a signal to the process.
-    pub(crate) fn signal(&self, signal: Signal) -> anyhow::Result<()> {
+    fn signal(&self, signal: Signal) -> anyhow::Result<()> {
         Ok(kill(Pid::from_raw(self.pid()?.try_into()?), signal)?)
     }
 

@@ -6,11 +6,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ampora::simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan};
 use clap::Args;
-use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
+use super::heartbeats::HeartbeatFleet;
 use super::process::Server;
 
 /// Options of the measurement.
@@ -94,36 +93,19 @@ impl Throughput {
         }
         let mut rates = Vec::new();
         for contestant in contestants {
-            let replies = contestant.fleet.summary().replies - contestant.replies_before;
+            let replies = contestant.fleet.replies()? - contestant.replies_before;
             let cpu_used = contestant.server.cpu_seconds()? - contestant.cpu_before;
             rates.push(replies as f64 / cpu_used);
-            contestant.server.signal(Signal::SIGCONT)?;
-            contestant.fleet.stop().await;
         }
         Ok(rates)
     }
 
     /// Connects the agents, lets the server warm up, and leaves it suspended.
     async fn warm_up(&self, server: Server, in_flight: usize) -> anyhow::Result<Contestant> {
-        let mut fleet = SimulatedFleet::start(SimulationPlan {
-            urls: vec![server.agents.clone()],
-            agents: self.connections,
-            per_socket: 1,
-            profile: Profile::FlatOut,
-            connects_per_second: 1_000,
-            heartbeat: Duration::from_secs(30),
-            in_flight,
-            effective_bytes: 300,
-            resume: false,
-            labels: Vec::new(),
-            seed: 1,
-        })
-        .await?;
-        let no_progress: ProgressCallback = Box::new(|_| {});
-        fleet.run(None, &no_progress).await;
+        let fleet = HeartbeatFleet::connect(&server, self.connections, in_flight).await?;
         server.run_for(WARM_UP).await?;
         Ok(Contestant {
-            replies_before: fleet.summary().replies,
+            replies_before: fleet.replies()?,
             cpu_before: server.cpu_seconds()?,
             server,
             fleet,
@@ -134,7 +116,7 @@ impl Throughput {
 /// A server and its agents, with their counters at the end of the warm-up.
 struct Contestant {
     server: Server,
-    fleet: SimulatedFleet,
+    fleet: HeartbeatFleet,
     replies_before: u64,
     cpu_before: f64,
 }
