@@ -196,7 +196,7 @@ struct Owner {
 }
 
 impl Owner {
-    /// Returns `true` if this node owns the agent in this epoch. `node_batch` has checked that the epoch is live.
+    /// Returns `true` if this node owns the agent in this epoch. `NodeBatch::apply` has checked that the epoch is live.
     fn owns(self, agent: &AgentRecord) -> bool {
         agent
             .session
