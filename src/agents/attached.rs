@@ -1,6 +1,6 @@
 //! The agents that use one socket.
 //!
-//! Most sockets carry one agent. It is stored inline, which saves an allocation and a cache miss for each message.
+//! Most sockets carry one agent. It is stored inline, so that finding it follows no pointer.
 
 use std::sync::Arc;
 

@@ -208,17 +208,23 @@ fn takeover_from_an_unresponsive_owner_happens_at_most_once_a_minute() {
     });
 }
 
+/// Returns an agent that node 2 owns. Node 1 can neither reach node 2 over `link` nor commit a claim.
+async fn prepare_slow_takeover(nodes: &TestNodes, link: &TestLink) -> Poller {
+    let mut agent = new_poller();
+    assert!(agent.poll(nodes.node(2)).await.is_some());
+    until(|| is_owned_here(nodes.node(2), agent.uid)).await;
+    link.is_connected.store(false, Ordering::Relaxed);
+    nodes.node(1).batches.set_paused(true);
+    agent
+}
+
 #[test]
 fn takeover_that_outlasts_its_poll_keeps_the_session() {
     run(async {
         let nodes = TestNodes::start(2).await;
         let [link, _reverse_link] = link_nodes(&nodes);
-        let mut agent = new_poller();
-        assert!(agent.poll(nodes.node(2)).await.is_some());
-        until(|| is_owned_here(nodes.node(2), agent.uid)).await;
-        link.is_connected.store(false, Ordering::Relaxed);
+        let mut agent = prepare_slow_takeover(&nodes, &link).await;
         let server = nodes.node(1);
-        server.batches.set_paused(true);
         assert!(
             agent.poll(server).await.is_none(),
             "the agent is told to retry"
@@ -235,12 +241,8 @@ fn goodbye_during_a_slow_takeover_disconnects_the_agent() {
     run(async {
         let nodes = TestNodes::start(2).await;
         let [link, _reverse_link] = link_nodes(&nodes);
-        let mut agent = new_poller();
-        assert!(agent.poll(nodes.node(2)).await.is_some());
-        until(|| is_owned_here(nodes.node(2), agent.uid)).await;
-        link.is_connected.store(false, Ordering::Relaxed);
+        let mut agent = prepare_slow_takeover(&nodes, &link).await;
         let server = nodes.node(1);
-        server.batches.set_paused(true);
         let goodbye = wire::AgentToServer {
             agent_disconnect: Some(wire::AgentDisconnect::default()),
             ..Default::default()

@@ -60,7 +60,7 @@ impl fmt::Debug for Peers {
 
 impl Peers {
     /// Creates a client for the nodes in `book` that authenticates with `key`. Each connection runs
-    /// in `tasks`, on the runtime that first needs it.
+    /// in `tasks`, on `runtime`.
     pub fn new(
         key: Arc<NodeKey>,
         book: AddressBook,
