@@ -13,11 +13,7 @@ fn main() {
     let mut group = criterion.benchmark_group("apply");
     group.throughput(Throughput::Elements(BATCHES * Reports::PER_BATCH));
     group.bench_function("report", |bencher| {
-        bencher.iter_batched_ref(
-            || Reports::new(BATCHES),
-            |reports| reports.run(BATCHES),
-            BatchSize::PerIteration,
-        );
+        bencher.iter_batched_ref(|| Reports::new(BATCHES), |reports| reports.run(BATCHES), BatchSize::PerIteration);
     });
     group.finish();
     criterion.final_summary();

@@ -19,9 +19,7 @@ impl SystemClock {
         let now = clock_gettime(ClockId::Boottime);
         let seconds = u64::try_from(now.tv_sec).unwrap_or(0);
         let nanos = u64::try_from(now.tv_nsec).unwrap_or(0);
-        seconds
-            .saturating_mul(1_000_000)
-            .saturating_add(nanos / 1000)
+        seconds.saturating_mul(1_000_000).saturating_add(nanos / 1000)
     }
 
     /// Returns the time elapsed since a reading of [`SystemClock::micros`].
@@ -48,9 +46,7 @@ fn read_ms(id: ClockId) -> u64 {
     let now = clock_gettime(id);
     let seconds = u64::try_from(now.tv_sec).unwrap_or(0);
     let nanos = u64::try_from(now.tv_nsec).unwrap_or(0);
-    seconds
-        .saturating_mul(1000)
-        .saturating_add(nanos / 1_000_000)
+    seconds.saturating_mul(1000).saturating_add(nanos / 1_000_000)
 }
 
 /// RFC 3339 in UTC with exactly three digits of milliseconds. The format built into `time` would drop trailing zeros.

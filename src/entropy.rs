@@ -30,10 +30,7 @@ impl Entropy {
         let mut out = [0; N];
         for chunk in out.chunks_mut(size_of::<u64>()) {
             let drawn = self.number().to_le_bytes();
-            chunk
-                .iter_mut()
-                .zip(drawn)
-                .for_each(|(to, from)| *to = from);
+            chunk.iter_mut().zip(drawn).for_each(|(to, from)| *to = from);
         }
         out
     }
@@ -57,10 +54,7 @@ pub fn number() -> u64 {
     generator().next_u64()
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the one place where randomness enters"
-)]
+#[expect(clippy::disallowed_methods, reason = "the one place where randomness enters")]
 fn generator() -> rand::rngs::ThreadRng {
     rand::rng()
 }

@@ -52,10 +52,7 @@ fn process_context() -> ProcessContext {
     ProcessContext {
         environment,
         host_name: host_name(),
-        stderr: StderrInfo {
-            is_terminal,
-            allows_color,
-        },
+        stderr: StderrInfo { is_terminal, allows_color },
         is_input_terminal: std::io::stdin().is_terminal(),
         is_output_terminal: std::io::stdout().is_terminal(),
         dashboard: Dashboard(ampora_dashboard::FILES),

@@ -83,10 +83,7 @@ impl Tasks {
     /// waits only for its own tasks.
     #[must_use]
     pub fn child_group(&self) -> Self {
-        Self {
-            tracker: TaskTracker::new(),
-            stop: self.stop.child_token(),
-        }
+        Self { tracker: TaskTracker::new(), stop: self.stop.child_token() }
     }
 
     /// Returns the signal that asks tasks to end.
@@ -110,9 +107,7 @@ impl Tasks {
     /// [`Tasks::stop`] first: this method neither cancels tasks nor prevents new ones from being spawned.
     pub async fn finished(&self, time_limit: Duration) -> bool {
         self.tracker.close();
-        tokio::time::timeout(time_limit, self.tracker.wait())
-            .await
-            .is_ok()
+        tokio::time::timeout(time_limit, self.tracker.wait()).await.is_ok()
     }
 }
 

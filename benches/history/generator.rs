@@ -43,13 +43,6 @@ pub(crate) fn event(seq: u64, agents: u64, at_ms: u64) -> SpooledEvent {
     };
     SpooledEvent {
         seq,
-        event: Event {
-            at_ms,
-            agent: agent(number),
-            fence: Fence(1),
-            kind,
-            body: body.into(),
-            document: None,
-        },
+        event: Event { at_ms, agent: agent(number), fence: Fence(1), kind, body: body.into(), document: None },
     }
 }

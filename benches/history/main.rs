@@ -51,10 +51,7 @@ fn start() -> Instant {
     Instant::now()
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "recent events get partitions of their own"
-)]
+#[expect(clippy::disallowed_methods, reason = "recent events get partitions of their own")]
 fn now_ms() -> anyhow::Result<u64> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
     Ok(u64::try_from(now.as_millis())?)
@@ -77,8 +74,7 @@ async fn main() -> anyhow::Result<()> {
     let fill_time = writes::fill(&unpooled, &arguments).await?;
     let sizes = writes::sizes(&unpooled).await?;
     let query_times = pages::query_pages(&mut connection, &arguments).await?;
-    let results =
-        json!({"written": write_rates, "filled": fill_time, "sizes": sizes, "asked": query_times});
+    let results = json!({"written": write_rates, "filled": fill_time, "sizes": sizes, "asked": query_times});
     let text = serde_json::to_string_pretty(&results)?;
     writeln!(std::io::stdout(), "{text}")?;
     Ok(())

@@ -25,9 +25,7 @@ fn pseudorandom(number: u64) -> u64 {
 
 fn percentiles(mut times: Vec<Duration>) -> Value {
     times.sort();
-    let at = |percent: usize| {
-        (times[(times.len() - 1) * percent / 100].as_secs_f64() * 1e4).round() / 10.0
-    };
+    let at = |percent: usize| (times[(times.len() - 1) * percent / 100].as_secs_f64() * 1e4).round() / 10.0;
     json!({"p50_ms": at(50), "p95_ms": at(95), "max_ms": at(100)})
 }
 
@@ -48,22 +46,15 @@ async fn time_page(
     };
     let started = start();
     let items = history(connection, &query).await?;
-    anyhow::ensure!(
-        until_ms.is_some() || !items.is_empty(),
-        "the agent has no history"
-    );
+    anyhow::ensure!(until_ms.is_some() || !items.is_empty(), "the agent has no history");
     Ok(started.elapsed())
 }
 
 /// Times queries for an agent's history (the newest events, events of one kind, and events before a past time) and for
 /// the fleet as it was at past times.
-pub(crate) async fn query_pages(
-    connection: &mut PooledConnection,
-    arguments: &Arguments,
-) -> anyhow::Result<Value> {
+pub(crate) async fn query_pages(connection: &mut PooledConnection, arguments: &Arguments) -> anyhow::Result<Value> {
     let now_ms = now_ms()?;
-    let past =
-        |number: u64| now_ms - pseudorandom(number + 7) % (arguments.days * DAY_MS - 3_600_000);
+    let past = |number: u64| now_ms - pseudorandom(number + 7) % (arguments.days * DAY_MS - 3_600_000);
     let mut times = [const { Vec::new() }; 4];
     for number in 0..QUERIES {
         times[0].push(time_page(connection, arguments, number, &[], None).await?);

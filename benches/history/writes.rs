@@ -43,10 +43,7 @@ pub(crate) async fn connect_unpooled(url: &str) -> anyhow::Result<Client> {
 }
 
 fn stream(number: u128) -> Stream {
-    Stream {
-        id: StreamId(number),
-        node: NodeId(1),
-    }
+    Stream { id: StreamId(number), node: NodeId(1) }
 }
 
 /// Returns the events of one round, with timestamps just before the current time.
@@ -78,54 +75,28 @@ async fn export(
     let started = start();
     let mut at = from;
     for chunk in events.chunks(usize::try_from(BATCH)?) {
-        let batch = Batch {
-            stream,
-            from: at,
-            upto: at + chunk.len() as u64,
-            events: chunk,
-            documents: &[],
-        };
+        let batch = Batch { stream, from: at, upto: at + chunk.len() as u64, events: chunk, documents: &[] };
         at = write_events(connection, &batch, RETENTION_DAYS, LINEAGE).await?;
     }
     let events_took = started.elapsed();
-    let batch = Batch {
-        stream,
-        from,
-        upto: at,
-        events: &newest(events),
-        documents: &[],
-    };
+    let batch = Batch { stream, from, upto: at, events: &newest(events), documents: &[] };
     write_latest(connection, &batch, LINEAGE).await?;
     Ok((events_took, started.elapsed()))
 }
 
-const TYPES: [Type; 8] = [
-    Type::TIMESTAMPTZ,
-    Type::UUID,
-    Type::INT8,
-    Type::INT8,
-    Type::UUID,
-    Type::TEXT,
-    Type::INT8,
-    Type::JSONB,
-];
+const TYPES: [Type; 8] =
+    [Type::TIMESTAMPTZ, Type::UUID, Type::INT8, Type::INT8, Type::UUID, Type::TEXT, Type::INT8, Type::JSONB];
 
 const COLUMNS: &str = "at, stream, seq, node_id, instance_uid, kind, fence, body";
 
 /// Writes the same rows with a plain COPY, one transaction per batch. Parsing the JSON is not part of the measured
 /// time.
-async fn copy(
-    client: &Client,
-    stream: Stream,
-    events: &[SpooledEvent],
-) -> anyhow::Result<Duration> {
+async fn copy(client: &Client, stream: Stream, events: &[SpooledEvent]) -> anyhow::Result<Duration> {
     let stream = Uuid::from_u128(stream.id.0);
     let sql = format!("COPY agent_status_history ({COLUMNS}) FROM STDIN (FORMAT binary)");
     let mut took = Duration::ZERO;
     for chunk in events.chunks(usize::try_from(BATCH)?) {
-        let bodies = chunk
-            .iter()
-            .map(|spooled| serde_json::from_str(&spooled.event.body).map(Json));
+        let bodies = chunk.iter().map(|spooled| serde_json::from_str(&spooled.event.body).map(Json));
         let bodies: Vec<Json<Value>> = bodies.collect::<Result<_, _>>()?;
         let started = start();
         let sink = client.copy_in(&sql).await?;
@@ -133,16 +104,7 @@ async fn copy(
         for (spooled, body) in chunk.iter().zip(&bodies) {
             let at = std::time::UNIX_EPOCH + Duration::from_millis(spooled.event.at_ms);
             let (seq, kind) = (spooled.seq.cast_signed(), spooled.event.kind.as_str());
-            let row: [&(dyn ToSql + Sync); 8] = [
-                &at,
-                &stream,
-                &seq,
-                &1_i64,
-                &spooled.event.agent,
-                &kind,
-                &1_i64,
-                body,
-            ];
+            let row: [&(dyn ToSql + Sync); 8] = [&at, &stream, &seq, &1_i64, &spooled.event.agent, &kind, &1_i64, body];
             writer.as_mut().write(&row).await?;
         }
         writer.finish().await?;
@@ -152,31 +114,16 @@ async fn copy(
 }
 
 /// Writes each row with a prepared insert in a transaction of its own.
-async fn insert_one_by_one(
-    client: &Client,
-    stream: Stream,
-    events: &[SpooledEvent],
-) -> anyhow::Result<Duration> {
+async fn insert_one_by_one(client: &Client, stream: Stream, events: &[SpooledEvent]) -> anyhow::Result<Duration> {
     let stream = Uuid::from_u128(stream.id.0);
-    let sql = format!(
-        "INSERT INTO agent_status_history ({COLUMNS}) VALUES ($1, $2, $3, $4, $5, $6, $7, $8)"
-    );
+    let sql = format!("INSERT INTO agent_status_history ({COLUMNS}) VALUES ($1, $2, $3, $4, $5, $6, $7, $8)");
     let statement = client.prepare(&sql).await?;
     let started = start();
     for spooled in events {
         let at = std::time::UNIX_EPOCH + Duration::from_millis(spooled.event.at_ms);
         let (seq, kind) = (spooled.seq.cast_signed(), spooled.event.kind.as_str());
         let body: Json<Value> = Json(serde_json::from_str(&spooled.event.body)?);
-        let row: [&(dyn ToSql + Sync); 8] = [
-            &at,
-            &stream,
-            &seq,
-            &1_i64,
-            &spooled.event.agent,
-            &kind,
-            &1_i64,
-            &body,
-        ];
+        let row: [&(dyn ToSql + Sync); 8] = [&at, &stream, &seq, &1_i64, &spooled.event.agent, &kind, &1_i64, &body];
         client.execute(&statement, &row).await?;
     }
     Ok(started.elapsed())
@@ -240,9 +187,7 @@ pub(crate) async fn fill(client: &Client, arguments: &Arguments) -> anyhow::Resu
             create_partition(client, at(0)).await?;
             create_partition(client, at(BATCH)).await?;
         }
-        let events: Vec<_> = (0..BATCH)
-            .map(|n| generator::event(batch * BATCH + n + 1, agents, at(n)))
-            .collect();
+        let events: Vec<_> = (0..BATCH).map(|n| generator::event(batch * BATCH + n + 1, agents, at(n))).collect();
         copy(client, stream(4), &events).await?;
     }
     client.batch_execute(WRITE_LATEST_SQL).await?;

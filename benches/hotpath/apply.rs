@@ -7,9 +7,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::fleet::limits::OPS_MAX;
 use ampora_raft::ids::{Epoch, InstanceUid, NodeId};
 use ampora_raft::outcome::{OpOutcome, Outcome};
-use ampora_raft::proposal::{
-    Entry, Initialize, NodeBatch, Origin, Proposal, RegisterNode, SessionOp,
-};
+use ampora_raft::proposal::{Entry, Initialize, NodeBatch, Origin, Proposal, RegisterNode, SessionOp};
 use ampora_raft::records::{AgentUpdate, Description, Health, Label, Transport};
 
 /// Number of agents in the fleet.
@@ -36,12 +34,7 @@ impl Reports {
     /// # Panics
     /// Panics if the fleet does not respond as expected.
     pub fn new(count: u64) -> Self {
-        let mut reports = Self {
-            fleet: Fleet::default(),
-            snapshot: Fleet::default(),
-            index: 0,
-            entries: Vec::new(),
-        };
+        let mut reports = Self { fleet: Fleet::default(), snapshot: Fleet::default(), index: 0, entries: Vec::new() };
         reports.apply(&entry(Proposal::Initialize(Initialize { lineage: 1 })));
         let registered = reports.apply(&entry(Proposal::RegisterNode(RegisterNode {
             node: NodeId(1),
@@ -55,16 +48,12 @@ impl Reports {
         let mut number = 0;
         for agents in agents.chunks(OPS_MAX / 2) {
             number += 1;
-            let ops = agents
-                .iter()
-                .flat_map(|agent| [claim(*agent), first_report(*agent)]);
+            let ops = agents.iter().flat_map(|agent| [claim(*agent), first_report(*agent)]);
             let outcome = reports.apply(&batch(number, ops.collect()));
             let Outcome::Batch(outcomes) = outcome else {
                 panic!("{outcome:?}");
             };
-            let is_accepted = |outcome: &OpOutcome| {
-                matches!(outcome, OpOutcome::Granted { .. } | OpOutcome::Done)
-            };
+            let is_accepted = |outcome: &OpOutcome| matches!(outcome, OpOutcome::Granted { .. } | OpOutcome::Done);
             assert!(outcomes.iter().all(is_accepted), "{outcomes:?}");
         }
         let report_batches = (0..count).map(|n| {
@@ -103,23 +92,13 @@ fn entry(proposal: Proposal) -> Entry {
     Entry {
         time_ms: 1,
         wall_ms: 1,
-        origin: Origin {
-            actor: "node:1".into(),
-            request_id: "".into(),
-            idempotency: None,
-        },
+        origin: Origin { actor: "node:1".into(), request_id: "".into(), idempotency: None },
         proposal,
     }
 }
 
 fn batch(number: u64, ops: Vec<SessionOp>) -> Entry {
-    entry(Proposal::NodeBatch(NodeBatch {
-        node: NodeId(1),
-        epoch: Epoch(1),
-        number,
-        agents_max: u32::MAX,
-        ops,
-    }))
+    entry(Proposal::NodeBatch(NodeBatch { node: NodeId(1), epoch: Epoch(1), number, agents_max: u32::MAX, ops }))
 }
 
 fn uid(agent: u64) -> InstanceUid {
@@ -127,28 +106,17 @@ fn uid(agent: u64) -> InstanceUid {
 }
 
 fn claim(agent: u64) -> SessionOp {
-    SessionOp::Claim {
-        uid: uid(agent),
-        expect: None,
-        transport: Transport::WebSocket,
-    }
+    SessionOp::Claim { uid: uid(agent), expect: None, transport: Transport::WebSocket }
 }
 
 fn first_report(agent: u64) -> SessionOp {
-    let label = |key: &str, value: String| Label {
-        key: key.into(),
-        value: value.into(),
-        scalar: true,
-    };
+    let label = |key: &str, value: String| Label { key: key.into(), value: value.into(), scalar: true };
     let description = Description {
         name: format!("host-{agent}").into(),
         agent_type: "io.opentelemetry.collector".into(),
         agent_version: "0.130.0".into(),
         labels: vec![
-            label(
-                "env",
-                ["prod", "staging"][usize::from(agent.is_multiple_of(2))].to_owned(),
-            ),
+            label("env", ["prod", "staging"][usize::from(agent.is_multiple_of(2))].to_owned()),
             label("host.name", format!("host-{agent}")),
             label("os.type", "linux".to_owned()),
         ],
@@ -174,12 +142,7 @@ fn report(number: u64, position: u64) -> SessionOp {
             health: Some(Health {
                 healthy,
                 precedes_offer: false,
-                status: if healthy {
-                    "StatusOK"
-                } else {
-                    "StatusRecoverableError"
-                }
-                .into(),
+                status: if healthy { "StatusOK" } else { "StatusRecoverableError" }.into(),
                 last_error: "".into(),
                 since_ms: 1,
                 body: None,

@@ -25,11 +25,7 @@ impl Heartbeats {
     /// Panics if a session does not respond as expected.
     pub fn new(count: u64) -> Self {
         let frames = (0..count).map(|n| frame(n % AGENTS, 1 + n / AGENTS, false));
-        let mut heartbeats = Self {
-            sessions: Vec::new(),
-            frames: frames.collect(),
-            now_ms: 1_000_000,
-        };
+        let mut heartbeats = Self { sessions: Vec::new(), frames: frames.collect(), now_ms: 1_000_000 };
         for n in 0..AGENTS {
             let mut session = Session::new(uid(n), &StoredState::default());
             session.set_owned(true);

@@ -64,9 +64,7 @@ impl Assign {
         let mut body = "receivers: {nop: }\n".to_owned();
         body.push_str(&"# filler\n".repeat(self.bytes / 9));
         let path = "/configurations/load/versions";
-        server
-            .request(Method::POST, path, Some(("text/yaml", body)))
-            .await?;
+        server.request(Method::POST, path, Some(("text/yaml", body))).await?;
         let (began_us, cpu_before) = (SystemClock.micros(), server.cpu_seconds()?);
         let mut slowest_probe = Duration::ZERO;
         let (answered_after, applied_after) = tokio::select! {
@@ -78,10 +76,7 @@ impl Assign {
         let peak_bytes = server.peak_memory()?;
         let dropped = server.metric(DROPPED_METRIC).await?;
         let summary = fleet.stop().await;
-        ensure!(
-            summary.offers_applied == u64::try_from(self.agents)?,
-            "an agent was offered the configuration twice"
-        );
+        ensure!(summary.offers_applied == u64::try_from(self.agents)?, "an agent was offered the configuration twice");
         Ok(json!({
             "agents": self.agents,
             "empty_bytes": empty_bytes,
@@ -103,10 +98,7 @@ impl Assign {
     /// Waits until all agents are in the fleet.
     async fn wait_until_known(&self, server: &Server, began_us: u64) -> anyhow::Result<Duration> {
         while server.metric(CLAIMS_METRIC).await? < self.agents as f64 {
-            ensure!(
-                SystemClock.elapsed(began_us) < DEADLINE,
-                "not all agents were claimed"
-            );
+            ensure!(SystemClock.elapsed(began_us) < DEADLINE, "not all agents were claimed");
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
         Ok(SystemClock.elapsed(began_us))
@@ -115,8 +107,7 @@ impl Assign {
     /// Assigns the configuration. Returns the time until the API answers, and the time until it reports that all agents
     /// have applied the configuration.
     async fn assign(&self, server: &Server) -> anyhow::Result<(Duration, Duration)> {
-        let group =
-            json!({"selector": "*", "pace": "all-at-once", "configuration": {"name": "load"}});
+        let group = json!({"selector": "*", "pace": "all-at-once", "configuration": {"name": "load"}});
         let body = Some(("application/json", group.to_string()));
         let began_us = SystemClock.micros();
         server.request(Method::PUT, "/groups/all", body).await?;

@@ -34,16 +34,10 @@ pub(crate) fn host(slot: u8) -> String {
 }
 
 /// Starts idle agents. They are spread evenly over the slots, and stay balanced when a node stops.
-pub(crate) async fn start_agents(
-    agents: usize,
-    slots: Range<u8>,
-) -> anyhow::Result<SimulatedFleet> {
+pub(crate) async fn start_agents(agents: usize, slots: Range<u8>) -> anyhow::Result<SimulatedFleet> {
     // An agent whose node stops connects to the next URL. The list runs through the slots forwards and then backwards,
     // so that the agents of a stopped node are split between both of its neighbours.
-    let order = slots
-        .clone()
-        .chain([slots.start])
-        .chain(slots.skip(1).rev());
+    let order = slots.clone().chain([slots.start]).chain(slots.skip(1).rev());
     let urls = order.map(|slot| format!("ws://{}:4320/v1/opamp", host(slot)).parse());
     let plan = SimulationPlan {
         urls: urls.collect::<Result<_, _>>()?,
@@ -67,9 +61,7 @@ impl Cluster {
     /// Starts a cluster of `size` voters. `size` must be odd.
     pub(crate) async fn create(program: &Path, size: u8) -> anyhow::Result<Self> {
         let mut cluster = Self::default();
-        cluster
-            .start(0, program, tempfile::tempdir()?, None)
-            .await?;
+        cluster.start(0, program, tempfile::tempdir()?, None).await?;
         for slot in 1..size {
             cluster.join(slot, program).await?;
         }
@@ -85,49 +77,27 @@ impl Cluster {
         token: Option<&str>,
     ) -> anyhow::Result<()> {
         let listeners = [("opamp", 4320), ("admin", 4321), ("peer", 4322)];
-        let mut settings = listeners
-            .map(|(name, port)| format!("{name}.listen={}:{port}", host(slot)))
-            .to_vec();
+        let mut settings = listeners.map(|(name, port)| format!("{name}.listen={}:{port}", host(slot))).to_vec();
         settings.push(format!("opamp.accept_rate_per_second={ACCEPT_RATE}"));
         settings.extend(token.map(|token| format!("cluster.join={token}")));
         let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
-        self.nodes.insert(
-            slot,
-            Server::with_program(program, data, None, &settings).await?,
-        );
+        self.nodes.insert(slot, Server::with_program(program, data, None, &settings).await?);
         Ok(())
     }
 
     /// Adds an empty node.
     pub(crate) async fn join(&mut self, slot: u8, program: &Path) -> anyhow::Result<()> {
-        let created = self
-            .send(Method::POST, "/cluster/join-tokens", json!({}))
-            .await?;
-        self.start(
-            slot,
-            program,
-            tempfile::tempdir()?,
-            created["token"].as_str(),
-        )
-        .await
+        let created = self.send(Method::POST, "/cluster/join-tokens", json!({})).await?;
+        self.start(slot, program, tempfile::tempdir()?, created["token"].as_str()).await
     }
 
     /// Drains a node and returns its data directory.
     pub(crate) async fn stop(&mut self, slot: u8) -> anyhow::Result<TempDir> {
-        self.nodes
-            .remove(&slot)
-            .context("the slot is empty")?
-            .stop()
-            .await
+        self.nodes.remove(&slot).context("the slot is empty")?.stop().await
     }
 
     /// Sends a request to the node in the lowest slot. A null body is left out.
-    pub(crate) async fn send(
-        &self,
-        method: Method,
-        path: &str,
-        body: Value,
-    ) -> anyhow::Result<Value> {
+    pub(crate) async fn send(&self, method: Method, path: &str, body: Value) -> anyhow::Result<Value> {
         let body = (!body.is_null()).then(|| ("application/json", body.to_string()));
         let node = self.nodes.values().next().context("no node runs")?;
         node.request(method, path, body).await
@@ -144,43 +114,31 @@ impl Cluster {
             }
             Ok(())
         };
-        tokio::time::timeout(WAIT_LIMIT, wait)
-            .await
-            .with_context(|| format!("waiting for {path}"))?
+        tokio::time::timeout(WAIT_LIMIT, wait).await.with_context(|| format!("waiting for {path}"))?
     }
 
     /// Waits until all nodes are live voters, and this many agents are connected and healthy.
     pub(crate) async fn wait_until_healthy(&self, agents: usize) -> anyhow::Result<()> {
-        self.wait_for("/summary", |summary| summary["agents"]["healthy"] == agents)
-            .await?;
+        self.wait_for("/summary", |summary| summary["agents"]["healthy"] == agents).await?;
         self.wait_for("/cluster", |view| {
             let nodes = view["nodes"].as_array().into_iter().flatten();
-            nodes
-                .filter(|node| node["role"] == "voter" && node["live"] == true)
-                .count()
-                == self.nodes.len()
+            nodes.filter(|node| node["role"] == "voter" && node["live"] == true).count() == self.nodes.len()
         })
         .await
     }
 
     /// Assigns a configuration of 4 kB to all agents at once, and waits until the API reports that all of them run it.
     pub(crate) async fn assign(&self, agents: usize) -> anyhow::Result<()> {
-        let body = version(&format!(
-            "receivers: {{nop: }}\n{}",
-            "# filler\n".repeat(440)
-        ));
-        self.send(Method::POST, "/configurations/load/versions", body)
-            .await?;
-        let group =
-            json!({"selector": "*", "pace": "all-at-once", "configuration": {"name": "load"}});
+        let body = version(&format!("receivers: {{nop: }}\n{}", "# filler\n".repeat(440)));
+        self.send(Method::POST, "/configurations/load/versions", body).await?;
+        let group = json!({"selector": "*", "pace": "all-at-once", "configuration": {"name": "load"}});
         self.send(Method::PUT, "/groups/all", group).await?;
         self.wait_until_current(agents).await
     }
 
     /// Waits until this many agents run the configuration of their group.
     pub(crate) async fn wait_until_current(&self, agents: usize) -> anyhow::Result<()> {
-        self.wait_for("/summary", |summary| summary["config"]["current"] == agents)
-            .await
+        self.wait_for("/summary", |summary| summary["config"]["current"] == agents).await
     }
 }
 

@@ -18,8 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use super::process::Server;
 
-const DELIVERED_METRIC: &str =
-    "ampora_live_bus_events_total{event_type=\"agent.changed\",direction=\"delivered\"}";
+const DELIVERED_METRIC: &str = "ampora_live_bus_events_total{event_type=\"agent.changed\",direction=\"delivered\"}";
 /// The number of concurrent label changes. It is below the server's limit for concurrent API calls.
 const WRITERS: usize = 16;
 /// Time limit for the whole measurement.
@@ -43,13 +42,8 @@ impl EventLoad {
     pub(crate) async fn run(&self) -> anyhow::Result<Value> {
         let first = Server::ampora(None, &["peer.listen=127.0.0.1:0"]).await?;
         let body = Some(("application/json", json!({"uses": 2}).to_string()));
-        let token = first
-            .request(Method::POST, "/cluster/join-tokens", body)
-            .await?;
-        let join = format!(
-            "cluster.join={}",
-            token["token"].as_str().context("no join token")?
-        );
+        let token = first.request(Method::POST, "/cluster/join-tokens", body).await?;
+        let join = format!("cluster.join={}", token["token"].as_str().context("no join token")?);
         let settings = ["peer.listen=127.0.0.1:0", &join];
         let _second = Server::ampora(None, &settings).await?;
         let third = Server::ampora(None, &settings).await?;
@@ -73,34 +67,18 @@ impl EventLoad {
         }
         let timed_stream = reader.subscribe("agent.changed").await?;
         reader.reset_peak_memory()?;
-        let before = (
-            reader.cpu_seconds()?,
-            reader.metric(DELIVERED_METRIC).await?,
-            SystemClock.micros(),
-        );
-        let (sent, received) = tokio::try_join!(
-            self.change_labels(writer, &uids),
-            read_arrival_times(timed_stream, uids.len())
-        )?;
+        let before = (reader.cpu_seconds()?, reader.metric(DELIVERED_METRIC).await?, SystemClock.micros());
+        let (sent, received) =
+            tokio::try_join!(self.change_labels(writer, &uids), read_arrival_times(timed_stream, uids.len()))?;
         let seconds = (SystemClock.micros() - before.2) as f64 / 1e6;
         let delivered = reader.metric(DELIVERED_METRIC).await? - before.1;
         let cpu_used = reader.cpu_seconds()? - before.0;
-        ensure!(
-            other_subscribers.try_join_next().is_none(),
-            "a stream has ended"
-        );
-        let delays = sent
-            .iter()
-            .map(|(uid, at)| received.get(*uid)?.checked_sub(*at));
-        let mut delays: Vec<u64> = delays
-            .collect::<Option<_>>()
-            .context("an event is missing or arrived before its label change was sent")?;
+        ensure!(other_subscribers.try_join_next().is_none(), "a stream has ended");
+        let delays = sent.iter().map(|(uid, at)| received.get(*uid)?.checked_sub(*at));
+        let mut delays: Vec<u64> =
+            delays.collect::<Option<_>>().context("an event is missing or arrived before its label change was sent")?;
         delays.sort_unstable();
-        let delay_ms = |percent: usize| {
-            delays
-                .get(delays.len() * percent / 100)
-                .map(|micros| micros / 1000)
-        };
+        let delay_ms = |percent: usize| delays.get(delays.len() * percent / 100).map(|micros| micros / 1000);
         Ok(json!({
             "subscribers": self.subscribers,
             "changes_per_second": uids.len() as f64 / seconds,
@@ -114,8 +92,7 @@ impl EventLoad {
 
     /// Waits until all agents are connected and their first reports are published, and returns their UIDs.
     async fn wait_for_uids(&self, server: &Server) -> anyhow::Result<Vec<String>> {
-        while server.request(Method::GET, "/summary", None).await?["agents"]["total"] != self.agents
-        {
+        while server.request(Method::GET, "/summary", None).await?["agents"]["total"] != self.agents {
             sleep(Duration::from_millis(200)).await;
         }
         let mut stream = server.subscribe("agent.*").await?;
@@ -124,18 +101,9 @@ impl EventLoad {
         }
         let (mut uids, mut next) = (Vec::new(), String::new());
         loop {
-            let page = server
-                .request(
-                    Method::GET,
-                    &format!("/agents?fields=row&limit=1000{next}"),
-                    None,
-                )
-                .await?;
+            let page = server.request(Method::GET, &format!("/agents?fields=row&limit=1000{next}"), None).await?;
             let rows = page["items"].as_array().into_iter().flatten();
-            uids.extend(
-                rows.filter_map(|row| row["instance_uid"].as_str())
-                    .map(str::to_owned),
-            );
+            uids.extend(rows.filter_map(|row| row["instance_uid"].as_str()).map(str::to_owned));
             let Some(token) = page["continue"].as_str() else {
                 return Ok(uids);
             };
@@ -144,26 +112,13 @@ impl EventLoad {
     }
 
     /// Changes each agent once. Returns the times at which the requests were sent.
-    async fn change_labels<'a>(
-        &self,
-        server: &Server,
-        uids: &'a [String],
-    ) -> anyhow::Result<Vec<(&'a String, u64)>> {
+    async fn change_labels<'a>(&self, server: &Server, uids: &'a [String]) -> anyhow::Result<Vec<(&'a String, u64)>> {
         let start = SystemClock.micros();
         let changes = stream::iter((0..).zip(uids)).map(|(number, uid)| async move {
             let due: u64 = start + number * 1_000_000 / self.rate;
-            sleep(Duration::from_micros(
-                due.saturating_sub(SystemClock.micros()),
-            ))
-            .await;
+            sleep(Duration::from_micros(due.saturating_sub(SystemClock.micros()))).await;
             let (sent, body) = (SystemClock.micros(), json!({"changed": "yes"}).to_string());
-            server
-                .request(
-                    Method::PUT,
-                    &format!("/agents/{uid}/labels"),
-                    Some(("application/json", body)),
-                )
-                .await?;
+            server.request(Method::PUT, &format!("/agents/{uid}/labels"), Some(("application/json", body))).await?;
             Ok((uid, sent))
         });
         changes.buffer_unordered(WRITERS).try_collect().await
@@ -171,22 +126,14 @@ impl EventLoad {
 }
 
 /// Reads the stream until it has seen events for `count` agents. Returns the arrival time of each agent's first event.
-async fn read_arrival_times(
-    mut stream: Response,
-    count: usize,
-) -> anyhow::Result<BTreeMap<String, u64>> {
+async fn read_arrival_times(mut stream: Response, count: usize) -> anyhow::Result<BTreeMap<String, u64>> {
     let (mut times, mut buffer) = (BTreeMap::new(), Vec::new());
     while times.len() < count {
         buffer.extend(stream.chunk().await?.context("the stream has ended")?);
         let end = buffer.iter().rposition(|byte| *byte == b'\n').unwrap_or(0);
-        for data in str::from_utf8(&buffer[..end])?
-            .lines()
-            .filter_map(|line| line.strip_prefix("data: "))
-        {
+        for data in str::from_utf8(&buffer[..end])?.lines().filter_map(|line| line.strip_prefix("data: ")) {
             let event: Value = serde_json::from_str(data)?;
-            let uid = event["object"]["instance_uid"]
-                .as_str()
-                .context("the stream had to resynchronize")?;
+            let uid = event["object"]["instance_uid"].as_str().context("the stream had to resynchronize")?;
             times.entry(uid.to_owned()).or_insert(SystemClock.micros());
         }
         buffer.drain(..end);

@@ -54,8 +54,7 @@ impl FleetSizes {
             let latencies = cost.latencies.iter().zip(&base.latencies);
             let requests = latencies.map(|((name, [median, p95, p99]), (_, [_, _, base_p99]))| {
                 let ratio = *p99 as f64 / (*base_p99).max(1) as f64;
-                let value =
-                    json!({"median_us": median, "p95_us": p95, "p99_us": p99, "p99_ratio": ratio});
+                let value = json!({"median_us": median, "p95_us": p95, "p99_us": p99, "p99_ratio": ratio});
                 ((*name).to_owned(), value)
             });
             let extra_agents = agents.saturating_sub(*base_agents);
@@ -87,24 +86,14 @@ impl FleetSizes {
         requests.extend(DASHBOARD_REQUESTS.map(|(name, path)| (name, Method::GET, path, None)));
         let mut latencies = Vec::new();
         for (name, method, path, body) in &requests {
-            let percentiles = self
-                .time_request(&server, method, path, body.as_ref())
-                .await?;
+            let percentiles = self.time_request(&server, method, path, body.as_ref()).await?;
             latencies.push((*name, percentiles));
         }
         if let Some(token) = first_page["continue"].as_str() {
             let path = format!("{SORTED_PAGE}&continue={token}");
-            latencies.push((
-                "next_sorted_page",
-                self.time_request(&server, &Method::GET, &path, None)
-                    .await?,
-            ));
+            latencies.push(("next_sorted_page", self.time_request(&server, &Method::GET, &path, None).await?));
         }
-        Ok(FleetCost {
-            memory,
-            fleet_bytes,
-            latencies,
-        })
+        Ok(FleetCost { memory, fleet_bytes, latencies })
     }
 
     /// Repeats a request and returns the median, 95th and 99th percentile of its latency in microseconds.
@@ -128,18 +117,13 @@ impl FleetSizes {
             });
             let began = SystemClock.micros();
             server
-                .request(
-                    method.clone(),
-                    &path,
-                    body.map(|body| ("application/json", body)),
-                )
+                .request(method.clone(), &path, body.map(|body| ("application/json", body)))
                 .await
                 .with_context(|| path.clone())?;
             latencies_us.push(SystemClock.micros().saturating_sub(began));
         }
         latencies_us.sort_unstable();
-        let percentile =
-            |percent: usize| latencies_us.get(latencies_us.len().saturating_sub(1) * percent / 100);
+        let percentile = |percent: usize| latencies_us.get(latencies_us.len().saturating_sub(1) * percent / 100);
         let micros = |percent| percentile(percent).copied().unwrap_or_default();
         Ok([50, 95, 99].map(micros))
     }
@@ -148,9 +132,7 @@ impl FleetSizes {
 /// Creates ten groups by team, and a configuration for the first of them.
 async fn create_groups(server: &Server) -> anyhow::Result<()> {
     let yaml = Some(("text/yaml", "receivers: {nop: }\n".to_owned()));
-    server
-        .request(Method::POST, "/configurations/edge/versions", yaml)
-        .await?;
+    server.request(Method::POST, "/configurations/edge/versions", yaml).await?;
     for team in 0..10 {
         let body = json!({
             "selector": format!("team=t{team}"),
@@ -158,9 +140,7 @@ async fn create_groups(server: &Server) -> anyhow::Result<()> {
             "configuration": if team == 0 { json!({"name": "edge"}) } else { Value::Null },
         });
         let body = Some(("application/json", body.to_string()));
-        server
-            .request(Method::PUT, &format!("/groups/g{team}"), body)
-            .await?;
+        server.request(Method::PUT, &format!("/groups/g{team}"), body).await?;
     }
     Ok(())
 }
@@ -172,18 +152,9 @@ const SORTED_PAGE: &str = "/agents?fields=row&labels=env,team&sort=name";
 const DASHBOARD_REQUESTS: [(&str, &str); 9] = [
     ("sort_by_name", SORTED_PAGE),
     ("sort_by_state", "/agents?fields=row&sort=state"),
-    (
-        "filter_and_sort_by_label",
-        "/agents?fields=row&filter=state!=healthy,env!=e1&sort=-team",
-    ),
-    (
-        "filter_by_text",
-        "/agents?fields=row&filter=text=host-{turn}1&sort=name",
-    ),
-    (
-        "counts_with_facets",
-        "/agents/counts?filter=env=e1,config=offline&by=state,config&facets=true",
-    ),
+    ("filter_and_sort_by_label", "/agents?fields=row&filter=state!=healthy,env!=e1&sort=-team"),
+    ("filter_by_text", "/agents?fields=row&filter=text=host-{turn}1&sort=name"),
+    ("counts_with_facets", "/agents/counts?filter=env=e1,config=offline&by=state,config&facets=true"),
     ("suggested_keys", "/agents/suggestions?text=e"),
     ("suggested_values", "/agents/suggestions?text=team=t"),
     ("summary", "/summary"),
@@ -196,49 +167,14 @@ type TimedRequest = (&'static str, Method, &'static str, Option<Value>);
 /// Returns the requests to measure. The selectors match one agent in a hundred.
 fn timed_requests() -> Vec<TimedRequest> {
     vec![
-        (
-            "page_by_indexed_selector",
-            Method::GET,
-            "/agents?selector=team%3Dt7,env%3De1&limit=100",
-            None,
-        ),
+        ("page_by_indexed_selector", Method::GET, "/agents?selector=team%3Dt7,env%3De1&limit=100", None),
         ("page_of_all", Method::GET, "/agents?limit=100", None),
-        (
-            "page_by_pattern",
-            Method::GET,
-            "/agents?selector=team%20%3D~%20t7,env%3De1&limit=100",
-            None,
-        ),
-        (
-            "page_by_text",
-            Method::GET,
-            "/agents?q=host-{turn}1&limit=100",
-            None,
-        ),
-        (
-            "preview_of_a_group",
-            Method::GET,
-            "/groups/g1/preview?limit=100",
-            None,
-        ),
-        (
-            "dry_run",
-            Method::PUT,
-            "/groups/g1?dry_run=true",
-            Some(json!({"configuration": {"name": "edge"}})),
-        ),
-        (
-            "write_of_a_group",
-            Method::PUT,
-            "/groups/g2",
-            Some(json!({"priority": "turn"})),
-        ),
-        (
-            "write_of_labels",
-            Method::PUT,
-            "/agents/{uid}/labels",
-            Some(json!({"team": "t7", "round": "r-{turn}"})),
-        ),
+        ("page_by_pattern", Method::GET, "/agents?selector=team%20%3D~%20t7,env%3De1&limit=100", None),
+        ("page_by_text", Method::GET, "/agents?q=host-{turn}1&limit=100", None),
+        ("preview_of_a_group", Method::GET, "/groups/g1/preview?limit=100", None),
+        ("dry_run", Method::PUT, "/groups/g1?dry_run=true", Some(json!({"configuration": {"name": "edge"}}))),
+        ("write_of_a_group", Method::PUT, "/groups/g2", Some(json!({"priority": "turn"}))),
+        ("write_of_labels", Method::PUT, "/agents/{uid}/labels", Some(json!({"team": "t7", "round": "r-{turn}"}))),
     ]
 }
 
@@ -280,15 +216,9 @@ async fn fill_in_subprocess(path: &Path, agents: usize) -> anyhow::Result<u64> {
     let mut command = tokio::process::Command::new(std::env::current_exe()?);
     command.arg("fill").arg(path).arg(agents.to_string());
     let output = command.output().await?;
-    anyhow::ensure!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    anyhow::ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let response: Value = serde_json::from_slice(&output.stdout)?;
-    response["fleet_bytes"]
-        .as_u64()
-        .context("the result has no size")
+    response["fleet_bytes"].as_u64().context("the result has no size")
 }
 
 /// Adds rows for this number of agents to the store at `path`.
@@ -333,11 +263,8 @@ fn agent_record(n: u128) -> AgentRecord {
         ("service.version", "0.149.0".to_owned()),
         ("team", format!("t{}", n % 50)),
     ];
-    let labels = attributes.into_iter().map(|(key, value)| Label {
-        key: key.into(),
-        value: value.into(),
-        scalar: true,
-    });
+    let labels =
+        attributes.into_iter().map(|(key, value)| Label { key: key.into(), value: value.into(), scalar: true });
     AgentRecord {
         uid,
         description: Arc::new(Description {

@@ -81,10 +81,7 @@ impl Flood {
                 }
             });
         }
-        Self {
-            opened,
-            _clients: clients,
-        }
+        Self { opened, _clients: clients }
     }
 
     /// Returns the number of connections that were opened so far.
@@ -101,7 +98,8 @@ async fn connect(server: SocketAddr, number: usize) -> std::io::Result<TcpStream
     socket.connect(server).await
 }
 
-const POST: &str = "POST /v1/opamp HTTP/1.1\r\nHost: a\r\nContent-Type: application/x-protobuf\r\nTransfer-Encoding: chunked\r\n";
+const POST: &str =
+    "POST /v1/opamp HTTP/1.1\r\nHost: a\r\nContent-Type: application/x-protobuf\r\nTransfer-Encoding: chunked\r\n";
 
 const UPGRADE: &str = "GET /v1/opamp HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAECAwQFBgcICQoLDA0ODw==\r\n\r\n";
 

@@ -32,11 +32,7 @@ pub(crate) struct HeartbeatFleet {
 
 impl HeartbeatFleet {
     /// Connects `count` agents. Each keeps `in_flight` heartbeats unanswered.
-    pub(crate) async fn connect(
-        server: &Server,
-        count: usize,
-        in_flight: usize,
-    ) -> anyhow::Result<Self> {
+    pub(crate) async fn connect(server: &Server, count: usize, in_flight: usize) -> anyhow::Result<Self> {
         let mut connected = Vec::new();
         for number in 1..=count {
             connected.push(Agent::connect(server, number).await?);
@@ -49,10 +45,7 @@ impl HeartbeatFleet {
 
     /// Returns the number of replies so far. Fails if an agent has lost its connection.
     pub(crate) fn replies(&self) -> anyhow::Result<u64> {
-        ensure!(
-            !self.agents.iter().any(JoinHandle::is_finished),
-            "an agent lost its connection"
-        );
+        ensure!(!self.agents.iter().any(JoinHandle::is_finished), "an agent lost its connection");
         Ok(self.replies.load(Ordering::Relaxed))
     }
 }
@@ -68,29 +61,19 @@ impl Agent {
     async fn connect(server: &Server, number: usize) -> anyhow::Result<Self> {
         let stream = TcpStream::connect(server.agents_address()?).await?;
         stream.set_nodelay(true)?;
-        let (mut socket, _) =
-            tokio_tungstenite::client_async(server.agents.as_str(), stream).await?;
+        let (mut socket, _) = tokio_tungstenite::client_async(server.agents.as_str(), stream).await?;
         let mut message = wire::AgentToServer {
             instance_uid: (number as u128).to_be_bytes().to_vec().into(),
             capabilities: REPORTS_STATUS | ACCEPTS_REMOTE_CONFIG | REPORTS_HEARTBEAT,
             agent_description: Some(wire::AgentDescription::default()),
             ..Default::default()
         };
-        socket
-            .send(Message::binary([vec![0], message.encode_to_vec()].concat()))
-            .await?;
-        let reply = socket
-            .next()
-            .await
-            .context("the server closed a socket")??
-            .into_data();
+        socket.send(Message::binary([vec![0], message.encode_to_vec()].concat())).await?;
+        let reply = socket.next().await.context("the server closed a socket")??.into_data();
         let error = wire::ServerToAgent::decode(reply.get(1..).unwrap_or_default())?.error_response;
         ensure!(error.is_none(), "the server refused an agent: {error:?}");
         message.agent_description = None;
-        Ok(Self {
-            stream: socket.into_inner(),
-            message,
-        })
+        Ok(Self { stream: socket.into_inner(), message })
     }
 
     async fn run(mut self, in_flight: usize, replies: Arc<AtomicU64>) -> anyhow::Result<()> {
@@ -113,11 +96,7 @@ impl Agent {
     fn append_heartbeat(&mut self, frames: &mut Vec<u8>) -> anyhow::Result<()> {
         self.message.sequence_num += 1;
         // A mask of zeros leaves the payload unchanged. The server still has to apply it.
-        let header = FrameHeader {
-            opcode: BINARY,
-            mask: Some([0; 4]),
-            ..FrameHeader::default()
-        };
+        let header = FrameHeader { opcode: BINARY, mask: Some([0; 4]), ..FrameHeader::default() };
         header.format(1 + self.message.encoded_len() as u64, frames)?;
         frames.push(0);
         Ok(self.message.encode(frames)?)

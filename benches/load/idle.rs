@@ -4,9 +4,7 @@
 
 use std::time::Duration;
 
-use ampora::simulate::{
-    Profile, ProgressCallback, SimulatedFleet, SimulationPlan, SimulationSummary,
-};
+use ampora::simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan, SimulationSummary};
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -85,10 +83,6 @@ impl Idle {
         let processor_share = (server.cpu_seconds()? - before) / rest.as_secs_f64();
         let bytes = server.memory()?;
         let summary = fleet.stop().await;
-        Ok(IdleCost {
-            bytes,
-            processor_share,
-            summary,
-        })
+        Ok(IdleCost { bytes, processor_share, summary })
     }
 }

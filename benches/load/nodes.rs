@@ -50,10 +50,7 @@ impl ClusterSizes {
         .await?;
         let mut writes_us = Vec::new();
         for number in 0..100 {
-            let (began_us, token) = (
-                SystemClock.micros(),
-                json!({"name": format!("t{number}"), "role": "viewer"}),
-            );
+            let (began_us, token) = (SystemClock.micros(), json!({"name": format!("t{number}"), "role": "viewer"}));
             cluster.send(Method::POST, "/tokens", token).await?;
             writes_us.push(SystemClock.micros() - began_us);
         }
@@ -72,12 +69,8 @@ impl ClusterSizes {
 }
 
 /// Returns the duration of `work`, and the highest processor time and memory of any node.
-async fn phase(
-    cluster: &Cluster,
-    work: impl Future<Output = anyhow::Result<()>>,
-) -> anyhow::Result<Value> {
-    let before: anyhow::Result<Vec<f64>> =
-        cluster.nodes.values().map(Server::cpu_seconds).collect();
+async fn phase(cluster: &Cluster, work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<Value> {
+    let before: anyhow::Result<Vec<f64>> = cluster.nodes.values().map(Server::cpu_seconds).collect();
     let began_us = SystemClock.micros();
     work.await?;
     let (mut cpu, mut memory, mut peak) = (0.0_f64, 0, 0);

@@ -37,13 +37,7 @@ impl Operator {
     /// Creates an operator with a token of its own, because a node's admin token becomes invalid when the node is
     /// removed.
     pub(crate) async fn new(cluster: &Cluster) -> anyhow::Result<Self> {
-        let created = cluster
-            .send(
-                Method::POST,
-                "/tokens",
-                json!({"name": "load", "role": "operator"}),
-            )
-            .await?;
+        let created = cluster.send(Method::POST, "/tokens", json!({"name": "load", "role": "operator"})).await?;
         Ok(Self {
             client: Client::builder()
                 .no_proxy()
@@ -60,10 +54,7 @@ impl Operator {
         loop {
             self.write(members.get()).await?;
             let summary = self.request(members.get(), "/summary", None).await?;
-            ensure!(
-                summary["agents"]["disconnected"] == 0,
-                "agents are shown as disconnected: {summary}"
-            );
+            ensure!(summary["agents"]["disconnected"] == 0, "agents are shown as disconnected: {summary}");
             let stale = summary["agents"]["stale"].as_u64().unwrap_or_default();
             self.observations.stale_agents_max = self.observations.stale_agents_max.max(stale);
             tokio::time::sleep(PAUSE).await;
@@ -75,45 +66,22 @@ impl Operator {
     pub(crate) async fn write(&mut self, members: [u8; 3]) -> anyhow::Result<()> {
         let number = self.observations.writes + 1;
         let body = version(&format!("number: {number}\n"));
-        let created = self
-            .request(members, "/configurations/counter/versions", Some(body))
-            .await?;
-        ensure!(
-            created["version"] == number,
-            "write {number} has the result {created}"
-        );
+        let created = self.request(members, "/configurations/counter/versions", Some(body)).await?;
+        ensure!(created["version"] == number, "write {number} has the result {created}");
         self.observations.writes = number;
         Ok(())
     }
 
-    async fn request(
-        &mut self,
-        members: [u8; 3],
-        path: &str,
-        body: Option<Value>,
-    ) -> reqwest::Result<Value> {
+    async fn request(&mut self, members: [u8; 3], path: &str, body: Option<Value>) -> reqwest::Result<Value> {
         self.observations.requests += 1;
         let (member_index, key) = (self.observations.requests, self.observations.writes);
         let attempt = async |member_index: usize| {
-            let url = format!(
-                "http://{}:4321/api/v1{path}",
-                host(members[member_index % members.len()])
-            );
+            let url = format!("http://{}:4321/api/v1{path}", host(members[member_index % members.len()]));
             let request = match &body {
-                Some(body) => self
-                    .client
-                    .post(url)
-                    .header("idempotency-key", key)
-                    .json(body),
+                Some(body) => self.client.post(url).header("idempotency-key", key).json(body),
                 None => self.client.get(url),
             };
-            request
-                .bearer_auth(&self.token)
-                .send()
-                .await?
-                .error_for_status()?
-                .json()
-                .await
+            request.bearer_auth(&self.token).send().await?.error_for_status()?.json().await
         };
         let first: reqwest::Result<Value> = attempt(member_index).await;
         let Err(error) = &first else { return first };

@@ -42,11 +42,7 @@ impl Server {
     }
 
     /// Starts Ampora with an existing data directory.
-    pub(crate) async fn with_data(
-        data: TempDir,
-        core: Option<u32>,
-        settings: &[&str],
-    ) -> anyhow::Result<Self> {
+    pub(crate) async fn with_data(data: TempDir, core: Option<u32>, settings: &[&str]) -> anyhow::Result<Self> {
         Self::with_program(&super::sibling_program("ampora")?, data, core, settings).await
     }
 
@@ -62,19 +58,13 @@ impl Server {
         drop(std::fs::remove_file(&file));
         let mut command = command(program, core);
         command.arg("serve").arg("--data-dir").arg(data.path());
-        for key in ["admin.listen=127.0.0.1:0", "log.level=warn"]
-            .iter()
-            .chain(settings)
-        {
+        for key in ["admin.listen=127.0.0.1:0", "log.level=warn"].iter().chain(settings) {
             command.arg("--set").arg(key);
         }
         if !settings.iter().any(|key| key.starts_with("opamp.listen=")) {
             command.arg("--set").arg("opamp.listen=127.0.0.1:0");
         }
-        let mut child = command
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()?;
+        let mut child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
         let node = tokio::time::timeout(START_TIMEOUT, async {
             loop {
                 if let Ok(text) = tokio::fs::read_to_string(&file).await {
@@ -92,9 +82,7 @@ impl Server {
         let admin = format!("http://{}", address("admin_address"));
         Ok(Self {
             child,
-            client: reqwest::Client::builder()
-                .pool_idle_timeout(POOL_IDLE)
-                .build()?,
+            client: reqwest::Client::builder().pool_idle_timeout(POOL_IDLE).build()?,
             agents: Url::parse(&format!("ws://{}/v1/opamp", address("opamp_address")))?,
             admin: Some((admin, token.trim().to_owned())),
             data: Some(data),
@@ -122,10 +110,7 @@ impl Server {
     pub(crate) async fn stop(mut self) -> anyhow::Result<TempDir> {
         self.signal(Signal::SIGTERM)?;
         self.child.wait().await?;
-        let data = self
-            .data
-            .take()
-            .context("this server has no data directory")?;
+        let data = self.data.take().context("this server has no data directory")?;
         // the next start waits for this file to appear, so the old file must not remain
         let node = data.path().join("node.json");
         if std::fs::exists(&node)? {
@@ -177,10 +162,7 @@ impl Server {
 
     /// Resets the peak of the resident memory.
     pub(crate) fn reset_peak_memory(&self) -> anyhow::Result<()> {
-        Ok(std::fs::write(
-            format!("/proc/{}/clear_refs", self.pid()?),
-            "5",
-        )?)
+        Ok(std::fs::write(format!("/proc/{}/clear_refs", self.pid()?), "5")?)
     }
 
     /// Returns the value of a metric, or 0 if it is missing. `name` includes the labels.
@@ -200,12 +182,8 @@ impl Server {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid()?))?;
         let after_name = stat.rsplit(')').next().unwrap_or_default();
         let fields: Vec<&str> = after_name.split_whitespace().collect();
-        let ticks = |index: usize| -> anyhow::Result<f64> {
-            Ok(fields
-                .get(index)
-                .context("too few fields in stat")?
-                .parse()?)
-        };
+        let ticks =
+            |index: usize| -> anyhow::Result<f64> { Ok(fields.get(index).context("too few fields in stat")?.parse()?) };
         // utime and stime are fields 14 and 15, which are the 12th and 13th fields after the process name
         Ok((ticks(11)? + ticks(12)?) / TICKS_PER_SECOND)
     }
@@ -218,10 +196,7 @@ impl Server {
         body: Option<(&str, String)>,
     ) -> anyhow::Result<Value> {
         let (admin, token) = self.admin.as_ref().context("this server has no REST API")?;
-        let mut request = self
-            .client
-            .request(method, format!("{admin}/api/v1{path}"))
-            .bearer_auth(token);
+        let mut request = self.client.request(method, format!("{admin}/api/v1{path}")).bearer_auth(token);
         if let Some((content_type, body)) = body {
             request = request.header("content-type", content_type).body(body);
         }
@@ -232,14 +207,8 @@ impl Server {
     /// Opens an event stream.
     pub(crate) async fn subscribe(&self, kinds: &str) -> anyhow::Result<reqwest::Response> {
         let (admin, token) = self.admin.as_ref().context("this server has no REST API")?;
-        let request = self
-            .client
-            .get(format!("{admin}/api/v1/events?kinds={kinds}"));
-        Ok(request
-            .bearer_auth(token)
-            .send()
-            .await?
-            .error_for_status()?)
+        let request = self.client.get(format!("{admin}/api/v1/events?kinds={kinds}"));
+        Ok(request.bearer_auth(token).send().await?.error_for_status()?)
     }
 
     fn pid(&self) -> anyhow::Result<u32> {
@@ -255,9 +224,7 @@ pub(crate) fn resident_bytes(pid: u32) -> anyhow::Result<u64> {
 fn read_status_bytes(pid: u32, name: &'static str) -> anyhow::Result<u64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let line = status.lines().find(|line| line.starts_with(name));
-    let kib = line
-        .and_then(|line| line.split_whitespace().nth(1))
-        .context(name)?;
+    let kib = line.and_then(|line| line.split_whitespace().nth(1)).context(name)?;
     Ok(kib.parse::<u64>()? * 1024)
 }
 

@@ -79,9 +79,7 @@ impl Returning {
                 all_asked_ms = Some(elapsed.as_millis());
             }
         }
-        let deferred = server
-            .metric("ampora_opamp_full_states_deferred_total")
-            .await?;
+        let deferred = server.metric("ampora_opamp_full_states_deferred_total").await?;
         let cpu_used = server.cpu_seconds()? - cpu_before;
         let (peak, after) = (server.peak_memory()?, server.memory()?);
         let summary = fleet.stop().await;

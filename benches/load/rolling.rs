@@ -45,28 +45,18 @@ impl Upgrade {
         let mut finalized = Value::Null;
         let mut result = run_under_load(&mut cluster, fleet, async |cluster, _| {
             // The first node is also downgraded once, which must be possible until the upgrade is finalized.
-            for (slot, program) in [
-                (2, &self.new),
-                (2, &self.old),
-                (2, &self.new),
-                (1, &self.new),
-                (0, &self.new),
-            ] {
+            for (slot, program) in [(2, &self.new), (2, &self.old), (2, &self.new), (1, &self.new), (0, &self.new)] {
                 let data = cluster.stop(slot).await?;
                 cluster.start(slot, program, data, None).await?;
                 cluster.wait_until_healthy(self.agents).await?;
             }
-            finalized = cluster
-                .send(Method::POST, "/cluster/feature-level", json!({}))
-                .await?;
+            finalized = cluster.send(Method::POST, "/cluster/feature-level", json!({})).await?;
             Ok(())
         })
         .await?;
         // The old build must refuse the data only if finalizing made an irreversible change.
         if finalized["irreversible"][0].is_string() {
-            result["old_build_says"] = refusal_message(&self.old, cluster.stop(2).await?.path())
-                .await?
-                .into();
+            result["old_build_says"] = refusal_message(&self.old, cluster.stop(2).await?.path()).await?.into();
         }
         result["finalized"] = finalized;
         Ok(result)
@@ -75,19 +65,12 @@ impl Upgrade {
 
 /// Returns the message with which an old build refuses a data directory.
 async fn refusal_message(old: &Path, data: &Path) -> anyhow::Result<String> {
-    let serve = Command::new(old)
-        .args(["serve", "--data-dir"])
-        .arg(data)
-        .kill_on_drop(true)
-        .output();
+    let serve = Command::new(old).args(["serve", "--data-dir"]).arg(data).kill_on_drop(true).output();
     let output = tokio::time::timeout(Duration::from_secs(30), serve)
         .await
         .context("the old build kept running instead of refusing the data directory")??;
     let text = String::from_utf8(output.stderr)?;
-    ensure!(
-        text.contains("needs ampora"),
-        "the old build's error does not name the required version: {text}"
-    );
+    ensure!(text.contains("needs ampora"), "the old build's error does not name the required version: {text}");
     Ok(text)
 }
 
@@ -99,11 +82,7 @@ impl Replace {
             for (old, new) in [(0, 3), (1, 0), (2, 1)] {
                 cluster.join(new, &self.program).await?;
                 cluster.stop(old).await?;
-                members.set(
-                    members
-                        .get()
-                        .map(|slot| if slot == old { new } else { slot }),
-                );
+                members.set(members.get().map(|slot| if slot == old { new } else { slot }));
                 let member = format!("/cluster/members/{}", old + 1);
                 cluster.send(Method::DELETE, &member, Value::Null).await?;
                 cluster.wait_until_healthy(self.agents).await?;
@@ -163,9 +142,7 @@ async fn track_connects(fleet: &SimulatedFleet, peak: &mut u64) {
     loop {
         let (now_us, connects) = (SystemClock.micros(), fleet.summary().connects);
         samples.push_back((now_us, connects));
-        while let Some((then_us, before)) =
-            samples.pop_front_if(|(then_us, _)| now_us - *then_us >= 1_000_000)
-        {
+        while let Some((then_us, before)) = samples.pop_front_if(|(then_us, _)| now_us - *then_us >= 1_000_000) {
             *peak = (*peak).max((connects - before) * 1_000_000 / (now_us - then_us));
         }
         tokio::time::sleep(Duration::from_millis(100)).await;

@@ -30,30 +30,12 @@ const COOLDOWN: Duration = Duration::from_secs(12);
 
 /// The counters to report: the key in the JSON result, and the name of the metric.
 const COUNTERS: [(&str, &str); 8] = [
-    (
-        "cut_silent",
-        "ampora_connections_cut_total{listener=\"opamp\",reason=\"silent\"}",
-    ),
-    (
-        "cut_crowded",
-        "ampora_connections_cut_total{listener=\"opamp\",reason=\"overloaded\"}",
-    ),
-    (
-        "cut_unread",
-        "ampora_connections_cut_total{listener=\"opamp\",reason=\"unread\"}",
-    ),
-    (
-        "overload",
-        "ampora_opamp_frames_rejected_total{reason=\"overload\"}",
-    ),
-    (
-        "malformed",
-        "ampora_opamp_frames_rejected_total{reason=\"malformed\"}",
-    ),
-    (
-        "oversize",
-        "ampora_opamp_frames_rejected_total{reason=\"oversize\"}",
-    ),
+    ("cut_silent", "ampora_connections_cut_total{listener=\"opamp\",reason=\"silent\"}"),
+    ("cut_crowded", "ampora_connections_cut_total{listener=\"opamp\",reason=\"overloaded\"}"),
+    ("cut_unread", "ampora_connections_cut_total{listener=\"opamp\",reason=\"unread\"}"),
+    ("overload", "ampora_opamp_frames_rejected_total{reason=\"overload\"}"),
+    ("malformed", "ampora_opamp_frames_rejected_total{reason=\"malformed\"}"),
+    ("oversize", "ampora_opamp_frames_rejected_total{reason=\"oversize\"}"),
     ("slow_readers", "ampora_opamp_slow_readers_total"),
     ("accept_errors", "ampora_opamp_accept_errors_total"),
 ];

@@ -50,14 +50,7 @@ impl Throughput {
             for _ in 0..self.rounds.max(1) {
                 rounds.push(self.measure_round(in_flight).await?);
             }
-            let rate = |server: usize| {
-                median(
-                    rounds
-                        .iter()
-                        .filter_map(|rates| rates.get(server).copied())
-                        .collect(),
-                )
-            };
+            let rate = |server: usize| median(rounds.iter().filter_map(|rates| rates.get(server).copied()).collect());
             let ratios = |server: usize| {
                 let ratio = |rates: &Vec<f64>| Some(rates.first()? / rates.get(server)?);
                 Vec::from_iter(rounds.iter().filter_map(ratio))
@@ -104,12 +97,7 @@ impl Throughput {
     async fn warm_up(&self, server: Server, in_flight: usize) -> anyhow::Result<Contestant> {
         let fleet = HeartbeatFleet::connect(&server, self.connections, in_flight).await?;
         server.run_for(WARM_UP).await?;
-        Ok(Contestant {
-            replies_before: fleet.replies()?,
-            cpu_before: server.cpu_seconds()?,
-            server,
-            fleet,
-        })
+        Ok(Contestant { replies_before: fleet.replies()?, cpu_before: server.cpu_seconds()?, server, fleet })
     }
 }
 

@@ -24,21 +24,15 @@ async fn main() -> anyhow::Result<()> {
     std::io::stdout().flush()?;
     loop {
         let (stream, _) = listener.accept().await?;
-        #[expect(
-            clippy::disallowed_methods,
-            reason = "this program does not wait for its tasks when it ends"
-        )]
+        #[expect(clippy::disallowed_methods, reason = "this program does not wait for its tasks when it ends")]
         tokio::spawn(echo(stream));
     }
 }
 
 async fn echo(stream: TcpStream) {
     drop(stream.set_nodelay(true));
-    let config = WebSocketConfig::default()
-        .read_buffer_size(READ_BUFFER_BYTES)
-        .write_buffer_size(0);
-    let Ok(mut socket) = tokio_tungstenite::accept_async_with_config(stream, Some(config)).await
-    else {
+    let config = WebSocketConfig::default().read_buffer_size(READ_BUFFER_BYTES).write_buffer_size(0);
+    let Ok(mut socket) = tokio_tungstenite::accept_async_with_config(stream, Some(config)).await else {
         return;
     };
     while let Some(Ok(message)) = socket.next().await {
@@ -56,11 +50,7 @@ async fn echo(stream: TcpStream) {
         let mut out = Vec::with_capacity(1 + reply.encoded_len());
         out.push(0);
         reply.encode_raw(&mut out);
-        if socket
-            .send(Message::Binary(Bytes::from(out)))
-            .await
-            .is_err()
-        {
+        if socket.send(Message::Binary(Bytes::from(out))).await.is_err() {
             return;
         }
     }

@@ -20,13 +20,7 @@ pub(crate) const WITNESS_SELECTOR: &str = "role=witness";
 const CROWD_SEED: u64 = 1;
 
 /// Returns the plan for idle agents whose `role` label has the given value.
-pub(crate) fn plan(
-    slots: &[u64],
-    agents: usize,
-    rate: u32,
-    role: &str,
-    seed: u64,
-) -> anyhow::Result<SimulationPlan> {
+pub(crate) fn plan(slots: &[u64], agents: usize, rate: u32, role: &str, seed: u64) -> anyhow::Result<SimulationPlan> {
     let mut urls = Vec::new();
     for slot in slots {
         urls.push(format!("ws://{}:4320/v1/opamp", lab::address(*slot)).parse()?);
@@ -47,22 +41,14 @@ pub(crate) fn plan(
 }
 
 /// Starts agents that are spread over these nodes and switch to the next one if theirs fails.
-pub(crate) async fn crowd(
-    slots: &[u64],
-    agents: usize,
-    rate: u32,
-) -> anyhow::Result<SimulatedFleet> {
+pub(crate) async fn crowd(slots: &[u64], agents: usize, rate: u32) -> anyhow::Result<SimulatedFleet> {
     let plan = plan(slots, agents, rate, "crowd", CROWD_SEED)?;
     Ok(SimulatedFleet::start(plan).await?)
 }
 
 /// Starts agents that connect to one node only and send a message every second. Each `seed` gives them different
 /// instance UIDs.
-pub(crate) async fn witnesses(
-    slot: u64,
-    agents: usize,
-    seed: u64,
-) -> anyhow::Result<SimulatedFleet> {
+pub(crate) async fn witnesses(slot: u64, agents: usize, seed: u64) -> anyhow::Result<SimulatedFleet> {
     let plan = SimulationPlan {
         heartbeat: Duration::from_secs(1),
         ..plan(&[slot], agents, 1000, "witness", CROWD_SEED + seed)?

@@ -33,10 +33,7 @@ pub(crate) struct Targets {
 
 impl Targets {
     pub(crate) fn new(uids: Vec<String>) -> Self {
-        Self {
-            uids: Arc::new(uids),
-            next: Arc::default(),
-        }
+        Self { uids: Arc::new(uids), next: Arc::default() }
     }
 
     fn next(&self) -> String {
@@ -80,9 +77,7 @@ impl Responses {
 /// Asks the node in `slot` to restart an agent.
 pub(crate) async fn restart(operator: &Operator, slot: u64, uid: &str) -> ApiResponse {
     let body = json!({"action": {"restart": {}}, "target": {"agent": uid}});
-    operator
-        .request(slot, Method::POST, "/dispatches", Some(&body))
-        .await
+    operator.request(slot, Method::POST, "/dispatches", Some(&body)).await
 }
 
 /// Requests that are sent at a steady rate until they are stopped.
@@ -93,12 +88,7 @@ pub(crate) struct PacedRequests {
 
 impl PacedRequests {
     /// Starts to send requests through these nodes in turn.
-    pub(crate) fn begin(
-        operator: &Operator,
-        targets: &Targets,
-        slots: &[u64],
-        per_second: u32,
-    ) -> Self {
+    pub(crate) fn begin(operator: &Operator, targets: &Targets, slots: &[u64], per_second: u32) -> Self {
         let (stop, stopped) = watch::channel(false);
         let mut tasks = JoinSet::new();
         let sender = send_requests(
@@ -115,11 +105,7 @@ impl PacedRequests {
     /// Stops sending requests and waits for the responses.
     pub(crate) async fn stop(mut self) -> anyhow::Result<Responses> {
         self.stop.send_replace(true);
-        let responses = self
-            .tasks
-            .join_next()
-            .await
-            .context("the request task is missing")?;
+        let responses = self.tasks.join_next().await.context("the request task is missing")?;
         Ok(responses?)
     }
 }
@@ -171,8 +157,7 @@ impl DispatchResults {
         match delivery["state"].as_str().unwrap_or_default() {
             "succeeded" => {
                 self.succeeded += 1;
-                self.finished_ms
-                    .extend(ms_since_queued(delivery, "finished_at"));
+                self.finished_ms.extend(ms_since_queued(delivery, "finished_at"));
             }
             "failed" | "expired" | "cancelled" => {
                 let error = delivery["error"].as_str().unwrap_or("no error").to_owned();
@@ -196,16 +181,10 @@ impl DispatchResults {
 
     /// Returns a summary for the report.
     pub(crate) fn describe(&self) -> String {
-        let failed: Vec<String> = self
-            .failed
-            .iter()
-            .map(|(error, count)| format!(", {count} failed ({error})"))
-            .collect();
+        let failed: Vec<String> =
+            self.failed.iter().map(|(error, count)| format!(", {count} failed ({error})")).collect();
         let (succeeded, open) = (self.succeeded, self.open);
-        format!(
-            "{succeeded} succeeded{}, {open} unfinished",
-            failed.concat()
-        )
+        format!("{succeeded} succeeded{}, {open} unfinished", failed.concat())
     }
 }
 
@@ -276,9 +255,7 @@ impl Totals {
     pub(crate) async fn of_fleet(operator: &Operator, slot: u64) -> anyhow::Result<Self> {
         let began = Stopwatch::now();
         loop {
-            let totals = Self::read(operator, slot)
-                .await
-                .context("cannot list the dispatches")?;
+            let totals = Self::read(operator, slot).await.context("cannot list the dispatches")?;
             if totals.open == 0 || began.elapsed() > FINISH_TIMEOUT {
                 return Ok(totals);
             }

@@ -56,10 +56,7 @@ fn port(slot: u64) -> String {
 
 /// Runs a command and returns its output. Fails if the command fails.
 pub(crate) fn run(program: &str, args: &[&str]) -> anyhow::Result<String> {
-    let output = Command::new(program)
-        .args(args)
-        .output()
-        .with_context(|| format!("cannot start `{program}`"))?;
+    let output = Command::new(program).args(args).output().with_context(|| format!("cannot start `{program}`"))?;
     if !output.status.success() {
         let stderr = String::from_utf8_lossy(&output.stderr);
         bail!("{program} {}: {}", args.join(" "), stderr.trim());
@@ -86,9 +83,7 @@ pub(crate) fn create(nodes: u64) -> anyhow::Result<()> {
     let agents = (AGENTS.to_owned(), "to-agents".to_owned(), address(100));
     for (netns, port, address) in (1..=nodes).map(node).chain([agents]) {
         run_line(&format!("ip netns add {netns}"))?;
-        run_line(&format!(
-            "ip link add {port} type veth peer name eth0 netns {netns}"
-        ))?;
+        run_line(&format!("ip link add {port} type veth peer name eth0 netns {netns}"))?;
         run_line(&format!("ip link set {port} master bridge up"))?;
         run_line(&format!("ip -n {netns} link set lo up"))?;
         run_line(&format!("ip -n {netns} link set eth0 up"))?;
@@ -129,20 +124,13 @@ pub(crate) fn drop_at_random(directions: &[Direction]) -> anyhow::Result<()> {
 pub(crate) fn throttle(from: u64, to: u64) -> anyhow::Result<()> {
     let (tc, to) = (format!("tc -n {}", namespace(from)), address(to));
     run_line(&format!("{tc} qdisc add dev eth0 root handle 1: htb"))?;
-    run_line(&format!(
-        "{tc} class add dev eth0 parent 1: classid 1:1 htb rate 64kbit"
-    ))?;
-    run_line(&format!(
-        "{tc} filter add dev eth0 parent 1: protocol ip u32 match ip dst {to} flowid 1:1"
-    ))
+    run_line(&format!("{tc} class add dev eth0 parent 1: classid 1:1 htb rate 64kbit"))?;
+    run_line(&format!("{tc} filter add dev eth0 parent 1: protocol ip u32 match ip dst {to} flowid 1:1"))
 }
 
 /// Removes the bandwidth limit that [`throttle`] set on a node.
 pub(crate) fn unthrottle(from: u64) -> anyhow::Result<()> {
-    run_line(&format!(
-        "tc -n {} qdisc del dev eth0 root",
-        namespace(from)
-    ))
+    run_line(&format!("tc -n {} qdisc del dev eth0 root", namespace(from)))
 }
 
 /// Stops dropping packets: undoes [`cut`] and [`drop_at_random`].

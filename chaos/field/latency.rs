@@ -29,11 +29,7 @@ impl LatencyHistogram {
             let (Ok(bound), Ok(count)) = (bound.parse::<f64>(), count.parse::<f64>()) else {
                 continue;
             };
-            match self
-                .0
-                .iter_mut()
-                .find(|(bucket_bound, _)| *bucket_bound == bound)
-            {
+            match self.0.iter_mut().find(|(bucket_bound, _)| *bucket_bound == bound) {
                 Some((_, sum)) => *sum += count,
                 None => self.0.push((bound, count)),
             }
@@ -43,16 +39,10 @@ impl LatencyHistogram {
     /// Returns the difference to an earlier reading.
     pub(crate) fn since(&self, earlier: &Self) -> Self {
         let before = |bound: f64| {
-            let bucket = earlier
-                .0
-                .iter()
-                .find(|(bucket_bound, _)| *bucket_bound == bound);
+            let bucket = earlier.0.iter().find(|(bucket_bound, _)| *bucket_bound == bound);
             bucket.map_or(0.0, |(_, count)| *count)
         };
-        let counts = self
-            .0
-            .iter()
-            .map(|(bound, count)| (*bound, count - before(*bound)));
+        let counts = self.0.iter().map(|(bound, count)| (*bound, count - before(*bound)));
         Self(counts.collect())
     }
 

@@ -84,9 +84,7 @@ fn main() -> anyhow::Result<()> {
             exec_stage("ip", &wrapper_args, &arguments, "run")
         }
         Stage::Run => {
-            let runtime = tokio::runtime::Builder::new_multi_thread()
-                .enable_all()
-                .build()?;
+            let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
             runtime.block_on(run(arguments))
         }
     }
@@ -106,22 +104,11 @@ fn check_requirements() -> anyhow::Result<()> {
 }
 
 /// Replaces this process with the wrapper `program`, which runs this executable again in the given `stage`.
-fn exec_stage(
-    program: &str,
-    wrapper_args: &str,
-    arguments: &Arguments,
-    stage: &str,
-) -> anyhow::Result<()> {
+fn exec_stage(program: &str, wrapper_args: &str, arguments: &Arguments, stage: &str) -> anyhow::Result<()> {
     let error = Command::new(program)
         .args(wrapper_args.split(' '))
         .arg(std::env::current_exe()?)
-        .args(
-            arguments
-                .suite
-                .to_possible_value()
-                .iter()
-                .map(|suite| suite.get_name()),
-        )
+        .args(arguments.suite.to_possible_value().iter().map(|suite| suite.get_name()))
         .args(["--agents", &arguments.agents.to_string()])
         .args(["--rate", &arguments.rate.to_string()])
         .args(["--stage", stage])

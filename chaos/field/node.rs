@@ -26,17 +26,10 @@ pub(crate) struct Node {
 
 impl Node {
     /// Starts a node with its data below `parent_dir`, and waits until it is ready.
-    pub(crate) async fn start(
-        parent_dir: &Path,
-        slot: u64,
-        join: Option<&str>,
-    ) -> anyhow::Result<Self> {
+    pub(crate) async fn start(parent_dir: &Path, slot: u64, join: Option<&str>) -> anyhow::Result<Self> {
         let home = parent_dir.join(slot.to_string());
         fs::create_dir_all(&home)?;
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(home.join("serve.log"))?;
+        let log = File::options().create(true).append(true).open(home.join("serve.log"))?;
         let address = lab::address(slot);
         let mut settings = vec![
             format!("opamp.listen={address}:4320"),
@@ -60,10 +53,7 @@ impl Node {
             .stderr(log)
             // a separate process group keeps Ctrl-C from reaching the node and starting its shutdown
             .process_group(0);
-        let mut node = Self {
-            child: command.spawn().context("cannot start `ip`")?,
-            home,
-        };
+        let mut node = Self { child: command.spawn().context("cannot start `ip`")?, home };
         let serving = until("node.json", START_TIMEOUT, async || {
             if let Ok(Some(status)) = node.child.try_wait() {
                 return Some(Err(status));
@@ -97,9 +87,7 @@ impl Node {
     /// Returns the number of bytes that the process has caused to be written to disk.
     pub(crate) fn bytes_written(&self) -> anyhow::Result<u64> {
         let text = fs::read_to_string(format!("/proc/{}/io", self.child.id()))?;
-        let line = text
-            .lines()
-            .find_map(|line| line.strip_prefix("write_bytes: "));
+        let line = text.lines().find_map(|line| line.strip_prefix("write_bytes: "));
         Ok(line.context("`write_bytes` is missing")?.parse()?)
     }
 
@@ -117,10 +105,7 @@ impl Node {
 
     /// Waits until the process has ended.
     pub(crate) async fn wait_for_exit(&mut self) -> anyhow::Result<ExitStatus> {
-        until("the end of a node", STOP_TIMEOUT, async || {
-            self.child.try_wait().ok().flatten()
-        })
-        .await
+        until("the end of a node", STOP_TIMEOUT, async || self.child.try_wait().ok().flatten()).await
     }
 }
 

@@ -25,11 +25,7 @@ pub(crate) struct ApiResponse {
 
 impl ApiResponse {
     fn none() -> Self {
-        Self {
-            status: 0,
-            headers: HeaderMap::new(),
-            body: Value::Null,
-        }
+        Self { status: 0, headers: HeaderMap::new(), body: Value::Null }
     }
 
     pub(crate) fn is_success(&self) -> bool {

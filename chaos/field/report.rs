@@ -29,23 +29,12 @@ impl Report {
 
     /// Adds a measurement.
     pub(crate) fn record(&mut self, test: &str, result: &str) {
-        self.add(Row {
-            test: test.to_owned(),
-            result: result.to_owned(),
-            target: String::new(),
-            verdict: "",
-        });
+        self.add(Row { test: test.to_owned(), result: result.to_owned(), target: String::new(), verdict: "" });
     }
 
     /// Adds a measurement with a target. Missing the target does not fail the run, because a busy machine may be too
     /// slow.
-    pub(crate) fn add_with_target(
-        &mut self,
-        test: &str,
-        result: &str,
-        target: &str,
-        reached: bool,
-    ) {
+    pub(crate) fn add_with_target(&mut self, test: &str, result: &str, target: &str, reached: bool) {
         self.add(Row {
             test: test.to_owned(),
             result: result.to_owned(),
@@ -75,12 +64,7 @@ impl Report {
         let mut out = io::stdout().lock();
         writeln!(out, "\n| test | result | target | |\n|---|---|---|---|")?;
         for row in &self.rows {
-            let Row {
-                test,
-                result,
-                target,
-                verdict,
-            } = row;
+            let Row { test, result, target, verdict } = row;
             writeln!(out, "| {test} | {result} | {target} | {verdict} |")?;
         }
         Ok(())

@@ -118,10 +118,7 @@ impl Testbed {
     }
 
     /// Returns the sum of a counter over all crowds.
-    pub(crate) fn total(
-        &self,
-        counter: impl Fn(&ampora::simulate::SimulationSummary) -> u64,
-    ) -> u64 {
+    pub(crate) fn total(&self, counter: impl Fn(&ampora::simulate::SimulationSummary) -> u64) -> u64 {
         let crowds = self.crowd.iter();
         let crowds = crowds.chain(self.witnesses.iter().map(|(_, crowd)| crowd));
         crowds.map(|crowd| counter(&crowd.summary())).sum()
@@ -139,13 +136,8 @@ impl Testbed {
         description: &str,
         condition: impl Fn(&Cluster) -> bool,
     ) -> anyhow::Result<Cluster> {
-        until(description, WAIT_LIMIT, async || {
-            self.operator
-                .cluster(slot)
-                .await
-                .filter(|cluster| condition(cluster))
-        })
-        .await
+        until(description, WAIT_LIMIT, async || self.operator.cluster(slot).await.filter(|cluster| condition(cluster)))
+            .await
     }
 
     /// Waits until all running nodes agree on a leader, all nodes are live and every agent is owned. Returns how long
@@ -197,10 +189,7 @@ impl Testbed {
         let Arguments { agents, rate, .. } = self.arguments;
         self.crowd = Some(crowds::crowd(&[1, 2, 3], agents, rate).await?);
         let total = self.agents();
-        self.wait_for_cluster(1, "every agent is owned", |cluster| {
-            cluster.owned() == total
-        })
-        .await?;
+        self.wait_for_cluster(1, "every agent is owned", |cluster| cluster.owned() == total).await?;
         let took = began.elapsed();
         self.wait_until_recovered(WAIT_LIMIT).await?;
         if self.watch.is_none() {
@@ -216,8 +205,7 @@ impl Testbed {
         if let Some(crowd) = self.crowd.take() {
             self.restarts += crowd.stop().await.restarts;
         }
-        self.wait_for_cluster(1, "no agent is owned", |cluster| cluster.owned() == 0)
-            .await?;
+        self.wait_for_cluster(1, "no agent is owned", |cluster| cluster.owned() == 0).await?;
         self.connect_crowd().await.map(drop)
     }
 
@@ -229,9 +217,7 @@ impl Testbed {
             let path = format!("/agents?limit={PAGE}&selector={selector}{continuation}");
             let page = self.operator.get(1, &path).await.body;
             let items = page["items"].as_array().context("no agent list")?;
-            let found = items
-                .iter()
-                .filter_map(|item| item["instance_uid"].as_str());
+            let found = items.iter().filter_map(|item| item["instance_uid"].as_str());
             uids.extend(found.map(str::to_owned));
             match page["continue"].as_str() {
                 Some(token) => continuation = format!("&continue={token}"),

@@ -38,10 +38,7 @@ impl Watch {
         for slot in slots {
             tasks.spawn(monitor_node(operator.clone(), *slot, counts.clone()));
         }
-        Self {
-            counts,
-            _tasks: tasks,
-        }
+        Self { counts, _tasks: tasks }
     }
 
     /// Returns the highest counts that any node has reported so far.
@@ -56,11 +53,7 @@ impl Watch {
     }
 }
 
-async fn monitor_node(
-    operator: Operator,
-    slot: u64,
-    counts: Arc<Mutex<BTreeMap<u64, PeakCounts>>>,
-) {
+async fn monitor_node(operator: Operator, slot: u64, counts: Arc<Mutex<BTreeMap<u64, PeakCounts>>>) {
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -74,9 +67,7 @@ async fn monitor_node(
             let mut counts = counts.lock();
             let node_peaks = counts.entry(slot).or_default();
             if disconnected > 0 && node_peaks.disconnected == 0 {
-                note(&format!(
-                    "node {slot} shows {disconnected} agents as disconnected"
-                ));
+                note(&format!("node {slot} shows {disconnected} agents as disconnected"));
             }
             node_peaks.samples += 1;
             node_peaks.stale = node_peaks.stale.max(stale);

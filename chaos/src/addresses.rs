@@ -71,12 +71,7 @@ pub struct AddressBook {
 impl Directory for AddressBook {
     fn known_addresses(&self) -> BTreeMap<NodeId, Arc<str>> {
         let learned = &self.addresses.0.lock().learned;
-        let entry = |&member| {
-            (
-                member,
-                address(member, learned.contains(&(self.node, member))),
-            )
-        };
+        let entry = |&member| (member, address(member, learned.contains(&(self.node, member))));
         self.members.iter().map(entry).collect()
     }
 
@@ -84,33 +79,21 @@ impl Directory for AddressBook {
         Some(self.addresses.of(node))
     }
 
-    async fn announce(
-        &self,
-        node: NodeId,
-        own: Arc<str>,
-        to: Recipient,
-    ) -> io::Result<Vec<MemberAddress>> {
+    async fn announce(&self, node: NodeId, own: Arc<str>, to: Recipient) -> io::Result<Vec<MemberAddress>> {
         let addresses = &self.addresses;
         let members = || self.members.iter().copied();
         let receiver = match to {
             Recipient::Member(member) => addresses.reaches(node, member).then_some(member),
-            Recipient::Address(address) => {
-                members().find(|member| addresses.of(*member) == address)
-            }
+            Recipient::Address(address) => members().find(|member| addresses.of(*member) == address),
         };
         let receiver = receiver.ok_or(io::ErrorKind::HostUnreachable)?;
         addresses.learn(receiver, node, &own);
         let known = members().filter(|member| addresses.reaches(receiver, *member));
-        let entry = |node| MemberAddress {
-            node,
-            key: key(node),
-            address: addresses.of(node),
-        };
+        let entry = |node| MemberAddress { node, key: key(node), address: addresses.of(node) };
         Ok(known.map(entry).collect())
     }
 
     async fn record(&self, member: MemberAddress) {
-        self.addresses
-            .learn(self.node, member.node, &member.address);
+        self.addresses.learn(self.node, member.node, &member.address);
     }
 }

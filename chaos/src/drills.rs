@@ -32,8 +32,7 @@ impl World {
     }
 
     fn restore_disk(&mut self, index: usize, backup: &CrashKv) -> anyhow::Result<()> {
-        self.trace
-            .note("drill", format_args!("n{} gets an old disk", index + 1));
+        self.trace.note("drill", format_args!("n{} gets an old disk", index + 1));
         self.crash(index, 0);
         self.machines[index].disk.restore(backup);
         let downtime_us = self.rng.between(SECOND_US / 10, 7 * SECOND_US);
@@ -42,8 +41,7 @@ impl World {
     }
 
     fn copy_disk(&mut self, index: usize) {
-        self.trace
-            .note("drill", format_args!("a copy of n{} starts", index + 1));
+        self.trace.note("drill", format_args!("a copy of n{} starts", index + 1));
         let mut environment = self.environment(index);
         environment.disk = environment.disk.after_crash(0);
         self.client_machine.spawn(start_copy(environment));
@@ -54,10 +52,7 @@ impl World {
     fn change_addresses(&mut self) -> anyhow::Result<()> {
         let members = self.members();
         let moved_count = members.len() - usize::from(self.rng.chance(300));
-        self.trace.note(
-            "drill",
-            format_args!("{moved_count} nodes get new addresses"),
-        );
+        self.trace.note("drill", format_args!("{moved_count} nodes get new addresses"));
         for node in &members[..moved_count] {
             self.network.addresses.relocate(*node);
         }
@@ -73,27 +68,17 @@ impl World {
     fn elect_node_with_wrong_clock(&mut self, index: usize) -> anyhow::Result<()> {
         // downtime is measured when a term begins, so the node must not be the leader yet
         let index = (index + usize::from(self.leader() == Some(index))) % self.machines.len();
-        self.trace.note(
-            "drill",
-            format_args!("n{} leads with a wrong clock", index + 1),
-        );
+        self.trace.note("drill", format_args!("n{} leads with a wrong clock", index + 1));
         for (other, machine) in self.machines.iter_mut().enumerate() {
             machine.wall_offset_ms = if other == index { CLOCK_AHEAD_MS } else { 0 };
         }
         let handle = self.handles[index].clone();
         self.client_machine.spawn(async move {
             let step = || MemberStep::TransferLeadership(Some(handle.node));
-            retry_until_success(&handle, |reply_tx| OperatorRequest::Step {
-                step: step(),
-                reply_tx,
-            })
-            .await;
+            retry_until_success(&handle, |reply_tx| OperatorRequest::Step { step: step(), reply_tx }).await;
         });
         self.run_for(10 * SECOND_US);
-        anyhow::ensure!(
-            self.leader() == Some(index),
-            "leadership was not transferred"
-        );
+        anyhow::ensure!(self.leader() == Some(index), "leadership was not transferred");
         recovery::no_invented_downtime(&self.trace, &self.oracle.fleet());
         Ok(())
     }

@@ -30,8 +30,7 @@ impl World {
         let (rows, server) = handle.with(|process| (process.rows.clone(), process.server.clone()));
         if let Some(rows) = rows {
             let durable = rows.durable_index();
-            self.oracle
-                .check_purge(handle.node, status.purged_index, durable);
+            self.oracle.check_purge(handle.node, status.purged_index, durable);
         }
         let Some(server) = server else {
             return;
@@ -81,17 +80,11 @@ impl World {
         for consensus in self.handles.iter().filter_map(NodeHandle::consensus) {
             let status = consensus.status();
             if status.voters.len() < self.machines.len() {
-                return Some(format!(
-                    "n{} has the voters {:?}",
-                    status.node, status.voters
-                ));
+                return Some(format!("n{} has the voters {:?}", status.node, status.voters));
             }
         }
-        let leaders: BTreeSet<_> = self
-            .handles
-            .iter()
-            .filter_map(|handle| Some(handle.consensus()?.status().leader))
-            .collect();
+        let leaders: BTreeSet<_> =
+            self.handles.iter().filter_map(|handle| Some(handle.consensus()?.status().leader)).collect();
         liveness::first_problem(&ClusterState {
             nodes: self.machines.len(),
             views: &self.views(),
@@ -109,18 +102,11 @@ impl World {
     /// Checks the result of a finished run.
     pub(crate) fn evaluate(&self) {
         if let Some(first_problem) = self.first_problem() {
-            self.trace
-                .violation("liveness", format_args!("{first_problem}"));
+            self.trace.violation("liveness", format_args!("{first_problem}"));
         }
         self.oracle.check_at_end(&self.views());
         let (lines, hash) = self.trace.summary();
-        let index = self
-            .views()
-            .first()
-            .map_or(0, |(_, view)| view.applied_index);
-        self.trace.note(
-            "world",
-            format_args!("ends at {index} after {lines} lines, {hash:016x}"),
-        );
+        let index = self.views().first().map_or(0, |(_, view)| view.applied_index);
+        self.trace.note("world", format_args!("ends at {index} after {lines} lines, {hash:016x}"));
     }
 }

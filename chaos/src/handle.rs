@@ -93,13 +93,7 @@ pub struct NodeHandle {
 impl NodeHandle {
     /// Creates a handle for a node that is not running.
     pub fn new(node: NodeId, clocks: Arc<Clocks>, disk: CrashKv, drift_in_bound: bool) -> Self {
-        Self {
-            node,
-            clocks,
-            disk,
-            drift_in_bound,
-            process: Arc::default(),
-        }
+        Self { node, clocks, disk, drift_in_bound, process: Arc::default() }
     }
 
     /// Reads or changes the channels and state of the process.

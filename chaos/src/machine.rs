@@ -79,24 +79,12 @@ impl Machine {
     ///
     /// # Errors
     /// Fails if the runtime cannot be created.
-    pub fn start(
-        &mut self,
-        seed: u64,
-        task: impl Future<Output = ()> + Send + 'static,
-    ) -> io::Result<()> {
-        let runtime = seeded_builder(seed)
-            .enable_time()
-            .start_paused(true)
-            .build()?;
+    pub fn start(&mut self, seed: u64, task: impl Future<Output = ()> + Send + 'static) -> io::Result<()> {
+        let runtime = seeded_builder(seed).enable_time().start_paused(true).build()?;
         // the timer can only be read inside of the runtime
         let began = runtime.block_on(async { now() });
         runtime.spawn(task);
-        self.runtime = Some(Executor {
-            runtime,
-            began,
-            elapsed_us: 0,
-            pending_us: 0,
-        });
+        self.runtime = Some(Executor { runtime, began, elapsed_us: 0, pending_us: 0 });
         self.power = PowerState::On;
         Ok(())
     }
@@ -126,10 +114,8 @@ impl Machine {
     /// Advances the clocks by `true_us` of true time and runs everything that is due.
     pub fn step(&mut self, true_us: u64, wall_ms: u64) {
         let local_us = at_rate(true_us, self.rate);
-        self.clocks
-            .advance(local_us, self.power != PowerState::Suspended);
-        self.clocks
-            .set_wall(wall_ms.saturating_add_signed(self.wall_offset_ms));
+        self.clocks.advance(local_us, self.power != PowerState::Suspended);
+        self.clocks.set_wall(wall_ms.saturating_add_signed(self.wall_offset_ms));
         let Some(executor) = &mut self.runtime else {
             return;
         };
@@ -141,15 +127,11 @@ impl Machine {
                 executor.elapsed_us += local_us;
                 if !pending.is_zero() {
                     executor.began += pending;
-                    executor
-                        .runtime
-                        .block_on(async move { tokio::time::advance(pending).await });
+                    executor.runtime.block_on(async move { tokio::time::advance(pending).await });
                 }
                 let until = executor.began + Duration::from_micros(executor.elapsed_us);
                 // the timer can only be created inside of the runtime
-                executor
-                    .runtime
-                    .block_on(async move { tokio::time::sleep_until(until).await });
+                executor.runtime.block_on(async move { tokio::time::sleep_until(until).await });
             }
         }
     }
@@ -171,10 +153,7 @@ fn seeded_builder(_seed: u64) -> Builder {
     Builder::new_current_thread()
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the clock of the simulated runtime, which only the simulation advances"
-)]
+#[expect(clippy::disallowed_methods, reason = "the clock of the simulated runtime, which only the simulation advances")]
 fn now() -> Instant {
     Instant::now()
 }

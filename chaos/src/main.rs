@@ -46,12 +46,7 @@ enum Action {
 fn main() -> anyhow::Result<()> {
     let args = Args::parse();
     match args.what {
-        Action::Run {
-            seed,
-            quiet,
-            log,
-            mutant,
-        } => {
+        Action::Run { seed, quiet, log, mutant } => {
             if let Some(mutant) = mutant {
                 sweep::activate(&mutant)?;
             }
@@ -61,8 +56,7 @@ fn main() -> anyhow::Result<()> {
         Action::Same { seeds } => {
             let mut all_identical = true;
             for seed in seeds {
-                all_identical &=
-                    determinism::compare(seed, &current_program()?, &mut std::io::stdout().lock())?;
+                all_identical &= determinism::compare(seed, &current_program()?, &mut std::io::stdout().lock())?;
             }
             std::process::exit(i32::from(!all_identical));
         }
@@ -80,22 +74,12 @@ fn current_program() -> anyhow::Result<PathBuf> {
 /// Simulates one seed and prints its violations to standard error. Returns the number of violations.
 fn run_seed(seed: u64, quiet: bool, log_filter: Option<String>) -> anyhow::Result<usize> {
     let bodies_dir = tempfile::tempdir()?;
-    anyhow::ensure!(
-        IS_DETERMINISTIC,
-        "this build does not support reproducible runs: use `make chaos`"
-    );
+    anyhow::ensure!(IS_DETERMINISTIC, "this build does not support reproducible runs: use `make chaos`");
     if let Some(filter) = log_filter {
-        tracing_subscriber::fmt()
-            .with_env_filter(filter)
-            .with_writer(std::io::stderr)
-            .without_time()
-            .init();
+        tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).without_time().init();
     }
-    let trace_output: Option<Box<dyn Write + Send>> = if quiet {
-        None
-    } else {
-        Some(Box::new(std::io::BufWriter::new(std::io::stdout())))
-    };
+    let trace_output: Option<Box<dyn Write + Send>> =
+        if quiet { None } else { Some(Box::new(std::io::BufWriter::new(std::io::stdout()))) };
     let trace = Trace::new(trace_output);
     World::new(seed, trace.clone(), bodies_dir.path().to_owned()).run(seed)?;
     // called only to flush the trace, because `exit` runs no destructors

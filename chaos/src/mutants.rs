@@ -34,9 +34,7 @@ pub fn expected(mutant: Mutant) -> &'static [&'static str] {
 pub fn is_detected(mutant: Mutant, violations: &str) -> bool {
     let lines = violations.lines();
     let names = lines.filter_map(|line| line.split(": ").nth(1));
-    names
-        .into_iter()
-        .any(|name| expected(mutant).contains(&name))
+    names.into_iter().any(|name| expected(mutant).contains(&name))
 }
 
 #[cfg(test)]
@@ -67,10 +65,7 @@ mod tests {
             "rollback_reaches_all",
         ] {
             let mut mutants = Mutant::ALL.iter();
-            assert!(
-                mutants.any(|(mutant, _)| expected(*mutant) == [name]),
-                "{name}"
-            );
+            assert!(mutants.any(|(mutant, _)| expected(*mutant) == [name]), "{name}");
         }
     }
 
@@ -78,10 +73,7 @@ mod tests {
     fn an_unexpected_violation_does_not_count() {
         let mutant = Mutant::AckBeforeFlush;
         assert!(is_detected(mutant, "seed 3: acked_survives: entry 7\n"));
-        assert!(is_detected(
-            mutant,
-            "seed 3: starts: x\nseed 3: acked_survives: y\n"
-        ));
+        assert!(is_detected(mutant, "seed 3: starts: x\nseed 3: acked_survives: y\n"));
         assert!(!is_detected(mutant, "seed 3: log: acked_survives: no\n"));
     }
 }

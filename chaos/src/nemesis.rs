@@ -98,14 +98,7 @@ impl Nemesis {
             let other = rng.below(u64::try_from(position + 1).unwrap_or(1));
             required.swap(position, usize::try_from(other).unwrap_or(0));
         }
-        Self {
-            rng,
-            required,
-            next_fault_us: 0,
-            active: Vec::new(),
-            network_until_us: None,
-            outage_us: None,
-        }
+        Self { rng, required, next_fault_us: 0, active: Vec::new(), network_until_us: None, outage_us: None }
     }
 
     /// Starts and ends the faults that are due.
@@ -114,10 +107,7 @@ impl Nemesis {
     /// Fails if a machine cannot be restarted.
     pub fn act(&mut self, world: &mut World) -> anyhow::Result<()> {
         let now_us = world.trace.now_us();
-        let (due, still_active) = self
-            .active
-            .drain(..)
-            .partition::<Vec<_>, _>(|fault| fault.until_us <= now_us);
+        let (due, still_active) = self.active.drain(..).partition::<Vec<_>, _>(|fault| fault.until_us <= now_us);
         self.active = still_active;
         for fault in due {
             self.recover(world, fault.index)?;
@@ -125,9 +115,7 @@ impl Nemesis {
         if self.network_until_us.is_some_and(|until| until <= now_us) {
             self.network_until_us = None;
             world.network.heal();
-            world
-                .trace
-                .note("nemesis", format_args!("the network has recovered"));
+            world.trace.note("nemesis", format_args!("the network has recovered"));
         }
         if self.outage_us.is_some_and(|outage_us| outage_us <= now_us) {
             self.outage_us = None;
@@ -170,17 +158,14 @@ impl Nemesis {
                 }
             }
         }
-        world
-            .trace
-            .note("nemesis", format_args!("n{} is back", index + 1));
+        world.trace.note("nemesis", format_args!("n{} is back", index + 1));
         Ok(())
     }
 
     /// Picks a random machine, with a preference for the leader. Returns `None` if that machine is not running.
     fn pick_victim(&mut self, world: &World) -> Option<usize> {
         let leader = world.leader().filter(|_| self.rng.chance(400));
-        let random_index =
-            usize::try_from(self.rng.below(u64::try_from(world.machines.len()).ok()?)).ok();
+        let random_index = usize::try_from(self.rng.below(u64::try_from(world.machines.len()).ok()?)).ok();
         let index = leader.or(random_index)?;
         (world.power(index) == PowerState::On).then_some(index)
     }
@@ -251,17 +236,12 @@ impl Nemesis {
         world.crash(index, kept_batches);
         let until_us = world.trace.now_us() + self.rng.between(100_000, 7_000_000);
         self.active.push(ActiveFault { index, until_us });
-        world.trace.note(
-            "nemesis",
-            format_args!("n{} crashes, {kept_batches} batches survive", index + 1),
-        );
+        world.trace.note("nemesis", format_args!("n{} crashes, {kept_batches} batches survive", index + 1));
     }
 
     /// Crashes the leader while its disk has unflushed entries. Returns false if there are none.
     fn kill_unflushed(&mut self, world: &mut World) -> bool {
-        let leader = world
-            .leader()
-            .filter(|leader| world.power(*leader) == PowerState::On);
+        let leader = world.leader().filter(|leader| world.power(*leader) == PowerState::On);
         let Some(index) = leader else {
             return false;
         };
@@ -271,9 +251,7 @@ impl Nemesis {
             self.next_fault_us = world.trace.now_us();
             return false;
         }
-        world
-            .trace
-            .note("nemesis", format_args!("the leader has unflushed entries"));
+        world.trace.note("nemesis", format_args!("the leader has unflushed entries"));
         self.crash(world, index, 0);
         true
     }
@@ -286,10 +264,7 @@ impl Nemesis {
             machine.power = power;
         }
         let ms = (until_us - now_us) / 1000;
-        world.trace.note(
-            "nemesis",
-            format_args!("n{} is {power:?} for {ms} ms", index + 1),
-        );
+        world.trace.note("nemesis", format_args!("n{} is {power:?} for {ms} ms", index + 1));
     }
 
     /// Sets the wall clock of a machine forward or back.
@@ -298,21 +273,11 @@ impl Nemesis {
         if let Some(machine) = world.machines.get_mut(index) {
             machine.wall_offset_ms += by_ms;
         }
-        world.trace.note(
-            "nemesis",
-            format_args!("the wall clock of n{} jumps by {by_ms} ms", index + 1),
-        );
+        world.trace.note("nemesis", format_args!("the wall clock of n{} jumps by {by_ms} ms", index + 1));
     }
 
     /// Cuts the connections of a node to all or some other nodes, in one or both directions.
-    fn cut(
-        &mut self,
-        world: &World,
-        index: usize,
-        (to, from): (bool, bool),
-        is_partial: bool,
-        duration_us: u64,
-    ) {
+    fn cut(&mut self, world: &World, index: usize, (to, from): (bool, bool), is_partial: bool, duration_us: u64) {
         let nodes = world.members();
         let Some(victim) = nodes.get(index).copied() else {
             return;
@@ -331,10 +296,7 @@ impl Nemesis {
         self.extend_network_faults(world.trace.now_us() + duration_us);
         world.trace.note(
             "nemesis",
-            format_args!(
-                "n{victim} is cut off for {} ms, to others {to}, from others {from}",
-                duration_us / 1000
-            ),
+            format_args!("n{victim} is cut off for {} ms, to others {to}, from others {from}", duration_us / 1000),
         );
     }
 
@@ -367,9 +329,7 @@ impl Nemesis {
             let until_us = now_us + self.rng.between(100_000, 4_000_000);
             self.active.push(ActiveFault { index, until_us });
         }
-        world
-            .trace
-            .note("nemesis", format_args!("power outage of all machines"));
+        world.trace.note("nemesis", format_args!("power outage of all machines"));
     }
 
     /// Sets the leader's clock to the fastest allowed rate and another node's clock to the slowest, and isolates the
@@ -379,9 +339,7 @@ impl Nemesis {
             return false;
         };
         let others = 0..world.machines.len();
-        let others: Vec<_> = others
-            .filter(|index| *index != leader && world.power(*index) == PowerState::On)
-            .collect();
+        let others: Vec<_> = others.filter(|index| *index != leader && world.power(*index) == PowerState::On).collect();
         let Some(index) = self.rng.pick(&others).copied() else {
             return false;
         };
@@ -403,10 +361,7 @@ impl Nemesis {
         self.extend_network_faults(now_us + duration_us);
         // no other faults for as long as the lease may last
         self.next_fault_us = now_us + 6_000_000;
-        world.trace.note(
-            "nemesis",
-            format_args!("n{isolated} is slow and cut off, the leader is fast"),
-        );
+        world.trace.note("nemesis", format_args!("n{isolated} is slow and cut off, the leader is fast"));
         true
     }
 }

@@ -45,12 +45,7 @@ pub struct LinkQuality {
 
 impl LinkQuality {
     /// A network without faults.
-    pub const HEALTHY: Self = Self {
-        lost: 0,
-        doubled: 0,
-        late: 0,
-        delay_us: 3_000,
-    };
+    pub const HEALTHY: Self = Self { lost: 0, doubled: 0, late: 0, delay_us: 3_000 };
 }
 
 /// A message.
@@ -114,11 +109,7 @@ impl Network {
             cut: BTreeSet::new(),
             pending_calls: BTreeMap::new(),
         };
-        Self {
-            addresses: Addresses::default(),
-            trace,
-            state: Arc::new(Mutex::new(state)),
-        }
+        Self { addresses: Addresses::default(), trace, state: Arc::new(Mutex::new(state)) }
     }
 
     /// Changes how unreliable the network is.
@@ -146,9 +137,7 @@ impl Network {
     /// Sends a message.
     pub fn send(&self, packet: Packet) {
         // a response uses the connection of its request, so it needs no address
-        if matches!(packet.payload, Payload::Request(_))
-            && !self.addresses.reaches(packet.from, packet.to)
-        {
+        if matches!(packet.payload, Payload::Request(_)) && !self.addresses.reaches(packet.from, packet.to) {
             return;
         }
         let now_us = self.trace.now_us();
@@ -180,9 +169,7 @@ impl Network {
         let later = state.in_flight.split_off(&(now_us + 1, 0));
         let due = std::mem::replace(&mut state.in_flight, later);
         let cut = &state.cut;
-        due.into_values()
-            .filter(|packet| !cut.contains(&(packet.from, packet.to)))
-            .collect()
+        due.into_values().filter(|packet| !cut.contains(&(packet.from, packet.to))).collect()
     }
 
     /// Passes a response to the waiting call.
@@ -200,10 +187,7 @@ impl Network {
 
     /// Returns a node's endpoint of the network.
     pub fn of(&self, node: NodeId) -> Arc<Endpoint> {
-        Arc::new(Endpoint {
-            node,
-            network: self.clone(),
-        })
+        Arc::new(Endpoint { node, network: self.clone() })
     }
 }
 
@@ -244,20 +228,10 @@ impl PeerNetwork for Endpoint {
                 state.pending_calls.insert(number, reply_tx);
                 number
             };
-            let _call = CallGuard {
-                number,
-                network: network.clone(),
-            };
-            network.send(Packet {
-                from: node,
-                to: target,
-                call: number,
-                payload: Payload::Request(bytes.into()),
-            });
+            let _call = CallGuard { number, network: network.clone() };
+            network.send(Packet { from: node, to: target, call: number, payload: Payload::Request(bytes.into()) });
             let timed_out = |_| io::Error::from(io::ErrorKind::TimedOut);
-            let bytes = tokio::time::timeout(time_limit, reply_rx)
-                .await
-                .map_err(timed_out)?;
+            let bytes = tokio::time::timeout(time_limit, reply_rx).await.map_err(timed_out)?;
             let bytes = bytes.map_err(io::Error::other)?;
             codec::decode(ENVELOPE_KIND, &bytes)
         }

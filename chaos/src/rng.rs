@@ -47,9 +47,7 @@ impl Rng {
     /// Returns a random element.
     pub fn pick<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
         let len = u64::try_from(items.len()).unwrap_or(u64::MAX);
-        usize::try_from(self.below(len))
-            .ok()
-            .and_then(|at| items.get(at))
+        usize::try_from(self.below(len)).ok().and_then(|at| items.get(at))
     }
 
     /// Returns a random duration in milliseconds.

@@ -81,19 +81,11 @@ pub fn run(plan: &Sweep, program: &Path, out: &mut impl Write) -> anyhow::Result
             }
             None => {
                 let expected = mutants::expected(*mutant).join(" or ");
-                writeln!(
-                    out,
-                    "mutant {name}: not found by {expected} in {SEEDS_PER_MUTANT} seeds"
-                )?;
+                writeln!(out, "mutant {name}: not found by {expected} in {SEEDS_PER_MUTANT} seeds")?;
             }
         }
     }
-    writeln!(
-        out,
-        "seeds={} violations={violations} mutants={found}/{}",
-        plan.seeds,
-        selected_mutants.len()
-    )?;
+    writeln!(out, "seeds={} violations={violations} mutants={found}/{}", plan.seeds, selected_mutants.len())?;
     Ok(violations == 0 && found == selected_mutants.len())
 }
 
@@ -118,11 +110,7 @@ fn run_on_all_cores(
             if let Some(mutant) = mutant {
                 command.args(["--mutant", mutant]);
             }
-            let child = command
-                .stdout(Stdio::null())
-                .stderr(Stdio::piped())
-                .spawn()
-                .context("cannot start a run")?;
+            let child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().context("cannot start a run")?;
             running.push_back((*seed, child));
         }
         let Some((seed, child)) = running.pop_front() else {
@@ -130,8 +118,7 @@ fn run_on_all_cores(
         };
         let output = child.wait_with_output()?;
         let text = String::from_utf8_lossy(&output.stderr).into_owned();
-        let found =
-            (!output.status.success()).then(|| format!("{text}seed {seed}: {}\n", output.status));
+        let found = (!output.status.success()).then(|| format!("{text}seed {seed}: {}\n", output.status));
         if keep_running {
             keep_running = on_result(seed, found)?;
         }

@@ -32,27 +32,15 @@ struct TraceOutput {
 
 impl fmt::Debug for Trace {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Book")
-            .field("now_us", &self.now_us())
-            .finish_non_exhaustive()
+        f.debug_struct("Book").field("now_us", &self.now_us()).finish_non_exhaustive()
     }
 }
 
 impl Trace {
     /// Creates an empty trace. Lines are also written to `trace`, if it is given.
     pub fn new(trace: Option<Box<dyn Write + Send>>) -> Self {
-        let out = TraceOutput {
-            lines: 0,
-            hash: 0xcbf2_9ce4_8422_2325,
-            trace,
-            violations: Vec::new(),
-        };
-        Self {
-            inner: Arc::new(Inner {
-                now_us: AtomicU64::new(0),
-                out: Mutex::new(out),
-            }),
-        }
+        let out = TraceOutput { lines: 0, hash: 0xcbf2_9ce4_8422_2325, trace, violations: Vec::new() };
+        Self { inner: Arc::new(Inner { now_us: AtomicU64::new(0), out: Mutex::new(out) }) }
     }
 
     /// Returns the true time in microseconds since the start of the run.

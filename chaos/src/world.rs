@@ -81,18 +81,13 @@ impl World {
                     1 => 2 * DRIFT_BOUND_PPM,
                     _ => rng.below(2 * DRIFT_BOUND_PPM),
                 };
-                let rate_offset = if exceeds_bound {
-                    rate_offset * 4
-                } else {
-                    rate_offset
-                };
+                let rate_offset = if exceeds_bound { rate_offset * 4 } else { rate_offset };
                 let bound = if exceeds_bound { 4 } else { 1 } * DRIFT_BOUND_PPM;
                 Machine::new(NodeId(node), 1_000_000 - bound + rate_offset, WALL_MS)
             })
             .collect();
-        let handles = machines
-            .iter()
-            .map(|m| NodeHandle::new(m.node, m.clocks.clone(), m.disk.clone(), !exceeds_bound));
+        let handles =
+            machines.iter().map(|m| NodeHandle::new(m.node, m.clocks.clone(), m.disk.clone(), !exceeds_bound));
         let handles: Arc<Vec<NodeHandle>> = Arc::new(handles.collect());
         let oracle = Oracle::new(trace.clone(), handles.clone());
         let clients = Clients {
@@ -123,8 +118,7 @@ impl World {
     /// Fails if the simulation itself cannot continue.
     pub fn run(&mut self, seed: u64) -> anyhow::Result<()> {
         let nodes = self.machines.len();
-        self.trace
-            .note("world", format_args!("seed {seed}, {nodes} nodes"));
+        self.trace.note("world", format_args!("seed {seed}, {nodes} nodes"));
         for index in 0..nodes {
             self.start(index)?;
         }
@@ -136,11 +130,7 @@ impl World {
             std::future::pending::<()>().await;
         })?;
         self.run_for(FAULTS_FROM_US);
-        let backups: Vec<_> = self
-            .machines
-            .iter()
-            .map(|machine| machine.disk.after_crash(0))
-            .collect();
+        let backups: Vec<_> = self.machines.iter().map(|machine| machine.disk.after_crash(0)).collect();
         self.inject_faults(Rng::new(seed, 2), FAULTS_UNTIL_US)?;
         self.clients.faults_ended.store(true, Ordering::Relaxed);
         self.trace.note("world", format_args!("no more faults"));
@@ -174,8 +164,7 @@ impl World {
         let (started, mut has_started) = oneshot::channel();
         let (ended, mut result) = oneshot::channel();
         let operator = roll_out(self.clients.clone(), Rng::new(seed, 3), started);
-        self.client_machine
-            .spawn(async move { drop(ended.send(operator.await)) });
+        self.client_machine.spawn(async move { drop(ended.send(operator.await)) });
         let until_us = self.trace.now_us() + RECOVERY_US;
         while result.is_empty() && self.trace.now_us() < until_us && self.is_clean() {
             if has_started.try_recv().is_ok() {
@@ -237,13 +226,8 @@ impl World {
         self.client_machine.step(STEP_US, wall_ms);
         let running = self.machines.iter().zip(self.handles.iter());
         let running = running.filter(|(machine, _)| machine.power == PowerState::On);
-        self.oracle
-            .check_lease_holders(running.map(|(_, handle)| handle));
-        if self
-            .trace
-            .now_us()
-            .is_multiple_of(STEPS_PER_CHECK * STEP_US)
-        {
+        self.oracle.check_lease_holders(running.map(|(_, handle)| handle));
+        if self.trace.now_us().is_multiple_of(STEPS_PER_CHECK * STEP_US) {
             self.inspect();
         }
     }
@@ -267,11 +251,7 @@ impl World {
     pub(crate) fn environment(&mut self, index: usize) -> Environment {
         let (machine, handle) = (&self.machines[index], &self.handles[index]);
         self.starts += 1;
-        let begin = if index == 0 {
-            BootstrapMode::Create
-        } else {
-            BootstrapMode::Join
-        };
+        let begin = if index == 0 { BootstrapMode::Create } else { BootstrapMode::Join };
         Environment {
             members: self.members(),
             handle: handle.clone(),
@@ -312,9 +292,7 @@ impl World {
 
     /// Returns the power state of a machine.
     pub fn power(&self, index: usize) -> PowerState {
-        self.machines
-            .get(index)
-            .map_or(PowerState::Off, |machine| machine.power)
+        self.machines.get(index).map_or(PowerState::Off, |machine| machine.power)
     }
 }
 
@@ -324,31 +302,18 @@ async fn form_cluster(handles: &[NodeHandle]) {
         return;
     };
     // the fleet must support leases before it has a second node
-    let level = Proposal::SetFeatureLevel(SetFeatureLevel {
-        level: FEATURE_LEVEL,
-    });
+    let level = Proposal::SetFeatureLevel(SetFeatureLevel { level: FEATURE_LEVEL });
     retry_until_success(first, |reply_tx| OperatorRequest::Propose {
         origin: origin::of_node(first.node),
         proposal: Box::new(level.clone().by_operator("10.0.0.1".into())),
         reply_tx,
     })
     .await;
-    let mut steps: Vec<_> = others
-        .iter()
-        .map(|handle| MemberStep::AddLearner {
-            node: handle.node,
-            address: handle.name(),
-        })
-        .collect();
-    steps.push(MemberStep::SetVoters(
-        handles.iter().map(|handle| handle.node).collect(),
-    ));
+    let mut steps: Vec<_> =
+        others.iter().map(|handle| MemberStep::AddLearner { node: handle.node, address: handle.name() }).collect();
+    steps.push(MemberStep::SetVoters(handles.iter().map(|handle| handle.node).collect()));
     for step in steps {
-        retry_until_success(first, |reply_tx| OperatorRequest::Step {
-            step: step.clone(),
-            reply_tx,
-        })
-        .await;
+        retry_until_success(first, |reply_tx| OperatorRequest::Step { step: step.clone(), reply_tx }).await;
     }
 }
 

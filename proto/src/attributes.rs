@@ -39,15 +39,9 @@ pub struct Identity {
 ///
 /// An identifying attribute replaces a non-identifying one; within a list the last value of a key is used (C-107).
 pub fn merged(description: &wire::AgentDescription) -> Vec<Attribute<'_>> {
-    let lists = [
-        &description.non_identifying_attributes,
-        &description.identifying_attributes,
-    ];
-    let by_key: BTreeMap<&str, Option<&wire::AnyValue>> = lists
-        .into_iter()
-        .flatten()
-        .map(|pair| (pair.key.as_str(), pair.value.as_ref()))
-        .collect();
+    let lists = [&description.non_identifying_attributes, &description.identifying_attributes];
+    let by_key: BTreeMap<&str, Option<&wire::AnyValue>> =
+        lists.into_iter().flatten().map(|pair| (pair.key.as_str(), pair.value.as_ref())).collect();
     by_key
         .into_iter()
         .map(|(key, value)| {
@@ -60,16 +54,12 @@ pub fn merged(description: &wire::AgentDescription) -> Vec<Attribute<'_>> {
 /// Derives name, type and version from merged attributes. Empty values count as absent.
 pub fn identity(attributes: &[Attribute<'_>], uid: InstanceUid) -> Identity {
     let text_of = |key: &str| {
-        let index = attributes
-            .binary_search_by(|attribute| attribute.key.cmp(key))
-            .ok()?;
+        let index = attributes.binary_search_by(|attribute| attribute.key.cmp(key)).ok()?;
         let attribute = attributes.get(index)?;
         (attribute.scalar && !attribute.text.is_empty()).then(|| attribute.text.to_string())
     };
     Identity {
-        name: text_of("host.name")
-            .or_else(|| text_of("service.instance.id"))
-            .unwrap_or_else(|| uid.to_string()),
+        name: text_of("host.name").or_else(|| text_of("service.instance.id")).unwrap_or_else(|| uid.to_string()),
         agent_type: text_of("service.name").unwrap_or_default(),
         agent_version: text_of("service.version").unwrap_or_default(),
     }
@@ -117,30 +107,20 @@ fn to_json(value: Option<&wire::AnyValue>) -> Value {
             None => Value::from(value.to_string()),
         },
         Some(Any::BytesValue(bytes)) => Value::from(STANDARD.encode(bytes)),
-        Some(Any::ArrayValue(list)) => list
-            .values
-            .iter()
-            .map(|value| to_json(Some(value)))
-            .collect::<Vec<_>>()
-            .into(),
+        Some(Any::ArrayValue(list)) => list.values.iter().map(|value| to_json(Some(value))).collect::<Vec<_>>().into(),
         Some(Any::KvlistValue(list)) => map_json(&list.values),
     }
 }
 
 fn map_json(list: &[wire::KeyValue]) -> Value {
-    let pairs = list
-        .iter()
-        .map(|pair| (pair.key.clone(), to_json(pair.value.as_ref())));
+    let pairs = list.iter().map(|pair| (pair.key.clone(), to_json(pair.value.as_ref())));
     Value::Object(pairs.collect::<Map<_, _>>())
 }
 
 /// The health tree in the form that `/agents/{uid}/health` returns.
 pub fn health_json(health: &wire::ComponentHealth) -> Value {
-    let components: Map<_, _> = health
-        .component_health_map
-        .iter()
-        .map(|(name, component)| (name.clone(), health_json(component)))
-        .collect();
+    let components: Map<_, _> =
+        health.component_health_map.iter().map(|(name, component)| (name.clone(), health_json(component))).collect();
     let mut object = json!({
         "healthy": health.healthy,
         "status": health.status,
@@ -168,10 +148,7 @@ fn details_json(components: &BTreeMap<String, wire::ComponentDetails>) -> Value 
             object.insert("metadata".to_owned(), map_json(&details.metadata));
         }
         if !details.sub_component_map.is_empty() {
-            object.insert(
-                "components".to_owned(),
-                details_json(&details.sub_component_map),
-            );
+            object.insert("components".to_owned(), details_json(&details.sub_component_map));
         }
         (name.clone(), Value::Object(object))
     });
@@ -190,9 +167,7 @@ fn time_json(unix_nano: u64) -> Value {
     let (year, month, day) = time.to_calendar_date();
     let (hour, minute, second, millisecond) = time.to_hms_milli();
     let month = u8::from(month);
-    Value::from(format!(
-        "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millisecond:03}Z"
-    ))
+    Value::from(format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millisecond:03}Z"))
 }
 
 #[cfg(test)]

@@ -92,15 +92,7 @@ mod tests {
     #[test]
     fn names_match_the_specification_and_unknown_bits_are_numbered() {
         assert_eq!(names(0), Vec::<&str>::new());
-        assert_eq!(
-            names(0x1_0403),
-            [
-                "ReportsStatus",
-                "AcceptsRemoteConfig",
-                "AcceptsRestartCommand",
-                "bit16"
-            ]
-        );
+        assert_eq!(names(0x1_0403), ["ReportsStatus", "AcceptsRemoteConfig", "AcceptsRestartCommand", "bit16"]);
         assert_eq!(names(u64::MAX).len(), 64);
     }
 
@@ -108,10 +100,7 @@ mod tests {
     fn names_match_the_schema() {
         for (bit, name) in AGENT_NAMES.iter().enumerate() {
             let capability = crate::wire::AgentCapabilities::try_from(1 << bit).unwrap();
-            assert_eq!(
-                capability.as_str_name(),
-                format!("AgentCapabilities_{name}")
-            );
+            assert_eq!(capability.as_str_name(), format!("AgentCapabilities_{name}"));
         }
     }
 

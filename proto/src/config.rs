@@ -123,19 +123,12 @@ impl<'a> IntoIterator for &'a Files {
 /// The form consists of the magic bytes, the number of files, and for each file its name, content type and body. A
 /// length precedes each of the three. All numbers are 32-bit big-endian.
 pub fn encode_files(files: &Files) -> Bytes {
-    let metadata_bytes: usize = files
-        .iter()
-        .map(|file| file.name.len() + file.content_type.len() + 12)
-        .sum();
+    let metadata_bytes: usize = files.iter().map(|file| file.name.len() + file.content_type.len() + 12).sum();
     let mut out = Vec::with_capacity(HEADER_BYTES + metadata_bytes + files.body_bytes());
     out.extend_from_slice(&MAGIC);
     out.put_u32(length_u32(files.len()));
     for file in files {
-        for part in [
-            file.name.as_bytes(),
-            file.content_type.as_bytes(),
-            &file.body,
-        ] {
+        for part in [file.name.as_bytes(), file.content_type.as_bytes(), &file.body] {
             out.put_u32(length_u32(part.len()));
             out.extend_from_slice(part);
         }
@@ -177,12 +170,7 @@ pub fn decode_files(mut bytes: Bytes) -> Result<Files, FilesError> {
 pub fn hash(files: &Files) -> [u8; 32] {
     let mut sha = Sha256::new();
     for file in files {
-        for part in [
-            file.name.as_bytes(),
-            file.content_type.as_bytes(),
-            b"",
-            &file.body,
-        ] {
+        for part in [file.name.as_bytes(), file.content_type.as_bytes(), b"", &file.body] {
             sha.update(u64::from(length_u32(part.len())).to_be_bytes());
             sha.update(part);
         }
@@ -204,9 +192,7 @@ fn take(bytes: &mut Bytes, length: usize) -> Result<Bytes, FilesError> {
 
 /// Removes a big-endian `u32` from the start of `bytes`, and returns it as a length or count.
 fn take_u32(bytes: &mut Bytes) -> Result<usize, FilesError> {
-    let number = take(bytes, 4)?
-        .iter()
-        .fold(0, |sum, byte| sum << 8 | u32::from(*byte));
+    let number = take(bytes, 4)?.iter().fold(0, |sum, byte| sum << 8 | u32::from(*byte));
     usize::try_from(number).map_err(|_| FilesError::NotCanonical)
 }
 

@@ -83,9 +83,7 @@ fn head_end(text: &str, at: usize) -> usize {
         at = start;
     }
     let earliest = text.floor_char_boundary(at - at / 4);
-    text[earliest..at]
-        .rfind(char::is_whitespace)
-        .map_or(at, |space| earliest + space)
+    text[earliest..at].rfind(char::is_whitespace).map_or(at, |space| earliest + space)
 }
 
 /// Returns the first position at or after `at` where the last part of a shortened line may start. Prefers a nearby word
@@ -96,19 +94,14 @@ fn tail_start(text: &str, at: usize) -> usize {
         at = text.ceil_char_boundary(start + escape_len(&text.as_bytes()[start..]));
     }
     let latest = text.floor_char_boundary(at + (text.len() - at) / 4);
-    text[at..latest]
-        .find(char::is_whitespace)
-        .map_or(at, |space| at + space)
+    text[at..latest].find(char::is_whitespace).map_or(at, |space| at + space)
 }
 
 /// Returns the start of the escape sequence that a cut at `at` would split.
 fn start_of_split_escape(text: &str, at: usize) -> Option<usize> {
     let bytes = text.as_bytes();
     (at.saturating_sub(ESCAPE_BYTES_MAX)..at).find(|&start| {
-        let preceding_backslashes = bytes[..start]
-            .iter()
-            .rev()
-            .take_while(|byte| **byte == b'\\');
+        let preceding_backslashes = bytes[..start].iter().rev().take_while(|byte| **byte == b'\\');
         let is_escape_start = match bytes[start] {
             b'\\' => preceding_backslashes.count() % 2 == 0,
             b'\x1b' => true,
@@ -126,25 +119,13 @@ fn escape_len(text: &[u8]) -> usize {
             3 + digits.count() + 1
         }
         // A surrogate pair: two `\u` escapes that together encode one character.
-        [
-            b'\\',
-            b'u',
-            b'd' | b'D',
-            b'8'..=b'9' | b'a' | b'b' | b'A' | b'B',
-            _,
-            _,
-            b'\\',
-            b'u',
-            ..,
-        ] => 12,
+        [b'\\', b'u', b'd' | b'D', b'8'..=b'9' | b'a' | b'b' | b'A' | b'B', _, _, b'\\', b'u', ..] => 12,
         [b'\\', b'u', ..] => 6,
         [b'\\', b'U', ..] => 10,
         [b'\\', b'x', ..] => 4,
         [b'\\', b'0'..=b'7', ..] => {
             let digits = text[1..].iter().take(3);
-            1 + digits
-                .take_while(|byte| matches!(byte, b'0'..=b'7'))
-                .count()
+            1 + digits.take_while(|byte| matches!(byte, b'0'..=b'7')).count()
         }
         [b'\x1b', b'[', rest @ ..] => {
             let parameters = rest.iter().take_while(|byte| (0x20..0x40).contains(*byte));
@@ -190,25 +171,17 @@ mod tests {
     fn both_ends_of_a_long_last_line_are_kept() {
         let components = "prometheusremotewrite ".repeat(200);
         let reason = "'exporters' unknown type: \"otlpp\"";
-        let text = format!(
-            "Agent exited\nfailed to get config:\n\n{reason} (valid values: [{components}])"
-        );
+        let text = format!("Agent exited\nfailed to get config:\n\n{reason} (valid values: [{components}])");
         let short = checked_excerpt(&text);
         assert!(short.starts_with("Agent exited\n"), "{short}");
-        assert!(
-            short.contains(reason) && short.ends_with("prometheusremotewrite ])"),
-            "{short}"
-        );
+        assert!(short.contains(reason) && short.ends_with("prometheusremotewrite ])"), "{short}");
     }
 
     #[test]
     fn one_long_line_keeps_both_ends() {
         let text = format!("cannot parse {} at line 7", "x".repeat(5_000));
         let short = checked_excerpt(&text);
-        assert!(
-            short.starts_with("cannot parse ") && short.ends_with(" at line 7"),
-            "{short}"
-        );
+        assert!(short.starts_with("cannot parse ") && short.ends_with(" at line 7"), "{short}");
         assert!(short.contains(CUT), "{short}");
     }
 

@@ -122,11 +122,7 @@ pub fn decode_http(body: Bytes) -> Result<Incoming, Box<Malformed>> {
         return Err(malformed(MalformedReason::Protobuf, detail, uid));
     }
     match Uuid::from_slice(&message.instance_uid) {
-        Ok(uid) if !uid.is_nil() => Ok(Incoming {
-            uid,
-            digest: digest(&body),
-            message,
-        }),
+        Ok(uid) if !uid.is_nil() => Ok(Incoming { uid, digest: digest(&body), message }),
         Ok(_) | Err(_) => Err(malformed(MalformedReason::Uid, None, message.instance_uid)),
     }
 }
@@ -138,26 +134,13 @@ fn decode_header(payload: &[u8]) -> Option<(u64, usize)> {
 
 /// Builds the error for a malformed message, including the reply to the agent.
 fn malformed(reason: MalformedReason, detail: Option<String>, uid: Bytes) -> Box<Malformed> {
-    let uid = if uid.len() > ECHOED_UID_BYTES_MAX {
-        Bytes::new()
-    } else {
-        uid
-    };
+    let uid = if uid.len() > ECHOED_UID_BYTES_MAX { Bytes::new() } else { uid };
     let text = match &detail {
         Some(detail) => format!("{reason}: {detail}"),
         None => reason.to_string(),
     };
-    let reply = Box::new(refusal(
-        uid,
-        wire::ServerErrorResponseType::BadRequest,
-        text,
-        None,
-    ));
-    Box::new(Malformed {
-        reason,
-        detail,
-        reply,
-    })
+    let reply = Box::new(refusal(uid, wire::ServerErrorResponseType::BadRequest, text, None));
+    Box::new(Malformed { reason, detail, reply })
 }
 
 /// Builds the reply to a message that the server rejects, for example because it is overloaded (C-300).
@@ -171,17 +154,11 @@ pub fn refusal(
     retry_after_ns: Option<u64>,
 ) -> wire::ServerToAgent {
     let details = retry_after_ns.map(|retry_after_nanoseconds| {
-        wire::server_error_response::Details::RetryInfo(wire::RetryInfo {
-            retry_after_nanoseconds,
-        })
+        wire::server_error_response::Details::RetryInfo(wire::RetryInfo { retry_after_nanoseconds })
     });
     wire::ServerToAgent {
         instance_uid: uid,
-        error_response: Some(wire::ServerErrorResponse {
-            r#type: kind.into(),
-            error_message: text,
-            details,
-        }),
+        error_response: Some(wire::ServerErrorResponse { r#type: kind.into(), error_message: text, details }),
         ..Default::default()
     }
 }

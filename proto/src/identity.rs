@@ -113,11 +113,7 @@ impl Default for Aliases {
 impl Aliases {
     /// Creates a table with at most `limit` aliases.
     pub fn with_limit(limit: usize) -> Self {
-        Self {
-            limit,
-            by_old: BTreeMap::new(),
-            by_use: BTreeSet::new(),
-        }
+        Self { limit, by_old: BTreeMap::new(), by_use: BTreeSet::new() }
     }
 
     /// The number of aliases.
@@ -131,43 +127,21 @@ impl Aliases {
     }
 
     /// Returns the new uid for a message that uses `old` on `connection`.
-    pub fn resolve(
-        &mut self,
-        connection: ConnectionKey,
-        old: InstanceUid,
-        now_ms: u64,
-    ) -> Option<InstanceUid> {
+    pub fn resolve(&mut self, connection: ConnectionKey, old: InstanceUid, now_ms: u64) -> Option<InstanceUid> {
         self.expire(now_ms);
         let scopes = [Scope::Connection(connection), Scope::Anywhere];
-        scopes
-            .into_iter()
-            .find_map(|scope| self.renew(scope, old, now_ms))
+        scopes.into_iter().find_map(|scope| self.renew(scope, old, now_ms))
     }
 
     /// Maps `old` to a new uid in all `scopes`, and returns the new uid.
     ///
     /// If one of the scopes already has an alias for `old`, its uid is reused. Otherwise the new uid is `fresh`.
-    pub fn issue(
-        &mut self,
-        scopes: &[Scope],
-        old: InstanceUid,
-        fresh: InstanceUid,
-        now_ms: u64,
-    ) -> InstanceUid {
+    pub fn issue(&mut self, scopes: &[Scope], old: InstanceUid, fresh: InstanceUid, now_ms: u64) -> InstanceUid {
         self.expire(now_ms);
-        let existing = scopes
-            .iter()
-            .find_map(|scope| self.renew(*scope, old, now_ms));
+        let existing = scopes.iter().find_map(|scope| self.renew(*scope, old, now_ms));
         let new = existing.unwrap_or(fresh);
         for scope in scopes {
-            self.insert(
-                *scope,
-                old,
-                Alias {
-                    new,
-                    used_at_ms: now_ms,
-                },
-            );
+            self.insert(*scope, old, Alias { new, used_at_ms: now_ms });
         }
         new
     }
@@ -175,11 +149,8 @@ impl Aliases {
     /// Removes the aliases that apply only to a closed connection.
     pub fn connection_gone(&mut self, connection: ConnectionKey) {
         let scope = Scope::Connection(connection);
-        let old_uids: Vec<Uuid> = self
-            .by_old
-            .range((scope, Uuid::nil())..=(scope, Uuid::max()))
-            .map(|((_, old), _)| *old)
-            .collect();
+        let old_uids: Vec<Uuid> =
+            self.by_old.range((scope, Uuid::nil())..=(scope, Uuid::max())).map(|((_, old), _)| *old).collect();
         for old in old_uids {
             self.remove(scope, old);
         }
@@ -188,14 +159,7 @@ impl Aliases {
     /// Returns the new uid of an alias, and postpones the expiry of the alias.
     fn renew(&mut self, scope: Scope, old: Uuid, now_ms: u64) -> Option<InstanceUid> {
         let new = self.by_old.get(&(scope, old))?.new;
-        self.insert(
-            scope,
-            old,
-            Alias {
-                new,
-                used_at_ms: now_ms,
-            },
-        );
+        self.insert(scope, old, Alias { new, used_at_ms: now_ms });
         Some(new)
     }
 

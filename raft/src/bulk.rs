@@ -10,8 +10,7 @@ use crate::fleet::limits::{DELIVERIES_STEP, FAILURES_MAX};
 use crate::ids::InstanceUid;
 use crate::proposal::DispatchMove;
 use crate::records::{
-    Bulk, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchState, ReleaseReason,
-    StopReason,
+    Bulk, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchState, ReleaseReason, StopReason,
 };
 
 /// The size of the first batch. A restart runs in batches if it has more agents than this.
@@ -81,12 +80,7 @@ pub fn plan(fleet: &Fleet, dispatch: &Dispatch, now_ms: u64) -> Option<BulkStep>
 }
 
 /// Returns the step that releases the next batch of held deliveries; `None` if none of their agents is connected.
-fn next_batch(
-    fleet: &Fleet,
-    dispatch: &Dispatch,
-    bulk: &Bulk,
-    unhealthy: &[InstanceUid],
-) -> Option<BulkStep> {
+fn next_batch(fleet: &Fleet, dispatch: &Dispatch, bulk: &Bulk, unhealthy: &[InstanceUid]) -> Option<BulkStep> {
     let finished_batches = bulk.progress.batch;
     let (size, after_ms) = match (bulk.in_batches, finished_batches) {
         (false, _) => (u32::MAX, 0),
@@ -116,23 +110,14 @@ fn split_into_entries(
     agents: &[InstanceUid],
     to_move: impl Fn(Vec<InstanceUid>) -> DispatchMove,
 ) -> Option<BulkStep> {
-    let moves = agents
-        .chunks(DELIVERIES_STEP)
-        .map(Vec::from)
-        .map(to_move)
-        .collect();
+    let moves = agents.chunks(DELIVERIES_STEP).map(Vec::from).map(to_move).collect();
     (!agents.is_empty()).then_some(BulkStep { after_ms, moves })
 }
 
 /// Returns the unhealthy agents of this batch and of earlier ones.
 ///
 /// Returns `None` while an agent of this batch waits for its restart or still has time to recover.
-fn unhealthy_after_batch(
-    fleet: &Fleet,
-    dispatch: &Dispatch,
-    bulk: &Bulk,
-    now_ms: u64,
-) -> Option<Vec<InstanceUid>> {
+fn unhealthy_after_batch(fleet: &Fleet, dispatch: &Dispatch, bulk: &Bulk, now_ms: u64) -> Option<Vec<InstanceUid>> {
     let timeout_ms = fleet.rollout_rules().confirm_timeout_ms;
     let mut unhealthy = bulk.progress.unhealthy.clone();
     for delivery in fleet.deliveries(dispatch.id, None) {
@@ -157,10 +142,8 @@ fn unhealthy_after_batch(
 fn has_recovered(fleet: &Fleet, delivery: &Delivery) -> bool {
     let is_confirmed = delivery.state == DeliveryState::Succeeded;
     // These errors come from a node or a connection, not from the agent, so the agent's current health decides.
-    let is_unobserved = matches!(
-        delivery.state,
-        DeliveryState::Failed(DeliveryError::OutcomeUnknown | DeliveryError::Unconfirmed)
-    );
+    let is_unobserved =
+        matches!(delivery.state, DeliveryState::Failed(DeliveryError::OutcomeUnknown | DeliveryError::Unconfirmed));
     let Some(agent) = fleet.agent(delivery.agent) else {
         return is_confirmed;
     };
@@ -174,7 +157,5 @@ fn has_recovered(fleet: &Fleet, delivery: &Delivery) -> bool {
 
 /// Returns `true` if an agent has a session and has not fallen silent.
 pub(crate) fn is_connected(fleet: &Fleet, uid: InstanceUid) -> bool {
-    fleet
-        .agent(uid)
-        .is_some_and(|agent| fleet.session_valid(agent) && fleet.silence(agent).is_none())
+    fleet.agent(uid).is_some_and(|agent| fleet.session_valid(agent) && fleet.silence(agent).is_none())
 }

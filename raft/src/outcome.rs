@@ -369,8 +369,6 @@ pub enum RegionRejection {
     #[error("the invitation has already been used")]
     InvitationUsed,
     /// The calling cluster does not control the rollout.
-    #[error(
-        "rollout {0} was not started by the calling cluster, or a local operator has stopped it"
-    )]
+    #[error("rollout {0} was not started by the calling cluster, or a local operator has stopped it")]
     ForeignRollout(RolloutId),
 }

@@ -213,11 +213,7 @@ impl Proposal {
     }
 
     /// See [`Command::apply`].
-    pub(crate) fn apply<'a>(
-        &'a self,
-        fleet: &mut Fleet,
-        cx: &mut Context<'a>,
-    ) -> Result<Outcome, Rejection> {
+    pub(crate) fn apply<'a>(&'a self, fleet: &mut Fleet, cx: &mut Context<'a>) -> Result<Outcome, Rejection> {
         self.command().apply(fleet, cx)
     }
 }

@@ -11,10 +11,9 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{ConfigHash, DispatchId, InstanceUid, NodeId, RolloutId};
 use crate::outcome::Outcome;
 use crate::records::{
-    AgentRecord, AuditHead, AuditRecord, BodyMeta, BrowserSessions, ClusterHead, Configuration,
-    Delivery, Dispatch, Downtime, Enrollment, EnrollmentToken, FleetMeta, Group, GroupVariables,
-    JoinToken, LastBackup, Lease, Liveness, LogProgress, MemberNote, Node, Peer, Regions, Rollout,
-    RolloutRecord, RolloutRules, Silence, Token, TokenNote,
+    AgentRecord, AuditHead, AuditRecord, BodyMeta, BrowserSessions, ClusterHead, Configuration, Delivery, Dispatch,
+    Downtime, Enrollment, EnrollmentToken, FleetMeta, Group, GroupVariables, JoinToken, LastBackup, Lease, Liveness,
+    LogProgress, MemberNote, Node, Peer, Regions, Rollout, RolloutRecord, RolloutRules, Silence, Token, TokenNote,
 };
 
 /// The key of a row.
@@ -194,9 +193,7 @@ impl RowKey {
             Self::Node(id) | Self::Liveness(id) | Self::Peer(id) | Self::MemberNote(id) => {
                 bytes.extend(id.0.to_be_bytes());
             }
-            Self::Agent(uid) | Self::Enrollment(uid) | Self::Silence(uid) => {
-                bytes.extend(uid.as_bytes())
-            }
+            Self::Agent(uid) | Self::Enrollment(uid) | Self::Silence(uid) => bytes.extend(uid.as_bytes()),
             Self::BodyMeta(hash) => bytes.extend(hash.0),
             Self::BodyPart(hash, part) => {
                 bytes.extend(hash.0);

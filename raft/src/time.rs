@@ -30,11 +30,7 @@ pub struct Stamper {
 impl Stamper {
     /// Continues from the last applied fleet time. `boot_ms` must be read after the last entry was applied.
     pub fn new(fleet_ms: u64, boot_ms: u64) -> Self {
-        Self {
-            base_ms: fleet_ms,
-            base_boot_ms: boot_ms,
-            last_ms: fleet_ms,
-        }
+        Self { base_ms: fleet_ms, base_boot_ms: boot_ms, last_ms: fleet_ms }
     }
 
     /// Returns the time of an entry proposed at `boot_ms`. Times never decrease.
@@ -81,11 +77,7 @@ impl LeaseClock {
     /// `ttl_ms` is the smaller of the node's `dispatch.ownership_ttl_seconds` and the duration that the fleet
     /// granted.
     pub fn extend(&mut self, start: RenewalStart, ttl_ms: u64) {
-        let percent = if mutants::is_active(Mutant::FullTtl) {
-            0
-        } else {
-            LEASE_MARGIN_PERCENT
-        };
+        let percent = if mutants::is_active(Mutant::FullTtl) { 0 } else { LEASE_MARGIN_PERCENT };
         let margin = ttl_ms.saturating_mul(percent).div_ceil(100);
         let until = start.0.saturating_add(ttl_ms.saturating_sub(margin));
         self.valid_until_ms = self.valid_until_ms.max(until);
@@ -124,11 +116,7 @@ mod tests {
         let (earlier, later) = (clock.start_renewal(2_000), clock.start_renewal(3_000));
         clock.extend(later, 10_000);
         clock.extend(earlier, 10_000);
-        assert_eq!(
-            clock.valid_until_ms(),
-            12_000,
-            "the order of responses does not matter"
-        );
+        assert_eq!(clock.valid_until_ms(), 12_000, "the order of responses does not matter");
         clock.invalidate();
         assert!(!clock.is_valid(3_001));
     }
@@ -140,10 +128,6 @@ mod tests {
         // 10 % of 19 ms is rounded up to a margin of 2 ms.
         assert_eq!(clock.valid_until_ms(), 17);
         clock.extend(clock.start_renewal(5), 1);
-        assert_eq!(
-            clock.valid_until_ms(),
-            17,
-            "a renewal never shortens the lease"
-        );
+        assert_eq!(clock.valid_until_ms(), 17, "a renewal never shortens the lease");
     }
 }

@@ -45,13 +45,7 @@ pub fn renew(
     let secret = match stored {
         Some(stored) if fleet.token(&hash(&stored)).is_some() => return Ok(None),
         // The file was provisioned in advance, or written just before a crash.
-        Some(stored)
-            if is_first_start
-                && stored.starts_with(PREFIX)
-                && stored.len() == text([0; 32]).len() =>
-        {
-            stored
-        }
+        Some(stored) if is_first_start && stored.starts_with(PREFIX) && stored.len() == text([0; 32]).len() => stored,
         Some(_) | None => {
             let fresh = text(random);
             write(&path, &fresh)?;
@@ -75,11 +69,7 @@ fn write(path: &Path, text: &str) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
     }
-    let mut file = std::fs::OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&temporary)?;
+    let mut file = std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
     writeln!(file, "{text}")?;
     file.sync_all()?;
     std::fs::rename(&temporary, path)
@@ -97,13 +87,10 @@ mod tests {
         let token = renew(dir.path(), NodeId(1), &Fleet::default(), 5, [7; 32])
             .expect("the token file should be written")
             .expect("there should be a token to propose");
-        let stored =
-            std::fs::read_to_string(path(dir.path())).expect("the token file should be readable");
+        let stored = std::fs::read_to_string(path(dir.path())).expect("the token file should be readable");
         assert_eq!(stored, format!("{}\n", text([7; 32])));
         assert_eq!(token.hash, hash(stored.trim_end()));
-        let mode = std::fs::metadata(path(dir.path()))
-            .expect("the token file should exist")
-            .permissions();
+        let mode = std::fs::metadata(path(dir.path())).expect("the token file should exist").permissions();
         assert_eq!(mode.mode() & 0o777, 0o600);
     }
 
@@ -111,10 +98,8 @@ mod tests {
     fn a_token_that_was_written_but_not_proposed_is_proposed_again() {
         let dir = tempfile::tempdir().expect("a temporary directory should be created");
         let fleet = Fleet::default();
-        let first = renew(dir.path(), NodeId(1), &fleet, 5, [7; 32])
-            .expect("the token file should be written");
-        let second = renew(dir.path(), NodeId(1), &fleet, 5, [8; 32])
-            .expect("the token file should be written");
+        let first = renew(dir.path(), NodeId(1), &fleet, 5, [7; 32]).expect("the token file should be written");
+        let second = renew(dir.path(), NodeId(1), &fleet, 5, [8; 32]).expect("the token file should be written");
         assert_eq!(first, second);
     }
 }

@@ -52,9 +52,7 @@ impl FailedAttempts {
         let new_expiry_ms = all_expired_ms.max(now_ms) + EXPIRY_MS;
         let excess_ms = new_expiry_ms.saturating_sub(now_ms + BURST_FAILURES * EXPIRY_MS);
         if excess_ms > 0 {
-            return Err(TooManyAttempts {
-                retry_after_seconds: excess_ms.div_ceil(1_000).max(1),
-            });
+            return Err(TooManyAttempts { retry_after_seconds: excess_ms.div_ceil(1_000).max(1) });
         }
         table.put(client, all_expired_ms, new_expiry_ms);
         Ok(())
@@ -63,11 +61,7 @@ impl FailedAttempts {
     /// Returns whether a client has failed several times recently.
     pub fn is_suspect(&self, client: IpAddr, now_ms: u64) -> bool {
         let table = self.table.lock();
-        let all_expired_ms = table
-            .all_expired_ms
-            .get(&client_network(client))
-            .copied()
-            .unwrap_or(0);
+        let all_expired_ms = table.all_expired_ms.get(&client_network(client)).copied().unwrap_or(0);
         all_expired_ms >= now_ms + SUSPECT_FAILURES * EXPIRY_MS
     }
 }
@@ -113,16 +107,8 @@ mod tests {
         }
         assert!(!attempts.is_suspect(guesser, 65_000));
         let wait = attempts.record_failure(guesser, 5_000);
-        assert_eq!(
-            wait,
-            Err(TooManyAttempts {
-                retry_after_seconds: 1
-            })
-        );
-        assert_eq!(
-            attempts.record_failure(Ipv4Addr::new(10, 0, 0, 1).into(), 5_000),
-            Ok(())
-        );
+        assert_eq!(wait, Err(TooManyAttempts { retry_after_seconds: 1 }));
+        assert_eq!(attempts.record_failure(Ipv4Addr::new(10, 0, 0, 1).into(), 5_000), Ok(()));
         assert_eq!(attempts.record_failure(guesser, 6_000), Ok(()));
         assert!(attempts.record_failure(guesser, 6_000).is_err());
     }
@@ -134,11 +120,7 @@ mod tests {
         for n in 0..BURST_FAILURES {
             assert_eq!(attempts.record_failure(address(u128::from(n)), 0), Ok(()));
         }
-        assert!(
-            attempts
-                .record_failure(address(u128::from(BURST_FAILURES)), 0)
-                .is_err()
-        );
+        assert!(attempts.record_failure(address(u128::from(BURST_FAILURES)), 0).is_err());
         assert_eq!(attempts.record_failure(address(1 << 64), 0), Ok(()));
     }
 
@@ -146,15 +128,9 @@ mod tests {
     fn the_table_is_bounded() {
         let attempts = FailedAttempts::default();
         for n in 0..40_000_u32 {
-            assert_eq!(
-                attempts.record_failure(Ipv4Addr::from_bits(n).into(), u64::from(n)),
-                Ok(())
-            );
+            assert_eq!(attempts.record_failure(Ipv4Addr::from_bits(n).into(), u64::from(n)), Ok(()));
         }
         let table = attempts.table.lock();
-        assert_eq!(
-            (table.all_expired_ms.len(), table.by_expiry.len()),
-            (CLIENTS_MAX, CLIENTS_MAX)
-        );
+        assert_eq!((table.all_expired_ms.len(), table.by_expiry.len()), (CLIENTS_MAX, CLIENTS_MAX));
     }
 }

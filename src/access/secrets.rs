@@ -23,10 +23,7 @@ pub fn hash(text: &str) -> [u8; 32] {
 /// Compares two hashes in constant time.
 #[must_use]
 pub fn equal(left: &[u8; 32], right: &[u8; 32]) -> bool {
-    let difference = left
-        .iter()
-        .zip(right)
-        .fold(0, |bits, (left, right)| bits | (left ^ right));
+    let difference = left.iter().zip(right).fold(0, |bits, (left, right)| bits | (left ^ right));
     std::hint::black_box(difference) == 0
 }
 

@@ -7,9 +7,7 @@ use std::sync::Arc;
 
 use ampora_proto::identity::Holder;
 pub use ampora_proto::identity::{OTHER_NODE, POLLS};
-use ampora_proto::session::{
-    ConnectionKey, InstructionError, InstructionId, Outgoing, Session, StoredState,
-};
+use ampora_proto::session::{ConnectionKey, InstructionError, InstructionId, Outgoing, Session, StoredState};
 use ampora_raft::ids::{Fence, InstanceUid};
 use ampora_raft::records::{Description, Transport};
 use parking_lot::{Mutex, MutexGuard};
@@ -89,10 +87,7 @@ pub struct UidConflict {
 impl ConnectionState {
     /// Asks the agent's socket to send a ping. Returns `false` if there is no socket.
     pub fn ping(&self) -> bool {
-        self.socket
-            .as_ref()
-            .inspect(|socket| socket.ping())
-            .is_some()
+        self.socket.as_ref().inspect(|socket| socket.ping()).is_some()
     }
 }
 
@@ -178,8 +173,6 @@ impl Agent {
         let uses_connection = state.ownership.uses(connection);
         let is_owned = state.ownership.is_owned();
         state.session.set_owned(is_owned);
-        uses_connection
-            .then(|| state.session.next_unsolicited(now_ms))
-            .flatten()
+        uses_connection.then(|| state.session.next_unsolicited(now_ms)).flatten()
     }
 }

@@ -15,8 +15,7 @@ pub(super) struct AttachedAgents(SmallVec<[(InstanceUid, Arc<Agent>); 1]>);
 
 impl AttachedAgents {
     fn position(&self, uid: InstanceUid) -> Result<usize, usize> {
-        self.0
-            .binary_search_by_key(&uid.as_u128(), |(uid, _)| uid.as_u128())
+        self.0.binary_search_by_key(&uid.as_u128(), |(uid, _)| uid.as_u128())
     }
 
     pub(super) fn get(&self, uid: InstanceUid) -> Option<&Arc<Agent>> {

@@ -93,25 +93,14 @@ impl ReportedBodies {
         });
         let (jobs, receiver) = sync_channel(JOBS_MAX);
         let writer = inner.clone();
-        std::thread::Builder::new()
-            .name("bodies".to_owned())
-            .spawn(move || run_jobs(&writer, &receiver))?;
+        std::thread::Builder::new().name("bodies".to_owned()).spawn(move || run_jobs(&writer, &receiver))?;
         Ok(Self { inner, jobs })
     }
 
     /// Stores a body under `hash`, which must be its [`Bodies::hash`]. Returns `false` if the agent exceeds its rate
     /// limit.
-    pub fn put(
-        &self,
-        reporter: &BodyReporter,
-        kind: BodyKind,
-        hash: BodyHash,
-        body: &Bytes,
-    ) -> bool {
-        let unwritten = UnwrittenBody {
-            bytes: body.clone(),
-            is_tracked: !reporter.is_new_agent,
-        };
+    pub fn put(&self, reporter: &BodyReporter, kind: BodyKind, hash: BodyHash, body: &Bytes) -> bool {
+        let unwritten = UnwrittenBody { bytes: body.clone(), is_tracked: !reporter.is_new_agent };
         if !unwritten.is_tracked {
             self.inner.tracker.lock().mark_shared(hash);
             self.write(hash, unwritten);
@@ -280,33 +269,19 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory should be created");
         let files = Bodies::open(dir.path()).expect("the body store should open");
         let disk = Disk::new(dir.path(), watermark);
-        (
-            dir,
-            ReportedBodies::start_on(files, disk).expect("the writer should start"),
-        )
+        (dir, ReportedBodies::start_on(files, disk).expect("the writer should start"))
     }
 
-    fn put(
-        bodies: &ReportedBodies,
-        agent: &BodyReporter,
-        kind: BodyKind,
-        body: Bytes,
-    ) -> Option<BodyHash> {
+    fn put(bodies: &ReportedBodies, agent: &BodyReporter, kind: BodyKind, body: Bytes) -> Option<BodyHash> {
         let hash = Bodies::hash(&body);
         bodies.put(agent, kind, hash, &body).then_some(hash)
     }
 
     /// Waits for the writer to finish and returns the sizes of all files.
-    async fn wait_for_files(
-        dir: &tempfile::TempDir,
-        bodies: &ReportedBodies,
-        expected_count: usize,
-    ) -> Vec<u64> {
+    async fn wait_for_files(dir: &tempfile::TempDir, bodies: &ReportedBodies, expected_count: usize) -> Vec<u64> {
         let mut found = Vec::new();
         for _ in 0..500 {
-            let shards = std::fs::read_dir(dir.path())
-                .expect("reading should succeed")
-                .flatten();
+            let shards = std::fs::read_dir(dir.path()).expect("reading should succeed").flatten();
             let shards = shards.filter_map(|shard| std::fs::read_dir(shard.path()).ok());
             let sizes = shards.flatten().flatten().map(|file| file.metadata());
             found = sizes.flatten().map(|metadata| metadata.len()).collect();
@@ -333,19 +308,9 @@ mod tests {
         assert_eq!(accepted.len(), 16);
         let newest = accepted.last().expect("a body should be accepted");
         assert_eq!(wait_for_files(&dir, &bodies, 2).await, [1024 * 1024; 2]);
-        assert!(
-            bodies
-                .get(*newest)
-                .expect("reading should succeed")
-                .is_some()
-        );
+        assert!(bodies.get(*newest).expect("reading should succeed").is_some());
         let other = BodyReporter::new(InstanceUid::from_u128(2), None, 0);
-        let other = put(
-            &bodies,
-            &other,
-            BodyKind::Health,
-            Bytes::from_static(b"fine"),
-        );
+        let other = put(&bodies, &other, BodyKind::Health, Bytes::from_static(b"fine"));
         assert!(other.is_some(), "the limit should not affect other agents");
     }
 
@@ -356,12 +321,7 @@ mod tests {
             let report = |agent: u128, number: u8| {
                 let mut reporter = BodyReporter::new(InstanceUid::from_u128(agent), None, 0);
                 reporter.is_new_agent = agent == 2;
-                put(
-                    &bodies,
-                    &reporter,
-                    BodyKind::Effective,
-                    vec![number; 20_000].into(),
-                )
+                put(&bodies, &reporter, BodyKind::Effective, vec![number; 20_000].into())
             };
             let shared = report(if is_new_agent_first { 2 } else { 1 }, 0);
             report(if is_new_agent_first { 1 } else { 2 }, 0);
@@ -378,12 +338,7 @@ mod tests {
         let free = free.expect("the disk state should be readable").free_bytes;
         let (dir, bodies) = start(Some(free / 2));
         let agent = BodyReporter::new(InstanceUid::from_u128(1), None, 0);
-        let hash = put(
-            &bodies,
-            &agent,
-            BodyKind::Health,
-            Bytes::from_static(b"fine"),
-        );
+        let hash = put(&bodies, &agent, BodyKind::Health, Bytes::from_static(b"fine"));
         wait_for_files(&dir, &bodies, 0).await;
         let hash = hash.expect("the body should be within the rate limit");
         assert_eq!(bodies.get(hash).expect("reading should succeed"), None);

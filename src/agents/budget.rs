@@ -16,11 +16,7 @@ impl TokenBucket {
     /// Creates a full bucket.
     pub fn new(per_second: u32, now_ms: u64) -> Self {
         let per_second = i64::from(per_second);
-        Self {
-            per_second,
-            balance_milli: per_second * 1000,
-            refilled_at_ms: now_ms,
-        }
+        Self { per_second, balance_milli: per_second * 1000, refilled_at_ms: now_ms }
     }
 
     /// Takes `count` tokens if they are available, and returns whether they were.
@@ -37,10 +33,8 @@ impl TokenBucket {
         let elapsed_ms = now_ms.saturating_sub(self.refilled_at_ms);
         self.refilled_at_ms = self.refilled_at_ms.max(now_ms);
         let elapsed_ms = i64::try_from(elapsed_ms).unwrap_or(i64::MAX);
-        self.balance_milli = self
-            .balance_milli
-            .saturating_add(elapsed_ms.saturating_mul(self.per_second))
-            .min(self.per_second * 1000);
+        self.balance_milli =
+            self.balance_milli.saturating_add(elapsed_ms.saturating_mul(self.per_second)).min(self.per_second * 1000);
         self.balance_milli >= i64::from(count) * 1000
     }
 
@@ -60,10 +54,7 @@ impl TokenBucket {
 
     /// Puts `count` unused tokens back into the bucket.
     pub fn refund(&mut self, count: u32) {
-        self.balance_milli = self
-            .balance_milli
-            .saturating_add(i64::from(count) * 1000)
-            .min(self.per_second * 1000);
+        self.balance_milli = self.balance_milli.saturating_add(i64::from(count) * 1000).min(self.per_second * 1000);
     }
 }
 

@@ -61,21 +61,11 @@ struct EvictionCandidates {
 pub(super) async fn evict_one(server: &AgentServer, token: Option<&Arc<str>>) -> bool {
     for _ in 0..EVICTION_ATTEMPTS {
         let Some(uid) = next_candidate(server, token).await else {
-            let until_ms = server
-                .clock
-                .boot_ms()
-                .saturating_add(DEGRADED_AFTER_REFUSAL_MS);
-            server
-                .capacity
-                .full_until_ms
-                .store(until_ms, Ordering::Relaxed);
+            let until_ms = server.clock.boot_ms().saturating_add(DEGRADED_AFTER_REFUSAL_MS);
+            server.capacity.full_until_ms.store(until_ms, Ordering::Relaxed);
             return false;
         };
-        let forget = Proposal::Retention(Retention::ForgetAgents {
-            agents: vec![uid],
-            after_ms: 0,
-            bare_after_ms: 0,
-        });
+        let forget = Proposal::Retention(Retention::ForgetAgents { agents: vec![uid], after_ms: 0, bare_after_ms: 0 });
         let origin = origin::of_node(server.proposer.node);
         let Ok(committed) = server.consensus.propose(origin, forget).await else {
             return false;
@@ -93,11 +83,7 @@ async fn next_candidate(server: &AgentServer, token: Option<&Arc<str>>) -> Optio
     let mut by_token = server.capacity.candidates.lock().await;
     let view = server.consensus.view();
     let fleet = &view.fleet;
-    by_token.retain(|token, _| {
-        token
-            .as_ref()
-            .is_none_or(|id| fleet.enrollment_token(id).is_some())
-    });
+    by_token.retain(|token, _| token.as_ref().is_none_or(|id| fleet.enrollment_token(id).is_some()));
     let candidates = by_token.entry(token.cloned()).or_default();
     while let Some((since_ms, uid)) = candidates.oldest.pop_first() {
         if evictable_since_ms(fleet, uid, token) == Some(since_ms) {
@@ -144,10 +130,7 @@ fn evictable_since_ms(fleet: &Fleet, uid: InstanceUid, token: Option<&Arc<str>>)
     }
     let enrolled_with = fleet.enrollment(uid).map(|enrollment| &enrollment.token);
     let token_labels = fleet.token_labels(uid);
-    let has_only_token_labels = record
-        .server_labels
-        .iter()
-        .all(|label| token_labels.contains(label));
+    let has_only_token_labels = record.server_labels.iter().all(|label| token_labels.contains(label));
     (has_only_token_labels && (token.is_none() || token == enrolled_with)).then_some(released.at_ms)
 }
 
@@ -167,9 +150,7 @@ pub(super) fn warn_if_nearly_full(server: &AgentServer, uid: InstanceUid) {
     let now_ms = server.clock.boot_ms();
     let reschedule_if_due = |next_ms: &AtomicU64| {
         let postpone = |next_ms| (now_ms >= next_ms).then_some(now_ms + WARNING_INTERVAL_MS);
-        next_ms
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, postpone)
-            .is_ok()
+        next_ms.fetch_update(Ordering::Relaxed, Ordering::Relaxed, postpone).is_ok()
     };
     if let Some(text) = nearly_full_warning(server)
         && reschedule_if_due(&server.capacity.next_warning_ms)
@@ -178,15 +159,8 @@ pub(super) fn warn_if_nearly_full(server: &AgentServer, uid: InstanceUid) {
     }
     let view = server.consensus.view();
     if let Some(max) = server.settings.agents_per_token_max
-        && let Some(token) = view
-            .fleet
-            .enrollment(uid)
-            .map(|enrollment| &enrollment.token)
-        && let Some(text) = usage_warning(
-            view.fleet.present_agent_count(token).into(),
-            max,
-            "agents.max_per_token",
-        )
+        && let Some(token) = view.fleet.enrollment(uid).map(|enrollment| &enrollment.token)
+        && let Some(text) = usage_warning(view.fleet.present_agent_count(token).into(), max, "agents.max_per_token")
         && reschedule_if_due(&server.capacity.next_token_warning_ms)
     {
         tracing::warn!(token.id = %token, "{text}");

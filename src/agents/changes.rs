@@ -100,10 +100,7 @@ impl Changes {
             {
                 let mut state = self.state.lock();
                 if !state.desired.is_empty() || !state.moved.is_empty() {
-                    return (
-                        std::mem::take(&mut state.desired),
-                        std::mem::take(&mut state.moved),
-                    );
+                    return (std::mem::take(&mut state.desired), std::mem::take(&mut state.moved));
                 }
             }
             self.desired.notified().await;
@@ -126,10 +123,7 @@ impl Changes {
             {
                 let mut state = self.state.lock();
                 if !state.deliveries.is_empty() || state.dispatches_changed {
-                    return (
-                        std::mem::take(&mut state.deliveries),
-                        std::mem::take(&mut state.dispatches_changed),
-                    );
+                    return (std::mem::take(&mut state.deliveries), std::mem::take(&mut state.dispatches_changed));
                 }
             }
             self.deliveries.notified().await;
@@ -188,10 +182,7 @@ impl Changes {
                 state.moved.insert((*uid, *fence));
                 (true, false)
             }
-            Effect::AgentChanged {
-                uid,
-                may_change_group: true,
-            } => {
+            Effect::AgentChanged { uid, may_change_group: true } => {
                 state.desired.add(*uid);
                 (true, false)
             }
@@ -277,9 +268,7 @@ impl EffectSink for Changes {
 /// Whether the effect may advance a rollout.
 fn affects_rollout(effect: &Effect) -> bool {
     match effect {
-        Effect::AgentChanged { .. }
-        | Effect::GroupChanged { .. }
-        | Effect::RolloutChanged { .. } => true,
+        Effect::AgentChanged { .. } | Effect::GroupChanged { .. } | Effect::RolloutChanged { .. } => true,
         Effect::SessionMoved { .. }
         | Effect::ConfigurationChanged { .. }
         | Effect::DispatchChanged { .. }
@@ -324,13 +313,7 @@ mod tests {
     async fn changes_before_the_wait_are_not_missed() {
         let changes = Changes::new(NodeId(1));
         let uid = InstanceUid::from_u128(7);
-        changes.publish(
-            3,
-            vec![Effect::AgentChanged {
-                uid,
-                may_change_group: true,
-            }],
-        );
+        changes.publish(3, vec![Effect::AgentChanged { uid, may_change_group: true }]);
         let (agents, moved) = changes.next_desired().await;
         assert_eq!(agents, AgentSet::Named(BTreeSet::from([uid])));
         assert!(moved.is_empty() && changes.take_cleared_failures().is_empty());

@@ -70,14 +70,8 @@ pub async fn ensure_owned(
     if !lock_and_apply(server, agent, OwnershipEvent::ClaimWanted) {
         return claim_status(agent);
     }
-    let claim = Claim {
-        transport: source.transport(),
-        takes_over: source.may_take_over(),
-        first_report,
-    };
-    let task = server
-        .tasks
-        .spawn(run_claim(server.clone(), agent.clone(), claim));
+    let claim = Claim { transport: source.transport(), takes_over: source.may_take_over(), first_report };
+    let task = server.tasks.spawn(run_claim(server.clone(), agent.clone(), claim));
     match tokio::time::timeout(CLAIM_WAIT, task).await {
         Ok(Ok(status)) => status,
         Ok(Err(panicked)) => {
@@ -104,9 +98,7 @@ fn lock_and_apply(server: &AgentServer, agent: &Agent, event: OwnershipEvent) ->
 }
 
 fn claim_status(agent: &Agent) -> ClaimStatus {
-    agent
-        .fence()
-        .map_or(ClaimStatus::Pending, ClaimStatus::Owned)
+    agent.fence().map_or(ClaimStatus::Pending, ClaimStatus::Owned)
 }
 
 /// Returns the expected value for a claim's compare-and-set. `Some(None)` means that the agent has no session, and
@@ -115,19 +107,13 @@ fn expected_session(server: &AgentServer, uid: InstanceUid) -> Option<Option<Ses
     let view = server.consensus.view();
     match view.fleet.agent_record(uid) {
         Some(record) => Some(record.session),
-        None => {
-            (view.fleet.agent_records_len() < server.proposer.agents_max as usize).then_some(None)
-        }
+        None => (view.fleet.agent_records_len() < server.proposer.agents_max as usize).then_some(None),
     }
 }
 
 /// Runs a claim that no message waits for.
 async fn reclaim(server: Arc<AgentServer>, agent: Arc<Agent>) {
-    let claim = Claim {
-        transport: agent.lock().transport,
-        takes_over: true,
-        first_report: None,
-    };
+    let claim = Claim { transport: agent.lock().transport, takes_over: true, first_report: None };
     run_claim(server, agent, claim).await;
 }
 
@@ -163,11 +149,7 @@ async fn run_claim(server: Arc<AgentServer>, agent: Arc<Agent>, claim: Claim) ->
                     agent.with(|state| state.holder.record_remote_takeover(now_ms));
                 }
                 let reported = claim.first_report.is_some();
-                let grant = Grant {
-                    fence,
-                    created,
-                    reported,
-                };
+                let grant = Grant { fence, created, reported };
                 if accept_grant(server, agent, grant) {
                     transitions::drop_if_idle(server, uid);
                     return claim_status(agent);
@@ -182,13 +164,9 @@ async fn run_claim(server: Arc<AgentServer>, agent: Arc<Agent>, claim: Claim) ->
                 expected = Some(Some(recorded));
             }
             Ok(OpOutcome::AgentLimit) => expected = None,
-            Ok(
-                OpOutcome::Done
-                | OpOutcome::NotOwner
-                | OpOutcome::TooLarge
-                | OpOutcome::NotEnrolled(_),
-            )
-            | Err(_) => break,
+            Ok(OpOutcome::Done | OpOutcome::NotOwner | OpOutcome::TooLarge | OpOutcome::NotEnrolled(_)) | Err(_) => {
+                break;
+            }
         }
     }
     count_claim("failed");
@@ -216,8 +194,7 @@ async fn answers_ping(server: &AgentServer, agent: &Agent) -> bool {
         return false;
     }
     while server.clock.boot_ms() < pinged_ms + PONG_TIMEOUT_MS {
-        let (connected, alive_ms) =
-            agent.with(|state| (state.ownership.is_connected(), state.alive_ms));
+        let (connected, alive_ms) = agent.with(|state| (state.ownership.is_connected(), state.alive_ms));
         if !connected {
             return false;
         }
@@ -246,11 +223,7 @@ fn accept_grant(server: &AgentServer, agent: &Agent, grant: Grant) -> bool {
 }
 
 /// Returns the kind of takeover by which another node acquired the agent, or `None` if no other node owns it.
-fn classify_takeover(
-    server: &AgentServer,
-    uid: InstanceUid,
-    state: &ConnectionState,
-) -> Option<Takeover> {
+fn classify_takeover(server: &AgentServer, uid: InstanceUid, state: &ConnectionState) -> Option<Takeover> {
     let owner = server.owned_elsewhere(uid)?.node;
     let now_ms = server.clock.boot_ms();
     if server.takeovers.was_taken_from(uid, owner, now_ms) && !state.holder.has_reclaimed() {

@@ -27,8 +27,7 @@ use super::wake::{SocketWakeup, Wakeup};
 use super::{identity, last_seen, transitions};
 use crate::clock::SystemClock;
 use crate::opamp::{
-    AgentConnection, AgentHandler, AuthFailure, ClientInfo, CloseReason, MessageReply, Push,
-    RetryAfter,
+    AgentConnection, AgentHandler, AuthFailure, ClientInfo, CloseReason, MessageReply, Push, RetryAfter,
 };
 use crate::telemetry::frames::{RejectReason, count_rejected};
 
@@ -60,11 +59,7 @@ impl AgentEndpoint {
 impl AgentHandler for AgentEndpoint {
     type Connection = AgentSocket;
 
-    fn authenticate(
-        &self,
-        client: IpAddr,
-        headers: &HeaderMap,
-    ) -> Result<Option<Arc<str>>, AuthFailure> {
+    fn authenticate(&self, client: IpAddr, headers: &HeaderMap) -> Result<Option<Arc<str>>, AuthFailure> {
         if !self.server.settings.needs_token {
             return Ok(None);
         }
@@ -87,18 +82,9 @@ impl AgentHandler for AgentEndpoint {
     fn connect(&self, peer: ClientInfo) -> AgentSocket {
         let wake = Arc::new(SocketWakeup::default());
         if let Some(token) = &peer.token {
-            self.server
-                .sockets
-                .add(token, peer.connection, wake.clone());
+            self.server.sockets.add(token, peer.connection, wake.clone());
             // The token may have been revoked since the request was authenticated.
-            if self
-                .server
-                .consensus
-                .view()
-                .fleet
-                .enrollment_token(token)
-                .is_none()
-            {
+            if self.server.consensus.view().fleet.enrollment_token(token).is_none() {
                 wake.revoke();
             }
         }
@@ -144,9 +130,7 @@ impl AgentHandler for AgentEndpoint {
         let poll_to_forward = unowned_uid.map(|uid| (uid, body.clone()));
         drop(body);
         let source = MessageSource {
-            channel: Channel::Polling {
-                is_owner_unresponsive,
-            },
+            channel: Channel::Polling { is_owner_unresponsive },
             client: Some(peer.client),
             token: peer.token.clone(),
         };
@@ -167,19 +151,13 @@ impl AgentHandler for AgentEndpoint {
             outgoing::record_written(&self.server, receipt);
         }
         exchange::record_latency(started);
-        Ok(MessageReply {
-            bytes: reply.bytes,
-            malformed,
-        })
+        Ok(MessageReply { bytes: reply.bytes, malformed })
     }
 }
 
 /// Wraps the reply to a poll that was forwarded to the node that owns the session.
 fn forwarded_reply(bytes: Bytes) -> MessageReply {
-    MessageReply {
-        bytes,
-        malformed: false,
-    }
+    MessageReply { bytes, malformed: false }
 }
 
 /// Asks the agent to retry a message that was not processed.
@@ -224,10 +202,7 @@ impl AgentSocket {
         let agent = self.agents.get(uid)?.clone();
         if std::mem::take(&mut self.must_prompt) {
             let request = full_state_request(Bytes::copy_from_slice(uid.as_bytes()));
-            return Some(Push::Message(frame::encode_websocket(
-                &request.message,
-                None,
-            )));
+            return Some(Push::Message(frame::encode_websocket(&request.message, None)));
         }
         let now_ms = self.server.clock.boot_ms();
         if !self.server.liveness.may_act(now_ms) && !mutants::is_active(Mutant::ActsPastLease) {
@@ -267,10 +242,7 @@ impl AgentConnection for AgentSocket {
         }
         self.keep_receipt(reply.receipt);
         exchange::record_latency(started);
-        MessageReply {
-            bytes: reply.bytes,
-            malformed,
-        }
+        MessageReply { bytes: reply.bytes, malformed }
     }
 
     /// Returns whether claims are queuing up for the log, and the next new agent of this socket has to wait for them.
@@ -293,16 +265,12 @@ impl AgentConnection for AgentSocket {
 
     async fn next_push(&mut self) -> Option<Push> {
         match self.wake.take()? {
-            Wakeup::Revoked => Some(Push::Close {
-                code: POLICY_VIOLATION,
-                reason: "the enrollment token was revoked",
-            }),
+            Wakeup::Revoked => Some(Push::Close { code: POLICY_VIOLATION, reason: "the enrollment token was revoked" }),
             Wakeup::Detached(uid) => {
                 self.agents.remove(uid);
-                self.agents.is_empty().then_some(Push::Close {
-                    code: POLICY_VIOLATION,
-                    reason: "the agent was forgotten",
-                })
+                self.agents
+                    .is_empty()
+                    .then_some(Push::Close { code: POLICY_VIOLATION, reason: "the agent was forgotten" })
             }
             Wakeup::Ping => Some(Push::Ping),
             Wakeup::Agent(uid) => self.next_push_for(uid).await,
@@ -349,10 +317,7 @@ impl AgentConnection for AgentSocket {
         for agent in self.agents.iter() {
             transitions::leave(&self.server, agent, self.source.connection(), reason);
         }
-        self.server
-            .aliases
-            .lock()
-            .connection_gone(self.source.connection());
+        self.server.aliases.lock().connection_gone(self.source.connection());
     }
 }
 

@@ -64,12 +64,7 @@ impl LargeParts {
     /// Converts the parts of a message that has not reached the session yet.
     pub fn of_message(uid: InstanceUid, message: &wire::AgentToServer) -> Box<Self> {
         let (health, effective) = (message.health.as_ref(), message.effective_config.as_ref());
-        Box::new(Self::new(
-            uid,
-            message.agent_description.as_ref(),
-            health,
-            effective,
-        ))
+        Box::new(Self::new(uid, message.agent_description.as_ref(), health, effective))
     }
 
     /// Converts the parts of a report.
@@ -95,11 +90,7 @@ impl LargeParts {
 impl Body {
     fn of(message: &impl Message) -> Self {
         let bytes = Bytes::from(message.encode_to_vec());
-        Self {
-            hash: Bodies::hash(&bytes),
-            bytes,
-            is_stored: false,
-        }
+        Self { hash: Bodies::hash(&bytes), bytes, is_stored: false }
     }
 }
 
@@ -134,9 +125,7 @@ pub fn to_update(
         config: report.remote_config_status.as_ref().map(config_report),
         sent_hash: None,
         effective,
-        components_hash: components
-            .filter(|list| !list.hash.is_empty())
-            .map(|list| clip_hash(&list.hash)),
+        components_hash: components.filter(|list| !list.hash.is_empty()).map(|list| clip_hash(&list.hash)),
         components: components
             .filter(|list| !list.components.is_empty())
             .and_then(|list| put(BodyKind::Components, &mut Body::of(list))),
@@ -258,15 +247,8 @@ mod tests {
         let log = "info\tnothing to see\n".repeat(50_000);
         let text = format!("collector exited\n{log}password={secret} was refused\n");
         let clipped = clip_error(&text);
-        assert!(
-            clipped.len() <= REPORTED_ERROR_BYTES_MAX,
-            "{}",
-            clipped.len()
-        );
-        assert!(
-            clipped.starts_with("collector exited\n") && clipped.ends_with(" was refused"),
-            "{clipped}"
-        );
+        assert!(clipped.len() <= REPORTED_ERROR_BYTES_MAX, "{}", clipped.len());
+        assert!(clipped.starts_with("collector exited\n") && clipped.ends_with(" was refused"), "{clipped}");
         assert!(!clipped.contains("cr3t"), "{clipped}");
         assert_eq!(&*clip_error("short"), "short");
     }
@@ -276,31 +258,18 @@ mod tests {
         let text = || "x".repeat(5_000);
         let string_attribute = |key: String| wire::KeyValue {
             key,
-            value: Some(wire::AnyValue {
-                value: Some(wire::any_value::Value::StringValue("v".repeat(90))),
-            }),
+            value: Some(wire::AnyValue { value: Some(wire::any_value::Value::StringValue("v".repeat(90))) }),
         };
-        let mut attributes: Vec<_> = (0..200)
-            .map(|n| string_attribute(format!("key.{n}")))
-            .collect();
+        let mut attributes: Vec<_> = (0..200).map(|n| string_attribute(format!("key.{n}"))).collect();
         for key in ["host.name", "service.name", "service.version"] {
             let mut attribute = string_attribute(key.to_owned());
-            attribute.value = Some(wire::AnyValue {
-                value: Some(wire::any_value::Value::StringValue(text())),
-            });
+            attribute.value = Some(wire::AnyValue { value: Some(wire::any_value::Value::StringValue(text())) });
             attributes.push(attribute);
         }
         Report {
-            description: Some(wire::AgentDescription {
-                identifying_attributes: attributes,
-                ..Default::default()
-            }),
+            description: Some(wire::AgentDescription { identifying_attributes: attributes, ..Default::default() }),
             capabilities: Some(u64::MAX),
-            health: Some(wire::ComponentHealth {
-                last_error: text(),
-                status: text(),
-                ..Default::default()
-            }),
+            health: Some(wire::ComponentHealth { last_error: text(), status: text(), ..Default::default() }),
             effective_config: Some(wire::EffectiveConfig::default()),
             remote_config_status: Some(wire::RemoteConfigStatus {
                 last_remote_config_hash: vec![1; 5_000].into(),
@@ -314,10 +283,7 @@ mod tests {
             custom_capabilities: Some(wire::CustomCapabilities {
                 capabilities: (0..100).map(|n| format!("{n:064}")).collect(),
             }),
-            available_components: Some(wire::AvailableComponents {
-                hash: vec![1; 5_000].into(),
-                ..Default::default()
-            }),
+            available_components: Some(wire::AvailableComponents { hash: vec![1; 5_000].into(), ..Default::default() }),
             ..Default::default()
         }
     }
@@ -328,8 +294,7 @@ mod tests {
         use ampora_raft::fleet::sizes::record_bytes;
         use ampora_raft::records::ConfigState;
         let dir = tempfile::tempdir().expect("a temporary directory should be created");
-        let files =
-            ampora_storage::bodies::Bodies::open(dir.path()).expect("the body store should open");
+        let files = ampora_storage::bodies::Bodies::open(dir.path()).expect("the body store should open");
         let bodies = ReportedBodies::start(files).expect("the writer should start");
         let uid = InstanceUid::from_u128(1);
         let reporter = BodyReporter::new(uid, None, 0);
@@ -360,9 +325,7 @@ mod tests {
             released: None,
             first_seen_ms: u64::MAX,
             last_change_ms: u64::MAX,
-            custom_capabilities: update
-                .custom_capabilities
-                .expect("the capabilities should be set"),
+            custom_capabilities: update.custom_capabilities.expect("the capabilities should be set"),
         };
         let bytes = record_bytes(&record);
         assert!(bytes <= AgentRecord::BYTES_MAX, "{bytes} bytes");

@@ -47,15 +47,10 @@ pub fn update_session(fleet: &Fleet, record: &AgentRecord, state: &mut Connectio
         return false;
     }
     // The description is no longer pending once the record contains it.
-    state
-        .pending_description
-        .take_if(|latest| **latest == *record.description);
+    state.pending_description.take_if(|latest| **latest == *record.description);
     let version = match &state.pending_description {
         Some(latest) => {
-            let updated_record = AgentRecord {
-                description: latest.clone(),
-                ..record.clone()
-            };
+            let updated_record = AgentRecord { description: latest.clone(), ..record.clone() };
             fleet.desired(&updated_record).version
         }
         None if record.is_described() => fleet.desired(record).version,

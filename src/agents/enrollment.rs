@@ -72,19 +72,14 @@ fn bearer_token(headers: &HeaderMap) -> Option<&str> {
 }
 
 /// Whether the uid is bound to an enrollment token other than the one that the sender used.
-pub fn is_bound_to_other_token(
-    server: &AgentServer,
-    source: &MessageSource,
-    uid: InstanceUid,
-) -> bool {
+pub fn is_bound_to_other_token(server: &AgentServer, source: &MessageSource, uid: InstanceUid) -> bool {
     let foreign = EnrollmentCheck::Refused(EnrollmentRefusal::Foreign);
     enrollment_status(server, source, uid, UNUSED_TIME_MS) == Some(foreign)
 }
 
 /// Whether the agent is already enrolled or needs no token.
 pub fn is_enrolled(server: &AgentServer, source: &MessageSource, uid: InstanceUid) -> bool {
-    enrollment_status(server, source, uid, UNUSED_TIME_MS)
-        .is_none_or(|status| status == EnrollmentCheck::Enrolled)
+    enrollment_status(server, source, uid, UNUSED_TIME_MS).is_none_or(|status| status == EnrollmentCheck::Enrolled)
 }
 
 /// Checks the agent's enrollment against the fleet. Returns `None` if the sender used no token.
@@ -95,17 +90,9 @@ fn enrollment_status(
     now_ms: u64,
 ) -> Option<EnrollmentCheck> {
     let token = source.token.as_ref()?;
-    let limits = EnrollmentLimits {
-        agents: server.proposer.agents_max,
-        per_token: server.settings.agents_per_token_max,
-    };
-    Some(
-        server
-            .consensus
-            .view()
-            .fleet
-            .check_enrollment(uid, token, now_ms, limits),
-    )
+    let limits =
+        EnrollmentLimits { agents: server.proposer.agents_max, per_token: server.settings.agents_per_token_max };
+    Some(server.consensus.view().fleet.check_enrollment(uid, token, now_ms, limits))
 }
 
 /// Returns the current *deadline time*, the replicated time against which token expiry is checked.
@@ -118,11 +105,7 @@ pub(crate) fn deadline_ms(server: &AgentServer) -> u64 {
 ///
 /// # Errors
 /// Fails if the enrollment is refused or still pending.
-pub async fn enroll(
-    server: &AgentServer,
-    source: &MessageSource,
-    uid: InstanceUid,
-) -> Result<(), EnrollError> {
+pub async fn enroll(server: &AgentServer, source: &MessageSource, uid: InstanceUid) -> Result<(), EnrollError> {
     let Some(token) = &source.token else {
         return Ok(());
     };
@@ -137,10 +120,7 @@ pub async fn enroll(
                 make_room(server, uid, token, why).await?;
             }
             let per_token_max = server.settings.agents_per_token_max;
-            let outcome = server
-                .batches
-                .enroll(uid, token.clone(), per_token_max)
-                .await;
+            let outcome = server.batches.enroll(uid, token.clone(), per_token_max).await;
             if matches!(outcome, Ok(OpOutcome::Done)) {
                 tracing::debug!(agent.id = %uid, token.id = %token, "an agent enrolled");
                 return Ok(());
@@ -152,9 +132,7 @@ pub async fn enroll(
         }
         Err(EnrollError::Pending)
     });
-    tokio::time::timeout(CLAIM_WAIT, enrollment)
-        .await
-        .unwrap_or(Err(EnrollError::Pending))
+    tokio::time::timeout(CLAIM_WAIT, enrollment).await.unwrap_or(Err(EnrollError::Pending))
 }
 
 /// Removes a disconnected agent if the only obstacle to an enrollment is `agents.max` or `agents.max_per_token`.
@@ -167,21 +145,13 @@ async fn make_room(
     let view = server.consensus.view();
     // Checks the enrollment as if `agents.max` were unlimited.
     let check_with_token_limit = |per_token| {
-        let limits = EnrollmentLimits {
-            agents: u32::MAX,
-            per_token,
-        };
-        view.fleet
-            .check_enrollment(uid, token, deadline_ms(server), limits)
+        let limits = EnrollmentLimits { agents: u32::MAX, per_token };
+        view.fleet.check_enrollment(uid, token, deadline_ms(server), limits)
     };
-    let is_refused_by_limit = matches!(
-        why,
-        EnrollmentRefusal::AgentLimit | EnrollmentRefusal::TokenLimit
-    );
+    let is_refused_by_limit = matches!(why, EnrollmentRefusal::AgentLimit | EnrollmentRefusal::TokenLimit);
     // A token at its own limit may only evict its own agents.
     let is_token_full = why == EnrollmentRefusal::TokenLimit
-        || check_with_token_limit(server.settings.agents_per_token_max)
-            != EnrollmentCheck::Eligible;
+        || check_with_token_limit(server.settings.agents_per_token_max) != EnrollmentCheck::Eligible;
     let has_room = is_refused_by_limit
         && check_with_token_limit(None) == EnrollmentCheck::Eligible
         && capacity::evict_one(server, is_token_full.then_some(token)).await;
@@ -299,13 +269,7 @@ mod tests {
         assert_eq!(parse(&["Bearer amp_a"]).as_deref(), Some("amp_a"));
         assert_eq!(parse(&["bEARER  amp_a "]).as_deref(), Some("amp_a"));
         let long = format!("Bearer {}", "x".repeat(TOKEN_BYTES_MAX + 1));
-        for bad in [
-            &[][..],
-            &["Basic amp_a"],
-            &["amp_a"],
-            &["Bearer a", "Bearer b"],
-            &[&long],
-        ] {
+        for bad in [&[][..], &["Basic amp_a"], &["amp_a"], &["Bearer a", "Bearer b"], &[&long]] {
             assert_eq!(parse(bad), None, "{bad:?}");
         }
     }

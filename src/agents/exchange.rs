@@ -114,15 +114,12 @@ fn serve(
     mut arrival: Arrival,
     is_retry: bool,
 ) -> Reply {
-    let (sent_uid, kind) = (
-        arrival.incoming.uid,
-        message_kind(&arrival.incoming.message),
-    );
+    let (sent_uid, kind) = (arrival.incoming.uid, message_kind(&arrival.incoming.message));
     let is_poll = source.transport() == Transport::Http;
     loop {
         let uid = arrival.uid();
-        let needs_commit = !enrollment::is_enrolled(server, source, uid)
-            || is_poll && delivery::has_pending_deliveries(server, uid);
+        let needs_commit =
+            !enrollment::is_enrolled(server, source, uid) || is_poll && delivery::has_pending_deliveries(server, uid);
         let agent = attached_agent.take().filter(|agent| agent.uid == uid);
         let agent = agent.unwrap_or_else(|| server.agent(uid, source.transport()));
         let mut state = agent.lock();
@@ -142,9 +139,7 @@ fn serve(
         }
         let guard = agent.message_lock.try_lock().ok();
         // A poll that overlaps another one must not be used to measure the agent's message interval.
-        let sequence = guard
-            .is_some()
-            .then_some(arrival.incoming.message.sequence_num);
+        let sequence = guard.is_some().then_some(arrival.incoming.message.sequence_num);
         last_seen::record(server, uid, &mut state, source, kind, sequence, now_ms);
         if !needs_commit && state.ownership.is_owned() && guard.is_some() {
             return process(server, source, &agent, state, arrival, now_ms);
@@ -164,14 +159,7 @@ fn serve(
                 }
                 return (refusal, Attachment::Unchanged);
             }
-            let reply = process(
-                &server,
-                &source,
-                &agent,
-                agent.lock(),
-                arrival,
-                server.clock.boot_ms(),
-            );
+            let reply = process(&server, &source, &agent, agent.lock(), arrival, server.clock.boot_ms());
             reply.resolve().await
         }));
     }
@@ -182,8 +170,7 @@ fn serve(
 /// If a poll stops waiting for such a claim, its agent must stay connected, or the grant would be released at once. The
 /// poll itself is not processed: its reports could overwrite newer ones that the owner receives before the grant.
 fn is_taking_over(source: &MessageSource, agent: &Agent) -> bool {
-    source.may_take_over()
-        && agent.with(|state| state.ownership.is_claiming() || state.ownership.is_owned())
+    source.may_take_over() && agent.with(|state| state.ownership.is_claiming() || state.ownership.is_owned())
 }
 
 /// Enrolls and claims the agent. For a poll, also queues pending instructions in the session. If this node may not
@@ -212,10 +199,7 @@ async fn prepare(
         // Another node claimed the session for an earlier poll, and this node has only just applied that claim.
         // Alternatively, this node's takeover of the session is not committed yet.
         ClaimStatus::Pending if is_poll && server.owned_elsewhere(agent.uid).is_some() => {
-            return Err(EncodedMessage {
-                is_claim_lost: true,
-                ..encode(transport, &acknowledgement(uid))
-            });
+            return Err(EncodedMessage { is_claim_lost: true, ..encode(transport, &acknowledgement(uid)) });
         }
         ClaimStatus::Owned(_) | ClaimStatus::Pending => {}
     }
@@ -273,10 +257,7 @@ fn process(
     }
     let (reply, transport) = (outcome.reply, source.transport());
     if reply.offer.is_none() {
-        return Reply::Ready((
-            outgoing::frame_message(agent, transport, reply, None),
-            attachment,
-        ));
+        return Reply::Ready((outgoing::frame_message(agent, transport, reply, None), attachment));
     }
     let (server, agent) = (server.clone(), agent.clone());
     Reply::Pending(Box::pin(async move {
@@ -286,12 +267,7 @@ fn process(
 }
 
 /// Stores the bodies of a report, and queues it for history and for the log. `parts` are converted now if necessary.
-fn record_report(
-    server: &AgentServer,
-    agent: &Agent,
-    report: &Report,
-    parts: Option<Box<LargeParts>>,
-) {
+fn record_report(server: &AgentServer, agent: &Agent, report: &Report, parts: Option<Box<LargeParts>>) {
     let mut parts = parts.map_or_else(|| LargeParts::of_report(agent.uid, report), |parts| *parts);
     let (reporter, wall_ms) = (server.body_reporter(agent.uid), server.clock.wall_ms());
     let update = convert::to_update(&reporter, report, &mut parts, &server.bodies, wall_ms);
@@ -325,9 +301,7 @@ fn run_session(
     let components_known = |hash: &[u8]| {
         let view = server.consensus.view();
         let record = view.fleet.agent_record(uid);
-        record.is_some_and(|record| {
-            record.components.is_some() && record.components_hash.as_deref() == Some(hash)
-        })
+        record.is_some_and(|record| record.components.is_some() && record.components_hash.as_deref() == Some(hash))
     };
     let mut context = MessageContext {
         now_ms,
@@ -351,12 +325,7 @@ fn run_session(
 }
 
 /// Records the time from writing an offer until the agent reports it as applied.
-fn record_apply_duration(
-    server: &AgentServer,
-    uid: InstanceUid,
-    state: &mut ConnectionState,
-    report: &Report,
-) {
+fn record_apply_duration(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, report: &Report) {
     let Some(status) = &report.remote_config_status else {
         return;
     };
@@ -369,10 +338,7 @@ fn record_apply_duration(
         let (_, written_ms) = *offered;
         let seconds = Duration::from_millis(now_ms.saturating_sub(written_ms)).as_secs_f64();
         let view = server.consensus.view();
-        let agent_type = view
-            .fleet
-            .agent(uid)
-            .map(|record| server.agent_types.label(&record.description.agent_type));
+        let agent_type = view.fleet.agent(uid).map(|record| server.agent_types.label(&record.description.agent_type));
         let agent_type = agent_type.unwrap_or_default();
         metrics::histogram!(names::APPLY_DURATION, "agent_type" => agent_type).record(seconds);
     }
@@ -396,9 +362,7 @@ fn message_kind(message: &wire::AgentToServer) -> MessageKind {
         MessageKind::Components
     } else if message.custom_message.is_some() || message.custom_capabilities.is_some() {
         MessageKind::Custom
-    } else if message.connection_settings_request.is_some()
-        || message.connection_settings_status.is_some()
-    {
+    } else if message.connection_settings_request.is_some() || message.connection_settings_status.is_some() {
         MessageKind::ConnectionSettings
     } else {
         MessageKind::Heartbeat

@@ -102,9 +102,7 @@ pub(super) async fn try_forward(
     let (outcome, result) = match send_to_owner(server, owner.node, peer, body).await {
         Some(bytes) => ("answered", ForwardResult::Answered(bytes)),
         // Take the session over, but at most once a minute, so that it does not move between nodes on every poll.
-        None if !server.takeovers.is_recent(uid, server.clock.boot_ms()) => {
-            ("claimed", ForwardResult::Unanswered)
-        }
+        None if !server.takeovers.is_recent(uid, server.clock.boot_ms()) => ("claimed", ForwardResult::Unanswered),
         None => ("refused", ForwardResult::RetryLater),
     };
     metrics::counter!(names::POLLS_FORWARDED, "outcome" => outcome).increment(1);
@@ -120,11 +118,7 @@ pub(super) async fn forward_to_winner(
 ) -> Option<Bytes> {
     let owner = server.owned_elsewhere(uid)?;
     let reply = send_to_owner(server, owner.node, peer, body).await;
-    let outcome = if reply.is_some() {
-        "answered"
-    } else {
-        "refused"
-    };
+    let outcome = if reply.is_some() { "answered" } else { "refused" };
     metrics::counter!(names::POLLS_FORWARDED, "outcome" => outcome).increment(1);
     reply
 }
@@ -143,28 +137,15 @@ fn remote_session(server: &AgentServer, uid: InstanceUid) -> Option<Session> {
 }
 
 /// Returns the body of the owner's reply, or `None` if the owner refuses the poll or does not answer in time.
-async fn send_to_owner(
-    server: &AgentServer,
-    owner: NodeId,
-    peer: &ClientInfo,
-    body: &Bytes,
-) -> Option<Bytes> {
+async fn send_to_owner(server: &AgentServer, owner: NodeId, peer: &ClientInfo, body: &Bytes) -> Option<Bytes> {
     let remote_nodes = server.remote_nodes.get()?;
-    let poll = ForwardedPoll {
-        client: peer.client,
-        token: peer.token.clone(),
-        headers: Vec::new(),
-        body: body.clone(),
-    };
+    let poll =
+        ForwardedPoll { client: peer.client, token: peer.token.clone(), headers: Vec::new(), body: body.clone() };
     let response = remote_nodes.exchange(owner, poll, FORWARD_TIMEOUT);
     match tokio::time::timeout(FORWARD_TIMEOUT, response).await {
         Ok(Ok(reply)) if reply.status == OK => Some(reply.body),
         Ok(Ok(reply)) => {
-            tracing::debug!(
-                peer.id = owner.0,
-                status = reply.status,
-                "the owner did not serve a poll"
-            );
+            tracing::debug!(peer.id = owner.0, status = reply.status, "the owner did not serve a poll");
             None
         }
         Ok(Err(error)) => {
@@ -177,11 +158,7 @@ async fn send_to_owner(
 
 /// Answers a forwarded poll if this node owns the session.
 pub async fn serve_poll(server: &Arc<AgentServer>, request: ForwardedPoll) -> ForwardedReply {
-    let empty_reply = |status| ForwardedReply {
-        status,
-        headers: Vec::new(),
-        body: Bytes::new(),
-    };
+    let empty_reply = |status| ForwardedReply { status, headers: Vec::new(), body: Bytes::new() };
     let Ok(incoming) = frame::decode_http(request.body) else {
         return empty_reply(BAD_REQUEST);
     };
@@ -196,11 +173,7 @@ pub async fn serve_poll(server: &Arc<AgentServer>, request: ForwardedPoll) -> Fo
     if !is_owned_here(server, agent.uid) {
         return empty_reply(MISDIRECTED);
     }
-    let source = MessageSource {
-        channel: Channel::ForwardedPoll,
-        client: None,
-        token: request.token,
-    };
+    let source = MessageSource { channel: Channel::ForwardedPoll, client: None, token: request.token };
     let reply = exchange::handle(server, &source, None, Ok(incoming));
     let (reply, _) = reply.resolve().await;
     if reply.is_claim_lost {
@@ -209,10 +182,7 @@ pub async fn serve_poll(server: &Arc<AgentServer>, request: ForwardedPoll) -> Fo
     if let Some(receipt) = reply.receipt {
         outgoing::record_written(server, receipt);
     }
-    ForwardedReply {
-        body: reply.bytes,
-        ..empty_reply(OK)
-    }
+    ForwardedReply { body: reply.bytes, ..empty_reply(OK) }
 }
 
 #[cfg(test)]

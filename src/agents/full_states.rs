@@ -41,21 +41,13 @@ impl ReservedKib {
 impl FullStateLimiter {
     /// Creates a limiter with its whole budget available.
     pub fn new(agents_per_second: u32, bytes_per_second: u32, now_ms: u64) -> Self {
-        Self(Mutex::new(Budgets::new(
-            agents_per_second,
-            bytes_per_second,
-            now_ms,
-        )))
+        Self(Mutex::new(Budgets::new(agents_per_second, bytes_per_second, now_ms)))
     }
 
     /// Reserves budget for one request. Returns `None` if the request must be deferred.
     pub fn reserve(&self, now_ms: u64) -> Option<ReservedKib> {
         let reservation = self.0.lock().reserve(now_ms);
-        let metric = if reservation.is_some() {
-            names::FULL_STATES_ASKED
-        } else {
-            names::FULL_STATES_DEFERRED
-        };
+        let metric = if reservation.is_some() { names::FULL_STATES_ASKED } else { names::FULL_STATES_DEFERRED };
         metrics::counter!(metric).increment(1);
         reservation
     }
@@ -93,8 +85,7 @@ impl Budgets {
             return None;
         }
         self.agents.spend(1, now_ms);
-        self.bytes
-            .overdraw(u32::from(self.estimate_kib) * KIB, now_ms);
+        self.bytes.overdraw(u32::from(self.estimate_kib) * KIB, now_ms);
         Some(ReservedKib(self.estimate_kib))
     }
 
@@ -109,11 +100,7 @@ impl Budgets {
         let (old, new) = (i32::from(self.estimate_kib), i32::from(kib));
         // Round away from zero, so that the estimate converges.
         let step = (new - old) / ESTIMATE_SMOOTHING + (new - old).signum();
-        let estimate = if (new - old).abs() <= step.abs() {
-            new
-        } else {
-            old + step
-        };
+        let estimate = if (new - old).abs() <= step.abs() { new } else { old + step };
         self.estimate_kib = u16::try_from(estimate).unwrap_or(u16::MAX).max(1);
     }
 }
@@ -150,10 +137,7 @@ mod tests {
             let (bytes, _) = request_states(size, 20, &mut budgets);
             // The initial budget, 20 seconds of refill, and one response that overdraws the budget.
             let bytes_max = 21 * (8 << 20) + size;
-            assert!(
-                (bytes_max / 2..=bytes_max).contains(&bytes),
-                "{size}: {bytes}"
-            );
+            assert!((bytes_max / 2..=bytes_max).contains(&bytes), "{size}: {bytes}");
         }
     }
 
@@ -171,9 +155,7 @@ mod tests {
         let mut budgets = Budgets::new(1_000_000, u32::MAX, 0);
         for (size, kib) in [(5 << 20, 5 << 10), (1_000, 1)] {
             for _ in 0..200 {
-                let reserved = budgets
-                    .reserve(0)
-                    .expect("the budget should allow a request");
+                let reserved = budgets.reserve(0).expect("the budget should allow a request");
                 budgets.settle(reserved, size, 0);
                 budgets.bytes.refund(u32::MAX);
             }

@@ -58,11 +58,7 @@ pub(super) enum MessageRoute {
 }
 
 /// Resolves the uid of a message. Returns `None` if the uid is bound to another enrollment token.
-pub(super) fn identify(
-    server: &AgentServer,
-    source: &MessageSource,
-    incoming: Incoming,
-) -> Option<Arrival> {
+pub(super) fn identify(server: &AgentServer, source: &MessageSource, incoming: Incoming) -> Option<Arrival> {
     let uid = incoming.uid;
     let requests_uid = incoming.message.flags & REQUEST_INSTANCE_UID != 0;
     if enrollment::is_bound_to_other_token(server, source, uid) {
@@ -80,14 +76,8 @@ pub(super) fn identify(
         }
     }
     let description = incoming.message.agent_description.as_ref();
-    let fingerprint =
-        description.map(|reported| attributes::fingerprint(&attributes::merged(reported)));
-    Some(Arrival {
-        incoming,
-        new_uid,
-        fingerprint,
-        parts: None,
-    })
+    let fingerprint = description.map(|reported| attributes::fingerprint(&attributes::merged(reported)));
+    Some(Arrival { incoming, new_uid, fingerprint, parts: None })
 }
 
 /// Decides whether the source's connection may use the uid, and if so links the agent to that connection.
@@ -123,10 +113,7 @@ pub(super) fn route(
                 shared_uid::log_indistinguishable_agents(server, uid);
             }
         }
-        Verdict::Keep {
-            newcomer,
-            fingerprint,
-        } => restore_holder(server, uid, state, source, newcomer, fingerprint),
+        Verdict::Keep { newcomer, fingerprint } => restore_holder(server, uid, state, source, newcomer, fingerprint),
         Verdict::Bystander | Verdict::NewUid { .. } if has_new_uid => {}
         Verdict::Bystander => return MessageRoute::Bystander,
         Verdict::NewUid { fingerprint } => {
@@ -144,11 +131,7 @@ pub fn handle_pong(server: &Arc<AgentServer>, source: &MessageSource, agent: &Ar
     let now_ms = server.clock.boot_ms();
     let verdict = agent.with(|state| {
         let verdict = state.holder.pong(source.connection(), now_ms);
-        if let Some(Verdict::Keep {
-            newcomer,
-            fingerprint,
-        }) = verdict
-        {
+        if let Some(Verdict::Keep { newcomer, fingerprint }) = verdict {
             restore_holder(server, agent.uid, state, source, newcomer, fingerprint);
         }
         verdict
@@ -160,8 +143,7 @@ pub fn handle_pong(server: &Arc<AgentServer>, source: &MessageSource, agent: &Ar
             claims::claim_in_background(server, agent);
         }
     }
-    matches!(verdict, Some(Verdict::NewUid { .. }))
-        || replacement_uid(server, source, agent.uid, false).is_some()
+    matches!(verdict, Some(Verdict::NewUid { .. })) || replacement_uid(server, source, agent.uid, false).is_some()
 }
 
 /// Returns the replacement for `old`, issuing one if the agent asks for it.
@@ -176,9 +158,7 @@ fn replacement_uid(
     }
     let now_ms = server.clock.boot_ms();
     let mut aliases = server.aliases.lock();
-    server
-        .has_aliases
-        .store(requests_uid || !aliases.is_empty(), Ordering::Release);
+    server.has_aliases.store(requests_uid || !aliases.is_empty(), Ordering::Release);
     if requests_uid {
         let generated = generate_uid(server);
         return Some(aliases.issue(&[Scope::Anywhere], old, generated, now_ms));
@@ -238,12 +218,7 @@ fn restore_holder(
 }
 
 /// Makes the source's connection the one on which the agent is served.
-fn link_connection(
-    server: &AgentServer,
-    uid: InstanceUid,
-    state: &mut ConnectionState,
-    source: &MessageSource,
-) {
+fn link_connection(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, source: &MessageSource) {
     let connection = source.connection();
     if !state.ownership.uses(connection) {
         state.heartbeat_count = 0;

@@ -24,10 +24,7 @@ pub const DROPPED_KEYS_BYTES_MAX: usize = 256;
 /// Returns the labels that fit, sorted by key, and whether any attributes were dropped.
 ///
 /// While there is room for its key, a dropped attribute is included as a label without a value.
-pub fn select_within_limits(
-    attributes: Vec<Attribute<'_>>,
-    reported: &wire::AgentDescription,
-) -> (Vec<Label>, bool) {
+pub fn select_within_limits(attributes: Vec<Attribute<'_>>, reported: &wire::AgentDescription) -> (Vec<Label>, bool) {
     let identifying = reported.identifying_attributes.iter();
     let identifying: BTreeSet<&str> = identifying.map(|pair| pair.key.as_str()).collect();
     let mut ranked: Vec<_> = attributes
@@ -47,11 +44,7 @@ pub fn select_within_limits(
         let key: Arc<str> = attribute.key.into();
         if attribute.text.len() <= VALUE_BYTES_MAX && bytes <= bytes_left {
             bytes_left -= bytes;
-            labels.push(Label {
-                key,
-                value: attribute.text.into(),
-                scalar: attribute.scalar,
-            });
+            labels.push(Label { key, value: attribute.text.into(), scalar: attribute.scalar });
             continue;
         }
         has_dropped = true;
@@ -75,9 +68,7 @@ mod tests {
     fn attribute(key: &str, value: &str) -> wire::KeyValue {
         wire::KeyValue {
             key: key.to_owned(),
-            value: Some(wire::AnyValue {
-                value: Some(Value::StringValue(value.to_owned())),
-            }),
+            value: Some(wire::AnyValue { value: Some(Value::StringValue(value.to_owned())) }),
         }
     }
 
@@ -119,14 +110,8 @@ mod tests {
         };
         let (kept_keys, cut) = split(&description);
         for key in ["env", "service.name", "zone"] {
-            assert!(
-                kept_keys.iter().any(|found| found == key),
-                "{key}: {kept_keys:?}"
-            );
+            assert!(kept_keys.iter().any(|found| found == key), "{key}: {kept_keys:?}");
         }
-        assert!(
-            kept_keys.len() > 10 && cut.len() > 5,
-            "{kept_keys:?} {cut:?}"
-        );
+        assert!(kept_keys.len() > 10 && cut.len() > 5, "{kept_keys:?} {cut:?}");
     }
 }

@@ -27,8 +27,7 @@ pub fn record(
     let wall_ms = server.clock.wall_ms();
     // A consecutive sequence number shows that the agent has not restarted, so even a long gap is a real interval.
     let last_sequence = state.session.last_sequence();
-    let is_consecutive =
-        sequence.is_some() && last_sequence.and_then(|last| last.checked_add(1)) == sequence;
+    let is_consecutive = sequence.is_some() && last_sequence.and_then(|last| last.checked_add(1)) == sequence;
     let previous_connection = std::mem::replace(&mut state.last_connection, source.connection());
     if is_consecutive && previous_connection == source.connection() {
         let silent_ms = match state.last_seen_ms {
@@ -40,9 +39,7 @@ pub fn record(
     state.last_seen_ms = now_ms;
     state.alive_ms = now_ms;
     state.seen_wall_ms = wall_ms;
-    state.heartbeat_count = state
-        .heartbeat_count
-        .saturating_add(u8::from(kind == MessageKind::Heartbeat));
+    state.heartbeat_count = state.heartbeat_count.saturating_add(u8::from(kind == MessageKind::Heartbeat));
     state.expects_heartbeats = source.transport() == Transport::Http
         || state.heartbeat_count >= 2
         || state.session.capabilities() & REPORTS_HEARTBEAT != 0;
@@ -51,18 +48,12 @@ pub fn record(
 /// For an agent whose session was released as lost, estimates how long it has been silent. Returns 0 for other agents.
 fn estimate_silence_ms(server: &AgentServer, uid: InstanceUid) -> u64 {
     let view = server.consensus.view();
-    let released = view
-        .fleet
-        .agent_record(uid)
-        .and_then(|record| record.released());
+    let released = view.fleet.agent_record(uid).and_then(|record| record.released());
     let lost = released.filter(|released| released.reason == ReleaseReason::Lost);
     lost.map_or(0, |released| {
         // A silent agent's session is released after two heartbeat windows.
         let before_release_ms = server.settings.heartbeat_window_ms.saturating_mul(2);
-        let since_release_ms = server
-            .consensus
-            .fleet_time_ms()
-            .saturating_sub(released.at_ms);
+        let since_release_ms = server.consensus.fleet_time_ms().saturating_sub(released.at_ms);
         since_release_ms.saturating_add(before_release_ms)
     })
 }

@@ -110,8 +110,7 @@ impl LocalLiveness {
     fn record_renewal(&self, renewal_start: RenewalStart, ttl_ms: u64) {
         let mut lease = self.lease.lock();
         lease.extend(renewal_start, ttl_ms);
-        self.until_ms
-            .store(lease.valid_until_ms(), Ordering::Release);
+        self.until_ms.store(lease.valid_until_ms(), Ordering::Release);
     }
 
     fn set_alone(&self) {
@@ -143,9 +142,7 @@ fn is_alone(status: &RaftStatus, fleet: &Fleet, node: NodeId) -> bool {
 /// Whether the epoch has ended. An ended epoch never resumes, so `true` is reliable even if this node's copy of the
 /// fleet is outdated.
 fn has_epoch_ended(fleet: &Fleet, node: NodeId, epoch: Epoch) -> bool {
-    fleet
-        .node(node)
-        .is_some_and(|record| record.epoch > epoch || (record.epoch == epoch && !record.live))
+    fleet.node(node).is_some_and(|record| record.epoch > epoch || (record.epoch == epoch && !record.live))
 }
 
 /// Renews the lease until `stop` is cancelled.
@@ -180,11 +177,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         could_act = handle_lease_change(&server, could_act);
         let until_ms = server.liveness.until_ms.load(Ordering::Acquire);
         // Retry quickly while there is no valid lease.
-        let pause = if could_act {
-            pause
-        } else {
-            pause.min(RETRY_DELAY)
-        };
+        let pause = if could_act { pause } else { pause.min(RETRY_DELAY) };
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
             () = server.liveness.wake.notified() => {}
@@ -229,11 +222,7 @@ async fn check_lease(server: &AgentServer) -> LeaseCheck {
         if has_epoch_ended(&view.fleet, server.proposer.node, liveness.epoch()) {
             return LeaseCheck::Fenced;
         }
-        if is_alone(
-            &server.consensus.status(),
-            &view.fleet,
-            server.proposer.node,
-        ) {
+        if is_alone(&server.consensus.status(), &view.fleet, server.proposer.node) {
             liveness.set_alone();
             return LeaseCheck::Current;
         }
@@ -268,10 +257,7 @@ async fn check_lease(server: &AgentServer) -> LeaseCheck {
 /// Registers a new epoch, discards the work of the old one, and reclaims all connected agents.
 async fn start_new_epoch(server: &Arc<AgentServer>) {
     let ended_epoch = server.liveness.epoch();
-    tracing::warn!(
-        epoch = ended_epoch.0,
-        "this node was declared dead; registering a new epoch"
-    );
+    tracing::warn!(epoch = ended_epoch.0, "this node was declared dead; registering a new epoch");
     server.liveness.invalidate();
     server.batches.suspend();
     // Idempotent, so that a late retry cannot end the epoch that an earlier attempt registered.

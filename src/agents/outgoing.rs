@@ -52,9 +52,7 @@ pub async fn build(
     let mut body = None;
     if let Some(hash) = outgoing.offer {
         match server.offers.get(ConfigHash(hash), &server.consensus).await {
-            Ok(encoded) if fits_size_limit(server, &outgoing.message, &encoded) => {
-                body = Some(encoded)
-            }
+            Ok(encoded) if fits_size_limit(server, &outgoing.message, &encoded) => body = Some(encoded),
             Ok(encoded) => {
                 outgoing.offer = None;
                 agent.with(|state| state.session.offer_discarded(hash));
@@ -93,11 +91,7 @@ pub(super) fn frame_message(
         offer: outgoing.offer,
         instruction_ids: outgoing.instruction_ids,
     });
-    EncodedMessage {
-        bytes,
-        receipt,
-        is_claim_lost: false,
-    }
+    EncodedMessage { bytes, receipt, is_claim_lost: false }
 }
 
 fn fits_size_limit(server: &AgentServer, message: &wire::ServerToAgent, offer: &Bytes) -> bool {
@@ -109,22 +103,15 @@ pub fn record_written(server: &AgentServer, receipt: WriteReceipt) {
     let now_ms = server.clock.boot_ms();
     let agent = &receipt.agent;
     agent.with(|state| {
-        state
-            .session
-            .record_written(receipt.offer, &receipt.instruction_ids, now_ms);
+        state.session.record_written(receipt.offer, &receipt.instruction_ids, now_ms);
         if let Some(hash) = receipt.offer {
             state.offered = Some(Box::new((hash, now_ms)));
         }
         server.schedule(agent.uid, state.session.poll_timeout());
     });
     let Some(hash) = receipt.offer else { return };
-    let update = AgentUpdate {
-        sent_hash: Some(ConfigHash(hash)),
-        ..AgentUpdate::default()
-    };
-    server
-        .batches
-        .report(agent.uid, update, &server.consensus, now_ms);
+    let update = AgentUpdate { sent_hash: Some(ConfigHash(hash)), ..AgentUpdate::default() };
+    server.batches.report(agent.uid, update, &server.consensus, now_ms);
 }
 
 /// Builds a minimal acknowledgement.
@@ -142,23 +129,14 @@ pub(super) fn encode(transport: Transport, reply: &wire::ServerToAgent) -> Encod
         Transport::WebSocket => frame::encode_websocket(reply, None),
         Transport::Http => frame::encode_http(reply, None),
     };
-    EncodedMessage {
-        bytes,
-        receipt: None,
-        is_claim_lost: false,
-    }
+    EncodedMessage { bytes, receipt: None, is_claim_lost: false }
 }
 
 /// Builds the reply to an agent that is refused because a limit is reached. The delay has jitter, so that refused
 /// agents do not all retry at once.
-pub fn unavailable_reply(
-    server: &AgentServer,
-    uid: InstanceUid,
-    text: &str,
-) -> wire::ServerToAgent {
+pub fn unavailable_reply(server: &AgentServer, uid: InstanceUid, text: &str) -> wire::ServerToAgent {
     let jitter_delay = Duration::from_millis(server.entropy.number() % 30_000);
-    let retry_after_ns =
-        u64::try_from((RETRY_DELAY_MIN + jitter_delay).as_nanos()).unwrap_or(u64::MAX);
+    let retry_after_ns = u64::try_from((RETRY_DELAY_MIN + jitter_delay).as_nanos()).unwrap_or(u64::MAX);
     frame::refusal(
         Bytes::copy_from_slice(uid.as_bytes()),
         wire::ServerErrorResponseType::Unavailable,

@@ -137,12 +137,7 @@ use {OwnershipAction as Action, OwnershipEvent as Event, OwnershipPhase as Phase
 impl Ownership {
     /// Creates the state of an agent that is neither connected nor owned.
     pub fn new(has_record: bool) -> Self {
-        Self {
-            phase: Phase::Unowned,
-            connection: None,
-            displaced_socket: None,
-            has_record,
-        }
+        Self { phase: Phase::Unowned, connection: None, displaced_socket: None, has_record }
     }
 
     /// Returns the fence of the session if this node owns the agent.
@@ -189,16 +184,12 @@ impl Ownership {
         let mut actions = Vec::new();
         match event {
             Event::Connected(connection) => {
-                self.displaced_socket
-                    .take_if(|socket| *socket == connection);
+                self.displaced_socket.take_if(|socket| *socket == connection);
                 self.connection = Some(connection);
             }
-            Event::Disconnected(connection, reason) => {
-                self.disconnect(connection, reason, &mut actions)
-            }
+            Event::Disconnected(connection, reason) => self.disconnect(connection, reason, &mut actions),
             Event::ClaimWanted => self.claim(&mut actions),
-            Event::Granted(_) | Event::ClaimFailed | Event::ClaimOvertaken(_)
-                if !self.is_claiming() => {}
+            Event::Granted(_) | Event::ClaimFailed | Event::ClaimOvertaken(_) if !self.is_claiming() => {}
             Event::Granted(grant) => self.accept_grant(grant, &mut actions),
             Event::ClaimFailed => self.settle_claim(&mut actions),
             Event::ClaimOvertaken(takeover) => {
@@ -218,10 +209,7 @@ impl Ownership {
                 if mutants::is_active(Mutant::AgentForgotten) {
                     self.phase = Phase::Claiming;
                 }
-                actions.extend([
-                    Action::ResetLastReported,
-                    Action::AbandonInstructions { moved: false },
-                ]);
+                actions.extend([Action::ResetLastReported, Action::AbandonInstructions { moved: false }]);
             }
         }
         actions
@@ -264,14 +252,8 @@ impl Ownership {
         }
     }
 
-    fn disconnect(
-        &mut self,
-        connection: ConnectionKey,
-        reason: ReleaseReason,
-        actions: &mut Vec<Action>,
-    ) {
-        self.displaced_socket
-            .take_if(|socket| *socket == connection);
+    fn disconnect(&mut self, connection: ConnectionKey, reason: ReleaseReason, actions: &mut Vec<Action>) {
+        self.displaced_socket.take_if(|socket| *socket == connection);
         if !self.uses(connection) {
             return;
         }
@@ -279,10 +261,7 @@ impl Ownership {
         actions.push(Action::ConnectionLost(connection));
         if let Some(fence) = self.fence() {
             self.phase = Phase::Unowned;
-            actions.extend([
-                Action::RecordDisconnect(fence, reason),
-                Action::Release(fence, reason),
-            ]);
+            actions.extend([Action::RecordDisconnect(fence, reason), Action::Release(fence, reason)]);
         } else {
             actions.push(Action::DiscardReports);
         }

@@ -52,9 +52,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                 };
                 let deadline_ms = agent.with(|state| {
                     let is_unassigned = desired::update_session(&view.fleet, record, state);
-                    is_unassigned
-                        .then(|| state.session.poll_timeout())
-                        .flatten()
+                    is_unassigned.then(|| state.session.poll_timeout()).flatten()
                 });
                 // If the configuration is no longer assigned, this timer ends any pending push.
                 server.schedule(*uid, deadline_ms);

@@ -20,8 +20,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{Fence, InstanceUid};
 use ampora_raft::proposal::Retention;
 use ampora_raft::records::{
-    AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, PackageAggregate,
-    ReleaseReason,
+    AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, PackageAggregate, ReleaseReason,
 };
 use ampora_storage::history::event::EventKind;
 use prost::Message;
@@ -42,10 +41,7 @@ pub struct LastReported {
     /// Indexed by [`index_of`]; `None` means that the fleet record is the baseline.
     baselines: [Option<NonZeroU64>; REPORT_KINDS],
     /// Reports held until a claim is granted; usually `None`.
-    #[expect(
-        clippy::box_collection,
-        reason = "takes 8 bytes per idle agent instead of 24"
-    )]
+    #[expect(clippy::box_collection, reason = "takes 8 bytes per idle agent instead of 24")]
     held: Option<Box<Vec<HeldReport>>>,
 }
 
@@ -88,8 +84,7 @@ impl LastReported {
 
     /// Makes the report the new baseline and returns whether it differs from the old one.
     fn replace_baseline(&mut self, hashes: ReportHashes, record: Option<&AgentRecord>) -> bool {
-        let Some(baseline) = index_of(hashes.kind).and_then(|index| self.baselines.get_mut(index))
-        else {
+        let Some(baseline) = index_of(hashes.kind).and_then(|index| self.baselines.get_mut(index)) else {
             return true;
         };
         match baseline.replace(hashes.full) {
@@ -103,12 +98,7 @@ impl LastReported {
         let held = self.held.iter().flat_map(|reports| reports.iter());
         let held_hashes = held.map(|report| report.hashes);
         let last_held = held_hashes.rev().find(|held| held.kind == hashes.kind);
-        let recorded = || {
-            self.baselines
-                .get(index_of(hashes.kind)?)
-                .copied()
-                .flatten()
-        };
+        let recorded = || self.baselines.get(index_of(hashes.kind)?).copied().flatten();
         last_held.map(|held| held.full).or_else(recorded) == Some(hashes.full)
     }
 
@@ -146,13 +136,7 @@ pub(super) fn record_connected(
 ) {
     let transport = state.transport;
     let at_ms = server.clock.wall_ms();
-    record_event(
-        server,
-        uid,
-        fence,
-        at_ms,
-        AgentEvent::Connected { transport },
-    );
+    record_event(server, uid, fence, at_ms, AgentEvent::Connected { transport });
     let held = state.last_reported.held.take();
     for report in held.into_iter().flat_map(|reports| *reports) {
         if state.last_reported.replace_baseline(report.hashes, record) {
@@ -171,13 +155,7 @@ pub(super) fn record_disconnected(
     why: DisconnectReason,
 ) {
     state.last_reported.clear();
-    record_event(
-        server,
-        uid,
-        fence,
-        server.clock.wall_ms(),
-        AgentEvent::Disconnected(why),
-    );
+    record_event(server, uid, fence, server.clock.wall_ms(), AgentEvent::Disconnected(why));
 }
 
 /// Records a disconnect for each session that the retention task released because its owner was declared dead.
@@ -191,39 +169,18 @@ pub fn record_dead_owners(server: &AgentServer, before: &Fleet, removal: &Retent
     let at_ms = server.clock.wall_ms();
     for uid in agents {
         let session = before.agent_record(*uid).and_then(|record| record.session);
-        let sessionless_record = view
-            .fleet
-            .agent_record(*uid)
-            .filter(|record| record.session.is_none());
+        let sessionless_record = view.fleet.agent_record(*uid).filter(|record| record.session.is_none());
         let released = sessionless_record.and_then(|record| record.released());
-        let has_owner_died =
-            released.is_some_and(|released| released.reason == ReleaseReason::OwnerDied);
+        let has_owner_died = released.is_some_and(|released| released.reason == ReleaseReason::OwnerDied);
         if let Some(session) = session.filter(|_| has_owner_died) {
             let reason = DisconnectReason::OwnerDied(session.node);
-            record_event(
-                server,
-                *uid,
-                session.fence,
-                at_ms,
-                AgentEvent::Disconnected(reason),
-            );
+            record_event(server, *uid, session.fence, at_ms, AgentEvent::Disconnected(reason));
         }
     }
 }
 
-fn record_event(
-    server: &AgentServer,
-    agent: InstanceUid,
-    fence: Fence,
-    at_ms: u64,
-    event: AgentEvent,
-) {
-    server.history.push(PendingEvent {
-        at_ms,
-        agent,
-        fence,
-        event,
-    });
+fn record_event(server: &AgentServer, agent: InstanceUid, fence: Fence, at_ms: u64, event: AgentEvent) {
+    server.history.push(PendingEvent { at_ms, agent, fence, event });
 }
 
 /// Records the parts of a report that have changed. `update` and `parts` are derived from
@@ -248,12 +205,7 @@ pub(super) fn record_report(
             } else if state.ownership.is_connected() && !state.last_reported.is_repeated(hashes) {
                 let event = event();
                 if let Some(reservation) = server.history.reserve(&event) {
-                    state.last_reported.hold(HeldReport {
-                        hashes,
-                        at_ms,
-                        event,
-                        _reservation: reservation,
-                    });
+                    state.last_reported.hold(HeldReport { hashes, at_ms, event, _reservation: reservation });
                 }
             }
         };
@@ -263,16 +215,11 @@ pub(super) fn record_report(
                 let texts = (&*health.status, &*health.last_error);
                 hash(&(health.healthy, texts))
             });
-            let hashes =
-                ReportHashes::new(EventKind::Health, hash_health(tree), summary.unwrap_or(0));
+            let hashes = ReportHashes::new(EventKind::Health, hash_health(tree), summary.unwrap_or(0));
             observe(hashes, &|| AgentEvent::Health(body.bytes.clone()));
         }
         if let (Some(status), Some(config)) = (&report.remote_config_status, &update.config) {
-            let full = hash(&(
-                &status.last_remote_config_hash[..],
-                status.status,
-                &status.error_message,
-            ));
+            let full = hash(&(&status.last_remote_config_hash[..], status.status, &status.error_message));
             let hashes = ReportHashes::new(EventKind::ConfigStatus, full, hash_status(config));
             observe(hashes, &|| AgentEvent::ConfigStatus {
                 hash: config.hash.as_slice().into(),
@@ -283,17 +230,12 @@ pub(super) fn record_report(
         if let (Some(body), Some(hash)) = (&parts.effective, update.effective) {
             let full = self::hash(&hash);
             let hashes = ReportHashes::new(EventKind::EffectiveConfig, full, full);
-            observe(hashes, &|| AgentEvent::EffectiveConfig {
-                hash,
-                body: body.bytes.clone(),
-            });
+            observe(hashes, &|| AgentEvent::EffectiveConfig { hash, body: body.bytes.clone() });
         }
         if let (Some(statuses), Some(aggregate)) = (&report.package_statuses, &update.packages) {
             let full = hash_packages(statuses);
             let hashes = ReportHashes::new(EventKind::Packages, full, hash_counts(aggregate));
-            observe(hashes, &|| {
-                AgentEvent::Packages(statuses.encode_to_vec().into())
-            });
+            observe(hashes, &|| AgentEvent::Packages(statuses.encode_to_vec().into()));
         }
     });
 }
@@ -317,19 +259,12 @@ fn record_description(
     };
     let full = hash_description(description, capabilities);
     let hashes = ReportHashes::new(EventKind::Description, full, full);
-    observe(hashes, &|| AgentEvent::Description {
-        description: description.clone(),
-        capabilities,
-    });
+    observe(hashes, &|| AgentEvent::Description { description: description.clone(), capabilities });
 }
 
 impl ReportHashes {
     fn new(kind: EventKind, full: u64, summary: u64) -> Self {
-        Self {
-            kind,
-            full: NonZeroU64::new(full).unwrap_or(NonZeroU64::MIN),
-            summary,
-        }
+        Self { kind, full: NonZeroU64::new(full).unwrap_or(NonZeroU64::MIN), summary }
     }
 }
 
@@ -361,13 +296,7 @@ fn hash(value: &impl Hash) -> u64 {
 
 fn hash_description(description: &Description, capabilities: u64) -> u64 {
     let mut hasher = DefaultHasher::new();
-    let Description {
-        name,
-        agent_type,
-        agent_version,
-        labels,
-        truncated,
-    } = description;
+    let Description { name, agent_type, agent_version, labels, truncated } = description;
     (name, agent_type, agent_version, truncated, capabilities).hash(&mut hasher);
     for label in labels {
         (&label.key, &label.value, label.scalar).hash(&mut hasher);
@@ -386,12 +315,7 @@ fn hash_status(config: &ConfigReport) -> u64 {
 }
 
 fn hash_counts(aggregate: &PackageAggregate) -> u64 {
-    let PackageAggregate {
-        offered_hash,
-        installed,
-        pending,
-        failed,
-    } = aggregate;
+    let PackageAggregate { offered_hash, installed, pending, failed } = aggregate;
     hash(&(offered_hash, installed, pending, failed))
 }
 

@@ -40,9 +40,7 @@ pub struct Presence {
 
 impl Default for Registry {
     fn default() -> Self {
-        Self {
-            shards: std::array::from_fn(|_| RwLock::default()),
-        }
+        Self { shards: std::array::from_fn(|_| RwLock::default()) }
     }
 }
 
@@ -64,11 +62,7 @@ impl Registry {
         self.get(uid).unwrap_or_else(|| {
             // `make` reads the fleet, so call it without the lock.
             let created = Arc::new(make());
-            self.shard(uid)
-                .write()
-                .entry(uid)
-                .or_insert(created)
-                .clone()
+            self.shard(uid).write().entry(uid).or_insert(created).clone()
         })
     }
 
@@ -79,10 +73,7 @@ impl Registry {
             state.is_removed = is_idle(state);
             state.is_removed
         };
-        if shard
-            .get(&uid)
-            .is_some_and(|agent| agent.with(flag_removed_if_idle))
-        {
+        if shard.get(&uid).is_some_and(|agent| agent.with(flag_removed_if_idle)) {
             shard.remove(&uid);
         }
     }
@@ -91,11 +82,7 @@ impl Registry {
     #[expect(clippy::disallowed_methods, reason = "each shard is sorted")]
     pub fn agents(&self) -> impl Iterator<Item = Arc<Agent>> {
         self.shards.iter().flat_map(|shard| {
-            let mut agents: Vec<_> = shard
-                .read()
-                .iter()
-                .map(|(uid, agent)| (*uid, agent.clone()))
-                .collect();
+            let mut agents: Vec<_> = shard.read().iter().map(|(uid, agent)| (*uid, agent.clone())).collect();
             agents.sort_unstable_by_key(|(uid, _)| uid.as_u128());
             agents.into_iter().map(|(_, agent)| agent)
         })
@@ -103,8 +90,7 @@ impl Registry {
 
     /// Returns the transport over which the agent is connected to this node.
     pub fn transport(&self, uid: InstanceUid) -> Option<Transport> {
-        self.get(uid)?
-            .with(|state| state.ownership.is_connected().then_some(state.transport))
+        self.get(uid)?.with(|state| state.ownership.is_connected().then_some(state.transport))
     }
 
     /// Returns all uids, shard by shard.
@@ -122,16 +108,12 @@ impl Registry {
     /// Returns the connection state of an agent. `window_ms` is the configured heartbeat window.
     pub fn presence(&self, uid: InstanceUid, now_ms: u64, window_ms: u64) -> Option<Presence> {
         let agent = self.get(uid)?;
-        Some(agent.with(|state| {
-            Presence {
-                connected: state.ownership.is_connected(),
-                transport: state.transport,
-                seen_wall_ms: state.seen_wall_ms,
-                silent_ms: state
-                    .intervals
-                    .scaled_silence_ms(now_ms.saturating_sub(state.last_seen_ms), window_ms),
-                expects_heartbeats: state.expects_heartbeats,
-            }
+        Some(agent.with(|state| Presence {
+            connected: state.ownership.is_connected(),
+            transport: state.transport,
+            seen_wall_ms: state.seen_wall_ms,
+            silent_ms: state.intervals.scaled_silence_ms(now_ms.saturating_sub(state.last_seen_ms), window_ms),
+            expects_heartbeats: state.expects_heartbeats,
         }))
     }
 }

@@ -45,8 +45,7 @@ impl Default for ReportLimiter {
 impl ReportLimiter {
     /// Whether another report may be proposed. The reserve is used only if `may_burst` is set.
     pub fn allows(&mut self, now_ms: u64, may_burst: bool) -> bool {
-        self.is_within_rate(now_ms)
-            || may_burst && self.reserve_full_at_ms.saturating_sub(now_ms) < RESERVE_REFILL_MS
+        self.is_within_rate(now_ms) || may_burst && self.reserve_full_at_ms.saturating_sub(now_ms) < RESERVE_REFILL_MS
     }
 
     fn is_within_rate(&mut self, now_ms: u64) -> bool {
@@ -57,15 +56,12 @@ impl ReportLimiter {
     /// the remaining bytes.
     pub fn charge(&mut self, bytes: usize, now_ms: u64) {
         if !self.is_within_rate(now_ms) {
-            let cost_ms = (bytes as u64)
-                .div_ceil(RESERVE_BYTES_PER_MS)
-                .max(RESERVE_MS_PER_UPDATE);
+            let cost_ms = (bytes as u64).div_ceil(RESERVE_BYTES_PER_MS).max(RESERVE_MS_PER_UPDATE);
             self.reserve_full_at_ms = self.reserve_full_at_ms.max(now_ms).saturating_add(cost_ms);
             return;
         }
         self.updates.spend(1, now_ms);
-        self.bytes
-            .spend(u32::try_from(bytes).unwrap_or(u32::MAX), now_ms);
+        self.bytes.spend(u32::try_from(bytes).unwrap_or(u32::MAX), now_ms);
     }
 }
 
@@ -73,12 +69,7 @@ impl ReportLimiter {
 mod tests {
     use super::*;
 
-    fn send_until_limited(
-        limiter: &mut ReportLimiter,
-        bytes: usize,
-        at_ms: u64,
-        may_burst: bool,
-    ) -> u32 {
+    fn send_until_limited(limiter: &mut ReportLimiter, bytes: usize, at_ms: u64, may_burst: bool) -> u32 {
         let mut count = 0;
         while limiter.allows(at_ms, may_burst) {
             limiter.charge(bytes, at_ms);
@@ -94,26 +85,14 @@ mod tests {
         assert_eq!(send_until_limited(&mut limiter, 100, 0, true), 302_000);
         // A second later, the reserve has regained only 500 updates.
         assert_eq!(send_until_limited(&mut limiter, 100, 1_000, true), 2_500);
-        assert_eq!(
-            send_until_limited(&mut limiter, 4096, 10 * RESERVE_REFILL_MS, true),
-            256 + 18_750
-        );
+        assert_eq!(send_until_limited(&mut limiter, 4096, 10 * RESERVE_REFILL_MS, true), 256 + 18_750);
     }
 
     #[test]
     fn small_reports_are_bounded_by_number_and_large_ones_by_bytes() {
         let mut limiter = ReportLimiter::default();
-        assert_eq!(
-            send_until_limited(&mut limiter, 100, 0, false),
-            UPDATES_PER_SECOND
-        );
-        assert_eq!(
-            send_until_limited(&mut limiter, 100, 500, false),
-            UPDATES_PER_SECOND / 2
-        );
-        assert_eq!(
-            send_until_limited(&mut limiter, 4096, 10_000, false),
-            BYTES_PER_SECOND / 4096
-        );
+        assert_eq!(send_until_limited(&mut limiter, 100, 0, false), UPDATES_PER_SECOND);
+        assert_eq!(send_until_limited(&mut limiter, 100, 500, false), UPDATES_PER_SECOND / 2);
+        assert_eq!(send_until_limited(&mut limiter, 4096, 10_000, false), BYTES_PER_SECOND / 4096);
     }
 }

@@ -63,30 +63,16 @@ enum Urgency {
 impl PendingReports {
     /// Merges `update` into the agent's pending update. `record` is the committed state, without
     /// updates in flight.
-    pub fn add(
-        &mut self,
-        uid: InstanceUid,
-        update: AgentUpdate,
-        record: Option<&AgentRecord>,
-        now_ms: u64,
-    ) {
+    pub fn add(&mut self, uid: InstanceUid, update: AgentUpdate, record: Option<&AgentRecord>, now_ms: u64) {
         // An overdue update keeps its due time. Otherwise, each new report would move it to the back of the queue, and
         // hide how long it has been waiting.
-        let earliest_ms = self
-            .pending
-            .get(&uid)
-            .map_or(now_ms, |earlier| earlier.due_ms.min(now_ms));
+        let earliest_ms = self.pending.get(&uid).map_or(now_ms, |earlier| earlier.due_ms.min(now_ms));
         let (failed, unhealthy, update) = match self.pending.remove(&uid) {
             Some(earlier) => {
                 self.due.remove(&(earlier.due_ms, uid));
                 let overwritten = overwritten_failure(&earlier.update, &update);
-                let unhealthy =
-                    unhealthy_before_offer(&earlier.update, &update).or(earlier.unhealthy);
-                (
-                    overwritten.or(earlier.failed),
-                    unhealthy,
-                    merge(earlier.update, update),
-                )
+                let unhealthy = unhealthy_before_offer(&earlier.update, &update).or(earlier.unhealthy);
+                (overwritten.or(earlier.failed), unhealthy, merge(earlier.update, update))
             }
             None => (None, None, update),
         };
@@ -110,12 +96,7 @@ impl PendingReports {
         if !self.held.contains(&uid) {
             self.due.insert((due_ms, uid));
         }
-        let pending = PendingUpdate {
-            failed,
-            unhealthy,
-            update,
-            due_ms,
-        };
+        let pending = PendingUpdate { failed, unhealthy, update, due_ms };
         self.pending.insert(uid, Box::new(pending));
     }
 
@@ -128,10 +109,7 @@ impl PendingReports {
         let update = self.take(uid)?;
         let is_healthy = update.health.as_ref().map(|health| health.healthy);
         let was_healthy = self.last_proposed.get(&uid).and_then(|last| last.healthy);
-        let proposed = LastProposed {
-            at_ms: now_ms,
-            healthy: is_healthy.or(was_healthy),
-        };
+        let proposed = LastProposed { at_ms: now_ms, healthy: is_healthy.or(was_healthy) };
         self.last_proposed.insert(uid, proposed);
         Some((uid, update))
     }
@@ -229,8 +207,8 @@ impl PendingReports {
 /// Returns the failure in `earlier` that the status of `later` would replace.
 fn overwritten_failure(earlier: &AgentUpdate, later: &AgentUpdate) -> Option<ConfigReport> {
     let failed = earlier.config.as_ref()?;
-    let is_overwritten = failed.status == ConfigStatus::Failed
-        && later.config.as_ref().is_some_and(|config| config != failed);
+    let is_overwritten =
+        failed.status == ConfigStatus::Failed && later.config.as_ref().is_some_and(|config| config != failed);
     is_overwritten.then(|| failed.clone())
 }
 
@@ -264,20 +242,13 @@ fn merge(earlier: AgentUpdate, later: AgentUpdate) -> AgentUpdate {
 /// Rates an update by how it differs from `record`. Without a record, every update counts as a change.
 fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
     let Some(record) = record else {
-        return if update.config.is_some() || update.sent_hash.is_some() {
-            Urgency::Immediate
-        } else {
-            Urgency::State
-        };
+        return if update.config.is_some() || update.sent_hash.is_some() { Urgency::Immediate } else { Urgency::State };
     };
     let config = &record.config;
     let status_differs = update.config.as_ref().is_some_and(|report| {
         report.status != config.status
             || Some(report.hash.as_slice()).filter(|hash| !hash.is_empty())
-                != config
-                    .reported_hash
-                    .as_deref()
-                    .filter(|hash| !hash.is_empty())
+                != config.reported_hash.as_deref().filter(|hash| !hash.is_empty())
     });
     if status_differs
         || is_new_failure(update, record)
@@ -286,49 +257,33 @@ fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
     {
         return Urgency::Immediate;
     }
-    let healthy_differs = update
-        .health
-        .as_ref()
-        .is_some_and(|new| record.health.as_ref().map(|old| old.healthy) != Some(new.healthy));
+    let healthy_differs =
+        update.health.as_ref().is_some_and(|new| record.health.as_ref().map(|old| old.healthy) != Some(new.healthy));
     let state_differs = healthy_differs
         || differs(update.description.as_ref(), Some(&record.description))
         || differs(update.capabilities.as_ref(), Some(&record.capabilities))
         || differs(update.effective.as_ref(), record.effective.as_ref())
-        || differs(
-            update.components_hash.as_deref(),
-            record.components_hash.as_deref(),
-        )
+        || differs(update.components_hash.as_deref(), record.components_hash.as_deref())
         || differs(update.components.as_ref(), record.components.as_ref())
         || differs(update.packages.as_ref(), record.packages.as_deref())
-        || differs(
-            update.custom_capabilities.as_ref(),
-            Some(&record.custom_capabilities),
-        );
+        || differs(update.custom_capabilities.as_ref(), Some(&record.custom_capabilities));
     if state_differs {
         return Urgency::State;
     }
-    let text_differs = update.health.as_ref().is_some_and(|new| {
-        record.health.as_ref().is_none_or(|old| {
-            (&old.status, &old.last_error, &old.body) != (&new.status, &new.last_error, &new.body)
-        })
-    }) || update
-        .config
-        .as_ref()
-        .is_some_and(|report| !report.error.is_empty() && report.error != config.error);
-    if text_differs {
-        Urgency::Text
-    } else {
-        Urgency::Unchanged
-    }
+    let text_differs =
+        update.health.as_ref().is_some_and(|new| {
+            record.health.as_ref().is_none_or(|old| {
+                (&old.status, &old.last_error, &old.body) != (&new.status, &new.last_error, &new.body)
+            })
+        }) || update.config.as_ref().is_some_and(|report| !report.error.is_empty() && report.error != config.error);
+    if text_differs { Urgency::Text } else { Urgency::Unchanged }
 }
 
 /// Whether the update reports a failure that the record does not have.
 fn is_new_failure(update: &AgentUpdate, record: &AgentRecord) -> bool {
     update.config.as_ref().is_some_and(|report| {
         let hash = <[u8; 32]>::try_from(report.hash.as_slice()).ok();
-        report.status == ConfigStatus::Failed
-            && hash.is_some()
-            && hash != record.config.failed_hash.map(|hash| hash.0)
+        report.status == ConfigStatus::Failed && hash.is_some() && hash != record.config.failed_hash.map(|hash| hash.0)
     })
 }
 
@@ -336,15 +291,9 @@ fn is_new_failure(update: &AgentUpdate, record: &AgentRecord) -> bool {
 ///
 /// This is urgent, because a rollout must see it before it advances. An agent whose health keeps changing causes only
 /// one extra proposal per interval.
-fn turns_unhealthy(
-    update: &AgentUpdate,
-    record: Option<&AgentRecord>,
-    last: Option<&LastProposed>,
-) -> bool {
+fn turns_unhealthy(update: &AgentUpdate, record: Option<&AgentRecord>, last: Option<&LastProposed>) -> bool {
     let stored = record.and_then(|record| record.health.as_ref());
-    let was_healthy = last
-        .and_then(|last| last.healthy)
-        .or(stored.map(|stored| stored.healthy));
+    let was_healthy = last.and_then(|last| last.healthy).or(stored.map(|stored| stored.healthy));
     let is_unhealthy = update.health.as_ref().is_some_and(|new| !new.healthy);
     was_healthy == Some(true) && is_unhealthy
 }

@@ -202,8 +202,7 @@ impl AgentServer {
     /// Returns the fence of the agent's session if the fleet records this node, in its current epoch, as the owner.
     pub fn recorded_fence(&self, uid: InstanceUid) -> Option<Fence> {
         let session = self.consensus.view().fleet.agent_record(uid)?.session?;
-        (session.node == self.proposer.node && session.epoch == self.liveness.epoch())
-            .then_some(session.fence)
+        (session.node == self.proposer.node && session.epoch == self.liveness.epoch()).then_some(session.fence)
     }
 
     /// Returns the agent's session if another live node owns it.
@@ -232,9 +231,7 @@ fn stored_state(record: &AgentRecord) -> StoredState {
     let config = &record.config;
     StoredState {
         known: true,
-        last_sequence: record
-            .released()
-            .and_then(|released| released.last_sequence),
+        last_sequence: record.released().and_then(|released| released.last_sequence),
         capabilities: record.capabilities,
         has_description: record.is_described(),
         reported_hash: config.reported_hash.clone().map(Into::into),
@@ -246,10 +243,7 @@ fn stored_state(record: &AgentRecord) -> StoredState {
         },
         failed_hash: config.failed_hash.map(|hash| hash.0),
         sent_hash: config.sent_hash.map(|hash| hash.0),
-        custom_capabilities: record
-            .custom_capability_names()
-            .map(ToString::to_string)
-            .collect(),
+        custom_capabilities: record.custom_capability_names().map(ToString::to_string).collect(),
         has_more_custom_capabilities: record.has_more_custom_capabilities(),
         unhealthy: record
             .health

@@ -70,7 +70,5 @@ pub fn log_indistinguishable_agents(server: &AgentServer, uid: InstanceUid) {
 fn redacted_name(server: &AgentServer, uid: InstanceUid) -> std::sync::Arc<str> {
     let view = server.consensus.view();
     let record = view.fleet.agent(uid);
-    record
-        .map(|record| redact::shared(&record.description.name))
-        .unwrap_or_default()
+    record.map(|record| redact::shared(&record.description.name)).unwrap_or_default()
 }

@@ -22,8 +22,7 @@ const SWEEPS_PER_WINDOW: u64 = 20;
 
 /// Checks for silent agents periodically until `stop` is cancelled.
 pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
-    let ticks_per_sweep =
-        (server.settings.heartbeat_window_ms / SWEEPS_PER_WINDOW / TICK_MS).max(1);
+    let ticks_per_sweep = (server.settings.heartbeat_window_ms / SWEEPS_PER_WINDOW / TICK_MS).max(1);
     let work = async {
         for tick in 0_u64.. {
             tokio::time::sleep(Duration::from_millis(TICK_MS)).await;
@@ -39,8 +38,7 @@ async fn propose_changes(server: &AgentServer, check_all_agents: bool) {
     let view = server.consensus.view();
     let fleet = &view.fleet;
     // Below `SAFETY_LEVEL`, some nodes may not support `Proposal::NoteSilence`.
-    if fleet.meta().feature_level < SAFETY_LEVEL || !server.liveness.may_act(server.clock.boot_ms())
-    {
+    if fleet.meta().feature_level < SAFETY_LEVEL || !server.liveness.may_act(server.clock.boot_ms()) {
         return;
     }
     let is_leader = server.consensus.status().leader == Some(server.proposer.node);
@@ -51,21 +49,12 @@ async fn propose_changes(server: &AgentServer, check_all_agents: bool) {
     }
     let mut notes = Vec::new();
     for uids in uids.chunks(OPS_MAX) {
-        notes.extend(
-            uids.iter()
-                .filter_map(|uid| Some((*uid, note_to_propose(server, fleet, *uid, is_leader)?))),
-        );
+        notes.extend(uids.iter().filter_map(|uid| Some((*uid, note_to_propose(server, fleet, *uid, is_leader)?))));
         tokio::task::yield_now().await;
     }
     for notes in notes.chunks(OPS_MAX) {
-        let proposal = Proposal::NoteSilence(NoteSilence {
-            notes: notes.to_vec(),
-        });
-        if let Err(error) = server
-            .consensus
-            .propose(origin::of_node(server.proposer.node), proposal)
-            .await
-        {
+        let proposal = Proposal::NoteSilence(NoteSilence { notes: notes.to_vec() });
+        if let Err(error) = server.consensus.propose(origin::of_node(server.proposer.node), proposal).await {
             tracing::debug!(%error, "cannot report silent agents");
             return;
         }
@@ -74,32 +63,20 @@ async fn propose_changes(server: &AgentServer, check_all_agents: bool) {
 
 /// Returns the note that this node has to propose for an agent. If a silent agent's session has ended, the leader
 /// proposes the note that clears the silence.
-fn note_to_propose(
-    server: &AgentServer,
-    fleet: &Fleet,
-    uid: InstanceUid,
-    is_leader: bool,
-) -> Option<SilenceNote> {
+fn note_to_propose(server: &AgentServer, fleet: &Fleet, uid: InstanceUid, is_leader: bool) -> Option<SilenceNote> {
     let window_ms = server.settings.heartbeat_window_ms;
     let presence = server.presence(uid).filter(|presence| presence.connected);
-    let silent_presence =
-        presence.filter(|presence| presence.expects_heartbeats && presence.silent_ms > window_ms);
+    let silent_presence = presence.filter(|presence| presence.expects_heartbeats && presence.silent_ms > window_ms);
     let recorded = fleet.recorded_silence(uid);
     if silent_presence.is_none() && recorded.is_none() {
         return None;
     }
-    let session = fleet
-        .agent_record(uid)
-        .and_then(|record| fleet.valid_session(record));
-    if let Some(outdated) =
-        recorded.filter(|recorded| session.is_none_or(|session| session.fence != recorded.fence))
-    {
+    let session = fleet.agent_record(uid).and_then(|record| fleet.valid_session(record));
+    if let Some(outdated) = recorded.filter(|recorded| session.is_none_or(|session| session.fence != recorded.fence)) {
         return is_leader.then_some(SilenceNote::Ended(outdated.fence));
     }
     // A disconnected agent stays recorded as silent until its session is released.
-    let fence = session
-        .filter(|session| session.node == server.proposer.node && presence.is_some())?
-        .fence;
+    let fence = session.filter(|session| session.node == server.proposer.node && presence.is_some())?.fence;
     let observed = silent_presence.map(|presence| Silence {
         fence,
         since_ms: presence.seen_wall_ms,

@@ -39,9 +39,7 @@ impl SocketsByToken {
     /// Closes every socket whose token no longer exists, by waking its task.
     pub fn close_revoked(&self, fleet: &Fleet) {
         let by_token = self.by_token.lock();
-        let revoked = by_token
-            .iter()
-            .filter(|(token, _)| fleet.enrollment_token(token).is_none());
+        let revoked = by_token.iter().filter(|(token, _)| fleet.enrollment_token(token).is_none());
         for wake in revoked.flat_map(|(_, sockets)| sockets.values()) {
             wake.revoke();
         }
@@ -64,10 +62,7 @@ mod tests {
         sockets.remove(&token, 2);
         sockets.close_revoked(&Fleet::default());
         let wakeups = handles.each_ref().map(|wake| wake.take());
-        assert_eq!(
-            wakeups,
-            [Some(Wakeup::Revoked), Some(Wakeup::Revoked), None]
-        );
+        assert_eq!(wakeups, [Some(Wakeup::Revoked), Some(Wakeup::Revoked), None]);
         assert!(!handles[0].is_pending());
         for connection in 0..2 {
             sockets.remove(&token, connection);

@@ -54,17 +54,14 @@ impl MessageSource {
 
     /// Returns the transport that the agent uses.
     pub fn transport(&self) -> Transport {
-        self.socket()
-            .map_or(Transport::Http, |_| Transport::WebSocket)
+        self.socket().map_or(Transport::Http, |_| Transport::WebSocket)
     }
 
     /// Whether the session may be taken from another live node.
     pub fn may_take_over(&self) -> bool {
         match self.channel {
             Channel::Socket(..) => true,
-            Channel::Polling {
-                is_owner_unresponsive,
-            } => is_owner_unresponsive,
+            Channel::Polling { is_owner_unresponsive } => is_owner_unresponsive,
             Channel::ForwardedPoll => false,
         }
     }

@@ -43,9 +43,7 @@ impl Takeovers {
     pub fn wait_ms(&self, uid: InstanceUid, now_ms: u64) -> u64 {
         let takeovers = self.0.lock();
         let at_ms = takeovers.by_uid.get(&uid).map(|(at_ms, _)| *at_ms);
-        at_ms.map_or(0, |at_ms| {
-            at_ms.saturating_add(TAKEOVER_MS).saturating_sub(now_ms)
-        })
+        at_ms.map_or(0, |at_ms| at_ms.saturating_add(TAKEOVER_MS).saturating_sub(now_ms))
     }
 
     /// Whether the session was taken from any node within the last minute.
@@ -59,10 +57,7 @@ impl Takeovers {
     pub fn was_taken_from(&self, uid: InstanceUid, node: NodeId, now_ms: u64) -> bool {
         let mut takeovers = self.0.lock();
         takeovers.expire(now_ms);
-        takeovers
-            .by_uid
-            .get(&uid)
-            .is_some_and(|(_, from)| *from == node)
+        takeovers.by_uid.get(&uid).is_some_and(|(_, from)| *from == node)
     }
 }
 

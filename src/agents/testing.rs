@@ -9,9 +9,7 @@ use ampora_proto::frame;
 use ampora_proto::session::ConnectionKey;
 use ampora_proto::wire;
 use ampora_raft::consensus::type_config::Runtime;
-use ampora_raft::consensus::{
-    Consensus, ConsensusConfig, EffectSink, LogLimits, ProposeError, Timings,
-};
+use ampora_raft::consensus::{Consensus, ConsensusConfig, EffectSink, LogLimits, ProposeError, Timings};
 use ampora_raft::effect::Effect;
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::{Epoch, InstanceUid, NodeId};
@@ -114,10 +112,8 @@ fn spawn_renewals(server: &Arc<AgentServer>) -> Tasks {
 
 /// Commits the renewals as the leader would. Returns the nodes whose epoch has ended.
 async fn tick(consensus: &Consensus, renewals: Vec<(NodeId, Epoch)>) -> Vec<NodeId> {
-    let proposal = Proposal::Tick(Tick {
-        ttl_ms: u64::try_from(TTL.as_millis()).expect("the TTL should fit"),
-        renewals,
-    });
+    let proposal =
+        Proposal::Tick(Tick { ttl_ms: u64::try_from(TTL.as_millis()).expect("the TTL should fit"), renewals });
     let origin = origin::of_node(NodeId(1));
     let ticked = consensus.propose(origin, proposal).await;
     let outcome = ticked.expect("the proposal should commit").outcome;
@@ -152,8 +148,8 @@ impl TestNodes {
         let clock = Arc::new(OffsetClock::default());
         let kv: Arc<dyn Kv> = Arc::new(CrashKv::default());
         let flusher = Flusher::start(kv.clone(), untimed()).expect("the flusher should start");
-        let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {}))
-            .expect("the row store should start");
+        let rows =
+            Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).expect("the row store should start");
         let changes: Vec<_> = (1..=count).map(|id| Changes::new(NodeId(id))).collect();
         let consensus = Consensus::start(
             ConsensusConfig::alone(NodeId(1), "a:1".to_owned(), 7, LogLimits::default()),
@@ -165,20 +161,10 @@ impl TestNodes {
         );
         let consensus = consensus.await.expect("consensus should start");
         let dir = tempfile::tempdir().expect("a directory should be created");
-        let mut nodes = Self {
-            consensus,
-            servers: Vec::new(),
-            clock,
-            renewal_tasks: Mutex::default(),
-            _dir: dir,
-        };
-        nodes
-            .propose(Proposal::Initialize(Initialize { lineage: 1 }))
-            .await;
+        let mut nodes = Self { consensus, servers: Vec::new(), clock, renewal_tasks: Mutex::default(), _dir: dir };
+        nodes.propose(Proposal::Initialize(Initialize { lineage: 1 })).await;
         let level = FEATURE_LEVEL;
-        nodes
-            .propose(Proposal::SetFeatureLevel(SetFeatureLevel { level }))
-            .await;
+        nodes.propose(Proposal::SetFeatureLevel(SetFeatureLevel { level })).await;
         for changes in changes {
             nodes.add_node(changes).await;
         }
@@ -201,10 +187,7 @@ impl TestNodes {
         let Outcome::Registered { epoch } = registered.await else {
             panic!("the node should be registered");
         };
-        let renewals = Arc::new(TickRenewals {
-            consensus: self.consensus.clone(),
-            node,
-        });
+        let renewals = Arc::new(TickRenewals { consensus: self.consensus.clone(), node });
         let server = self.build_server(node, epoch, changes, renewals);
         let tasks = &server.tasks;
         tasks.spawn(batches::drive(server.clone(), tasks.stopping()));
@@ -222,16 +205,12 @@ impl TestNodes {
         changes: Arc<Changes>,
         renewals: Arc<dyn LeaseRenewer>,
     ) -> Arc<AgentServer> {
-        let files = Bodies::open(&self._dir.path().join(node.to_string()))
-            .expect("the directory should open");
+        let files = Bodies::open(&self._dir.path().join(node.to_string())).expect("the directory should open");
         AgentServer::new(ServerParts {
             consensus: self.consensus.clone(),
             clock: self.clock.clone(),
             entropy: Entropy::system(),
-            proposer: Proposer {
-                node,
-                agents_max: 1_000,
-            },
+            proposer: Proposer { node, agents_max: 1_000 },
             liveness: LocalLiveness::new(epoch, TTL),
             renewals,
             settings: AgentSettings {
@@ -304,10 +283,7 @@ impl TestNodes {
                 return;
             }
             self.advance(1_000);
-            let others = self
-                .servers
-                .iter()
-                .filter(|server| server.proposer.node != id);
+            let others = self.servers.iter().filter(|server| server.proposer.node != id);
             let renewals = others.map(|server| (server.proposer.node, server.liveness.epoch()));
             tick(&self.consensus, renewals.collect()).await;
         }
@@ -394,19 +370,10 @@ impl TestAgent {
     pub(crate) async fn send_description(&mut self) -> wire::ServerToAgent {
         let host = wire::KeyValue {
             key: "host.name".to_owned(),
-            value: Some(wire::AnyValue {
-                value: Some(wire::any_value::Value::StringValue(self.host_name.clone())),
-            }),
+            value: Some(wire::AnyValue { value: Some(wire::any_value::Value::StringValue(self.host_name.clone())) }),
         };
-        let description = wire::AgentDescription {
-            identifying_attributes: vec![host],
-            ..Default::default()
-        };
-        self.send(wire::AgentToServer {
-            agent_description: Some(description),
-            ..Default::default()
-        })
-        .await
+        let description = wire::AgentDescription { identifying_attributes: vec![host], ..Default::default() };
+        self.send(wire::AgentToServer { agent_description: Some(description), ..Default::default() }).await
     }
 
     /// Sends the description and waits until the node owns the session, which may happen after the reply arrives.
@@ -432,11 +399,7 @@ impl TestAgent {
 
     pub(crate) async fn report_health(&mut self, status: &str) -> wire::ServerToAgent {
         self.send(wire::AgentToServer {
-            health: Some(wire::ComponentHealth {
-                healthy: true,
-                status: status.to_owned(),
-                ..Default::default()
-            }),
+            health: Some(wire::ComponentHealth { healthy: true, status: status.to_owned(), ..Default::default() }),
             ..Default::default()
         })
         .await
@@ -444,10 +407,7 @@ impl TestAgent {
 
     pub(crate) async fn report_unhealthy(&mut self, error: &str) -> wire::ServerToAgent {
         self.send(wire::AgentToServer {
-            health: Some(wire::ComponentHealth {
-                last_error: error.to_owned(),
-                ..Default::default()
-            }),
+            health: Some(wire::ComponentHealth { last_error: error.to_owned(), ..Default::default() }),
             ..Default::default()
         })
         .await
@@ -466,7 +426,5 @@ pub(crate) async fn until(mut condition: impl FnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     });
-    waited
-        .await
-        .expect("the condition should hold before the timeout");
+    waited.await.expect("the condition should hold before the timeout");
 }

@@ -106,9 +106,7 @@ fn request_deferred_full_states(server: &AgentServer) {
                 reservation = server.full_states.reserve(now_ms);
                 reservation.is_some()
             };
-            state
-                .session
-                .queue_full_state_request(now_ms, &mut try_reserve);
+            state.session.queue_full_state_request(now_ms, &mut try_reserve);
             if let Some(reservation) = reservation {
                 state.full_state_reserved = reservation;
             }
@@ -128,8 +126,7 @@ pub(super) fn release_silent_polling_agents(server: &AgentServer) {
         let is_silent = agent.with(|state| {
             state.transport == Transport::Http
                 && state.ownership.is_connected()
-                && now_ms.saturating_sub(state.last_seen_ms)
-                    > state.intervals.window_ms(window_ms).saturating_mul(2)
+                && now_ms.saturating_sub(state.last_seen_ms) > state.intervals.window_ms(window_ms).saturating_mul(2)
         });
         if is_silent {
             transitions::leave(server, &agent, POLLS, ReleaseReason::Lost);

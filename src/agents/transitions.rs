@@ -102,12 +102,7 @@ fn perform(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, 
     }
 }
 
-fn begin_session(
-    server: &AgentServer,
-    uid: InstanceUid,
-    state: &mut ConnectionState,
-    fence: Fence,
-) {
+fn begin_session(server: &AgentServer, uid: InstanceUid, state: &mut ConnectionState, fence: Fence) {
     let view = server.consensus.view();
     let record = view.fleet.agent_record(uid).map(|record| &**record);
     recorder::record_connected(server, uid, state, fence, record);
@@ -123,12 +118,7 @@ fn begin_session(
 }
 
 /// Handles a disconnect. Releases the session unless the agent already uses another connection.
-pub fn leave(
-    server: &AgentServer,
-    agent: &Agent,
-    connection: ConnectionKey,
-    reason: ReleaseReason,
-) {
+pub fn leave(server: &AgentServer, agent: &Agent, connection: ConnectionKey, reason: ReleaseReason) {
     agent.with(|state| {
         state.holder.connection_gone(connection);
         let event = OwnershipEvent::Disconnected(connection, reason);

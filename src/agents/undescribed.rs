@@ -41,12 +41,7 @@ impl UndescribedTracker {
         });
         let connected = owned.filter_map(|record| {
             let agent = server.registry.get(record.uid)?;
-            agent.with(|state| {
-                state
-                    .ownership
-                    .is_connected()
-                    .then_some((record.uid, state.client))
-            })
+            agent.with(|state| state.ownership.is_connected().then_some((record.uid, state.client)))
         });
         let clients: BTreeMap<_, _> = connected.collect();
         let due = self.take_due(clients.keys().copied(), now_ms);
@@ -65,21 +60,14 @@ impl UndescribedTracker {
     }
 
     /// Replaces the set of tracked agents and returns those to log now.
-    fn take_due(
-        &mut self,
-        connected: impl Iterator<Item = InstanceUid>,
-        now_ms: u64,
-    ) -> Vec<InstanceUid> {
+    fn take_due(&mut self, connected: impl Iterator<Item = InstanceUid>, now_ms: u64) -> Vec<InstanceUid> {
         if now_ms >= self.minute_start_ms + MINUTE_MS {
             (self.minute_start_ms, self.logged_this_minute) = (now_ms, 0);
         }
         let previous_agents = std::mem::take(&mut self.agents);
         let mut due = Vec::new();
         for uid in connected {
-            let new_entry = UndescribedAgent {
-                since_ms: now_ms,
-                is_logged: false,
-            };
+            let new_entry = UndescribedAgent { since_ms: now_ms, is_logged: false };
             let mut entry = previous_agents.get(&uid).copied().unwrap_or(new_entry);
             let is_overdue = now_ms >= entry.since_ms + GRACE_MS;
             if is_overdue && !entry.is_logged && self.logged_this_minute < LOGGED_PER_MINUTE_MAX {

@@ -63,12 +63,7 @@ pub(crate) enum Credential {
 
 impl From<&Token> for Caller {
     fn from(token: &Token) -> Caller {
-        Caller {
-            actor: token.name.clone(),
-            token: token.id.clone(),
-            role: token.role,
-            credential: Credential::Token,
-        }
+        Caller { actor: token.name.clone(), token: token.id.clone(), role: token.role, credential: Credential::Token }
     }
 }
 
@@ -76,13 +71,7 @@ impl Caller {
     /// Returns `true` for a browser session that began without a quorum. Such a session is stored only on this node and
     /// may only read.
     pub(super) fn is_read_only(&self) -> bool {
-        matches!(
-            self.credential,
-            Credential::Session {
-                scope: SessionScope::Node,
-                ..
-            }
-        )
+        matches!(self.credential, Credential::Session { scope: SessionScope::Node, .. })
     }
 }
 
@@ -109,10 +98,7 @@ pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Calle
         count_failure(api, *client)?;
     }
     Err(if bearer_token(headers).is_some() {
-        challenge_error(
-            INVALID_TOKEN,
-            "Bearer realm=\"ampora\", error=\"invalid_token\"",
-        )
+        challenge_error(INVALID_TOKEN, "Bearer realm=\"ampora\", error=\"invalid_token\"")
     } else if session::has_user_header(request) {
         unauthenticated("X-Forwarded-User is ignored unless `admin.proxy_auth` is true")
     } else {
@@ -121,17 +107,10 @@ pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Calle
 }
 
 /// Checks the credentials that a browser sends automatically, and guards against cross-site request forgery.
-fn authenticate_browser<B>(
-    api: &Api,
-    request: &http::Request<B>,
-) -> Result<Option<Caller>, Problem> {
+fn authenticate_browser<B>(api: &Api, request: &http::Request<B>) -> Result<Option<Caller>, Problem> {
     let headers = request.headers();
-    let user = session::proxy_user(api, request)?
-        .or_else(|| Ticket::from_cookie(api, headers)?.caller(api));
-    if user.is_some()
-        && !request.method().is_safe()
-        && browser::is_same_origin(request.uri(), headers) != Some(true)
-    {
+    let user = session::proxy_user(api, request)?.or_else(|| Ticket::from_cookie(api, headers)?.caller(api));
+    if user.is_some() && !request.method().is_safe() && browser::is_same_origin(request.uri(), headers) != Some(true) {
         return Err(browser::cross_origin_error());
     }
     Ok(user)
@@ -139,18 +118,10 @@ fn authenticate_browser<B>(
 
 /// Records a failed authentication attempt. Fails with 429 if the client has made too many.
 pub(super) fn count_failure(api: &Api, client: ClientAddr) -> Result<(), Problem> {
-    let result = api
-        .failed_attempts
-        .record_failure(client.0, api.backend.now().boot_ms);
+    let result = api.failed_attempts.record_failure(client.0, api.backend.now().boot_ms);
     result.map_err(|too_many| {
-        Problem::new(
-            Code::TooManyAttempts,
-            "too many invalid tokens came from this address",
-        )
-        .header(
-            header::RETRY_AFTER,
-            HeaderValue::from(too_many.retry_after_seconds),
-        )
+        Problem::new(Code::TooManyAttempts, "too many invalid tokens came from this address")
+            .header(header::RETRY_AFTER, HeaderValue::from(too_many.retry_after_seconds))
     })
 }
 
@@ -219,9 +190,7 @@ fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     }
     let (scheme, token) = value.split_once(' ')?;
     let token = token.trim();
-    (scheme.eq_ignore_ascii_case("bearer")
-        && token.starts_with(secrets::PREFIX)
-        && token.len() <= TOKEN_BYTES_MAX)
+    (scheme.eq_ignore_ascii_case("bearer") && token.starts_with(secrets::PREFIX) && token.len() <= TOKEN_BYTES_MAX)
         .then_some(token)
 }
 
@@ -231,8 +200,5 @@ pub(super) fn unauthenticated(detail: &str) -> Problem {
 
 /// Returns a 401 error with `challenge` in its `WWW-Authenticate` header.
 fn challenge_error(detail: &str, challenge: &'static str) -> Problem {
-    Problem::new(Code::Unauthenticated, detail).header(
-        header::WWW_AUTHENTICATE,
-        HeaderValue::from_static(challenge),
-    )
+    Problem::new(Code::Unauthenticated, detail).header(header::WWW_AUTHENTICATE, HeaderValue::from_static(challenge))
 }

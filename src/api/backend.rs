@@ -32,11 +32,7 @@ pub trait Backend: Send + Sync + 'static {
     /// # Errors
     ///
     /// The [`ProposeError`] indicates whether the proposal may have taken effect.
-    fn propose(
-        &self,
-        origin: Origin,
-        proposal: Proposal,
-    ) -> BoxFuture<'_, Result<Committed, ProposeError>>;
+    fn propose(&self, origin: Origin, proposal: Proposal) -> BoxFuture<'_, Result<Committed, ProposeError>>;
 
     /// Returns the members that this node cannot reach. Only a node that leads or is looking for a
     /// leader has this information.
@@ -49,10 +45,7 @@ pub trait Backend: Send + Sync + 'static {
     fn dispatch_accepted(&self, _dispatch: DispatchId) {}
 
     /// Asks each owner for the last-seen times of the agents listed under it. Agents whose owner times out are omitted.
-    fn last_seen(
-        &self,
-        _owners: BTreeMap<NodeId, Vec<InstanceUid>>,
-    ) -> BoxFuture<'_, BTreeMap<InstanceUid, LastSeen>> {
+    fn last_seen(&self, _owners: BTreeMap<NodeId, Vec<InstanceUid>>) -> BoxFuture<'_, BTreeMap<InstanceUid, LastSeen>> {
         Box::pin(std::future::ready(BTreeMap::new()))
     }
 
@@ -76,10 +69,7 @@ pub trait Backend: Send + Sync + 'static {
     /// Reads audit records by sequence number.
     ///
     /// Returns one result per number, in order: the record, `None` if it is missing, or an error.
-    fn read_audit(
-        &self,
-        numbers: RangeInclusive<u64>,
-    ) -> BoxFuture<'_, Vec<io::Result<Option<Arc<AuditRecord>>>>>;
+    fn read_audit(&self, numbers: RangeInclusive<u64>) -> BoxFuture<'_, Vec<io::Result<Option<Arc<AuditRecord>>>>>;
 
     /// Reads a row that is not held in memory, if it exists. Blocks on disk I/O.
     ///
@@ -94,10 +84,7 @@ pub trait Backend: Send + Sync + 'static {
     /// # Errors
     ///
     /// Fails if the stored body cannot be read.
-    fn reported_files(
-        &self,
-        body: ReportedBodyRef,
-    ) -> BoxFuture<'_, io::Result<Option<Vec<ReportedFile>>>>;
+    fn reported_files(&self, body: ReportedBodyRef) -> BoxFuture<'_, io::Result<Option<Vec<ReportedFile>>>>;
 
     /// Reads the redacted copy of an effective configuration from history. Returns `None` if no
     /// reachable store has it.
@@ -111,11 +98,7 @@ pub trait Backend: Send + Sync + 'static {
     /// # Errors
     ///
     /// Fails if the stored body cannot be read.
-    fn reported_json(
-        &self,
-        kind: ReportedKind,
-        body: ReportedBodyRef,
-    ) -> BoxFuture<'_, io::Result<Option<Value>>>;
+    fn reported_json(&self, kind: ReportedKind, body: ReportedBodyRef) -> BoxFuture<'_, io::Result<Option<Value>>>;
 
     /// Reads a page of an agent's history.
     ///
@@ -183,11 +166,7 @@ pub trait Backend: Send + Sync + 'static {
     /// # Errors
     ///
     /// Fails, without any change, if the cluster is unreachable or rejects the node.
-    fn join_cluster(
-        &self,
-        address: String,
-        token: String,
-    ) -> BoxFuture<'_, Result<(), ClusterError>>;
+    fn join_cluster(&self, address: String, token: String) -> BoxFuture<'_, Result<(), ClusterError>>;
 }
 
 /// The resource usage of each member, or the reason why it is unknown.
@@ -324,10 +303,7 @@ impl SubsystemHealth {
     /// Returns a healthy state.
     #[must_use]
     pub fn ok() -> SubsystemHealth {
-        SubsystemHealth {
-            state: SubsystemState::Ok,
-            reason: String::new(),
-        }
+        SubsystemHealth { state: SubsystemState::Ok, reason: String::new() }
     }
 }
 

@@ -28,10 +28,7 @@ impl BodyLimiter {
             return None;
         }
         counts.insert(Arc::clone(token), for_token + 1);
-        Some(BodySlot {
-            body_limiter: Arc::clone(self),
-            token: Arc::clone(token),
-        })
+        Some(BodySlot { body_limiter: Arc::clone(self), token: Arc::clone(token) })
     }
 }
 

@@ -34,9 +34,8 @@ impl FromRequestParts<Api> for RequestedUrl {
 
     async fn from_request_parts(parts: &mut Parts, _: &Api) -> Result<Self, Self::Rejection> {
         let ingress = Ingress::of(&parts.extensions);
-        let header_is_https = |name| {
-            single_header(&parts.headers, name).is_some_and(|value| value.starts_with("https"))
-        };
+        let header_is_https =
+            |name| single_header(&parts.headers, name).is_some_and(|value| value.starts_with("https"));
         let authority = host(&parts.uri, &parts.headers).and_then(|host| host.parse().ok());
         Ok(RequestedUrl {
             // `Origin` covers proxies that terminate TLS but do not set `X-Forwarded-Proto`. Forging `Origin` is
@@ -67,9 +66,7 @@ pub(super) fn cross_origin_error() -> Problem {
 }
 
 fn host<'a>(uri: &'a Uri, headers: &'a HeaderMap) -> Option<&'a str> {
-    uri.authority()
-        .map(Authority::as_str)
-        .or_else(|| single_header(headers, "host"))
+    uri.authority().map(Authority::as_str).or_else(|| single_header(headers, "host"))
 }
 
 /// Returns the value of a header that occurs exactly once.

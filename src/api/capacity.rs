@@ -128,16 +128,12 @@ struct UnmeasuredNode {
 
 /// Returns the OpenAPI operation of this module.
 pub(crate) fn operation() -> Operation {
-    Operation::get(
-        "/api/v1/capacity",
-        "show_capacity",
-        "Compare resource usage with its limits",
-    )
-    .tag("cluster")
-    .description("Asks every member and waits at most four seconds. Also works without a leader.")
-    .query::<NoQuery>()
-    .response::<Capacity>(200, "The usage of each resource")
-    .errors(&[Code::Unavailable])
+    Operation::get("/api/v1/capacity", "show_capacity", "Compare resource usage with its limits")
+        .tag("cluster")
+        .description("Asks every member and waits at most four seconds. Also works without a leader.")
+        .query::<NoQuery>()
+        .response::<Capacity>(200, "The usage of each resource")
+        .errors(&[Code::Unavailable])
 }
 
 /// `GET /capacity`.
@@ -150,38 +146,23 @@ pub(crate) async fn show(
     let (mut readings, mut incomplete) = (Vec::new(), Vec::new());
     for (node, result) in usage {
         match result {
-            Ok(measured) => {
-                readings.extend(measured.into_iter().map(|reading| (Some(node.0), reading)))
-            }
-            Err(reason) => incomplete.push(UnmeasuredNode {
-                node_id: node.0,
-                reason,
-            }),
+            Ok(measured) => readings.extend(measured.into_iter().map(|reading| (Some(node.0), reading))),
+            Err(reason) => incomplete.push(UnmeasuredNode { node_id: node.0, reason }),
         }
     }
     if let Some(BackupAge { age, max }) = BackupAge::of(&api) {
-        readings.push((
-            None,
-            Reading::new("backup_age", age.as_secs(), max.as_secs()),
-        ));
+        readings.push((None, Reading::new("backup_age", age.as_secs(), max.as_secs())));
     }
-    let items = RESOURCES
-        .iter()
-        .map(|resource| highest_usage(resource, &readings))
-        .collect();
+    let items = RESOURCES.iter().map(|resource| highest_usage(resource, &readings)).collect();
     Ok(Json(Capacity { items, incomplete }))
 }
 
 /// Returns the item for a resource, using the reading that is closest to its limit.
 fn highest_usage(resource: &Resource, readings: &[(Option<u64>, Reading)]) -> CapacityItem {
     let share_of = |reading: &Reading| reading.used as f64 / reading.limit.max(1) as f64;
-    let readings = readings
-        .iter()
-        .filter(|(_, reading)| reading.name == resource.name)
-        .map(|(node, reading)| (*node, reading));
-    let (node_id, highest) = readings
-        .max_by(|a, b| share_of(a.1).total_cmp(&share_of(b.1)))
-        .unzip();
+    let readings =
+        readings.iter().filter(|(_, reading)| reading.name == resource.name).map(|(node, reading)| (*node, reading));
+    let (node_id, highest) = readings.max_by(|a, b| share_of(a.1).total_cmp(&share_of(b.1))).unzip();
     CapacityItem {
         name: resource.name,
         used: highest.map(|reading| reading.used),

@@ -120,8 +120,8 @@ impl AgentCounts {
             let desired = view.fleet.desired(record).version;
             desired.is_some_and(|version| version.hash == hash)
         };
-        let has_failed = record.config.status == ConfigStatus::Failed
-            || record.config.failed_hash.is_some_and(is_desired);
+        let has_failed =
+            record.config.status == ConfigStatus::Failed || record.config.failed_hash.is_some_and(is_desired);
         self.config_failed += usize::from(has_failed);
     }
 }
@@ -202,9 +202,8 @@ pub(super) fn describe_node(
 ) -> ClusterNode {
     let record = view.fleet.node(id);
     let peer = view.fleet.peer(id);
-    let node_text = |field: fn(&records::Node) -> &Arc<str>| {
-        record.map_or_else(|| Arc::from(""), |node| field(node).clone())
-    };
+    let node_text =
+        |field: fn(&records::Node) -> &Arc<str>| record.map_or_else(|| Arc::from(""), |node| field(node).clone());
     ClusterNode {
         admin_address: node_text(|node| &node.admin_address),
         feature_level: peer.map(|peer| peer.level),
@@ -215,11 +214,7 @@ pub(super) fn describe_node(
         name: node_text(|node| &node.name),
         opamp_address: node_text(|node| &node.opamp_address),
         peer_address: peer.map(|peer| peer.address.clone()),
-        role: if status.voters.contains(&id) {
-            "voter"
-        } else {
-            "learner"
-        },
+        role: if status.voters.contains(&id) { "voter" } else { "learner" },
         sessions,
         version: node_text(|node| &node.version),
     }
@@ -238,10 +233,7 @@ fn lag(view: &View, status: &RaftStatus, progress: &Progress, id: NodeId) -> Opt
 }
 
 /// Counts valid sessions by node and agents by state, yielding periodically.
-async fn count_agents(
-    view: &View,
-    presenter: &AgentPresenter<'_>,
-) -> (BTreeMap<NodeId, usize>, AgentCounts) {
+async fn count_agents(view: &View, presenter: &AgentPresenter<'_>) -> (BTreeMap<NodeId, usize>, AgentCounts) {
     let (mut sessions_by_node, mut agents_by_state) = (BTreeMap::new(), AgentCounts::default());
     let mut after = None;
     loop {

@@ -109,12 +109,8 @@ impl NewAction {
     /// Validates the action and returns it with the capability bits that it requires.
     fn into_action(self) -> Result<(Action, u64), Problem> {
         match (self.restart, self.push_config, self.custom_message) {
-            (Some(NoOptions {}), None, None) => {
-                Ok((Action::Restart, agent::ACCEPTS_RESTART_COMMAND))
-            }
-            (None, Some(NoOptions {}), None) => {
-                Ok((Action::PushConfig, agent::ACCEPTS_REMOTE_CONFIG))
-            }
+            (Some(NoOptions {}), None, None) => Ok((Action::Restart, agent::ACCEPTS_RESTART_COMMAND)),
+            (None, Some(NoOptions {}), None) => Ok((Action::PushConfig, agent::ACCEPTS_REMOTE_CONFIG)),
             (None, None, Some(message)) => Ok((message.into_action()?, 0)),
             _ => Err(Problem::at(
                 Code::ValidationFailed,
@@ -129,38 +125,23 @@ impl NewMessage {
     fn into_action(self) -> Result<Action, Problem> {
         let invalid = |pointer, text: &str| Problem::at(Code::ValidationFailed, pointer, text);
         if self.capability.is_empty() {
-            return Err(invalid(
-                "/action/custom_message/capability",
-                "the capability must not be empty",
-            ));
+            return Err(invalid("/action/custom_message/capability", "the capability must not be empty"));
         }
-        let data = BASE64_STANDARD.decode(self.data_base64).map_err(|_| {
-            invalid(
-                "/action/custom_message/data_base64",
-                "the data is not base64",
-            )
-        })?;
-        Ok(Action::CustomMessage {
-            capability: self.capability.into(),
-            message_type: self.r#type.into(),
-            data,
-        })
+        let data = BASE64_STANDARD
+            .decode(self.data_base64)
+            .map_err(|_| invalid("/action/custom_message/data_base64", "the data is not base64"))?;
+        Ok(Action::CustomMessage { capability: self.capability.into(), message_type: self.r#type.into(), data })
     }
 }
 
 /// Converts `expires_in_seconds` to milliseconds.
 fn expiry_ms(seconds: Option<u64>) -> Result<u64, Problem> {
-    let expiry_ms = seconds
-        .unwrap_or(DEFAULT_EXPIRY_SECONDS)
-        .saturating_mul(1000);
+    let expiry_ms = seconds.unwrap_or(DEFAULT_EXPIRY_SECONDS).saturating_mul(1000);
     if !(EXPIRY_MIN_MS..=EXPIRY_MAX_MS).contains(&expiry_ms) {
         return Err(Problem::at(
             Code::ValidationFailed,
             "/expires_in_seconds",
-            format_args!(
-                "expires_in_seconds must be from 1 to {}",
-                EXPIRY_MAX_MS / 1000
-            ),
+            format_args!("expires_in_seconds must be from 1 to {}", EXPIRY_MAX_MS / 1000),
         ));
     }
     Ok(expiry_ms)
@@ -178,20 +159,11 @@ pub(crate) async fn create(
     let expires_in_ms = expiry_ms(form.expires_in_seconds)?;
     let (target_choice, chosen_agents) = form.target.resolve(&api).await?;
     let index = api.index().await?;
-    let recipients = Recipients::of(
-        &index,
-        &chosen_agents,
-        target_choice.waits_for_disconnected(),
-        &action,
-        required_capabilities,
-    )
-    .await;
+    let recipients =
+        Recipients::of(&index, &chosen_agents, target_choice.waits_for_disconnected(), &action, required_capabilities)
+            .await;
     // A replayed request returns its original result, even if more agents match by now.
-    let key = write
-        .origin
-        .idempotency
-        .as_ref()
-        .map(|idempotency| RowKey::Idempotency(idempotency.key.clone()));
+    let key = write.origin.idempotency.as_ref().map(|idempotency| RowKey::Idempotency(idempotency.key.clone()));
     let is_replay = key.is_some_and(|key| api.backend.view().fleet.row(&key).is_some());
     if query.is_dry_run() || !is_replay {
         recipients.check_max_affected(query.max_affected())?;
@@ -213,10 +185,7 @@ pub(crate) async fn create(
     let dispatch = target::add_agents(&api, &write, dispatch, &recipients.agents).await?;
     if let Target::Agent(uid) = &dispatch.target {
         let view = api.backend.view();
-        let session = view
-            .fleet
-            .agent(*uid)
-            .and_then(|record| view.fleet.valid_session(record));
+        let session = view.fleet.agent(*uid).and_then(|record| view.fleet.valid_session(record));
         let owner = session.map(|session| session.node);
         crate::telemetry::dispatches::count_accepted(owner, api.backend.status().node);
     } else {
@@ -226,22 +195,13 @@ pub(crate) async fn create(
     let location = format!("/api/v1/dispatches/{}", dispatch.id);
     let page = first_delivery_page(&dispatch)?;
     let body = describe_dispatch(&api.backend.view(), &dispatch, &page, None);
-    Ok((
-        StatusCode::ACCEPTED,
-        [(header::LOCATION, location)],
-        Json(body),
-    )
-        .into_response())
+    Ok((StatusCode::ACCEPTED, [(header::LOCATION, location)], Json(body)).into_response())
 }
 
 /// Completes a dispatch that matches no agent, so that the response already shows it as done.
 ///
 /// The delivery task expands all other dispatches. It also completes this one if a proposal fails here.
-async fn finish_if_unmatched(
-    api: &Api,
-    write: &WriteRequest,
-    created: Arc<Dispatch>,
-) -> Arc<Dispatch> {
+async fn finish_if_unmatched(api: &Api, write: &WriteRequest, created: Arc<Dispatch>) -> Arc<Dispatch> {
     let Target::Selector(selector) = &created.target else {
         return created;
     };
@@ -281,11 +241,7 @@ async fn finish_if_unmatched(
 }
 
 fn first_delivery_page(dispatch: &Dispatch) -> Result<PageRequest, Problem> {
-    PageRequest::new(
-        ListKind::Deliveries,
-        None,
-        &[Some(&dispatch.id.to_string())],
-    )
+    PageRequest::new(ListKind::Deliveries, None, &[Some(&dispatch.id.to_string())])
 }
 
 /// `GET /dispatches`, newest first, without deliveries.
@@ -302,27 +258,18 @@ pub(crate) async fn list(
         }
     };
     let view = api.backend.view();
-    let (items, next_token) = take(view.fleet.dispatches(before), &page, |dispatch| {
-        dispatch.id.0.to_be_bytes()
-    });
+    let (items, next_token) = take(view.fleet.dispatches(before), &page, |dispatch| dispatch.id.0.to_be_bytes());
     Ok(Json(DispatchList {
         applied_index: view.applied_index,
         r#continue: next_token,
-        items: items
-            .into_iter()
-            .map(|item| DispatchSummary::of(item))
-            .collect(),
+        items: items.into_iter().map(|item| DispatchSummary::of(item)).collect(),
     }))
 }
 
 fn parse_id(text: &str) -> Result<DispatchId, Problem> {
-    text.parse::<u64>().map(DispatchId).map_err(|_| {
-        Problem::at(
-            Code::InvalidParameter,
-            "/path/id",
-            "the dispatch ID must be a number",
-        )
-    })
+    text.parse::<u64>()
+        .map(DispatchId)
+        .map_err(|_| Problem::at(Code::InvalidParameter, "/path/id", "the dispatch ID must be a number"))
 }
 
 /// `GET /dispatches/{id}` with a page of deliveries in uid order.
@@ -333,12 +280,11 @@ pub(crate) async fn show(
 ) -> Result<Json<DispatchBody>, Problem> {
     let id = parse_id(&id)?;
     let view = api.backend.view();
-    let dispatch = view.fleet.dispatch(id).cloned().ok_or_else(|| {
-        Problem::new(
-            Code::DispatchNotFound,
-            format_args!("there is no dispatch {id}"),
-        )
-    })?;
+    let dispatch = view
+        .fleet
+        .dispatch(id)
+        .cloned()
+        .ok_or_else(|| Problem::new(Code::DispatchNotFound, format_args!("there is no dispatch {id}")))?;
     let limit = query.limit.as_deref();
     let page = PageRequest::new(ListKind::Deliveries, limit, &[Some(&id.to_string())])?;
     let after = page
@@ -368,12 +314,11 @@ pub(crate) async fn cancel(
         committed = api.backend.propose(write.step_origin(), proposal()).await?;
     }
     let view = api.backend.view();
-    let dispatch = view.fleet.dispatch(id).cloned().ok_or_else(|| {
-        Problem::new(
-            Code::DispatchNotFound,
-            format_args!("there is no dispatch {id}"),
-        )
-    })?;
+    let dispatch = view
+        .fleet
+        .dispatch(id)
+        .cloned()
+        .ok_or_else(|| Problem::new(Code::DispatchNotFound, format_args!("there is no dispatch {id}")))?;
     let page = first_delivery_page(&dispatch)?;
     Ok(Json(describe_dispatch(&view, &dispatch, &page, None)))
 }

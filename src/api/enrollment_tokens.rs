@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_raft::fleet::limits::{
-    SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX,
-    SERVER_LABELS_MAX, TOKEN_USES_MAX,
+    SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX, SERVER_LABELS_MAX,
+    TOKEN_USES_MAX,
 };
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{CreateEnrollmentToken, DeleteEnrollmentToken, Proposal};
@@ -25,9 +25,7 @@ use super::openapi::Operation;
 use super::paging::{ListKind, PageRequest, take};
 use super::problem::{Code, Problem};
 use super::reject::outcome_error;
-use super::tokens::{
-    TokenExpiry, TokenListQuery, decode_after_id, generate_secret, validate_token_name,
-};
+use super::tokens::{TokenExpiry, TokenListQuery, decode_after_id, generate_secret, validate_token_name};
 use crate::access::secrets;
 use crate::view::timestamp::rfc3339;
 
@@ -89,31 +87,22 @@ const COLLECTION_PATH: &str = "/api/v1/enrollment-tokens";
 /// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
-        Operation::get(
-            COLLECTION_PATH,
-            "list_enrollment_tokens",
-            "List enrollment tokens by ID",
-        )
-        .query::<TokenListQuery>()
-        .response::<EnrollmentTokenList>(200, "A page of results"),
-        Operation::write(
-            Method::POST,
-            COLLECTION_PATH,
-            "create_enrollment_token",
-            "Create an enrollment token",
-        )
-        .description(
-            "The secret is returned only in this response. `uses` counts distinct agents. \
+        Operation::get(COLLECTION_PATH, "list_enrollment_tokens", "List enrollment tokens by ID")
+            .query::<TokenListQuery>()
+            .response::<EnrollmentTokenList>(200, "A page of results"),
+        Operation::write(Method::POST, COLLECTION_PATH, "create_enrollment_token", "Create an enrollment token")
+            .description(
+                "The secret is returned only in this response. `uses` counts distinct agents. \
              Expiry only prevents new enrollments. \
              A token that lasts more than 24 hours needs the role `admin`.",
-        )
-        .json_body::<NewEnrollmentToken>(&json!({
-            "name": "factory",
-            "uses": 100,
-            "ttl_seconds": 86400,
-            "labels": {"env": "prod"},
-        }))
-        .response::<EnrollmentTokenBody>(201, "The token"),
+            )
+            .json_body::<NewEnrollmentToken>(&json!({
+                "name": "factory",
+                "uses": 100,
+                "ttl_seconds": 86400,
+                "labels": {"env": "prod"},
+            }))
+            .response::<EnrollmentTokenBody>(201, "The token"),
         Operation::write(
             Method::DELETE,
             "/api/v1/enrollment-tokens/{id}",
@@ -137,15 +126,8 @@ pub(crate) async fn list(
     let now = api.backend.now();
     let tokens = view.fleet.enrollment_tokens(after.as_deref());
     let (items, next) = take(tokens, &page, |token| token.id.as_bytes());
-    let items = items
-        .into_iter()
-        .map(|token| to_body(&view, now, token))
-        .collect();
-    Ok(Json(EnrollmentTokenList {
-        applied_index: view.applied_index,
-        r#continue: next,
-        items,
-    }))
+    let items = items.into_iter().map(|token| to_body(&view, now, token)).collect();
+    Ok(Json(EnrollmentTokenList { applied_index: view.applied_index, r#continue: next, items }))
 }
 
 /// `POST /enrollment-tokens`.
@@ -155,9 +137,7 @@ pub(crate) async fn create(
     write: WriteRequest,
 ) -> Result<Response, Problem> {
     let form: NewEnrollmentToken = write.json()?;
-    let is_short_lived = form
-        .ttl_seconds
-        .is_some_and(|seconds| seconds <= OPERATOR_TTL_SECONDS_MAX);
+    let is_short_lived = form.ttl_seconds.is_some_and(|seconds| seconds <= OPERATOR_TTL_SECONDS_MAX);
     if reader.caller.role < Role::Admin && !is_short_lived {
         return Err(Problem::at(
             Code::Forbidden,
@@ -167,16 +147,11 @@ pub(crate) async fn create(
     }
     let now = api.backend.now();
     let expiry = TokenExpiry::of(form.ttl_seconds, &api.backend.view(), now)?;
-    if form
-        .uses
-        .is_some_and(|uses| !(1..=TOKEN_USES_MAX).contains(&uses))
-    {
+    if form.uses.is_some_and(|uses| !(1..=TOKEN_USES_MAX).contains(&uses)) {
         return Err(Problem::at(
             Code::ValidationFailed,
             "/uses",
-            format_args!(
-                "uses must be from 1 to {TOKEN_USES_MAX}; omit it to allow any number of agents"
-            ),
+            format_args!("uses must be from 1 to {TOKEN_USES_MAX}; omit it to allow any number of agents"),
         ));
     }
     let (secret, id) = generate_secret(&api);
@@ -220,10 +195,7 @@ pub(crate) async fn delete(
 
 /// Validates the server labels of a token and returns them sorted by key.
 fn validate_labels(requested: BTreeMap<String, String>) -> Result<Labels, Problem> {
-    let bytes: usize = requested
-        .iter()
-        .map(|(key, value)| key.len() + value.len())
-        .sum();
+    let bytes: usize = requested.iter().map(|(key, value)| key.len() + value.len()).sum();
     if requested.len() > SERVER_LABELS_MAX || bytes > SERVER_LABELS_BYTES_MAX {
         return Err(Problem::at(
             Code::ValidationFailed,
@@ -234,8 +206,7 @@ fn validate_labels(requested: BTreeMap<String, String>) -> Result<Labels, Proble
             ),
         ));
     }
-    let is_valid_text =
-        |text: &str, max: usize| text.len() <= max && !text.chars().any(char::is_control);
+    let is_valid_text = |text: &str, max: usize| text.len() <= max && !text.chars().any(char::is_control);
     let is_invalid_label = |(key, value): &(&String, &String)| {
         key.is_empty()
             || !is_valid_text(key, SERVER_LABEL_KEY_BYTES_MAX)
@@ -251,18 +222,12 @@ fn validate_labels(requested: BTreeMap<String, String>) -> Result<Labels, Proble
             ),
         ));
     }
-    Ok(requested
-        .into_iter()
-        .map(|(key, value)| (key.into(), value.into()))
-        .collect())
+    Ok(requested.into_iter().map(|(key, value)| (key.into(), value.into())).collect())
 }
 
 fn to_body(view: &View, now: Now, token: &EnrollmentToken) -> EnrollmentTokenBody {
     let used = view.fleet.enrolled_agent_count(&token.id);
-    let state = if token
-        .expires_at_ms
-        .is_some_and(|at| at <= view.fleet.deadline_ms(now.fleet_ms))
-    {
+    let state = if token.expires_at_ms.is_some_and(|at| at <= view.fleet.deadline_ms(now.fleet_ms)) {
         "expired"
     } else if token.uses.is_some_and(|uses| used >= uses) {
         "spent"

@@ -84,11 +84,7 @@ impl WriteRequest {
     /// # Errors
     ///
     /// Fails if the proposal could not be committed.
-    pub(crate) async fn propose(
-        &self,
-        api: &Api,
-        proposal: Proposal,
-    ) -> Result<Committed, Problem> {
+    pub(crate) async fn propose(&self, api: &Api, proposal: Proposal) -> Result<Committed, Problem> {
         let audited = proposal.by_operator(self.client.0.to_string().into());
         let committed = api.backend.propose(self.origin.clone(), audited).await?;
         Ok(committed)
@@ -106,9 +102,7 @@ impl WriteRequest {
             return Ok(None);
         };
         match fleet.row(&RowKey::Idempotency(Arc::clone(&supplied.key))) {
-            Some(Row::Idempotency(row)) if row.digest == supplied.digest => {
-                Ok(Some(row.outcome.clone()))
-            }
+            Some(Row::Idempotency(row)) if row.digest == supplied.digest => Ok(Some(row.outcome.clone())),
             Some(_) => Err(Rejection::KeyReused.into()),
             None => Ok(None),
         }
@@ -117,10 +111,7 @@ impl WriteRequest {
     /// Returns the origin for an additional step of this request: a proposal that is safe to repeat, and therefore
     /// carries no idempotency key.
     pub(crate) fn step_origin(&self) -> Origin {
-        Origin {
-            idempotency: None,
-            ..self.origin.clone()
-        }
+        Origin { idempotency: None, ..self.origin.clone() }
     }
 }
 
@@ -137,10 +128,7 @@ fn media_type(headers: &HeaderMap) -> String {
 pub(super) fn json<T: DeserializeOwned>(headers: &HeaderMap, body: &[u8]) -> Result<T, Problem> {
     let media = media_type(headers);
     if media != "application/json" && !media.ends_with("+json") {
-        return Err(Problem::new(
-            Code::UnsupportedMediaType,
-            "send the body as application/json",
-        ));
+        return Err(Problem::new(Code::UnsupportedMediaType, "send the body as application/json"));
     }
     parse_json_object(body)
 }
@@ -149,10 +137,7 @@ pub(super) fn json<T: DeserializeOwned>(headers: &HeaderMap, body: &[u8]) -> Res
 fn parse_json_object<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     // Serde would also deserialize a struct from an array of its fields.
     if body.trim_ascii_start().starts_with(b"[") {
-        return Err(Problem::new(
-            Code::ValidationFailed,
-            "the body must be a JSON object",
-        ));
+        return Err(Problem::new(Code::ValidationFailed, "the body must be a JSON object"));
     }
     serde_json::from_slice(body).map_err(|error| {
         let code = match error.classify() {
@@ -180,11 +165,7 @@ impl FromRequest<Api> for WriteRequest {
 
 impl WriteRequest {
     /// Receives a request whose body may have up to `bytes_max` bytes.
-    pub(crate) async fn receive(
-        request: Request,
-        api: &Api,
-        bytes_max: usize,
-    ) -> Result<WriteRequest, Problem> {
+    pub(crate) async fn receive(request: Request, api: &Api, bytes_max: usize) -> Result<WriteRequest, Problem> {
         let (parts, body) = request.into_parts();
         let caller = extension::<Caller>(&parts)?;
         let request_id = extension::<RequestId>(&parts)?.0;
@@ -293,10 +274,7 @@ fn reject_content_encoding(headers: &HeaderMap) -> Result<(), Problem> {
         "/headers/content-encoding",
         "send the body without a content encoding",
     );
-    Err(problem.header(
-        header::ACCEPT_ENCODING,
-        HeaderValue::from_static("identity"),
-    ))
+    Err(problem.header(header::ACCEPT_ENCODING, HeaderValue::from_static("identity")))
 }
 
 /// Reads a body within the size and time limits. An excessive `Content-Length` fails immediately.
@@ -306,12 +284,7 @@ pub(super) async fn read_body(
     bytes_max: usize,
     timeout: Duration,
 ) -> Result<Bytes, Problem> {
-    let too_large = || {
-        Problem::new(
-            Code::PayloadTooLarge,
-            format_args!("the body must not exceed {bytes_max} bytes"),
-        )
-    };
+    let too_large = || Problem::new(Code::PayloadTooLarge, format_args!("the body must not exceed {bytes_max} bytes"));
     let declared_length = headers
         .get(header::CONTENT_LENGTH)
         .and_then(|value| value.to_str().ok())
@@ -326,10 +299,9 @@ pub(super) async fn read_body(
             format_args!("the body did not arrive within {} s", timeout.as_secs()),
         )),
         Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large()),
-        Ok(Err(error)) => Err(Problem::new(
-            Code::InvalidParameter,
-            format_args!("the body could not be read: {error}"),
-        )),
+        Ok(Err(error)) => {
+            Err(Problem::new(Code::InvalidParameter, format_args!("the body could not be read: {error}")))
+        }
         Ok(Ok(body)) => Ok(body.to_bytes()),
     }
 }
@@ -345,11 +317,7 @@ impl<T: DeserializeOwned + Send> FromRequestParts<Api> for QueryParams<T> {
     async fn from_request_parts(parts: &mut Parts, _api: &Api) -> Result<QueryParams<T>, Problem> {
         match Query::<T>::try_from_uri(&parts.uri) {
             Ok(Query(params)) => Ok(QueryParams(params)),
-            Err(rejection) => Err(Problem::at(
-                Code::InvalidParameter,
-                "/query",
-                rejection.body_text(),
-            )),
+            Err(rejection) => Err(Problem::at(Code::InvalidParameter, "/query", rejection.body_text())),
         }
     }
 }
@@ -364,11 +332,7 @@ impl<T: DeserializeOwned + Send> FromRequestParts<Api> for PathParams<T> {
     async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<PathParams<T>, Problem> {
         match Path::<T>::from_request_parts(parts, api).await {
             Ok(Path(segments)) => Ok(PathParams(segments)),
-            Err(rejection) => Err(Problem::at(
-                Code::InvalidParameter,
-                "/path",
-                rejection.body_text(),
-            )),
+            Err(rejection) => Err(Problem::at(Code::InvalidParameter, "/path", rejection.body_text())),
         }
     }
 }

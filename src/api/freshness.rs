@@ -73,10 +73,7 @@ fn split_consistent(uri: &Uri) -> Result<(bool, Uri), Problem> {
             }
         };
     }
-    let rest: Vec<&str> = query
-        .split('&')
-        .filter(|part| !is_consistent_param(part))
-        .collect();
+    let rest: Vec<&str> = query.split('&').filter(|part| !is_consistent_param(part)).collect();
     let path = match rest.is_empty() {
         true => uri.path().to_owned(),
         false => format!("{}?{}", uri.path(), rest.join("&")),
@@ -103,15 +100,9 @@ mod tests {
             ("/a", Some((false, "/a"))),
             ("/a?limit=3", Some((false, "/a?limit=3"))),
             ("/a?consistent=true", Some((true, "/a"))),
-            (
-                "/a?q=x&consistent=true&limit=3",
-                Some((true, "/a?q=x&limit=3")),
-            ),
+            ("/a?q=x&consistent=true&limit=3", Some((true, "/a?q=x&limit=3"))),
             ("/a?consistent=false", Some((false, "/a"))),
-            (
-                "/a?inconsistent=true",
-                Some((false, "/a?inconsistent=true")),
-            ),
+            ("/a?inconsistent=true", Some((false, "/a?inconsistent=true"))),
             ("/a?consistent=yes", None),
             ("/a?consistent", None),
         ];

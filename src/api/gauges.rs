@@ -80,12 +80,9 @@ async fn update_gauges(api: &Api) {
         metrics::gauge!(names::BACKUP_AGE_MAX).set(backup.max);
     }
     let health = api.backend.health();
-    for (part, state) in [
-        ("raft", &health.raft),
-        ("storage", &health.storage),
-        ("history", &health.history),
-        ("opamp", &health.opamp),
-    ] {
+    for (part, state) in
+        [("raft", &health.raft), ("storage", &health.storage), ("history", &health.history), ("opamp", &health.opamp)]
+    {
         metrics::gauge!(names::HEALTH_STATE, "part" => part).set(severity(state));
     }
     set_rollout_gauges(&api.backend.view().fleet);
@@ -108,8 +105,7 @@ fn set_replication_lag(status: &RaftStatus) {
     for peer in members.filter(|peer| **peer != status.node) {
         let confirmed = status.matched.iter().find(|(node, _)| node == peer);
         let lag = confirmed.map_or(0, |(_, index)| status.last_log_index.saturating_sub(*index));
-        metrics::gauge!(names::RAFT_REPLICATION_LAG, "peer" => peer.0.to_string())
-            .set(to_gauge(lag));
+        metrics::gauge!(names::RAFT_REPLICATION_LAG, "peer" => peer.0.to_string()).set(to_gauge(lag));
     }
 }
 
@@ -119,9 +115,7 @@ async fn count_fleet(api: &Api) -> GaugeCounts {
     let presenter = AgentPresenter::new(api, &view);
     let fleet = &view.fleet;
     // Count only groups whose next version is quarantined. A reverted or replaced version needs no attention.
-    let blocked_groups = fleet
-        .groups(None)
-        .filter(|group| fleet.is_next_quarantined(group));
+    let blocked_groups = fleet.groups(None).filter(|group| fleet.is_next_quarantined(group));
     let mut counts = GaugeCounts {
         quarantined_groups: u32::try_from(blocked_groups.count()).unwrap_or(u32::MAX),
         ..GaugeCounts::default()
@@ -148,9 +142,7 @@ fn count_agent(
     presenter: &AgentPresenter<'_>,
     (fleet, local_node): (&Fleet, NodeId),
 ) {
-    let session = fleet
-        .valid_session(record)
-        .filter(|session| session.node == local_node);
+    let session = fleet.valid_session(record).filter(|session| session.node == local_node);
     match session.map(|session| session.transport) {
         Some(Transport::WebSocket) => counts.websocket_sessions += 1,
         Some(Transport::Http) => counts.http_sessions += 1,
@@ -190,17 +182,12 @@ fn count_config(counts: &mut GaugeCounts, record: &AgentRecord, drifted: bool) {
 }
 
 fn set_agent_gauges(counts: &GaugeCounts) {
-    for (state, count) in [
-        ("connected", counts.connected),
-        ("stale", counts.stale),
-        ("disconnected", counts.disconnected),
-    ] {
+    for (state, count) in
+        [("connected", counts.connected), ("stale", counts.stale), ("disconnected", counts.disconnected)]
+    {
         metrics::gauge!(names::AGENTS, "state" => state).set(f64::from(count));
     }
-    for (transport, count) in [
-        ("websocket", counts.websocket_sessions),
-        ("http", counts.http_sessions),
-    ] {
+    for (transport, count) in [("websocket", counts.websocket_sessions), ("http", counts.http_sessions)] {
         metrics::gauge!(names::ACTIVE_SESSIONS, "transport" => transport).set(f64::from(count));
     }
     for (status, count) in [
@@ -227,10 +214,7 @@ fn severity(part: &SubsystemHealth) -> f64 {
 }
 
 /// Converts an index or term to a gauge value. Both stay far below 2^53, so no precision is lost.
-#[expect(
-    clippy::cast_precision_loss,
-    reason = "gauges are floats, and these numbers stay below 2^53"
-)]
+#[expect(clippy::cast_precision_loss, reason = "gauges are floats, and these numbers stay below 2^53")]
 fn to_gauge(number: u64) -> f64 {
     number as f64
 }

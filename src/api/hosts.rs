@@ -42,10 +42,7 @@ impl Hosts {
         let headers = headers.get_all(header::HOST).iter();
         // A non-ASCII value becomes the empty name, which is rejected.
         let headers = headers.map(|value| value.to_str().unwrap_or_default());
-        authority
-            .into_iter()
-            .chain(headers)
-            .all(|name| self.allows_name(name))
+        authority.into_iter().chain(headers).all(|name| self.allows_name(name))
     }
 
     fn allows_name(&self, name: &str) -> bool {
@@ -79,10 +76,7 @@ mod tests {
     fn allows(hosts: &Hosts, uri: &str, headers: &[&str]) -> bool {
         let mut map = HeaderMap::new();
         for host in headers {
-            map.append(
-                header::HOST,
-                HeaderValue::from_str(host).expect("the host should be a valid header"),
-            );
+            map.append(header::HOST, HeaderValue::from_str(host).expect("the host should be a valid header"));
         }
         hosts.allows(&uri.parse().expect("the URI should be valid"), &map)
     }
@@ -105,10 +99,7 @@ mod tests {
             assert!(allows(&hosts, "/", &[name]), "{name}");
             assert!(allows(&hosts, &format!("http://{name}/"), &[]), "{name}");
         }
-        assert!(
-            allows(&hosts, "/", &[]),
-            "HTTP/1.0 health checks send no host"
-        );
+        assert!(allows(&hosts, "/", &[]), "HTTP/1.0 health checks send no host");
     }
 
     #[test]

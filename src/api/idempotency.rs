@@ -47,10 +47,7 @@ pub fn idempotency(
         }
         (Some(_), Some(_)) => return Err(invalid_key_error()),
     };
-    Ok(Idempotency {
-        key,
-        digest: digest(request),
-    })
+    Ok(Idempotency { key, digest: digest(request) })
 }
 
 /// Returns the stored form of a key: a fixed-length hash of `scope` and `key`.
@@ -63,10 +60,7 @@ fn scoped_key(scope: &str, key: &str) -> Arc<str> {
 
 /// Derives the key for one of several proposals that a request makes.
 pub(crate) fn key_for_step(request: &Idempotency, step: &str) -> Idempotency {
-    Idempotency {
-        key: scoped_key(&request.key, step),
-        digest: request.digest,
-    }
+    Idempotency { key: scoped_key(&request.key, step), digest: request.digest }
 }
 
 fn is_valid_key(key: &str) -> bool {
@@ -77,9 +71,7 @@ fn invalid_key_error() -> Problem {
     Problem::at(
         Code::IdempotencyKeyInvalid,
         "/headers/idempotency-key",
-        format_args!(
-            "the key must be one header of 1 to {KEY_BYTES_MAX} printable ASCII characters"
-        ),
+        format_args!("the key must be one header of 1 to {KEY_BYTES_MAX} printable ASCII characters"),
     )
 }
 
@@ -109,13 +101,8 @@ mod tests {
 
     use super::*;
 
-    const REQUEST: RequestFingerprint<'static> = RequestFingerprint {
-        method: "POST",
-        path: "/a",
-        query: "",
-        token_id: "5eb1",
-        body: b"x",
-    };
+    const REQUEST: RequestFingerprint<'static> =
+        RequestFingerprint { method: "POST", path: "/a", query: "", token_id: "5eb1", body: b"x" };
 
     fn with_key(key: &str) -> Result<Idempotency, Problem> {
         let mut headers = HeaderMap::new();
@@ -139,10 +126,7 @@ mod tests {
     fn empty_long_and_repeated_keys_are_refused() {
         assert!(with_key(&"k".repeat(128)).is_ok());
         for bad in ["", &"k".repeat(129)] {
-            assert_eq!(
-                with_key(bad).unwrap_err().code(),
-                Code::IdempotencyKeyInvalid
-            );
+            assert_eq!(with_key(bad).unwrap_err().code(), Code::IdempotencyKeyInvalid);
         }
         let mut headers = HeaderMap::new();
         headers.append(HEADER, HeaderValue::from_static("a"));
@@ -154,31 +138,12 @@ mod tests {
     fn each_field_of_the_request_changes_the_digest() {
         let base = digest(REQUEST);
         for other in [
-            RequestFingerprint {
-                method: "PUT",
-                ..REQUEST
-            },
-            RequestFingerprint {
-                path: "/b",
-                ..REQUEST
-            },
-            RequestFingerprint {
-                query: "q",
-                ..REQUEST
-            },
-            RequestFingerprint {
-                token_id: "other",
-                ..REQUEST
-            },
-            RequestFingerprint {
-                body: b"y",
-                ..REQUEST
-            },
-            RequestFingerprint {
-                path: "/",
-                query: "a",
-                ..REQUEST
-            },
+            RequestFingerprint { method: "PUT", ..REQUEST },
+            RequestFingerprint { path: "/b", ..REQUEST },
+            RequestFingerprint { query: "q", ..REQUEST },
+            RequestFingerprint { token_id: "other", ..REQUEST },
+            RequestFingerprint { body: b"y", ..REQUEST },
+            RequestFingerprint { path: "/", query: "a", ..REQUEST },
         ] {
             assert_ne!(digest(other), base, "{other:?}");
         }

@@ -86,8 +86,7 @@ impl Api {
         &self,
         query: impl FnOnce(Arc<AgentIndex>) -> T + Send + 'static,
     ) -> Result<T, Problem> {
-        let limiter_permit =
-            OptionFuture::from(self.scan_limiter.clone().map(Semaphore::acquire_owned)).await;
+        let limiter_permit = OptionFuture::from(self.scan_limiter.clone().map(Semaphore::acquire_owned)).await;
         let permit = Arc::clone(&self.live.scan_permits).acquire_owned().await;
         let index = self.index().await?;
         blocking(move || {
@@ -99,18 +98,13 @@ impl Api {
 }
 
 /// Runs work on a blocking thread.
-pub(super) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, Problem> {
+pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
     let result = Tasks::new().spawn_blocking(work).await;
     result.map_err(|error| Problem::new(Code::Internal, error))
 }
 
 impl From<&AgentIndex> for View {
     fn from(index: &AgentIndex) -> Self {
-        Self {
-            fleet: index.fleet.clone(),
-            applied_index: index.applied_index,
-        }
+        Self { fleet: index.fleet.clone(), applied_index: index.applied_index }
     }
 }

@@ -100,11 +100,7 @@ pub struct Api {
 impl Api {
     /// Creates the API for a node.
     #[must_use]
-    pub fn new(
-        backend: Arc<dyn backend::Backend>,
-        settings: settings::Settings,
-        journal: Arc<Journal>,
-    ) -> Api {
+    pub fn new(backend: Arc<dyn backend::Backend>, settings: settings::Settings, journal: Arc<Journal>) -> Api {
         let request_permits = Arc::new(Semaphore::new(settings.limits.concurrent_calls));
         let snapshots = Arc::new(cluster::snapshots::Snapshots::new(&settings.limits));
         Api {

@@ -80,24 +80,18 @@ impl PageRequest {
     /// # Errors
     ///
     /// Returns 400 if `limit` is not a number from 1 to 1000.
-    pub fn new(
-        list: ListKind,
-        limit: Option<&str>,
-        filters: &[Option<&str>],
-    ) -> Result<PageRequest, Problem> {
+    pub fn new(list: ListKind, limit: Option<&str>, filters: &[Option<&str>]) -> Result<PageRequest, Problem> {
         let limit = match limit {
             None => LIMIT_DEFAULT,
-            Some(text) => text
-                .parse::<usize>()
-                .ok()
-                .filter(|limit| (1..=LIMIT_MAX).contains(limit))
-                .ok_or_else(|| {
+            Some(text) => {
+                text.parse::<usize>().ok().filter(|limit| (1..=LIMIT_MAX).contains(limit)).ok_or_else(|| {
                     Problem::at(
                         Code::InvalidParameter,
                         "/query/limit",
                         format_args!("limit must be a number from 1 to {LIMIT_MAX}"),
                     )
-                })?,
+                })?
+            }
         };
         let mut hasher = Sha256::new();
         for filter in filters {
@@ -110,11 +104,7 @@ impl PageRequest {
                 }
             }
         }
-        Ok(PageRequest {
-            list,
-            filter_hash: digest_prefix(&hasher.finalize()),
-            limit,
-        })
+        Ok(PageRequest { list, filter_hash: digest_prefix(&hasher.finalize()), limit })
     }
 
     /// Encodes a token that continues after `key`.
@@ -142,9 +132,7 @@ impl PageRequest {
         if token.len() > TOKEN_CHARS_MAX {
             return Err(invalid("the token is too long"));
         }
-        let bytes = URL_SAFE_NO_PAD
-            .decode(token)
-            .map_err(|_| invalid("the token is malformed"))?;
+        let bytes = URL_SAFE_NO_PAD.decode(token).map_err(|_| invalid("the token is malformed"))?;
         if bytes.len() < OVERHEAD_BYTES {
             return Err(invalid("the token is malformed"));
         }
@@ -154,9 +142,7 @@ impl PageRequest {
             return Err(invalid("the token is malformed"));
         }
         if body[1] != self.list as u8 || body[2..2 + FILTER_HASH_BYTES] != self.filter_hash {
-            return Err(invalid(
-                "the token was issued for another list or other filters",
-            ));
+            return Err(invalid("the token was issued for another list or other filters"));
         }
         Ok(Some(body[2 + FILTER_HASH_BYTES..].to_vec()))
     }
@@ -164,11 +150,7 @@ impl PageRequest {
     /// Returns the error for a malformed key, which only a forged token can contain.
     #[must_use]
     pub fn invalid_token(&self) -> Problem {
-        Problem::at(
-            Code::ContinueInvalid,
-            "/query/continue",
-            "the token is malformed",
-        )
+        Problem::at(Code::ContinueInvalid, "/query/continue", "the token is malformed")
     }
 }
 
@@ -186,10 +168,7 @@ pub fn take<T, K: AsRef<[u8]>>(
     let mut page_items: Vec<T> = items.take(page.limit + 1).collect();
     let has_more = page_items.len() > page.limit;
     page_items.truncate(page.limit);
-    let next_token = page_items
-        .last()
-        .filter(|_| has_more)
-        .map(|last| page.token(key(last).as_ref()));
+    let next_token = page_items.last().filter(|_| has_more).map(|last| page.token(key(last).as_ref()));
     (page_items, next_token)
 }
 
@@ -209,34 +188,20 @@ mod tests {
             let problem = PageRequest::new(ListKind::Agents, Some(invalid_limit), &[]).unwrap_err();
             assert_eq!(problem.code(), Code::InvalidParameter, "{invalid_limit}");
         }
-        assert_eq!(
-            PageRequest::new(ListKind::Agents, Some("1000"), &[])
-                .unwrap()
-                .limit,
-            1000
-        );
+        assert_eq!(PageRequest::new(ListKind::Agents, Some("1000"), &[]).unwrap().limit, 1000);
         assert_eq!(page(ListKind::Agents, &[]).limit, LIMIT_DEFAULT);
     }
 
     #[test]
     fn a_token_issued_for_another_list_or_filter_is_refused() {
         let token = page(ListKind::Agents, &[Some("a"), None]).token(b"key");
-        assert_eq!(
-            page(ListKind::Agents, &[Some("a"), None])
-                .after(Some(&token))
-                .unwrap()
-                .unwrap(),
-            b"key"
-        );
+        assert_eq!(page(ListKind::Agents, &[Some("a"), None]).after(Some(&token)).unwrap().unwrap(), b"key");
         for other in [
             page(ListKind::Groups, &[Some("a"), None]),
             page(ListKind::Agents, &[None, Some("a")]),
             page(ListKind::Agents, &[Some("b"), None]),
         ] {
-            assert_eq!(
-                other.after(Some(&token)).unwrap_err().code(),
-                Code::ContinueInvalid
-            );
+            assert_eq!(other.after(Some(&token)).unwrap_err().code(), Code::ContinueInvalid);
         }
     }
 

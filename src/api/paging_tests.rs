@@ -57,32 +57,18 @@ impl ListEndpoint {
     fn current_items(self, app: &TestApp) -> BTreeSet<String> {
         let fleet = app.memory.view().fleet;
         match self {
-            ListEndpoint::Agents => fleet
-                .agents(None)
-                .map(|item| item.uid.to_string())
-                .collect(),
-            ListEndpoint::Configurations => fleet
-                .configurations(None)
-                .map(|item| item.name.to_string())
-                .collect(),
+            ListEndpoint::Agents => fleet.agents(None).map(|item| item.uid.to_string()).collect(),
+            ListEndpoint::Configurations => fleet.configurations(None).map(|item| item.name.to_string()).collect(),
             ListEndpoint::Versions => {
                 let edge = fleet.configuration("edge");
                 let versions = edge.into_iter().flat_map(|edge| &edge.versions);
                 versions.map(|version| version.number.to_string()).collect()
             }
-            ListEndpoint::Groups => fleet
-                .groups(None)
-                .map(|item| item.name.to_string())
-                .collect(),
-            ListEndpoint::Dispatches => fleet
-                .dispatches(None)
-                .map(|item| item.id.to_string())
-                .collect(),
+            ListEndpoint::Groups => fleet.groups(None).map(|item| item.name.to_string()).collect(),
+            ListEndpoint::Dispatches => fleet.dispatches(None).map(|item| item.id.to_string()).collect(),
             ListEndpoint::Deliveries => {
                 let deliveries = fleet.deliveries(DispatchId(1), None);
-                deliveries
-                    .map(|delivery| delivery.agent.to_string())
-                    .collect()
+                deliveries.map(|delivery| delivery.agent.to_string()).collect()
             }
         }
     }
@@ -94,9 +80,7 @@ impl ListEndpoint {
             (ListEndpoint::Configurations, Mutation::Add(n)) => {
                 drop(app.upload_version(&format!("c{n}"), "a: 1\n").await)
             }
-            (ListEndpoint::Versions, Mutation::Add(n)) => {
-                drop(app.upload_version("edge", &format!("a: {n}\n")).await)
-            }
+            (ListEndpoint::Versions, Mutation::Add(n)) => drop(app.upload_version("edge", &format!("a: {n}\n")).await),
             (ListEndpoint::Groups, Mutation::Add(n)) => {
                 let put = app.write(Method::PUT, &format!("/groups/g{n}"));
                 put.json(&json!({"selector": "*"})).send().await;
@@ -106,13 +90,8 @@ impl ListEndpoint {
                 app.write(Method::DELETE, &path).send().await;
             }
             (ListEndpoint::Dispatches, Mutation::Add(_)) => {
-                let unmatched =
-                    json!({"action": {"restart": {}}, "target": {"selector": "no=body"}});
-                let response = app
-                    .write(Method::POST, "/dispatches")
-                    .json(&unmatched)
-                    .send()
-                    .await;
+                let unmatched = json!({"action": {"restart": {}}, "target": {"selector": "no=body"}});
+                let response = app.write(Method::POST, "/dispatches").json(&unmatched).send().await;
                 response.ok(202);
             }
             (ListEndpoint::Deliveries, Mutation::Add(n)) => {
@@ -120,31 +99,21 @@ impl ListEndpoint {
                 expand_first_dispatch(app);
             }
             (ListEndpoint::Dispatches, Mutation::Remove(n)) => retire_dispatch(app, n),
-            (
-                ListEndpoint::Configurations | ListEndpoint::Versions | ListEndpoint::Deliveries,
-                Mutation::Remove(_),
-            ) => {}
+            (ListEndpoint::Configurations | ListEndpoint::Versions | ListEndpoint::Deliveries, Mutation::Remove(_)) => {
+            }
         }
     }
 }
 
 async fn remove_agent(app: &TestApp, n: u8) {
     let uid = InstanceUid::from_u128(u128::from(n) + 1);
-    let session = app
-        .memory
-        .view()
-        .fleet
-        .agent(uid)
-        .map(|agent| agent.session);
+    let session = app.memory.view().fleet.agent(uid).map(|agent| agent.session);
     match session {
         Some(Some(_)) => app.release(uid, ReleaseReason::Lost),
         Some(None) => {}
         None => return,
     }
-    let response = app
-        .write(Method::DELETE, &format!("/agents/{uid}"))
-        .send()
-        .await;
+    let response = app.write(Method::DELETE, &format!("/agents/{uid}")).send().await;
     assert_eq!(response.status, 204);
 }
 
@@ -157,9 +126,7 @@ fn retire_dispatch(app: &TestApp, n: u8) {
     let ids: Vec<DispatchId> = fleet.dispatches(None).map(|dispatch| dispatch.id).collect();
     if let Some(id) = ids.get(usize::from(n) % ids.len().max(1)) {
         let dispatches = vec![*id];
-        app.apply(Proposal::Retention(Retention::RetireDispatches {
-            dispatches,
-        }));
+        app.apply(Proposal::Retention(Retention::RetireDispatches { dispatches }));
     }
 }
 
@@ -168,31 +135,19 @@ fn expand_first_dispatch(app: &TestApp) {
     let dispatch = DispatchId(1);
     let found = app.memory.view().fleet.dispatch(dispatch).cloned();
     if let Some(DispatchState::Expanding { cursor }) = found.map(|found| found.state) {
-        app.apply(Proposal::ExpandDispatch(ExpandDispatch {
-            dispatch,
-            cursor,
-        }));
+        app.apply(Proposal::ExpandDispatch(ExpandDispatch { dispatch, cursor }));
     }
 }
 
 /// Reads all pages, applying changes in between, and checks the returned items.
-async fn check(
-    list: ListEndpoint,
-    initial: &[u8],
-    limit: usize,
-    mut mutations: Vec<Vec<Mutation>>,
-) {
+async fn check(list: ListEndpoint, initial: &[u8], limit: usize, mut mutations: Vec<Vec<Mutation>>) {
     let app = TestApp::new();
     if list == ListEndpoint::Deliveries {
         let restart_all = json!({"action": {"restart": {}}, "target": {"selector": "*"}});
         for n in initial {
             app.add_agent(u128::from(*n) + 1, &[]);
         }
-        app.write(Method::POST, "/dispatches")
-            .json(&restart_all)
-            .send()
-            .await
-            .ok(202);
+        app.write(Method::POST, "/dispatches").json(&restart_all).send().await.ok(202);
         expand_first_dispatch(&app);
     } else {
         app.upload_version("edge", "first: 1\n").await;
@@ -206,22 +161,12 @@ async fn check(
     let (path, field, key_pointer) = list.layout();
     for page in 0.. {
         assert!(page < 1_000, "the list does not end");
-        let next = token
-            .take()
-            .map_or(String::new(), |token| format!("&continue={token}"));
-        let body = app
-            .get(&format!("{path}&limit={limit}{next}"))
-            .await
-            .ok(200);
-        let items = body[field]
-            .as_array()
-            .expect("the field should be an array")
-            .clone();
+        let next = token.take().map_or(String::new(), |token| format!("&continue={token}"));
+        let body = app.get(&format!("{path}&limit={limit}{next}")).await.ok(200);
+        let items = body[field].as_array().expect("the field should be an array").clone();
         assert!(items.len() <= limit);
         for item in &items {
-            *times_returned
-                .entry(key_text(item.pointer(key_pointer)))
-                .or_default() += 1;
+            *times_returned.entry(key_text(item.pointer(key_pointer))).or_default() += 1;
         }
         match body["continue"].as_str() {
             Some(next) => token = Some(next.to_owned()),
@@ -238,25 +183,18 @@ async fn check(
         assert_eq!(*count, 1, "{list:?} returned {item} more than once");
     }
     for item in always_present {
-        assert!(
-            times_returned.contains_key(&item),
-            "{list:?} omitted {item}"
-        );
+        assert!(times_returned.contains_key(&item), "{list:?} omitted {item}");
     }
 }
 
 fn key_text(item: Option<&Value>) -> String {
     let item = item.expect("the item should have a key");
-    item.as_str()
-        .map_or_else(|| item.to_string(), str::to_owned)
+    item.as_str().map_or_else(|| item.to_string(), str::to_owned)
 }
 
 fn any_mutation() -> impl Strategy<Value = Mutation> {
     let number = 0..40_u8;
-    prop_oneof![
-        number.clone().prop_map(Mutation::Add),
-        number.prop_map(Mutation::Remove)
-    ]
+    prop_oneof![number.clone().prop_map(Mutation::Add), number.prop_map(Mutation::Remove)]
 }
 
 proptest! {

@@ -54,27 +54,18 @@ pub(crate) struct SubsystemReport {
 /// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
-        Operation::get("/health/live", "live", "Check liveness")
-            .response::<Liveness>(200, "The process is responsive"),
-        Operation::get(
-            "/health/ready",
-            "ready",
-            "Check whether the node can serve agents",
-        )
-        .description(
-            "Returns 503 only during startup or if a subsystem has failed. Postgres failures \
+        Operation::get("/health/live", "live", "Check liveness").response::<Liveness>(200, "The process is responsive"),
+        Operation::get("/health/ready", "ready", "Check whether the node can serve agents")
+            .description(
+                "Returns 503 only during startup or if a subsystem has failed. Postgres failures \
              count as `degraded`. Reasons include the Postgres address only for authenticated \
              callers.",
-        )
-        .response::<HealthReport>(200, "The node is ready")
-        .response::<HealthReport>(503, "The node is not ready"),
-        Operation::get(
-            "/health/startup",
-            "startup",
-            "Check whether startup is complete",
-        )
-        .response::<HealthReport>(200, "Startup is complete")
-        .response::<HealthReport>(503, "The node is starting"),
+            )
+            .response::<HealthReport>(200, "The node is ready")
+            .response::<HealthReport>(503, "The node is not ready"),
+        Operation::get("/health/startup", "startup", "Check whether startup is complete")
+            .response::<HealthReport>(200, "Startup is complete")
+            .response::<HealthReport>(503, "The node is starting"),
         Operation::get("/metrics", "metrics", "Get Prometheus metrics")
             .description("With `metrics.auth: token`, a token of any role is required.")
             .response_as::<String>(200, "text/plain", "Prometheus' text format 0.0.4")
@@ -103,19 +94,13 @@ pub(crate) async fn startup(State(api): State<Api>, request: Request) -> Respons
 /// Returns the node's health. For unauthenticated callers, the addresses of other servers are removed from it.
 fn health_for_caller(api: &Api, request: &Request) -> NodeHealth {
     let mut health = api.backend.health();
-    if health.storage.reason.is_empty() && BackupAge::of(api).and_then(BackupAge::overdue).is_some()
-    {
+    if health.storage.reason.is_empty() && BackupAge::of(api).and_then(BackupAge::overdue).is_some() {
         "the scheduled backup is overdue".clone_into(&mut health.storage.reason);
     }
-    let is_authenticated = request.headers().contains_key(header::AUTHORIZATION)
-        && auth::identify(api, request).is_ok();
+    let is_authenticated =
+        request.headers().contains_key(header::AUTHORIZATION) && auth::identify(api, request).is_ok();
     if !is_authenticated {
-        for subsystem in [
-            &mut health.raft,
-            &mut health.storage,
-            &mut health.history,
-            &mut health.opamp,
-        ] {
+        for subsystem in [&mut health.raft, &mut health.storage, &mut health.history, &mut health.opamp] {
             subsystem.reason = anonymize(&subsystem.reason);
         }
     }
@@ -147,19 +132,12 @@ pub(crate) async fn metrics(State(api): State<Api>, request: Request) -> Result<
         auth::identify(&api, &request)?;
     }
     super::gauges::sample(&api).await;
-    let response = (
-        [(header::CONTENT_TYPE, METRICS_TYPE)],
-        api.backend.metrics(),
-    );
+    let response = ([(header::CONTENT_TYPE, METRICS_TYPE)], api.backend.metrics());
     Ok(response.into_response())
 }
 
 fn probe_response(health: &NodeHealth, is_passing: bool) -> Response {
-    let status = if is_passing {
-        StatusCode::OK
-    } else {
-        StatusCode::SERVICE_UNAVAILABLE
-    };
+    let status = if is_passing { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let status_name = match (health.started, worst_state(health)) {
         (false, _) => "starting",
         (true, state) => state_name(state),
@@ -177,23 +155,15 @@ fn probe_response(health: &NodeHealth, is_passing: bool) -> Response {
 }
 
 fn worst_state(health: &NodeHealth) -> SubsystemState {
-    [
-        &health.raft,
-        &health.storage,
-        &health.history,
-        &health.opamp,
-    ]
-    .into_iter()
-    .map(|subsystem| subsystem.state)
-    .max()
-    .unwrap_or(SubsystemState::Ok)
+    [&health.raft, &health.storage, &health.history, &health.opamp]
+        .into_iter()
+        .map(|subsystem| subsystem.state)
+        .max()
+        .unwrap_or(SubsystemState::Ok)
 }
 
 fn subsystem_report(subsystem: &SubsystemHealth) -> SubsystemReport {
-    SubsystemReport {
-        reason: subsystem.reason.clone(),
-        status: state_name(subsystem.state),
-    }
+    SubsystemReport { reason: subsystem.reason.clone(), status: state_name(subsystem.state) }
 }
 
 fn state_name(state: SubsystemState) -> &'static str {

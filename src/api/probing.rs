@@ -21,12 +21,7 @@ const RECORDS_PER_YIELD: usize = 64;
 ///
 /// Returns 403 if a viewer names a sensitive label, or matches a pattern against a key whose value
 /// is redacted for any agent. Returns 422 if a viewer's selector is invalid.
-pub(super) async fn authorize(
-    fleet: &Fleet,
-    selector: Option<&str>,
-    role: Role,
-    pointer: &str,
-) -> Result<(), Problem> {
+pub(super) async fn authorize(fleet: &Fleet, selector: Option<&str>, role: Role, pointer: &str) -> Result<(), Problem> {
     authorize_selector(selector, role)?;
     let Some(text) = selector.filter(|_| role == Role::Viewer) else {
         return Ok(());
@@ -42,10 +37,7 @@ pub(super) async fn authorize(
         let Some(last) = records.last() else {
             return Ok(());
         };
-        if records
-            .iter()
-            .any(|record| keys.iter().any(|key| is_redacted(record, key)))
-        {
+        if records.iter().any(|record| keys.iter().any(|key| is_redacted(record, key))) {
             let detail = "matching a pattern against redacted values requires the operator role";
             return Err(Problem::at(Code::Forbidden, pointer, detail));
         }
@@ -57,15 +49,10 @@ pub(super) async fn authorize(
 /// Returns the keys that an expression compares with `=~`.
 fn pattern_keys(expr: &Expr) -> Vec<&Key> {
     match expr {
-        Expr::Term(Term {
-            key,
-            test: Test::Like(_),
-        }) => vec![key],
+        Expr::Term(Term { key, test: Test::Like(_) }) => vec![key],
         Expr::Everyone | Expr::Term(_) => Vec::new(),
         Expr::Not(child) => pattern_keys(child),
-        Expr::And(children) | Expr::Or(children) => {
-            children.iter().flat_map(pattern_keys).collect()
-        }
+        Expr::And(children) | Expr::Or(children) => children.iter().flat_map(pattern_keys).collect(),
     }
 }
 
@@ -77,14 +64,9 @@ fn is_redacted(record: &AgentRecord, key: &Key) -> bool {
         Key::Field(Field::AgentType) => redact::is_secret("", &description.agent_type),
         Key::Field(Field::AgentVersion) => redact::is_secret("", &description.agent_version),
         Key::Label(name) | Key::Reported(name) | Key::Server(name) => {
-            let reported = description
-                .labels
-                .iter()
-                .map(|label| (&label.key, &label.value));
+            let reported = description.labels.iter().map(|label| (&label.key, &label.value));
             let server_labels = record.server_labels.iter().map(|(key, value)| (key, value));
-            reported
-                .chain(server_labels)
-                .any(|(key, value)| key == name && redact::labelled(key, value) != *value)
+            reported.chain(server_labels).any(|(key, value)| key == name && redact::labelled(key, value) != *value)
         }
     }
 }

@@ -236,11 +236,7 @@ impl Code {
     /// Returns whether the failed request may have taken effect: `no` or `unknown`.
     #[must_use]
     pub fn may_have_taken_effect(self) -> &'static str {
-        if self == Code::OutcomeUnknown || self == Code::Internal {
-            "unknown"
-        } else {
-            "no"
-        }
+        if self == Code::OutcomeUnknown || self == Code::Internal { "unknown" } else { "no" }
     }
 }
 
@@ -301,12 +297,7 @@ impl Problem {
         if code.is_retryable() && code.status() == StatusCode::SERVICE_UNAVAILABLE {
             headers.push((header::RETRY_AFTER, HeaderValue::from_static("1")));
         }
-        Problem {
-            code,
-            detail: detail.to_string(),
-            errors: Vec::new(),
-            headers,
-        }
+        Problem { code, detail: detail.to_string(), errors: Vec::new(), headers }
     }
 
     /// Creates a problem that points to one location in the request.

@@ -35,9 +35,7 @@ impl From<Rejection> for Problem {
             Rejection::LimitReached { .. } => Code::LimitReached,
             Rejection::NothingQuarantined(_) => Code::NothingQuarantined,
             Rejection::NothingToRevert(_) => Code::NothingToRevert,
-            Rejection::RevisionMismatch { .. } | Rejection::RenderingOutdated(_) => {
-                Code::PreconditionFailed
-            }
+            Rejection::RevisionMismatch { .. } | Rejection::RenderingOutdated(_) => Code::PreconditionFailed,
             Rejection::SelectorMissing => Code::ValidationFailed,
             Rejection::TooLarge(_) => Code::PayloadTooLarge,
             Rejection::UnknownAgent(_) => Code::AgentNotFound,
@@ -71,15 +69,13 @@ impl From<Rejection> for Problem {
 
 fn region_code(rejection: &RegionRejection) -> Code {
     match rejection {
-        RegionRejection::UnknownRegion(_) | RegionRejection::UnknownInvitation(_) => {
-            Code::RegionNotFound
+        RegionRejection::UnknownRegion(_) | RegionRejection::UnknownInvitation(_) => Code::RegionNotFound,
+        RegionRejection::NameTaken(_) | RegionRejection::SameName(_) | RegionRejection::OtherName { .. } => {
+            Code::RegionNameClash
         }
-        RegionRejection::NameTaken(_)
-        | RegionRejection::SameName(_)
-        | RegionRejection::OtherName { .. } => Code::RegionNameClash,
-        RegionRejection::OwnCluster
-        | RegionRejection::InvitationExpired
-        | RegionRejection::InvitationUsed => Code::InvitationRefused,
+        RegionRejection::OwnCluster | RegionRejection::InvitationExpired | RegionRejection::InvitationUsed => {
+            Code::InvitationRefused
+        }
         RegionRejection::ForeignRollout(_) => Code::RegionForbidden,
     }
 }
@@ -133,11 +129,10 @@ pub(crate) fn read_error(error: &std::io::Error) -> Problem {
 /// Returns 422 if the name does not match `[a-z0-9][a-z0-9._-]{0,62}`.
 pub(crate) fn validate_name(name: &str) -> Result<Arc<str>, Problem> {
     let first = name.bytes().next();
-    let has_valid_start =
-        first.is_some_and(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
-    let has_valid_bytes = name.bytes().all(|byte| {
-        byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'.' | b'_' | b'-')
-    });
+    let has_valid_start = first.is_some_and(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
+    let has_valid_bytes = name
+        .bytes()
+        .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'.' | b'_' | b'-'));
     if has_valid_start && has_valid_bytes && name.len() <= NAME_BYTES_MAX {
         return Ok(Arc::from(name));
     }

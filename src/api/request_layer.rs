@@ -43,13 +43,8 @@ pub(crate) async fn handle(State(api): State<Api>, mut request: Request, next: N
         response.headers_mut().insert(REQUEST_ID, value);
     }
     let headers = response.headers_mut();
-    headers
-        .entry(header::CACHE_CONTROL)
-        .or_insert(HeaderValue::from_static("no-store"));
-    headers.insert(
-        header::X_CONTENT_TYPE_OPTIONS,
-        HeaderValue::from_static("nosniff"),
-    );
+    headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     refusals::record(&api, response.status(), &path, client);
     let duration_ms = api.backend.now().boot_ms.saturating_sub(started.boot_ms);
     let status = response.status();
@@ -85,17 +80,11 @@ async fn check_and_run(api: &Api, request: Request, next: Next) -> Response {
         )
         .into_response();
     }
-    let uri_bytes = request
-        .uri()
-        .path_and_query()
-        .map_or(0, |part| part.as_str().len());
+    let uri_bytes = request.uri().path_and_query().map_or(0, |part| part.as_str().len());
     if uri_bytes > api.settings.limits.uri_bytes {
         return Problem::new(
             Code::UriTooLong,
-            format_args!(
-                "path and query must not exceed {} bytes",
-                api.settings.limits.uri_bytes
-            ),
+            format_args!("path and query must not exceed {} bytes", api.settings.limits.uri_bytes),
         )
         .into_response();
     }
@@ -151,10 +140,8 @@ fn render_problem(mut response: Response, id: &str) -> Response {
     let status = response.status();
     if status.is_client_error() || status.is_server_error() {
         // Health probes return 503 with their own JSON body, which must not be replaced.
-        let has_json_body = response
-            .headers()
-            .get(header::CONTENT_TYPE)
-            .is_some_and(|value| value == "application/json");
+        let has_json_body =
+            response.headers().get(header::CONTENT_TYPE).is_some_and(|value| value == "application/json");
         if !has_json_body {
             let problem = Problem::new(code_of_status(status), status);
             return copy_allow_header(&response, problem.render(id));
@@ -175,9 +162,7 @@ fn copy_allow_header(from: &Response, mut to: Response) -> Response {
 fn request_id(headers: &HeaderMap, api: &Api) -> Arc<str> {
     let is_valid = |id: &&str| {
         (1..=REQUEST_ID_MAX).contains(&id.len())
-            && id
-                .bytes()
-                .all(|byte| byte.is_ascii_alphanumeric() || b"._:/+=-".contains(&byte))
+            && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._:/+=-".contains(&byte))
     };
     headers
         .get(REQUEST_ID)
@@ -188,8 +173,5 @@ fn request_id(headers: &HeaderMap, api: &Api) -> Arc<str> {
 
 /// Returns the path pattern of the route that matched a request, if any.
 pub(crate) fn matched_path(request: &Request) -> Option<&str> {
-    request
-        .extensions()
-        .get::<MatchedPath>()
-        .map(MatchedPath::as_str)
+    request.extensions().get::<MatchedPath>().map(MatchedPath::as_str)
 }

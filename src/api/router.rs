@@ -13,9 +13,8 @@ use super::extract::ClientAddr;
 use super::problem::{Code, Problem};
 use super::request_layer::RequestPermit;
 use super::{
-    Api, activity, agents, apply, audit, capacity, cluster, configurations, dispatches,
-    enrollment_tokens, events, groups, onboarding, openapi, probes, regions, request_layer,
-    rollouts, session, summary, tokens,
+    Api, activity, agents, apply, audit, capacity, cluster, configurations, dispatches, enrollment_tokens, events,
+    groups, onboarding, openapi, probes, regions, request_layer, rollouts, session, summary, tokens,
 };
 
 use Access::{Needs, Open};
@@ -32,18 +31,8 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    pub(super) fn new(
-        method: Method,
-        path: &'static str,
-        access: Access,
-        handler: MethodRouter<Api>,
-    ) -> Route {
-        Route {
-            method,
-            path,
-            access,
-            handler,
-        }
+    pub(super) fn new(method: Method, path: &'static str, access: Access, handler: MethodRouter<Api>) -> Route {
+        Route { method, path, access, handler }
     }
 }
 
@@ -59,18 +48,12 @@ pub(crate) fn routes() -> Vec<Route> {
         read("/api/v1/agents", get(agents::list)),
         read("/api/v1/agents/{uid}", get(agents::show)),
         read("/api/v1/agents/{uid}/components", get(agents::components)),
-        read(
-            "/api/v1/agents/{uid}/effective-config",
-            get(agents::effective_config),
-        ),
+        read("/api/v1/agents/{uid}/effective-config", get(agents::effective_config)),
         read("/api/v1/agents/{uid}/health", get(agents::health)),
         read("/api/v1/cluster", get(cluster::show)),
         read("/api/v1/configurations", get(configurations::list)),
         read("/api/v1/configurations/{name}", get(configurations::show)),
-        read(
-            "/api/v1/configurations/{name}/versions/{version}",
-            get(configurations::version),
-        ),
+        read("/api/v1/configurations/{name}/versions/{version}", get(configurations::version)),
         read("/api/v1/dispatches", get(dispatches::list)),
         read("/api/v1/dispatches/{id}", get(dispatches::show)),
         read("/api/v1/groups", get(groups::list)),
@@ -100,39 +83,15 @@ pub(crate) fn routes() -> Vec<Route> {
 fn change_routes() -> Vec<Route> {
     let write = |method, path, handler| Route::new(method, path, OPERATOR, handler);
     vec![
-        write(
-            Method::PUT,
-            "/api/v1/configurations/{name}",
-            put(configurations::create),
-        ),
-        write(
-            Method::POST,
-            "/api/v1/configurations/{name}/versions",
-            post(configurations::create),
-        ),
+        write(Method::PUT, "/api/v1/configurations/{name}", put(configurations::create)),
+        write(Method::POST, "/api/v1/configurations/{name}/versions", post(configurations::create)),
         write(Method::POST, apply::PATH, post(apply::apply)),
         write(Method::POST, "/api/v1/dispatches", post(dispatches::create)),
-        write(
-            Method::DELETE,
-            "/api/v1/dispatches/{id}",
-            delete(dispatches::cancel),
-        ),
+        write(Method::DELETE, "/api/v1/dispatches/{id}", delete(dispatches::cancel)),
         write(Method::PUT, "/api/v1/groups/{name}", put(groups::put)),
-        write(
-            Method::DELETE,
-            "/api/v1/groups/{name}",
-            delete(groups::delete),
-        ),
-        write(
-            Method::POST,
-            "/api/v1/groups/{name}/quarantine/lift",
-            post(groups::lift),
-        ),
-        write(
-            Method::POST,
-            "/api/v1/groups/{name}/revert",
-            post(groups::revert),
-        ),
+        write(Method::DELETE, "/api/v1/groups/{name}", delete(groups::delete)),
+        write(Method::POST, "/api/v1/groups/{name}/quarantine/lift", post(groups::lift)),
+        write(Method::POST, "/api/v1/groups/{name}/revert", post(groups::revert)),
     ]
 }
 
@@ -143,30 +102,11 @@ fn management_routes() -> Vec<Route> {
     vec![
         read("/api/v1/agents/{uid}/adoption", get(agents::adoption)),
         read("/api/v1/agents/{uid}/history", get(agents::history)),
-        write(
-            Method::DELETE,
-            "/api/v1/agents/{uid}",
-            delete(agents::forget),
-        ),
-        write(
-            Method::PUT,
-            "/api/v1/agents/{uid}/labels",
-            put(agents::put_labels),
-        ),
-        write(
-            Method::DELETE,
-            "/api/v1/agents/{uid}/labels",
-            delete(agents::delete_labels),
-        ),
-        write(
-            Method::DELETE,
-            "/api/v1/configurations/{name}",
-            delete(configurations::delete),
-        ),
-        read(
-            "/api/v1/configurations/{name}/diff",
-            get(configurations::diff),
-        ),
+        write(Method::DELETE, "/api/v1/agents/{uid}", delete(agents::forget)),
+        write(Method::PUT, "/api/v1/agents/{uid}/labels", put(agents::put_labels)),
+        write(Method::DELETE, "/api/v1/agents/{uid}/labels", delete(agents::delete_labels)),
+        write(Method::DELETE, "/api/v1/configurations/{name}", delete(configurations::delete)),
+        read("/api/v1/configurations/{name}/diff", get(configurations::diff)),
     ]
 }
 
@@ -175,10 +115,7 @@ fn live_view_routes() -> Vec<Route> {
     let read = |path, handler| Route::new(Method::GET, path, VIEWER, handler);
     vec![
         read("/api/v1/agents/counts", get(agents::counts::counts)),
-        read(
-            "/api/v1/agents/suggestions",
-            get(agents::counts::suggestions),
-        ),
+        read("/api/v1/agents/suggestions", get(agents::counts::suggestions)),
         read("/api/v1/events", get(events::subscribe)),
         read("/api/v1/summary", get(summary::show)),
     ]
@@ -197,12 +134,7 @@ fn rollout_routes() -> Vec<Route> {
         write("/api/v1/rollouts/{id}/pause", post(rollouts::pause)),
         write("/api/v1/rollouts/{id}/resume", post(rollouts::resume)),
         write("/api/v1/rollouts/{id}/rollback", post(rollouts::rollback)),
-        Route::new(
-            Method::POST,
-            "/api/v1/configurations/check",
-            VIEWER,
-            post(configurations::check_draft),
-        ),
+        Route::new(Method::POST, "/api/v1/configurations/check", VIEWER, post(configurations::check_draft)),
     ]
 }
 
@@ -210,16 +142,8 @@ fn rollout_routes() -> Vec<Route> {
 fn snapshot_routes() -> Vec<Route> {
     let admin_route = |method, path, handler| Route::new(method, path, ADMIN, handler);
     vec![
-        admin_route(
-            Method::POST,
-            "/api/v1/cluster/snapshots",
-            post(cluster::snapshots::take),
-        ),
-        admin_route(
-            Method::GET,
-            "/api/v1/cluster/snapshots/{id}",
-            get(cluster::snapshots::read),
-        ),
+        admin_route(Method::POST, "/api/v1/cluster/snapshots", post(cluster::snapshots::take)),
+        admin_route(Method::GET, "/api/v1/cluster/snapshots/{id}", get(cluster::snapshots::read)),
     ]
 }
 
@@ -231,46 +155,14 @@ fn cluster_routes() -> Vec<Route> {
         read("/api/v1/capacity", get(capacity::show)),
         read("/api/v1/cluster/leases", get(cluster::leases::list)),
         read("/api/v1/cluster/sessions", get(cluster::sessions::list)),
-        admin_route(
-            Method::POST,
-            "/api/v1/cluster/join-tokens",
-            post(cluster::join::create_token),
-        ),
-        admin_route(
-            Method::GET,
-            "/api/v1/cluster/join-tokens",
-            get(cluster::join_tokens::list),
-        ),
-        admin_route(
-            Method::DELETE,
-            "/api/v1/cluster/join-tokens/{id}",
-            delete(cluster::join_tokens::delete),
-        ),
-        admin_route(
-            Method::POST,
-            "/api/v1/cluster/join",
-            post(cluster::join::join),
-        ),
-        admin_route(
-            Method::POST,
-            "/api/v1/cluster/members",
-            post(cluster::members::set_role),
-        ),
-        admin_route(
-            Method::DELETE,
-            "/api/v1/cluster/members/{id}",
-            delete(cluster::members::remove),
-        ),
-        admin_route(
-            Method::POST,
-            "/api/v1/cluster/leader",
-            post(cluster::leader::transfer),
-        ),
-        admin_route(
-            Method::POST,
-            "/api/v1/cluster/feature-level",
-            post(cluster::leader::finalize),
-        ),
+        admin_route(Method::POST, "/api/v1/cluster/join-tokens", post(cluster::join::create_token)),
+        admin_route(Method::GET, "/api/v1/cluster/join-tokens", get(cluster::join_tokens::list)),
+        admin_route(Method::DELETE, "/api/v1/cluster/join-tokens/{id}", delete(cluster::join_tokens::delete)),
+        admin_route(Method::POST, "/api/v1/cluster/join", post(cluster::join::join)),
+        admin_route(Method::POST, "/api/v1/cluster/members", post(cluster::members::set_role)),
+        admin_route(Method::DELETE, "/api/v1/cluster/members/{id}", delete(cluster::members::remove)),
+        admin_route(Method::POST, "/api/v1/cluster/leader", post(cluster::leader::transfer)),
+        admin_route(Method::POST, "/api/v1/cluster/feature-level", post(cluster::leader::finalize)),
     ]
 }
 
@@ -291,33 +183,11 @@ fn access_routes() -> Vec<Route> {
     vec![
         admin_route(Method::GET, "/api/v1/tokens", get(tokens::list)),
         admin_route(Method::POST, "/api/v1/tokens", post(tokens::create)),
-        admin_route(
-            Method::DELETE,
-            "/api/v1/tokens/{id}",
-            delete(tokens::delete),
-        ),
-        admin_route(
-            Method::GET,
-            "/api/v1/enrollment-tokens",
-            get(enrollment_tokens::list),
-        ),
-        Route::new(
-            Method::GET,
-            "/api/v1/onboarding/{kind}",
-            VIEWER,
-            get(onboarding::show),
-        ),
-        Route::new(
-            Method::POST,
-            "/api/v1/enrollment-tokens",
-            OPERATOR,
-            post(enrollment_tokens::create),
-        ),
-        admin_route(
-            Method::DELETE,
-            "/api/v1/enrollment-tokens/{id}",
-            delete(enrollment_tokens::delete),
-        ),
+        admin_route(Method::DELETE, "/api/v1/tokens/{id}", delete(tokens::delete)),
+        admin_route(Method::GET, "/api/v1/enrollment-tokens", get(enrollment_tokens::list)),
+        Route::new(Method::GET, "/api/v1/onboarding/{kind}", VIEWER, get(onboarding::show)),
+        Route::new(Method::POST, "/api/v1/enrollment-tokens", OPERATOR, post(enrollment_tokens::create)),
+        admin_route(Method::DELETE, "/api/v1/enrollment-tokens/{id}", delete(enrollment_tokens::delete)),
     ]
 }
 
@@ -335,10 +205,7 @@ fn probe_routes() -> Vec<Route> {
 /// Returns the routes for the API documentation.
 fn docs_routes() -> Vec<Route> {
     let open = |path, handler| Route::new(Method::GET, path, Open, handler);
-    vec![
-        open("/api/v1/openapi.json", get(openapi::json)),
-        open("/api/docs", get(openapi::page)),
-    ]
+    vec![open("/api/v1/openapi.json", get(openapi::json)), open("/api/docs", get(openapi::page))]
 }
 
 /// Builds the router of the admin listener.
@@ -348,8 +215,7 @@ pub fn admin(api: Api) -> Router {
 
 /// Builds the routers of the admin listener and of `metrics.listen`. The latter takes over the probes and metrics.
 pub fn admin_and_metrics(api: Api) -> (Router, Router) {
-    let not_served_here =
-        async || Problem::new(Code::NotFound, "this path is served at `metrics.listen`");
+    let not_served_here = async || Problem::new(Code::NotFound, "this path is served at `metrics.listen`");
     let probes = probe_routes();
     let mut routes = routes();
     for route in &mut routes {
@@ -361,9 +227,7 @@ pub fn admin_and_metrics(api: Api) -> (Router, Router) {
         }
     }
     let common_layer = middleware::from_fn_with_state(api.clone(), request_layer::handle);
-    let metrics = guarded_router(&api, probes)
-        .layer(common_layer)
-        .with_state(api.clone());
+    let metrics = guarded_router(&api, probes).layer(common_layer).with_state(api.clone());
     (assemble(api, routes), metrics)
 }
 
@@ -381,26 +245,17 @@ fn assemble(api: Api, routes: Vec<Route>) -> Router {
     guarded_router(&api, routes)
         .fallback(not_found)
         .method_not_allowed_fallback(method_not_allowed)
-        .layer(middleware::from_fn_with_state(
-            api.clone(),
-            request_layer::handle,
-        ))
+        .layer(middleware::from_fn_with_state(api.clone(), request_layer::handle))
         .with_state(api)
 }
 
 /// Authenticates and authorizes a request before passing it to its handler.
-async fn guard(
-    State((api, access)): State<(Api, Access)>,
-    mut request: Request,
-    next: Next,
-) -> Response {
+async fn guard(State((api, access)): State<(Api, Access)>, mut request: Request, next: Next) -> Response {
     let Needs(role) = access else {
         return next.run(request).await;
     };
     let client = request.extensions().get::<ClientAddr>().copied();
-    if let Some((ticket, client)) =
-        session::Ticket::from_cookie(&api, request.headers()).zip(client)
-    {
+    if let Some((ticket, client)) = session::Ticket::from_cookie(&api, request.headers()).zip(client) {
         ticket.catch_up(&api, client).await;
     }
     let caller = match auth::identify(&api, &request) {
@@ -412,9 +267,7 @@ async fn guard(
         Ok(permit) => {
             request.extensions_mut().insert(caller.clone());
             request.extensions_mut().insert(permit.clone());
-            let response = regions::route_by_region(&api, request, next)
-                .await
-                .into_response();
+            let response = regions::route_by_region(&api, request, next).await.into_response();
             drop(permit);
             response
         }
@@ -441,10 +294,7 @@ async fn not_found(State(api): State<Api>, request: Request) -> Response {
     }
     match auth::identify(&api, &request) {
         Err(problem) => problem,
-        Ok(_) => Problem::new(
-            Code::NotFound,
-            format_args!("the path {path} does not exist"),
-        ),
+        Ok(_) => Problem::new(Code::NotFound, format_args!("the path {path} does not exist")),
     }
     .into_response()
 }
@@ -465,11 +315,7 @@ async fn method_not_allowed(State(api): State<Api>, request: Request) -> Problem
 fn wrong_method_problem(request: &Request) -> Problem {
     Problem::new(
         Code::MethodNotAllowed,
-        format_args!(
-            "{} is not allowed at {}",
-            request.method(),
-            request.uri().path()
-        ),
+        format_args!("{} is not allowed at {}", request.method(), request.uri().path()),
     )
 }
 

@@ -21,15 +21,9 @@ const SECRET: &str = "S3CRETx9";
 /// Creates a test API and an agent whose text fields all contain the secret.
 async fn app() -> (TestApp, InstanceUid) {
     let app = TestApp::new();
-    app.apply(Proposal::SetFeatureLevel(SetFeatureLevel {
-        level: FEATURE_LEVEL,
-    }));
+    app.apply(Proposal::SetFeatureLevel(SetFeatureLevel { level: FEATURE_LEVEL }));
     let error = format!("refused: password={SECRET}");
-    let labels = [
-        ("env", "prod"),
-        ("db.password", SECRET),
-        ("source", &*format!("http://u:{SECRET}@h/")),
-    ];
+    let labels = [("env", "prod"), ("db.password", SECRET), ("source", &*format!("http://u:{SECRET}@h/"))];
     let uid = app.add_agent(1, &labels);
     app.enroll(uid, &[("proxy_password", SECRET)]);
     let labels = json!({"license_key": SECRET, "team": format!("token={SECRET}")});
@@ -54,17 +48,9 @@ async fn app() -> (TestApp, InstanceUid) {
     let hash = version["hash"].as_str().unwrap();
     app.report_config(uid, hash, ConfigStatus::Failed, &error);
     report_secret(&app, uid, &error, &document);
-    let kinds = [
-        EventKind::Description,
-        EventKind::Health,
-        EventKind::ConfigStatus,
-    ];
+    let kinds = [EventKind::Description, EventKind::Health, EventKind::ConfigStatus];
     let items = (1..).zip(kinds).map(|(seq, kind)| Item {
-        position: Position {
-            at_ms: WALL_MS,
-            stream: StreamId(9),
-            seq,
-        },
+        position: Position { at_ms: WALL_MS, stream: StreamId(9), seq },
         node: NodeId(1),
         fence: Fence(1),
         kind,
@@ -109,10 +95,7 @@ fn report_secret(app: &TestApp, uid: InstanceUid, error: &str, document: &str) {
 fn sample_path(app: &TestApp, path: &str, uid: InstanceUid) -> String {
     let view = app.memory.view();
     let rollout = view.fleet.rollout_records(None).next();
-    let rollout = rollout
-        .expect("the group should have a rollout")
-        .id
-        .to_string();
+    let rollout = rollout.expect("the group should have a rollout").id.to_string();
     let id = if path.contains("dispatches") {
         "1"
     } else if path.contains("rollouts") {
@@ -126,10 +109,7 @@ fn sample_path(app: &TestApp, path: &str, uid: InstanceUid) -> String {
         .replace("{version}", "1")
         .replace("{kind}", "client")
         .replace("{id}", id);
-    assert!(
-        !path.contains(['{', '?']),
-        "add a test value for the parameter of {path}"
-    );
+    assert!(!path.contains(['{', '?']), "add a test value for the parameter of {path}");
     path
 }
 
@@ -167,9 +147,7 @@ async fn viewers_cannot_probe_secret_labels_with_selectors() {
     let (app, _) = app().await;
     let guess = "selector=db.password%3D~S*";
     for path in ["/agents", "/groups/edge/preview"] {
-        app.get(&format!("{path}?{guess}"))
-            .await
-            .problem(403, "forbidden");
+        app.get(&format!("{path}?{guess}")).await.problem(403, "forbidden");
         let request = app.request(Method::GET, &format!("/api/v1{path}?{guess}"));
         request.role("operator").send().await.ok(200);
     }
@@ -180,18 +158,10 @@ async fn raw_version_reads_require_an_operator_and_are_audited() {
     let (app, _) = app().await;
     let records = async || -> Vec<Value> {
         let path = "/api/v1/audit?action=configuration.read_raw";
-        let response = app
-            .request(Method::GET, path)
-            .role("admin")
-            .send()
-            .await
-            .ok(200);
+        let response = app.request(Method::GET, path).role("admin").send().await.ok(200);
         response["items"].as_array().unwrap().clone()
     };
-    for path in [
-        "/configurations/edge/versions/1?raw=true",
-        "/configurations/edge/diff?from=1&to=2&raw=true",
-    ] {
+    for path in ["/configurations/edge/versions/1?raw=true", "/configurations/edge/diff?from=1&to=2&raw=true"] {
         app.get(path).await.problem(403, "forbidden");
         let before = records().await.len();
         let request = app.request(Method::GET, &format!("/api/v1{path}"));
@@ -202,13 +172,7 @@ async fn raw_version_reads_require_an_operator_and_are_audited() {
     }
     let newest = &records().await[0];
     assert_eq!(newest["target"], "edge");
-    assert_eq!(
-        (
-            &newest["after"]["version"],
-            &newest["after"]["compared_with"]
-        ),
-        (&json!(2), &json!(1))
-    );
+    assert_eq!((&newest["after"]["version"], &newest["after"]["compared_with"]), (&json!(2), &json!(1)));
     let redacted = app.get("/configurations/edge/versions/1").await.ok(200);
     let post = app.write(Method::POST, "/configurations/edge/versions");
     let form = json!({"files": [{"name": "a", "content_type": "text/yaml", "body": redacted["files"][0]["body"]}]});
@@ -225,9 +189,7 @@ async fn viewers_cannot_probe_redacted_values_with_previews_or_checks() {
         ("%22db.pa%5Cssword%22%3Dx", 403),
         ("env%3D~p*", 200),
     ] {
-        let preview = app
-            .get(&format!("/groups/edge/preview?selector={selector}"))
-            .await;
+        let preview = app.get(&format!("/groups/edge/preview?selector={selector}")).await;
         assert_eq!(preview.status, status, "{selector}");
         for (role, status) in [("viewer", status), ("operator", 200)] {
             let path = format!("/api/v1/configurations/check?selector={selector}");
@@ -241,11 +203,7 @@ async fn viewers_cannot_probe_redacted_values_with_previews_or_checks() {
 #[tokio::test]
 async fn an_upload_cannot_replace_a_secret_with_the_redaction_placeholder() {
     let (app, _) = app().await;
-    for (name, value, status) in [
-        ("a", SECRET, 201),
-        ("a", "[REDACTED]", 422),
-        ("b", "[REDACTED]", 201),
-    ] {
+    for (name, value, status) in [("a", SECRET, 201), ("a", "[REDACTED]", 422), ("b", "[REDACTED]", 201)] {
         let post = app.write(Method::POST, &format!("/configurations/{name}/versions"));
         let body = format!("actions: [{{key: token, action: upsert, value: \"{value}\"}}]");
         assert_eq!(post.raw("text/yaml", body).send().await.status, status);

@@ -93,10 +93,7 @@ async fn serve_connection(
     };
     let slot = Arc::new(slot);
     let direct_client = established.client;
-    let ingress = Ingress {
-        is_tls: !acceptor.is_plaintext(),
-        is_trusted_proxy: acceptor.is_trusted(direct_client),
-    };
+    let ingress = Ingress { is_tls: !acceptor.is_plaintext(), is_trusted_proxy: acceptor.is_trusted(direct_client) };
     let anonymous_streak = Arc::new(AtomicU32::new(0));
     let handler = move |request: Request<Incoming>| {
         let mut request = request.map(Body::new);
@@ -108,9 +105,7 @@ async fn serve_connection(
         async move {
             let busy = BusyGuard::new(slot);
             match response_future.await {
-                Ok(response) => {
-                    busy.extend_for_stream(limit_anonymous_requests(response, &anonymous_streak))
-                }
+                Ok(response) => busy.extend_for_stream(limit_anonymous_requests(response, &anonymous_streak)),
                 Err(never) => match never {},
             }
         }
@@ -122,14 +117,7 @@ async fn serve_connection(
         write_timeout: WRITE_TIMEOUT,
         listener: listener_name,
     };
-    let result = net::serve_http(
-        established.stream,
-        established.protocol,
-        handler,
-        limits,
-        tasks,
-    )
-    .await;
+    let result = net::serve_http(established.stream, established.protocol, handler, limits, tasks).await;
     if let Err(error) = result {
         if error.is_timeout() {
             count_cut(listener_name, CutReason::Silent);
@@ -160,11 +148,7 @@ impl BusyGuard {
 
     /// Holds the guard until an event stream ends. Otherwise its connection would look idle and be evicted first.
     fn extend_for_stream(self, response: Response) -> Response {
-        if response
-            .headers()
-            .get(CONTENT_TYPE)
-            .is_none_or(|media| media != events::MEDIA_TYPE)
-        {
+        if response.headers().get(CONTENT_TYPE).is_none_or(|media| media != events::MEDIA_TYPE) {
             return response;
         }
         let keep_guard_alive = move |frame| {
@@ -193,9 +177,7 @@ mod tests {
             if is_authenticated {
                 response.extensions_mut().insert(Authenticated);
             }
-            limit_anonymous_requests(response, &anonymous_streak)
-                .headers()
-                .contains_key(CONNECTION)
+            limit_anonymous_requests(response, &anonymous_streak).headers().contains_key(CONNECTION)
         };
         for _ in 0..3 {
             assert!((1..ANONYMOUS_REQUESTS_MAX).all(|_| !closes(false)));

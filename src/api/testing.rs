@@ -20,8 +20,8 @@ use ampora_raft::proposal::{
     Entry, Initialize, NodeBatch, Origin, Proposal, ProposerKind, PutToken, RegisterNode, SessionOp,
 };
 use ampora_raft::records::{
-    AgentUpdate, AuditRecord, ConfigReport, ConfigStatus, Description, Label, MemberRole,
-    ReleaseReason, Role, Token, Transport,
+    AgentUpdate, AuditRecord, ConfigReport, ConfigStatus, Description, Label, MemberRole, ReleaseReason, Role, Token,
+    Transport,
 };
 use ampora_raft::rows::{Row, RowKey};
 use ampora_storage::history::query::Query;
@@ -37,8 +37,8 @@ pub(crate) use request::{TestRequest, TestResponse};
 
 use super::Api;
 use super::backend::{
-    Backend, ClusterError, Committed, MemberStep, NodeHealth, Now, Presence, Progress,
-    ProposeError, RaftStatus, ReportedBodyRef, ReportedFile, ReportedKind, SubsystemHealth, View,
+    Backend, ClusterError, Committed, MemberStep, NodeHealth, Now, Presence, Progress, ProposeError, RaftStatus,
+    ReportedBodyRef, ReportedFile, ReportedKind, SubsystemHealth, View,
 };
 use super::settings::Settings;
 use crate::history::reader::{FleetSnapshot, HistoryError, HistorySlice};
@@ -75,12 +75,7 @@ pub(crate) struct MemoryBackend {
 impl MemoryState {
     fn apply(&mut self, origin: Origin, proposal: Proposal) -> Committed {
         self.index += 1;
-        let entry = Entry {
-            time_ms: self.now.fleet_ms,
-            wall_ms: self.now.wall_ms,
-            origin,
-            proposal,
-        };
+        let entry = Entry { time_ms: self.now.fleet_ms, wall_ms: self.now.wall_ms, origin, proposal };
         let applied = self.fleet.apply(self.index, &entry);
         for journal in &self.journals {
             journal.record(self.index, &applied.effects);
@@ -91,32 +86,20 @@ impl MemoryState {
                 None => self.stored_rows.remove(&key),
             };
         }
-        Committed {
-            index: self.index,
-            outcome: applied.outcome,
-        }
+        Committed { index: self.index, outcome: applied.outcome }
     }
 }
 
 impl Backend for MemoryBackend {
     fn view(&self) -> View {
         let state = self.state.lock();
-        View {
-            fleet: state.fleet.clone(),
-            applied_index: state.index,
-        }
+        View { fleet: state.fleet.clone(), applied_index: state.index }
     }
 
-    fn propose(
-        &self,
-        origin: Origin,
-        proposal: Proposal,
-    ) -> BoxFuture<'_, Result<Committed, ProposeError>> {
+    fn propose(&self, origin: Origin, proposal: Proposal) -> BoxFuture<'_, Result<Committed, ProposeError>> {
         let is_audited = matches!(proposal, Proposal::ByOperator(_));
         assert!(
-            is_audited
-                || proposal.proposer() != ProposerKind::Operator
-                || origin.idempotency.is_none(),
+            is_audited || proposal.proposer() != ProposerKind::Operator || origin.idempotency.is_none(),
             "operator proposal without an audit record: {proposal:?}"
         );
         let mut state = self.state.lock();
@@ -168,10 +151,7 @@ impl Backend for MemoryBackend {
         Box::pin(std::future::ready(Ok(body)))
     }
 
-    fn read_audit(
-        &self,
-        numbers: RangeInclusive<u64>,
-    ) -> BoxFuture<'_, Vec<io::Result<Option<Arc<AuditRecord>>>>> {
+    fn read_audit(&self, numbers: RangeInclusive<u64>) -> BoxFuture<'_, Vec<io::Result<Option<Arc<AuditRecord>>>>> {
         let state = self.state.lock();
         let records = numbers.map(|seq| match state.stored_rows.get(&RowKey::Audit(seq)) {
             Some(Row::Audit(record)) => Ok(Some(Arc::clone(record))),
@@ -185,19 +165,12 @@ impl Backend for MemoryBackend {
         Ok(self.state.lock().stored_rows.get(key).cloned())
     }
 
-    fn reported_files(
-        &self,
-        body: ReportedBodyRef,
-    ) -> BoxFuture<'_, io::Result<Option<Vec<ReportedFile>>>> {
+    fn reported_files(&self, body: ReportedBodyRef) -> BoxFuture<'_, io::Result<Option<Vec<ReportedFile>>>> {
         let found = self.state.lock().files.get(&body.hash).cloned();
         Box::pin(std::future::ready(Ok(found)))
     }
 
-    fn reported_json(
-        &self,
-        _: ReportedKind,
-        body: ReportedBodyRef,
-    ) -> BoxFuture<'_, io::Result<Option<Value>>> {
+    fn reported_json(&self, _: ReportedKind, body: ReportedBodyRef) -> BoxFuture<'_, io::Result<Option<Value>>> {
         let found = self.state.lock().json.get(&body.hash).cloned();
         Box::pin(std::future::ready(Ok(found)))
     }
@@ -263,11 +236,7 @@ impl Backend for MemoryBackend {
         Box::pin(std::future::ready(progress))
     }
 
-    fn join_cluster(
-        &self,
-        address: String,
-        token: String,
-    ) -> BoxFuture<'_, Result<(), ClusterError>> {
+    fn join_cluster(&self, address: String, token: String) -> BoxFuture<'_, Result<(), ClusterError>> {
         Box::pin(std::future::ready(self.record_join(address, token)))
     }
 }
@@ -286,11 +255,7 @@ impl TestApp {
 
     pub(crate) fn with(settings: Settings) -> TestApp {
         let memory = Arc::new(MemoryBackend::default());
-        memory.state.lock().now = Now {
-            boot_ms: 1_000,
-            wall_ms: WALL_MS,
-            fleet_ms: 5_000,
-        };
+        memory.state.lock().now = Now { boot_ms: 1_000, wall_ms: WALL_MS, fleet_ms: 5_000 };
         let app = TestApp::with_backend(&memory, settings);
         app.apply(Proposal::Initialize(Initialize { lineage: 0xa1 }));
         app.apply(Proposal::RegisterNode(RegisterNode {
@@ -300,11 +265,7 @@ impl TestApp {
             opamp_address: Arc::from("127.0.0.1:4320"),
             admin_address: Arc::from("127.0.0.1:4321"),
         }));
-        for (name, role) in [
-            ("viewer", Role::Viewer),
-            ("operator", Role::Operator),
-            ("admin", Role::Admin),
-        ] {
+        for (name, role) in [("viewer", Role::Viewer), ("operator", Role::Operator), ("admin", Role::Admin)] {
             app.add_token(name, role, None);
         }
         app
@@ -326,11 +287,7 @@ impl TestApp {
     /// Applies a proposal on behalf of the node.
     #[track_caller]
     pub(crate) fn apply(&self, proposal: Proposal) -> Outcome {
-        let origin = Origin {
-            actor: Arc::from("node:1"),
-            request_id: Arc::from("test"),
-            idempotency: None,
-        };
+        let origin = Origin { actor: Arc::from("node:1"), request_id: Arc::from("test"), idempotency: None };
         let outcome = self.memory.state.lock().apply(origin, proposal).outcome;
         assert!(!matches!(outcome, Outcome::Rejected(_)), "{outcome:?}");
         outcome
@@ -358,11 +315,7 @@ impl TestApp {
     /// Adds a connected agent with labels, using `number` as its UID.
     pub(crate) fn add_agent(&self, number: u128, labels: &[(&str, &str)]) -> InstanceUid {
         let uid = InstanceUid::from_u128(number);
-        let granted = self.batch(SessionOp::Claim {
-            uid,
-            expect: None,
-            transport: Transport::WebSocket,
-        });
+        let granted = self.batch(SessionOp::Claim { uid, expect: None, transport: Transport::WebSocket });
         assert!(matches!(granted, OpOutcome::Granted { .. }), "{granted:?}");
         self.report(
             uid,
@@ -373,11 +326,7 @@ impl TestApp {
                     agent_version: Arc::from("0.120.0"),
                     labels: labels
                         .iter()
-                        .map(|(key, value)| Label {
-                            key: Arc::from(*key),
-                            value: Arc::from(*value),
-                            scalar: true,
-                        })
+                        .map(|(key, value)| Label { key: Arc::from(*key), value: Arc::from(*value), scalar: true })
                         .collect(),
                     truncated: false,
                 })),
@@ -385,40 +334,21 @@ impl TestApp {
                 ..AgentUpdate::default()
             },
         );
-        self.set_presence(
-            uid,
-            Presence {
-                transport: Transport::WebSocket,
-                last_seen_ms: WALL_MS + 5,
-            },
-        );
+        self.set_presence(uid, Presence { transport: Transport::WebSocket, last_seen_ms: WALL_MS + 5 });
         uid
     }
 
     pub(crate) fn report(&self, uid: InstanceUid, update: AgentUpdate) {
-        let outcome = self.batch(SessionOp::Report {
-            uid,
-            update: Box::new(update),
-        });
+        let outcome = self.batch(SessionOp::Report { uid, update: Box::new(update) });
         assert_eq!(outcome, OpOutcome::Done);
     }
 
     /// Reports the configuration status of an agent.
-    pub(crate) fn report_config(
-        &self,
-        uid: InstanceUid,
-        hash: &str,
-        status: ConfigStatus,
-        error: &str,
-    ) {
+    pub(crate) fn report_config(&self, uid: InstanceUid, hash: &str, status: ConfigStatus, error: &str) {
         self.report(
             uid,
             AgentUpdate {
-                config: Some(ConfigReport {
-                    hash: hex::decode(hash).unwrap(),
-                    status,
-                    error: Arc::from(error),
-                }),
+                config: Some(ConfigReport { hash: hex::decode(hash).unwrap(), status, error: Arc::from(error) }),
                 ..AgentUpdate::default()
             },
         );
@@ -427,12 +357,7 @@ impl TestApp {
     pub(crate) fn release(&self, uid: InstanceUid, reason: ReleaseReason) {
         let view = self.memory.view();
         let session = view.fleet.agent(uid).unwrap().session.unwrap();
-        let outcome = self.batch(SessionOp::Release {
-            uid,
-            fence: session.fence,
-            reason,
-            last_sequence: Some(1),
-        });
+        let outcome = self.batch(SessionOp::Release { uid, fence: session.fence, reason, last_sequence: Some(1) });
         assert_eq!(outcome, OpOutcome::Done);
         self.memory.state.lock().presence.remove(&uid);
     }
@@ -483,8 +408,7 @@ impl TestApp {
 
     /// Builds a request as an operator. The path is relative to `/api/v1`.
     pub(crate) fn write(&self, method: Method, path: &str) -> TestRequest<'_> {
-        self.request(method, &format!("/api/v1{path}"))
-            .role("operator")
+        self.request(method, &format!("/api/v1{path}")).role("operator")
     }
 
     /// Uploads a YAML configuration version and returns the response body.

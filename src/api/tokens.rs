@@ -90,23 +90,13 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::get(COLLECTION_PATH, "list_tokens", "List API tokens by ID")
             .query::<TokenListQuery>()
             .response::<TokenList>(200, "A page of results"),
-        Operation::write(
-            Method::POST,
-            COLLECTION_PATH,
-            "create_token",
-            "Create an API token",
-        )
-        .description("The secret is returned only in this response.")
-        .json_body::<NewToken>(&json!({"name": "deploy", "role": "operator", "ttl_seconds": 86400}))
-        .response::<TokenBody>(201, "The token"),
-        Operation::write(
-            Method::DELETE,
-            "/api/v1/tokens/{id}",
-            "delete_token",
-            "Revoke an API token immediately",
-        )
-        .empty_response(204, "The token was revoked")
-        .errors(&[Code::LastAdminToken, Code::TokenNotFound]),
+        Operation::write(Method::POST, COLLECTION_PATH, "create_token", "Create an API token")
+            .description("The secret is returned only in this response.")
+            .json_body::<NewToken>(&json!({"name": "deploy", "role": "operator", "ttl_seconds": 86400}))
+            .response::<TokenBody>(201, "The token"),
+        Operation::write(Method::DELETE, "/api/v1/tokens/{id}", "delete_token", "Revoke an API token immediately")
+            .empty_response(204, "The token was revoked")
+            .errors(&[Code::LastAdminToken, Code::TokenNotFound]),
     ]
 }
 
@@ -121,32 +111,17 @@ pub(crate) async fn list(
     let now = api.backend.now();
     let tokens = view.fleet.tokens_after(after.as_deref());
     let (items, continue_token) = take(tokens, &page, |token| token.id.as_bytes());
-    let items = items
-        .into_iter()
-        .map(|token| to_body(&view, now, token))
-        .collect();
-    Ok(Json(TokenList {
-        applied_index: view.applied_index,
-        r#continue: continue_token,
-        items,
-    }))
+    let items = items.into_iter().map(|token| to_body(&view, now, token)).collect();
+    Ok(Json(TokenList { applied_index: view.applied_index, r#continue: continue_token, items }))
 }
 
 /// Decodes a continuation token into the ID after which the page starts.
-pub(crate) fn decode_after_id(
-    page: &PageRequest,
-    token: Option<&str>,
-) -> Result<Option<String>, Problem> {
-    page.after(token)?
-        .map(|key| String::from_utf8(key).map_err(|_| page.invalid_token()))
-        .transpose()
+pub(crate) fn decode_after_id(page: &PageRequest, token: Option<&str>) -> Result<Option<String>, Problem> {
+    page.after(token)?.map(|key| String::from_utf8(key).map_err(|_| page.invalid_token())).transpose()
 }
 
 /// `POST /tokens`.
-pub(crate) async fn create(
-    State(api): State<Api>,
-    write: WriteRequest,
-) -> Result<Response, Problem> {
+pub(crate) async fn create(State(api): State<Api>, write: WriteRequest) -> Result<Response, Problem> {
     let form: NewToken = write.json()?;
     let now = api.backend.now();
     let expiry = TokenExpiry::of(form.ttl_seconds, &api.backend.view(), now)?;
@@ -159,10 +134,7 @@ pub(crate) async fn create(
         created_ms: now.wall_ms,
         expires_at_ms: expiry.deadline_ms,
     };
-    let proposal = Proposal::CreateToken(CreateToken {
-        token,
-        expires_wall_ms: expiry.wall_ms,
-    });
+    let proposal = Proposal::CreateToken(CreateToken { token, expires_wall_ms: expiry.wall_ms });
     let committed = write.propose(&api, proposal).await?;
     let Outcome::Token(created) = committed.outcome else {
         return Err(outcome_error(committed.outcome));
@@ -212,16 +184,9 @@ impl TokenExpiry {
     /// # Errors
     ///
     /// Returns 422 if `ttl_seconds` is out of range.
-    pub(super) fn of(
-        ttl_seconds: Option<u64>,
-        view: &View,
-        now: Now,
-    ) -> Result<TokenExpiry, Problem> {
+    pub(super) fn of(ttl_seconds: Option<u64>, view: &View, now: Now) -> Result<TokenExpiry, Problem> {
         let Some(seconds) = ttl_seconds else {
-            return Ok(TokenExpiry {
-                deadline_ms: None,
-                wall_ms: None,
-            });
+            return Ok(TokenExpiry { deadline_ms: None, wall_ms: None });
         };
         if !(1..=TTL_SECONDS_MAX).contains(&seconds) {
             return Err(Problem::at(
@@ -243,11 +208,7 @@ pub(super) fn validate_token_name(name: &str) -> Result<Arc<str>, Problem> {
     let has_valid_start = bytes.first().is_some_and(u8::is_ascii_alphanumeric);
     let has_valid_end = bytes.last().is_some_and(|byte| *byte != b' ');
     let is_allowed = |byte: &u8| byte.is_ascii_alphanumeric() || b" ._-@+".contains(byte);
-    if has_valid_start
-        && has_valid_end
-        && bytes.len() <= NAME_BYTES_MAX
-        && bytes.iter().all(is_allowed)
-    {
+    if has_valid_start && has_valid_end && bytes.len() <= NAME_BYTES_MAX && bytes.iter().all(is_allowed) {
         return Ok(Arc::from(name));
     }
     Err(Problem::at(
@@ -262,20 +223,12 @@ pub(super) fn parse_role(text: &str) -> Result<Role, Problem> {
     [Role::Viewer, Role::Operator, Role::Admin]
         .into_iter()
         .find(|role| role_name(*role) == text)
-        .ok_or_else(|| {
-            Problem::at(
-                Code::ValidationFailed,
-                "/role",
-                "role must be viewer, operator or admin",
-            )
-        })
+        .ok_or_else(|| Problem::at(Code::ValidationFailed, "/role", "role must be viewer, operator or admin"))
 }
 
 fn to_body(view: &View, now: Now, token: &Token) -> TokenBody {
     let metadata = view.fleet.token_note(&token.id);
-    let expired = token
-        .expires_at_ms
-        .is_some_and(|at| at <= view.fleet.deadline_ms(now.fleet_ms));
+    let expired = token.expires_at_ms.is_some_and(|at| at <= view.fleet.deadline_ms(now.fleet_ms));
     let sessions = view.fleet.browser_sessions(&token.id);
     let now_ms = view.fleet.deadline_ms(now.fleet_ms);
     TokenBody {
@@ -283,9 +236,7 @@ fn to_body(view: &View, now: Now, token: &Token) -> TokenBody {
         created_at: rfc3339(token.created_ms),
         created_by: metadata.map(|metadata| metadata.created_by.clone()),
         expired,
-        expires_at: metadata
-            .and_then(|metadata| metadata.expires_wall_ms)
-            .map(rfc3339),
+        expires_at: metadata.and_then(|metadata| metadata.expires_wall_ms).map(rfc3339),
         id: token.id.clone(),
         name: token.name.clone(),
         role: role_name(token.role),

@@ -29,8 +29,7 @@ pub struct Cli {
 }
 
 /// The text that replaces the connection options in the help of each client command.
-const CONNECTION_HELP: &str =
-    "See `ampora --help` for connection options such as --url, --token and --data-dir.";
+const CONNECTION_HELP: &str = "See `ampora --help` for connection options such as --url, --token and --data-dir.";
 
 /// Builds the parser, with the connection options documented only in the top-level help.
 #[must_use]
@@ -46,11 +45,7 @@ pub fn command() -> clap::Command {
                 _ => arg,
             });
             // `backup restore` needs the connection options to choose the data directory, so they stay visible.
-            if is_client_command && command.get_name() != "backup" {
-                hide_connection_options(command)
-            } else {
-                command
-            }
+            if is_client_command && command.get_name() != "backup" { hide_connection_options(command) } else { command }
         });
     }
     root
@@ -58,9 +53,7 @@ pub fn command() -> clap::Command {
 
 fn subcommand_names(command: &clap::Command) -> Vec<String> {
     let commands = command.get_subcommands();
-    commands
-        .map(|command| command.get_name().to_owned())
-        .collect()
+    commands.map(|command| command.get_name().to_owned()).collect()
 }
 
 /// Hides the connection options in the help of `command` and its subcommands.
@@ -83,15 +76,7 @@ fn hide_connection_options(command: clap::Command) -> clap::Command {
 const REGION_COMMANDS: [&str; 4] = ["status", "agents", "groups", "rollouts"];
 
 /// The clap ids of the options that select a node and authenticate to it.
-const CONNECTION_OPTIONS: [&str; 7] = [
-    "url",
-    "token",
-    "ca_file",
-    "client_cert",
-    "config",
-    "data_dir",
-    "set",
-];
+const CONNECTION_OPTIONS: [&str; 7] = ["url", "token", "ca_file", "client_cert", "config", "data_dir", "set"];
 
 /// The subcommands of `ampora`.
 #[derive(Debug, Subcommand)]
@@ -169,11 +154,7 @@ impl SourceArgs {
             config: self.config.or(leading.config),
             data_dir: self.data_dir.or(leading.data_dir),
             // clap copies options given after the subcommand into `leading`, so avoid listing them twice.
-            set: if self.set.starts_with(&leading.set) {
-                self.set
-            } else {
-                [leading.set, self.set].concat()
-            },
+            set: if self.set.starts_with(&leading.set) { self.set } else { [leading.set, self.set].concat() },
         }
     }
 }
@@ -192,10 +173,7 @@ pub struct ConnectionArgs {
 impl ConnectionArgs {
     /// Fills unset options from `leading`, the options given before the subcommand.
     pub(super) fn or(self, leading: Self) -> Self {
-        Self {
-            client: self.client.or(leading.client),
-            source: self.source.or(leading.source),
-        }
+        Self { client: self.client.or(leading.client), source: self.source.or(leading.source) }
     }
 }
 
@@ -221,14 +199,7 @@ pub struct ClientArgs {
     pub region: Option<String>,
     /// Output format: table, wide, json, yaml or name; json and yaml print the REST response
     /// [default: table]
-    #[arg(
-        short,
-        long,
-        value_name = "FORMAT",
-        global = true,
-        value_enum,
-        hide_possible_values = true
-    )]
+    #[arg(short, long, value_name = "FORMAT", global = true, value_enum, hide_possible_values = true)]
     pub output: Option<Format>,
 }
 

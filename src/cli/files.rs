@@ -18,28 +18,14 @@ pub(super) fn restrict_umask() {
 pub(super) fn raise_open_file_limit(connections: u32) -> Option<u64> {
     let required = u64::from(connections) + RESERVED_FILES;
     let limit = getrlimit(Resource::Nofile);
-    let (current, hard_limit) = (
-        limit.current.unwrap_or(u64::MAX),
-        limit.maximum.unwrap_or(u64::MAX),
-    );
+    let (current, hard_limit) = (limit.current.unwrap_or(u64::MAX), limit.maximum.unwrap_or(u64::MAX));
     let final_limit = if current >= required {
         current
     } else {
         let target = required.min(hard_limit);
-        let requested = Rlimit {
-            current: Some(target),
-            maximum: limit.maximum,
-        };
-        if setrlimit(Resource::Nofile, requested).is_ok() {
-            target
-        } else {
-            current
-        }
+        let requested = Rlimit { current: Some(target), maximum: limit.maximum };
+        if setrlimit(Resource::Nofile, requested).is_ok() { target } else { current }
     };
     // Under a very low limit, reserve at most half of the descriptors.
-    (final_limit < required).then(|| {
-        final_limit
-            .saturating_sub(RESERVED_FILES)
-            .max(final_limit / 2)
-    })
+    (final_limit < required).then(|| final_limit.saturating_sub(RESERVED_FILES).max(final_limit / 2))
 }

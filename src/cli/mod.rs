@@ -118,15 +118,11 @@ pub fn run(cli: Cli, process: &ProcessContext) -> Result<(), CliError> {
     match cli.command {
         Command::Serve(source_args) => {
             let source_args = source_args.or(source_args_only(leading_args)?);
-            serve::serve(
-                sources(source_args, process),
-                process.stderr,
-                process.dashboard,
-            )
+            serve::serve(sources(source_args, process), process.stderr, process.dashboard)
         }
-        Command::Demo(_) if leading_args != ConnectionArgs::default() => Err(CliError::Usage(
-            "`ampora demo` runs a node of its own and reads no configuration",
-        )),
+        Command::Demo(_) if leading_args != ConnectionArgs::default() => {
+            Err(CliError::Usage("`ampora demo` runs a node of its own and reads no configuration"))
+        }
         Command::Demo(args) => client::demo(args, process),
         Command::Migrate(source_args) => {
             let source_args = source_args.or(source_args_only(leading_args)?);
@@ -137,12 +133,8 @@ pub fn run(cli: Cli, process: &ProcessContext) -> Result<(), CliError> {
             let loaded = config::load(&sources(source_args, process))?;
             print(&format_loaded_config(&loaded))
         }
-        Command::Check(CheckCommand::Collector(args)) => {
-            client::check_collector(args, leading_args, process)
-        }
-        Command::Check(CheckCommand::Capacity(args)) => {
-            client::check_capacity(args.or(leading_args), process)
-        }
+        Command::Check(CheckCommand::Collector(args)) => client::check_collector(args, leading_args, process),
+        Command::Check(CheckCommand::Capacity(args)) => client::check_capacity(args.or(leading_args), process),
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "ampora", &mut script);
@@ -150,9 +142,7 @@ pub fn run(cli: Cli, process: &ProcessContext) -> Result<(), CliError> {
         }
         Command::Man => {
             let mut page = Vec::new();
-            clap_mangen::Man::new(Cli::command())
-                .render(&mut page)
-                .map_err(CliError::Output)?;
+            clap_mangen::Man::new(Cli::command()).render(&mut page).map_err(CliError::Output)?;
             print_bytes(&page)
         }
         Command::Simulate(SimulateCommand::Agents(args)) => {
@@ -169,9 +159,7 @@ fn source_args_only(leading_args: ConnectionArgs) -> Result<SourceArgs, CliError
     if leading_args.client == ClientArgs::default() {
         Ok(leading_args.source)
     } else {
-        Err(CliError::Usage(
-            "--url, --token and --output only apply to commands that connect to a node",
-        ))
+        Err(CliError::Usage("--url, --token and --output only apply to commands that connect to a node"))
     }
 }
 

@@ -17,11 +17,7 @@ use crate::{
 /// How long the process waits at exit for its logs to be flushed.
 const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(super) fn serve(
-    sources: Sources,
-    stderr: StderrInfo,
-    dashboard: Dashboard,
-) -> Result<(), CliError> {
+pub(super) fn serve(sources: Sources, stderr: StderrInfo, dashboard: Dashboard) -> Result<(), CliError> {
     files::restrict_umask();
     let mut loaded = config::load(&sources)?;
     let startup_config = loaded.config.clone();
@@ -30,10 +26,7 @@ pub(super) fn serve(
         tracing::warn!("configuration: {note}");
     }
     fit_connection_limit(&mut loaded.config.opamp.max_connections);
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .map_err(CliError::Runtime)?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(CliError::Runtime)?;
     let outcome = runtime.block_on(async {
         tokio::select! {
             outcome = node::run(loaded.config, dashboard, node::banner::print) => outcome,
@@ -87,11 +80,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Reloads the configuration on each SIGHUP. Applies the log level and warns about changes that
 /// need a restart. An invalid configuration changes nothing.
-async fn reload_on_sighup(
-    sources: &Sources,
-    startup_config: &Config,
-    logs: &Logs,
-) -> std::convert::Infallible {
+async fn reload_on_sighup(sources: &Sources, startup_config: &Config, logs: &Logs) -> std::convert::Infallible {
     let mut hangups = match signal(SignalKind::hangup()) {
         Ok(hangups) => hangups,
         Err(error) => {
@@ -139,9 +128,6 @@ mod tests {
         assert!(keys_needing_restart(&before, &after).is_empty());
         after.opamp.max_connections = 1;
         after.node.drain = Duration::ZERO;
-        assert_eq!(
-            keys_needing_restart(&before, &after),
-            ["node.drain_seconds", "opamp.max_connections"]
-        );
+        assert_eq!(keys_needing_restart(&before, &after), ["node.drain_seconds", "opamp.max_connections"]);
     }
 }

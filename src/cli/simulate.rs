@@ -8,9 +8,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{CliError, print};
 use crate::net::trust::ServerTrust;
-use crate::simulate::{
-    Profile, ProgressCallback, SimulatedFleet, SimulationPlan, SimulationSummary,
-};
+use crate::simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan, SimulationSummary};
 
 /// The subcommands of `ampora simulate`.
 #[derive(Debug, Subcommand)]
@@ -23,11 +21,7 @@ pub enum SimulateCommand {
 #[derive(Debug, Args)]
 pub struct SimulateAgents {
     /// Address where agents connect; repeat it to spread them over the nodes of a cluster
-    #[arg(
-        long = "opamp-url",
-        value_name = "URL",
-        default_value = "ws://127.0.0.1:4320/v1/opamp"
-    )]
+    #[arg(long = "opamp-url", value_name = "URL", default_value = "ws://127.0.0.1:4320/v1/opamp")]
     pub urls: Vec<url::Url>,
     /// CA certificates for a wss:// address, PEM [default: those of the system]
     #[arg(long, value_name = "FILE")]
@@ -81,15 +75,10 @@ pub(super) fn agents(args: SimulateAgents) -> Result<(), CliError> {
     let trust = ca_file.map_or(ServerTrust::System, ServerTrust::Authorities);
     let plan = build_plan(args);
     plan.check().map_err(CliError::Plan)?;
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .map_err(CliError::Runtime)?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(CliError::Runtime)?;
     let summary = runtime.block_on(async {
         let progress = progress_callback(&plan);
-        let mut fleet = SimulatedFleet::start_with_trust(plan, &trust)
-            .await
-            .map_err(CliError::Simulate)?;
+        let mut fleet = SimulatedFleet::start_with_trust(plan, &trust).await.map_err(CliError::Simulate)?;
         let signal_result = tokio::select! {
             () = fleet.run(Some(duration.unwrap_or(Duration::MAX)), &progress) => Ok(()),
             result = tokio::signal::ctrl_c() => result,
@@ -97,8 +86,8 @@ pub(super) fn agents(args: SimulateAgents) -> Result<(), CliError> {
         signal_result.map_err(CliError::Simulate)?;
         Ok::<_, CliError>(fleet.stop().await)
     })?;
-    let text = serde_json::to_string_pretty(&summary)
-        .map_err(|error| CliError::Output(std::io::Error::other(error)))?;
+    let text =
+        serde_json::to_string_pretty(&summary).map_err(|error| CliError::Output(std::io::Error::other(error)))?;
     print(&format!("{text}\n"))
 }
 
@@ -130,10 +119,7 @@ fn progress_callback(plan: &SimulationPlan) -> ProgressCallback {
         bar.set_position(summary.sockets_connected);
         bar.set_message(format!(
             "{} sent, {} answered, {} applied, {} lost",
-            summary.messages_sent,
-            summary.replies,
-            summary.offers_applied,
-            summary.connections_lost
+            summary.messages_sent, summary.replies, summary.offers_applied, summary.connections_lost
         ));
     })
 }

@@ -16,57 +16,29 @@ fn connection_options_are_hidden_in_the_help_of_client_commands() {
     let mut help = |words: &[&str]| {
         let mut current = &mut command;
         for word in words {
-            current = current
-                .find_subcommand_mut(word)
-                .expect("the subcommand should exist");
+            current = current.find_subcommand_mut(word).expect("the subcommand should exist");
         }
         current.render_long_help().to_string()
     };
     assert!(help(&[]).contains("--client-cert") && help(&["serve"]).contains("--data-dir <DIR>"));
-    for words in [
-        &["status"][..],
-        &["agents"],
-        &["agents", "list"],
-        &["groups", "put"],
-    ] {
+    for words in [&["status"][..], &["agents"], &["agents", "list"], &["groups", "put"]] {
         let text = help(words);
         assert!(!text.contains("--client-cert"), "{text}");
-        assert!(
-            text.contains("--output") && text.contains("`ampora --help`"),
-            "{text}"
-        );
+        assert!(text.contains("--output") && text.contains("`ampora --help`"), "{text}");
     }
     assert!(help(&["groups", "put"]).contains("--config <NAME[@V]>"));
 }
 
 #[test]
 fn serve_takes_its_sources_from_flags() {
-    let argv = [
-        "ampora",
-        "serve",
-        "--config",
-        "a.yaml",
-        "--data-dir",
-        "d",
-        "--set",
-        "node.id=1",
-        "--set",
-        "a=b",
-    ];
-    let Ok(Cli {
-        command: Command::Serve(source_args),
-        ..
-    }) = Cli::try_parse_from(argv)
-    else {
+    let argv = ["ampora", "serve", "--config", "a.yaml", "--data-dir", "d", "--set", "node.id=1", "--set", "a=b"];
+    let Ok(Cli { command: Command::Serve(source_args), .. }) = Cli::try_parse_from(argv) else {
         panic!("expected `serve`");
     };
     let process = ProcessContext {
         environment: BTreeMap::from([("AMPORA_NODE__ID".to_owned(), "2".to_owned())]),
         host_name: Some("host".to_owned()),
-        stderr: StderrInfo {
-            is_terminal: false,
-            allows_color: false,
-        },
+        stderr: StderrInfo { is_terminal: false, allows_color: false },
         is_input_terminal: false,
         is_output_terminal: false,
         dashboard: Default::default(),
@@ -80,11 +52,7 @@ fn serve_takes_its_sources_from_flags() {
 
 #[test]
 fn usage_errors_exit_with_code_two() {
-    for argv in [
-        &["ampora"][..],
-        &["ampora", "nonsense"],
-        &["ampora", "serve", "--nonsense"],
-    ] {
+    for argv in [&["ampora"][..], &["ampora", "nonsense"], &["ampora", "serve", "--nonsense"]] {
         let error = Cli::try_parse_from(argv).expect_err("the arguments should be rejected");
         assert_eq!(error.exit_code(), 2, "{argv:?}");
     }
@@ -92,15 +60,8 @@ fn usage_errors_exit_with_code_two() {
 
 #[test]
 fn check_config_output_includes_notes_and_can_be_loaded() {
-    let set = vec![
-        "opamp.heartbeat_interval_seconds=9".to_owned(),
-        "node.data_dir=/d".to_owned(),
-    ];
-    let loaded = config::load(&Sources {
-        set,
-        ..Sources::default()
-    })
-    .expect("the settings should be valid");
+    let set = vec!["opamp.heartbeat_interval_seconds=9".to_owned(), "node.data_dir=/d".to_owned()];
+    let loaded = config::load(&Sources { set, ..Sources::default() }).expect("the settings should be valid");
     let text = format_loaded_config(&loaded);
     assert!(
         text.contains(
@@ -111,14 +72,8 @@ fn check_config_output_includes_notes_and_can_be_loaded() {
     let dir = tempfile::tempdir().expect("a temporary directory should be created");
     let path = dir.path().join("a.yaml");
     std::fs::write(&path, &text).expect("the file should be written");
-    let reloaded = config::load(&Sources {
-        file: Some(path),
-        ..Sources::default()
-    });
-    assert_eq!(
-        reloaded.expect("the output should load").config,
-        loaded.config
-    );
+    let reloaded = config::load(&Sources { file: Some(path), ..Sources::default() });
+    assert_eq!(reloaded.expect("the output should load").config, loaded.config);
 }
 
 /// Runs a command that must fail, and returns its exit code followed by its error message.
@@ -128,10 +83,7 @@ fn exit_code_and_error(argv: &[&str]) -> String {
     let process = ProcessContext {
         environment: BTreeMap::new(),
         host_name: None,
-        stderr: StderrInfo {
-            is_terminal: false,
-            allows_color: false,
-        },
+        stderr: StderrInfo { is_terminal: false, allows_color: false },
         is_input_terminal: false,
         is_output_terminal: false,
         dashboard: Default::default(),
@@ -151,36 +103,19 @@ fn connection_options_may_precede_or_follow_the_subcommand() {
         &["--url", "x", "status"],
     ] {
         let text = exit_code_and_error(argv);
-        assert!(
-            text.starts_with(&format!("{:?} --url: ", ExitCode::from(2))),
-            "{text}"
-        );
+        assert!(text.starts_with(&format!("{:?} --url: ", ExitCode::from(2))), "{text}");
         assert!(text.contains("`x`"), "{text}");
     }
 }
 
 #[test]
 fn offline_commands_reject_connection_options() {
-    for argv in [
-        &["--url", "x", "check", "config"][..],
-        &["-o", "json", "check", "config"],
-    ] {
+    for argv in [&["--url", "x", "check", "config"][..], &["-o", "json", "check", "config"]] {
         let text = exit_code_and_error(argv);
-        assert!(
-            text.starts_with(&format!("{:?} ", ExitCode::from(2))),
-            "{text}"
-        );
+        assert!(text.starts_with(&format!("{:?} ", ExitCode::from(2))), "{text}");
     }
-    for argv in [
-        &["ampora", "check", "config", "--url", "x"][..],
-        &["ampora", "serve", "-o", "json"],
-    ] {
-        assert_eq!(
-            Cli::try_parse_from(argv)
-                .expect_err("the option should be rejected")
-                .exit_code(),
-            2
-        );
+    for argv in [&["ampora", "check", "config", "--url", "x"][..], &["ampora", "serve", "-o", "json"]] {
+        assert_eq!(Cli::try_parse_from(argv).expect_err("the option should be rejected").exit_code(), 2);
     }
 }
 
@@ -192,18 +127,11 @@ fn config_option_names_a_file_except_in_groups_put() {
         &["groups", "list", "--config", missing],
         &["groups", "show", "g", "--config", missing],
         &["groups", "delete", "g", "--config", missing],
-        &[
-            "groups", "--config", missing, "put", "g", "--config", "edge@1",
-        ],
-        &[
-            "--config", missing, "groups", "put", "g", "--config", "edge@1",
-        ],
+        &["groups", "--config", missing, "put", "g", "--config", "edge@1"],
+        &["--config", missing, "groups", "put", "g", "--config", "edge@1"],
     ] {
         let text = exit_code_and_error(argv);
-        assert!(
-            text.starts_with(&format!("{:?} ", ExitCode::from(2))),
-            "{argv:?} {text}"
-        );
+        assert!(text.starts_with(&format!("{:?} ", ExitCode::from(2))), "{argv:?} {text}");
         assert!(text.contains(missing), "{argv:?} {text}");
     }
     let argv = ["ampora", "groups", "put", "g", "--config", missing];

@@ -73,9 +73,7 @@ pub async fn resolve_identity(
         if !addresses.is_empty() || peering.shared_key().is_some() {
             let peer_address = addresses.iter().find(|(node, _)| **node != identity.node);
             let peer_address = peer_address.map(|(_, address)| &**address);
-            peering
-                .open(Some(identity.node), peer_address, peer_service)
-                .await?;
+            peering.open(Some(identity.node), peer_address, peer_service).await?;
         }
         return Ok(Bootstrap::new(identity, config));
     }
@@ -118,12 +116,7 @@ async fn join_cluster(
 
 /// Describes this node for a join request.
 fn describe_joining_node(config: &Config, peering: &Peering, address: Arc<str>) -> JoiningNode {
-    JoiningNode {
-        key: peering.key.clone(),
-        address,
-        name: node_name(config),
-        requested_id: config.node.id.map(NodeId),
-    }
+    JoiningNode { key: peering.key.clone(), address, name: node_name(config), requested_id: config.node.id.map(NodeId) }
 }
 
 /// Stores the result of a join. The peers are stored before the identity, because a node with an identity but no peer
@@ -134,46 +127,28 @@ fn store_membership(
     peering: &Peering,
 ) -> Result<NodeIdentity, IdentityError> {
     peering.set_peers(member_endpoints(joined, joining_node));
-    let identity = NodeIdentity {
-        node: joined.node,
-        cluster: Some(joined.cluster_id),
-    };
+    let identity = NodeIdentity { node: joined.node, cluster: Some(joined.cluster_id) };
     identity.write(peering.data_dir())?;
     Ok(identity)
 }
 
 /// Returns the address book entries of all members, including the new node.
-pub(super) fn member_endpoints(
-    joined: &JoinAccepted,
-    joining_node: &JoiningNode,
-) -> BTreeMap<NodeId, PeerEndpoint> {
+pub(super) fn member_endpoints(joined: &JoinAccepted, joining_node: &JoiningNode) -> BTreeMap<NodeId, PeerEndpoint> {
     let others = joined.members.iter().map(|member| {
-        let endpoint = PeerEndpoint {
-            address: member.address.clone(),
-            key: member.key,
-        };
+        let endpoint = PeerEndpoint { address: member.address.clone(), key: member.key };
         (member.node, endpoint)
     });
-    let own = PeerEndpoint {
-        address: joining_node.address.clone(),
-        key: joining_node.key.key_hash(),
-    };
+    let own = PeerEndpoint { address: joining_node.address.clone(), key: joining_node.key.key_hash() };
     others.chain([(joined.node, own)]).collect()
 }
 
 /// Returns the join token and the address to try first.
-fn read_token<'a>(
-    join_by: &'a JoinBy,
-    file: Option<&Path>,
-) -> Result<(DecodedJoinToken, Option<&'a str>), JoinError> {
+fn read_token<'a>(join_by: &'a JoinBy, file: Option<&Path>) -> Result<(DecodedJoinToken, Option<&'a str>), JoinError> {
     match join_by {
         JoinBy::Token(text) => Ok((DecodedJoinToken::decode(text.expose())?, None)),
         JoinBy::Address(address) => {
             let path = file.ok_or(JoinError::NoToken)?;
-            let text = read_token_file(path).map_err(|source| JoinError::File {
-                path: path.to_owned(),
-                source,
-            })?;
+            let text = read_token_file(path).map_err(|source| JoinError::File { path: path.to_owned(), source })?;
             Ok((DecodedJoinToken::decode(&text)?, Some(address)))
         }
     }

@@ -83,36 +83,23 @@ impl NodeIdentity {
     ///
     /// # Errors
     /// Fails if the file is unreadable or damaged, or its node ID differs from `configured_id`.
-    pub fn read(
-        data_dir: &Path,
-        configured_id: Option<u64>,
-    ) -> Result<Option<Self>, IdentityError> {
+    pub fn read(data_dir: &Path, configured_id: Option<u64>) -> Result<Option<Self>, IdentityError> {
         let bytes = match std::fs::read(data_dir.join(IDENTITY_FILE)) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(error.into()),
         };
-        let stored: StoredIdentity =
-            serde_json::from_slice(&bytes).map_err(IdentityError::Damaged)?;
+        let stored: StoredIdentity = serde_json::from_slice(&bytes).map_err(IdentityError::Damaged)?;
         let id = stored.node_id;
         if let Some(configured) = configured_id.filter(|configured| *configured != id) {
-            return Err(IdentityError::NodeIdMismatch {
-                configured,
-                stored: id,
-            });
+            return Err(IdentityError::NodeIdMismatch { configured, stored: id });
         }
         let cluster = stored.cluster_id.map(|text| {
             let is_hex = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
             let number = u128::from_str_radix(&text, 16);
-            number
-                .ok()
-                .filter(|number| is_hex && *number != 0)
-                .ok_or(IdentityError::InvalidClusterId(text))
+            number.ok().filter(|number| is_hex && *number != 0).ok_or(IdentityError::InvalidClusterId(text))
         });
-        Ok(Some(Self {
-            node: NodeId(id),
-            cluster: cluster.transpose()?,
-        }))
+        Ok(Some(Self { node: NodeId(id), cluster: cluster.transpose()? }))
     }
 
     /// Stores the identity durably.
@@ -120,10 +107,8 @@ impl NodeIdentity {
     /// # Errors
     /// Fails if the file cannot be written.
     pub fn write(&self, data_dir: &Path) -> Result<(), IdentityError> {
-        let stored = StoredIdentity {
-            node_id: self.node.0,
-            cluster_id: self.cluster.map(|cluster| format!("{cluster:032x}")),
-        };
+        let stored =
+            StoredIdentity { node_id: self.node.0, cluster_id: self.cluster.map(|cluster| format!("{cluster:032x}")) };
         let bytes = serde_json::to_vec(&stored).map_err(io::Error::from)?;
         Ok(replace_file(&data_dir.join(IDENTITY_FILE), &bytes)?)
     }
@@ -131,10 +116,7 @@ impl NodeIdentity {
     /// Returns the identity of a node that is about to found a cluster. The ID defaults to 1.
     #[must_use]
     pub fn founder(configured_id: Option<u64>) -> Self {
-        Self {
-            node: NodeId(configured_id.unwrap_or(FOUNDER_ID)),
-            cluster: None,
-        }
+        Self { node: NodeId(configured_id.unwrap_or(FOUNDER_ID)), cluster: None }
     }
 }
 
@@ -180,20 +162,11 @@ mod tests {
     #[test]
     fn stored_id_is_kept_and_must_match_the_configured_id() {
         let dir = tempfile::tempdir().expect("a temporary directory should be created");
-        assert_eq!(
-            NodeIdentity::read(dir.path(), Some(4)).expect("an empty directory should be valid"),
-            None
-        );
+        assert_eq!(NodeIdentity::read(dir.path(), Some(4)).expect("an empty directory should be valid"), None);
         let founder = NodeIdentity::founder(Some(4));
-        founder
-            .write(dir.path())
-            .expect("the identity should be stored");
-        assert_eq!(
-            NodeIdentity::read(dir.path(), None).expect("the identity should be readable"),
-            Some(founder)
-        );
-        let error =
-            NodeIdentity::read(dir.path(), Some(5)).expect_err("a different ID should be rejected");
+        founder.write(dir.path()).expect("the identity should be stored");
+        assert_eq!(NodeIdentity::read(dir.path(), None).expect("the identity should be readable"), Some(founder));
+        let error = NodeIdentity::read(dir.path(), Some(5)).expect_err("a different ID should be rejected");
         assert!(error.to_string().contains("belongs to node 4"), "{error}");
     }
 
@@ -204,23 +177,11 @@ mod tests {
         std::fs::write(&file, br#"{"node_id":7}"#).expect("the file should be written");
         let old = NodeIdentity::read(dir.path(), None).expect("the identity should be readable");
         assert_eq!(old, Some(NodeIdentity::founder(Some(7))));
-        let member = NodeIdentity {
-            node: NodeId(7),
-            cluster: Some(0xa1),
-        };
-        member
-            .write(dir.path())
-            .expect("the identity should be stored");
-        let read =
-            NodeIdentity::read(dir.path(), Some(7)).expect("the identity should be readable");
+        let member = NodeIdentity { node: NodeId(7), cluster: Some(0xa1) };
+        member.write(dir.path()).expect("the identity should be stored");
+        let read = NodeIdentity::read(dir.path(), Some(7)).expect("the identity should be readable");
         assert_eq!(read, Some(member));
-        for bad in [
-            "",
-            "zz",
-            "1",
-            "00000000000000000000000000000000",
-            "+0000000000000000000000000000001",
-        ] {
+        for bad in ["", "zz", "1", "00000000000000000000000000000000", "+0000000000000000000000000000001"] {
             let text = format!(r#"{{"node_id":7,"cluster_id":"{bad}"}}"#);
             std::fs::write(&file, text).expect("the file should be written");
             assert!(NodeIdentity::read(dir.path(), None).is_err(), "{bad}");

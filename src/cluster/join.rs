@@ -11,8 +11,7 @@ use bytes::Bytes;
 use super::token::{DecodedJoinToken, JoinTokenError};
 use crate::clock::SystemClock;
 use crate::cluster::peer::{
-    CallRefusal, Hello, JoinAccepted, JoinRequest, JoinResponse, KeyError, KeyRejected, NodeKey,
-    hello_at, join,
+    CallRefusal, Hello, JoinAccepted, JoinRequest, JoinResponse, KeyError, KeyRejected, NodeKey, hello_at, join,
 };
 
 /// The time limit for a request to one member. It is long enough for an election and a commit.
@@ -118,18 +117,10 @@ pub async fn request_join(
     loop {
         let response = try_members(token, &token_key, first_address, joining_node).await;
         attempts += 1;
-        let Err(error @ (JoinError::Unreachable { .. } | JoinError::UnknownToken { .. })) =
-            response
-        else {
+        let Err(error @ (JoinError::Unreachable { .. } | JoinError::UnknownToken { .. })) = response else {
             return response;
         };
-        let is_temporary = matches!(
-            error,
-            JoinError::Unreachable {
-                is_temporary: true,
-                ..
-            }
-        );
+        let is_temporary = matches!(error, JoinError::Unreachable { is_temporary: true, .. });
         let must_give_up = !is_temporary || SystemClock.elapsed(started) >= retry_for;
         if attempts > 1 && must_give_up {
             return Err(error);
@@ -155,31 +146,20 @@ impl<'a> FailedJoin<'a> {
         Self {
             address,
             reason: error.to_string(),
-            is_token_rejected: error
-                .get_ref()
-                .is_some_and(|inner| inner.is::<KeyRejected>()),
+            is_token_rejected: error.get_ref().is_some_and(|inner| inner.is::<KeyRejected>()),
             // A wrong key, a wrong protocol and an explicit refusal are permanent.
             is_temporary: error.kind() != io::ErrorKind::InvalidData
-                && !error
-                    .get_ref()
-                    .is_some_and(|inner| inner.is::<CallRefusal>()),
+                && !error.get_ref().is_some_and(|inner| inner.is::<CallRefusal>()),
         }
     }
 
     fn temporary(address: &'a str, reason: &str) -> Self {
-        Self {
-            address,
-            reason: reason.to_owned(),
-            is_token_rejected: false,
-            is_temporary: true,
-        }
+        Self { address, reason: reason.to_owned(), is_token_rejected: false, is_temporary: true }
     }
 }
 
 fn combine_failures(failures: &[FailedJoin<'_>]) -> JoinError {
-    let texts = failures
-        .iter()
-        .map(|failure| format!("{}: {}", failure.address, failure.reason));
+    let texts = failures.iter().map(|failure| format!("{}: {}", failure.address, failure.reason));
     let text = texts.collect::<Vec<_>>().join("; ");
     if failures.iter().any(|failure| failure.is_token_rejected) {
         return JoinError::UnknownToken { text };
@@ -202,27 +182,14 @@ async fn try_members(
             continue;
         }
         // First check that the contacted node is in the token's cluster, to avoid joining the wrong cluster.
-        let response = hello_at(
-            address,
-            &token.keys,
-            token_key,
-            hello_request(token.cluster),
-            MEMBER_TIMEOUT,
-        )
-        .await;
+        let response = hello_at(address, &token.keys, token_key, hello_request(token.cluster), MEMBER_TIMEOUT).await;
         match response.map(|hello| hello.cluster_id) {
             Ok(Some(found)) if found != token.cluster => {
-                return Err(JoinError::OtherCluster {
-                    expected: token.cluster,
-                    found,
-                });
+                return Err(JoinError::OtherCluster { expected: token.cluster, found });
             }
             Ok(Some(_)) => {}
             Ok(None) => {
-                failures.push(FailedJoin::temporary(
-                    address,
-                    "it belongs to no cluster yet",
-                ));
+                failures.push(FailedJoin::temporary(address, "it belongs to no cluster yet"));
                 continue;
             }
             Err(error) => {
@@ -231,16 +198,7 @@ async fn try_members(
             }
         }
         let own_key = &joining_node.key;
-        match join(
-            address,
-            &token.keys,
-            token_key,
-            own_key,
-            join_request(joining_node),
-            MEMBER_TIMEOUT,
-        )
-        .await
-        {
+        match join(address, &token.keys, token_key, own_key, join_request(joining_node), MEMBER_TIMEOUT).await {
             Ok(JoinResponse::Joined(joined)) => return Ok(joined),
             Ok(JoinResponse::Refused { code, text }) if &*code == "unavailable" => {
                 failures.push(FailedJoin::temporary(address, &text));
@@ -256,12 +214,7 @@ async fn try_members(
 
 /// Builds a `Hello` without a node ID, for a caller that may not be a member.
 pub(super) fn hello_request(cluster: u128) -> Hello {
-    Hello {
-        version: env!("CARGO_PKG_VERSION").into(),
-        level: FEATURE_LEVEL,
-        cluster_id: Some(cluster),
-        node: None,
-    }
+    Hello { version: env!("CARGO_PKG_VERSION").into(), level: FEATURE_LEVEL, cluster_id: Some(cluster), node: None }
 }
 
 /// Builds a join request. `public_key` and `signature` stay empty until the TLS session exists, because the signature

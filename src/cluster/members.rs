@@ -44,13 +44,10 @@ impl MembershipTracker {
     /// Records the voters that became learners since the previous check, and drops nodes that are no longer learners.
     fn observe(&mut self, status: &RaftStatus) {
         let learners = status.learners.iter().copied();
-        let former_voters: Vec<NodeId> = learners
-            .filter(|node| self.previous_voters.contains(node))
-            .collect();
+        let former_voters: Vec<NodeId> = learners.filter(|node| self.previous_voters.contains(node)).collect();
         self.demoted.extend(former_voters);
         self.demoted.retain(|node| status.learners.contains(node));
-        self.leaving_checks
-            .retain(|node, _| status.learners.contains(node));
+        self.leaving_checks.retain(|node, _| status.learners.contains(node));
         self.previous_voters = status.voters.iter().copied().collect();
     }
 
@@ -83,10 +80,7 @@ pub async fn wait_for_role(consensus: &Consensus, node: NodeId, role: MemberRole
 #[must_use]
 pub fn voters(status: &RaftStatus, fleet: &Fleet) -> Voters {
     let live = fleet.nodes().filter(|node| node.live).map(|node| node.id);
-    Voters {
-        voters: status.voters.iter().copied().collect(),
-        live: live.collect(),
-    }
+    Voters { voters: status.voters.iter().copied().collect(), live: live.collect() }
 }
 
 /// Applies planned membership changes whenever this node is the leader. Runs until `stop` is cancelled.
@@ -114,38 +108,24 @@ pub async fn drive(consensus: Consensus, voters_max: u32, stop: CancellationToke
         let step = match change {
             MembershipChange::AddLearner(node) => MemberStep::AddLearner {
                 node,
-                address: view
-                    .fleet
-                    .peer(node)
-                    .map(|peer| peer.address.to_string())
-                    .unwrap_or_default(),
+                address: view.fleet.peer(node).map(|peer| peer.address.to_string()).unwrap_or_default(),
             },
             MembershipChange::SetVoters(voters) => MemberStep::SetVoters(voters),
-            MembershipChange::Remove(node)
-                if tracker.count_leaving_check(node, membership.lag.get(&node).copied()) =>
-            {
+            MembershipChange::Remove(node) if tracker.count_leaving_check(node, membership.lag.get(&node).copied()) => {
                 MemberStep::Remove(node)
             }
             MembershipChange::Remove(_) => continue,
             MembershipChange::TransferLeadership => MemberStep::TransferLeadership(None),
         };
         // The step has no effect if the leader or the membership has changed since the check.
-        match consensus
-            .change_membership_if_current(step.clone(), basis)
-            .await
-        {
+        match consensus.change_membership_if_current(step.clone(), basis).await {
             Ok(()) => tracing::info!(?step, "the membership changed"),
             Err(error) => tracing::warn!(?step, %error, "the membership could not be changed yet"),
         }
     }
 }
 
-fn membership_view(
-    status: &RaftStatus,
-    fleet: &Fleet,
-    tracker: &MembershipTracker,
-    voters_max: u32,
-) -> MembershipView {
+fn membership_view(status: &RaftStatus, fleet: &Fleet, tracker: &MembershipTracker, voters_max: u32) -> MembershipView {
     let lag = status.matched.iter().map(|(node, index)| {
         let entries_behind = status.committed_index.saturating_sub(*index);
         (*node, entries_behind)
@@ -192,19 +172,13 @@ mod tests {
     fn a_demoted_node_is_not_promoted_again() {
         let mut tracker = MembershipTracker::default();
         tracker.observe(&status(&[1], &[2]));
-        assert!(
-            tracker.demoted.is_empty(),
-            "a new learner should not count as demoted"
-        );
+        assert!(tracker.demoted.is_empty(), "a new learner should not count as demoted");
         tracker.observe(&status(&[1, 2, 3], &[]));
         tracker.observe(&status(&[1, 2], &[3]));
         tracker.observe(&status(&[1, 2], &[3]));
         assert_eq!(tracker.demoted, [NodeId(3)].into());
         tracker.observe(&status(&[1, 2, 3], &[]));
-        assert!(
-            tracker.demoted.is_empty(),
-            "a promotion should clear the demotion"
-        );
+        assert!(tracker.demoted.is_empty(), "a promotion should clear the demotion");
     }
 
     #[test]
@@ -213,14 +187,8 @@ mod tests {
         let checks_until_notified = |tracker: &mut MembershipTracker, lag| {
             (1..=LEAVING_CHECKS_MAX).find(|_| tracker.count_leaving_check(NodeId(2), lag))
         };
-        assert_eq!(
-            checks_until_notified(&mut tracker, Some(0)),
-            Some(LEAVING_CHECKS_MIN)
-        );
+        assert_eq!(checks_until_notified(&mut tracker, Some(0)), Some(LEAVING_CHECKS_MIN));
         tracker.observe(&status(&[1], &[]));
-        assert_eq!(
-            checks_until_notified(&mut tracker, Some(5)),
-            Some(LEAVING_CHECKS_MAX)
-        );
+        assert_eq!(checks_until_notified(&mut tracker, Some(5)), Some(LEAVING_CHECKS_MAX));
     }
 }

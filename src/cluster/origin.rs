@@ -8,11 +8,7 @@ use ampora_raft::proposal::{Idempotency, Origin};
 
 /// Returns the origin of a proposal made by `node`.
 pub fn of_node(node: NodeId) -> Origin {
-    Origin {
-        actor: format!("node:{node}").into(),
-        request_id: Arc::from(""),
-        idempotency: None,
-    }
+    Origin { actor: format!("node:{node}").into(), request_id: Arc::from(""), idempotency: None }
 }
 
 /// Like [`of_node`], with an idempotency key. Use the same `nonce` for all retries of one
@@ -21,8 +17,5 @@ pub fn of_node_idempotent(node: NodeId, nonce: [u8; 16]) -> Origin {
     let key = format!("node:{node}:{}", hex::encode(nonce)).into();
     // There is no HTTP request to hash, so the key alone identifies the operation.
     let digest = [0; 32];
-    Origin {
-        idempotency: Some(Idempotency { key, digest }),
-        ..of_node(node)
-    }
+    Origin { idempotency: Some(Idempotency { key, digest }), ..of_node(node) }
 }

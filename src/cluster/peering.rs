@@ -18,8 +18,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cluster::peer::PeerHandler;
 use crate::cluster::peer::{
-    AddressBook, AddressBookError, KeyError, KeyHash, MemberAddress, NodeKey, PeerEndpoint,
-    PeerListener, Peers, RegionHandler, RemovalNotice, TrustedKeys,
+    AddressBook, AddressBookError, KeyError, KeyHash, MemberAddress, NodeKey, PeerEndpoint, PeerListener, Peers,
+    RegionHandler, RemovalNotice, TrustedKeys,
 };
 use crate::config::Config;
 use crate::entropy::Entropy;
@@ -94,22 +94,15 @@ impl Peering {
         let key = Arc::new(NodeKey::load_or_generate(&data_dir)?);
         let book = AddressBook::load(&data_dir)?;
         let trust = match (&config.cluster.secret, &config.peer.advertise) {
-            (Some(secret), Some(address)) => TrustedKeys::with_shared_key(
-                NodeKey::from_cluster_secret(secret.expose())?,
-                address,
-            ),
+            (Some(secret), Some(address)) => {
+                TrustedKeys::with_shared_key(NodeKey::from_cluster_secret(secret.expose())?, address)
+            }
             (None, _) | (_, None) => TrustedKeys::new(),
         };
         let tasks = Tasks::new();
         let runtime = runtime.cloned().unwrap_or_else(Handle::current);
         let peering = Self {
-            peers: Peers::new(
-                key.clone(),
-                book.clone(),
-                &tasks,
-                runtime.clone(),
-                Entropy::system(),
-            ),
+            peers: Peers::new(key.clone(), book.clone(), &tasks, runtime.clone(), Entropy::system()),
             key,
             initial_endpoints: BTreeMap::clone(&book.all()),
             book,
@@ -142,9 +135,7 @@ impl Peering {
     #[must_use]
     pub fn addresses(&self) -> BTreeMap<NodeId, Arc<str>> {
         let entries = self.book.all();
-        let addresses = entries
-            .iter()
-            .map(|(node, endpoint)| (*node, endpoint.address.clone()));
+        let addresses = entries.iter().map(|(node, endpoint)| (*node, endpoint.address.clone()));
         addresses.collect()
     }
 
@@ -179,9 +170,7 @@ impl Peering {
         let address: Arc<str> = match (&self.advertise, peer_address) {
             (Some(configured), _) => configured.as_str().into(),
             (None, Some(peer_address)) if ip.is_unspecified() => {
-                let ip = local_ip_towards(peer_address, ip)
-                    .await
-                    .ok_or(PeeringError::NotAdvertisable(bound))?;
+                let ip = local_ip_towards(peer_address, ip).await.ok_or(PeeringError::NotAdvertisable(bound))?;
                 SocketAddr::new(ip, bound.port()).to_string().into()
             }
             (None, _) => bound.to_string().into(),
@@ -206,36 +195,20 @@ impl Peering {
             }
         }
         let bound = self.bind_at(self.listen, peer_service).await;
-        bound.map_err(|source| PeeringError::Listen {
-            address: self.listen,
-            source,
-        })
+        bound.map_err(|source| PeeringError::Listen { address: self.listen, source })
     }
 
-    async fn bind_at(
-        &self,
-        address: SocketAddr,
-        peer_service: &Arc<impl PeerHandler>,
-    ) -> io::Result<SocketAddr> {
+    async fn bind_at(&self, address: SocketAddr, peer_service: &Arc<impl PeerHandler>) -> io::Result<SocketAddr> {
         let (key, trust) = (self.key.clone(), self.trust.clone());
         let (peer_service, tasks) = (peer_service.clone(), self.tasks.clone());
-        let opening =
-            async move { PeerListener::open(address, &key, trust, peer_service, &tasks).await };
-        self.runtime
-            .spawn(opening)
-            .await
-            .map_err(io::Error::other)?
+        let opening = async move { PeerListener::open(address, &key, trust, peer_service, &tasks).await };
+        self.runtime.spawn(opening).await.map_err(io::Error::other)?
     }
 
     /// Returns this node's peer record, if its listener is open.
     pub async fn own_peer(&self, id: NodeId) -> Option<Peer> {
         let address = self.advertised_address.lock().await.clone()?;
-        Some(Peer {
-            id,
-            key: self.key.key_hash(),
-            address,
-            level: FEATURE_LEVEL,
-        })
+        Some(Peer { id, key: self.key.key_hash(), address, level: FEATURE_LEVEL })
     }
 
     /// Replaces the known peers and saves them for the next start. Blocks on file I/O.
@@ -268,9 +241,7 @@ impl Peering {
         let known_endpoints = self.book.all();
         for (node, endpoint) in &*known_endpoints {
             // A fleet without any peers says nothing about removals, as on a node that has not received the log yet.
-            if !endpoints.contains_key(node)
-                && (!fleet_has_peers || members().any(|member| member == node))
-            {
+            if !endpoints.contains_key(node) && (!fleet_has_peers || members().any(|member| member == node)) {
                 endpoints.insert(*node, endpoint.clone());
             }
         }
@@ -289,9 +260,7 @@ impl Peering {
     /// longer has the member's old address.
     fn apply_address_changes(&self, endpoints: &mut BTreeMap<NodeId, PeerEndpoint>) {
         self.address_changes.lock().retain(|node, change| {
-            let member = endpoints
-                .get_mut(node)
-                .filter(|entry| entry.address == change.from);
+            let member = endpoints.get_mut(node).filter(|entry| entry.address == change.from);
             let is_pending = member.is_some();
             if let Some(entry) = member {
                 entry.address = change.to.clone();
@@ -313,13 +282,7 @@ impl Peering {
             // After an earlier pending change, the fleet still has the address from before that change.
             let recorded_address = changes.get(&node).map(|change| change.from.clone());
             let from = recorded_address.unwrap_or_else(|| member.address.clone());
-            changes.insert(
-                node,
-                AddressChange {
-                    from,
-                    to: address.clone(),
-                },
-            );
+            changes.insert(node, AddressChange { from, to: address.clone() });
         }
         member.address = address;
         self.set_peers(endpoints);
@@ -336,20 +299,13 @@ impl Peering {
     ///
     /// This includes changes that the fleet has recorded, because the requesting peer may be cut off from the log.
     pub async fn changed_addresses(&self, own_id: NodeId) -> Vec<MemberAddress> {
-        let own = self.own_peer(own_id).await.map(|own| MemberAddress {
-            node: own_id,
-            key: own.key,
-            address: own.address,
-        });
+        let own =
+            self.own_peer(own_id).await.map(|own| MemberAddress { node: own_id, key: own.key, address: own.address });
         let book = self.book.all();
-        let changed = book.iter().filter(|(id, entry)| {
-            **id != own_id && self.initial_endpoints.get(*id) != Some(*entry)
-        });
-        let changed = changed.map(|(id, entry)| MemberAddress {
-            node: *id,
-            key: entry.key,
-            address: entry.address.clone(),
-        });
+        let changed =
+            book.iter().filter(|(id, entry)| **id != own_id && self.initial_endpoints.get(*id) != Some(*entry));
+        let changed =
+            changed.map(|(id, entry)| MemberAddress { node: *id, key: entry.key, address: entry.address.clone() });
         changed.chain(own).collect()
     }
 
@@ -357,10 +313,7 @@ impl Peering {
     #[must_use]
     pub fn keys(&self) -> BTreeMap<NodeId, KeyHash> {
         let entries = self.book.all();
-        entries
-            .iter()
-            .map(|(node, entry)| (*node, entry.key))
-            .collect()
+        entries.iter().map(|(node, entry)| (*node, entry.key)).collect()
     }
 
     /// Spawns a task that is cancelled by [`Peering::stop`].
@@ -413,10 +366,7 @@ impl Peering {
 /// Returns address book entries for the fleet's peers.
 fn fleet_endpoints(fleet: &Fleet) -> BTreeMap<NodeId, PeerEndpoint> {
     let entries = fleet.peers().map(|peer| {
-        let endpoint = PeerEndpoint {
-            address: peer.address.clone(),
-            key: peer.key,
-        };
+        let endpoint = PeerEndpoint { address: peer.address.clone(), key: peer.key };
         (peer.id, endpoint)
     });
     entries.collect()
@@ -424,9 +374,7 @@ fn fleet_endpoints(fleet: &Fleet) -> BTreeMap<NodeId, PeerEndpoint> {
 
 /// Returns the local address of the route to `peer_address`, without sending a packet.
 async fn local_ip_towards(peer_address: &str, bind_ip: IpAddr) -> Option<IpAddr> {
-    let socket = tokio::net::UdpSocket::bind(SocketAddr::new(bind_ip, 0))
-        .await
-        .ok()?;
+    let socket = tokio::net::UdpSocket::bind(SocketAddr::new(bind_ip, 0)).await.ok()?;
     socket.connect(peer_address).await.ok()?;
     Some(socket.local_addr().ok()?.ip())
 }

@@ -67,12 +67,7 @@ impl PendingMove {
             address: endpoint.address,
             key: endpoint.key,
         });
-        Self {
-            node_id: joined.node.0,
-            cluster_id: joined.cluster_id,
-            members: members.collect(),
-            noted_ms: wall_ms,
-        }
+        Self { node_id: joined.node.0, cluster_id: joined.cluster_id, members: members.collect(), noted_ms: wall_ms }
     }
 
     /// Saves the move for the next start.
@@ -122,19 +117,13 @@ impl PendingMove {
     /// Writes the address book and the identity for the new cluster.
     fn install(self, data_dir: &Path) -> Result<(), MoveError> {
         let entries = self.members.into_iter().map(|member| {
-            let endpoint = PeerEndpoint {
-                address: member.address,
-                key: member.key,
-            };
+            let endpoint = PeerEndpoint { address: member.address, key: member.key };
             (NodeId(member.node_id), endpoint)
         });
         let book = AddressBook::new();
         book.set(entries.collect::<BTreeMap<_, _>>());
         book.save(data_dir)?;
-        let identity = NodeIdentity {
-            node: NodeId(self.node_id),
-            cluster: Some(self.cluster_id),
-        };
+        let identity = NodeIdentity { node: NodeId(self.node_id), cluster: Some(self.cluster_id) };
         Ok(identity.write(data_dir)?)
     }
 }
@@ -152,11 +141,7 @@ mod tests {
         JoinAccepted {
             node: NodeId(3),
             cluster_id: 0xa1,
-            members: vec![MemberAddress {
-                node: NodeId(1),
-                key: [7; 32],
-                address: "127.0.0.1:4322".into(),
-            }],
+            members: vec![MemberAddress { node: NodeId(1), key: [7; 32], address: "127.0.0.1:4322".into() }],
         }
     }
 
@@ -190,18 +175,11 @@ mod tests {
     #[test]
     fn old_data_is_set_aside_and_the_new_identity_is_stored() {
         let dir = standalone_dir();
-        PendingMove::new(&joined(), &joining_node(), 5)
-            .save(dir.path())
-            .unwrap();
+        PendingMove::new(&joined(), &joining_node(), 5).save(dir.path()).unwrap();
         let archive_dir = PendingMove::finish(dir.path()).unwrap().unwrap();
-        assert_eq!(
-            std::fs::read(archive_dir.join("store/rows")).unwrap(),
-            b"old"
-        );
+        assert_eq!(std::fs::read(archive_dir.join("store/rows")).unwrap(), b"old");
         assert!(path_exists(&archive_dir.join("identity.json")));
-        assert!(
-            !path_exists(&dir.path().join("store")) && path_exists(&dir.path().join("peer.key"))
-        );
+        assert!(!path_exists(&dir.path().join("store")) && path_exists(&dir.path().join("peer.key")));
         let identity = NodeIdentity::read(dir.path(), None).unwrap().unwrap();
         assert_eq!((identity.node, identity.cluster), (NodeId(3), Some(0xa1)));
         let book = AddressBook::load(dir.path()).unwrap();
@@ -213,17 +191,12 @@ mod tests {
     #[test]
     fn an_interrupted_move_is_finished_at_the_next_start() {
         let dir = standalone_dir();
-        PendingMove::new(&joined(), &joining_node(), 5)
-            .save(dir.path())
-            .unwrap();
+        PendingMove::new(&joined(), &joining_node(), 5).save(dir.path()).unwrap();
         let saved_move = std::fs::read(dir.path().join(MOVE_FILE)).unwrap();
         let archive_dir = PendingMove::finish(dir.path()).unwrap().unwrap();
         // Simulate a crash after the new identity was written, but before the file was removed.
         std::fs::write(dir.path().join(MOVE_FILE), saved_move).unwrap();
-        assert_eq!(
-            PendingMove::finish(dir.path()).unwrap(),
-            Some(archive_dir.clone())
-        );
+        assert_eq!(PendingMove::finish(dir.path()).unwrap(), Some(archive_dir.clone()));
         let identity = NodeIdentity::read(dir.path(), None).unwrap().unwrap();
         assert_eq!(identity.node, NodeId(3));
         let old = std::fs::read_to_string(archive_dir.join("identity.json")).unwrap();

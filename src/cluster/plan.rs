@@ -47,18 +47,14 @@ pub enum MembershipChange {
 /// Returns the next membership change, if one is needed.
 #[must_use]
 pub fn next_change(members: &MembershipView) -> Option<MembershipChange> {
-    let is_member =
-        |node: &NodeId| members.current.voters.contains(node) || members.learners.contains(node);
+    let is_member = |node: &NodeId| members.current.voters.contains(node) || members.learners.contains(node);
     if let Some(joined) = members.peers.iter().find(|node| !is_member(node)) {
         return Some(MembershipChange::AddLearner(*joined));
     }
     // A standalone node has no peer records until it creates a join token, so an empty set does not mean that
     // nodes were removed.
     if !members.peers.is_empty()
-        && let Some(removed) = members
-            .learners
-            .iter()
-            .find(|node| !members.peers.contains(node))
+        && let Some(removed) = members.learners.iter().find(|node| !members.peers.contains(node))
     {
         return Some(MembershipChange::Remove(*removed));
     }
@@ -68,8 +64,7 @@ pub fn next_change(members: &MembershipView) -> Option<MembershipChange> {
 /// Plans the next demotion that does not lose the quorum.
 fn plan_demotion(members: &MembershipView) -> Option<MembershipChange> {
     let demoted_voters = members.demoted.intersection(&members.current.voters);
-    let mut demotable =
-        demoted_voters.filter(|node| members.current.check_removal(**node, "demoting").is_ok());
+    let mut demotable = demoted_voters.filter(|node| members.current.check_removal(**node, "demoting").is_ok());
     let node = demotable.next()?;
     if *node == members.leader {
         return Some(MembershipChange::TransferLeadership);
@@ -80,18 +75,13 @@ fn plan_demotion(members: &MembershipView) -> Option<MembershipChange> {
 
 /// Returns the voters plus enough promotable learners to reach the next odd number, if possible.
 fn plan_promotion(members: &MembershipView) -> Option<BTreeSet<NodeId>> {
-    let mut candidates: Vec<NodeId> = members
-        .learners
-        .iter()
-        .copied()
-        .filter(|node| is_promotable(members, *node))
-        .collect();
+    let mut candidates: Vec<NodeId> =
+        members.learners.iter().copied().filter(|node| is_promotable(members, *node)).collect();
     // Prefer the smallest lag.
     candidates.sort_by_key(|node| (members.lag.get(node).copied(), *node));
     let voter_count = members.current.voters.len();
     let promotions_needed = if voter_count.is_multiple_of(2) { 1 } else { 2 };
-    if candidates.len() < promotions_needed || voter_count + promotions_needed > members.voters_max
-    {
+    if candidates.len() < promotions_needed || voter_count + promotions_needed > members.voters_max {
         return None;
     }
     let mut new_voters = members.current.voters.clone();
@@ -119,10 +109,7 @@ mod tests {
     fn members(voters: &[u64], learners: &[u64]) -> MembershipView {
         let nodes: BTreeSet<NodeId> = ids(&[voters, learners].concat());
         MembershipView {
-            current: Voters {
-                voters: ids(voters),
-                live: nodes.clone(),
-            },
+            current: Voters { voters: ids(voters), live: nodes.clone() },
             learners: ids(learners),
             lag: nodes.iter().map(|node| (*node, 0)).collect(),
             peers: nodes,
@@ -136,10 +123,7 @@ mod tests {
     fn a_joined_node_starts_as_a_learner() {
         let mut joining = members(&[1], &[]);
         joining.peers = ids(&[1, 2, 3]);
-        assert_eq!(
-            next_change(&joining),
-            Some(MembershipChange::AddLearner(NodeId(2)))
-        );
+        assert_eq!(next_change(&joining), Some(MembershipChange::AddLearner(NodeId(2))));
     }
 
     #[test]
@@ -150,10 +134,7 @@ mod tests {
         assert_eq!(step, Some(MembershipChange::SetVoters(ids(&[1, 2, 3]))));
         assert_eq!(next_change(&members(&[1, 2, 3], &[4])), None);
         let step = next_change(&members(&[1, 2, 3], &[4, 5]));
-        assert_eq!(
-            step,
-            Some(MembershipChange::SetVoters(ids(&[1, 2, 3, 4, 5])))
-        );
+        assert_eq!(step, Some(MembershipChange::SetVoters(ids(&[1, 2, 3, 4, 5]))));
     }
 
     #[test]
@@ -194,20 +175,11 @@ mod tests {
     fn a_demoted_node_stops_voting_and_a_leader_hands_over_first() {
         let mut cluster = members(&[1, 2, 3], &[]);
         cluster.demoted.insert(NodeId(3));
-        assert_eq!(
-            next_change(&cluster),
-            Some(MembershipChange::SetVoters(ids(&[1, 2])))
-        );
+        assert_eq!(next_change(&cluster), Some(MembershipChange::SetVoters(ids(&[1, 2]))));
         cluster.demoted = ids(&[1]);
-        assert_eq!(
-            next_change(&cluster),
-            Some(MembershipChange::TransferLeadership)
-        );
+        assert_eq!(next_change(&cluster), Some(MembershipChange::TransferLeadership));
         cluster.leader = NodeId(2);
-        assert_eq!(
-            next_change(&cluster),
-            Some(MembershipChange::SetVoters(ids(&[2, 3])))
-        );
+        assert_eq!(next_change(&cluster), Some(MembershipChange::SetVoters(ids(&[2, 3]))));
     }
 
     #[test]
@@ -225,20 +197,14 @@ mod tests {
     fn the_learner_with_the_smallest_lag_is_promoted_first() {
         let mut cluster = members(&[1, 2], &[3, 4]);
         cluster.lag.insert(NodeId(3), 9);
-        assert_eq!(
-            next_change(&cluster),
-            Some(MembershipChange::SetVoters(ids(&[1, 2, 4])))
-        );
+        assert_eq!(next_change(&cluster), Some(MembershipChange::SetVoters(ids(&[1, 2, 4]))));
     }
 
     #[test]
     fn a_learner_without_a_peer_record_is_removed() {
         let mut cluster = members(&[1, 2, 3], &[4]);
         cluster.peers.remove(&NodeId(4));
-        assert_eq!(
-            next_change(&cluster),
-            Some(MembershipChange::Remove(NodeId(4)))
-        );
+        assert_eq!(next_change(&cluster), Some(MembershipChange::Remove(NodeId(4))));
         let mut alone = members(&[1], &[]);
         alone.peers.clear();
         assert_eq!(next_change(&alone), None);

@@ -96,10 +96,7 @@ pub fn explain_no_leader(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) ->
     reachable_voters.retain(|voter| !unreachable.contains(voter));
     let (reachable, required) = (reachable_voters.len(), majority(voters));
     if reachable < required {
-        return format!(
-            "{reachable} of {voters} voters {} in reach, {required} are needed",
-            is_or_are(reachable)
-        );
+        return format!("{reachable} of {voters} voters {} in reach, {required} are needed", is_or_are(reachable));
     }
     match status.leader {
         Some(leader) if leader == status.node => {
@@ -138,11 +135,7 @@ impl Voters {
     ///
     /// # Errors
     /// Fails if there is no quorum before or after the change.
-    pub fn check_new_voters(
-        &self,
-        after: &BTreeSet<NodeId>,
-        change: &str,
-    ) -> Result<(), QuorumError> {
+    pub fn check_new_voters(&self, after: &BTreeSet<NodeId>, change: &str) -> Result<(), QuorumError> {
         let live_before = self.count_live(&self.voters);
         if !self.has_quorum() {
             return Err(QuorumError::NoQuorum {
@@ -169,41 +162,26 @@ impl Voters {
     ///
     /// # Errors
     /// Fails without a quorum or a suitable live voter.
-    pub fn check_leader_transfer(
-        &self,
-        target: Option<NodeId>,
-        leader: Option<NodeId>,
-    ) -> Result<(), QuorumError> {
+    pub fn check_leader_transfer(&self, target: Option<NodeId>, leader: Option<NodeId>) -> Result<(), QuorumError> {
         let (voters, live) = (self.voters.len(), self.count_live(&self.voters));
         if target.is_some() && target == leader {
             return Ok(());
         }
         if !self.has_quorum() {
             let needs = majority(voters);
-            return Err(QuorumError::NoQuorum {
-                voters,
-                live,
-                needs,
-            });
+            return Err(QuorumError::NoQuorum { voters, live, needs });
         }
         let Some(node) = target else {
             let mut live_voters = self.voters.intersection(&self.live);
             let other = live_voters.find(|node| Some(**node) != leader);
-            return other
-                .map(drop)
-                .ok_or(QuorumError::NoOtherVoter { voters, live });
+            return other.map(drop).ok_or(QuorumError::NoOtherVoter { voters, live });
         };
         let why = match (self.voters.contains(&node), self.live.contains(&node)) {
             (true, true) => return Ok(()),
             (true, false) => Ineligible::NotLive,
             (false, _) => Ineligible::NotVoter,
         };
-        Err(QuorumError::CannotLead {
-            node,
-            why,
-            voters,
-            live,
-        })
+        Err(QuorumError::CannotLead { node, why, voters, live })
     }
 
     fn count_live(&self, voters: &BTreeSet<NodeId>) -> usize {
@@ -241,10 +219,7 @@ mod tests {
         let why = |status: &RaftStatus, unreachable: &[u64]| {
             explain_no_leader(status, &unreachable.iter().copied().map(NodeId).collect())
         };
-        assert_eq!(
-            why(&status, &[2, 3]),
-            "1 of 3 voters is in reach, 2 are needed"
-        );
+        assert_eq!(why(&status, &[2, 3]), "1 of 3 voters is in reach, 2 are needed");
         assert!(why(&status, &[]).starts_with("this node leads"));
         status.leader = None;
         assert_eq!(why(&status, &[2, 9]), "the voters are electing a leader");
@@ -257,16 +232,11 @@ mod tests {
     }
 
     fn voters(voters: &[u64], live: &[u64]) -> Voters {
-        Voters {
-            voters: ids(voters),
-            live: ids(live),
-        }
+        Voters { voters: ids(voters), live: ids(live) }
     }
 
     fn try_remove(cluster: &Voters, node: u64) -> Result<(), String> {
-        cluster
-            .check_removal(NodeId(node), &format!("removing node {node}"))
-            .map_err(|error| error.to_string())
+        cluster.check_removal(NodeId(node), &format!("removing node {node}")).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -274,21 +244,12 @@ mod tests {
         let three_voters = voters(&[1, 2, 3], &[1, 2]);
         assert_eq!(
             try_remove(&three_voters, 2),
-            Err(
-                "3 voters, 2 live; removing node 2 leaves 2 voters of which 1 is live: quorum needs 2"
-                    .to_owned()
-            )
+            Err("3 voters, 2 live; removing node 2 leaves 2 voters of which 1 is live: quorum needs 2".to_owned())
         );
         let two_voters = voters(&[1, 2], &[1]);
-        assert_eq!(
-            try_remove(&two_voters, 2),
-            Err("2 voters, 1 live: quorum needs 2".to_owned())
-        );
+        assert_eq!(try_remove(&two_voters, 2), Err("2 voters, 1 live: quorum needs 2".to_owned()));
         let one_voter = voters(&[1], &[1]);
-        assert_eq!(
-            try_remove(&one_voter, 1),
-            Err("node 1 is the only voter: a cluster needs at least one".to_owned())
-        );
+        assert_eq!(try_remove(&one_voter, 1), Err("node 1 is the only voter: a cluster needs at least one".to_owned()));
     }
 
     #[test]
@@ -313,16 +274,10 @@ mod tests {
     fn only_a_live_voter_may_lead() {
         let three_voters = voters(&[1, 2, 3], &[1, 2, 4]);
         let transfer = |cluster: &Voters, to: Option<u64>| {
-            cluster
-                .check_leader_transfer(to.map(NodeId), Some(NodeId(1)))
-                .map_err(|error| error.to_string())
+            cluster.check_leader_transfer(to.map(NodeId), Some(NodeId(1))).map_err(|error| error.to_string())
         };
         let refused = |why: &str| Err(why.to_owned());
-        assert_eq!(
-            transfer(&three_voters, Some(1)),
-            Ok(()),
-            "node 1 is already the leader"
-        );
+        assert_eq!(transfer(&three_voters, Some(1)), Ok(()), "node 1 is already the leader");
         assert_eq!(transfer(&three_voters, Some(2)), Ok(()));
         assert_eq!(transfer(&three_voters, None), Ok(()));
         assert_eq!(
@@ -334,30 +289,16 @@ mod tests {
             refused("3 voters, 2 live; node 4 does not vote: only a live voter can lead")
         );
         let one_voter = voters(&[1], &[1, 2]);
-        assert_eq!(
-            transfer(&one_voter, None),
-            refused("1 voter, 1 live: no other node could lead")
-        );
+        assert_eq!(transfer(&one_voter, None), refused("1 voter, 1 live: no other node could lead"));
         let without_quorum = voters(&[1, 2, 3], &[1]);
-        assert_eq!(
-            transfer(&without_quorum, Some(2)),
-            refused("3 voters, 1 live: quorum needs 2")
-        );
+        assert_eq!(transfer(&without_quorum, Some(2)), refused("3 voters, 1 live: quorum needs 2"));
     }
 
     #[test]
     fn promotion_requires_a_live_majority_afterwards() {
         let one_voter = voters(&[1], &[1]);
-        assert!(
-            one_voter
-                .check_new_voters(&ids(&[1, 2, 3]), "promoting")
-                .is_err()
-        );
-        assert!(
-            voters(&[1], &[1, 2])
-                .check_new_voters(&ids(&[1, 2, 3]), "x")
-                .is_ok()
-        );
+        assert!(one_voter.check_new_voters(&ids(&[1, 2, 3]), "promoting").is_err());
+        assert!(voters(&[1], &[1, 2]).check_new_voters(&ids(&[1, 2, 3]), "x").is_ok());
     }
 
     #[test]
@@ -365,11 +306,7 @@ mod tests {
         // Try every set of up to five voters, every live subset, and every voter to remove.
         for voter_mask in 1u32..32 {
             for live in 0u32..32 {
-                let ids_in_mask = |mask: u32| {
-                    (0..5)
-                        .filter(|n| mask & (1 << n) != 0)
-                        .collect::<Vec<u64>>()
-                };
+                let ids_in_mask = |mask: u32| (0..5).filter(|n| mask & (1 << n) != 0).collect::<Vec<u64>>();
                 let cluster = voters(&ids_in_mask(voter_mask), &ids_in_mask(live));
                 for node in ids_in_mask(voter_mask) {
                     let after = voter_mask & !(1 << node);

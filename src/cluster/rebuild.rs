@@ -100,20 +100,14 @@ fn remove_older_stores(data_dir: &Path, name_to_keep: &str) -> io::Result<()> {
 ///
 /// # Errors
 /// Fails if the marker file cannot be renamed.
-pub async fn leave_membership(
-    peering: &Arc<Peering>,
-    node: NodeId,
-    report_failure: impl Fn(String),
-) -> io::Result<()> {
+pub async fn leave_membership(peering: &Arc<Peering>, node: NodeId, report_failure: impl Fn(String)) -> io::Result<()> {
     let mut rounds = 0_u32;
     loop {
         let peers = peering.peers.clone();
         let members = peering.addresses().into_keys();
         let others: Vec<NodeId> = members.filter(|other| *other != node).collect();
         // A connection stays on the runtime that opened it. Use the Raft runtime, because Raft reuses the connections.
-        let request = peering
-            .runtime()
-            .spawn(async move { request_removal(&peers, &others).await });
+        let request = peering.runtime().spawn(async move { request_removal(&peers, &others).await });
         let Err(why) = request.await.map_err(io::Error::other)? else {
             break;
         };
@@ -129,10 +123,7 @@ pub async fn leave_membership(
         tokio::time::sleep(RETRY_PAUSE).await;
     }
     let data_dir = peering.data_dir();
-    std::fs::rename(
-        data_dir.join(SCHEDULED_FILE),
-        data_dir.join(CATCHING_UP_FILE),
-    )?;
+    std::fs::rename(data_dir.join(SCHEDULED_FILE), data_dir.join(CATCHING_UP_FILE))?;
     std::fs::File::open(data_dir)?.sync_all()
 }
 
@@ -197,10 +188,7 @@ mod tests {
         // Simulate a crash while the node waits for the leader.
         create_store(dir, "fresh");
         assert_eq!(set_aside(dir).unwrap(), Some(aside));
-        assert_eq!(
-            std::fs::read(dir.join(STORE_DIR).join("rows")).unwrap(),
-            b"fresh"
-        );
+        assert_eq!(std::fs::read(dir.join(STORE_DIR).join("rows")).unwrap(), b"fresh");
     }
 
     #[test]
@@ -214,9 +202,7 @@ mod tests {
         }
         let entries = std::fs::read_dir(dir).unwrap();
         let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        let aside: Vec<_> = names
-            .filter(|name| name.starts_with(ASIDE_PREFIX))
-            .collect();
+        let aside: Vec<_> = names.filter(|name| name.starts_with(ASIDE_PREFIX)).collect();
         assert_eq!(aside, ["set-aside-store-6"]);
     }
 }

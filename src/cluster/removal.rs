@@ -43,23 +43,14 @@ async fn wait_for_notice(peering: &Peering, consensus: &Consensus, identity: Nod
         let lineage = consensus.view().fleet.meta().lineage;
         let cluster = identity.cluster.unwrap_or(lineage);
         let addresses = peering.addresses();
-        let others: Vec<NodeId> = addresses
-            .into_keys()
-            .filter(|id| *id != identity.node)
-            .collect();
+        let others: Vec<NodeId> = addresses.into_keys().filter(|id| *id != identity.node).collect();
         let selected = others.iter().cycle().skip(round * PEERS_PER_ROUND);
         let selected = selected.take(others.len().min(PEERS_PER_ROUND));
         round = (round + 1) % others.len().max(1);
         let call = PeerCall::Hello(hello_request(cluster));
-        let responses =
-            join_all(selected.map(|node| peering.peers.request(*node, &call, ROUND_INTERVAL)))
-                .await;
-        let expected = RemovalNotice {
-            cluster_id: cluster,
-            node: identity.node,
-        };
-        let is_expected_notice =
-            |response| matches!(response, Ok(PeerAnswer::Removed(notice)) if notice == expected);
+        let responses = join_all(selected.map(|node| peering.peers.request(*node, &call, ROUND_INTERVAL))).await;
+        let expected = RemovalNotice { cluster_id: cluster, node: identity.node };
+        let is_expected_notice = |response| matches!(response, Ok(PeerAnswer::Removed(notice)) if notice == expected);
         if responses.into_iter().any(is_expected_notice) {
             tracing::error!(
                 node = identity.node.0,

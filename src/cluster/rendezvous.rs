@@ -34,12 +34,7 @@ pub fn configured_addresses(config: &Config) -> Vec<Arc<str>> {
             let token = DecodedJoinToken::decode(text.expose());
             token.map(|token| token.addresses).unwrap_or_default()
         }
-        None => config
-            .cluster
-            .seeds
-            .iter()
-            .map(|seed| seed.as_str().into())
-            .collect(),
+        None => config.cluster.seeds.iter().map(|seed| seed.as_str().into()).collect(),
     }
 }
 
@@ -82,18 +77,9 @@ impl Directory for Arc<Peering> {
         self.own_peer(node).await.map(|own| own.address)
     }
 
-    async fn announce(
-        &self,
-        node: NodeId,
-        own_address: Arc<str>,
-        to: Recipient,
-    ) -> io::Result<Vec<MemberAddress>> {
+    async fn announce(&self, node: NodeId, own_address: Arc<str>, to: Recipient) -> io::Result<Vec<MemberAddress>> {
         match to {
-            Recipient::Member(other) => {
-                self.peers
-                    .announce_address(other, own_address, ROUND_INTERVAL)
-                    .await
-            }
+            Recipient::Member(other) => self.peers.announce_address(other, own_address, ROUND_INTERVAL).await,
             Recipient::Address(address) => {
                 let mut keys = self.keys();
                 keys.remove(&node);
@@ -104,9 +90,7 @@ impl Directory for Arc<Peering> {
     }
 
     async fn record(&self, member: MemberAddress) {
-        self.clone()
-            .update_address(member.node, member.key, member.address)
-            .await;
+        self.clone().update_address(member.node, member.key, member.address).await;
     }
 }
 
@@ -163,15 +147,8 @@ pub async fn follow_addresses(peering: Arc<Peering>, consensus: Consensus, node:
         }
         let peers: Vec<_> = consensus.view().fleet.peers().cloned().collect();
         for peer in peers.iter().filter(|peer| peer.id != node) {
-            if last_addresses
-                .insert(peer.id, peer.address.clone())
-                .as_ref()
-                != Some(&peer.address)
-            {
-                peering
-                    .clone()
-                    .update_address(peer.id, peer.key, peer.address.clone())
-                    .await;
+            if last_addresses.insert(peer.id, peer.address.clone()).as_ref() != Some(&peer.address) {
+                peering.clone().update_address(peer.id, peer.key, peer.address.clone()).await;
             }
         }
     }
@@ -184,21 +161,14 @@ async fn announce_to_all(
     own_address: &Arc<str>,
     join_addresses: &[Arc<str>],
 ) -> Vec<MemberAddress> {
-    let members = directory
-        .known_addresses()
-        .into_keys()
-        .filter(|other| *other != node);
+    let members = directory.known_addresses().into_keys().filter(|other| *other != node);
     let mut recipients: Vec<Recipient> = members.map(Recipient::Member).collect();
     // A mutant is a deliberate bug that tests enable to prove that they detect it.
     if !mutants::is_active(Mutant::JoinAddressIgnored) {
-        let join_addresses = join_addresses
-            .iter()
-            .filter(|address| *address != own_address);
+        let join_addresses = join_addresses.iter().filter(|address| *address != own_address);
         recipients.extend(join_addresses.cloned().map(Recipient::Address));
     }
-    let calls = recipients
-        .into_iter()
-        .map(|recipient| directory.announce(node, own_address.clone(), recipient));
+    let calls = recipients.into_iter().map(|recipient| directory.announce(node, own_address.clone(), recipient));
     let responses = join_all(calls).await.into_iter();
     responses.filter_map(Result::ok).flatten().collect()
 }

@@ -65,11 +65,7 @@ pub enum RestartCheck {
 }
 
 /// Asks the other members whether this node can safely resume with its log, which ends at `last_index`.
-pub async fn check_restart(
-    peering: Arc<Peering>,
-    identity: NodeIdentity,
-    last_index: u64,
-) -> RestartCheck {
+pub async fn check_restart(peering: Arc<Peering>, identity: NodeIdentity, last_index: u64) -> RestartCheck {
     // A connection stays on the runtime that opened it. Use the Raft runtime, because Raft reuses the connections.
     let runtime = peering.runtime().clone();
     let checking = runtime.spawn(async move {
@@ -78,9 +74,7 @@ pub async fn check_restart(
         let key = &peering.key;
         let probe = |address: Arc<str>| async move {
             let hello = hello_request(identity.cluster.unwrap_or_default());
-            hello_at(&address, &[key.key_hash()], key, hello, PROBE_TIMEOUT)
-                .await
-                .map(drop)
+            hello_at(&address, &[key.key_hash()], key, hello, PROBE_TIMEOUT).await.map(drop)
         };
         run_restart_checks(&peering.peers, &SystemClock, &others, probe, last_index).await
     });
@@ -110,9 +104,7 @@ pub async fn run_restart_checks<F: Future<Output = io::Result<()>>>(
         let states = query_members(network, others).await;
         // Prefer a member that considers this node live. Search for a duplicate even if none does: the original process
         // may be running with an expired lease, for example before it registers again.
-        if !is_duplicate_ruled_out
-            && let Some(state) = states.iter().max_by_key(|state| state.is_live)
-        {
+        if !is_duplicate_ruled_out && let Some(state) = states.iter().max_by_key(|state| state.is_live) {
             if let Some(address) = find_duplicate(network, others, &probe, state).await {
                 return RestartCheck::Copied { address };
             }
@@ -120,9 +112,7 @@ pub async fn run_restart_checks<F: Future<Output = io::Result<()>>>(
         }
         let waited = Duration::from_millis(clock.boot_ms().saturating_sub(start_ms));
         if let Some(decision) = decide(last_index, &states, waited) {
-            let has_lost_entries = states
-                .iter()
-                .any(|state| state.confirmed_index > last_index);
+            let has_lost_entries = states.iter().any(|state| state.confirmed_index > last_index);
             if has_lost_entries && decision == RestartCheck::Resume {
                 tracing::warn!(
                     last_index,
@@ -146,10 +136,7 @@ fn decide(last_index: u64, states: &[MemberState], waited: Duration) -> Option<R
         return Some(RestartCheck::Resume);
     }
     if states.iter().any(|state| state.has_leader) {
-        return Some(RestartCheck::Lost {
-            last_index,
-            confirmed_index,
-        });
+        return Some(RestartCheck::Lost { last_index, confirmed_index });
     }
     (waited >= LEADER_TIMEOUT).then_some(RestartCheck::Resume)
 }
@@ -159,9 +146,7 @@ async fn query_members(network: &dyn PeerNetwork, others: &[NodeId]) -> Vec<Memb
     let query = |node| network.call(node, RaftRequest::member_state(), REQUEST_TIMEOUT);
     let responses = join_all(others.iter().copied().map(query)).await;
     let responses = responses.into_iter().filter_map(Result::ok);
-    responses
-        .filter_map(|response| response.into_member_state())
-        .collect()
+    responses.filter_map(|response| response.into_member_state()).collect()
 }
 
 /// Returns the address of another process with this node's identity, if any. The peer listener must
@@ -176,21 +161,14 @@ async fn find_duplicate<F: Future<Output = io::Result<()>>>(
     let is_running = match probe(address.clone()).await {
         Ok(()) => true,
         // The machine may be down or behind a firewall.
-        Err(error) if is_inconclusive(&error) => {
-            state.is_live && is_lease_being_renewed(network, others).await
-        }
+        Err(error) if is_inconclusive(&error) => state.is_live && is_lease_being_renewed(network, others).await,
         Err(_) => false,
     };
     is_running.then_some(address)
 }
 
 fn is_inconclusive(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::TimedOut
-            | io::ErrorKind::HostUnreachable
-            | io::ErrorKind::NetworkUnreachable
-    )
+    matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::HostUnreachable | io::ErrorKind::NetworkUnreachable)
 }
 
 /// Returns whether another process renews the lease of this node.
@@ -224,38 +202,21 @@ mod tests {
     const NO_WAIT: Duration = Duration::ZERO;
 
     fn state(confirmed_index: u64, has_leader: bool) -> MemberState {
-        MemberState {
-            has_leader,
-            confirmed_index,
-            ..MemberState::default()
-        }
+        MemberState { has_leader, confirmed_index, ..MemberState::default() }
     }
 
     #[test]
     fn a_member_with_a_complete_log_resumes_immediately() {
         let resume = Some(RestartCheck::Resume);
-        assert_eq!(
-            decide(7, &[state(7, true), state(5, true)], NO_WAIT),
-            resume
-        );
+        assert_eq!(decide(7, &[state(7, true), state(5, true)], NO_WAIT), resume);
         assert_eq!(decide(9, &[state(7, false)], NO_WAIT), resume);
-        assert_eq!(
-            decide(0, &[state(0, true)], NO_WAIT),
-            resume,
-            "a node that has just joined should resume"
-        );
+        assert_eq!(decide(0, &[state(0, true)], NO_WAIT), resume, "a node that has just joined should resume");
     }
 
     #[test]
     fn a_member_that_lost_entries_waits_a_limited_time_for_a_leader() {
-        let lost = RestartCheck::Lost {
-            last_index: 6,
-            confirmed_index: 7,
-        };
-        assert_eq!(
-            decide(6, &[state(3, true), state(7, false)], NO_WAIT),
-            Some(lost)
-        );
+        let lost = RestartCheck::Lost { last_index: 6, confirmed_index: 7 };
+        assert_eq!(decide(6, &[state(3, true), state(7, false)], NO_WAIT), Some(lost));
         assert_eq!(decide(6, &[state(7, false)], FIRST_RESPONSE_TIMEOUT), None);
         let resume = Some(RestartCheck::Resume);
         assert_eq!(decide(6, &[state(7, false)], LEADER_TIMEOUT), resume);
@@ -264,9 +225,6 @@ mod tests {
     #[test]
     fn a_member_resumes_soon_if_no_peer_responds() {
         assert_eq!(decide(6, &[], NO_WAIT), None);
-        assert_eq!(
-            decide(6, &[], FIRST_RESPONSE_TIMEOUT),
-            Some(RestartCheck::Resume)
-        );
+        assert_eq!(decide(6, &[], FIRST_RESPONSE_TIMEOUT), Some(RestartCheck::Resume));
     }
 }

@@ -82,10 +82,7 @@ fn next_step<'a>(is_first_seed: bool, others: &[(&'a str, SeedState)]) -> Step<'
         0 if is_first_seed => Step::FoundCluster,
         0 => Step::Wait("the first seed has not founded the cluster yet".to_owned()),
         1 => Step::Join(members),
-        _ => Step::Wait(format!(
-            "{} belong to different clusters",
-            members.join(", ")
-        )),
+        _ => Step::Wait(format!("{} belong to different clusters", members.join(", "))),
     }
 }
 
@@ -112,33 +109,19 @@ pub(super) async fn find_cluster(
                 let (keys, own_key) = ([shared_key.key_hash()], &joining_node.key);
                 for member in members {
                     let request = join::join_request(joining_node);
-                    match peer::join(
-                        member,
-                        &keys,
-                        shared_key,
-                        own_key,
-                        request,
-                        join::MEMBER_TIMEOUT,
-                    )
-                    .await
-                    {
+                    match peer::join(member, &keys, shared_key, own_key, request, join::MEMBER_TIMEOUT).await {
                         Ok(JoinResponse::Joined(joined)) => return Ok(Some(joined)),
                         Ok(JoinResponse::Refused { code, text }) if &*code != "unavailable" => {
                             return Err(JoinError::Refused { code, text });
                         }
-                        Ok(JoinResponse::Refused { text, .. }) => {
-                            reasons.push(format!("{member}: {text}"))
-                        }
+                        Ok(JoinResponse::Refused { text, .. }) => reasons.push(format!("{member}: {text}")),
                         Err(error) => reasons.push(format!("{member}: {error}")),
                     }
                 }
             }
         }
         if rounds.is_multiple_of(ROUNDS_PER_WARNING) {
-            tracing::warn!(
-                reason = reasons.join("; "),
-                "this empty node is waiting for its seeds"
-            );
+            tracing::warn!(reason = reasons.join("; "), "this empty node is waiting for its seeds");
         }
         rounds += 1;
         tokio::time::sleep(RETRY_PAUSE).await;
@@ -146,23 +129,12 @@ pub(super) async fn find_cluster(
 }
 
 async fn query_seed<'a>(seed: &'a str, shared_key: &NodeKey) -> (&'a str, SeedState) {
-    let hello = Hello {
-        cluster_id: None,
-        ..join::hello_request(0)
-    };
-    let state = match peer::hello_at(
-        seed,
-        &[shared_key.key_hash()],
-        shared_key,
-        hello,
-        HELLO_TIMEOUT,
-    )
-    .await
-    {
+    let hello = Hello { cluster_id: None, ..join::hello_request(0) };
+    let state = match peer::hello_at(seed, &[shared_key.key_hash()], shared_key, hello, HELLO_TIMEOUT).await {
         Ok(hello) => hello.into(),
-        Err(error) if error.kind() == std::io::ErrorKind::InvalidData => SeedState::Unknown(
-            format!("{error} (compare `cluster.secret` and `cluster.seeds`)"),
-        ),
+        Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
+            SeedState::Unknown(format!("{error} (compare `cluster.secret` and `cluster.seeds`)"))
+        }
         Err(error) => SeedState::Unknown(error.to_string()),
     };
     (seed, state)
@@ -176,52 +148,26 @@ async fn query_seed<'a>(seed: &'a str, shared_key: &NodeKey) -> (&'a str, SeedSt
 ///
 /// # Errors
 /// Returns the reason why the node must ask again later.
-pub async fn prepare_admission(
-    consensus: &Consensus,
-    key: KeyHash,
-    address: &str,
-) -> Result<KeyHash, String> {
+pub async fn prepare_admission(consensus: &Consensus, key: KeyHash, address: &str) -> Result<KeyHash, String> {
     let (fleet, status) = (consensus.view().fleet.clone(), consensus.status());
     if !status.quorum {
         return Err("the cluster has no quorum".to_owned());
     }
-    let replaced_peer = fleet
-        .peers()
-        .find(|peer| *peer.address == *address && peer.key != key);
+    let replaced_peer = fleet.peers().find(|peer| *peer.address == *address && peer.key != key);
     if let Some(node) = replaced_peer.map(|peer| peer.id) {
         let current = voters(&status, &fleet);
         if current.live.contains(&node) {
             return Err(format!("node {node} has this address and is still live"));
         }
-        current
-            .check_removal(node, &format!("replacing node {node}"))
-            .map_err(|error| error.to_string())?;
+        current.check_removal(node, &format!("replacing node {node}")).map_err(|error| error.to_string())?;
         let role = MemberRole::Learner;
-        let before = if current.voters.contains(&node) {
-            MemberRole::Voter
-        } else {
-            role
-        };
-        commit(
-            consensus,
-            address,
-            Proposal::SetMemberRole(SetMemberRole { node, before, role }),
-        )
-        .await?;
+        let before = if current.voters.contains(&node) { MemberRole::Voter } else { role };
+        commit(consensus, address, Proposal::SetMemberRole(SetMemberRole { node, before, role })).await?;
         if !wait_for_role(consensus, node, role).await {
             return Err(format!("node {node} has not stopped voting yet"));
         }
-        commit(
-            consensus,
-            address,
-            Proposal::RemoveNode(RemoveNode { node }),
-        )
-        .await?;
-        tracing::warn!(
-            peer.id = node.0,
-            address,
-            "a member was removed, because an empty node has its address"
-        );
+        commit(consensus, address, Proposal::RemoveNode(RemoveNode { node })).await?;
+        tracing::warn!(peer.id = node.0, address, "a member was removed, because an empty node has its address");
     }
     // The hash is random and matches no key, so no peer can authenticate with this token. Only the caller of this
     // function uses it, to admit the node.
@@ -235,21 +181,14 @@ pub async fn prepare_admission(
         created_by: Arc::from(""),
         redeemed: Vec::new(),
     };
-    commit(
-        consensus,
-        address,
-        Proposal::CreateJoinToken(CreateJoinToken { token }),
-    )
-    .await?;
+    commit(consensus, address, Proposal::CreateJoinToken(CreateJoinToken { token })).await?;
     Ok(hash)
 }
 
 /// Commits a proposal with an audit record that names the seed at `address`.
 async fn commit(consensus: &Consensus, address: &str, proposal: Proposal) -> Result<(), String> {
     let origin = origin::of_node(consensus.status().node);
-    let committed = consensus
-        .propose(origin, proposal.by_operator(address.into()))
-        .await;
+    let committed = consensus.propose(origin, proposal.by_operator(address.into())).await;
     if let Outcome::Rejected(rejection) = committed.map_err(|error| error.to_string())?.outcome {
         return Err(rejection.to_string());
     }
@@ -273,11 +212,7 @@ mod tests {
 
     #[test]
     fn a_silent_or_starting_seed_prevents_founding() {
-        let starting = Hello {
-            cluster_id: None,
-            node: Some(NodeId(2)),
-            ..join::hello_request(0)
-        };
+        let starting = Hello { cluster_id: None, node: Some(NodeId(2)), ..join::hello_request(0) };
         for state in [Unknown("refused".to_owned()), starting.into()] {
             let step = next_step(true, &[("b", Empty), ("c", state)]);
             assert!(matches!(step, Step::Wait(why) if why.starts_with("c: ")));
@@ -286,11 +221,7 @@ mod tests {
 
     #[test]
     fn a_node_joins_only_if_the_seeds_report_a_single_cluster() {
-        let one_cluster = [
-            ("b", Unknown(String::new())),
-            ("c", Member(7)),
-            ("d", Member(7)),
-        ];
+        let one_cluster = [("b", Unknown(String::new())), ("c", Member(7)), ("d", Member(7))];
         assert_eq!(next_step(true, &one_cluster), Step::Join(vec!["c", "d"]));
         let two_clusters = [("b", Member(7)), ("c", Member(8))];
         assert!(matches!(next_step(true, &two_clusters), Step::Wait(_)));

@@ -40,11 +40,7 @@ impl Superseded {
     /// # Errors
     /// Fails if a notice is stored.
     pub fn check_marker(data_dir: &Path) -> Result<(), Self> {
-        if data_dir.join(MARKER_FILE).is_file() {
-            Err(Self)
-        } else {
-            Ok(())
-        }
+        if data_dir.join(MARKER_FILE).is_file() { Err(Self) } else { Ok(()) }
     }
 
     /// Asks the selected peers whether they have recovered the cluster, and stores the notice if one has.
@@ -62,25 +58,16 @@ impl Superseded {
         let mut peers = peering.endpoints();
         peers.retain(|node, _| *node != identity.node && is_selected(*node));
         let calls = peers.into_iter().map(|(node, peer)| async move {
-            let notice =
-                removal_at(&peer, &peering.key, hello_request(cluster), ROUND_INTERVAL).await?;
+            let notice = removal_at(&peer, &peering.key, hello_request(cluster), ROUND_INTERVAL).await?;
             // A notice from the same cluster is an ordinary removal, not a recovery.
-            (notice.node == identity.node && notice.cluster_id != cluster)
-                .then_some((node, notice.cluster_id))
+            (notice.node == identity.node && notice.cluster_id != cluster).then_some((node, notice.cluster_id))
         });
-        let Some((survivor, new_cluster_id)) = join_all(calls).await.into_iter().flatten().next()
-        else {
+        let Some((survivor, new_cluster_id)) = join_all(calls).await.into_iter().flatten().next() else {
             return Ok(());
         };
         let notice = serde_json::json!({"node_id": survivor.0, "cluster_id": format!("{new_cluster_id:032x}")});
-        tracing::error!(
-            peer.id = survivor.0,
-            "another node has recovered the cluster without this one"
-        );
-        if let Err(error) = replace_file(
-            &peering.data_dir().join(MARKER_FILE),
-            notice.to_string().as_bytes(),
-        ) {
+        tracing::error!(peer.id = survivor.0, "another node has recovered the cluster without this one");
+        if let Err(error) = replace_file(&peering.data_dir().join(MARKER_FILE), notice.to_string().as_bytes()) {
             tracing::error!(%error, "{MARKER_FILE} could not be written");
         }
         Err(Self)
@@ -93,12 +80,8 @@ impl Superseded {
             let (view, has_quorum) = (consensus.view(), consensus.status().quorum);
             // The lineage is the cluster ID. It is 0 until this node has received it.
             let cluster = Some(view.fleet.meta().lineage).filter(|lineage| *lineage != 0);
-            let should_ask =
-                |peer| !has_quorum || view.fleet.node(peer).is_none_or(|peer| !peer.live);
-            if Self::check_peers(peering, NodeIdentity { node, cluster }, should_ask)
-                .await
-                .is_err()
-            {
+            let should_ask = |peer| !has_quorum || view.fleet.node(peer).is_none_or(|peer| !peer.live);
+            if Self::check_peers(peering, NodeIdentity { node, cluster }, should_ask).await.is_err() {
                 return;
             }
         }

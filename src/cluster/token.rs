@@ -99,9 +99,7 @@ impl DecodedJoinToken {
     /// Fails if the text is not a valid token of the current format.
     pub fn decode(text: &str) -> Result<Self, JoinTokenError> {
         let text = text.trim();
-        let encoded = text
-            .strip_prefix(PREFIX)
-            .ok_or(JoinTokenError::MissingPrefix)?;
+        let encoded = text.strip_prefix(PREFIX).ok_or(JoinTokenError::MissingPrefix)?;
         if text.len() > TEXT_BYTES_MAX {
             return Err(JoinTokenError::Damaged);
         }
@@ -133,15 +131,10 @@ impl DecodedJoinToken {
     /// Returns the reason if the text is not a valid invitation.
     pub fn decode_invitation(text: &str) -> Result<Self, &'static str> {
         let encoded = text.trim().strip_prefix(INVITATION_PREFIX);
-        let encoded = encoded
-            .ok_or("an invitation begins with `ampr_`: create one with `ampora regions invite`")?;
+        let encoded = encoded.ok_or("an invitation begins with `ampr_`: create one with `ampora regions invite`")?;
         Self::decode(&format!("{PREFIX}{encoded}")).map_err(|error| match error {
-            JoinTokenError::MissingPrefix | JoinTokenError::Damaged => {
-                "the invitation is damaged: copy it whole"
-            }
-            JoinTokenError::Older | JoinTokenError::Newer(_) => {
-                "the invitation has the format of another version"
-            }
+            JoinTokenError::MissingPrefix | JoinTokenError::Damaged => "the invitation is damaged: copy it whole",
+            JoinTokenError::Older | JoinTokenError::Newer(_) => "the invitation has the format of another version",
         })
     }
 
@@ -170,12 +163,7 @@ impl TokenReader<'_> {
         let secret = Secret::new(self.read_array()?);
         let addresses = self.read_list(ADDRESSES_MAX, Self::read_address)?;
         let keys = self.read_list(KEYS_MAX, Self::read_array)?;
-        let token = DecodedJoinToken {
-            cluster,
-            addresses,
-            keys,
-            secret,
-        };
+        let token = DecodedJoinToken { cluster, addresses, keys, secret };
         (self.0.is_empty() && cluster != 0).then_some(token)
     }
 
@@ -201,11 +189,7 @@ impl TokenReader<'_> {
     }
 
     /// Reads a list of 1 to `max` items.
-    fn read_list<T>(
-        &mut self,
-        max: usize,
-        read_item: impl Fn(&mut Self) -> Option<T>,
-    ) -> Option<Vec<T>> {
+    fn read_list<T>(&mut self, max: usize, read_item: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
         let count = usize::from(self.read_byte()?);
         if !(1..=max).contains(&count) {
             return None;

@@ -69,10 +69,9 @@ pub async fn watch_quorum(consensus: Consensus, peers: Peers, stop: Cancellation
                 "the cluster accepts no changes: {}; agents that are connected stay connected",
                 explain_no_leader(&status, &peers.unreachable())
             ),
-            Some(QuorumEvent::Restored(duration)) => tracing::info!(
-                "the cluster accepts changes again after {} s",
-                duration.as_secs()
-            ),
+            Some(QuorumEvent::Restored(duration)) => {
+                tracing::info!("the cluster accepts changes again after {} s", duration.as_secs())
+            }
             None => {}
         }
     }
@@ -88,15 +87,10 @@ mod tests {
         assert_eq!(loss.observe(true, 0), None);
         assert_eq!(loss.observe(false, 1_000), None);
         assert_eq!(loss.observe(true, 3_000), None);
-        let events: Vec<_> = (4..60)
-            .filter_map(|second| loss.observe(false, second * 1_000))
-            .collect();
+        let events: Vec<_> = (4..60).filter_map(|second| loss.observe(false, second * 1_000)).collect();
         assert_eq!(events, [QuorumEvent::Lost]);
         let restored = loss.observe(true, 64_000);
-        assert_eq!(
-            restored,
-            Some(QuorumEvent::Restored(Duration::from_secs(60)))
-        );
+        assert_eq!(restored, Some(QuorumEvent::Restored(Duration::from_secs(60))));
         assert_eq!(loss.observe(true, 65_000), None);
     }
 }

@@ -117,16 +117,11 @@ pub fn check(files: &[SourceFile<'_>], is_secret: fn(&str, &str) -> bool) -> Che
                 std::str::from_utf8(file.body).ok()
             }
             Err(error) => {
-                report
-                    .findings
-                    .push(invalid_yaml_finding(file_index, error));
+                report.findings.push(invalid_yaml_finding(file_index, error));
                 None
             }
         };
-        match (
-            text.and_then(|text| tree::read(text, file_index)),
-            &mut merged,
-        ) {
+        match (text.and_then(|text| tree::read(text, file_index)), &mut merged) {
             (Some(root), Some(merged)) => merged.merge(root),
             (Some(root), None) => merged = Some(root),
             // An empty file adds nothing.
@@ -141,9 +136,7 @@ pub fn check(files: &[SourceFile<'_>], is_secret: fn(&str, &str) -> bool) -> Che
     }
     let findings = &mut report.findings;
     findings.sort_by_key(|finding| {
-        let SourceRange {
-            file, line, column, ..
-        } = finding.location;
+        let SourceRange { file, line, column, .. } = finding.location;
         (finding.severity, file, line, column)
     });
     findings.truncate(FINDINGS_MAX);
@@ -157,8 +150,7 @@ pub fn undefined_variables<'a>(
     values: &'a Variables,
 ) -> impl Iterator<Item = Finding> + 'a {
     files.iter().enumerate().flat_map(move |(file, source)| {
-        let undefined =
-            variables::references(&source.body).filter(|(_, name)| !values.contains_key(*name));
+        let undefined = variables::references(&source.body).filter(|(_, name)| !values.contains_key(*name));
         undefined.map(move |(range, name)| {
             let text_before = String::from_utf8_lossy(&source.body[..range.start]);
             let line = text_before.matches('\n').count() + 1;
@@ -167,13 +159,7 @@ pub fn undefined_variables<'a>(
                 severity: Severity::Warning,
                 rule: "undefined_variable",
                 message: format!("group {group} has no variable {name:?}"),
-                location: SourceRange {
-                    file,
-                    line,
-                    column,
-                    end_line: line,
-                    end_column: column + range.len(),
-                },
+                location: SourceRange { file, line, column, end_line: line, end_column: column + range.len() },
                 path: String::new(),
             }
         })
@@ -181,22 +167,12 @@ pub fn undefined_variables<'a>(
 }
 
 fn invalid_yaml_finding(file: usize, error: SyntaxError) -> Finding {
-    let SyntaxError {
-        line,
-        column,
-        message,
-    } = error;
+    let SyntaxError { line, column, message } = error;
     Finding {
         severity: Severity::Error,
         rule: "invalid_yaml",
         message,
-        location: SourceRange {
-            file,
-            line,
-            column,
-            end_line: line,
-            end_column: column,
-        },
+        location: SourceRange { file, line, column, end_line: line, end_column: column },
         path: String::new(),
     }
 }
@@ -206,13 +182,7 @@ fn ignored_document_finding(file: usize) -> Finding {
         severity: Severity::Warning,
         rule: "ignored_document",
         message: "collectors read the first document only and ignore the rest".to_owned(),
-        location: SourceRange {
-            file,
-            line: 1,
-            column: 1,
-            end_line: 1,
-            end_column: 1,
-        },
+        location: SourceRange { file, line: 1, column: 1, end_line: 1, end_column: 1 },
         path: String::new(),
     }
 }
@@ -226,9 +196,7 @@ fn required_components(root: &YamlNode) -> Vec<Component> {
         let section = root.get(kind.section());
         for (name, _) in section.map(YamlNode::entries).unwrap_or_default() {
             let component = name.text().and_then(|id| Component::from_id(kind, id));
-            if let Some(component) =
-                component.filter(|component| seen.insert(component.name.clone()))
-            {
+            if let Some(component) = component.filter(|component| seen.insert(component.name.clone())) {
                 components.push(component);
             }
         }
@@ -241,13 +209,7 @@ mod tests {
     use super::*;
 
     fn check_files(files: &[(&str, &str)]) -> CheckReport {
-        let files: Vec<_> = files
-            .iter()
-            .map(|(name, text)| SourceFile {
-                name,
-                body: text.as_bytes(),
-            })
-            .collect();
+        let files: Vec<_> = files.iter().map(|(name, text)| SourceFile { name, body: text.as_bytes() }).collect();
         check(&files, |_, _| false)
     }
 
@@ -260,8 +222,7 @@ service:
     #[test]
     fn files_are_merged_by_name_and_the_one_without_a_name_comes_last() {
         let parts = "receivers: {otlp: }\nexporters: {debug: , file: }\n";
-        let last =
-            "exporters: {file: {path: x}}\nservice: {extensions: [a]}\nextensions: {a: , b: }\n";
+        let last = "exporters: {file: {path: x}}\nservice: {extensions: [a]}\nextensions: {a: , b: }\n";
         let report = check_files(&[
             ("", last),
             ("b.yaml", PIPELINES),
@@ -281,22 +242,15 @@ service:
         let [finding] = &report.findings[..] else {
             panic!("{report:?}");
         };
-        assert_eq!(
-            (finding.severity, finding.rule, finding.location.file),
-            (Severity::Error, "invalid_yaml", 1)
-        );
+        assert_eq!((finding.severity, finding.rule, finding.location.file), (Severity::Error, "invalid_yaml", 1));
         assert!(report.pipelines.is_empty());
     }
 
     #[test]
     fn each_defined_component_type_is_listed_once() {
-        let text =
-            "receivers: {otlp: , otlp/2: , '${env:X}': }\nprocessors:\nconnectors: {forward: }\n";
+        let text = "receivers: {otlp: , otlp/2: , '${env:X}': }\nprocessors:\nconnectors: {forward: }\n";
         let components = check_files(&[("", text)]).required_components;
-        let names: Vec<_> = components
-            .iter()
-            .map(|component| (component.kind.name(), &*component.name))
-            .collect();
+        let names: Vec<_> = components.iter().map(|component| (component.kind.name(), &*component.name)).collect();
         assert_eq!(names, [("receiver", "otlp"), ("connector", "forward")]);
     }
 }

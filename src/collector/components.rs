@@ -19,13 +19,7 @@ pub enum ComponentKind {
 
 impl ComponentKind {
     /// All kinds.
-    pub const ALL: [Self; 5] = [
-        Self::Receiver,
-        Self::Processor,
-        Self::Exporter,
-        Self::Connector,
-        Self::Extension,
-    ];
+    pub const ALL: [Self; 5] = [Self::Receiver, Self::Processor, Self::Exporter, Self::Connector, Self::Extension];
 
     /// Returns the singular name of the kind.
     #[must_use]
@@ -68,10 +62,7 @@ impl Component {
     pub fn from_id(kind: ComponentKind, id: &str) -> Option<Self> {
         let name = id.split(['/', ':']).next().unwrap_or(id).trim();
         let is_literal = !name.is_empty() && name != "<<" && !name.contains('$');
-        is_literal.then(|| Self {
-            kind,
-            name: name.to_owned(),
-        })
+        is_literal.then(|| Self { kind, name: name.to_owned() })
     }
 
     /// Returns whether an agent lacks this component type, given the components that it has `reported` as available.
@@ -118,22 +109,10 @@ mod tests {
         };
         assert!(is_missing(ComponentKind::Exporter, "kafka/2"));
         for available in ["otlp", "otlp/x", "otlphttp", "otlp_http", "k8sattributes"] {
-            assert!(
-                !is_missing(ComponentKind::Exporter, available),
-                "{available}"
-            );
+            assert!(!is_missing(ComponentKind::Exporter, available), "{available}");
         }
-        assert!(
-            !is_missing(ComponentKind::Receiver, "otlp"),
-            "the section is empty"
-        );
-        assert!(
-            !is_missing(ComponentKind::Processor, "batch"),
-            "the section is absent"
-        );
-        assert_eq!(
-            Component::from_id(ComponentKind::Receiver, "${env:X}"),
-            None
-        );
+        assert!(!is_missing(ComponentKind::Receiver, "otlp"), "the section is empty");
+        assert!(!is_missing(ComponentKind::Processor, "batch"), "the section is absent");
+        assert_eq!(Component::from_id(ComponentKind::Receiver, "${env:X}"), None);
     }
 }

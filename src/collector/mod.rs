@@ -13,9 +13,7 @@ pub mod yaml;
 #[must_use]
 pub fn content_type(name: &str, is_text: bool) -> &'static str {
     let name = name.rsplit('/').next().unwrap_or(name);
-    let extension = name
-        .rsplit_once('.')
-        .map(|(_, extension)| extension.to_ascii_lowercase());
+    let extension = name.rsplit_once('.').map(|(_, extension)| extension.to_ascii_lowercase());
     match extension.as_deref() {
         Some("json") => "application/json",
         None | Some("yaml" | "yml") => "text/yaml",

@@ -27,8 +27,7 @@ impl<'a> ComponentIds<'a> {
     fn from_section(root: &'a YamlNode, section: &str) -> Self {
         let node = root.get(section);
         let keys = node.map(YamlNode::entries).unwrap_or_default();
-        let is_map =
-            node.is_none_or(|node| node.is_null() || matches!(node.value, YamlValue::Map(_)));
+        let is_map = node.is_none_or(|node| node.is_null() || matches!(node.value, YamlValue::Map(_)));
         let mut ids = Self::from_nodes(keys.iter().map(|(name, _)| name));
         ids.is_complete &= is_map && root.get("<<").is_none();
         ids
@@ -42,22 +41,16 @@ impl<'a> ComponentIds<'a> {
         let mut ids = match list.map(|list| &list.value) {
             None => Self::from_nodes([].iter()),
             Some(YamlValue::List(items)) => Self::from_nodes(items.iter()),
-            Some(YamlValue::Text(_) | YamlValue::Map(_) | YamlValue::Alias) => Self {
-                nodes: Vec::new(),
-                normalized: BTreeSet::new(),
-                is_complete: false,
-            },
+            Some(YamlValue::Text(_) | YamlValue::Map(_) | YamlValue::Alias) => {
+                Self { nodes: Vec::new(), normalized: BTreeSet::new(), is_complete: false }
+            }
         };
         ids.is_complete &= !may_have_unknown_ids;
         ids
     }
 
     fn from_nodes(nodes: impl Iterator<Item = &'a YamlNode>) -> Self {
-        let mut ids = Self {
-            nodes: Vec::new(),
-            normalized: BTreeSet::new(),
-            is_complete: true,
-        };
+        let mut ids = Self { nodes: Vec::new(), normalized: BTreeSet::new(), is_complete: true };
         for node in nodes {
             let is_literal = |text: &str| text != "<<" && !text.contains('$');
             if node.text().is_some_and(is_literal) {
@@ -105,10 +98,7 @@ impl PipelineIds<'_> {
     }
 
     fn path(&self) -> String {
-        format!(
-            "service::pipelines::{:.NAME_CHARS_MAX$}",
-            normalized_id(self.name)
-        )
+        format!("service::pipelines::{:.NAME_CHARS_MAX$}", normalized_id(self.name))
     }
 }
 
@@ -134,21 +124,12 @@ pub(super) fn check(root: &YamlNode, report: &mut CheckReport) {
     let [_, _, _, connectors, extensions] = &defined;
     let service = root.get("service");
     let pipelines_node = service.and_then(|service| service.get("pipelines"));
-    let has_components = ComponentKind::ALL
-        .iter()
-        .any(|kind| root.get(kind.section()).is_some());
+    let has_components = ComponentKind::ALL.iter().any(|kind| root.get(kind.section()).is_some());
     if has_components && has_no_pipelines(root) {
         let message = "there are no pipelines: collectors that run this do nothing".to_owned();
-        let mut finding = new_finding(
-            Severity::Warning,
-            "no_pipelines",
-            message,
-            root,
-            String::new(),
-        );
+        let mut finding = new_finding(Severity::Warning, "no_pipelines", message, root, String::new());
         // The finding concerns the whole file, so its range is empty.
-        (finding.location.end_line, finding.location.end_column) =
-            (finding.location.line, finding.location.column);
+        (finding.location.end_line, finding.location.end_column) = (finding.location.line, finding.location.column);
         report.findings.push(finding);
         return;
     }
@@ -160,12 +141,7 @@ pub(super) fn check(root: &YamlNode, report: &mut CheckReport) {
     let enabled = service.map(|service| ComponentIds::from_list(service, "extensions"));
     if let Some(enabled) = &enabled {
         let path = "service::extensions".to_owned();
-        check_undefined(
-            enabled,
-            &[extensions],
-            ("service", ComponentKind::Extension, path),
-            findings,
-        );
+        check_undefined(enabled, &[extensions], ("service", ComponentKind::Extension, path), findings);
     }
     let is_complete = pipelines.iter().all(PipelineIds::is_complete)
         && pipelines_node.is_some_and(|node| matches!(node.value, YamlValue::Map(_)));
@@ -174,9 +150,7 @@ pub(super) fn check(root: &YamlNode, report: &mut CheckReport) {
         check_unused(&defined, &pipelines, enabled.as_ref(), findings);
     }
     report.connectors = connectors.to_strings();
-    report.extensions = enabled
-        .map(|enabled| enabled.to_strings())
-        .unwrap_or_default();
+    report.extensions = enabled.map(|enabled| enabled.to_strings()).unwrap_or_default();
     report.pipelines = pipelines
         .iter()
         .map(|pipeline| Pipeline {
@@ -191,50 +165,23 @@ pub(super) fn check(root: &YamlNode, report: &mut CheckReport) {
 /// Returns whether a key may define components or pipelines indirectly: through an alias, a
 /// path such as `receivers::otlp`, or a merge of whole pipelines.
 fn has_unresolved_keys(root: &YamlNode) -> bool {
-    let pipelines = root
-        .get("service")
-        .and_then(|service| service.get("pipelines"));
+    let pipelines = root.get("service").and_then(|service| service.get("pipelines"));
     let outer = [Some(root), pipelines].into_iter().flatten();
     let entries = outer.flat_map(YamlNode::entries);
     let inner = entries.clone().flat_map(|(_, value)| value.entries());
-    entries
-        .chain(inner)
-        .any(|(key, _)| key.text().is_none_or(|key| key.contains("::")))
-        || pipelines.is_some_and(|pipelines| {
-            matches!(
-                pipelines.get("<<"),
-                Some(YamlNode {
-                    value: YamlValue::Map(_),
-                    ..
-                })
-            )
-        })
+    entries.chain(inner).any(|(key, _)| key.text().is_none_or(|key| key.contains("::")))
+        || pipelines
+            .is_some_and(|pipelines| matches!(pipelines.get("<<"), Some(YamlNode { value: YamlValue::Map(_), .. })))
 }
 
 /// Checks one pipeline. `defined` holds the IDs of each section, in the order of [`ComponentKind::ALL`].
-fn check_pipeline(
-    pipeline: &PipelineIds<'_>,
-    defined: &[ComponentIds<'_>; 5],
-    findings: &mut Vec<Finding>,
-) {
+fn check_pipeline(pipeline: &PipelineIds<'_>, defined: &[ComponentIds<'_>; 5], findings: &mut Vec<Finding>) {
     let [receivers, processors, exporters, connectors, _] = defined;
     let referrer = format!("pipeline {:.NAME_CHARS_MAX$}", normalized_id(pipeline.name));
     for (kind, ids, defined) in [
-        (
-            ComponentKind::Receiver,
-            &pipeline.receivers,
-            vec![receivers, connectors],
-        ),
-        (
-            ComponentKind::Processor,
-            &pipeline.processors,
-            vec![processors],
-        ),
-        (
-            ComponentKind::Exporter,
-            &pipeline.exporters,
-            vec![exporters, connectors],
-        ),
+        (ComponentKind::Receiver, &pipeline.receivers, vec![receivers, connectors]),
+        (ComponentKind::Processor, &pipeline.processors, vec![processors]),
+        (ComponentKind::Exporter, &pipeline.exporters, vec![exporters, connectors]),
     ] {
         let path = format!("{}::{}", pipeline.path(), kind.section());
         check_undefined(ids, &defined, (&referrer, kind, path), findings);
@@ -243,20 +190,8 @@ fn check_pipeline(
     check_processor_order(pipeline, findings);
 }
 
-fn new_finding(
-    severity: Severity,
-    rule: &'static str,
-    message: String,
-    at: &YamlNode,
-    path: String,
-) -> Finding {
-    Finding {
-        severity,
-        rule,
-        message,
-        location: at.location,
-        path,
-    }
+fn new_finding(severity: Severity, rule: &'static str, message: String, at: &YamlNode, path: String) -> Finding {
+    Finding { severity, rule, message, location: at.location, path }
 }
 
 fn has_no_pipelines(root: &YamlNode) -> bool {
@@ -267,9 +202,7 @@ fn has_no_pipelines(root: &YamlNode) -> bool {
     let service = root.get("service").filter(|service| !service.is_null());
     match service {
         None => root.get("<<").is_none(),
-        Some(service) => {
-            matches!(service.value, YamlValue::Map(_)) && is_empty_section(service, "pipelines")
-        }
+        Some(service) => matches!(service.value, YamlValue::Map(_)) && is_empty_section(service, "pipelines"),
     }
 }
 
@@ -296,29 +229,17 @@ fn check_undefined(
         }
         let kind = kind.name();
         let message = format!("{referrer} names the {kind} {id:?}, which is not defined");
-        let finding = new_finding(
-            Severity::Error,
-            "undefined_component",
-            message,
-            node,
-            path.clone(),
-        );
+        let finding = new_finding(Severity::Error, "undefined_component", message, node, path.clone());
         findings.push(finding);
     }
 }
 
 /// Reports a pipeline without receivers or exporters.
 fn check_receivers_and_exporters(pipeline: &PipelineIds<'_>, findings: &mut Vec<Finding>) {
-    for (ids, kind) in [
-        (&pipeline.receivers, ComponentKind::Receiver),
-        (&pipeline.exporters, ComponentKind::Exporter),
-    ] {
+    for (ids, kind) in [(&pipeline.receivers, ComponentKind::Receiver), (&pipeline.exporters, ComponentKind::Exporter)]
+    {
         if ids.is_complete && ids.nodes.is_empty() {
-            let message = format!(
-                "pipeline {} has no {}",
-                normalized_id(pipeline.name),
-                kind.name()
-            );
+            let message = format!("pipeline {} has no {}", normalized_id(pipeline.name), kind.name());
             let path = format!("{}::{}", pipeline.path(), kind.section());
             let at = pipeline.name;
             let finding = new_finding(Severity::Error, "incomplete_pipeline", message, at, path);
@@ -340,30 +261,14 @@ fn check_processor_order(pipeline: &PipelineIds<'_>, findings: &mut Vec<Finding>
         let path = format!("{}::processors", pipeline.path());
         let at = pipeline.processors.nodes[limiter];
         let message = message.to_owned();
-        findings.push(new_finding(
-            Severity::Warning,
-            "processor_order",
-            message,
-            at,
-            path,
-        ));
+        findings.push(new_finding(Severity::Warning, "processor_order", message, at, path));
     }
 }
 
 /// Reports connectors that are used only as an exporter or only as a receiver.
-fn check_connectors(
-    connectors: &ComponentIds<'_>,
-    pipelines: &[PipelineIds<'_>],
-    findings: &mut Vec<Finding>,
-) {
-    let exported: BTreeSet<_> = pipelines
-        .iter()
-        .flat_map(|it| &it.exporters.normalized)
-        .collect();
-    let received: BTreeSet<_> = pipelines
-        .iter()
-        .flat_map(|it| &it.receivers.normalized)
-        .collect();
+fn check_connectors(connectors: &ComponentIds<'_>, pipelines: &[PipelineIds<'_>], findings: &mut Vec<Finding>) {
+    let exported: BTreeSet<_> = pipelines.iter().flat_map(|it| &it.exporters.normalized).collect();
+    let received: BTreeSet<_> = pipelines.iter().flat_map(|it| &it.receivers.normalized).collect();
     for connector in &connectors.nodes {
         let id = normalized_id(connector);
         let message = match (exported.contains(&id), received.contains(&id)) {
@@ -388,27 +293,9 @@ fn check_unused(
     // exporters.
     let mut used = BTreeSet::new();
     for pipeline in pipelines {
-        used.extend(
-            pipeline
-                .receivers
-                .to_strings()
-                .into_iter()
-                .map(|id| (0, id)),
-        );
-        used.extend(
-            pipeline
-                .processors
-                .to_strings()
-                .into_iter()
-                .map(|id| (1, id)),
-        );
-        used.extend(
-            pipeline
-                .exporters
-                .to_strings()
-                .into_iter()
-                .map(|id| (2, id)),
-        );
+        used.extend(pipeline.receivers.to_strings().into_iter().map(|id| (0, id)));
+        used.extend(pipeline.processors.to_strings().into_iter().map(|id| (1, id)));
+        used.extend(pipeline.exporters.to_strings().into_iter().map(|id| (2, id)));
     }
     for (kind_index, (kind, ids)) in ComponentKind::ALL.into_iter().zip(defined).enumerate() {
         for node in &ids.nodes {
@@ -417,14 +304,10 @@ fn check_unused(
                 ComponentKind::Receiver | ComponentKind::Processor | ComponentKind::Exporter => {
                     used.contains(&(kind_index, id.clone()))
                 }
-                ComponentKind::Connector => [0, 2]
-                    .into_iter()
-                    .any(|side| used.contains(&(side, id.clone()))),
+                ComponentKind::Connector => [0, 2].into_iter().any(|side| used.contains(&(side, id.clone()))),
                 ComponentKind::Extension => {
                     let is_implicit = id == SUPERVISOR_EXTENSION;
-                    is_implicit
-                        || enabled
-                            .is_some_and(|enabled| !enabled.is_complete || enabled.contains(&id))
+                    is_implicit || enabled.is_some_and(|enabled| !enabled.is_complete || enabled.contains(&id))
                 }
             };
             if is_used {

@@ -8,21 +8,13 @@ use super::tree::{YamlNode, YamlValue};
 const LISTEN_ADDRESS_KEYS: [&str; 2] = ["endpoint", "listen_address"];
 
 /// Checks the settings of all components.
-pub(super) fn check(
-    root: &YamlNode,
-    is_secret: fn(&str, &str) -> bool,
-    findings: &mut Vec<Finding>,
-) {
+pub(super) fn check(root: &YamlNode, is_secret: fn(&str, &str) -> bool, findings: &mut Vec<Finding>) {
     for kind in ComponentKind::ALL {
         let section = root.get(kind.section()).map(YamlNode::entries);
         for (name, settings) in section.unwrap_or_default() {
             let id = name.text().unwrap_or_default();
-            let mut visitor = SettingsVisitor {
-                kind,
-                is_secret,
-                path: vec![kind.section().to_owned(), id.to_owned()],
-                findings,
-            };
+            let mut visitor =
+                SettingsVisitor { kind, is_secret, path: vec![kind.section().to_owned(), id.to_owned()], findings };
             visitor.visit_map(settings);
         }
     }
@@ -64,10 +56,7 @@ impl SettingsVisitor<'_> {
             let message = format!("{name} holds a secret in plain text: use ${{env:NAME}}");
             self.warn("plain_secret", message, value);
         }
-        let can_listen = matches!(
-            self.kind,
-            ComponentKind::Receiver | ComponentKind::Extension
-        );
+        let can_listen = matches!(self.kind, ComponentKind::Receiver | ComponentKind::Extension);
         if can_listen && LISTEN_ADDRESS_KEYS.contains(&name) && is_wildcard_address(text) {
             let message = format!("{text} listens on all addresses of the host");
             self.warn("open_listener", message, value);
@@ -104,9 +93,7 @@ impl SettingsVisitor<'_> {
 
 /// Returns the host of an address or URL.
 fn host(endpoint: &str) -> &str {
-    let rest = endpoint
-        .split_once("://")
-        .map_or(endpoint, |(_, rest)| rest);
+    let rest = endpoint.split_once("://").map_or(endpoint, |(_, rest)| rest);
     let rest = rest.split(['/', '?']).next().unwrap_or(rest);
     let rest = rest.rsplit_once('@').map_or(rest, |(_, host)| host);
     if let Some((address, _)) = rest.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
@@ -136,9 +123,7 @@ mod tests {
         let report = check(&[SourceFile { name: "", body }], is_secret);
         let findings = report.findings.into_iter();
         let settings = findings.filter(|finding| finding.rule != "no_pipelines");
-        settings
-            .map(|finding| (finding.rule, finding.path, finding.location.line))
-            .collect()
+        settings.map(|finding| (finding.rule, finding.path, finding.location.line)).collect()
     }
 
     #[test]
@@ -156,11 +141,7 @@ exporters:
     auth: [{password: hunter22}, {password: '${env:P}'}]
 ";
         let expected = [
-            (
-                "open_listener",
-                "receivers::otlp::protocols::grpc::endpoint",
-                4,
-            ),
+            ("open_listener", "receivers::otlp::protocols::grpc::endpoint", 4),
             ("insecure_connection", "exporters::otlp::tls::insecure", 9),
             ("plain_secret", "exporters::otlp::auth::password", 10),
         ];
@@ -170,15 +151,10 @@ exporters:
 
     #[test]
     fn local_addresses_and_variables_are_accepted() {
-        for endpoint in [
-            "localhost:4317",
-            "127.0.0.1:4317",
-            "'[::1]:4317'",
-            "unix:///run/otel.sock",
-            "'${env:GATEWAY}:4317'",
-        ] {
-            let text =
-                format!("exporters: {{otlp: {{endpoint: {endpoint}, tls: {{insecure: true}}}}}}");
+        for endpoint in
+            ["localhost:4317", "127.0.0.1:4317", "'[::1]:4317'", "unix:///run/otel.sock", "'${env:GATEWAY}:4317'"]
+        {
+            let text = format!("exporters: {{otlp: {{endpoint: {endpoint}, tls: {{insecure: true}}}}}}");
             assert_eq!(findings_in(&text), [], "{endpoint}");
         }
         for endpoint in ["':4317'", "'[::]:4317'"] {

@@ -108,11 +108,7 @@ fn parse_node<'a>(
         end_line: end.line(),
         end_column: end.col() + 1,
     };
-    Some(YamlNode {
-        value,
-        location,
-        is_plain,
-    })
+    Some(YamlNode { value, location, is_plain })
 }
 
 impl YamlNode {
@@ -154,16 +150,12 @@ impl YamlNode {
         let is_extensions = path.iter().eq(["service", "extensions"]);
         match (&mut self.value, other.value) {
             (YamlValue::Map(entries), YamlValue::Map(others)) => {
-                let keys = entries
-                    .iter()
-                    .enumerate()
-                    .filter_map(|(index, (key, _))| Some((key.text()?.to_owned(), index)));
+                let keys =
+                    entries.iter().enumerate().filter_map(|(index, (key, _))| Some((key.text()?.to_owned(), index)));
                 let positions: BTreeMap<_, _> = keys.collect();
                 for (key, value) in others {
                     let text = key.text().map(str::to_owned);
-                    let existing = text
-                        .as_ref()
-                        .and_then(|text| entries.get_mut(*positions.get(text)?));
+                    let existing = text.as_ref().and_then(|text| entries.get_mut(*positions.get(text)?));
                     match (existing, text) {
                         (Some((_, existing)), Some(text)) => {
                             path.push(text);
@@ -174,9 +166,7 @@ impl YamlNode {
                     }
                 }
             }
-            (YamlValue::List(items), YamlValue::List(others)) if is_extensions => {
-                items.extend(others)
-            }
+            (YamlValue::List(items), YamlValue::List(others)) if is_extensions => items.extend(others),
             // The entries behind an alias are unknown, so the merged value is unknown too and stays an alias.
             (YamlValue::Alias, YamlValue::Map(_)) => {}
             (_, value) => {

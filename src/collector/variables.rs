@@ -74,9 +74,7 @@ pub fn references(text: &[u8]) -> impl Iterator<Item = (Range<usize>, &str)> {
 /// a name.
 fn referenced_name(rest: &[u8]) -> Option<&str> {
     let lookahead = rest.iter().take(2 * NAME_BYTES_MAX);
-    let end = lookahead
-        .take_while(|byte| **byte != b'\n')
-        .position(|byte| *byte == b'}')?;
+    let end = lookahead.take_while(|byte| **byte != b'\n').position(|byte| *byte == b'}')?;
     std::str::from_utf8(&rest[..end]).ok()
 }
 
@@ -109,10 +107,8 @@ pub fn validate(values: &Variables) -> Result<(), VariableError> {
 /// Fails if variables are missing or invalid, or if the result exceeds the maximum size of a configuration version.
 pub fn render(files: &Files, values: &Variables) -> Result<Files, VariableError> {
     let all_references = files.iter().flat_map(|file| references(&file.body));
-    let missing: BTreeSet<&str> = all_references
-        .map(|(_, name)| name)
-        .filter(|name| !values.contains_key(*name))
-        .collect();
+    let missing: BTreeSet<&str> =
+        all_references.map(|(_, name)| name).filter(|name| !values.contains_key(*name)).collect();
     if !missing.is_empty() {
         let names = missing.into_iter().take(VARIABLES_MAX);
         return Err(VariableError::Missing(names.map(str::to_owned).collect()));
@@ -121,13 +117,9 @@ pub fn render(files: &Files, values: &Variables) -> Result<Files, VariableError>
     let mut bytes_left = BODY_BYTES_MAX;
     let mut rendered = Vec::new();
     for file in files {
-        let body = replace_references(&file.body, &resolved, bytes_left)
-            .ok_or(VariableError::FilesTooLarge)?;
+        let body = replace_references(&file.body, &resolved, bytes_left).ok_or(VariableError::FilesTooLarge)?;
         bytes_left -= body.len();
-        rendered.push(File {
-            body: body.into(),
-            ..file.clone()
-        });
+        rendered.push(File { body: body.into(), ..file.clone() });
     }
     Files::new(rendered).map_err(|_| VariableError::FilesTooLarge)
 }
@@ -172,11 +164,7 @@ fn resolve_one<'a>(
 
 /// Replaces references with their values, which must all be in `resolved`. Returns `None` as soon as the result exceeds
 /// `bytes_max`.
-fn replace_references(
-    text: &[u8],
-    resolved: &ResolvedValues<'_>,
-    bytes_max: usize,
-) -> Option<Vec<u8>> {
+fn replace_references(text: &[u8], resolved: &ResolvedValues<'_>, bytes_max: usize) -> Option<Vec<u8>> {
     let (mut result, mut copied_up_to) = (Vec::new(), 0);
     for (range, name) in references(text) {
         result.extend_from_slice(&text[copied_up_to..range.start]);
@@ -195,35 +183,22 @@ mod tests {
     use super::*;
 
     fn values(pairs: &[(&str, &str)]) -> Variables {
-        pairs
-            .iter()
-            .map(|&(name, value)| (name.into(), value.into()))
-            .collect()
+        pairs.iter().map(|&(name, value)| (name.into(), value.into())).collect()
     }
 
     fn files(text: &str) -> Files {
-        let file = File {
-            body: text.to_owned().into(),
-            ..File::default()
-        };
+        let file = File { body: text.to_owned().into(), ..File::default() };
         Files::new(vec![file]).unwrap()
     }
 
     fn rendered(text: &str, pairs: &[(&str, &str)]) -> Result<String, VariableError> {
         let files = render(&files(text), &values(pairs))?;
-        Ok(files
-            .iter()
-            .map(|file| String::from_utf8_lossy(&file.body))
-            .collect())
+        Ok(files.iter().map(|file| String::from_utf8_lossy(&file.body)).collect())
     }
 
     #[test]
     fn only_unescaped_references_are_replaced() {
-        let pairs = [
-            ("host", "${ampora:site}.example"),
-            ("site", "oslo"),
-            ("d", "$"),
-        ];
+        let pairs = [("host", "${ampora:site}.example"), ("site", "oslo"), ("d", "$")];
         for (text, expected) in [
             ("a: ${ampora:host}:${ampora:site}$", "a: oslo.example:oslo$"),
             ("$${ampora:site} $$${ampora:site}", "$${ampora:site} $$oslo"),
@@ -234,24 +209,14 @@ mod tests {
             assert_eq!(rendered(text, &pairs).as_deref(), Ok(expected));
         }
         let missing = rendered("${ampora:Site} ${ampora:a:-1} ${ampora:Site}", &pairs);
-        assert_eq!(
-            missing.unwrap_err().to_string(),
-            "undefined variables: Site, a:-1"
-        );
+        assert_eq!(missing.unwrap_err().to_string(), "undefined variables: Site, a:-1");
     }
 
     #[test]
     fn errors_describe_invalid_variables() {
         for (pairs, expected_text) in [
             (&[("a", "${ampora:a}")][..], "itself: a -> a"),
-            (
-                &[
-                    ("a", "${ampora:b}"),
-                    ("b", "${ampora:c}"),
-                    ("c", "${ampora:b}"),
-                ],
-                "itself: b -> c -> b",
-            ),
+            (&[("a", "${ampora:b}"), ("b", "${ampora:c}"), ("c", "${ampora:b}")], "itself: b -> c -> b"),
             (&[("a", "${ampora:b}")], "a refers to b"),
             (&[("a", ""), ("A", "")], "only in case"),
             (&[("a b", "")], "not a name"),
@@ -270,15 +235,9 @@ mod tests {
             let twice = format!("${{ampora:v{}}}", n + 1).repeat(2);
             doubling.insert(format!("v{n}").into(), twice.into());
         }
-        assert_eq!(
-            validate(&doubling),
-            Err(VariableError::ValueTooLarge("v46".to_owned()))
-        );
+        assert_eq!(validate(&doubling), Err(VariableError::ValueTooLarge("v46".to_owned())));
         let (text, value) = ("${ampora:a}".repeat(1024), "x".repeat(1024));
         assert!(rendered(&text, &[("a", &value)]).is_ok());
-        assert_eq!(
-            rendered(&(text + "x"), &[("a", &value)]),
-            Err(VariableError::FilesTooLarge)
-        );
+        assert_eq!(rendered(&(text + "x"), &[("a", &value)]), Err(VariableError::FilesTooLarge));
     }
 }

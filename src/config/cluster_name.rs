@@ -11,9 +11,7 @@ pub const UNNAMED_CLUSTER: &str = "local";
 pub fn check_cluster_name(name: &str) -> Result<(), &'static str> {
     let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     if !(1..=31).contains(&name.len()) || name.starts_with('-') || !name.bytes().all(is_allowed) {
-        Err(
-            "the name of a cluster has 1 to 31 characters of a-z, 0-9 and '-', and begins with a letter or digit",
-        )
+        Err("the name of a cluster has 1 to 31 characters of a-z, 0-9 and '-', and begins with a letter or digit")
     } else if [UNNAMED_CLUSTER, "all", "invitations"].contains(&name) {
         Err("the names `all`, `invitations` and `local` are reserved")
     } else {

@@ -19,20 +19,14 @@ pub(super) type Origins = BTreeMap<&'static str, SettingSource>;
 pub(super) fn check(config: &Config, origins: &Origins) -> Vec<ConfigProblem> {
     let mut problems = Vec::new();
     let mut report = |key: &str, text: String| {
-        problems.push(ConfigProblem {
-            origin: origins.get(key).cloned(),
-            text,
-        });
+        problems.push(ConfigProblem { origin: origins.get(key).cloned(), text });
     };
     let is_set = |key: &str| origins.contains_key(key);
     check_listeners(config, &is_set, &mut report);
     for (listener, tls) in [("opamp", &config.opamp.tls), ("admin", &config.admin.tls)] {
         if let Some((missing, present)) = missing_tls_key(tls) {
             let present_key = format!("{listener}.tls.{present}");
-            report(
-                &present_key,
-                format!("`{present_key}` needs `{listener}.tls.{missing}` as well"),
-            );
+            report(&present_key, format!("`{present_key}` needs `{listener}.tls.{missing}` as well"));
         }
     }
     check_join(config, &mut report);
@@ -52,10 +46,7 @@ pub(super) fn check(config: &Config, origins: &Origins) -> Vec<ConfigProblem> {
 /// Returns warnings about settings that are valid but probably unintended.
 pub(super) fn warnings(config: &Config) -> Vec<String> {
     let mut warnings = Vec::new();
-    let (interval, window) = (
-        config.opamp.heartbeat_interval,
-        config.opamp.heartbeat_window,
-    );
+    let (interval, window) = (config.opamp.heartbeat_interval, config.opamp.heartbeat_window);
     if window <= interval {
         warnings.push(format!(
             "`opamp.heartbeat_window_seconds` is {}, not longer than the interval of {} seconds: \
@@ -71,9 +62,7 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
     let admin = &config.admin;
     if !is_loopback(admin.listen) && admin.insecure && !admin.tls.is_configured() {
         let listen = config.admin.listen;
-        warnings.push(format!(
-            "tokens are sent unencrypted: `admin.listen` is {listen} without TLS"
-        ));
+        warnings.push(format!("tokens are sent unencrypted: `admin.listen` is {listen} without TLS"));
     }
     warnings
 }
@@ -84,8 +73,7 @@ fn check_join(config: &Config, report: &mut impl FnMut(&str, String)) {
     match (&config.cluster.join, has_token_file) {
         (Some(JoinBy::Token(_)), true) => report(
             "cluster.join_token_file",
-            "`cluster.join` already holds a join token: remove `cluster.join_token_file`"
-                .to_owned(),
+            "`cluster.join` already holds a join token: remove `cluster.join_token_file`".to_owned(),
         ),
         (None, true) => report(
             "cluster.join_token_file",
@@ -100,10 +88,7 @@ fn check_join(config: &Config, report: &mut impl FnMut(&str, String)) {
 fn seeds_problem(config: &Config) -> Option<&'static str> {
     let (cluster, advertised) = (&config.cluster, config.peer.advertise.as_ref());
     if cluster.seeds.is_empty() {
-        cluster
-            .secret
-            .as_ref()
-            .map(|_| "`cluster.secret` needs `cluster.seeds`")
+        cluster.secret.as_ref().map(|_| "`cluster.secret` needs `cluster.seeds`")
     } else if cluster.secret.is_none() {
         Some("`cluster.seeds` needs `cluster.secret` or `cluster.secret_file`")
     } else if cluster.join.is_some() {
@@ -118,11 +103,7 @@ fn seeds_problem(config: &Config) -> Option<&'static str> {
 }
 
 /// Checks that no listener is exposed by accident, and that no two listeners use the same address.
-fn check_listeners(
-    config: &Config,
-    is_set: &impl Fn(&str) -> bool,
-    report: &mut impl FnMut(&str, String),
-) {
+fn check_listeners(config: &Config, is_set: &impl Fn(&str) -> bool, report: &mut impl FnMut(&str, String)) {
     let (opamp, admin, metrics) = (&config.opamp, &config.admin, &config.metrics);
     if !is_loopback(opamp.listen) && opamp.auth.is_none() {
         report(
@@ -172,16 +153,10 @@ fn check_listeners(
         let Some(listen) = listen.filter(|listen| listen.port() != 0) else {
             continue;
         };
-        if let Some((other, _)) = earlier_listeners
-            .iter()
-            .find(|(_, address)| addresses_overlap(*address, listen))
-        {
+        if let Some((other, _)) = earlier_listeners.iter().find(|(_, address)| addresses_overlap(*address, listen)) {
             // Report the problem at the key that was set explicitly, not at the key that has its default.
             let blamed_key = if is_set(key) { key } else { *other };
-            report(
-                blamed_key,
-                format!("`{key}` and `{other}` are both {listen}"),
-            );
+            report(blamed_key, format!("`{key}` and `{other}` are both {listen}"));
         }
         earlier_listeners.push((key, listen));
     }

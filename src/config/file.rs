@@ -24,8 +24,7 @@ pub(super) enum Tree {
 
 /// Reads and parses a file.
 pub(super) fn read(path: &Path) -> Result<Tree, ConfigProblem> {
-    let text =
-        read_bounded(path, FILE_BYTES_MAX).map_err(|text| ConfigProblem { origin: None, text })?;
+    let text = read_bounded(path, FILE_BYTES_MAX).map_err(|text| ConfigProblem { origin: None, text })?;
     parse(path, &text)
 }
 
@@ -49,11 +48,7 @@ fn parse(path: &Path, text: &str) -> Result<Tree, ConfigProblem> {
             line: location.line(),
             column: location.column(),
         });
-        let text = if origin.is_some() {
-            text
-        } else {
-            format!("{}: {text}", path.display())
-        };
+        let text = if origin.is_some() { text } else { format!("{}: {text}", path.display()) };
         ConfigProblem { origin, text }
     })
 }
@@ -64,10 +59,7 @@ fn strip_location(text: String) -> String {
     let line = text.lines().next().unwrap_or(text);
     match line.split_once(" at line ") {
         Some((message, _)) => message.to_owned(),
-        None => match line
-            .strip_prefix("line ")
-            .and_then(|rest| rest.split_once(": "))
-        {
+        None => match line.strip_prefix("line ").and_then(|rest| rest.split_once(": ")) {
             Some((_, message)) => message.to_owned(),
             None => line.to_owned(),
         },
@@ -143,20 +135,14 @@ mod tests {
     use super::*;
 
     fn parse_error(text: &str) -> String {
-        parse(Path::new("ampora.yaml"), text)
-            .unwrap_err()
-            .to_string()
+        parse(Path::new("ampora.yaml"), text).unwrap_err().to_string()
     }
 
     #[test]
     fn keys_have_locations() {
         let tree = parse(Path::new("a"), "# head\nopamp:\n  listen: 127.0.0.1:1\n").unwrap();
-        let Tree::Mapping(sections) = tree else {
-            panic!("expected a mapping")
-        };
-        let Tree::Mapping(keys) = &sections[0].1 else {
-            panic!("expected a mapping")
-        };
+        let Tree::Mapping(sections) = tree else { panic!("expected a mapping") };
+        let Tree::Mapping(keys) = &sections[0].1 else { panic!("expected a mapping") };
         let location = keys[0].0.referenced;
         assert_eq!((location.line(), location.column()), (3, 3));
     }
@@ -164,30 +150,20 @@ mod tests {
     #[test]
     fn off_is_not_a_boolean() {
         let tree = parse(Path::new("a"), "level: off\n").unwrap();
-        let Tree::Mapping(keys) = tree else {
-            panic!("expected a mapping")
-        };
+        let Tree::Mapping(keys) = tree else { panic!("expected a mapping") };
         assert!(matches!(&keys[0].1, Tree::Scalar(text) if text == "off"));
     }
 
     #[test]
     fn a_file_with_only_comments_is_an_empty_configuration() {
         for text in ["", "\n", "# only a comment\n", "---\n"] {
-            assert!(
-                matches!(parse(Path::new("a"), text), Ok(Tree::Unset)),
-                "{text:?}"
-            );
+            assert!(matches!(parse(Path::new("a"), text), Ok(Tree::Unset)), "{text:?}");
         }
     }
 
     #[test]
     fn syntax_error_names_its_location_once() {
-        for text in [
-            "opamp:\n  listen: [1\n",
-            "a: 1\na: 2\n",
-            "a: 1\n\tb: 2\n",
-            "a: *nowhere\n",
-        ] {
+        for text in ["opamp:\n  listen: [1\n", "a: 1\na: 2\n", "a: 1\n\tb: 2\n", "a: *nowhere\n"] {
             let problem = parse_error(text);
             assert!(problem.starts_with("ampora.yaml:"), "{problem}");
             assert!(!problem.contains("line "), "{problem}");
@@ -197,10 +173,7 @@ mod tests {
 
     #[test]
     fn duplicate_key_is_reported() {
-        assert_eq!(
-            parse_error("opamp: {}\nopamp: {}\n"),
-            "ampora.yaml:2:1: duplicate key `opamp`"
-        );
+        assert_eq!(parse_error("opamp: {}\nopamp: {}\n"), "ampora.yaml:2:1: duplicate key `opamp`");
     }
 
     #[test]

@@ -42,17 +42,9 @@ impl Layer {
         let mut layer = Self::default();
         match tree {
             Tree::Unset => {}
-            Tree::Mapping(_) => FileWalker {
-                file_path: path,
-                layer: &mut layer,
-            }
-            .walk(&[], tree),
+            Tree::Mapping(_) => FileWalker { file_path: path, layer: &mut layer }.walk(&[], tree),
             Tree::Scalar(_) | Tree::List(_) => {
-                let origin = SettingSource::File {
-                    path: path.to_owned(),
-                    line: 1,
-                    column: 1,
-                };
+                let origin = SettingSource::File { path: path.to_owned(), line: 1, column: 1 };
                 let text = "expected sections such as `opamp:` with keys below them";
                 layer.problems.push(ConfigProblem::at(&origin, text));
             }
@@ -68,12 +60,8 @@ impl Layer {
             let unprefixed = name.strip_prefix("AMPORA_");
             // A double underscore separates the section from the key. A name without one sets no key.
             let Some(path) = unprefixed.or(Some(name)).filter(|path| path.contains("__")) else {
-                if let Some(suggestion) =
-                    spelling::suggest_variable(name).filter(|_| !value.is_empty())
-                {
-                    layer.warnings.push(format!(
-                        "environment variable {name} is ignored: did you mean {suggestion}?"
-                    ));
+                if let Some(suggestion) = spelling::suggest_variable(name).filter(|_| !value.is_empty()) {
+                    layer.warnings.push(format!("environment variable {name} is ignored: did you mean {suggestion}?"));
                 }
                 continue;
             };
@@ -83,10 +71,7 @@ impl Layer {
             if unprefixed.is_none() && !spelling::is_legacy_section(section) {
                 continue;
             }
-            let raw = RawValue {
-                value: text_value(value),
-                base_dir: PathBuf::new(),
-            };
+            let raw = RawValue { value: text_value(value), base_dir: PathBuf::new() };
             layer.add(&path, name, raw, SettingSource::Variable(name.clone()));
         }
         layer.reject_duplicates(false);
@@ -104,23 +89,12 @@ impl Layer {
                 continue;
             };
             let path: Vec<&str> = name.split(['.', ':']).collect();
-            let raw = RawValue {
-                value: text_value(value),
-                base_dir: PathBuf::new(),
-            };
-            layer.add(
-                &path,
-                name,
-                raw,
-                SettingSource::Flag(format!("--set {name}")),
-            );
+            let raw = RawValue { value: text_value(value), base_dir: PathBuf::new() };
+            layer.add(&path, name, raw, SettingSource::Flag(format!("--set {name}")));
         }
         if let Some(data_dir) = data_dir {
             let value = text_value(&data_dir.to_string_lossy());
-            let raw = RawValue {
-                value,
-                base_dir: PathBuf::new(),
-            };
+            let raw = RawValue { value, base_dir: PathBuf::new() };
             let origin = SettingSource::Flag("--data-dir".to_owned());
             layer.add(&["node", "data_dir"], "--data-dir", raw, origin);
         }
@@ -133,28 +107,17 @@ impl Layer {
         match spelling::resolve(path) {
             ResolvedKey::Key(key) => {
                 let written_name = written_name.to_owned();
-                self.settings.push(Setting {
-                    key,
-                    raw,
-                    origin,
-                    written_name,
-                });
+                self.settings.push(Setting { key, raw, origin, written_name });
             }
-            ResolvedKey::Connection(database) => {
-                self.add_connection_string(database, written_name, &raw, &origin)
-            }
+            ResolvedKey::Connection(database) => self.add_connection_string(database, written_name, &raw, &origin),
             ResolvedKey::Obsolete(why) => {
-                self.warnings
-                    .push(format!("{origin}: `{written_name}` is ignored: {why}"));
+                self.warnings.push(format!("{origin}: `{written_name}` is ignored: {why}"));
             }
             ResolvedKey::Section => {
                 let text = format!("`{written_name}` is a section; set a key below it");
                 self.problems.push(ConfigProblem::at(&origin, text));
             }
-            ResolvedKey::Unknown => self.problems.push(ConfigProblem::at(
-                &origin,
-                spelling::unknown_key_message(path),
-            )),
+            ResolvedKey::Unknown => self.problems.push(ConfigProblem::at(&origin, spelling::unknown_key_message(path))),
         }
     }
 
@@ -172,10 +135,7 @@ impl Layer {
         let translated = match raw.text().and_then(npgsql::translate) {
             Ok(translated) => translated,
             Err(text) => {
-                self.problems.push(ConfigProblem::at(
-                    origin,
-                    format!("`{written_name}`: {text}"),
-                ));
+                self.problems.push(ConfigProblem::at(origin, format!("`{written_name}`: {text}")));
                 return;
             }
         };
@@ -199,17 +159,12 @@ impl Layer {
             }
         }
         for (path, text) in derived_settings {
-            let raw = RawValue {
-                value: Value::Text(text),
-                base_dir: raw.base_dir.clone(),
-            };
+            let raw = RawValue { value: Value::Text(text), base_dir: raw.base_dir.clone() };
             self.add(path, written_name, raw, origin.clone());
         }
         if !ignored.is_empty() {
             let list = ignored.join(", ");
-            self.warnings.push(format!(
-                "{origin}: `{written_name}` has options that are ignored: {list}"
-            ));
+            self.warnings.push(format!("{origin}: `{written_name}` has options that are ignored: {list}"));
         }
     }
 
@@ -218,16 +173,9 @@ impl Layer {
     /// With `allow_repeats`, a key may be set again in the same spelling.
     fn reject_duplicates(&mut self, allow_repeats: bool) {
         let mut seen: BTreeMap<&str, &Setting> = BTreeMap::new();
-        let settings_with_value = self
-            .settings
-            .iter()
-            .filter(|setting| setting.raw.value != Value::Unset);
+        let settings_with_value = self.settings.iter().filter(|setting| setting.raw.value != Value::Unset);
         for setting in settings_with_value {
-            let secret_name = setting
-                .key
-                .name
-                .strip_suffix("_file")
-                .filter(|name| keys().any(|key| key.name == *name));
+            let secret_name = setting.key.name.strip_suffix("_file").filter(|name| keys().any(|key| key.name == *name));
             let key_name = secret_name.unwrap_or(setting.key.name);
             let Some(previous) = seen.insert(key_name, setting) else {
                 continue;
@@ -243,11 +191,7 @@ impl Layer {
 
 /// Converts text into a value. An empty string means unset, because some orchestrators cannot omit a variable.
 fn text_value(text: &str) -> Value {
-    if text.is_empty() {
-        Value::Unset
-    } else {
-        Value::Text(text.to_owned())
-    }
+    if text.is_empty() { Value::Unset } else { Value::Text(text.to_owned()) }
 }
 
 /// Adds the settings of a parsed file to a layer. The recursion is bounded, because the parser limits nesting.
@@ -282,10 +226,7 @@ impl FileWalker<'_> {
             Tree::Scalar(text) => text_value(text),
             Tree::List(items) => Value::List(items.iter().filter_map(scalar_text).collect()),
             Tree::Mapping(_) => {
-                if matches!(
-                    spelling::resolve(path),
-                    ResolvedKey::Key(_) | ResolvedKey::Connection(_)
-                ) {
+                if matches!(spelling::resolve(path), ResolvedKey::Key(_) | ResolvedKey::Connection(_)) {
                     let text = format!("`{written_name}`: expected a value, found keys below it");
                     return self.layer.problems.push(ConfigProblem::at(&origin, text));
                 }
@@ -299,13 +240,8 @@ impl FileWalker<'_> {
             let text = format!("`{written_name}`: expected a list of plain values");
             return self.layer.problems.push(ConfigProblem::at(&origin, text));
         }
-        let base_dir = self
-            .file_path
-            .parent()
-            .map(Path::to_path_buf)
-            .unwrap_or_default();
-        self.layer
-            .add(path, &written_name, RawValue { value, base_dir }, origin);
+        let base_dir = self.file_path.parent().map(Path::to_path_buf).unwrap_or_default();
+        self.layer.add(path, &written_name, RawValue { value, base_dir }, origin);
     }
 }
 

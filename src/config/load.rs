@@ -86,11 +86,7 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
     });
     if problems.is_empty() {
         warnings.extend(combinations::warnings(&config));
-        Ok(Loaded {
-            config,
-            file,
-            warnings,
-        })
+        Ok(Loaded { config, file, warnings })
     } else {
         Err(ConfigError { problems })
     }
@@ -98,16 +94,8 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
 
 /// Returns the file that was given explicitly, or else the first default file that exists.
 fn find_file(sources: &Sources) -> Option<PathBuf> {
-    let path_from_env = || {
-        sources
-            .environment
-            .get("AMPORA_CONFIG")
-            .filter(|path| !path.is_empty())
-    };
-    let explicit_file = sources
-        .file
-        .clone()
-        .or_else(|| path_from_env().map(PathBuf::from));
+    let path_from_env = || sources.environment.get("AMPORA_CONFIG").filter(|path| !path.is_empty());
+    let explicit_file = sources.file.clone().or_else(|| path_from_env().map(PathBuf::from));
     explicit_file.or_else(|| {
         // If the check fails, choose the file anyway, so that reading it reports the error.
         let may_exist = |path: &&PathBuf| path.try_exists().unwrap_or(true);
@@ -119,11 +107,7 @@ fn find_file(sources: &Sources) -> Option<PathBuf> {
 ///
 /// The value is validated even if a later source overrides it, so that a mistake does not stay hidden until the
 /// override is removed.
-fn merge_setting(
-    merged: &mut BTreeMap<&'static str, Setting>,
-    setting: Setting,
-    problems: &mut Vec<ConfigProblem>,
-) {
+fn merge_setting(merged: &mut BTreeMap<&'static str, Setting>, setting: Setting, problems: &mut Vec<ConfigProblem>) {
     let name = setting.key.name;
     if setting.raw.value == Value::Unset {
         merged.remove(name);
@@ -137,18 +121,12 @@ fn merge_setting(
         Ok(()) => {
             merged.insert(name, setting);
         }
-        Err(text) => problems.push(ConfigProblem::at(
-            &setting.origin,
-            format!("`{name}`: {text}"),
-        )),
+        Err(text) => problems.push(ConfigProblem::at(&setting.origin, format!("`{name}`: {text}"))),
     }
 }
 
 /// Stores the merged settings in a default configuration, and records the origin of each.
-fn build_config(
-    merged: &BTreeMap<&'static str, Setting>,
-    warnings: &mut Vec<String>,
-) -> (Config, Origins) {
+fn build_config(merged: &BTreeMap<&'static str, Setting>, warnings: &mut Vec<String>) -> (Config, Origins) {
     let mut config = Config::default();
     let mut origins = Origins::new();
     for (name, setting) in merged {
@@ -159,10 +137,7 @@ fn build_config(
         }
         origins.insert(name, setting.origin.clone());
         if setting.key.status == KeyStatus::Planned {
-            warnings.push(format!(
-                "{}: `{name}` is not supported yet and is ignored",
-                setting.origin
-            ));
+            warnings.push(format!("{}: `{name}` is not supported yet and is ignored", setting.origin));
         }
     }
     (config, origins)
@@ -170,10 +145,5 @@ fn build_config(
 
 /// Returns the files to look for when no configuration file is specified.
 pub fn default_files() -> Vec<PathBuf> {
-    [
-        Path::new("ampora.yaml"),
-        Path::new("/etc/ampora/ampora.yaml"),
-    ]
-    .map(Path::to_owned)
-    .into()
+    [Path::new("ampora.yaml"), Path::new("/etc/ampora/ampora.yaml")].map(Path::to_owned).into()
 }

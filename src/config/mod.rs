@@ -27,10 +27,10 @@ pub use self::{
     problem::{ConfigError, ConfigProblem, SettingSource},
     secret::{REDACTED, Secret},
     sections::{
-        AdminSection, AgentsSection, AuditSection, Auth, BackupSection, ClusterSection, Config,
-        DispatchSection, HistorySection, IpNetwork, JOIN_TOKEN_PREFIX, JoinBy, LiveSection,
-        LogFormat, LogSection, MetricsSection, NodeSection, OpampSection, PeerSection,
-        PostgresSection, PostgresTls, RolloutSection, S3Section, TlsSection, keys,
+        AdminSection, AgentsSection, AuditSection, Auth, BackupSection, ClusterSection, Config, DispatchSection,
+        HistorySection, IpNetwork, JOIN_TOKEN_PREFIX, JoinBy, LiveSection, LogFormat, LogSection, MetricsSection,
+        NodeSection, OpampSection, PeerSection, PostgresSection, PostgresTls, RolloutSection, S3Section, TlsSection,
+        keys,
     },
     target::{TargetNode, locate_admin},
 };

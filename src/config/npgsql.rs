@@ -19,24 +19,11 @@ pub(super) struct PostgresSettings {
 
 /// Translates a connection string. A URL is returned unchanged.
 pub(super) fn translate(text: &str) -> Result<PostgresSettings, String> {
-    if text
-        .split_once("://")
-        .is_some_and(|(scheme, _)| !scheme.contains('='))
-    {
-        return Ok(PostgresSettings {
-            url: text.to_owned(),
-            max_pool_size: None,
-            tls: None,
-            ignored: Vec::new(),
-        });
+    if text.split_once("://").is_some_and(|(scheme, _)| !scheme.contains('=')) {
+        return Ok(PostgresSettings { url: text.to_owned(), max_pool_size: None, tls: None, ignored: Vec::new() });
     }
     let mut url = Url::parse("postgres://localhost").map_err(|error| error.to_string())?;
-    let mut translated = PostgresSettings {
-        url: String::new(),
-        max_pool_size: None,
-        tls: None,
-        ignored: Vec::new(),
-    };
+    let mut translated = PostgresSettings { url: String::new(), max_pool_size: None, tls: None, ignored: Vec::new() };
     let mut has_host = false;
     for (name, value) in parse_options(text)? {
         let invalid = || format!("the option {name} of the connection string has no usable value");
@@ -44,8 +31,7 @@ pub(super) fn translate(text: &str) -> Result<PostgresSettings, String> {
         let escaped = value.replace('%', "%25");
         match normalize(&name).as_str() {
             "host" | "server" => {
-                url.set_host(Some(&bracket_ipv6(&value)))
-                    .map_err(|_| invalid())?;
+                url.set_host(Some(&bracket_ipv6(&value))).map_err(|_| invalid())?;
                 has_host = true;
             }
             "port" => {
@@ -77,18 +63,11 @@ pub(super) fn translate(text: &str) -> Result<PostgresSettings, String> {
 
 /// Converts a name to lower case and keeps only its ASCII letters and digits.
 fn normalize(name: &str) -> String {
-    name.chars()
-        .filter(char::is_ascii_alphanumeric)
-        .collect::<String>()
-        .to_lowercase()
+    name.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_lowercase()
 }
 
 fn bracket_ipv6(host: &str) -> String {
-    if host.contains(':') && !host.starts_with('[') {
-        format!("[{host}]")
-    } else {
-        host.to_owned()
-    }
+    if host.contains(':') && !host.starts_with('[') { format!("[{host}]") } else { host.to_owned() }
 }
 
 /// Splits `name=value;…`. Values may be in single or double quotes; a quote is escaped by doubling
@@ -97,9 +76,9 @@ fn parse_options(text: &str) -> Result<Vec<(String, String)>, String> {
     let mut pairs = Vec::new();
     let mut rest = text.trim_start_matches([';', ' ']);
     while !rest.is_empty() {
-        let (name, after) = rest.split_once('=').ok_or_else(|| {
-            "expected a connection string such as Host=db;Username=ampora".to_owned()
-        })?;
+        let (name, after) = rest
+            .split_once('=')
+            .ok_or_else(|| "expected a connection string such as Host=db;Username=ampora".to_owned())?;
         let after = after.trim_start();
         let (value, after) = match after.chars().next() {
             Some(quote @ ('"' | '\'')) => parse_quoted(&after[1..], quote)?,
@@ -169,20 +148,12 @@ mod tests {
     #[test]
     fn modes_that_fall_back_to_plain_text_are_ignored() {
         let translated = translate("Host=h;SslMode=Prefer").unwrap();
-        assert_eq!(
-            (translated.tls, translated.ignored),
-            (None, vec!["SslMode".to_owned()])
-        );
+        assert_eq!((translated.tls, translated.ignored), (None, vec!["SslMode".to_owned()]));
     }
 
     #[test]
     fn errors_do_not_reveal_the_connection_string() {
-        for bad in [
-            "secret",
-            "Username=secret",
-            "Host=h;Password='secret",
-            "Host=h;Port=secret",
-        ] {
+        for bad in ["secret", "Username=secret", "Host=h;Password='secret", "Host=h;Port=secret"] {
             let error = translate(bad).unwrap_err();
             assert!(!error.contains("secret"), "{error}");
         }

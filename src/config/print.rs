@@ -18,11 +18,7 @@ pub fn format_yaml(config: &Config) -> String {
     for key in sections::keys() {
         let mut path: Vec<&str> = key.name.split('.').collect();
         let leaf = path.pop().unwrap_or(key.name);
-        let shared_depth = open_sections
-            .iter()
-            .zip(&path)
-            .take_while(|(a, b)| a == b)
-            .count();
+        let shared_depth = open_sections.iter().zip(&path).take_while(|(a, b)| a == b).count();
         for (depth, section) in path.iter().enumerate().skip(shared_depth) {
             push_line(&mut text, depth, &format!("{section}:"));
         }
@@ -41,22 +37,15 @@ pub fn format_key_reference() -> String {
         let prefix = key.name.split('.').next().unwrap_or_default();
         if prefix != section {
             section = prefix;
-            let table_header =
-                "| key | takes | default | meaning | takes effect |\n|---|---|---|---|---|";
-            push_line(
-                &mut text,
-                0,
-                &format!("\n### `{section}`\n\n{table_header}"),
-            );
+            let table_header = "| key | takes | default | meaning | takes effect |\n|---|---|---|---|---|";
+            push_line(&mut text, 0, &format!("\n### `{section}`\n\n{table_header}"));
         }
         let takes_effect = match key.status {
             KeyStatus::Implemented => "yes",
             KeyStatus::Planned => "later",
         };
-        let line = format!(
-            "| `{}` | {} | {} | {} | {takes_effect} |",
-            key.name, key.accepts, key.default, key.description
-        );
+        let line =
+            format!("| `{}` | {} | {} | {} | {takes_effect} |", key.name, key.accepts, key.default, key.description);
         push_line(&mut text, 0, &line);
     }
     text

@@ -44,10 +44,7 @@ pub struct ConfigProblem {
 
 impl ConfigProblem {
     pub(super) fn at(origin: &SettingSource, text: impl Into<String>) -> Self {
-        Self {
-            origin: Some(origin.clone()),
-            text: text.into(),
-        }
+        Self { origin: Some(origin.clone()), text: text.into() }
     }
 }
 
@@ -86,11 +83,7 @@ mod tests {
 
     #[test]
     fn problems_are_printed_one_per_line_up_to_a_limit() {
-        let origin = SettingSource::File {
-            path: "ampora.yaml".into(),
-            line: 3,
-            column: 5,
-        };
+        let origin = SettingSource::File { path: "ampora.yaml".into(), line: 3, column: 5 };
         let problems = vec![ConfigProblem::at(&origin, "unknown key `x`"); PROBLEMS_SHOWN_MAX + 2];
         let text = ConfigError { problems }.to_string();
         let lines: Vec<&str> = text.lines().collect();

@@ -45,26 +45,16 @@ impl RawValue {
 
     pub(super) fn integer(&self, range: RangeInclusive<u64>) -> Result<u64, String> {
         let text = self.text()?;
-        let invalid = || {
-            format!(
-                "expected a whole number {}, found `{text}`",
-                describe_range(&range)
-            )
-        };
+        let invalid = || format!("expected a whole number {}, found `{text}`", describe_range(&range));
         let digits = text.replace('_', "");
         let number: u64 = digits.parse().map_err(|_| invalid())?;
-        if range.contains(&number) {
-            Ok(number)
-        } else {
-            Err(invalid())
-        }
+        if range.contains(&number) { Ok(number) } else { Err(invalid()) }
     }
 
     /// Parses a `u32` within `range`.
     pub(super) fn count(&self, range: RangeInclusive<u32>) -> Result<u32, String> {
         let range_u64 = u64::from(*range.start())..=u64::from(*range.end());
-        self.integer(range_u64)
-            .map(|number| u32::try_from(number).unwrap_or(u32::MAX))
+        self.integer(range_u64).map(|number| u32::try_from(number).unwrap_or(u32::MAX))
     }
 
     pub(super) fn seconds(&self, range: RangeInclusive<u64>) -> Result<Duration, String> {
@@ -89,24 +79,18 @@ impl RawValue {
             return Ok(*value);
         }
         let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
-        Err(format!(
-            "expected one of {}, found `{text}`",
-            names.join(", ")
-        ))
+        Err(format!("expected one of {}, found `{text}`", names.join(", ")))
     }
 
     pub(super) fn socket_address(&self) -> Result<SocketAddr, String> {
         let text = self.text()?;
-        text.parse().map_err(|_| {
-            format!("expected an IP address and a port such as 127.0.0.1:4320, found `{text}`")
-        })
+        text.parse().map_err(|_| format!("expected an IP address and a port such as 127.0.0.1:4320, found `{text}`"))
     }
 
     /// Parses `host:port`, where the host is a name or an IP address.
     pub(super) fn host_and_port(&self) -> Result<String, String> {
         let text = self.text()?;
-        let invalid =
-            || format!("expected a host and a port such as ampora.example:4320, found `{text}`");
+        let invalid = || format!("expected a host and a port such as ampora.example:4320, found `{text}`");
         let (host, port) = text.rsplit_once(':').ok_or_else(invalid)?;
         let port: u16 = port.parse().map_err(|_| invalid())?;
         let is_bracketed = host.starts_with('[') && host.ends_with(']');
@@ -130,11 +114,7 @@ impl RawValue {
             Value::Text(text) => text.split(',').collect(),
             Value::List(items) => items.iter().map(String::as_str).collect(),
         };
-        items
-            .iter()
-            .map(|item| item.trim().to_owned())
-            .filter(|item| !item.is_empty())
-            .collect()
+        items.iter().map(|item| item.trim().to_owned()).filter(|item| !item.is_empty()).collect()
     }
 
     /// Returns the value as a secret.
@@ -144,9 +124,7 @@ impl RawValue {
     pub(super) fn secret(&self) -> Result<Secret<String>, String> {
         let text = self.text()?;
         if text == REDACTED {
-            return Err(format!(
-                "{REDACTED} stands for a secret that was left out; give the secret"
-            ));
+            return Err(format!("{REDACTED} stands for a secret that was left out; give the secret"));
         }
         Ok(Secret::new(text.to_owned()))
     }
@@ -170,14 +148,9 @@ pub(super) fn read_bounded(path: &Path, bytes_max: u64) -> Result<String, String
     let read_error = |error: std::io::Error| format!("cannot read {}: {error}", path.display());
     let file = File::open(path).map_err(read_error)?;
     let mut bytes = Vec::new();
-    file.take(bytes_max + 1)
-        .read_to_end(&mut bytes)
-        .map_err(read_error)?;
+    file.take(bytes_max + 1).read_to_end(&mut bytes).map_err(read_error)?;
     if bytes.len() as u64 > bytes_max {
-        return Err(format!(
-            "{} is larger than {bytes_max} bytes",
-            path.display()
-        ));
+        return Err(format!("{} is larger than {bytes_max} bytes", path.display()));
     }
     String::from_utf8(bytes).map_err(|_| format!("{} is not UTF-8 text", path.display()))
 }
@@ -195,10 +168,7 @@ mod tests {
     use super::*;
 
     fn raw_text(text: &str) -> RawValue {
-        RawValue {
-            value: Value::Text(text.to_owned()),
-            base_dir: PathBuf::from("/etc/ampora"),
-        }
+        RawValue { value: Value::Text(text.to_owned()), base_dir: PathBuf::from("/etc/ampora") }
     }
 
     #[test]
@@ -206,10 +176,7 @@ mod tests {
         assert_eq!(raw_text("10_485_760").integer(1..=u64::MAX), Ok(10_485_760));
         for bad in ["0", "11", "-1", "1.5", "ten", "99999999999999999999"] {
             let error = raw_text(bad).integer(1..=10).unwrap_err();
-            assert_eq!(
-                error,
-                format!("expected a whole number from 1 to 10, found `{bad}`")
-            );
+            assert_eq!(error, format!("expected a whole number from 1 to 10, found `{bad}`"));
         }
     }
 
@@ -218,29 +185,15 @@ mod tests {
         for good in ["ampora.example:4320", "10.0.0.1:1", "[::1]:4320"] {
             assert_eq!(raw_text(good).host_and_port().unwrap(), good);
         }
-        for bad in [
-            "",
-            "host",
-            ":4320",
-            "host:0",
-            "host:99999",
-            "::1:4320",
-            "http://host:1",
-        ] {
+        for bad in ["", "host", ":4320", "host:0", "host:99999", "::1:4320", "http://host:1"] {
             assert!(raw_text(bad).host_and_port().is_err(), "{bad}");
         }
     }
 
     #[test]
     fn relative_paths_start_from_the_directory_of_their_source() {
-        assert_eq!(
-            raw_text("tls/cert.pem").path().unwrap(),
-            Path::new("/etc/ampora/tls/cert.pem")
-        );
-        assert_eq!(
-            raw_text("/srv/cert.pem").path().unwrap(),
-            Path::new("/srv/cert.pem")
-        );
+        assert_eq!(raw_text("tls/cert.pem").path().unwrap(), Path::new("/etc/ampora/tls/cert.pem"));
+        assert_eq!(raw_text("/srv/cert.pem").path().unwrap(), Path::new("/srv/cert.pem"));
     }
 
     #[test]
@@ -259,28 +212,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("password");
         std::fs::write(&file, "s3cret\r\n").unwrap();
-        let raw_text = |name: &str| RawValue {
-            value: Value::Text(name.to_owned()),
-            base_dir: dir.path().to_owned(),
-        };
+        let raw_text = |name: &str| RawValue { value: Value::Text(name.to_owned()), base_dir: dir.path().to_owned() };
         let (path, secret) = raw_text("password").secret_file().unwrap();
         assert_eq!((path, secret.expose().as_str()), (file.clone(), "s3cret"));
         std::fs::write(&file, "\n").unwrap();
-        assert!(
-            raw_text("password")
-                .secret_file()
-                .unwrap_err()
-                .ends_with("is empty")
-        );
-        assert_eq!(
-            raw_text("/dev/zero").secret_file().unwrap_err(),
-            "/dev/zero is larger than 65536 bytes"
-        );
-        assert!(
-            raw_text("absent")
-                .secret_file()
-                .unwrap_err()
-                .starts_with("cannot read")
-        );
+        assert!(raw_text("password").secret_file().unwrap_err().ends_with("is empty"));
+        assert_eq!(raw_text("/dev/zero").secret_file().unwrap_err(), "/dev/zero is larger than 65536 bytes");
+        assert!(raw_text("absent").secret_file().unwrap_err().starts_with("cannot read"));
     }
 }

@@ -49,10 +49,7 @@ mod tests {
     fn only_expose_reveals_the_secret() {
         let secret = Secret::new("hunter2".to_owned());
         let json = serde_json::to_string(&secret).unwrap();
-        assert_eq!(
-            format!("{secret} {secret:?} {json}"),
-            "[REDACTED] [REDACTED] \"[REDACTED]\""
-        );
+        assert_eq!(format!("{secret} {secret:?} {json}"), "[REDACTED] [REDACTED] \"[REDACTED]\"");
         assert_eq!(secret.expose(), "hunter2");
     }
 }

@@ -55,10 +55,7 @@ const OBSOLETE_PATHS: &[(&[&str], &str)] = &[
     (&["kestrel"], LEGACY_RUNTIME),
     (&["logging"], "logs are set by `log.level` and `log.format`"),
     (&["serilog"], "logs are set by `log.level` and `log.format`"),
-    (
-        &["urls"],
-        "listeners are set by `opamp.listen` and `admin.listen`",
-    ),
+    (&["urls"], "listeners are set by `opamp.listen` and `admin.listen`"),
 ];
 
 /// Resolves a key path. Current keys take precedence over legacy settings.
@@ -79,9 +76,7 @@ pub(super) fn resolve(path: &[&str]) -> ResolvedKey {
         }
         _ => {}
     }
-    let obsolete = OBSOLETE_PATHS
-        .iter()
-        .find(|(pattern, _)| matches_pattern(&normalized, pattern));
+    let obsolete = OBSOLETE_PATHS.iter().find(|(pattern, _)| matches_pattern(&normalized, pattern));
     obsolete.map_or(ResolvedKey::Unknown, |(_, why)| ResolvedKey::Obsolete(why))
 }
 
@@ -106,21 +101,12 @@ pub(super) fn unknown_key_message(path: &[&str]) -> String {
         return format!("unknown key `{name}`; the nearest known key is `{suggestion}`");
     }
     let section = path.first().copied().unwrap_or_default();
-    let Some(section) = sections
-        .iter()
-        .find(|known| segment_matches(section, known))
-    else {
-        return format!(
-            "unknown key `{name}`; the sections are {}",
-            sections.join(", ")
-        );
+    let Some(section) = sections.iter().find(|known| segment_matches(section, known)) else {
+        return format!("unknown key `{name}`; the sections are {}", sections.join(", "));
     };
     let keys = sections::keys().filter_map(|key| key.name.strip_prefix(section)?.strip_prefix('.'));
     let keys: Vec<&str> = keys.collect();
-    format!(
-        "unknown key `{name}`; the keys of `{section}` are {}",
-        keys.join(", ")
-    )
+    format!("unknown key `{name}`; the keys of `{section}` are {}", keys.join(", "))
 }
 
 /// Suggests a correction for a variable that lacks the double underscore, such as
@@ -137,9 +123,7 @@ pub(super) fn suggest_variable(name: &str) -> Option<String> {
     let matches_without_section =
         |key: &str| normalize(key.split_once('.').map_or(key, |(_, rest)| rest)) == normalized;
     let unique_match_without_section = || {
-        let mut keys = sections::keys()
-            .map(|key| key.name)
-            .filter(|key| matches_without_section(key));
+        let mut keys = sections::keys().map(|key| key.name).filter(|key| matches_without_section(key));
         keys.next().filter(|_| keys.next().is_none())
     };
     let nearest_match = || {
@@ -152,26 +136,18 @@ pub(super) fn suggest_variable(name: &str) -> Option<String> {
             .map(|(_, key)| key)
     };
     let exact_match = sections::keys().find(|key| normalize(key.name) == normalized);
-    let key = exact_match
-        .map(|key| key.name)
-        .or_else(unique_match_without_section)
-        .or_else(nearest_match)?;
+    let key = exact_match.map(|key| key.name).or_else(unique_match_without_section).or_else(nearest_match)?;
     Some(format!("AMPORA_{}", key.to_uppercase().replace('.', "__")))
 }
 
 /// Converts a name to lower case and removes its separators.
 fn normalize(name: &str) -> Vec<char> {
     let letters = truncate(name).to_lowercase();
-    letters
-        .chars()
-        .filter(|letter| !"._".contains(*letter))
-        .collect()
+    letters.chars().filter(|letter| !"._".contains(*letter)).collect()
 }
 
 fn section_names() -> Vec<&'static str> {
-    let mut names: Vec<&str> = sections::keys()
-        .filter_map(|key| key.name.split('.').next())
-        .collect();
+    let mut names: Vec<&str> = sections::keys().filter_map(|key| key.name.split('.').next()).collect();
     names.dedup();
     names
 }
@@ -183,11 +159,7 @@ fn path_matches(path: &[&str], name: &str) -> bool {
 /// Returns whether `path` is a prefix of the segments of the key `name`.
 fn is_prefix_of(path: &[&str], name: &str) -> bool {
     let mut segments = name.split('.');
-    path.iter().all(|input| {
-        segments
-            .next()
-            .is_some_and(|segment| segment_matches(input, segment))
-    })
+    path.iter().all(|input| segments.next().is_some_and(|segment| segment_matches(input, segment)))
 }
 
 /// Returns whether `input` is the segment `canonical`, in the current or the legacy spelling.
@@ -195,21 +167,15 @@ fn segment_matches(input: &str, canonical: &str) -> bool {
     // Avoid allocating: every segment is compared with all keys.
     input == canonical
         || (!input.contains('_')
-            && input
-                .bytes()
-                .map(|byte| byte.to_ascii_lowercase())
-                .eq(canonical.bytes().filter(|byte| *byte != b'_')))
+            && input.bytes().map(|byte| byte.to_ascii_lowercase()).eq(canonical.bytes().filter(|byte| *byte != b'_')))
 }
 
 fn matches_pattern(normalized: &[&str], pattern: &[&str]) -> bool {
     normalized.len() >= pattern.len()
-        && normalized
-            .iter()
-            .zip(pattern)
-            .all(|(input, wanted)| match wanted.strip_suffix('*') {
-                Some(start) => input.starts_with(start),
-                None => input == wanted,
-            })
+        && normalized.iter().zip(pattern).all(|(input, wanted)| match wanted.strip_suffix('*') {
+            Some(start) => input.starts_with(start),
+            None => input == wanted,
+        })
 }
 
 /// Returns the name with the smallest edit distance from `input`. If no name is close enough, returns one that starts
@@ -286,10 +252,7 @@ mod tests {
     fn key_of(path: &[&str]) -> Option<&'static str> {
         match resolve(path) {
             ResolvedKey::Key(key) => Some(key.name),
-            ResolvedKey::Section
-            | ResolvedKey::Connection(_)
-            | ResolvedKey::Obsolete(_)
-            | ResolvedKey::Unknown => None,
+            ResolvedKey::Section | ResolvedKey::Connection(_) | ResolvedKey::Obsolete(_) | ResolvedKey::Unknown => None,
         }
     }
 
@@ -298,10 +261,7 @@ mod tests {
         for key in sections::keys() {
             let canonical: Vec<&str> = key.name.split('.').collect();
             assert_eq!(key_of(&canonical), Some(key.name));
-            let legacy: Vec<String> = canonical
-                .iter()
-                .map(|segment| segment.replace('_', "").to_uppercase())
-                .collect();
+            let legacy: Vec<String> = canonical.iter().map(|segment| segment.replace('_', "").to_uppercase()).collect();
             let legacy: Vec<&str> = legacy.iter().map(String::as_str).collect();
             assert_eq!(key_of(&legacy), Some(key.name));
         }
@@ -324,15 +284,9 @@ mod tests {
             &["ConnectionStrings", "Redis"],
             &["Logging", "LogLevel", "Default"],
         ] {
-            assert!(
-                matches!(resolve(path), ResolvedKey::Obsolete(_)),
-                "{path:?}"
-            );
+            assert!(matches!(resolve(path), ResolvedKey::Obsolete(_)), "{path:?}");
         }
-        assert!(matches!(
-            resolve(&["log", "backplane"]),
-            ResolvedKey::Unknown
-        ));
+        assert!(matches!(resolve(&["log", "backplane"]), ResolvedKey::Unknown));
     }
 
     #[test]
@@ -348,19 +302,13 @@ mod tests {
             let message = unknown_key_message(&path);
             assert!(message.ends_with(&format!("`{expected}`")), "{message}");
         }
-        assert_eq!(
-            unknown_key_message(&["opmap"]),
-            "unknown key `opmap`; the nearest section is `opamp`"
-        );
+        assert_eq!(unknown_key_message(&["opmap"]), "unknown key `opmap`; the nearest section is `opamp`");
     }
 
     #[test]
     fn unknown_key_without_a_match_lists_valid_names() {
         let message = unknown_key_message(&["foo", "bar"]);
-        assert!(
-            message.starts_with("unknown key `foo.bar`; the sections are node, opamp, "),
-            "{message}"
-        );
+        assert!(message.starts_with("unknown key `foo.bar`; the sections are node, opamp, "), "{message}");
         assert_eq!(
             unknown_key_message(&["log", "destination"]),
             "unknown key `log.destination`; the keys of `log` are format, level"
@@ -378,11 +326,7 @@ mod tests {
             ("AMPORA_DATA_DIR", "AMPORA_NODE__DATA_DIR"),
             ("AMPORA_ADMIN_LISTN", "AMPORA_ADMIN__LISTEN"),
         ] {
-            assert_eq!(
-                suggest_variable(input).as_deref(),
-                Some(expected),
-                "{input}"
-            );
+            assert_eq!(suggest_variable(input).as_deref(), Some(expected), "{input}");
         }
         // Kubernetes sets such variables in every pod if the namespace has a service named `ampora`.
         for other in [
@@ -405,12 +349,7 @@ mod tests {
 
     #[test]
     fn distance_counts_edits() {
-        for (a, b, edits) in [
-            ("", "abc", 3),
-            ("abc", "abc", 0),
-            ("abcd", "acbd", 1),
-            ("kitten", "sitting", 3),
-        ] {
+        for (a, b, edits) in [("", "abc", 3), ("abc", "abc", 0), ("abcd", "acbd", 1), ("kitten", "sitting", 3)] {
             let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
             for (a, b) in [(&a, &b), (&b, &a)] {
                 assert_eq!(distance_below(usize::MAX, a, b), Some(edits), "{a:?} {b:?}");

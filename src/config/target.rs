@@ -34,11 +34,7 @@ pub fn locate_admin(config: &Config, url: Option<&str>) -> TargetNode {
     let url = match url {
         Some(url) => url.trim_end_matches('/').to_owned(),
         None => {
-            let scheme = if listener.certificate_file.is_some() {
-                "https"
-            } else {
-                "http"
-            };
+            let scheme = if listener.certificate_file.is_some() { "https" } else { "http" };
             format!("{scheme}://{}", connect_address(listener.address))
         }
     };
@@ -46,11 +42,7 @@ pub fn locate_admin(config: &Config, url: Option<&str>) -> TargetNode {
     let token_file = loopback_port.map(|_| config.node.data_dir.join("admin.token"));
     let is_local_node = url == format!("https://{}", connect_address(listener.address))
         || loopback_port == Some(listener.address.port());
-    TargetNode {
-        url,
-        token_file,
-        certificate_file: listener.certificate_file.filter(|_| is_local_node),
-    }
+    TargetNode { url, token_file, certificate_file: listener.certificate_file.filter(|_| is_local_node) }
 }
 
 /// The admin listener of the local node.
@@ -118,12 +110,7 @@ mod tests {
         let token_of = |url: Option<&str>| locate_admin(&config, url).token_file;
         assert_eq!(locate_admin(&config, None).url, "http://127.0.0.1:4321");
         let token = Some(PathBuf::from("/d/admin.token"));
-        for url in [
-            "http://127.0.0.1:1",
-            "http://localhost:1/",
-            "http://[::1]:1",
-            "https://127.1.2.3",
-        ] {
+        for url in ["http://127.0.0.1:1", "http://localhost:1/", "http://[::1]:1", "https://127.1.2.3"] {
             assert_eq!(token_of(Some(url)), token, "{url}");
         }
         for url in [

@@ -10,9 +10,7 @@ mod seeds;
 /// Loads a file, variables and `--set` flags. Strips the temporary directory from error messages.
 fn try_load(file: &str, variables: &[(&str, &str)], set: &[&str]) -> Result<Loaded, Vec<String>> {
     let (dir, path) = temp_config(file);
-    let variables = variables
-        .iter()
-        .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+    let variables = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
     let sources = Sources {
         file: Some(path),
         environment: variables.collect(),
@@ -21,13 +19,7 @@ fn try_load(file: &str, variables: &[(&str, &str)], set: &[&str]) -> Result<Load
         ..Sources::default()
     };
     let prefix = format!("{}/", dir.path().display());
-    load(&sources).map_err(|error| {
-        error
-            .to_string()
-            .lines()
-            .map(|line| line.replace(&prefix, ""))
-            .collect()
-    })
+    load(&sources).map_err(|error| error.to_string().lines().map(|line| line.replace(&prefix, "")).collect())
 }
 
 fn temp_config(file: &str) -> (tempfile::TempDir, PathBuf) {
@@ -38,9 +30,7 @@ fn temp_config(file: &str) -> (tempfile::TempDir, PathBuf) {
 }
 
 fn loaded(file: &str, variables: &[(&str, &str)], set: &[&str]) -> Config {
-    try_load(file, variables, set)
-        .expect("the configuration should be valid")
-        .config
+    try_load(file, variables, set).expect("the configuration should be valid").config
 }
 
 fn problems(file: &str, variables: &[(&str, &str)], set: &[&str]) -> Vec<String> {
@@ -48,10 +38,7 @@ fn problems(file: &str, variables: &[(&str, &str)], set: &[&str]) -> Vec<String>
 }
 
 fn warnings(file: &str, variables: &[(&str, &str)]) -> String {
-    try_load(file, variables, &[])
-        .expect("the configuration should be valid")
-        .warnings
-        .join("\n")
+    try_load(file, variables, &[]).expect("the configuration should be valid").warnings.join("\n")
 }
 
 #[test]
@@ -80,10 +67,7 @@ fn documented_defaults_match_the_default_config() {
 #[test]
 fn flags_override_variables_and_variables_override_the_file() {
     let file = "opamp: {max_connections: 1}\nnode: {id: 1}\nlog: {level: warn}\n";
-    let variables = [
-        ("AMPORA_OPAMP__MAX_CONNECTIONS", "2"),
-        ("AMPORA_LOG__LEVEL", "error,ampora=debug"),
-    ];
+    let variables = [("AMPORA_OPAMP__MAX_CONNECTIONS", "2"), ("AMPORA_LOG__LEVEL", "error,ampora=debug")];
     let config = loaded(file, &variables, &["opamp.max_connections=3"]);
     assert_eq!(config.opamp.max_connections, 3);
     assert_eq!(config.log.level, "error,ampora=debug");
@@ -93,11 +77,7 @@ fn flags_override_variables_and_variables_override_the_file() {
 
 #[test]
 fn empty_value_resets_a_key_to_its_default() {
-    let config = loaded(
-        "opamp: {max_connections: 1}\nadmin:\n",
-        &[],
-        &["opamp.max_connections="],
-    );
+    let config = loaded("opamp: {max_connections: 1}\nadmin:\n", &[], &["opamp.max_connections="]);
     assert_eq!(config, loaded("", &[], &[]));
 }
 
@@ -138,14 +118,8 @@ fn invalid_value_is_reported_even_if_overridden() {
 fn legacy_spelling_works_in_every_source() {
     let nested = "OpAmp:\n  MaxMessageBytes: 2048\nDispatch:\n  OwnershipTtlSeconds: 60\n";
     let flat = "OpAmp:MaxMessageBytes: 2048\nDispatch:OwnershipTtlSeconds: 60\n";
-    let variables = [
-        ("OpAmp__MaxMessageBytes", "2048"),
-        ("Dispatch__OwnershipTtlSeconds", "60"),
-    ];
-    let flags = [
-        "OpAmp:MaxMessageBytes=2048",
-        "dispatch.ownership_ttl_seconds=60",
-    ];
+    let variables = [("OpAmp__MaxMessageBytes", "2048"), ("Dispatch__OwnershipTtlSeconds", "60")];
+    let flags = ["OpAmp:MaxMessageBytes=2048", "dispatch.ownership_ttl_seconds=60"];
     let config = loaded(nested, &[], &[]);
     assert_eq!(config.opamp.max_message_bytes, 2048);
     assert_eq!(config.dispatch.ownership_ttl.as_secs(), 60);
@@ -160,27 +134,16 @@ fn legacy_connection_strings_become_postgres_keys() {
                 AmporaRead: Host=replica;MaxPoolSize=9\n";
     let config = loaded(file, &[], &[]);
     let expose = |url: &Option<Secret<String>>| url.as_ref().map(|url| url.expose().clone());
-    assert_eq!(
-        expose(&config.postgres.url).as_deref(),
-        Some("postgres://u:p@db")
-    );
-    assert_eq!(
-        expose(&config.postgres.read_url).as_deref(),
-        Some("postgres://replica")
-    );
+    assert_eq!(expose(&config.postgres.url).as_deref(), Some("postgres://u:p@db"));
+    assert_eq!(expose(&config.postgres.read_url).as_deref(), Some("postgres://replica"));
     assert_eq!(config.postgres.max_pool_size, 7);
     let warnings = warnings(file, &[]);
-    assert!(
-        warnings.contains("`ConnectionStrings:Ampora` has options that are ignored: Timeout"),
-        "{warnings}"
-    );
+    assert!(warnings.contains("`ConnectionStrings:Ampora` has options that are ignored: Timeout"), "{warnings}");
     let variables = [("ConnectionStrings__Ampora", "Host=db;Password='secret")];
     assert_eq!(
         problems("", &variables, &[]),
-        [
-            "environment variable ConnectionStrings__Ampora: `ConnectionStrings__Ampora`: \
-             unterminated quote in the connection string"
-        ]
+        ["environment variable ConnectionStrings__Ampora: `ConnectionStrings__Ampora`: \
+             unterminated quote in the connection string"]
     );
 }
 
@@ -205,45 +168,14 @@ fn two_spellings_of_one_key_in_one_source_are_refused() {
         assert_eq!(errors.len(), 1, "{errors:?}");
         assert!(errors[0].contains("is set twice, also by"), "{errors:?}");
     };
-    twice(
-        "opamp: {max_connections: 1}\nOpAmp: {MaxConnections: 1}\n",
-        &[],
-        &[],
-    );
-    twice(
-        "opamp: {max_connections: 1}\nopamp.max_connections: 1\n",
-        &[],
-        &[],
-    );
-    twice(
-        "",
-        &[("AMPORA_NODE__ID", "1"), ("AMPORA_Node__Id", "1")],
-        &[],
-    );
-    twice(
-        "",
-        &[
-            ("AMPORA_OPAMP__MAX_MESSAGE_BYTES", "2048"),
-            ("OpAmp__MaxMessageBytes", "2048"),
-        ],
-        &[],
-    );
+    twice("opamp: {max_connections: 1}\nOpAmp: {MaxConnections: 1}\n", &[], &[]);
+    twice("opamp: {max_connections: 1}\nopamp.max_connections: 1\n", &[], &[]);
+    twice("", &[("AMPORA_NODE__ID", "1"), ("AMPORA_Node__Id", "1")], &[]);
+    twice("", &[("AMPORA_OPAMP__MAX_MESSAGE_BYTES", "2048"), ("OpAmp__MaxMessageBytes", "2048")], &[]);
     twice("", &[], &["node.id=1", "Node:Id=1"]);
-    twice(
-        "ConnectionStrings: {Ampora: Host=a}\npostgres: {url: 'postgres://a'}\n",
-        &[],
-        &[],
-    );
-    assert_eq!(
-        loaded("", &[], &["node.id=1", "node.id=2"]).node.id,
-        Some(2)
-    );
-    assert_eq!(
-        loaded("node: {id: 1}\n", &[("AMPORA_NODE__ID", "2")], &[])
-            .node
-            .id,
-        Some(2)
-    );
+    twice("ConnectionStrings: {Ampora: Host=a}\npostgres: {url: 'postgres://a'}\n", &[], &[]);
+    assert_eq!(loaded("", &[], &["node.id=1", "node.id=2"]).node.id, Some(2));
+    assert_eq!(loaded("node: {id: 1}\n", &[("AMPORA_NODE__ID", "2")], &[]).node.id, Some(2));
 }
 
 #[test]
@@ -253,70 +185,39 @@ fn data_dir_flag_sets_its_key_and_conflicts_with_set() {
         data_dir: Some("/flag".into()),
         ..Sources::default()
     };
-    assert_eq!(
-        load(&sources(&[])).unwrap().config.node.data_dir,
-        PathBuf::from("/flag")
-    );
+    assert_eq!(load(&sources(&[])).unwrap().config.node.data_dir, PathBuf::from("/flag"));
     assert!(load(&sources(&["node.data_dir=/set"])).is_err());
 }
 
 #[test]
 fn explicit_file_is_required_but_default_files_are_optional() {
-    let named = Sources {
-        file: Some("/nowhere/ampora.yaml".into()),
-        ..Sources::default()
-    };
+    let named = Sources { file: Some("/nowhere/ampora.yaml".into()), ..Sources::default() };
     let error = load(&named).unwrap_err().to_string();
-    assert!(
-        error.starts_with("cannot read /nowhere/ampora.yaml: "),
-        "{error}"
-    );
+    assert!(error.starts_with("cannot read /nowhere/ampora.yaml: "), "{error}");
     let variable = BTreeMap::from([("AMPORA_CONFIG".to_owned(), "/nowhere/a.yaml".to_owned())]);
-    assert!(
-        load(&Sources {
-            environment: variable,
-            ..Sources::default()
-        })
-        .is_err()
-    );
-    let default = Sources {
-        default_files: vec!["/nowhere/b.yaml".into()],
-        ..Sources::default()
-    };
+    assert!(load(&Sources { environment: variable, ..Sources::default() }).is_err());
+    let default = Sources { default_files: vec!["/nowhere/b.yaml".into()], ..Sources::default() };
     assert_eq!(load(&default).unwrap().file, None);
 }
 
 #[test]
 fn first_default_file_is_read_and_paths_are_relative_to_it() {
     let dir = tempfile::tempdir().unwrap();
-    let (first, second) = (
-        dir.path().join("a/ampora.yaml"),
-        dir.path().join("b/ampora.yaml"),
-    );
+    let (first, second) = (dir.path().join("a/ampora.yaml"), dir.path().join("b/ampora.yaml"));
     for path in [&first, &second] {
         std::fs::create_dir(path.parent().unwrap()).unwrap();
         std::fs::write(path, "node: {data_dir: data}\n").unwrap();
     }
     let default_files = vec![dir.path().join("none.yaml"), first.clone(), second];
-    let loaded = load(&Sources {
-        default_files,
-        ..Sources::default()
-    })
-    .unwrap();
+    let loaded = load(&Sources { default_files, ..Sources::default() }).unwrap();
     assert_eq!(loaded.file, Some(first));
     assert_eq!(loaded.config.node.data_dir, dir.path().join("a/data"));
 }
 
 #[test]
 fn unimplemented_keys_cause_a_warning() {
-    let warning = warnings(
-        "opamp: {heartbeat_interval_seconds: 9, max_connections: 5}\n",
-        &[],
-    );
-    assert!(
-        warning.ends_with("`opamp.heartbeat_interval_seconds` is not supported yet and is ignored"),
-        "{warning}"
-    );
+    let warning = warnings("opamp: {heartbeat_interval_seconds: 9, max_connections: 5}\n", &[]);
+    assert!(warning.ends_with("`opamp.heartbeat_interval_seconds` is not supported yet and is ignored"), "{warning}");
     assert_eq!(warning.lines().count(), 1);
 }
 
@@ -353,42 +254,24 @@ fn exposed_listener_requires_explicit_security_settings() {
     refused(&["opamp.listen=[::]:4320"], "`opamp.auth`");
     refused(&["opamp.listen=192.0.2.1:0"], "`opamp.auth`");
     let tls = ["opamp.tls.cert_file=c", "opamp.tls.key_file=k"];
-    refused(
-        &["opamp.listen=192.0.2.1:0", tls[0], tls[1]],
-        "`opamp.auth`",
-    );
+    refused(&["opamp.listen=192.0.2.1:0", tls[0], tls[1]], "`opamp.auth`");
     refused(&["admin.listen=0.0.0.0:4321"], "`admin.insecure: true`");
     refused(&["metrics.listen=0.0.0.0:9090"], "`metrics.insecure: true`");
     for auth in ["opamp.auth=open", "opamp.auth=token"] {
         loaded("", &[], &["opamp.listen=0.0.0.0:4320", auth]);
     }
-    loaded(
-        "",
-        &[],
-        &["admin.listen=0.0.0.0:4321", "admin.insecure=true"],
-    );
+    loaded("", &[], &["admin.listen=0.0.0.0:4321", "admin.insecure=true"]);
     let tls = ["admin.tls.cert_file=c", "admin.tls.key_file=k"];
     loaded("", &[], &["admin.listen=0.0.0.0:4321", tls[0], tls[1]]);
-    loaded(
-        "",
-        &[],
-        &["metrics.listen=0.0.0.0:9090", "metrics.insecure=true"],
-    );
-    loaded(
-        "",
-        &[],
-        &["opamp.listen=127.8.9.1:4320", "admin.listen=[::1]:4321"],
-    );
+    loaded("", &[], &["metrics.listen=0.0.0.0:9090", "metrics.insecure=true"]);
+    loaded("", &[], &["opamp.listen=127.8.9.1:4320", "admin.listen=[::1]:4321"]);
 }
 
 #[test]
 fn incomplete_tls_settings_name_the_missing_key() {
     for listener in ["opamp", "admin"] {
-        for (given, missing) in [
-            ("cert_file", "key_file"),
-            ("key_file", "cert_file"),
-            ("client_ca_file", "cert_file"),
-        ] {
+        for (given, missing) in [("cert_file", "key_file"), ("key_file", "cert_file"), ("client_ca_file", "cert_file")]
+        {
             let set = format!("{listener}.tls.{given}=f");
             let errors = problems("", &[], &[&set]);
             let expected = format!(
@@ -402,15 +285,8 @@ fn incomplete_tls_settings_name_the_missing_key() {
 #[test]
 fn two_listeners_cannot_share_an_address() {
     let errors = problems("", &[], &["opamp.listen=127.0.0.1:4321"]);
-    assert_eq!(
-        errors,
-        ["--set opamp.listen: `admin.listen` and `opamp.listen` are both 127.0.0.1:4321"]
-    );
-    loaded(
-        "",
-        &[],
-        &["opamp.listen=127.0.0.1:0", "admin.listen=127.0.0.1:0"],
-    );
+    assert_eq!(errors, ["--set opamp.listen: `admin.listen` and `opamp.listen` are both 127.0.0.1:4321"]);
+    loaded("", &[], &["opamp.listen=127.0.0.1:0", "admin.listen=127.0.0.1:0"]);
     loaded("", &[], &["opamp.listen=127.0.0.2:4321"]);
 }
 
@@ -421,17 +297,11 @@ fn secret_is_set_inline_or_by_file_but_not_both() {
     std::fs::write(&file, "postgres://u:hunter2@h/d\n").unwrap();
     let url_file = format!("postgres.url_file={}", file.display());
     let config = loaded("", &[], &[&url_file]);
-    assert_eq!(
-        config.postgres.url.as_ref().unwrap().expose(),
-        "postgres://u:hunter2@h/d"
-    );
+    assert_eq!(config.postgres.url.as_ref().unwrap().expose(), "postgres://u:hunter2@h/d");
     let printed = format!("{}{config:?}", format_yaml(&config));
     assert!(!printed.contains("hunter2"), "{printed}");
     let errors = problems("", &[], &[&url_file, "postgres.url=postgres://h"]);
-    assert!(
-        errors[0].contains("`postgres.url` is set twice"),
-        "{errors:?}"
-    );
+    assert!(errors[0].contains("`postgres.url` is set twice"), "{errors:?}");
     let variables = [("AMPORA_POSTGRES__URL", "postgres://later")];
     let yaml = format!("postgres: {{url_file: {}}}\n", file.display());
     let config = loaded(&yaml, &variables, &[]);
@@ -440,26 +310,14 @@ fn secret_is_set_inline_or_by_file_but_not_both() {
 
 #[test]
 fn secrets_are_absent_from_output_and_errors() {
-    let set = [
-        "postgres.url=postgres://u:hunter2@h/d",
-        "postgres.read_url=hunter2://x",
-    ];
+    let set = ["postgres.url=postgres://u:hunter2@h/d", "postgres.read_url=hunter2://x"];
     let errors = problems("", &[], &set).join("\n");
-    assert!(
-        errors.contains("postgres.read_url") && !errors.contains("hunter2"),
-        "{errors}"
-    );
+    assert!(errors.contains("postgres.read_url") && !errors.contains("hunter2"), "{errors}");
     let config = loaded("", &[], &set[..1]);
     let printed = format_yaml(&config);
-    assert!(
-        printed.contains("url: \"[REDACTED]\"") && !printed.contains("hunter2"),
-        "{printed}"
-    );
+    assert!(printed.contains("url: \"[REDACTED]\"") && !printed.contains("hunter2"), "{printed}");
     let errors = problems(&printed, &[], &[]).join("\n");
-    assert!(
-        errors.contains("`postgres.url`: [REDACTED] stands for a secret"),
-        "{errors}"
-    );
+    assert!(errors.contains("`postgres.url`: [REDACTED] stands for a secret"), "{errors}");
 }
 
 #[test]
@@ -491,10 +349,6 @@ fn effective_configuration_reads_back_as_itself() {
 
 #[test]
 fn values_of_the_wrong_shape_are_rejected() {
-    let errors = problems(
-        "node: {id: [1]}\nopamp: {listen: {a: 1}, trusted_proxies: [[1]]}\n",
-        &[],
-        &[],
-    );
+    let errors = problems("node: {id: [1]}\nopamp: {listen: {a: 1}, trusted_proxies: [[1]]}\n", &[], &[]);
     assert_eq!(errors.len(), 3, "{errors:?}");
 }

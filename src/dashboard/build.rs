@@ -12,13 +12,7 @@ use std::{env, fs, io};
 const MANIFESTS: &[&str] = &[".npmrc", "package.json", "package-lock.json"];
 
 /// The other inputs of the build.
-const SOURCES: &[&str] = &[
-    "index.html",
-    "public",
-    "src",
-    "tsconfig.json",
-    "vite.config.ts",
-];
+const SOURCES: &[&str] = &["index.html", "public", "src", "tsconfig.json", "vite.config.ts"];
 
 /// The oldest version of Node.js that Vite supports.
 const NODE_MIN: (u32, u32) = (20, 19);
@@ -27,9 +21,7 @@ fn main() -> ExitCode {
     let Err(error) = run() else {
         return ExitCode::SUCCESS;
     };
-    println!(
-        "cargo::error=cannot build the dashboard: {error}; AMPORA_DASHBOARD=skip builds without it"
-    );
+    println!("cargo::error=cannot build the dashboard: {error}; AMPORA_DASHBOARD=skip builds without it");
     ExitCode::FAILURE
 }
 
@@ -38,10 +30,7 @@ fn run() -> io::Result<()> {
     let out = env::var_os("OUT_DIR").ok_or_else(|| io::Error::other("OUT_DIR is not set"))?;
     let out = PathBuf::from(out);
     let mode = env::var_os("AMPORA_DASHBOARD").unwrap_or_default();
-    let requirement = format!(
-        "it needs npm and Node.js {}.{} or later",
-        NODE_MIN.0, NODE_MIN.1
-    );
+    let requirement = format!("it needs npm and Node.js {}.{} or later", NODE_MIN.0, NODE_MIN.1);
     let entries = match mode.to_str() {
         Some("skip") => String::new(),
         Some("" | "require") if has_node_and_npm() => build(&out)?,
@@ -51,9 +40,7 @@ fn run() -> io::Result<()> {
             String::new()
         }
         _ => {
-            return Err(io::Error::other(
-                "AMPORA_DASHBOARD must be `skip` or `require`",
-            ));
+            return Err(io::Error::other("AMPORA_DASHBOARD must be `skip` or `require`"));
         }
     };
     fs::write(out.join("files.rs"), format!("&[{entries}]"))
@@ -71,25 +58,15 @@ fn has_node_and_npm() -> bool {
 
 /// Builds the dashboard, copies it to `out`, and returns the entries of `FILES` as Rust code.
 fn build(out: &Path) -> io::Result<String> {
-    let is_target_dir =
-        |dir: &&Path| dir.join(".rustc_info.json").is_file() || dir.join("CACHEDIR.TAG").is_file();
-    let work_dir = out
-        .ancestors()
-        .find(is_target_dir)
-        .unwrap_or(out)
-        .join("dashboard");
+    let is_target_dir = |dir: &&Path| dir.join(".rustc_info.json").is_file() || dir.join("CACHEDIR.TAG").is_file();
+    let work_dir = out.ancestors().find(is_target_dir).unwrap_or(out).join("dashboard");
     fs::create_dir_all(&work_dir)?;
     let lock = fs::File::create(work_dir.join("lock"))?;
     lock.lock()?;
 
     let mut hasher = DefaultHasher::new();
     copy_and_hash(MANIFESTS, &work_dir, &mut hasher)?;
-    let install_args = [
-        "ci",
-        "--ignore-scripts",
-        "--include=dev",
-        "--prefer-offline",
-    ];
+    let install_args = ["ci", "--ignore-scripts", "--include=dev", "--prefer-offline"];
     run_npm(&install_args, &work_dir, "node_modules", hasher.finish())?;
     copy_and_hash(SOURCES, &work_dir, &mut hasher)?;
     run_npm(&["run", "build"], &work_dir, "dist", hasher.finish())?;
@@ -99,9 +76,7 @@ fn build(out: &Path) -> io::Result<String> {
     for (number, file) in list_files(&dist, Path::new(""))?.iter().enumerate() {
         if let Some(path) = file.to_str().and_then(|path| path.strip_suffix(".gz")) {
             fs::copy(dist.join(file), out.join(format!("{number}.gz")))?;
-            entries.push_str(&format!(
-                "(\"/{path}\", include_bytes!(\"{number}.gz\")),\n"
-            ));
+            entries.push_str(&format!("(\"/{path}\", include_bytes!(\"{number}.gz\")),\n"));
         }
     }
     Ok(entries)
@@ -143,10 +118,7 @@ fn run_npm(args: &[&str], work_dir: &Path, output: &str, hash: u64) -> io::Resul
         .stdout(io::stderr())
         .status()?;
     if !status.success() {
-        return Err(io::Error::other(format!(
-            "`npm {}` failed ({status})",
-            args.join(" ")
-        )));
+        return Err(io::Error::other(format!("`npm {}` failed ({status})", args.join(" "))));
     }
     fs::write(stamp, hash)
 }

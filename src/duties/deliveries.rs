@@ -75,12 +75,9 @@ async fn expire(lease: &LeaseGuard) {
         if next_ms.is_none_or(|due_ms| due_ms > now_ms) {
             return;
         }
-        let step = Proposal::ExpireDeliveries(ExpireDeliveries {
-            limit: EXPIRED_PER_ENTRY_MAX,
-        });
+        let step = Proposal::ExpireDeliveries(ExpireDeliveries { limit: EXPIRED_PER_ENTRY_MAX });
         match lease.propose(step).await {
-            Ok(committed)
-                if matches!(committed.outcome, Outcome::Deliveries { more: true, .. }) => {}
+            Ok(committed) if matches!(committed.outcome, Outcome::Deliveries { more: true, .. }) => {}
             Ok(_) => return,
             Err(error) => {
                 tracing::debug!(%error, "deliveries could not be expired");
@@ -122,20 +119,13 @@ async fn finish_orphaned(lease: &LeaseGuard) -> bool {
 }
 
 /// Returns the state changes that finish the deliveries in `sent` whose sender is gone, at most `MARKS_MAX`.
-fn marks_for_orphans(
-    fleet: &Fleet,
-    sent: impl Iterator<Item = (DispatchId, InstanceUid)>,
-) -> Vec<Mark> {
+fn marks_for_orphans(fleet: &Fleet, sent: impl Iterator<Item = (DispatchId, InstanceUid)>) -> Vec<Mark> {
     let orphaned = sent.filter_map(|(dispatch, agent)| {
         let delivery = fleet.delivery(dispatch, agent)?;
         let (node, epoch, _) = delivery.sent_by?;
         let sender = fleet.node(node);
         let is_alive = sender.is_some_and(|node| node.live && node.epoch == epoch);
-        (!is_alive).then(|| Mark {
-            dispatch,
-            agent,
-            to: infer_outcome(fleet, delivery),
-        })
+        (!is_alive).then(|| Mark { dispatch, agent, to: infer_outcome(fleet, delivery) })
     });
     orphaned.take(MARKS_MAX).collect()
 }

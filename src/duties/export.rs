@@ -95,10 +95,7 @@ async fn export_pending(
     let fence = lease.for_postgres();
     let fleet_lineage = fence.lineage;
     if position.fleet_lineage != fleet_lineage {
-        *position = ExportPosition {
-            fleet_lineage,
-            ..ExportPosition::default()
-        };
+        *position = ExportPosition { fleet_lineage, ..ExportPosition::default() };
     }
     let lineage = match position.lineage {
         Some(lineage) => lineage,
@@ -115,11 +112,7 @@ async fn export_pending(
 ///
 /// Starts a new lineage if the last exported audit record is missing from the fleet or differs from
 /// the fleet's copy. Either means that an older disk was restored.
-async fn resolve_lineage(
-    lease: &LeaseGuard,
-    postgres: &PostgresHandle,
-    fleet_lineage: u128,
-) -> Result<u128, Error> {
+async fn resolve_lineage(lease: &LeaseGuard, postgres: &PostgresHandle, fleet_lineage: u128) -> Result<u128, Error> {
     let consensus = &lease.server().consensus;
     // A new lease holder may not have applied everything that its predecessor exported.
     let is_caught_up = consensus.read_barrier().await.is_ok();
@@ -131,17 +124,9 @@ async fn resolve_lineage(
         return Ok(current);
     }
     let exported_hash = audit::hash_of(&mut connection, current, exported_seq).await?;
-    let local_record = consensus
-        .read_audit(exported_seq..=exported_seq)
-        .await
-        .pop();
-    let local_hash = local_record
-        .and_then(Result::ok)
-        .flatten()
-        .map(|record| record.hash);
-    let has_diverged = local_hash
-        .zip(exported_hash)
-        .is_some_and(|(local, exported)| local != exported);
+    let local_record = consensus.read_audit(exported_seq..=exported_seq).await.pop();
+    let local_hash = local_record.and_then(Result::ok).flatten().map(|record| record.hash);
+    let has_diverged = local_hash.zip(exported_hash).is_some_and(|(local, exported)| local != exported);
     let last = consensus.view().fleet.audit().last;
     if last >= exported_seq && !has_diverged {
         return Ok(current);
@@ -175,8 +160,7 @@ async fn export_audit_batch(
     let first = (exported_seq + 1).max(head.first);
     if exported_seq > 0 {
         // At the fleet's size limit, the oldest records are deleted even if not exported.
-        DropReason::Overdue
-            .count((first - 1).saturating_sub(exported_seq.max(position.last_dropped_seq)));
+        DropReason::Overdue.count((first - 1).saturating_sub(exported_seq.max(position.last_dropped_seq)));
         position.last_dropped_seq = position.last_dropped_seq.max(first - 1);
     }
     if first > head.last {
@@ -197,12 +181,8 @@ async fn export_audit_batch(
         }
     }
     let mut connection = postgres.servers.primary().await?;
-    let step = CursorMove {
-        from: exported_seq,
-        upto: last,
-    };
-    position.audit_seq =
-        Some(audit::write_audit(&mut connection, lease_fence, step, &records).await?);
+    let step = CursorMove { from: exported_seq, upto: last };
+    position.audit_seq = Some(audit::write_audit(&mut connection, lease_fence, step, &records).await?);
     DropReason::Damaged.count(damaged_count);
     Ok(true)
 }
@@ -219,9 +199,7 @@ async fn export_delivery_batch(
         None => {
             let mut connection = postgres.servers.primary().await?;
             let key = cursor::dispatch_key(lease_fence.lineage);
-            ExportedDeliveries::up_to(DispatchId(
-                cursor::read_committed(&mut connection, &key).await?,
-            ))
+            ExportedDeliveries::up_to(DispatchId(cursor::read_committed(&mut connection, &key).await?))
         }
     };
     let exported = position.deliveries.insert(exported);
@@ -230,10 +208,7 @@ async fn export_delivery_batch(
     if batch.adds_nothing_to(exported) {
         return Ok(false);
     }
-    let step = CursorMove {
-        from: exported.upto.0,
-        upto: batch.upto.0,
-    };
+    let step = CursorMove { from: exported.upto.0, upto: batch.upto.0 };
     let mut connection = postgres.servers.primary().await?;
     write_deliveries(&mut connection, lease_fence, step, &batch.rows).await?;
     exported.record_written(batch);
@@ -264,24 +239,16 @@ impl DeliveryBatch {
 
 impl ExportedDeliveries {
     fn up_to(upto: DispatchId) -> Self {
-        Self {
-            upto,
-            partly_exported: BTreeMap::new(),
-        }
+        Self { upto, partly_exported: BTreeMap::new() }
     }
 
     /// Collects up to [`DELIVERIES_MAX`] finished deliveries that are not exported yet.
     async fn next_batch(&self, fleet: &Fleet) -> DeliveryBatch {
         let newest_first = fleet.dispatches(None);
-        let mut dispatches: Vec<&Arc<Dispatch>> = newest_first
-            .take_while(|dispatch| dispatch.id > self.upto)
-            .collect();
+        let mut dispatches: Vec<&Arc<Dispatch>> = newest_first.take_while(|dispatch| dispatch.id > self.upto).collect();
         dispatches.reverse();
         let empty = BTreeSet::new();
-        let mut batch = DeliveryBatch {
-            upto: self.upto,
-            ..DeliveryBatch::default()
-        };
+        let mut batch = DeliveryBatch { upto: self.upto, ..DeliveryBatch::default() };
         // A gap in the IDs is a dispatch that retention has removed. It has no deliveries, so it counts as exported.
         let mut is_contiguous = true;
         for dispatch in dispatches {
@@ -335,9 +302,7 @@ impl ExportedDeliveries {
             exported.insert(row.agent);
         }
         self.upto = batch.upto;
-        self.partly_exported = self
-            .partly_exported
-            .split_off(&DispatchId(batch.upto.0 + 1));
+        self.partly_exported = self.partly_exported.split_off(&DispatchId(batch.upto.0 + 1));
     }
 }
 

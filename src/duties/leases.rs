@@ -77,15 +77,11 @@ impl LeaseGuard {
     /// Returns whether this node may still act under the lease.
     pub fn is_held(&self) -> bool {
         // A guard without a fence becomes invalid as soon as the fleet supports leases.
-        let is_valid =
-            self.fence.is_some() || !supports_leases(&self.server.consensus.view().fleet);
+        let is_valid = self.fence.is_some() || !supports_leases(&self.server.consensus.view().fleet);
         if mutants::is_active(Mutant::HolderSure) {
             return is_valid && !self.revoked.is_cancelled();
         }
-        is_valid
-            && !self.revoked.is_cancelled()
-            && self.server.liveness.epoch() == self.epoch
-            && self.server.may_act()
+        is_valid && !self.revoked.is_cancelled() && self.server.liveness.epoch() == self.epoch && self.server.may_act()
     }
 
     /// Submits a proposal fenced by the lease.
@@ -94,10 +90,7 @@ impl LeaseGuard {
     /// Fails like any proposal, and with `Unavailable` if the lease is not held.
     pub async fn propose(&self, proposal: Proposal) -> Result<Committed, ProposeError> {
         if !self.is_held() {
-            return Err(ProposeError::Unavailable(format!(
-                "the lease {} is not held at the moment",
-                self.name
-            )));
+            return Err(ProposeError::Unavailable(format!("the lease {} is not held at the moment", self.name)));
         }
         let proposal = match self.fence {
             Some(fence) => proposal.under_lease(self.name.into(), fence),
@@ -105,15 +98,9 @@ impl LeaseGuard {
         };
         let origin = origin::of_node(self.server.proposer.node);
         let committed = self.server.consensus.propose(origin, proposal).await?;
-        if matches!(
-            committed.outcome,
-            Outcome::Rejected(Rejection::StaleLease(_))
-        ) {
+        if matches!(committed.outcome, Outcome::Rejected(Rejection::StaleLease(_))) {
             self.revoked.cancel();
-            return Err(ProposeError::Unavailable(format!(
-                "the lease {} was lost",
-                self.name
-            )));
+            return Err(ProposeError::Unavailable(format!("the lease {} was lost", self.name)));
         }
         Ok(committed)
     }
@@ -175,18 +162,9 @@ pub async fn hold<F>(
 }
 
 /// Waits until this node has acquired the lease.
-async fn acquire(
-    server: &Arc<AgentServer>,
-    name: &'static str,
-    lock_delay: Duration,
-) -> LeaseGuard {
-    let new_guard = |fence, epoch| LeaseGuard {
-        server: server.clone(),
-        name,
-        fence,
-        epoch,
-        revoked: CancellationToken::new(),
-    };
+async fn acquire(server: &Arc<AgentServer>, name: &'static str, lock_delay: Duration) -> LeaseGuard {
+    let new_guard =
+        |fence, epoch| LeaseGuard { server: server.clone(), name, fence, epoch, revoked: CancellationToken::new() };
     loop {
         let epoch = server.liveness.epoch();
         if !server.may_act() || !is_available(server, name, epoch) {

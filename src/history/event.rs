@@ -11,9 +11,7 @@ use ampora_proto::excerpt::excerpt;
 use ampora_proto::wire;
 use ampora_raft::ids::{BodyHash, NodeId};
 use ampora_raft::records::{ConfigStatus, Description, ReleaseReason, Transport};
-use ampora_storage::history::event::{
-    DOCUMENT_BYTES_MAX, Document, EVENT_BYTES_MAX, Event, EventKind,
-};
+use ampora_storage::history::event::{DOCUMENT_BYTES_MAX, Document, EVENT_BYTES_MAX, Event, EventKind};
 use bytes::Bytes;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -126,9 +124,7 @@ impl AgentEvent {
                 bytes.sum::<usize>() + description.name.len()
             }
             Self::ConfigStatus { hash, error, .. } => hash.len() + error.len(),
-            Self::Health(body) | Self::Packages(body) | Self::EffectiveConfig { body, .. } => {
-                body.len()
-            }
+            Self::Health(body) | Self::Packages(body) | Self::EffectiveConfig { body, .. } => body.len(),
         }
     }
 }
@@ -138,17 +134,13 @@ impl AgentEvent {
 ///
 /// No document is built if its hash is in `stored_documents`. This saves work after a rollout, when many agents report
 /// the same configuration.
-pub fn to_stored(
-    pending: &PendingEvent,
-    stored_documents: &BTreeSet<BodyHash>,
-) -> (Event, Option<Document>) {
+pub fn to_stored(pending: &PendingEvent, stored_documents: &BTreeSet<BodyHash>) -> (Event, Option<Document>) {
     let (mut document, mut document_hash) = (None, None);
     let fence = pending.fence.0;
     let body = match &pending.event {
-        AgentEvent::Connected { transport } => serialize_within_limit(&ConnectedJson {
-            fence,
-            transport: transport_name(*transport),
-        }),
+        AgentEvent::Connected { transport } => {
+            serialize_within_limit(&ConnectedJson { fence, transport: transport_name(*transport) })
+        }
         AgentEvent::Disconnected(reason) => {
             let mut value = json!({ "reason": reason.as_str(), "fence": fence });
             if let DisconnectReason::OwnerDied(owner) = reason {
@@ -157,15 +149,10 @@ pub fn to_stored(
             serialize_within_limit(&value)
         }
         AgentEvent::Health(body) => serialize_redacted(reported::health(body.to_vec()).ok()),
-        AgentEvent::Description {
-            description,
-            capabilities,
-        } => serialize_within_limit(&DescriptionJson::new(description, *capabilities)),
-        AgentEvent::ConfigStatus {
-            hash,
-            status,
-            error,
-        } => serialize_within_limit(&ConfigStatusJson {
+        AgentEvent::Description { description, capabilities } => {
+            serialize_within_limit(&DescriptionJson::new(description, *capabilities))
+        }
+        AgentEvent::ConfigStatus { hash, status, error } => serialize_within_limit(&ConfigStatusJson {
             error: redact::text(error),
             hash: hex::encode(hash),
             status: status_name(*status),
@@ -175,9 +162,7 @@ pub fn to_stored(
             let is_stored = stored_documents.contains(hash);
             // An oversized body is slow to redact and would almost certainly still be too large afterwards.
             if !is_stored && body.len() <= DOCUMENT_BYTES_MAX {
-                document = files
-                    .as_ref()
-                    .and_then(|files| build_document(*hash, files));
+                document = files.as_ref().and_then(|files| build_document(*hash, files));
             }
             document_hash = (is_stored || document.is_some()).then_some(*hash);
             let files = files.iter().flatten();
@@ -229,9 +214,7 @@ struct DescriptionJson<'a> {
 impl<'a> DescriptionJson<'a> {
     fn new(description: &'a Description, capabilities: u64) -> Self {
         // Labels are redacted too, because history is kept for a long time.
-        let labels = description
-            .intact_labels()
-            .map(|label| (&*label.key, redact::labelled(&label.key, &label.value)));
+        let labels = description.intact_labels().map(|label| (&*label.key, redact::labelled(&label.key, &label.value)));
         Self {
             agent_type: &description.agent_type,
             agent_version: &description.agent_version,
@@ -261,11 +244,7 @@ struct FileSizeJson<'a> {
 
 impl<'a> FileSizeJson<'a> {
     fn new((name, file): &'a NamedFile) -> Self {
-        Self {
-            bytes: file.body.len(),
-            content_type: &file.content_type,
-            name: redact::text(name),
-        }
+        Self { bytes: file.body.len(), content_type: &file.content_type, name: redact::text(name) }
     }
 }
 
@@ -290,16 +269,9 @@ fn build_document(hash: BodyHash, files: &[NamedFile]) -> Option<Document> {
         content_type: &file.content_type,
         name: redact::text(name),
     });
-    let document = DocumentJson {
-        files: files.collect(),
-        hash: hash.to_string(),
-        redacted: true,
-    };
+    let document = DocumentJson { files: files.collect(), hash: hash.to_string(), redacted: true };
     let serialized = serde_json::to_string(&document).ok()?;
-    (serialized.len() <= DOCUMENT_BYTES_MAX).then(|| Document {
-        hash,
-        body: serialized.into(),
-    })
+    (serialized.len() <= DOCUMENT_BYTES_MAX).then(|| Document { hash, body: serialized.into() })
 }
 
 /// Redacts and serializes a report. One that could not be decoded becomes an empty object.
@@ -319,12 +291,7 @@ fn serialize_within_limit(event: &impl Serialize) -> String {
         return serialized;
     }
     let mut value = serde_json::to_value(event).unwrap_or_default();
-    shorten(
-        value
-            .as_object_mut()
-            .map(std::mem::take)
-            .unwrap_or_default(),
-    )
+    shorten(value.as_object_mut().map(std::mem::take).unwrap_or_default())
 }
 
 /// Serializes an event within the size limit: first shortens long strings, then drops the largest fields.
@@ -362,12 +329,8 @@ fn shorten_strings(value: &mut Value, bytes_max: usize) {
         Value::String(text) if text.len() > bytes_max => {
             *text = excerpt(text, bytes_max).into_owned();
         }
-        Value::Array(items) => items
-            .iter_mut()
-            .for_each(|item| shorten_strings(item, bytes_max)),
-        Value::Object(parts) => parts
-            .values_mut()
-            .for_each(|part| shorten_strings(part, bytes_max)),
+        Value::Array(items) => items.iter_mut().for_each(|item| shorten_strings(item, bytes_max)),
+        Value::Object(parts) => parts.values_mut().for_each(|part| shorten_strings(part, bytes_max)),
         Value::String(_) | Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }

@@ -120,10 +120,7 @@ impl HistoryQueue {
         }
         *reserved += bytes;
         drop(reserved);
-        Some(EventReservation {
-            shared: shared.clone(),
-            bytes,
-        })
+        Some(EventReservation { shared: shared.clone(), bytes })
     }
 
     /// Closes the queue. The writer drains it and stops.
@@ -174,10 +171,7 @@ impl HistoryQueue {
         let mut state = shared.state.lock();
         let count = state.events.len().min(max);
         let batch: Vec<_> = state.events.drain(..count).collect();
-        state.bytes -= batch
-            .iter()
-            .map(|pending| memory_size(&pending.event))
-            .sum::<usize>();
+        state.bytes -= batch.iter().map(|pending| memory_size(&pending.event)).sum::<usize>();
         batch
     }
 
@@ -198,9 +192,7 @@ impl HistoryQueue {
     /// Returns the bytes reserved for events outside the queue.
     #[cfg(test)]
     pub(crate) fn reserved_bytes(&self) -> usize {
-        self.0
-            .as_ref()
-            .map_or(0, |shared| *shared.reserved_bytes.lock())
+        self.0.as_ref().map_or(0, |shared| *shared.reserved_bytes.lock())
     }
 
     /// Takes all queued events.
@@ -222,12 +214,7 @@ mod tests {
     }
 
     fn pending(bytes: usize) -> PendingEvent {
-        PendingEvent {
-            at_ms: 1,
-            agent: InstanceUid::from_u128(1),
-            fence: Fence(1),
-            event: health(bytes),
-        }
+        PendingEvent { at_ms: 1, agent: InstanceUid::from_u128(1), fence: Fence(1), event: health(bytes) }
     }
 
     #[test]

@@ -102,11 +102,8 @@ impl HistoryReader {
     /// Fails if neither the local spool nor Postgres can be read.
     pub async fn page(&self, query: Query) -> Result<HistorySlice, HistoryError> {
         let limit = usize::from(query.limit);
-        let (local_result, peer_pages, postgres_result) = tokio::join!(
-            self.read_local(query.clone()),
-            self.read_peers(&query),
-            self.read_postgres(&query)
-        );
+        let (local_result, peer_pages, postgres_result) =
+            tokio::join!(self.read_local(query.clone()), self.read_peers(&query), self.read_postgres(&query));
         let mut parts = Vec::new();
         let mut last_error = None;
         let mut complete = true;
@@ -135,10 +132,7 @@ impl HistoryReader {
                 None => complete = false,
             }
         }
-        Ok(HistorySlice {
-            page: PartialPage::merge(parts, limit),
-            complete,
-        })
+        Ok(HistorySlice { page: PartialPage::merge(parts, limit), complete })
     }
 
     /// Reads a document that events refer to, from the local spool or from Postgres.
@@ -154,19 +148,13 @@ impl HistoryReader {
             read::document(&mut reader.connection, &hash).await
         };
         let result = with_timeout(lookup).await;
-        result
-            .inspect_err(|reason| tracing::debug!(reason, "cannot read a document from Postgres"))
-            .ok()?
+        result.inspect_err(|reason| tracing::debug!(reason, "cannot read a document from Postgres")).ok()?
     }
 
     /// Queries all other nodes. A node that does not answer yields `None`.
     async fn read_peers(&self, query: &Query) -> Vec<Option<PartialPage>> {
         let view = self.consensus.view();
-        let timeout = if self.postgres.is_some() {
-            PEER_TIMEOUT_WITH_POSTGRES
-        } else {
-            PEER_TIMEOUT
-        };
+        let timeout = if self.postgres.is_some() { PEER_TIMEOUT_WITH_POSTGRES } else { PEER_TIMEOUT };
         let others = view.fleet.peers().map(|peer| peer.id);
         let others = others.filter(|node| *node != self.node);
         let pages = others.map(|node| async move {
@@ -187,10 +175,7 @@ impl HistoryReader {
         let postgres = self.postgres.as_ref()?;
         let limit = usize::from(query.limit);
         // One extra item reveals whether there is another page.
-        let query_with_extra_item = Query {
-            limit: query.limit.saturating_add(1),
-            ..query.clone()
-        };
+        let query_with_extra_item = Query { limit: query.limit.saturating_add(1), ..query.clone() };
         let lookup = async {
             let mut reader = postgres.servers.reader().await?;
             let items = read::history(&mut reader.connection, &query_with_extra_item).await?;
@@ -219,14 +204,8 @@ impl HistoryReader {
             let found = read::fleet_at(&mut reader.connection, at_ms, after, limit).await?;
             Ok((found, reader.is_fresh))
         };
-        let ((agents, next), complete) = with_timeout(lookup)
-            .await
-            .map_err(HistoryError::Unavailable)?;
-        Ok(FleetSnapshot {
-            agents,
-            next,
-            complete,
-        })
+        let ((agents, next), complete) = with_timeout(lookup).await.map_err(HistoryError::Unavailable)?;
+        Ok(FleetSnapshot { agents, next, complete })
     }
 }
 
@@ -236,9 +215,6 @@ async fn with_timeout<T>(
 ) -> Result<T, String> {
     match tokio::time::timeout(POSTGRES_TIMEOUT, future).await {
         Ok(result) => result.map_err(|error| error.reason()),
-        Err(_elapsed) => Err(format!(
-            "Postgres has not answered within {} s",
-            POSTGRES_TIMEOUT.as_secs()
-        )),
+        Err(_elapsed) => Err(format!("Postgres has not answered within {} s", POSTGRES_TIMEOUT.as_secs())),
     }
 }

@@ -100,18 +100,12 @@ impl FlushWatch {
 ///
 /// # Errors
 /// Fails if the thread cannot be spawned.
-pub fn start(
-    queue: HistoryQueue,
-    sink: Arc<dyn EventSink>,
-    clock: Arc<dyn Clock>,
-) -> io::Result<FlushWatch> {
+pub fn start(queue: HistoryQueue, sink: Arc<dyn EventSink>, clock: Arc<dyn Clock>) -> io::Result<FlushWatch> {
     let (writer, flushed) = HistoryWriter::new(queue, sink, clock);
-    std::thread::Builder::new()
-        .name("history".to_owned())
-        .spawn(move || {
-            let _guard = writer.queue.writer_guard();
-            writer.run();
-        })?;
+    std::thread::Builder::new().name("history".to_owned()).spawn(move || {
+        let _guard = writer.queue.writer_guard();
+        writer.run();
+    })?;
     Ok(flushed)
 }
 
@@ -134,11 +128,7 @@ struct HistoryWriter {
 }
 
 impl HistoryWriter {
-    fn new(
-        queue: HistoryQueue,
-        sink: Arc<dyn EventSink>,
-        clock: Arc<dyn Clock>,
-    ) -> (Self, FlushWatch) {
+    fn new(queue: HistoryQueue, sink: Arc<dyn EventSink>, clock: Arc<dyn Clock>) -> (Self, FlushWatch) {
         let (flushed, receiver) = watch::channel(0);
         let writer = Self {
             queue,
@@ -209,10 +199,7 @@ impl HistoryWriter {
             history_metrics::count_written(written);
         }
         DropReason::SpoolFailed.count(dropped);
-        if std::mem::take(&mut self.has_appended)
-            && dropped == 0
-            && std::mem::take(&mut self.is_failure_logged)
-        {
+        if std::mem::take(&mut self.has_appended) && dropped == 0 && std::mem::take(&mut self.is_failure_logged) {
             tracing::info!("history is written again");
         }
         if written > 0 {
@@ -223,18 +210,14 @@ impl HistoryWriter {
     fn trim(&mut self) {
         let (start_wall_ms, start_boot_ms) = self.started_ms;
         let elapsed_ms = self.clock.boot_ms().saturating_sub(start_boot_ms);
-        let wall_ms = self
-            .clock
-            .wall_ms()
-            .min(start_wall_ms.saturating_add(elapsed_ms));
+        let wall_ms = self.clock.wall_ms().min(start_wall_ms.saturating_add(elapsed_ms));
         for step in 1..=TRIM_STEPS_MAX {
             match self.sink.trim(wall_ms) {
                 Ok(trimmed) => {
                     DropReason::Collapsed.count(trimmed.collapsed);
                     DropReason::SpoolFull.count(trimmed.dropped);
                     DropReason::Damaged.count(trimmed.damaged);
-                    if !trimmed.more || (step >= TRIM_STEPS_WHEN_BUSY && self.queue.is_half_full())
-                    {
+                    if !trimmed.more || (step >= TRIM_STEPS_WHEN_BUSY && self.queue.is_half_full()) {
                         break;
                     }
                 }

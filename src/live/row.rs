@@ -66,10 +66,7 @@ pub(crate) struct DesiredVersion {
 
 impl DesiredVersion {
     pub(crate) fn of(version: &VersionRef) -> Self {
-        Self {
-            name: Arc::clone(&version.configuration),
-            version: version.version,
-        }
+        Self { name: Arc::clone(&version.configuration), version: version.version }
     }
 }
 
@@ -93,11 +90,7 @@ impl AgentRow {
             config: RowConfig {
                 why: agent.config,
                 desired: agent.assignment.desired.as_ref().map(DesiredVersion::of),
-                error: if has_failed {
-                    Arc::clone(&agent.redacted.config.error)
-                } else {
-                    Arc::default()
-                },
+                error: if has_failed { Arc::clone(&agent.redacted.config.error) } else { Arc::default() },
             },
             group: agent.assignment.group.clone(),
             labels: BTreeMap::new(),

@@ -95,9 +95,7 @@ pub(crate) struct StateContext {
 impl StateContext {
     /// Returns the agent's session if a running node owns it.
     pub(crate) fn session(self, fleet: &Fleet, record: &AgentRecord) -> Option<Session> {
-        fleet
-            .valid_session(record)
-            .filter(|session| Some(session.node) != self.starting_node)
+        fleet.valid_session(record).filter(|session| Some(session.node) != self.starting_node)
     }
 
     /// Returns the state of an agent.
@@ -145,19 +143,12 @@ impl Condition {
 }
 
 impl ConfigCondition {
-    pub(crate) fn of(
-        record: &AgentRecord,
-        desired: &Desired,
-        fleet: &Fleet,
-        state: AgentState,
-    ) -> Self {
+    pub(crate) fn of(record: &AgentRecord, desired: &Desired, fleet: &Fleet, state: AgentState) -> Self {
         match (&desired.version, Self::why_next_is_withheld(desired, fleet)) {
             (None, None) => Self::Unmanaged,
             _ if !accepts_config(record) => Self::NoCapability,
             (None, Some(withheld)) => withheld,
-            (Some(version), withheld) if is_confirmed(record, version.hash) => {
-                withheld.unwrap_or(Self::Current)
-            }
+            (Some(version), withheld) if is_confirmed(record, version.hash) => withheld.unwrap_or(Self::Current),
             (Some(version), _) if record.config.failed_hash == Some(version.hash) => Self::Failed,
             (Some(_), _) if state == AgentState::Connected => Self::Applying,
             (Some(_), _) => Self::Offline,

@@ -39,32 +39,24 @@ impl Trend {
         let now_minute = wall_ms / MINUTE_MS;
         if self.0.insert(now_minute, sample).is_none() {
             // Remove expired samples, and samples from the future, which exist if the clock was set back.
-            self.0
-                .retain(|minute, _| *minute <= now_minute && now_minute - minute < MINUTES_KEPT);
+            self.0.retain(|minute, _| *minute <= now_minute && now_minute - minute < MINUTES_KEPT);
         }
     }
 
     /// Returns at most 97 points, oldest first. The interval grows from 1 to 15 minutes during the first day.
     pub(crate) fn points(&self) -> Vec<TrendPoint> {
         let samples: Vec<_> = self.0.iter().collect();
-        let span_minutes = samples
-            .first()
-            .zip(samples.last())
-            .map_or(0, |(first, last)| last.0 - first.0);
+        let span_minutes = samples.first().zip(samples.last()).map_or(0, |(first, last)| last.0 - first.0);
         let period_minutes = span_minutes / POINTS_PER_DAY + 1;
-        let points = samples
-            .chunk_by(|a, b| a.0 / period_minutes == b.0 / period_minutes)
-            .filter_map(|period| {
-                let (minute, worst) = period
-                    .iter()
-                    .max_by_key(|(_, sample)| sample.unhealthy + sample.disconnected)?;
-                Some(TrendPoint {
-                    at: rfc3339(*minute / period_minutes * period_minutes * MINUTE_MS),
-                    healthy: worst.healthy,
-                    unhealthy: worst.unhealthy,
-                    disconnected: worst.disconnected,
-                })
-            });
+        let points = samples.chunk_by(|a, b| a.0 / period_minutes == b.0 / period_minutes).filter_map(|period| {
+            let (minute, worst) = period.iter().max_by_key(|(_, sample)| sample.unhealthy + sample.disconnected)?;
+            Some(TrendPoint {
+                at: rfc3339(*minute / period_minutes * period_minutes * MINUTE_MS),
+                healthy: worst.healthy,
+                unhealthy: worst.unhealthy,
+                disconnected: worst.disconnected,
+            })
+        });
         points.collect()
     }
 }
@@ -78,22 +70,11 @@ mod tests {
         let mut trend = Trend::default();
         for minute in 0..2 * MINUTES_KEPT {
             let unhealthy = usize::from(minute % MINUTES_KEPT == 20);
-            trend.record(
-                minute * MINUTE_MS,
-                HealthSample {
-                    healthy: 9,
-                    unhealthy,
-                    disconnected: 0,
-                },
-            );
+            trend.record(minute * MINUTE_MS, HealthSample { healthy: 9, unhealthy, disconnected: 0 });
         }
         let points = trend.points();
         assert_eq!(points.len(), 96);
         let outages = points.iter().filter(|point| point.unhealthy > 0);
-        assert!(
-            outages
-                .map(|point| &*point.at)
-                .eq(["1970-01-02T00:15:00.000Z"])
-        );
+        assert!(outages.map(|point| &*point.at).eq(["1970-01-02T00:15:00.000Z"]));
     }
 }

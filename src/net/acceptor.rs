@@ -79,10 +79,7 @@ pub enum AcceptError {
 impl AcceptError {
     fn from_handshake(error: io::Error) -> Self {
         let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
-        if matches!(
-            inner,
-            Some(rustls::Error::NoCertificatesPresented | rustls::Error::InvalidCertificate(_))
-        ) {
+        if matches!(inner, Some(rustls::Error::NoCertificatesPresented | rustls::Error::InvalidCertificate(_))) {
             Self::UntrustedClient(error)
         } else {
             Self::Handshake(error)
@@ -92,19 +89,11 @@ impl AcceptError {
 
 impl ConnectionAcceptor {
     /// Creates an acceptor. `listener` is the listener's name in the configuration, such as `opamp`.
-    pub fn new(
-        listener: &'static str,
-        certificates: Option<Arc<Certificates>>,
-        trusted_proxies: &[IpNetwork],
-    ) -> Self {
+    pub fn new(listener: &'static str, certificates: Option<Arc<Certificates>>, trusted_proxies: &[IpNetwork]) -> Self {
         if certificates.is_some() {
             metrics::counter!(names::TLS_HANDSHAKE_FAILURES, "listener" => listener).absolute(0);
         }
-        Self {
-            listener,
-            certificates,
-            trusted_proxies: trusted_proxies.into(),
-        }
+        Self { listener, certificates, trusted_proxies: trusted_proxies.into() }
     }
 
     /// Returns the name of the listener, which is its label in metrics.
@@ -124,9 +113,7 @@ impl ConnectionAcceptor {
 
     /// Returns `true` if the address belongs to a trusted proxy.
     pub fn is_trusted(&self, address: IpAddr) -> bool {
-        self.trusted_proxies
-            .iter()
-            .any(|network| network.contains(address))
+        self.trusted_proxies.iter().any(|network| network.contains(address))
     }
 
     /// Reads the PROXY header and performs the TLS handshake, where they apply.
@@ -145,11 +132,7 @@ impl ConnectionAcceptor {
     ) -> Result<AcceptedConnection, AcceptError> {
         let mut socket = PeekableTcp::new(tcp);
         let peer = peer.ip().to_canonical();
-        let client = if self.is_trusted(peer) {
-            read_proxy_header(&mut socket).await?.unwrap_or(peer)
-        } else {
-            peer
-        };
+        let client = if self.is_trusted(peer) { read_proxy_header(&mut socket).await?.unwrap_or(peer) } else { peer };
         let Some(certificates) = &self.certificates else {
             return Ok(AcceptedConnection {
                 stream: MaybeTlsStream::Left(socket),
@@ -165,19 +148,11 @@ impl ConnectionAcceptor {
             return Err(AcceptError::NotTls);
         }
         let handshake = tls_handshake(socket, certificates, || has_capacity(client)).await;
-        if matches!(
-            handshake,
-            Err(AcceptError::Handshake(_) | AcceptError::UntrustedClient(_))
-        ) {
-            metrics::counter!(names::TLS_HANDSHAKE_FAILURES, "listener" => self.listener)
-                .increment(1);
+        if matches!(handshake, Err(AcceptError::Handshake(_) | AcceptError::UntrustedClient(_))) {
+            metrics::counter!(names::TLS_HANDSHAKE_FAILURES, "listener" => self.listener).increment(1);
         }
         let (stream, protocol) = handshake?;
-        Ok(AcceptedConnection {
-            stream,
-            protocol,
-            client,
-        })
+        Ok(AcceptedConnection { stream, protocol, client })
     }
 }
 

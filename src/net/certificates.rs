@@ -95,10 +95,7 @@ impl Certificates {
                 refused_fingerprint: None,
                 failed_reads: 0,
             }),
-            validity_state: Mutex::new(ValidityState {
-                validity,
-                last_warning: None,
-            }),
+            validity_state: Mutex::new(ValidityState { validity, last_warning: None }),
         };
         this.log_date_problem(SystemClock.wall_ms());
         Ok(Some(Arc::new(this)))
@@ -114,8 +111,7 @@ impl Certificates {
         let validity = self.validity_state.lock().validity;
         self.record_expiry(validity);
         for result in ["reloaded", "refused"] {
-            metrics::counter!(names::TLS_RELOADS, "listener" => self.listener, "result" => result)
-                .absolute(0);
+            metrics::counter!(names::TLS_RELOADS, "listener" => self.listener, "result" => result).absolute(0);
         }
         let (this, spawner, stopping) = (self.clone(), tasks.clone(), tasks.stopping());
         tasks.spawn(async move {
@@ -152,11 +148,7 @@ impl Certificates {
             Err(error) => {
                 // A file may be missing briefly while it is replaced.
                 // The error is logged once, at the second consecutive failure. A forced reload logs it immediately.
-                let failures = if force {
-                    2
-                } else {
-                    state.failed_reads.saturating_add(1)
-                };
+                let failures = if force { 2 } else { state.failed_reads.saturating_add(1) };
                 state.failed_reads = failures;
                 return match failures {
                     1 => ReloadResult::Unstable,
@@ -182,10 +174,7 @@ impl Certificates {
             Ok((server_config, validity)) => {
                 self.current.store(Arc::new(server_config));
                 (state.active_fingerprint, state.refused_fingerprint) = (fingerprint, None);
-                *self.validity_state.lock() = ValidityState {
-                    validity,
-                    last_warning: None,
-                };
+                *self.validity_state.lock() = ValidityState { validity, last_warning: None };
                 self.count_reload("reloaded");
                 tracing::info!(listener = self.listener, "new certificates are in use");
                 self.record_expiry(validity);
@@ -206,23 +195,16 @@ impl Certificates {
             reason.push_str(&format!(": {error}"));
             cause = error.source();
         }
-        tracing::error!(
-            listener = self.listener,
-            "new certificates are refused, the old ones stay in use: {reason}"
-        );
+        tracing::error!(listener = self.listener, "new certificates are refused, the old ones stay in use: {reason}");
         ReloadResult::Refused
     }
 
     fn count_reload(&self, result: &'static str) {
-        metrics::counter!(names::TLS_RELOADS, "listener" => self.listener, "result" => result)
-            .increment(1);
+        metrics::counter!(names::TLS_RELOADS, "listener" => self.listener, "result" => result).increment(1);
     }
 
     fn record_expiry(&self, validity: Validity) {
-        #[expect(
-            clippy::cast_precision_loss,
-            reason = "a gauge holds seconds since 1970 exactly"
-        )]
+        #[expect(clippy::cast_precision_loss, reason = "a gauge holds seconds since 1970 exactly")]
         let until_s = validity.until_s as f64;
         metrics::gauge!(names::TLS_EXPIRY, "listener" => self.listener).set(until_s);
     }
@@ -232,32 +214,21 @@ impl Certificates {
         let validity = self.validity_state.lock().validity;
         let problem = validity.problem(i64::try_from(wall_ms / 1000).unwrap_or(i64::MAX))?;
         let (wording, date_s) = match problem {
-            DateProblem::ExpiresSoon => (
-                "expires soon: clients will refuse it after",
-                validity.until_s,
-            ),
+            DateProblem::ExpiresSoon => ("expires soon: clients will refuse it after", validity.until_s),
             DateProblem::Expired => ("has expired: it was valid until", validity.until_s),
-            DateProblem::NotValidYet => {
-                ("is not valid yet: clients refuse it until", validity.from_s)
-            }
+            DateProblem::NotValidYet => ("is not valid yet: clients refuse it until", validity.from_s),
         };
         let date = rfc3339(u64::try_from(date_s).unwrap_or(0).saturating_mul(1000));
-        Some((
-            problem,
-            format!(
-                "the certificate in {}.tls.cert_file {wording} {date}",
-                self.listener
-            ),
-        ))
+        Some((problem, format!("the certificate in {}.tls.cert_file {wording} {date}", self.listener)))
     }
 
     /// Logs a validity problem when it begins, and then daily. Returns the problem if it was logged.
     fn log_date_problem(&self, wall_ms: u64) -> Option<DateProblem> {
         let (problem, text) = self.date_problem(wall_ms)?;
         let last_warning = &mut self.validity_state.lock().last_warning;
-        if last_warning.is_some_and(|(before, at_ms)| {
-            before == problem && wall_ms.abs_diff(at_ms) < WARNING_INTERVAL_MS
-        }) {
+        if last_warning
+            .is_some_and(|(before, at_ms)| before == problem && wall_ms.abs_diff(at_ms) < WARNING_INTERVAL_MS)
+        {
             return None;
         }
         *last_warning = Some((problem, wall_ms));

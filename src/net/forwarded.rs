@@ -16,11 +16,7 @@ const HOPS_MAX: usize = 32;
 /// Returns the address of the client that is behind the trusted proxies, for a connection from `peer`.
 ///
 /// If a trusted proxy reports no valid address, the address of that proxy is returned.
-pub(super) fn client_address(
-    peer: IpAddr,
-    headers: &HeaderMap,
-    is_trusted: impl Fn(IpAddr) -> bool,
-) -> IpAddr {
+pub(super) fn client_address(peer: IpAddr, headers: &HeaderMap, is_trusted: impl Fn(IpAddr) -> bool) -> IpAddr {
     let lines = headers.get_all(FORWARDED_FOR).iter().rev();
     let hops = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));
     let mut client = peer;
@@ -39,9 +35,7 @@ pub(super) fn client_address(
 /// Parses an address with an optional port, which some load balancers add.
 fn parse_address(text: &[u8]) -> Option<IpAddr> {
     let text = std::str::from_utf8(text).ok()?.trim();
-    let unbracketed = text
-        .strip_prefix('[')
-        .and_then(|rest| rest.strip_suffix(']'));
+    let unbracketed = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     let address: IpAddr = match unbracketed.unwrap_or(text).parse() {
         Ok(address) => address,
         Err(_) => text.parse::<SocketAddr>().ok()?.ip(),
@@ -70,19 +64,13 @@ mod tests {
     fn the_client_is_the_nearest_untrusted_address() {
         assert_eq!(client_of("10.0.0.1", &["192.0.2.7"]), "192.0.2.7");
         assert_eq!(client_of("10.0.0.1", &["192.0.2.7, 10.0.0.2"]), "192.0.2.7");
-        assert_eq!(
-            client_of("10.0.0.1", &["192.0.2.7", "10.0.0.2"]),
-            "192.0.2.7"
-        );
+        assert_eq!(client_of("10.0.0.1", &["192.0.2.7", "10.0.0.2"]), "192.0.2.7");
         assert_eq!(
             client_of("10.0.0.1", &["198.51.100.1, 192.0.2.7"]),
             "192.0.2.7",
             "the client itself wrote the first entry"
         );
-        assert_eq!(
-            client_of("fd00::1", &["2001:db8::7,::ffff:10.0.0.2"]),
-            "2001:db8::7"
-        );
+        assert_eq!(client_of("fd00::1", &["2001:db8::7,::ffff:10.0.0.2"]), "2001:db8::7");
         assert_eq!(client_of("10.0.0.1", &["10.0.0.9, 10.0.0.2"]), "10.0.0.9");
         assert_eq!(client_of("10.0.0.1", &["192.0.2.7:51234"]), "192.0.2.7");
         assert_eq!(client_of("10.0.0.1", &["[2001:db8::7]:443"]), "2001:db8::7");
@@ -97,13 +85,7 @@ mod tests {
 
     #[test]
     fn an_invalid_entry_yields_the_address_of_the_proxy_that_added_it() {
-        for line in [
-            "unknown",
-            "",
-            "192.0.2.7, unknown",
-            "192.0.2.7,,",
-            "_secret",
-        ] {
+        for line in ["unknown", "", "192.0.2.7, unknown", "192.0.2.7,,", "_secret"] {
             assert_eq!(client_of("10.0.0.1", &[line]), "10.0.0.1", "{line:?}");
         }
         assert_eq!(client_of("10.0.0.1", &["unknown, 10.0.0.2"]), "10.0.0.2");

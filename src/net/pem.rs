@@ -67,10 +67,7 @@ pub enum TlsError {
     NotCertificate(ConfiguredFile),
     /// The client CA certificates cannot be used.
     #[error("{0} cannot be used")]
-    Authorities(
-        ConfiguredFile,
-        #[source] rustls::server::VerifierBuilderError,
-    ),
+    Authorities(ConfiguredFile, #[source] rustls::server::VerifierBuilderError),
 }
 
 /// The configured TLS files of a listener.
@@ -98,8 +95,7 @@ impl TlsFiles {
         Some(Self {
             certificate: configured_file("cert_file", tls.cert_file.as_deref()?),
             key: configured_file("key_file", tls.key_file.as_deref()?),
-            client_cas: (tls.client_ca_file.as_deref())
-                .map(|path| configured_file("client_ca_file", path)),
+            client_cas: (tls.client_ca_file.as_deref()).map(|path| configured_file("client_ca_file", path)),
         })
     }
 
@@ -113,13 +109,9 @@ impl TlsFiles {
     }
 
     /// Builds the TLS configuration from `contents`, and returns it with the validity period of the certificate chain.
-    pub(super) fn server_config(
-        &self,
-        contents: &TlsFileContents,
-    ) -> Result<(ServerConfig, Validity), TlsError> {
+    pub(super) fn server_config(&self, contents: &TlsFileContents) -> Result<(ServerConfig, Validity), TlsError> {
         let chain = parse_certificates(&self.certificate, &contents.certificate)?;
-        let validity = Validity::of(&chain)
-            .ok_or_else(|| TlsError::NotCertificate(self.certificate.clone()))?;
+        let validity = Validity::of(&chain).ok_or_else(|| TlsError::NotCertificate(self.certificate.clone()))?;
         let key = PrivateKeyDer::from_pem_slice(&contents.key).map_err(|error| {
             if matches!(error, pem::Error::NoItemsFound) {
                 TlsError::NoKey(self.key.clone())
@@ -133,13 +125,12 @@ impl TlsFiles {
             .with_protocol_versions(&versions)
             .map_err(|error| TlsError::Unusable(self.certificate.clone(), error))?;
         let builder = match (&self.client_cas, &contents.client_cas) {
-            (Some(configured_file), Some(bytes)) => builder
-                .with_client_cert_verifier(client_verifier(configured_file, bytes, provider)?),
+            (Some(configured_file), Some(bytes)) => {
+                builder.with_client_cert_verifier(client_verifier(configured_file, bytes, provider)?)
+            }
             (Some(_) | None, _) => builder.with_no_client_auth(),
         };
-        let mut server_config = builder
-            .with_single_cert(chain, key)
-            .map_err(|error| self.key_error(error))?;
+        let mut server_config = builder.with_single_cert(chain, key).map_err(|error| self.key_error(error))?;
         server_config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         Ok((server_config, validity))
     }
@@ -174,9 +165,7 @@ fn read_file(configured_file: &ConfiguredFile) -> Result<Vec<u8>, TlsError> {
     let read_error = |error| TlsError::Read(configured_file.clone(), error);
     let file = std::fs::File::open(&configured_file.path).map_err(read_error)?;
     let mut bytes = Vec::new();
-    file.take(FILE_BYTES_MAX + 1)
-        .read_to_end(&mut bytes)
-        .map_err(read_error)?;
+    file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(read_error)?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(TlsError::TooLarge(configured_file.clone()));
     }
@@ -207,9 +196,7 @@ fn client_verifier(
 ) -> Result<Arc<dyn rustls::server::danger::ClientCertVerifier>, TlsError> {
     let mut roots = RootCertStore::empty();
     for authority in parse_certificates(configured_file, bytes)? {
-        roots
-            .add(authority)
-            .map_err(|error| TlsError::Unusable(configured_file.clone(), error))?;
+        roots.add(authority).map_err(|error| TlsError::Unusable(configured_file.clone(), error))?;
     }
     WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
         .build()

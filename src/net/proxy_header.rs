@@ -53,11 +53,7 @@ pub(super) fn parse(bytes: &[u8]) -> ProxyHeader {
 fn parse_v1(bytes: &[u8]) -> ProxyHeader {
     let searched_bytes = &bytes[..bytes.len().min(V1_BYTES_MAX)];
     let Some(end) = searched_bytes.windows(2).position(|pair| pair == b"\r\n") else {
-        return if bytes.len() < V1_BYTES_MAX {
-            ProxyHeader::Incomplete
-        } else {
-            ProxyHeader::Malformed
-        };
+        return if bytes.len() < V1_BYTES_MAX { ProxyHeader::Incomplete } else { ProxyHeader::Malformed };
     };
     let Ok(line) = std::str::from_utf8(&bytes[V1_SIGNATURE.len()..end]) else {
         return ProxyHeader::Malformed;
@@ -67,18 +63,13 @@ fn parse_v1(bytes: &[u8]) -> ProxyHeader {
     let client: Result<Option<IpAddr>, _> = match (family, words.next()) {
         (Some("UNKNOWN"), _) => Ok(None),
         (Some("TCP4"), Some(source)) => source.parse().map(|ip: Ipv4Addr| Some(ip.into())),
-        (Some("TCP6"), Some(source)) => {
-            (source.parse()).map(|ip: Ipv6Addr| Some(IpAddr::from(ip).to_canonical()))
-        }
+        (Some("TCP6"), Some(source)) => (source.parse()).map(|ip: Ipv6Addr| Some(IpAddr::from(ip).to_canonical())),
         (Some(_) | None, _) => return ProxyHeader::Malformed,
     };
     // The destination address and both ports must follow.
     let is_complete = family == Some("UNKNOWN") || words.count() == 3;
     match client {
-        Ok(client) if is_complete => ProxyHeader::Present {
-            bytes: end + 2,
-            client,
-        },
+        Ok(client) if is_complete => ProxyHeader::Present { bytes: end + 2, client },
         Ok(_) | Err(_) => ProxyHeader::Malformed,
     }
 }
@@ -135,11 +126,7 @@ mod tests {
     }
 
     fn tcp4() -> Vec<u8> {
-        version2(
-            0x21,
-            0x11,
-            &[192, 0, 2, 7, 10, 0, 0, 1, 0xc8, 0, 0x10, 0xe0],
-        )
+        version2(0x21, 0x11, &[192, 0, 2, 7, 10, 0, 0, 1, 0xc8, 0, 0x10, 0xe0])
     }
 
     #[test]
@@ -168,16 +155,9 @@ mod tests {
 
     #[test]
     fn a_partial_header_needs_more_bytes() {
-        for header in [
-            b"PROXY TCP4 192.0.2.7 10.0.0.1 51234 4320\r\n".to_vec(),
-            tcp4(),
-        ] {
+        for header in [b"PROXY TCP4 192.0.2.7 10.0.0.1 51234 4320\r\n".to_vec(), tcp4()] {
             for length in 0..header.len() {
-                assert_eq!(
-                    parse(&header[..length]),
-                    ProxyHeader::Incomplete,
-                    "{length}"
-                );
+                assert_eq!(parse(&header[..length]), ProxyHeader::Incomplete, "{length}");
             }
             assert_ne!(parse(&header), ProxyHeader::Incomplete);
         }
@@ -210,29 +190,11 @@ mod tests {
         ] {
             assert_eq!(parse(line), ProxyHeader::Malformed, "{line:?}");
         }
-        assert_eq!(
-            parse(&version2(0x21, 0x11, &[1; 11])),
-            ProxyHeader::Malformed
-        );
-        assert_eq!(
-            parse(&version2(0x21, 0x21, &[1; 35])),
-            ProxyHeader::Malformed
-        );
-        assert_eq!(
-            parse(&version2(0x31, 0x11, &[1; 12])),
-            ProxyHeader::Malformed
-        );
-        assert_eq!(
-            parse(&version2(0x22, 0x11, &[1; 12])),
-            ProxyHeader::Malformed
-        );
-        assert_eq!(
-            parse(&version2(0x21, 0x41, &[1; 12])),
-            ProxyHeader::Malformed
-        );
-        assert_eq!(
-            parse(&version2(0x21, 0x11, &[0; BYTES_MAX])),
-            ProxyHeader::Malformed
-        );
+        assert_eq!(parse(&version2(0x21, 0x11, &[1; 11])), ProxyHeader::Malformed);
+        assert_eq!(parse(&version2(0x21, 0x21, &[1; 35])), ProxyHeader::Malformed);
+        assert_eq!(parse(&version2(0x31, 0x11, &[1; 12])), ProxyHeader::Malformed);
+        assert_eq!(parse(&version2(0x22, 0x11, &[1; 12])), ProxyHeader::Malformed);
+        assert_eq!(parse(&version2(0x21, 0x41, &[1; 12])), ProxyHeader::Malformed);
+        assert_eq!(parse(&version2(0x21, 0x11, &[0; BYTES_MAX])), ProxyHeader::Malformed);
     }
 }

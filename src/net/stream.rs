@@ -31,10 +31,7 @@ impl PeekableTcp {
 
     /// Returns the buffered bytes that have not been consumed.
     pub(super) fn buffered(&self) -> &[u8] {
-        let rest = self
-            .buffer
-            .as_ref()
-            .map(|buffer| &buffer.bytes[buffer.consumed..]);
+        let rest = self.buffer.as_ref().map(|buffer| &buffer.bytes[buffer.consumed..]);
         rest.unwrap_or_default()
     }
 
@@ -64,11 +61,7 @@ impl PeekableTcp {
 }
 
 impl AsyncRead for PeekableTcp {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if self.buffer.is_some() {
             let count = self.buffered().len().min(buf.remaining());
             buf.put_slice(&self.buffered()[..count]);
@@ -80,11 +73,7 @@ impl AsyncRead for PeekableTcp {
 }
 
 impl AsyncWrite for PeekableTcp {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &[u8],
-    ) -> Poll<io::Result<usize>> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.tcp).poll_write(cx, buf)
     }
 

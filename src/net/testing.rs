@@ -34,10 +34,7 @@ impl TestCa {
         let params = CertificateParams::new(vec![name.to_owned()]).unwrap();
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
-        CertificatePair {
-            certificate: certificate.pem(),
-            key: key.serialize_pem(),
-        }
+        CertificatePair { certificate: certificate.pem(), key: key.serialize_pem() }
     }
 }
 
@@ -48,9 +45,7 @@ pub(super) struct TlsDir {
 
 impl TlsDir {
     pub(super) fn new(pair: &CertificatePair) -> Self {
-        let tls_dir = Self {
-            dir: tempfile::tempdir().unwrap(),
-        };
+        let tls_dir = Self { dir: tempfile::tempdir().unwrap() };
         tls_dir.write_pair(pair);
         tls_dir
     }

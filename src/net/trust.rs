@@ -9,8 +9,7 @@ use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signat
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, OtherError, RootCertStore,
-    SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme,
 };
 
 /// The maximum file size in bytes. The CA bundle of an operating system has about 250 kB.
@@ -60,14 +59,10 @@ pub enum TrustError {
 ///
 /// # Errors
 /// Fails if a file cannot be read or is invalid.
-pub fn client_settings(
-    trust: &ServerTrust,
-    identity: Option<&Path>,
-) -> Result<ClientConfig, TrustError> {
+pub fn client_settings(trust: &ServerTrust, identity: Option<&Path>) -> Result<ClientConfig, TrustError> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let versions = [&rustls::version::TLS13, &rustls::version::TLS12];
-    let builder =
-        ClientConfig::builder_with_provider(provider.clone()).with_protocol_versions(&versions)?;
+    let builder = ClientConfig::builder_with_provider(provider.clone()).with_protocol_versions(&versions)?;
     let builder = match trust {
         ServerTrust::System => {
             let system = rustls_platform_verifier::Verifier::new(provider)?;
@@ -83,26 +78,19 @@ pub fn client_settings(
         ServerTrust::Pinned(path) => {
             // Report an unreadable file now instead of as a failed handshake.
             read_certificates(path)?;
-            let pinned = PinnedVerifier {
-                path: path.clone(),
-                provider,
-            };
+            let pinned = PinnedVerifier { path: path.clone(), provider };
             (builder.dangerous()).with_custom_certificate_verifier(Arc::new(pinned))
         }
     };
-    let mut settings = match identity {
-        None => builder.with_no_client_auth(),
-        Some(path) => {
-            let key = PrivateKeyDer::from_pem_slice(&read_file(path)?).map_err(|source| {
-                TrustError::MissingPem {
-                    path: path.to_owned(),
-                    what: "private key",
-                    source,
-                }
-            })?;
-            builder.with_client_auth_cert(read_certificates(path)?, key)?
-        }
-    };
+    let mut settings =
+        match identity {
+            None => builder.with_no_client_auth(),
+            Some(path) => {
+                let key = PrivateKeyDer::from_pem_slice(&read_file(path)?)
+                    .map_err(|source| TrustError::MissingPem { path: path.to_owned(), what: "private key", source })?;
+                builder.with_client_auth_cert(read_certificates(path)?, key)?
+            }
+        };
     settings.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(settings)
 }
@@ -111,20 +99,13 @@ fn read_file(path: &Path) -> Result<Vec<u8>, TrustError> {
     let mut bytes = Vec::new();
     std::fs::File::open(path)
         .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes))
-        .map_err(|source| TrustError::Read {
-            path: path.to_owned(),
-            source,
-        })?;
+        .map_err(|source| TrustError::Read { path: path.to_owned(), source })?;
     Ok(bytes)
 }
 
 /// Reads the certificates in a file. Fails if there are none.
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TrustError> {
-    let missing_pem = |source| TrustError::MissingPem {
-        path: path.to_owned(),
-        what: "certificate",
-        source,
-    };
+    let missing_pem = |source| TrustError::MissingPem { path: path.to_owned(), what: "certificate", source };
     let bytes = read_file(path)?;
     let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
     let parsed = parsed.map_err(missing_pem)?;
@@ -158,9 +139,7 @@ impl ServerCertVerifier for PinnedVerifier {
         _ocsp_response: &[u8],
         _now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let pinned = read_certificates(&self.path)
-            .map_err(|error| Error::General(error.to_string()))?
-            .swap_remove(0);
+        let pinned = read_certificates(&self.path).map_err(|error| Error::General(error.to_string()))?.swap_remove(0);
         if *end_entity == pinned {
             return Ok(ServerCertVerified::assertion());
         }

@@ -74,10 +74,7 @@ mod tests {
         // The two periods overlap from 2020-01-01 to 2030-01-01.
         assert_eq!(validity.from_s, 1_577_836_800);
         assert_eq!(validity.until_s, 1_893_456_000);
-        assert_eq!(
-            validity.problem(1_577_836_799),
-            Some(DateProblem::NotValidYet)
-        );
+        assert_eq!(validity.problem(1_577_836_799), Some(DateProblem::NotValidYet));
         assert_eq!(validity.problem(1_600_000_000), None);
         assert_eq!(validity.problem(1_893_456_000), Some(DateProblem::Expired));
     }

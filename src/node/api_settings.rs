@@ -33,24 +33,8 @@ fn allowed_hosts(config: &Config) -> Hosts {
     if config.admin.tls.is_configured() {
         return Hosts::Any;
     }
-    let own_names = [
-        &config.node.name,
-        &config.opamp.advertise,
-        &config.peer.advertise,
-    ];
+    let own_names = [&config.node.name, &config.opamp.advertise, &config.peer.advertise];
     let own_names = own_names.into_iter().flatten();
-    let public_host = config
-        .admin
-        .public_url
-        .as_ref()
-        .and_then(|url| url.rsplit('/').next());
-    Hosts::named(
-        config
-            .admin
-            .hosts
-            .iter()
-            .chain(own_names)
-            .map(String::as_str)
-            .chain(public_host),
-    )
+    let public_host = config.admin.public_url.as_ref().and_then(|url| url.rsplit('/').next());
+    Hosts::named(config.admin.hosts.iter().chain(own_names).map(String::as_str).chain(public_host))
 }

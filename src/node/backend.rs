@@ -29,9 +29,8 @@ use super::peer_service::PeerService;
 use super::{health, startup};
 use crate::agents::server::AgentServer;
 use crate::api::backend::{
-    Backend, ClusterError, ClusterUsage, Committed, LastSeen, MemberStep, NodeHealth, Now,
-    Presence, Progress, ProposeError, RaftStatus, ReportedBodyRef, ReportedFile, ReportedKind,
-    View,
+    Backend, ClusterError, ClusterUsage, Committed, LastSeen, MemberStep, NodeHealth, Now, Presence, Progress,
+    ProposeError, RaftStatus, ReportedBodyRef, ReportedFile, ReportedKind, View,
 };
 use crate::cluster::token::DecodedJoinToken;
 use crate::cluster::{self, JoinError, JoiningNode, Peering, PendingMove};
@@ -93,9 +92,7 @@ pub struct NodeBackend {
 
 impl fmt::Debug for NodeBackend {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("NodeBackend")
-            .field("consensus", &self.parts.consensus)
-            .finish_non_exhaustive()
+        f.debug_struct("NodeBackend").field("consensus", &self.parts.consensus).finish_non_exhaustive()
     }
 }
 
@@ -120,10 +117,7 @@ impl NodeBackend {
 
     fn reader(&self) -> Result<&HistoryReader, HistoryError> {
         let not_ready = || HistoryError::Unavailable("the node is starting".to_owned());
-        self.history
-            .get()
-            .map(|history| &**history)
-            .ok_or_else(not_ready)
+        self.history.get().map(|history| &**history).ok_or_else(not_ready)
     }
 
     /// Waits until the node has joined another cluster.
@@ -169,9 +163,7 @@ impl NodeBackend {
         let peers = &self.parts.peering.peers;
         match peers.body(reported.home, reported.hash, BODY_TIMEOUT).await {
             // Verify the hash, since the peer's copy may be corrupt.
-            Ok(body) => Ok(body
-                .filter(|body| Bodies::hash(body) == reported.hash)
-                .map(Vec::from)),
+            Ok(body) => Ok(body.filter(|body| Bodies::hash(body) == reported.hash).map(Vec::from)),
             Err(error) => {
                 tracing::debug!(peer.id = reported.home.0, %error, "could not fetch a body from another node");
                 Ok(None)
@@ -183,18 +175,11 @@ impl NodeBackend {
     async fn open_and_announce(&self) -> Result<(), ClusterError> {
         let node = self.consensus().status().node;
         let parts = &self.parts;
-        let opened = parts
-            .peering
-            .open(Some(node), None, &parts.peer_service)
-            .await;
+        let opened = parts.peering.open(Some(node), None, &parts.peer_service).await;
         opened.map_err(|error| ClusterError::Listener(error_chain(&error)))?;
         let announced = startup::announce(self.consensus(), &parts.peering, node).await;
         announced.map_err(|error| ClusterError::Failed(error_chain(&error)))?;
-        parts
-            .peering
-            .clone()
-            .sync_now(self.consensus().clone())
-            .await;
+        parts.peering.clone().sync_now(self.consensus().clone()).await;
         Ok(())
     }
 
@@ -217,17 +202,12 @@ impl NodeBackend {
     }
 
     async fn join_other_cluster(&self, address: String, token: String) -> Result<(), ClusterError> {
-        let token = DecodedJoinToken::decode(&token)
-            .map_err(|error| ClusterError::Token(error_chain(&error)))?;
+        let token = DecodedJoinToken::decode(&token).map_err(|error| ClusterError::Token(error_chain(&error)))?;
         let parts = &self.parts;
         let given_address = Some(address.as_str()).filter(|address| !address.is_empty());
-        let peer_address =
-            given_address.or_else(|| token.addresses.first().map(|address| &**address));
+        let peer_address = given_address.or_else(|| token.addresses.first().map(|address| &**address));
         let own_id = self.consensus().status().node;
-        let opened = parts
-            .peering
-            .open(Some(own_id), peer_address, &parts.peer_service)
-            .await;
+        let opened = parts.peering.open(Some(own_id), peer_address, &parts.peer_service).await;
         let own_address = opened.map_err(|error| ClusterError::Listener(error_chain(&error)))?;
         let joining_node = JoiningNode {
             key: parts.peering.key.clone(),
@@ -235,8 +215,7 @@ impl NodeBackend {
             name: cluster::node_name(&parts.config),
             requested_id: parts.config.node.id.map(NodeId),
         };
-        let joined =
-            cluster::request_join(&token, given_address, &joining_node, Duration::ZERO).await;
+        let joined = cluster::request_join(&token, given_address, &joining_node, Duration::ZERO).await;
         let joined = joined.map_err(|error| match error {
             JoinError::Unreachable { .. } => ClusterError::Unreachable(error_chain(&error)),
             JoinError::Token(_)
@@ -266,11 +245,7 @@ impl Backend for NodeBackend {
         View::clone(&self.consensus().view())
     }
 
-    fn propose(
-        &self,
-        origin: Origin,
-        proposal: Proposal,
-    ) -> BoxFuture<'_, Result<Committed, ProposeError>> {
+    fn propose(&self, origin: Origin, proposal: Proposal) -> BoxFuture<'_, Result<Committed, ProposeError>> {
         async move {
             let committed = self.consensus().propose(origin, proposal).await;
             committed.map_err(|error| self.explain_error(error))
@@ -294,16 +269,9 @@ impl Backend for NodeBackend {
         }
     }
 
-    fn last_seen(
-        &self,
-        owners: BTreeMap<NodeId, Vec<InstanceUid>>,
-    ) -> BoxFuture<'_, BTreeMap<InstanceUid, LastSeen>> {
+    fn last_seen(&self, owners: BTreeMap<NodeId, Vec<InstanceUid>>) -> BoxFuture<'_, BTreeMap<InstanceUid, LastSeen>> {
         async move {
-            let Some(remote) = self
-                .server
-                .get()
-                .and_then(|server| server.remote_nodes.get())
-            else {
+            let Some(remote) = self.server.get().and_then(|server| server.remote_nodes.get()) else {
                 return BTreeMap::new();
             };
             let queries = owners.into_iter().map(|(node, uids)| async move {
@@ -312,9 +280,7 @@ impl Backend for NodeBackend {
                 let seen = seen.ok().and_then(Result::ok).unwrap_or_default();
                 uids.into_iter().zip(seen).filter_map(|(uid, seen)| {
                     seen.map(|seen| {
-                        let last_seen = LastSeen {
-                            last_seen_ms: seen.seen_wall_ms,
-                        };
+                        let last_seen = LastSeen { last_seen_ms: seen.seen_wall_ms };
                         (uid, last_seen)
                     })
                 })
@@ -327,9 +293,7 @@ impl Backend for NodeBackend {
     fn read_barrier(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
         async move {
             let waited = self.consensus().read_barrier().await;
-            waited
-                .map(|_index| ())
-                .map_err(|error| self.explain_error(error))
+            waited.map(|_index| ()).map_err(|error| self.explain_error(error))
         }
         .boxed()
     }
@@ -338,10 +302,7 @@ impl Backend for NodeBackend {
         self.consensus().read_body(hash).boxed()
     }
 
-    fn read_audit(
-        &self,
-        numbers: RangeInclusive<u64>,
-    ) -> BoxFuture<'_, Vec<io::Result<Option<Arc<AuditRecord>>>>> {
+    fn read_audit(&self, numbers: RangeInclusive<u64>) -> BoxFuture<'_, Vec<io::Result<Option<Arc<AuditRecord>>>>> {
         self.consensus().read_audit(numbers).boxed()
     }
 
@@ -349,10 +310,7 @@ impl Backend for NodeBackend {
         self.parts.store.rows().read(key)
     }
 
-    fn reported_files(
-        &self,
-        body: ReportedBodyRef,
-    ) -> BoxFuture<'_, io::Result<Option<Vec<ReportedFile>>>> {
+    fn reported_files(&self, body: ReportedBodyRef) -> BoxFuture<'_, io::Result<Option<Vec<ReportedFile>>>> {
         async move {
             let Some(body) = self.fetch_body(body).await? else {
                 return Ok(None);
@@ -367,11 +325,7 @@ impl Backend for NodeBackend {
         async move { self.reader().ok()?.document(hash).await }.boxed()
     }
 
-    fn reported_json(
-        &self,
-        kind: ReportedKind,
-        body: ReportedBodyRef,
-    ) -> BoxFuture<'_, io::Result<Option<Value>>> {
+    fn reported_json(&self, kind: ReportedKind, body: ReportedBodyRef) -> BoxFuture<'_, io::Result<Option<Value>>> {
         let decode = match kind {
             ReportedKind::Health => reported::health,
             ReportedKind::Components => reported::components,
@@ -401,10 +355,7 @@ impl Backend for NodeBackend {
     fn presence(&self, uid: InstanceUid) -> Option<Presence> {
         let server = self.server.get()?;
         let presence = server.presence(uid)?;
-        Some(Presence {
-            transport: presence.transport,
-            last_seen_ms: presence.seen_wall_ms,
-        })
+        Some(Presence { transport: presence.transport, last_seen_ms: presence.seen_wall_ms })
     }
 
     fn now(&self) -> Now {
@@ -420,10 +371,7 @@ impl Backend for NodeBackend {
     }
 
     fn health(&self) -> NodeHealth {
-        let certificates = self
-            .parts
-            .certificates
-            .date_problems(self.parts.clock.wall_ms());
+        let certificates = self.parts.certificates.date_problems(self.parts.clock.wall_ms());
         health::of(
             (&self.consensus().status(), &self.unreachable()),
             &self.parts.store.disk(),
@@ -459,29 +407,18 @@ impl Backend for NodeBackend {
         self.consensus().progress(PROGRESS_TIMEOUT).boxed()
     }
 
-    fn join_cluster(
-        &self,
-        address: String,
-        token: String,
-    ) -> BoxFuture<'_, Result<(), ClusterError>> {
+    fn join_cluster(&self, address: String, token: String) -> BoxFuture<'_, Result<(), ClusterError>> {
         self.join_other_cluster(address, token).boxed()
     }
 }
 
 fn reported_file((name, file): (String, wire::AgentConfigFile)) -> ReportedFile {
-    ReportedFile {
-        name: name.into(),
-        content_type: file.content_type.into(),
-        body: file.body,
-    }
+    ReportedFile { name: name.into(), content_type: file.content_type.into(), body: file.body }
 }
 
 fn convert_error(error: consensus::ProposeError) -> ProposeError {
     match error {
-        consensus::ProposeError::NotLeader { hint } => ProposeError::NotLeader {
-            hint,
-            why: String::new(),
-        },
+        consensus::ProposeError::NotLeader { hint } => ProposeError::NotLeader { hint, why: String::new() },
         consensus::ProposeError::Unavailable(reason) => ProposeError::Unavailable(reason),
         consensus::ProposeError::Overloaded => ProposeError::Overloaded,
         consensus::ProposeError::OutcomeUnknown => ProposeError::OutcomeUnknown,

@@ -44,10 +44,7 @@ pub fn print(running: &RunningNode, config: &Config) {
         onboard = command_line(config, "agents onboard"),
     );
     // A closed standard output is not an error.
-    drop(std::io::Write::write_all(
-        &mut std::io::stdout().lock(),
-        text.as_bytes(),
-    ));
+    drop(std::io::Write::write_all(&mut std::io::stdout().lock(), text.as_bytes()));
 }
 
 #[cfg(test)]
@@ -59,9 +56,6 @@ mod tests {
         let mut config = Config::default();
         assert_eq!(command_line(&config, "agents list"), "ampora agents list");
         config.node.data_dir = "d1".into();
-        assert_eq!(
-            command_line(&config, "agents list"),
-            "ampora agents list --data-dir d1"
-        );
+        assert_eq!(command_line(&config, "agents list"), "ampora agents list --data-dir d1");
     }
 }

@@ -43,10 +43,7 @@ impl LagStatus {
 ///
 /// # Errors
 /// Fails if the log has stopped.
-pub(super) async fn wait_until_caught_up(
-    consensus: &Consensus,
-    lag: &LagStatus,
-) -> Result<(), ProposeError> {
+pub(super) async fn wait_until_caught_up(consensus: &Consensus, lag: &LagStatus) -> Result<(), ProposeError> {
     let goal = loop {
         match consensus.committed_index().await {
             Ok(index) => break index,
@@ -67,11 +64,7 @@ pub(super) async fn wait_until_caught_up(
         )));
         polls += 1;
         if polls.is_multiple_of(POLLS_PER_WARNING) {
-            tracing::warn!(
-                applied,
-                goal,
-                "this node has not caught up with its cluster yet"
-            );
+            tracing::warn!(applied, goal, "this node has not caught up with its cluster yet");
         }
         tokio::time::sleep(STARTUP_POLL_INTERVAL).await;
     }
@@ -89,10 +82,7 @@ impl LagTimer {
     /// applied, replaces it with `committed` and returns 0.
     fn observe(&mut self, now_ms: u64, committed: u64, applied: u64) -> u64 {
         if applied >= self.committed {
-            *self = Self {
-                committed,
-                seen_ms: now_ms,
-            };
+            *self = Self { committed, seen_ms: now_ms };
             return 0;
         }
         now_ms.saturating_sub(self.seen_ms)
@@ -103,10 +93,7 @@ impl LagTimer {
 pub(super) async fn watch(consensus: Consensus, lag: LagStatus, stop: CancellationToken) {
     let mut tick = tokio::time::interval(POLL_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut timer = LagTimer {
-        committed: 0,
-        seen_ms: 0,
-    };
+    let mut timer = LagTimer { committed: 0, seen_ms: 0 };
     loop {
         let committed = tokio::select! {
             committed = async { tick.tick().await; consensus.committed_index().await } => committed,
@@ -126,16 +113,10 @@ pub(super) async fn watch(consensus: Consensus, lag: LagStatus, stop: Cancellati
             continue;
         }
         if !was_behind {
-            tracing::error!(
-                applied,
-                committed,
-                "this node does not keep up with its cluster: it is not ready"
-            );
+            tracing::error!(applied, committed, "this node does not keep up with its cluster: it is not ready");
         }
         let (entries, seconds) = (committed.saturating_sub(applied), lag_ms / 1_000);
-        lag.set(Some(format!(
-            "this node is {entries} entries behind its cluster, for {seconds} s"
-        )));
+        lag.set(Some(format!("this node is {entries} entries behind its cluster, for {seconds} s")));
     }
 }
 
@@ -145,17 +126,10 @@ mod tests {
 
     #[test]
     fn a_stalled_node_lags_and_a_busy_one_does_not() {
-        let mut timer = LagTimer {
-            committed: 0,
-            seen_ms: 0,
-        };
+        let mut timer = LagTimer { committed: 0, seen_ms: 0 };
         // The arguments are the time in milliseconds, the commit index and the applied index.
         assert_eq!(timer.observe(1_000, 50, 40), 0);
-        assert_eq!(
-            timer.observe(2_000, 90, 60),
-            0,
-            "there is no lag, because index 50 has been applied"
-        );
+        assert_eq!(timer.observe(2_000, 90, 60), 0, "there is no lag, because index 50 has been applied");
         // Index 90 was first seen at 2 000 ms, and is not applied until 13 000 ms.
         assert_eq!(timer.observe(7_000, 200, 80), 5_000);
         assert_eq!(timer.observe(12_000, 300, 89), 10_000);

@@ -60,11 +60,7 @@ pub(super) async fn wait_and_drain(
         () = wait_for_removal(server) => (ShutdownReason::Removed, "none: the node was removed from its cluster"),
     };
     notify_systemd(&[sd_notify::NotifyState::Stopping]);
-    tracing::info!(
-        signal = signal_name,
-        drain_seconds = config.node.drain.as_secs(),
-        "stopping"
-    );
+    tracing::info!(signal = signal_name, drain_seconds = config.node.drain.as_secs(), "stopping");
     backend.set_draining();
     tokio::select! {
         () = drain(config.node.drain, server, tasks, reason) => {}
@@ -80,12 +76,7 @@ async fn wait_for_removal(server: &AgentServer) {
     let mut tick = tokio::time::interval(POLL_INTERVAL);
     loop {
         tick.tick().await;
-        if server
-            .consensus
-            .view()
-            .fleet
-            .is_removed(server.proposer.node)
-        {
+        if server.consensus.view().fleet.is_removed(server.proposer.node) {
             tracing::error!("this node was removed from its cluster: it stops serving");
             return;
         }
@@ -103,30 +94,18 @@ pub(super) async fn wait_for_divergence(consensus: &Consensus) {
 }
 
 /// Stops the tasks of the node in order, each within a part of `time_limit`.
-async fn drain(
-    time_limit: Duration,
-    server: &AgentServer,
-    tasks: NodeTasks,
-    reason: ShutdownReason,
-) {
+async fn drain(time_limit: Duration, server: &AgentServer, tasks: NodeTasks, reason: ShutdownReason) {
     // A removed node is treated like a standalone one, because it cannot propose anything.
     let has_no_peers = server.liveness.is_alone() || reason == ShutdownReason::Removed;
     tasks.duties.stop();
-    if !has_no_peers
-        && tokio::time::timeout(time_limit / 4, hand_over(server))
-            .await
-            .is_err()
-    {
+    if !has_no_peers && tokio::time::timeout(time_limit / 4, hand_over(server)).await.is_err() {
         tracing::warn!("leadership and leases could not be handed over in time");
     }
     tasks.opamp.stop();
     let began_ms = server.clock.boot_ms();
     let socket_time = time_limit.mul_f64(SOCKET_TIME_SHARE);
     if !tasks.opamp.finished(socket_time).await {
-        tracing::warn!(
-            left = tasks.opamp.running_count(),
-            "sockets did not close in time"
-        );
+        tracing::warn!(left = tasks.opamp.running_count(), "sockets did not close in time");
     }
     // Polling agents have no socket to close, so their sessions are ended here.
     for uid in server.registry.uids() {
@@ -153,12 +132,7 @@ async fn drain(
         server.history.wait_for_writer().await;
         tasks.export.finished(EXPORT_TIMEOUT).await
     });
-    let leaving = async {
-        has_no_peers
-            || tokio::time::timeout(step_time / 2, leave(server))
-                .await
-                .is_ok()
-    };
+    let leaving = async { has_no_peers || tokio::time::timeout(step_time / 2, leave(server)).await.is_ok() };
     let (history_result, has_left) = tokio::join!(writing_history, leaving);
     if history_result != Ok(true) {
         tracing::warn!("the last history events could not be written in time");
@@ -177,10 +151,7 @@ async fn hand_over(server: &AgentServer) {
         tracing::warn!(%error, "the leases of this node were not released");
     }
     if server.consensus.status().leader == Some(node)
-        && let Err(error) = server
-            .consensus
-            .change_membership(MemberStep::TransferLeadership(None))
-            .await
+        && let Err(error) = server.consensus.change_membership(MemberStep::TransferLeadership(None)).await
     {
         tracing::warn!(%error, "leadership was not handed over");
     }
@@ -205,15 +176,9 @@ pub(super) struct Signals {
 impl Signals {
     /// Installs the handlers. Signals that arrive before they are awaited are not lost.
     pub(super) fn listen() -> Self {
-        let listen = |kind| {
-            signal(kind)
-                .inspect_err(|error| tracing::error!(%error, "cannot listen for a signal"))
-                .ok()
-        };
-        Self {
-            terminate: listen(SignalKind::terminate()),
-            interrupt: listen(SignalKind::interrupt()),
-        }
+        let listen =
+            |kind| signal(kind).inspect_err(|error| tracing::error!(%error, "cannot listen for a signal")).ok();
+        Self { terminate: listen(SignalKind::terminate()), interrupt: listen(SignalKind::interrupt()) }
     }
 
     /// Waits for a signal and returns its name.

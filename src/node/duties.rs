@@ -37,20 +37,14 @@ pub(super) fn start(
     background.spawn(silence::drive(server.clone(), background.stopping()));
     background.spawn(enrollment::drive(server.clone(), background.stopping()));
     background.spawn(sweep::drive(server.clone(), background.stopping()));
-    background.spawn(delivery::drive_deliveries(
-        server.clone(),
-        background.stopping(),
-    ));
+    background.spawn(delivery::drive_deliveries(server.clone(), background.stopping()));
     background.spawn(delivery::drive_marks(server.clone(), background.stopping()));
     background.spawn(wall_time::drive(server.clone(), background.stopping()));
     // These tasks stop last, because the node must keep its liveness lease until its last proposals are committed.
     let final_tasks = &server.tasks;
     final_tasks.spawn(liveness::drive(server.clone(), final_tasks.stopping()));
     // This task takes turns with the sockets, so the busier they are, the larger and cheaper its batches become.
-    final_tasks.spawn_on(
-        opamp_runtime,
-        batches::drive(server.clone(), final_tasks.stopping()),
-    );
+    final_tasks.spawn_on(opamp_runtime, batches::drive(server.clone(), final_tasks.stopping()));
     server.changes.check_all();
     let duties = background.child_group();
     let export_progress = ExportProgress::new(config.postgres.url.is_some());
@@ -62,12 +56,7 @@ pub(super) fn start(
 }
 
 /// Starts the `backup` duty if backups are scheduled.
-pub(super) fn start_backups(
-    config: &Config,
-    server: &Arc<AgentServer>,
-    store: &Store,
-    duties: &Tasks,
-) {
+pub(super) fn start_backups(config: &Config, server: &Arc<AgentServer>, store: &Store, duties: &Tasks) {
     if config.backup.age_max().is_none() {
         return;
     }
@@ -86,12 +75,7 @@ pub(super) fn start_backups(
 }
 
 /// Starts the duties that every cluster needs: rollouts, deliveries and retention.
-fn start_cluster_duties(
-    config: &Config,
-    server: &Arc<AgentServer>,
-    export_progress: &ExportProgress,
-    duties: &Tasks,
-) {
+fn start_cluster_duties(config: &Config, server: &Arc<AgentServer>, export_progress: &ExportProgress, duties: &Tasks) {
     let lock_delay = config.dispatch.leader_lease;
     let lease_arguments = |name| (server.clone(), name, lock_delay, duties.stopping());
     let (agent_server, name, delay, stop) = lease_arguments(leases::ROLLOUT);
@@ -104,34 +88,21 @@ fn start_cluster_duties(
     };
     duties.spawn(leases::hold(agent_server, name, delay, stop, roll_out));
     let (agent_server, name, delay, stop) = lease_arguments(leases::DELIVERIES);
-    duties.spawn(leases::hold(
-        agent_server,
-        name,
-        delay,
-        stop,
-        deliveries::perform,
-    ));
+    duties.spawn(leases::hold(agent_server, name, delay, stop, deliveries::perform));
     let (agent_server, name, delay, stop) = lease_arguments(leases::RETENTION);
-    let rules =
-        fleet::RetentionRules::new(config.agents.forget_after, config.dispatch.ownership_ttl);
+    let rules = fleet::RetentionRules::new(config.agents.forget_after, config.dispatch.ownership_ttl);
     let audit_days = config.audit.retention_days;
     let export_progress = export_progress.clone();
-    duties.spawn(leases::hold(
-        agent_server,
-        name,
-        delay,
-        stop,
-        move |lease: LeaseGuard| {
-            let export_progress = export_progress.clone();
-            async move {
-                tokio::join!(
-                    fleet::perform(lease.clone(), rules, export_progress.clone()),
-                    audit::perform(lease.clone(), audit_days, export_progress),
-                    tokens::perform(lease),
-                );
-            }
-        },
-    ));
+    duties.spawn(leases::hold(agent_server, name, delay, stop, move |lease: LeaseGuard| {
+        let export_progress = export_progress.clone();
+        async move {
+            tokio::join!(
+                fleet::perform(lease.clone(), rules, export_progress.clone()),
+                audit::perform(lease.clone(), audit_days, export_progress),
+                tokens::perform(lease),
+            );
+        }
+    }));
 }
 
 /// Starts the duties of a cluster that stores history in Postgres.
@@ -146,30 +117,11 @@ fn start_postgres_duties(
     let export_database = database.clone();
     let export = move |lease| export::perform(lease, export_database.clone());
     let (agent_server, stop) = (server.clone(), duties.stopping());
-    duties.spawn(leases::hold(
-        agent_server,
-        leases::HISTORY_EXPORT,
-        lock_delay,
-        stop,
-        export,
-    ));
-    let days = postgres::RetentionDays {
-        history: config.history.retention_days,
-        audit: config.audit.retention_days,
-    };
+    duties.spawn(leases::hold(agent_server, leases::HISTORY_EXPORT, lock_delay, stop, export));
+    let days = postgres::RetentionDays { history: config.history.retention_days, audit: config.audit.retention_days };
     let retention_database = database.clone();
     let retention = move |lease| postgres::perform(lease, retention_database.clone(), days);
     let (agent_server, stop) = (server.clone(), duties.stopping());
-    duties.spawn(leases::hold(
-        agent_server,
-        leases::HISTORY_RETENTION,
-        lock_delay,
-        stop,
-        retention,
-    ));
-    duties.spawn(export_progress.clone().poll_cursors(
-        server.clone(),
-        database.clone(),
-        duties.stopping(),
-    ));
+    duties.spawn(leases::hold(agent_server, leases::HISTORY_RETENTION, lock_delay, stop, retention));
+    duties.spawn(export_progress.clone().poll_cursors(server.clone(), database.clone(), duties.stopping()));
 }

@@ -26,14 +26,9 @@ pub(super) fn of(
     NodeHealth {
         started,
         // A node that is behind would offer outdated configurations.
-        raft: lag_reason.map_or_else(
-            || raft_health(status, unreachable),
-            |reason| failed(&reason),
-        ),
+        raft: lag_reason.map_or_else(|| raft_health(status, unreachable), |reason| failed(&reason)),
         storage: match disk {
-            Ok(state) => state
-                .refusal()
-                .map_or_else(SubsystemHealth::ok, |reason| degraded(&reason)),
+            Ok(state) => state.refusal().map_or_else(SubsystemHealth::ok, |reason| degraded(&reason)),
             Err(error) => failed(&format!("the disk does not answer: {error}")),
         },
         // A history error only degrades the node, because the spools still serve history until Postgres recovers.
@@ -58,10 +53,7 @@ fn raft_health(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) -> Subsystem
     if status.quorum {
         return SubsystemHealth::ok();
     }
-    degraded(&format!(
-        "changes are refused and reads may be stale: {}",
-        explain_no_leader(status, unreachable)
-    ))
+    degraded(&format!("changes are refused and reads may be stale: {}", explain_no_leader(status, unreachable)))
 }
 
 /// Returns the health of the open listeners.
@@ -73,9 +65,7 @@ pub(super) fn listeners(
     server: Option<&AgentServer>,
 ) -> SubsystemHealth {
     let (problems, mut reasons): (Vec<_>, Vec<_>) = certificate_problems.into_iter().unzip();
-    let has_invalid_certificate = problems
-        .iter()
-        .any(|problem| *problem != DateProblem::ExpiresSoon);
+    let has_invalid_certificate = problems.iter().any(|problem| *problem != DateProblem::ExpiresSoon);
     let is_full = server.is_some_and(capacity::is_full);
     if is_full {
         reasons.push("new agents are refused: raise agents.max or agents.max_per_token".to_owned());
@@ -83,25 +73,15 @@ pub(super) fn listeners(
         reasons.extend(server.and_then(capacity::nearly_full_warning));
     }
     SubsystemHealth {
-        state: if has_invalid_certificate || is_full {
-            SubsystemState::Degraded
-        } else {
-            SubsystemState::Ok
-        },
+        state: if has_invalid_certificate || is_full { SubsystemState::Degraded } else { SubsystemState::Ok },
         reason: reasons.join("; "),
     }
 }
 
 fn degraded(reason: &str) -> SubsystemHealth {
-    SubsystemHealth {
-        state: SubsystemState::Degraded,
-        reason: reason.to_owned(),
-    }
+    SubsystemHealth { state: SubsystemState::Degraded, reason: reason.to_owned() }
 }
 
 fn failed(reason: &str) -> SubsystemHealth {
-    SubsystemHealth {
-        state: SubsystemState::Failed,
-        reason: reason.to_owned(),
-    }
+    SubsystemHealth { state: SubsystemState::Failed, reason: reason.to_owned() }
 }

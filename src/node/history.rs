@@ -45,11 +45,7 @@ pub(super) struct HistoryParts {
 ///
 /// # Errors
 /// Fails if the spool cannot be opened or the thread cannot be started.
-pub(super) fn start(
-    config: &Config,
-    node: NodeId,
-    clock: Arc<dyn Clock>,
-) -> io::Result<HistoryParts> {
+pub(super) fn start(config: &Config, node: NodeId, clock: Arc<dyn Clock>) -> io::Result<HistoryParts> {
     let path = config.node.data_dir.join("history");
     let disk = Disk::new(&path, None);
     let directory = Arc::new(DiskDirectory::create(&path, disk.clone())?);
@@ -63,11 +59,7 @@ pub(super) fn start(
     }
     let stream = StreamId(u128::from_le_bytes(Entropy::system().bytes()));
     let spool = Arc::new(Spool::open(directory, node, stream, limits)?);
-    let sink = SpoolSink {
-        spool: spool.clone(),
-        disk,
-        rules: SpoolRetention::of(config),
-    };
+    let sink = SpoolSink { spool: spool.clone(), disk, rules: SpoolRetention::of(config) };
     let (postgres, postgres_config_error) = match PostgresHandle::from_config(&config.postgres) {
         Ok(postgres) => (postgres, None),
         Err(error) => {
@@ -78,13 +70,7 @@ pub(super) fn start(
     };
     let queue = HistoryQueue::new();
     let flushed = writer::start(queue.clone(), Arc::new(sink), clock)?;
-    Ok(HistoryParts {
-        queue,
-        spool,
-        postgres,
-        postgres_config_error,
-        flushed,
-    })
+    Ok(HistoryParts { queue, spool, postgres, postgres_config_error, flushed })
 }
 
 impl HistoryParts {
@@ -102,12 +88,7 @@ impl HistoryParts {
 
     /// Starts the export to Postgres, if configured. Returns the exporter's task group, which keeps running after
     /// `background` is stopped.
-    pub(super) fn start_export(
-        &self,
-        config: &Config,
-        server: &AgentServer,
-        background: &Tasks,
-    ) -> Tasks {
+    pub(super) fn start_export(&self, config: &Config, server: &AgentServer, background: &Tasks) -> Tasks {
         let tasks = Tasks::new();
         let Some(postgres) = &self.postgres else {
             return tasks;
@@ -141,11 +122,7 @@ impl SpoolRetention {
         let age = DAY.saturating_mul(config.history.retention_days);
         Self {
             bytes_max: config.history.spool_max_bytes,
-            shrink_policy: if is_exported {
-                ShrinkPolicy::Collapse
-            } else {
-                ShrinkPolicy::Oldest
-            },
+            shrink_policy: if is_exported { ShrinkPolicy::Collapse } else { ShrinkPolicy::Oldest },
             age_max_ms: (!is_exported).then(|| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
         }
     }
@@ -179,19 +156,14 @@ impl EventSink for SpoolSink {
         if let Some(age_max_ms) = self.rules.age_max_ms {
             match self.spool.expire(wall_ms.saturating_sub(age_max_ms)) {
                 Ok(expired) if expired.more => {
-                    return Ok(TrimResult {
-                        more: true,
-                        ..TrimResult::default()
-                    });
+                    return Ok(TrimResult { more: true, ..TrimResult::default() });
                 }
                 Err(error) if !self.is_full() => return Err(error),
                 // Expiry can fail on a full disk, where shrinking still frees space.
                 Ok(_) | Err(_) => {}
             }
         }
-        let shrunk = self
-            .spool
-            .shrink_to(self.rules.bytes_max, self.rules.shrink_policy)?;
+        let shrunk = self.spool.shrink_to(self.rules.bytes_max, self.rules.shrink_policy)?;
         Ok(TrimResult {
             collapsed: shrunk.collapsed,
             dropped: shrunk.dropped,
@@ -230,16 +202,10 @@ mod tests {
     fn sink(rules: SpoolRetention, watermark: Option<u64>) -> (SpoolSink, tempfile::TempDir) {
         let dir = tempfile::tempdir().expect("the directory should be created");
         let disk = Disk::new(dir.path(), watermark);
-        let directory = DiskDirectory::create(dir.path(), disk.clone())
-            .expect("the directory should be created");
+        let directory = DiskDirectory::create(dir.path(), disk.clone()).expect("the directory should be created");
         let limits = SpoolLimits::for_size(rules.bytes_max);
-        let spool = Spool::open(Arc::new(directory), NodeId(1), StreamId(7), limits)
-            .expect("the spool should open");
-        let sink = SpoolSink {
-            spool: Arc::new(spool),
-            disk,
-            rules,
-        };
+        let spool = Spool::open(Arc::new(directory), NodeId(1), StreamId(7), limits).expect("the spool should open");
+        let sink = SpoolSink { spool: Arc::new(spool), disk, rules };
         (sink, dir)
     }
 
@@ -258,23 +224,14 @@ mod tests {
 
     #[test]
     fn trimming_drops_old_events_without_postgres_and_collapses_them_with_it() {
-        let local_rules = SpoolRetention {
-            bytes_max: 64 * 1024,
-            shrink_policy: ShrinkPolicy::Oldest,
-            age_max_ms: Some(1_000),
-        };
-        let export_rules = SpoolRetention {
-            shrink_policy: ShrinkPolicy::Collapse,
-            age_max_ms: None,
-            ..local_rules
-        };
+        let local_rules =
+            SpoolRetention { bytes_max: 64 * 1024, shrink_policy: ShrinkPolicy::Oldest, age_max_ms: Some(1_000) };
+        let export_rules = SpoolRetention { shrink_policy: ShrinkPolicy::Collapse, age_max_ms: None, ..local_rules };
         // 10 events are too old, and the other 200 exceed the size limit.
-        let events: Vec<_> = (0..210)
-            .map(|n| event(if n < 10 { 1 } else { 10_000 + n }, u128::from(n % 10) + 1))
-            .collect();
+        let events: Vec<_> =
+            (0..210).map(|n| event(if n < 10 { 1 } else { 10_000 + n }, u128::from(n % 10) + 1)).collect();
         let (sink, _dir) = sink(local_rules, Some(0));
-        sink.append(&events, &[])
-            .expect("the events should be appended");
+        sink.append(&events, &[]).expect("the events should be appended");
         sink.flush().expect("the spool should flush");
         let trimmed = trim_all(&sink, 10_500);
         assert_eq!(trimmed.collapsed, 0);
@@ -282,8 +239,7 @@ mod tests {
         assert!(trimmed.dropped > 0 && sink.spool.bytes() <= local_rules.bytes_max);
 
         let (sink, _dir) = self::sink(export_rules, Some(0));
-        sink.append(&events, &[])
-            .expect("the events should be appended");
+        sink.append(&events, &[]).expect("the events should be appended");
         sink.flush().expect("the spool should flush");
         let trimmed = trim_all(&sink, 10_500);
         assert_eq!(trimmed.dropped, 0);
@@ -293,15 +249,9 @@ mod tests {
 
     #[test]
     fn events_are_rejected_at_the_disk_watermark() {
-        let rules = SpoolRetention {
-            bytes_max: 1,
-            shrink_policy: ShrinkPolicy::Oldest,
-            age_max_ms: None,
-        };
+        let rules = SpoolRetention { bytes_max: 1, shrink_policy: ShrinkPolicy::Oldest, age_max_ms: None };
         let (sink, _dir) = sink(rules, Some(u64::MAX));
-        let refused = sink
-            .append(&[event(1, 1)], &[])
-            .expect_err("the disk should count as full");
+        let refused = sink.append(&[event(1, 1)], &[]).expect_err("the disk should count as full");
         assert_eq!(refused.kind(), io::ErrorKind::StorageFull);
         assert_eq!(sink.spool.events(), 0);
     }

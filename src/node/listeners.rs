@@ -46,9 +46,7 @@ impl ListenerCertificates {
     /// Returns the certificates' validity problems at `wall_ms`, with descriptions.
     pub(super) fn date_problems(&self, wall_ms: u64) -> Vec<(DateProblem, String)> {
         let configured = self.opamp.iter().chain(&self.admin);
-        configured
-            .filter_map(|certificates| certificates.date_problem(wall_ms))
-            .collect()
+        configured.filter_map(|certificates| certificates.date_problem(wall_ms)).collect()
     }
 
     /// Returns the acceptor of the OpAMP listener.
@@ -101,12 +99,7 @@ impl BoundListeners {
         let bind_metrics = |address| listen("metrics.listen", address);
         let metrics = config.metrics.listen.map(bind_metrics).transpose()?;
         let (metrics, metrics_address) = metrics.unzip();
-        let bound = Self {
-            opamp,
-            opamp_address,
-            admin_address,
-            metrics_address,
-        };
+        let bound = Self { opamp, opamp_address, admin_address, metrics_address };
         Ok((bound, OperatorListeners { admin, metrics }))
     }
 }
@@ -114,11 +107,7 @@ impl BoundListeners {
 /// Binds a listener, and returns it with its actual address. `key` names the setting in errors.
 fn listen(key: &'static str, address: SocketAddr) -> Result<(TcpListener, SocketAddr), RunError> {
     let open = || -> io::Result<(TcpListener, SocketAddr)> {
-        let socket = if address.is_ipv4() {
-            TcpSocket::new_v4()?
-        } else {
-            TcpSocket::new_v6()?
-        };
+        let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
         // Allow a restart while old connections are in TIME_WAIT.
         socket.set_reuseaddr(true)?;
         socket.bind(address)?;
@@ -126,9 +115,5 @@ fn listen(key: &'static str, address: SocketAddr) -> Result<(TcpListener, Socket
         let bound = listener.local_addr()?;
         Ok((listener, bound))
     };
-    open().map_err(|source| RunError::Listen {
-        key,
-        address,
-        source,
-    })
+    open().map_err(|source| RunError::Listen { key, address, source })
 }

@@ -31,9 +31,6 @@ pub use run::{RunError, RunOutcome, run};
 fn fatal(what: &str, why: &dyn std::fmt::Display) -> ! {
     tracing::error!(reason = %why, "{what}: exiting");
     // Write directly, because the process exits without flushing the queued log lines.
-    drop(std::io::Write::write_all(
-        &mut std::io::stderr().lock(),
-        format!("ampora: {what}: {why}\n").as_bytes(),
-    ));
+    drop(std::io::Write::write_all(&mut std::io::stderr().lock(), format!("ampora: {what}: {why}\n").as_bytes()));
     std::process::exit(1)
 }

@@ -20,8 +20,8 @@ use crate::agents::server::AgentServer;
 use crate::api::backend::ClusterUsage;
 use crate::cluster::Peering;
 use crate::cluster::peer::{
-    AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinAccepted, JoinRequest, JoinResponse,
-    KeyHash, MemberAddress, NodeUsage, PeerHandler, PeerIdentity,
+    AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinAccepted, JoinRequest, JoinResponse, KeyHash,
+    MemberAddress, NodeUsage, PeerHandler, PeerIdentity,
 };
 use crate::cluster::{origin, seeds};
 use crate::history::reader::HistoryReader;
@@ -93,17 +93,9 @@ impl PeerService {
 
     /// Returns the hash of the join token to redeem for a caller. For a seed node, which authenticates with the shared
     /// secret, a new token is created.
-    async fn resolve_join_token(
-        &self,
-        caller: KeyHash,
-        key: KeyHash,
-        join: &JoinRequest,
-    ) -> Result<KeyHash, String> {
+    async fn resolve_join_token(&self, caller: KeyHash, key: KeyHash, join: &JoinRequest) -> Result<KeyHash, String> {
         let (consensus, peering) = self.wait_for_log().await;
-        if peering
-            .shared_key()
-            .is_none_or(|shared| shared.key_hash() != caller)
-        {
+        if peering.shared_key().is_none_or(|shared| shared.key_hash() != caller) {
             return Ok(caller);
         }
         if self.server.get().is_none() {
@@ -165,21 +157,14 @@ impl PeerService {
             "a join request was refused: {}",
             message
         );
-        JoinResponse::Refused {
-            code: code.into(),
-            text: message.into(),
-        }
+        JoinResponse::Refused { code: code.into(), text: message.into() }
     }
 }
 
 /// Returns all members except the joining node.
 fn other_members(fleet: &Fleet, joining_node: NodeId) -> Vec<MemberAddress> {
     let others = fleet.peers().filter(|peer| peer.id != joining_node);
-    let members = others.map(|peer| MemberAddress {
-        node: peer.id,
-        key: peer.key,
-        address: peer.address.clone(),
-    });
+    let members = others.map(|peer| MemberAddress { node: peer.id, key: peer.key, address: peer.address.clone() });
     members.collect()
 }
 
@@ -224,13 +209,9 @@ impl PeerHandler for PeerService {
 
     fn hello(&self, from: PeerIdentity, hello: Hello) -> BoxFuture<'_, Hello> {
         let log = self.log.borrow().clone();
-        let lineage = log
-            .as_ref()
-            .map(|(consensus, _)| consensus.view().fleet.meta().lineage);
+        let lineage = log.as_ref().map(|(consensus, _)| consensus.view().fleet.meta().lineage);
         let cluster_id = lineage.filter(|lineage| *lineage != 0);
-        if matches!(from, PeerIdentity::TokenHolder(_))
-            && hello.cluster_id.is_some()
-            && hello.cluster_id != cluster_id
+        if matches!(from, PeerIdentity::TokenHolder(_)) && hello.cluster_id.is_some() && hello.cluster_id != cluster_id
         {
             tracing::warn!(
                 reason = "foreign_cluster",
@@ -242,9 +223,7 @@ impl PeerHandler for PeerService {
             version: env!("CARGO_PKG_VERSION").into(),
             level: FEATURE_LEVEL,
             cluster_id,
-            node: log
-                .map(|(consensus, _)| consensus.status().node)
-                .or(self.stored_node_id),
+            node: log.map(|(consensus, _)| consensus.status().node).or(self.stored_node_id),
         };
         std::future::ready(hello).boxed()
     }
@@ -253,10 +232,7 @@ impl PeerHandler for PeerService {
         async move {
             match self.resolve_join_token(token, key, &join).await {
                 Ok(token) => self.admit(token, key, join).await,
-                Err(why) => JoinResponse::Refused {
-                    code: "unavailable".into(),
-                    text: why.into(),
-                },
+                Err(why) => JoinResponse::Refused { code: "unavailable".into(), text: why.into() },
             }
         }
         .boxed()
@@ -280,29 +256,18 @@ impl PeerHandler for PeerService {
         async move {
             match self.server.get() {
                 Some(server) => forward::serve_poll(server, exchange).await,
-                None => ForwardedReply {
-                    status: UNAVAILABLE,
-                    headers: Vec::new(),
-                    body: Bytes::new(),
-                },
+                None => ForwardedReply { status: UNAVAILABLE, headers: Vec::new(), body: Bytes::new() },
             }
         }
         .boxed()
     }
 
-    fn last_seen(
-        &self,
-        _from: NodeId,
-        uids: Vec<InstanceUid>,
-    ) -> BoxFuture<'_, Vec<Option<AgentActivity>>> {
+    fn last_seen(&self, _from: NodeId, uids: Vec<InstanceUid>) -> BoxFuture<'_, Vec<Option<AgentActivity>>> {
         let server = self.server.get();
         let seen = uids.into_iter().map(|uid| {
             let server = server?;
             let presence = server.presence(uid)?;
-            Some(AgentActivity {
-                seen_wall_ms: presence.seen_wall_ms,
-                silent_ms: presence.silent_ms,
-            })
+            Some(AgentActivity { seen_wall_ms: presence.seen_wall_ms, silent_ms: presence.silent_ms })
         });
         std::future::ready(seen.collect()).boxed()
     }

@@ -62,28 +62,18 @@ impl StoppedNode {
     pub fn open(config: &Config) -> anyhow::Result<Self> {
         let data_dir = config.node.data_dir.clone();
         let node = prepare_data_dir(config)?.node;
-        ensure!(
-            is_in_use(&data_dir) != Some(true),
-            "node {node} is running: stop it first"
-        );
+        ensure!(is_in_use(&data_dir) != Some(true), "node {node} is running: stop it first");
         ensure!(
             !rebuild::is_unfinished(&data_dir),
             "node {node} has discarded its log and has not caught up: use another node or a backup"
         );
-        let options = StoreOptions {
-            watermark_bytes: Some(READ_WATERMARK_BYTES),
-            ..StoreOptions::default()
-        };
+        let options = StoreOptions { watermark_bytes: Some(READ_WATERMARK_BYTES), ..StoreOptions::default() };
         let state = ReplayedStore::new(Store::open(&data_dir, &options)?)?;
         ensure!(
             state.fleet.node(node).is_some(),
             "node {node} was removed or has never caught up: use another node or a backup"
         );
-        Ok(Self {
-            node,
-            state,
-            data_dir,
-        })
+        Ok(Self { node, state, data_dir })
     }
 
     /// Like [`Self::open`], but first checks that the node's cluster has lost its quorum and needs a recovery.
@@ -99,10 +89,7 @@ impl StoppedNode {
         let answering = answering_members(&peering, identity.node).await?;
         let stopped = Self::open(config)?;
         let voters = &stopped.state.end.voters;
-        let available_voters = voters
-            .iter()
-            .filter(|id| **id == stopped.node || answering.contains(id))
-            .count();
+        let available_voters = voters.iter().filter(|id| **id == stopped.node || answering.contains(id)).count();
         ensure!(
             available_voters <= voters.len() / 2,
             "the cluster has a quorum with this node ({available_voters} of {} voters): start it instead",
@@ -124,10 +111,7 @@ impl StoppedNode {
 
     fn export(&self, id: String, file: &File, wall_ms: u64) -> io::Result<()> {
         let state = &self.state;
-        state.export(
-            &Header::new(id, &state.fleet, state.end.index, self.node, wall_ms),
-            file,
-        )
+        state.export(&Header::new(id, &state.fleet, state.end.index, self.node, wall_ms), file)
     }
 
     /// Founds a new cluster, identified by `lineage`. Returns the directory that holds the previous state.
@@ -154,28 +138,15 @@ impl StoppedNode {
         let members = self.state.fleet.peers().map(|peer| peer.id.0);
         let removed = Vec::from_iter(members.filter(|id| *id != node.0));
         // The audit record of the recovery shows this text as its target.
-        let source = format!(
-            "node {node} at index {} ({} unconfirmed) without nodes {removed:?}",
-            end.index, end.unconfirmed
-        );
+        let source =
+            format!("node {node} at index {} ({} unconfirmed) without nodes {removed:?}", end.index, end.unconfirmed);
         let mut backup = tempfile::tempfile_in(&self.data_dir)?;
         self.export(source, &backup, wall_ms)?;
         io::Seek::rewind(&mut backup)?;
-        let cluster = NewCluster {
-            node,
-            lineage,
-            wall_ms,
-            is_survivor: true,
-        };
-        VerifiedBackup::read(backup)?
-            .restore(building_dir, cluster, &StoreOptions::default())?
-            .finish()?;
+        let cluster = NewCluster { node, lineage, wall_ms, is_survivor: true };
+        VerifiedBackup::read(backup)?.restore(building_dir, cluster, &StoreOptions::default())?.finish()?;
         fs::create_dir(building_dir.join(PREVIOUS_DIR))?;
-        NodeIdentity {
-            node,
-            cluster: Some(lineage),
-        }
-        .write(building_dir)?;
+        NodeIdentity { node, cluster: Some(lineage) }.write(building_dir)?;
         // The former members have higher Raft terms, so they must never be trusted again. Remove them from the address
         // book, but keep this node's own entry, so that the node still opens its peer listener.
         let book = AddressBook::load(&self.data_dir)?;
@@ -189,20 +160,10 @@ impl StoppedNode {
 /// Checks that this process may change the data directory, completes an earlier recovery, and reads the identity.
 fn prepare_data_dir(config: &Config) -> anyhow::Result<NodeIdentity> {
     let data_dir = &config.node.data_dir;
-    let no_node = || {
-        format!(
-            "{} holds no node: name its directory with --data-dir",
-            data_dir.display()
-        )
-    };
+    let no_node = || format!("{} holds no node: name its directory with --data-dir", data_dir.display());
     // If another user, such as root, created the new files, the node would be unable to read them.
-    let owner = fs::metadata(data_dir.join("peer.key"))
-        .with_context(no_node)?
-        .uid();
-    ensure!(
-        owner == rustix::process::geteuid().as_raw(),
-        "run this as the user of the node (uid {owner})"
-    );
+    let owner = fs::metadata(data_dir.join("peer.key")).with_context(no_node)?.uid();
+    ensure!(owner == rustix::process::geteuid().as_raw(), "run this as the user of the node (uid {owner})");
     finish_interrupted(data_dir)?;
     NodeIdentity::read(data_dir, config.node.id)?.with_context(no_node)
 }
@@ -216,13 +177,8 @@ async fn answering_members(peering: &Peering, own: NodeId) -> anyhow::Result<BTr
     for (node, answer) in join_all(others.map(ask)).await {
         match answer {
             Ok(PeerAnswer::Raft(response)) => {
-                let has_quorum = response
-                    .into_member_state()
-                    .is_some_and(|state| state.has_leader);
-                ensure!(
-                    !has_quorum,
-                    "node {node} reports that the cluster has a quorum"
-                );
+                let has_quorum = response.into_member_state().is_some_and(|state| state.has_leader);
+                ensure!(!has_quorum, "node {node} reports that the cluster has a quorum");
                 answering.insert(node);
             }
             Ok(PeerAnswer::Removed(_)) => bail!("node {node} reports that this node was removed"),
@@ -261,9 +217,7 @@ fn swap_files(data_dir: &Path) -> io::Result<PathBuf> {
         }
     }
     let identity = NodeIdentity::read(data_dir, None).map_err(io::Error::other)?;
-    let lineage = identity
-        .and_then(|identity| identity.cluster)
-        .unwrap_or_default();
+    let lineage = identity.and_then(|identity| identity.cluster).unwrap_or_default();
     let set_aside_dir = data_dir.join(format!("set-aside-before-{lineage:032x}"));
     if previous.try_exists()? {
         fs::rename(previous, &set_aside_dir)?;

@@ -71,18 +71,9 @@ pub fn restore(
     let summary = verified.summary().clone();
     let header = verified.header().clone();
     let restored = verified.restore(data_dir, new_cluster, &StoreOptions::default())?;
-    NodeIdentity {
-        node: new_cluster.node,
-        cluster: Some(new_cluster.lineage),
-    }
-    .write(data_dir)?;
+    NodeIdentity { node: new_cluster.node, cluster: Some(new_cluster.lineage) }.write(data_dir)?;
     restored.finish()?;
-    Ok(RestoreReport {
-        header,
-        summary,
-        lineage: new_cluster.lineage,
-        node: new_cluster.node,
-    })
+    Ok(RestoreReport { header, summary, lineage: new_cluster.lineage, node: new_cluster.node })
 }
 
 /// Chooses the ID of the restored node. A node that was removed refuses to start, so the ID must not be listed as
@@ -96,9 +87,7 @@ fn choose_node_id(mut file: &File, configured_id: Option<u64>) -> Result<NodeId,
             if let Row::ClusterHead(head) = row
                 && (wanted.0 <= head.removed_below || head.removed.contains(&wanted))
             {
-                return configured_id.map_or(Ok(NodeId(head.next_node)), |id| {
-                    Err(RestoreError::Removed(id))
-                });
+                return configured_id.map_or(Ok(NodeId(head.next_node)), |id| Err(RestoreError::Removed(id)));
             }
         }
     }

@@ -37,27 +37,16 @@ pub(super) enum LogState {
 /// Fails if the directory cannot be changed.
 pub(super) fn set_aside(data_dir: &Path) -> Result<LogState, RunError> {
     Superseded::check_marker(data_dir)?;
-    recover::finish_interrupted(data_dir).map_err(|source| RunError::File {
-        what: "the recovered cluster",
-        source,
-    })?;
+    recover::finish_interrupted(data_dir).map_err(|source| RunError::File { what: "the recovered cluster", source })?;
     if let Some(set_aside_dir) = PendingMove::finish(data_dir)? {
-        tracing::warn!(
-            "the data that this node had before it joined was set aside in {}",
-            set_aside_dir.display()
-        );
+        tracing::warn!("the data that this node had before it joined was set aside in {}", set_aside_dir.display());
     }
-    let set_aside_dir = rebuild::set_aside(data_dir).map_err(|source| RunError::File {
-        what: "a new store",
-        source,
-    })?;
+    let set_aside_dir =
+        rebuild::set_aside(data_dir).map_err(|source| RunError::File { what: "a new store", source })?;
     let Some(set_aside_dir) = set_aside_dir else {
         return Ok(LogState::Normal);
     };
-    tracing::warn!(
-        "this node is rebuilding from an empty log; its previous store is in {}",
-        set_aside_dir.display()
-    );
+    tracing::warn!("this node is rebuilding from an empty log; its previous store is in {}", set_aside_dir.display());
     Ok(LogState::Emptied)
 }
 
@@ -71,32 +60,19 @@ pub(super) async fn may_use_log(
     store: &Store,
     peering: &Arc<Peering>,
 ) -> Result<bool, RunError> {
-    let Some(identity) =
-        stored_identity.filter(|stored| stored.cluster.is_some() && log_state == LogState::Normal)
+    let Some(identity) = stored_identity.filter(|stored| stored.cluster.is_some() && log_state == LogState::Normal)
     else {
         return Ok(true);
     };
     let file_error = |what| move |source| RunError::File { what, source };
-    let last_log_index = last_index(store.log(), &*store.rows())
-        .await
-        .map_err(file_error("the log"))?;
-    let checking =
-        async { Ok(cluster::check_restart(peering.clone(), identity, last_log_index).await) };
+    let last_log_index = last_index(store.log(), &*store.rows()).await.map_err(file_error("the log"))?;
+    let checking = async { Ok(cluster::check_restart(peering.clone(), identity, last_log_index).await) };
     // Also ask all peers whether the cluster was recovered without this node.
-    let (check, ()) = tokio::try_join!(
-        checking,
-        Superseded::check_peers(peering, identity, |_| true)
-    )?;
+    let (check, ()) = tokio::try_join!(checking, Superseded::check_peers(peering, identity, |_| true))?;
     match check {
         RestartCheck::Resume => Ok(true),
-        RestartCheck::Copied { address } => Err(RunError::Copied {
-            node: identity.node,
-            address,
-        }),
-        RestartCheck::Lost {
-            last_index,
-            confirmed_index,
-        } => {
+        RestartCheck::Copied { address } => Err(RunError::Copied { node: identity.node, address }),
+        RestartCheck::Lost { last_index, confirmed_index } => {
             tracing::error!(
                 last_index,
                 confirmed_index,
@@ -115,10 +91,7 @@ pub(super) async fn may_use_log(
 /// Fails if the marker file cannot be written.
 pub(super) fn schedule_rebuild(data_dir: &Path) -> Result<(), RunError> {
     let scheduled = rebuild::schedule(data_dir, SystemClock.wall_ms());
-    scheduled.map_err(|source| RunError::File {
-        what: "begin-again.json",
-        source,
-    })
+    scheduled.map_err(|source| RunError::File { what: "begin-again.json", source })
 }
 
 /// Starts serving Raft calls from peers. A node with an emptied log first leaves the membership. Also starts the tasks
@@ -137,10 +110,7 @@ pub(super) async fn serve_raft(
     let node = consensus.status().node;
     if log_state == LogState::Emptied {
         let result = rebuild::leave_membership(peering, node, |why| lag.set(Some(why))).await;
-        result.map_err(|source| RunError::File {
-            what: "the rebuild of this node",
-            source,
-        })?;
+        result.map_err(|source| RunError::File { what: "the rebuild of this node", source })?;
         tracing::info!("the leader allowed this node to rebuild");
         lag.set(None);
     }
@@ -148,11 +118,7 @@ pub(super) async fn serve_raft(
     let addresses = rendezvous::configured_addresses(config);
     let discovery = rendezvous::discover_peers(peering.clone(), consensus.clone(), node, addresses);
     peering.spawn(discovery);
-    peering.spawn(rendezvous::follow_addresses(
-        peering.clone(),
-        consensus.clone(),
-        node,
-    ));
+    peering.spawn(rendezvous::follow_addresses(peering.clone(), consensus.clone(), node));
     Ok(())
 }
 
@@ -165,8 +131,5 @@ pub(super) fn finish_rebuild(consensus: &Consensus, data_dir: &Path) -> Result<(
         return Ok(());
     }
     consensus.allow_elections();
-    rebuild::finish(data_dir).map_err(|source| RunError::File {
-        what: "catching-up.json",
-        source,
-    })
+    rebuild::finish(data_dir).map_err(|source| RunError::File { what: "catching-up.json", source })
 }

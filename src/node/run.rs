@@ -287,21 +287,11 @@ fn start_cluster_tasks(
     let consensus = &server.consensus;
     let lag_task = catch_up::watch(consensus.clone(), lag, background.stopping());
     background.spawn(lag_task);
-    let peering_task = peering
-        .clone()
-        .drive(consensus.clone(), background.stopping());
+    let peering_task = peering.clone().drive(consensus.clone(), background.stopping());
     background.spawn(peering_task);
-    let membership_task = cluster::drive_members(
-        consensus.clone(),
-        config.cluster.voters,
-        background.stopping(),
-    );
+    let membership_task = cluster::drive_members(consensus.clone(), config.cluster.voters, background.stopping());
     background.spawn(membership_task);
-    background.spawn(cluster::watch_quorum(
-        consensus.clone(),
-        peering.peers.clone(),
-        background.stopping(),
-    ));
+    background.spawn(cluster::watch_quorum(consensus.clone(), peering.peers.clone(), background.stopping()));
 }
 
 /// Returns store options that exit the process on a disk failure and measure each flush.
@@ -326,10 +316,8 @@ fn build_server(
     changes: Arc<Changes>,
     (node, epoch): (NodeId, Epoch),
 ) -> Result<(Arc<AgentServer>, HistoryParts), RunError> {
-    let files =
-        Bodies::open(&config.node.data_dir.join("bodies")).map_err(setup_error("bodies/"))?;
-    let bodies =
-        ReportedBodies::start(files).map_err(setup_error("the thread that writes bodies"))?;
+    let files = Bodies::open(&config.node.data_dir.join("bodies")).map_err(setup_error("bodies/"))?;
+    let bodies = ReportedBodies::start(files).map_err(setup_error("the thread that writes bodies"))?;
     let history = history::start(config, node, clock.clone()).map_err(setup_error("history/"))?;
     let now_ms = clock.boot_ms();
     let window = config.opamp.heartbeat_window;
@@ -343,10 +331,7 @@ fn build_server(
         consensus: log.consensus.clone(),
         clock,
         entropy: Entropy::system(),
-        proposer: Proposer {
-            node,
-            agents_max: config.agents.max,
-        },
+        proposer: Proposer { node, agents_max: config.agents.max },
         liveness: LocalLiveness::new(epoch, config.dispatch.ownership_ttl),
         renewals: Arc::new(log.consensus.clone()),
         settings,

@@ -39,10 +39,7 @@ impl DedicatedRuntime {
     fn start(mut builder: Builder, what: &'static str) -> Result<Self, RunError> {
         let runtime = builder.enable_all().build();
         let runtime = runtime.map_err(|source| RunError::File { what, source })?;
-        Ok(Self {
-            handle: runtime.handle().clone(),
-            runtime: Some(runtime),
-        })
+        Ok(Self { handle: runtime.handle().clone(), runtime: Some(runtime) })
     }
 
     pub(super) fn handle(&self) -> &Handle {

@@ -72,9 +72,7 @@ impl RunningLog {
         let rows = store.rows();
         let runtime = raft_runtime.handle().clone();
         let consensus = runtime
-            .spawn(async move {
-                Consensus::start(config, log, rows, clock, effects, Arc::new(ProposalMetrics)).await
-            })
+            .spawn(async move { Consensus::start(config, log, rows, clock, effects, Arc::new(ProposalMetrics)).await })
             .await
             .map_err(|source| RunError::Panicked { source })??;
         runtime.spawn(consensus.clone().drive_time());
@@ -86,10 +84,7 @@ impl RunningLog {
                 super::fatal("the replicated log failed", &reason);
             }
         });
-        Ok(Self {
-            consensus,
-            raft_runtime,
-        })
+        Ok(Self { consensus, raft_runtime })
     }
 
     /// Stops the log once all acknowledged entries are durable.
@@ -122,10 +117,7 @@ pub(super) fn consensus_config(
 ///
 /// # Errors
 /// Fails if the log belongs to another cluster or this node was removed.
-pub(super) async fn wait_for_cluster(
-    consensus: &Consensus,
-    bootstrap: Bootstrap,
-) -> Result<(), RunError> {
+pub(super) async fn wait_for_cluster(consensus: &Consensus, bootstrap: Bootstrap) -> Result<(), RunError> {
     let Some(expected_lineage) = bootstrap.identity.cluster else {
         return Ok(());
     };
@@ -135,10 +127,7 @@ pub(super) async fn wait_for_cluster(
         let (view, status) = (consensus.view(), consensus.status());
         let lineage = view.fleet.meta().lineage;
         if lineage != 0 && lineage != expected_lineage {
-            return Err(RunError::OtherCluster {
-                stored: expected_lineage,
-                found: lineage,
-            });
+            return Err(RunError::OtherCluster { stored: expected_lineage, found: lineage });
         }
         if view.fleet.is_removed(status.node) {
             return Err(RunError::Removed(status.node));
@@ -148,10 +137,7 @@ pub(super) async fn wait_for_cluster(
         }
         if waited >= warn_after {
             (waited, warn_after) = (Duration::ZERO, (warn_after * 2).min(WARNING_DELAY_MAX));
-            tracing::warn!(
-                applied = view.applied_index,
-                "this node has not heard from a leader yet"
-            );
+            tracing::warn!(applied = view.applied_index, "this node has not heard from a leader yet");
         }
         tokio::time::sleep(STARTUP_RETRY_DELAY).await;
         waited += STARTUP_RETRY_DELAY;
@@ -168,12 +154,7 @@ async fn record_downtime(consensus: &Consensus, node: NodeId) -> Result<(), RunE
         // The leader records the downtime as soon as a majority of the clocks agree.
         return Ok(());
     };
-    let outcome = propose_at_startup(
-        consensus,
-        node,
-        consensus.clock_proposal(true, correction_ms),
-    )
-    .await?;
+    let outcome = propose_at_startup(consensus, node, consensus.clock_proposal(true, correction_ms)).await?;
     if outcome == Outcome::Done {
         return Ok(());
     }
@@ -197,32 +178,19 @@ pub(super) async fn register(
     }
     if consensus.view().fleet.meta().lineage == 0 {
         let lineage = u128::from_be_bytes(entropy::bytes());
-        let outcome = propose_at_startup(
-            consensus,
-            node,
-            Proposal::Initialize(Initialize { lineage }),
-        )
-        .await?;
+        let outcome = propose_at_startup(consensus, node, Proposal::Initialize(Initialize { lineage })).await?;
         let already_founded = Outcome::Rejected(Rejection::AlreadyFounded);
         if outcome != Outcome::Done && outcome != already_founded {
             return Err(RunError::Refused(Box::new(outcome)));
         }
         let level = FEATURE_LEVEL;
-        propose_at_startup(
-            consensus,
-            node,
-            Proposal::SetFeatureLevel(SetFeatureLevel { level }),
-        )
-        .await?;
+        propose_at_startup(consensus, node, Proposal::SetFeatureLevel(SetFeatureLevel { level })).await?;
     }
     let proposal = Proposal::RegisterNode(RegisterNode {
         node,
         name: crate::cluster::node_name(config),
         version: env!("CARGO_PKG_VERSION").into(),
-        opamp_address: advertised_address(
-            config.opamp.advertise.as_deref(),
-            listeners.opamp_address,
-        ),
+        opamp_address: advertised_address(config.opamp.advertise.as_deref(), listeners.opamp_address),
         admin_address: listeners.admin_address.to_string().into(),
     });
     // Each registration starts a new epoch. The idempotency key keeps a delayed retry from registering a second time.
@@ -238,16 +206,9 @@ pub(super) async fn register(
 ///
 /// # Errors
 /// Fails if the file cannot be written.
-pub(super) fn store_lineage(
-    consensus: &Consensus,
-    bootstrap: Bootstrap,
-    data_dir: &Path,
-) -> Result<(), RunError> {
+pub(super) fn store_lineage(consensus: &Consensus, bootstrap: Bootstrap, data_dir: &Path) -> Result<(), RunError> {
     let lineage = consensus.view().fleet.meta().lineage;
-    let identity = NodeIdentity {
-        node: bootstrap.identity.node,
-        cluster: Some(lineage),
-    };
+    let identity = NodeIdentity { node: bootstrap.identity.node, cluster: Some(lineage) };
     if identity == bootstrap.identity {
         return Ok(());
     }
@@ -258,23 +219,14 @@ pub(super) fn store_lineage(
 ///
 /// # Errors
 /// Fails if the proposal is rejected or not committed.
-pub(super) async fn announce(
-    consensus: &Consensus,
-    peering: &Peering,
-    node: NodeId,
-) -> Result<(), RunError> {
+pub(super) async fn announce(consensus: &Consensus, peering: &Peering, node: NodeId) -> Result<(), RunError> {
     let Some(own_peer) = peering.own_peer(node).await else {
         return Ok(());
     };
     if consensus.view().fleet.peer(node).map(|peer| &**peer) == Some(&own_peer) {
         return Ok(());
     }
-    let outcome = propose_at_startup(
-        consensus,
-        node,
-        Proposal::PutPeer(PutPeer { peer: own_peer }),
-    )
-    .await?;
+    let outcome = propose_at_startup(consensus, node, Proposal::PutPeer(PutPeer { peer: own_peer })).await?;
     if outcome == Outcome::Done {
         return Ok(());
     }
@@ -298,12 +250,7 @@ pub(super) async fn publish_rollout_rules(
     if consensus.view().fleet.rollout_rules() == rules {
         return Ok(());
     }
-    let outcome = propose_at_startup(
-        consensus,
-        node,
-        Proposal::PutRolloutRules(PutRolloutRules { rules }),
-    )
-    .await?;
+    let outcome = propose_at_startup(consensus, node, Proposal::PutRolloutRules(PutRolloutRules { rules })).await?;
     if outcome == Outcome::Done {
         return Ok(());
     }
@@ -321,20 +268,10 @@ pub(super) async fn renew_admin_token(
     clock: &dyn Clock,
 ) -> Result<(), RunError> {
     let fleet = consensus.view().fleet.clone();
-    let token = admin_token::renew(
-        &config.node.data_dir,
-        node,
-        &fleet,
-        clock.wall_ms(),
-        entropy::bytes(),
-    )
-    .map_err(|source| RunError::File {
-        what: "the admin token",
-        source,
-    })?;
+    let token = admin_token::renew(&config.node.data_dir, node, &fleet, clock.wall_ms(), entropy::bytes())
+        .map_err(|source| RunError::File { what: "the admin token", source })?;
     let Some(token) = token else { return Ok(()) };
-    let outcome =
-        propose_at_startup(consensus, node, Proposal::PutToken(PutToken { token })).await?;
+    let outcome = propose_at_startup(consensus, node, Proposal::PutToken(PutToken { token })).await?;
     if outcome == Outcome::Done {
         return Ok(());
     }
@@ -344,11 +281,7 @@ pub(super) async fn renew_admin_token(
 /// Submits a proposal that is safe to apply twice, and retries after temporary failures.
 ///
 /// A cluster's only voter gives up after [`STARTUP_RETRIES_MAX`] retries. Any other node retries indefinitely.
-async fn propose_at_startup(
-    consensus: &Consensus,
-    node: NodeId,
-    proposal: Proposal,
-) -> Result<Outcome, RunError> {
+async fn propose_at_startup(consensus: &Consensus, node: NodeId, proposal: Proposal) -> Result<Outcome, RunError> {
     propose_with_retries(consensus, node, origin::of_node(node), proposal).await
 }
 
@@ -362,11 +295,7 @@ async fn propose_with_retries(
     loop {
         match consensus.propose(origin.clone(), proposal.clone()).await {
             Ok(committed) => return Ok(committed.outcome),
-            Err(
-                error @ (ProposeError::NotLeader { .. }
-                | ProposeError::OutcomeUnknown
-                | ProposeError::Overloaded),
-            ) => {
+            Err(error @ (ProposeError::NotLeader { .. } | ProposeError::OutcomeUnknown | ProposeError::Overloaded)) => {
                 let is_only_voter = consensus.status().voters == [node];
                 if is_only_voter && tries >= STARTUP_RETRIES_MAX {
                     return Err(error.into());

@@ -49,11 +49,7 @@ pub(super) struct UsageMeter {
 }
 
 impl UsageMeter {
-    pub(super) fn new(
-        config: &Config,
-        server: &Arc<AgentServer>,
-        history: &Arc<HistoryReader>,
-    ) -> Arc<Self> {
+    pub(super) fn new(config: &Config, server: &Arc<AgentServer>, history: &Arc<HistoryReader>) -> Arc<Self> {
         Arc::new(Self {
             config: config.clone(),
             server: server.clone(),
@@ -65,21 +61,14 @@ impl UsageMeter {
     /// Measures all members.
     pub(super) async fn measure_cluster(self: &Arc<Self>) -> ClusterUsage {
         let (own_id, view) = (self.history.node, self.server.consensus.view());
-        let others: Vec<Peer> = view
-            .fleet
-            .peers()
-            .filter(|peer| peer.id != own_id)
-            .map(|peer| (**peer).clone())
-            .collect();
+        let others: Vec<Peer> =
+            view.fleet.peers().filter(|peer| peer.id != own_id).map(|peer| (**peer).clone()).collect();
         let (local, remote) = tokio::join!(
             tokio::time::timeout(NODE_TIMEOUT, self.measure_local()),
             join_all(others.iter().map(|peer| self.measure_peer(peer)))
         );
-        let local = local
-            .ok()
-            .flatten()
-            .map(|usage| usage.readings)
-            .ok_or_else(|| "it could not be measured".to_owned());
+        let local =
+            local.ok().flatten().map(|usage| usage.readings).ok_or_else(|| "it could not be measured".to_owned());
         let remote = others.iter().map(|peer| peer.id).zip(remote);
         remote.chain([(own_id, local)]).collect()
     }
@@ -90,20 +79,14 @@ impl UsageMeter {
             return Err("it runs an older version".to_owned());
         }
         let sent_ms = self.server.clock.wall_ms();
-        let answer = self
-            .history
-            .peers
-            .request(peer.id, &PeerCall::Usage, NODE_TIMEOUT)
-            .await;
+        let answer = self.history.peers.request(peer.id, &PeerCall::Usage, NODE_TIMEOUT).await;
         let PeerAnswer::Usage(Some(mut usage)) = answer.map_err(|error| error.to_string())? else {
             return Err("it is starting or overloaded".to_owned());
         };
         // The peer read its clock during the call, so only a time before or after the call counts as skew.
         let ahead_ms = usage.wall_ms.saturating_sub(self.server.clock.wall_ms());
         let skew_ms = ahead_ms.max(sent_ms.saturating_sub(usage.wall_ms));
-        usage
-            .readings
-            .push(Reading::new("clock_skew", skew_ms / 1000, SKEW_SECONDS_MAX));
+        usage.readings.push(Reading::new("clock_skew", skew_ms / 1000, SKEW_SECONDS_MAX));
         Ok(usage.readings)
     }
 
@@ -114,71 +97,38 @@ impl UsageMeter {
         let task = self.runtime.spawn(async move {
             let connections = meter.postgres_connections().await;
             let _permit = permit;
-            Tasks::new()
-                .spawn_blocking(move || meter.readings().chain(connections).collect())
-                .await
+            Tasks::new().spawn_blocking(move || meter.readings().chain(connections).collect()).await
         });
         let readings = task.await.ok()?.ok()?;
-        Some(NodeUsage {
-            wall_ms: self.server.clock.wall_ms(),
-            readings,
-        })
+        Some(NodeUsage { wall_ms: self.server.clock.wall_ms(), readings })
     }
 
     /// Takes the local readings. Blocks, because it scans the fleet and reads files.
     fn readings(&self) -> impl Iterator<Item = Reading> + use<> {
         let (config, server) = (&self.config, &self.server);
         let (fleet, status) = (&server.consensus.view().fleet, server.consensus.status());
-        let sessions = fleet
-            .agent_records(None)
-            .filter_map(|agent| fleet.valid_session(agent));
-        let session_count = sessions
-            .filter(|session| session.node == status.node)
-            .count();
+        let sessions = fleet.agent_records(None).filter_map(|agent| fleet.valid_session(agent));
+        let session_count = sessions.filter(|session| session.node == status.node).count();
         let process = metrics_process::collector::collect();
-        let memory_max = memory_limits(Path::new("/"))
-            .into_iter()
-            .chain(config.node.memory_limit_bytes)
-            .min();
-        let disk = Disk::new(&config.node.data_dir, None)
-            .state()
-            .ok()
-            .map(|disk| {
-                let size = disk.used_bytes + disk.free_bytes;
-                (disk.used_bytes, size.saturating_sub(disk.watermark_bytes))
-            });
+        let memory_max = memory_limits(Path::new("/")).into_iter().chain(config.node.memory_limit_bytes).min();
+        let disk = Disk::new(&config.node.data_dir, None).state().ok().map(|disk| {
+            let size = disk.used_bytes + disk.free_bytes;
+            (disk.used_bytes, size.saturating_sub(disk.watermark_bytes))
+        });
         let report_lag_seconds = server.batches.lag_ms(server.clock.boot_ms()) / 1000;
         let entries_max = config.cluster.log.entries;
         // Each reading has a name and, if available, the amount used and its limit.
         let readings = [
-            (
-                "sessions",
-                Some((session_count as u64, config.opamp.max_connections.into())),
-            ),
-            (
-                "agents",
-                Some((fleet.agents_len() as u64, config.agents.max.into())),
-            ),
+            ("sessions", Some((session_count as u64, config.opamp.max_connections.into()))),
+            ("agents", Some((fleet.agents_len() as u64, config.agents.max.into()))),
             ("memory", process.resident_memory_bytes.zip(memory_max)),
             ("files", process.open_fds.zip(process.max_fds)),
-            (
-                "log",
-                entries_needed_by_slowest(&status, entries_max).zip(Some(entries_max)),
-            ),
+            ("log", entries_needed_by_slowest(&status, entries_max).zip(Some(entries_max))),
             ("disk", disk),
-            (
-                "report_lag",
-                Some((report_lag_seconds, REPORT_LAG_SECONDS_MAX)),
-            ),
-            (
-                "postgres_lag",
-                self.postgres_lag_seconds()
-                    .zip(Some(POSTGRES_LAG_SECONDS_MAX)),
-            ),
+            ("report_lag", Some((report_lag_seconds, REPORT_LAG_SECONDS_MAX))),
+            ("postgres_lag", self.postgres_lag_seconds().zip(Some(POSTGRES_LAG_SECONDS_MAX))),
         ];
-        readings.into_iter().filter_map(|(name, reading)| {
-            reading.map(|(used, limit)| Reading::new(name, used, limit))
-        })
+        readings.into_iter().filter_map(|(name, reading)| reading.map(|(used, limit)| Reading::new(name, used, limit)))
     }
 
     fn postgres_lag_seconds(&self) -> Option<u64> {
@@ -190,10 +140,7 @@ impl UsageMeter {
 
     async fn postgres_connections(&self) -> Option<Reading> {
         let query = self.history.postgres.as_ref()?.servers.max_connections();
-        let limit = tokio::time::timeout(POSTGRES_TIMEOUT, query)
-            .await
-            .ok()?
-            .ok()?;
+        let limit = tokio::time::timeout(POSTGRES_TIMEOUT, query).await.ok()?.ok()?;
         let status = self.server.consensus.status();
         let nodes = (status.voters.len() + status.learners.len()) as u64;
         let used = nodes * u64::from(self.config.postgres.max_pool_size);
@@ -207,11 +154,7 @@ fn entries_needed_by_slowest(status: &RaftStatus, entries_max: u64) -> Option<u6
     let needed = status.last_log_index.saturating_sub(slowest);
     // The log's size limit can cause a purge before `entries_max` is reached. If the slowest member needs a purged
     // entry, report the limit as reached.
-    Some(if slowest < status.purged_index {
-        needed.max(entries_max)
-    } else {
-        needed
-    })
+    Some(if slowest < status.purged_index { needed.max(entries_max) } else { needed })
 }
 
 /// Returns every limit on this process's memory, in bytes: the machine's total memory, and the limits of the process's
@@ -219,9 +162,7 @@ fn entries_needed_by_slowest(status: &RaftStatus, entries_max: u64) -> Option<u6
 fn memory_limits(root: &Path) -> Vec<u64> {
     let read = |path: &Path| fs::read_to_string(root.join(path)).unwrap_or_default();
     let parse_number = |text: &str| text.split_whitespace().next()?.parse::<u64>().ok();
-    let machine_kib = read("proc/meminfo".as_ref())
-        .strip_prefix("MemTotal:")
-        .and_then(parse_number);
+    let machine_kib = read("proc/meminfo".as_ref()).strip_prefix("MemTotal:").and_then(parse_number);
     let mut limits = Vec::from_iter(machine_kib.map(|kib| kib * 1024));
     for line in read("proc/self/cgroup".as_ref()).lines() {
         let (mount, file, group) = match line.split_once(":/") {
@@ -233,10 +174,7 @@ fn memory_limits(root: &Path) -> Vec<u64> {
             Some(_) | None => continue,
         };
         let groups = Path::new(group).ancestors();
-        limits.extend(
-            groups
-                .filter_map(|group| parse_number(&read(&Path::new(mount).join(group).join(file)))),
-        );
+        limits.extend(groups.filter_map(|group| parse_number(&read(&Path::new(mount).join(group).join(file)))));
     }
     limits
 }

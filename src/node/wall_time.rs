@@ -47,16 +47,12 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         }
         let is_new_term = recorded_term != Some(status.term);
         let now_ms = server.clock.boot_ms();
-        let is_fresh = |(queried_ms, _): &(u64, i64)| {
-            now_ms.saturating_sub(*queried_ms) < CLOCK_QUERY_PERIOD_MS
-        };
+        let is_fresh = |(queried_ms, _): &(u64, i64)| now_ms.saturating_sub(*queried_ms) < CLOCK_QUERY_PERIOD_MS;
         let cached_correction = clock_correction.filter(is_fresh).filter(|_| !is_new_term);
         if cached_correction.is_none() {
             let clocks = server.consensus.clocks().await;
             log_wrong_clocks(&clocks, &mut logged_nodes);
-            clock_correction = clocks
-                .correction_ms
-                .map(|correction_ms| (now_ms, correction_ms));
+            clock_correction = clocks.correction_ms.map(|correction_ms| (now_ms, correction_ms));
         }
         let Some((_, correction_ms)) = clock_correction else {
             continue;
@@ -111,11 +107,7 @@ mod tests {
 
     #[test]
     fn a_stable_offset_is_not_recorded_again() {
-        let recorded = Downtime {
-            total_ms: 0,
-            wall_ms: 1_000_000,
-            at_ms: 5_000,
-        };
+        let recorded = Downtime { total_ms: 0, wall_ms: 1_000_000, at_ms: 5_000 };
         // The arguments are fleet time and wall time. The recorded offset is 995 000 ms, with a tolerance of 1 000 ms.
         assert!(!has_drifted(recorded, 5_000, 1_000_000));
         assert!(!has_drifted(recorded, 9_005_000, 10_000_900));

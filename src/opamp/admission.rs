@@ -48,8 +48,7 @@ impl Admission {
             is_memory_low: false,
             accept_budget: u64::from(rate_per_second.max(1)) * CONNECTION_COST,
             backlog: 0,
-            refusal_budget: (u64::from(rate_per_second) * CONNECTION_COST / REFUSAL_DIVISOR)
-                .max(CONNECTION_COST),
+            refusal_budget: (u64::from(rate_per_second) * CONNECTION_COST / REFUSAL_DIVISOR).max(CONNECTION_COST),
             suspect_budget: suspect_budget_max(rate_per_second),
             last_refill_ms: now_ms,
         }
@@ -72,9 +71,7 @@ impl Admission {
         // Spread retries over 1.5 times the time needed to admit the backlog.
         let spread_ms = self.backlog.saturating_mul(3) / (2 * rate);
         let wait_ms = 1000 + random % (spread_ms + 1);
-        Err(Overloaded {
-            retry_after_seconds: wait_ms.div_ceil(1000),
-        })
+        Err(Overloaded { retry_after_seconds: wait_ms.div_ceil(1000) })
     }
 
     /// Takes one TLS handshake from the budget for refused clients. Returns `false` if that budget is exhausted.
@@ -131,13 +128,9 @@ impl Admission {
         let burst = u64::from(self.rate_per_second) * CONNECTION_COST;
         self.accept_budget = self.accept_budget.saturating_add(refill_amount).min(burst);
         self.backlog = self.backlog.saturating_sub(refill_amount);
-        let refusal_budget = self
-            .refusal_budget
-            .saturating_add(refill_amount / REFUSAL_DIVISOR);
+        let refusal_budget = self.refusal_budget.saturating_add(refill_amount / REFUSAL_DIVISOR);
         self.refusal_budget = refusal_budget.min((burst / REFUSAL_DIVISOR).max(CONNECTION_COST));
-        let suspect_budget = self
-            .suspect_budget
-            .saturating_add(refill_amount / SUSPECT_DIVISOR);
+        let suspect_budget = self.suspect_budget.saturating_add(refill_amount / SUSPECT_DIVISOR);
         self.suspect_budget = suspect_budget.min(suspect_budget_max(self.rate_per_second));
     }
 }
@@ -165,9 +158,8 @@ mod tests {
         let mut admission = Admission::new(usize::MAX, 100, 0);
         let burst = (0..1000).filter(|_| admission.admit(0, 0).is_ok()).count();
         assert_eq!(burst, 100);
-        let in_next_second: usize = (1..=1000)
-            .map(|ms| (0..10).filter(|_| admission.admit(ms, 0).is_ok()).count())
-            .sum();
+        let in_next_second: usize =
+            (1..=1000).map(|ms| (0..10).filter(|_| admission.admit(ms, 0).is_ok()).count()).sum();
         assert_eq!(in_next_second, 100);
     }
 
@@ -177,19 +169,14 @@ mod tests {
         let mut random = 1_u64;
         let mut waits = std::collections::BTreeMap::<u64, u32>::new();
         for _ in 0..18_000 {
-            random = random
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1);
+            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             if let Err(refusal) = admission.admit(0, random >> 16) {
                 assert!(refusal.retry_after_seconds >= 1);
                 *waits.entry(refusal.retry_after_seconds).or_default() += 1;
             }
         }
         // The 16 000 refused clients need 8 s at 2 000 per second. The longest delay is at most 1 s + 1.5 * 8 s.
-        let longest_wait = *waits
-            .keys()
-            .next_back()
-            .expect("at least one client should be refused");
+        let longest_wait = *waits.keys().next_back().expect("at least one client should be refused");
         assert!((9..=13).contains(&longest_wait), "{waits:?}");
         // Later refusals are spread over a longer period, so no single second gets most of the retries.
         assert!(waits.values().all(|count| *count < 6000), "{waits:?}");
@@ -198,18 +185,12 @@ mod tests {
     #[test]
     fn refusal_handshakes_are_limited_to_half_the_accept_rate() {
         let mut admission = Admission::new(usize::MAX, 100, 0);
-        let count_allowed = |admission: &mut Admission, ms| {
-            (0..1000)
-                .filter(|_| admission.try_refusal_handshake(ms))
-                .count()
-        };
+        let count_allowed =
+            |admission: &mut Admission, ms| (0..1000).filter(|_| admission.try_refusal_handshake(ms)).count();
         assert_eq!(count_allowed(&mut admission, 0), 50);
         assert_eq!(count_allowed(&mut admission, 100), 5);
         assert_eq!(count_allowed(&mut admission, 60_000), 50);
-        assert!(
-            Admission::new(1, 1, 0).try_refusal_handshake(1000),
-            "even the lowest rate allows one handshake"
-        );
+        assert!(Admission::new(1, 1, 0).try_refusal_handshake(1000), "even the lowest rate allows one handshake");
     }
 
     #[test]
@@ -230,11 +211,6 @@ mod tests {
     #[test]
     fn retry_delay_is_short_without_a_backlog() {
         let mut admission = Admission::new(0, 2000, 0);
-        assert_eq!(
-            admission
-                .admit(0, u64::MAX)
-                .map_err(|r| r.retry_after_seconds <= 2),
-            Err(true)
-        );
+        assert_eq!(admission.admit(0, u64::MAX).map_err(|r| r.retry_after_seconds <= 2), Err(true));
     }
 }

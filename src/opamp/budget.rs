@@ -37,11 +37,7 @@ impl MemoryBudget {
         let bytes = largest.saturating_mul(4).max(BUDGET_BYTES_MIN);
         let total_units = u32::try_from(bytes / UNIT_BYTES).unwrap_or(u32::MAX >> 4);
         let permits = usize::try_from(total_units).unwrap_or(Semaphore::MAX_PERMITS);
-        Self {
-            units: Arc::new(Semaphore::new(permits)),
-            overdraft: Arc::new(Semaphore::new(1)),
-            total_units,
-        }
+        Self { units: Arc::new(Semaphore::new(permits)), overdraft: Arc::new(Semaphore::new(1)), total_units }
     }
 
     /// Creates an empty reservation for a new message.
@@ -72,20 +68,14 @@ impl Reservation {
         if bytes <= LARGE_BYTES {
             return Poll::Ready(());
         }
-        let wanted_units = u32::try_from(bytes.div_ceil(UNIT_BYTES))
-            .unwrap_or(u32::MAX)
-            .min(self.total_units);
-        let reserved_units = self.held_permit.as_ref().map_or(0, |permit| {
-            u32::try_from(permit.num_permits()).unwrap_or(u32::MAX)
-        });
+        let wanted_units = u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX).min(self.total_units);
+        let reserved_units =
+            self.held_permit.as_ref().map_or(0, |permit| u32::try_from(permit.num_permits()).unwrap_or(u32::MAX));
         if wanted_units <= reserved_units || self.overdraft_permit.is_some() {
             return Poll::Ready(());
         }
         // The semaphores are never closed.
-        match self
-            .budget
-            .poll_acquire_many(cx, wanted_units - reserved_units)
-        {
+        match self.budget.poll_acquire_many(cx, wanted_units - reserved_units) {
             Poll::Ready(Some(more)) => match &mut self.held_permit {
                 Some(permit) => permit.merge(more),
                 None => self.held_permit = Some(more),
@@ -124,11 +114,8 @@ mod tests {
                 reservation.reserve(64 * 1024 * 1024).await;
             });
         }
-        let all_granted =
-            async { while futures_util::StreamExt::next(&mut growing).await.is_some() {} };
-        tokio::time::timeout(Duration::from_secs(5), all_granted)
-            .await
-            .expect("every reservation should be granted");
+        let all_granted = async { while futures_util::StreamExt::next(&mut growing).await.is_some() {} };
+        tokio::time::timeout(Duration::from_secs(5), all_granted).await.expect("every reservation should be granted");
         assert_eq!(budget.units.available_permits(), 256 * 1024);
     }
 
@@ -140,20 +127,12 @@ mod tests {
         let mut small = budget.reservation();
         small.reserve(LARGE_BYTES).await;
         let mut large = budget.reservation();
-        let attempt =
-            tokio::time::timeout(Duration::from_millis(20), large.reserve(LARGE_BYTES + 1));
+        let attempt = tokio::time::timeout(Duration::from_millis(20), large.reserve(LARGE_BYTES + 1));
         assert!(attempt.await.is_err());
         drop(whole_budget);
         large.reserve(LARGE_BYTES + 1).await;
         large.reserve(10 * 1024 * 1024).await;
-        let held_permit = large
-            .held_permit
-            .as_ref()
-            .map(OwnedSemaphorePermit::num_permits);
-        assert_eq!(
-            held_permit,
-            Some(10 * 1024),
-            "a growing message reserves only its latest size"
-        );
+        let held_permit = large.held_permit.as_ref().map(OwnedSemaphorePermit::num_permits);
+        assert_eq!(held_permit, Some(10 * 1024), "a growing message reserves only its latest size");
     }
 }

@@ -98,10 +98,7 @@ pub(super) enum GunzipError {
 pub(super) fn gunzip(compressed: &[u8], limit: usize) -> Result<Bytes, GunzipError> {
     let read_limit = u64::try_from(limit).unwrap_or(u64::MAX).saturating_add(1);
     let mut body = Vec::with_capacity(compressed.len().saturating_mul(2).min(limit));
-    MultiGzDecoder::new(compressed)
-        .take(read_limit)
-        .read_to_end(&mut body)
-        .map_err(|_| GunzipError::Broken)?;
+    MultiGzDecoder::new(compressed).take(read_limit).read_to_end(&mut body).map_err(|_| GunzipError::Broken)?;
     if body.len() > limit {
         return Err(GunzipError::TooLarge);
     }
@@ -110,8 +107,7 @@ pub(super) fn gunzip(compressed: &[u8], limit: usize) -> Result<Bytes, GunzipErr
 
 /// Compresses a reply. On `None`, the caller sends it uncompressed.
 pub(super) fn gzip(body: &[u8]) -> Option<Bytes> {
-    let mut compressed =
-        GzEncoder::new(Vec::with_capacity(body.len() / 2 + 32), Compression::fast());
+    let mut compressed = GzEncoder::new(Vec::with_capacity(body.len() / 2 + 32), Compression::fast());
     compressed.write_all(body).ok()?;
     compressed.finish().ok().map(Bytes::from)
 }
@@ -165,11 +161,7 @@ mod tests {
             (&["gzip;q=high"], false),
             (&[""], false),
         ] {
-            assert_eq!(
-                accepts_gzip(&headers(ACCEPT_ENCODING, values)),
-                expected,
-                "{values:?}"
-            );
+            assert_eq!(accepts_gzip(&headers(ACCEPT_ENCODING, values)), expected, "{values:?}");
         }
     }
 
@@ -178,15 +170,9 @@ mod tests {
         let body = vec![42; 100_000];
         let compressed = gzip(&body).expect("the body should compress");
         assert!(compressed.len() < 1000);
-        assert_eq!(
-            gunzip(&compressed, 100_000).expect("the body should decompress"),
-            body
-        );
+        assert_eq!(gunzip(&compressed, 100_000).expect("the body should decompress"), body);
         assert_eq!(gunzip(&compressed, 99_999), Err(GunzipError::TooLarge));
-        assert_eq!(
-            gunzip(&compressed[..compressed.len() - 1], 100_000),
-            Err(GunzipError::Broken)
-        );
+        assert_eq!(gunzip(&compressed[..compressed.len() - 1], 100_000), Err(GunzipError::Broken));
         assert_eq!(gunzip(b"junk", 100_000), Err(GunzipError::Broken));
         assert_eq!(gunzip(b"", 100_000), Err(GunzipError::Broken));
     }

@@ -90,11 +90,7 @@ pub trait AgentHandler: Send + Sync + 'static {
     ///
     /// # Errors
     /// Fails if a token is required and the request has no valid one.
-    fn authenticate(
-        &self,
-        client: IpAddr,
-        headers: &HeaderMap,
-    ) -> Result<Option<Arc<str>>, AuthFailure>;
+    fn authenticate(&self, client: IpAddr, headers: &HeaderMap) -> Result<Option<Arc<str>>, AuthFailure>;
 
     /// Whether the client recently failed to authenticate several times.
     fn is_suspect(&self, client: IpAddr) -> bool;
@@ -109,11 +105,7 @@ pub trait AgentHandler: Send + Sync + 'static {
     ///
     /// # Errors
     /// Fails if the poll cannot be served now and the client should retry.
-    fn poll(
-        &self,
-        client: ClientInfo,
-        body: Bytes,
-    ) -> impl Future<Output = Result<MessageReply, RetryAfter>> + Send;
+    fn poll(&self, client: ClientInfo, body: Bytes) -> impl Future<Output = Result<MessageReply, RetryAfter>> + Send;
 
     /// Reports that a poll was refused with the retry delay `wait`. `uid` is the instance UID from the request header.
     fn poll_deferred(&self, uid: &str, wait: Duration);

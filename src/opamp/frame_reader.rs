@@ -83,13 +83,9 @@ impl<S> FrameReader<S> {
             let payload = usize::try_from(payload_len(header)?).ok()?;
             header_len(header)?.checked_add(payload)
         };
-        let is_final = header
-            .first()
-            .is_some_and(|first_byte| first_byte & FIN != 0);
+        let is_final = header.first().is_some_and(|first_byte| first_byte & FIN != 0);
         let is_at_frame_start = matches!(self.frame, FramePosition::Header(_, 0));
-        is_at_frame_start
-            && is_final
-            && frame_bytes().is_some_and(|bytes| bytes <= self.read_ahead.len())
+        is_at_frame_start && is_final && frame_bytes().is_some_and(|bytes| bytes <= self.read_ahead.len())
     }
 
     /// Whether a message has begun and not ended.
@@ -173,9 +169,7 @@ impl<S> FrameReader<S> {
             return Poll::Ready(());
         }
         let budget = &self.budget;
-        let reservation = self
-            .reservation
-            .get_or_insert_with(|| Box::new(budget.reservation()));
+        let reservation = self.reservation.get_or_insert_with(|| Box::new(budget.reservation()));
         let reserved = reservation.poll_reserve(self.message_bytes, cx);
         self.is_waiting_for_budget = reserved.is_pending();
         reserved
@@ -268,11 +262,7 @@ impl<S: AsyncRead + Unpin> FrameReader<S> {
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for FrameReader<S> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
         ready!(this.poll_budget(cx));
         if !this.read_ahead.is_empty() {
@@ -297,11 +287,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for FrameReader<S> {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for FrameReader<S> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &[u8],
-    ) -> Poll<io::Result<usize>> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
 

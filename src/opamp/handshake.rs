@@ -5,9 +5,7 @@
 
 use base64::Engine;
 use bytes::Bytes;
-use http::header::{
-    CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION, UPGRADE,
-};
+use http::header::{CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION, UPGRADE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, Version};
 use http_body_util::Full;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
@@ -36,14 +34,9 @@ impl UpgradeError {
         match self {
             Self::Invalid(why) => reply::text(StatusCode::BAD_REQUEST, why),
             Self::Version => {
-                let mut response = reply::text(
-                    StatusCode::UPGRADE_REQUIRED,
-                    "`Sec-WebSocket-Version: 13` is missing",
-                );
+                let mut response = reply::text(StatusCode::UPGRADE_REQUIRED, "`Sec-WebSocket-Version: 13` is missing");
                 let version = HeaderValue::from_static(VERSION);
-                response
-                    .headers_mut()
-                    .insert(SEC_WEBSOCKET_VERSION, version);
+                response.headers_mut().insert(SEC_WEBSOCKET_VERSION, version);
                 response
             }
         }
@@ -57,9 +50,7 @@ impl UpgradeError {
 pub(super) fn accept<B>(request: &http::Request<B>) -> Result<Response<Full<Bytes>>, UpgradeError> {
     let headers = request.headers();
     if request.method() != Method::GET || request.version() != Version::HTTP_11 {
-        return Err(UpgradeError::Invalid(
-            "a WebSocket is opened by GET over HTTP/1.1",
-        ));
+        return Err(UpgradeError::Invalid("a WebSocket is opened by GET over HTTP/1.1"));
     }
     if !has_token(headers, &CONNECTION, "upgrade") {
         return Err(UpgradeError::Invalid("`Connection: Upgrade` is missing"));
@@ -72,9 +63,7 @@ pub(super) fn accept<B>(request: &http::Request<B>) -> Result<Response<Full<Byte
     let accept_key = key
         .filter(|key| is_valid_key(key))
         .and_then(|key| HeaderValue::from_str(&derive_accept_key(key)).ok())
-        .ok_or(UpgradeError::Invalid(
-            "`Sec-WebSocket-Key` is not 16 bytes in base64",
-        ))?;
+        .ok_or(UpgradeError::Invalid("`Sec-WebSocket-Key` is not 16 bytes in base64"))?;
     let mut response = Response::new(Full::default());
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
     let headers = response.headers_mut();
@@ -94,9 +83,7 @@ fn has_token(headers: &HeaderMap, name: &HeaderName, token: &str) -> bool {
 }
 
 fn is_valid_key(key: &[u8]) -> bool {
-    base64::prelude::BASE64_STANDARD
-        .decode(key)
-        .is_ok_and(|nonce| nonce.len() == 16)
+    base64::prelude::BASE64_STANDARD.decode(key).is_ok_and(|nonce| nonce.len() == 16)
 }
 
 #[cfg(test)]
@@ -126,10 +113,7 @@ mod tests {
     fn accept_key_matches_the_rfc_example() {
         let response = accept(&request(|_| {})).expect("the upgrade should be accepted");
         let accept_key = response.headers().get(SEC_WEBSOCKET_ACCEPT);
-        assert_eq!(
-            accept_key.map(HeaderValue::as_bytes),
-            Some(&b"s3pPLMBiTxaQ9kYGzzhZRbK+xOo="[..])
-        );
+        assert_eq!(accept_key.map(HeaderValue::as_bytes), Some(&b"s3pPLMBiTxaQ9kYGzzhZRbK+xOo="[..]));
         assert!(!response.headers().contains_key("sec-websocket-extensions"));
     }
 
@@ -145,9 +129,6 @@ mod tests {
         assert_eq!(status(set("sec-websocket-key", "short")), 400);
         assert_eq!(status(set("connection", "close")), 400);
         assert_eq!(status(|request| *request.method_mut() = Method::POST), 400);
-        assert_eq!(
-            status(|request| *request.version_mut() = Version::HTTP_10),
-            400
-        );
+        assert_eq!(status(|request| *request.version_mut() = Version::HTTP_10), 400);
     }
 }

@@ -15,8 +15,7 @@ use super::admission::{Admission, Overloaded};
 use super::budget::MemoryBudget;
 use super::exchange::AgentHandler;
 use super::limits::{
-    DRAIN_SHARE, FIRST_REQUEST_TIMEOUT_BUSY, HEADER_BYTES_MAX, KEEP_ALIVE, OpampLimits,
-    PENDING_BUSY, PENDING_MAX,
+    DRAIN_SHARE, FIRST_REQUEST_TIMEOUT_BUSY, HEADER_BYTES_MAX, KEEP_ALIVE, OpampLimits, PENDING_BUSY, PENDING_MAX,
 };
 use super::malformed::{MalformedLimiter, PerClientLimiter};
 use super::{memory, route};
@@ -50,11 +49,7 @@ pub(super) struct OpampListener<A> {
 impl<A: AgentHandler> OpampListener<A> {
     fn new(handler: A, acceptor: ConnectionAcceptor, config: &Config, tasks: &Tasks) -> Self {
         let limits = OpampLimits::from_config(config);
-        let admission = Admission::new(
-            limits.connections_max,
-            limits.accept_rate,
-            SystemClock.boot_ms(),
-        );
+        let admission = Admission::new(limits.connections_max, limits.accept_rate, SystemClock.boot_ms());
         Self {
             handler,
             budget: MemoryBudget::new(limits.message_bytes_max),
@@ -73,20 +68,16 @@ impl<A: AgentHandler> OpampListener<A> {
     pub(super) fn drain_delay(&self) -> Duration {
         let open = u64::try_from(self.admission.lock().open_connections()).unwrap_or(u64::MAX);
         let reconnects_per_second = u64::from((self.limits.accept_rate / 2).max(1));
-        let time_to_readmit =
-            Duration::from_millis(open.saturating_mul(1000) / reconnects_per_second);
+        let time_to_readmit = Duration::from_millis(open.saturating_mul(1000) / reconnects_per_second);
         let spread_max = self.limits.drain.mul_f64(DRAIN_SHARE);
-        let spread_ms =
-            u64::try_from(time_to_readmit.min(spread_max).as_millis()).unwrap_or(u64::MAX);
+        let spread_ms = u64::try_from(time_to_readmit.min(spread_max).as_millis()).unwrap_or(u64::MAX);
         Duration::from_millis(entropy::number() % spread_ms.saturating_add(1))
     }
 
     fn admit(self: &Arc<Self>) -> Result<AdmissionPermit<A>, Overloaded> {
         let now_ms = SystemClock.boot_ms();
         self.admission.lock().admit(now_ms, entropy::number())?;
-        Ok(AdmissionPermit {
-            shared: self.clone(),
-        })
+        Ok(AdmissionPermit { shared: self.clone() })
     }
 
     /// Decides admission before the TLS handshake. Returns `None` to close the connection without a handshake.
@@ -101,12 +92,7 @@ impl<A: AgentHandler> OpampListener<A> {
         }
         match self.admit() {
             Ok(permit) => Some(AdmissionState::Admitted(Arc::new(permit))),
-            Err(refusal)
-                if self
-                    .admission
-                    .lock()
-                    .try_refusal_handshake(SystemClock.boot_ms()) =>
-            {
+            Err(refusal) if self.admission.lock().try_refusal_handshake(SystemClock.boot_ms()) => {
                 Some(AdmissionState::Refused(refusal))
             }
             Err(_) => None,
@@ -197,9 +183,7 @@ impl<A: AgentHandler> HttpConnection<A> {
 
     /// Returns the client address of a request with these headers.
     pub(super) fn client(&self, headers: &HeaderMap) -> IpAddr {
-        self.shared
-            .acceptor
-            .client_address(self.source_address, headers)
+        self.shared.acceptor.client_address(self.source_address, headers)
     }
 
     /// Records a malformed message and returns the delay for its reply. Clients behind a proxy are throttled
@@ -254,15 +238,8 @@ fn on_accept<A: AgentHandler>(shared: &Arc<OpampListener<A>>, stream: TcpStream,
         timeout if is_busy => timeout.min(FIRST_REQUEST_TIMEOUT_BUSY),
         timeout => timeout,
     };
-    let new_connection = NewConnection {
-        slot,
-        stream,
-        peer,
-        timeout,
-    };
-    shared
-        .tasks
-        .spawn(wait_for_first_byte(shared.clone(), new_connection));
+    let new_connection = NewConnection { slot, stream, peer, timeout };
+    shared.tasks.spawn(wait_for_first_byte(shared.clone(), new_connection));
 }
 
 /// An accepted connection that has not sent any data.
@@ -275,15 +252,9 @@ struct NewConnection {
 }
 
 /// Waits for the first byte before allocating any TLS or HTTP state.
-async fn wait_for_first_byte<A: AgentHandler>(
-    shared: Arc<OpampListener<A>>,
-    new_connection: NewConnection,
-) {
+async fn wait_for_first_byte<A: AgentHandler>(shared: Arc<OpampListener<A>>, new_connection: NewConnection) {
     let stopping = shared.tasks.stopping();
-    let mut deadline = pin!(first_request_deadline(
-        new_connection.timeout,
-        &new_connection.slot
-    ));
+    let mut deadline = pin!(first_request_deadline(new_connection.timeout, &new_connection.slot));
     let mut first_byte = [0];
     tokio::select! {
         // Peek instead of awaiting readiness, because Tokio initially reports a new stream as readable. Errors surface
@@ -301,10 +272,7 @@ async fn wait_for_first_byte<A: AgentHandler>(
 }
 
 /// Completes when the first request times out or the slot is reclaimed.
-fn first_request_deadline(
-    timeout: Duration,
-    slot: &ConnectionSlot,
-) -> impl Future<Output = CutReason> + use<> {
+fn first_request_deadline(timeout: Duration, slot: &ConnectionSlot) -> impl Future<Output = CutReason> + use<> {
     let evicted = slot.evicted();
     async move {
         tokio::select! {
@@ -320,12 +288,7 @@ async fn handshake<A: AgentHandler>(
     new_connection: NewConnection,
     mut deadline: Pin<&mut impl Future<Output = CutReason>>,
 ) {
-    let NewConnection {
-        slot,
-        stream,
-        peer,
-        timeout,
-    } = new_connection;
+    let NewConnection { slot, stream, peer, timeout } = new_connection;
     let full_timeout = shared.limits.request_timeout;
     let (mut admission, tls_started) = (AdmissionState::Undecided, AtomicBool::new(false));
     let establishing = shared.acceptor.establish(stream, peer, |client| {
@@ -355,20 +318,12 @@ async fn handshake<A: AgentHandler>(
     // If admission has been decided, the first request gets the full timeout, counted from the end of the handshake.
     let restarted_deadline = match &admission {
         AdmissionState::Undecided => None,
-        AdmissionState::Admitted(_) | AdmissionState::Refused(_) => {
-            Some(first_request_deadline(full_timeout, &slot))
-        }
+        AdmissionState::Admitted(_) | AdmissionState::Refused(_) => Some(first_request_deadline(full_timeout, &slot)),
     };
     let connection = Arc::new(HttpConnection {
         source_address: accepted.client,
-        number: shared
-            .next_connection_number
-            .fetch_add(1, Ordering::Relaxed),
-        state: Mutex::new(HttpState {
-            slot: Some(slot),
-            admission,
-            limiter: MalformedLimiter::default(),
-        }),
+        number: shared.next_connection_number.fetch_add(1, Ordering::Relaxed),
+        state: Mutex::new(HttpState { slot: Some(slot), admission, limiter: MalformedLimiter::default() }),
         shared,
     });
     match restarted_deadline {
@@ -402,9 +357,9 @@ fn failure_log_text(why: &AcceptError) -> Option<&'static str> {
         AcceptError::ProxyHeader => Some("its PROXY header is broken"),
         AcceptError::NotTls => Some("it does not use TLS, but opamp.tls is set"),
         AcceptError::UntrustedClient(_) => Some("its client certificate is missing or not trusted"),
-        AcceptError::Handshake(error) if is_tls_alert(error) => Some(
-            "it ended the TLS handshake: it may not trust the authority of this node's certificate",
-        ),
+        AcceptError::Handshake(error) if is_tls_alert(error) => {
+            Some("it ended the TLS handshake: it may not trust the authority of this node's certificate")
+        }
         AcceptError::Handshake(_) | AcceptError::Overloaded | AcceptError::Closed(_) => None,
     }
 }

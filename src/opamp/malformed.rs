@@ -26,9 +26,7 @@ impl MalformedLimiter {
     /// Records a malformed message and returns the delay for its reply, in milliseconds.
     pub(super) fn record(&mut self, now_ms: u64) -> u64 {
         self.refilled_at_ms = self.refilled_at_ms.max(now_ms) + DELAY_PER_MESSAGE_MS;
-        self.refilled_at_ms
-            .saturating_sub(now_ms)
-            .saturating_sub(BURST * DELAY_PER_MESSAGE_MS)
+        self.refilled_at_ms.saturating_sub(now_ms).saturating_sub(BURST * DELAY_PER_MESSAGE_MS)
     }
 }
 
@@ -43,15 +41,12 @@ impl PerClientLimiter {
     /// Records a client's malformed message and returns the delay for its reply, in milliseconds.
     pub(super) fn record(&mut self, client: IpAddr, now_ms: u64) -> u64 {
         if self.clients.len() >= CLIENTS_MAX && !self.clients.contains_key(&client) {
-            self.clients
-                .retain(|_, limiter| limiter.refilled_at_ms > now_ms);
+            self.clients.retain(|_, limiter| limiter.refilled_at_ms > now_ms);
         }
         let limiter = if self.clients.len() < CLIENTS_MAX {
             self.clients.entry(client).or_default()
         } else {
-            self.clients
-                .get_mut(&client)
-                .unwrap_or(&mut self.shared_limiter)
+            self.clients.get_mut(&client).unwrap_or(&mut self.shared_limiter)
         };
         limiter.record(now_ms)
     }
@@ -74,10 +69,7 @@ mod tests {
             client_limiters.record(client(number), 0);
         }
         assert_eq!(client_limiters.clients.len(), CLIENTS_MAX);
-        assert!(
-            client_limiters.record(client(30_000), 0) > 0,
-            "untracked clients should share one limiter"
-        );
+        assert!(client_limiters.record(client(30_000), 0) > 0, "untracked clients should share one limiter");
         assert!(client_limiters.record(client(1), 0) > 0, "still tracked");
         assert_eq!(client_limiters.record(client(30_000), 60_000), 0);
         assert_eq!(client_limiters.clients.len(), 1);
@@ -90,10 +82,7 @@ mod tests {
             assert_eq!(limiter.record(1_000), 0);
         }
         assert_eq!(limiter.record(1_000), DELAY_PER_MESSAGE_MS);
-        assert_eq!(
-            limiter.record(1_000 + DELAY_PER_MESSAGE_MS),
-            DELAY_PER_MESSAGE_MS
-        );
+        assert_eq!(limiter.record(1_000 + DELAY_PER_MESSAGE_MS), DELAY_PER_MESSAGE_MS);
         assert_eq!(limiter.record(60_000), 0, "the budget refills");
     }
 }

@@ -53,11 +53,7 @@ pub(super) fn watch(limit_bytes: u64, tasks: &Tasks, on_change: impl Fn(bool) + 
 }
 
 fn is_low(used_bytes: u64, limit_bytes: u64, was_low: bool) -> bool {
-    let percent = if was_low {
-        RECOVERED_PERCENT
-    } else {
-        LOW_PERCENT
-    };
+    let percent = if was_low { RECOVERED_PERCENT } else { LOW_PERCENT };
     used_bytes > limit_bytes / 100 * percent
 }
 
@@ -66,9 +62,7 @@ fn is_low(used_bytes: u64, limit_bytes: u64, was_low: bool) -> bool {
 /// `metrics_process` reports the same value, but it also counts open files, which is slow with many sockets.
 fn resident_bytes() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     let kibibytes: u64 = line.split_whitespace().next()?.parse().ok()?;
     Some(kibibytes * 1024)
 }

@@ -20,7 +20,6 @@ mod wakeup_filter;
 mod websocket;
 
 pub use exchange::{
-    AgentConnection, AgentHandler, AuthFailure, ClientInfo, CloseReason, MessageReply, Push,
-    RetryAfter,
+    AgentConnection, AgentHandler, AuthFailure, ClientInfo, CloseReason, MessageReply, Push, RetryAfter,
 };
 pub use listener::serve;

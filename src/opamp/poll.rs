@@ -38,18 +38,11 @@ pub(super) async fn respond<A: AgentHandler>(
     if response.bytes.len() > shared.limits.message_bytes_max {
         // The handler should never exceed the limit. If it does, drop the reply.
         count_rejected(RejectReason::Oversize);
-        tracing::error!(
-            bytes = response.bytes.len(),
-            "a reply beyond the limit was not sent"
-        );
+        tracing::error!(bytes = response.bytes.len(), "a reply beyond the limit was not sent");
         let status = StatusCode::SERVICE_UNAVAILABLE;
         return (reply::text(status, "the reply is too large"), false);
     }
-    let compressed = if accepts_gzip {
-        coding::gzip(&response.bytes)
-    } else {
-        None
-    };
+    let compressed = if accepts_gzip { coding::gzip(&response.bytes) } else { None };
     let is_compressed = compressed.is_some();
     let body = compressed.unwrap_or(response.bytes);
     (reply::protobuf(body, is_compressed), response.malformed)
@@ -78,23 +71,17 @@ impl BodyError {
             ),
             Self::UnknownCoding => (
                 RejectReason::Malformed,
-                reply::text(
-                    StatusCode::UNSUPPORTED_MEDIA_TYPE,
-                    "Content-Encoding must be gzip or identity",
-                ),
+                reply::text(StatusCode::UNSUPPORTED_MEDIA_TYPE, "Content-Encoding must be gzip or identity"),
             ),
-            Self::BrokenGzip => (
-                RejectReason::Malformed,
-                reply::text(StatusCode::BAD_REQUEST, "the body is not valid gzip"),
-            ),
-            Self::BrokenBody => (
-                RejectReason::Malformed,
-                reply::text_and_close(StatusCode::BAD_REQUEST, "the body ended early"),
-            ),
-            Self::TooSlow => (
-                RejectReason::Malformed,
-                reply::text_and_close(StatusCode::REQUEST_TIMEOUT, "the body took too long"),
-            ),
+            Self::BrokenGzip => {
+                (RejectReason::Malformed, reply::text(StatusCode::BAD_REQUEST, "the body is not valid gzip"))
+            }
+            Self::BrokenBody => {
+                (RejectReason::Malformed, reply::text_and_close(StatusCode::BAD_REQUEST, "the body ended early"))
+            }
+            Self::TooSlow => {
+                (RejectReason::Malformed, reply::text_and_close(StatusCode::REQUEST_TIMEOUT, "the body took too long"))
+            }
         };
         count_rejected(reason);
         (response, true)
@@ -112,20 +99,14 @@ async fn read_body<A: AgentHandler>(
         return Err(BodyError::TooLarge);
     }
     let collecting = collect_body(reservation, request.into_body(), limit);
-    let body = tokio::time::timeout(shared.limits.body_timeout, collecting)
-        .await
-        .map_err(|_| BodyError::TooSlow)??;
+    let body = tokio::time::timeout(shared.limits.body_timeout, collecting).await.map_err(|_| BodyError::TooSlow)??;
     match coding {
         Coding::Identity => Ok(body),
         Coding::Gzip => decompress(shared, reservation, body, limit).await,
     }
 }
 
-async fn collect_body(
-    reservation: &mut Reservation,
-    mut body: Incoming,
-    limit: usize,
-) -> Result<Bytes, BodyError> {
+async fn collect_body(reservation: &mut Reservation, mut body: Incoming, limit: usize) -> Result<Bytes, BodyError> {
     let mut first_chunk = Bytes::new();
     let mut joined = BytesMut::new();
     while let Some(frame) = body.frame().await {
@@ -149,11 +130,7 @@ async fn collect_body(
             break;
         }
     }
-    Ok(if joined.is_empty() {
-        first_chunk
-    } else {
-        joined.freeze()
-    })
+    Ok(if joined.is_empty() { first_chunk } else { joined.freeze() })
 }
 
 async fn decompress<A: AgentHandler>(
@@ -167,9 +144,7 @@ async fn decompress<A: AgentHandler>(
     } else {
         // The decompressed size is unknown, so reserve the maximum.
         reservation.reserve(limit as u64).await;
-        let decompressing = shared
-            .tasks
-            .spawn_blocking(move || coding::gunzip(&compressed, limit));
+        let decompressing = shared.tasks.spawn_blocking(move || coding::gunzip(&compressed, limit));
         decompressing.await.unwrap_or(Err(GunzipError::Broken))
     };
     decompressed.map_err(|why| match why {

@@ -4,9 +4,7 @@
 //! (C-307).
 
 use bytes::Bytes;
-use http::header::{
-    ALLOW, CONNECTION, CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER, UPGRADE, VARY, WWW_AUTHENTICATE,
-};
+use http::header::{ALLOW, CONNECTION, CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER, UPGRADE, VARY, WWW_AUTHENTICATE};
 use http::{HeaderValue, Response, StatusCode};
 use http_body_util::Full;
 
@@ -34,46 +32,32 @@ pub(super) fn text_and_close(status: StatusCode, message: &'static str) -> Respo
 
 /// Builds the 503 for a connection that was not admitted.
 pub(super) fn overloaded(retry_after_seconds: u64) -> Response<Full<Bytes>> {
-    let mut response = text_and_close(
-        StatusCode::SERVICE_UNAVAILABLE,
-        "too many connections, retry later",
-    );
-    response
-        .headers_mut()
-        .insert(RETRY_AFTER, HeaderValue::from(retry_after_seconds));
+    let mut response = text_and_close(StatusCode::SERVICE_UNAVAILABLE, "too many connections, retry later");
+    response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(retry_after_seconds));
     response
 }
 
 /// Builds the 503 for a poll that was forwarded to the node that owns the agent's session, but not answered.
 pub(super) fn unanswered(retry_after_seconds: u64) -> Response<Full<Bytes>> {
-    let mut response = text(
-        StatusCode::SERVICE_UNAVAILABLE,
-        "the node that serves this agent does not answer, retry later",
-    );
-    response
-        .headers_mut()
-        .insert(RETRY_AFTER, HeaderValue::from(retry_after_seconds));
+    let mut response =
+        text(StatusCode::SERVICE_UNAVAILABLE, "the node that serves this agent does not answer, retry later");
+    response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(retry_after_seconds));
     response
 }
 
 /// Builds the 401 for an invalid token (C-283, C-284), or the 429 after repeated failures (C-290).
 pub(super) fn denied(failure: AuthFailure) -> Response<Full<Bytes>> {
     let (status, text) = match failure {
-        AuthFailure::Unknown => (
-            StatusCode::UNAUTHORIZED,
-            "agents need an enrollment token: Authorization: Bearer amp_...",
-        ),
-        AuthFailure::TooMany(_) => (
-            StatusCode::TOO_MANY_REQUESTS,
-            "too many requests without a valid enrollment token, retry later",
-        ),
+        AuthFailure::Unknown => {
+            (StatusCode::UNAUTHORIZED, "agents need an enrollment token: Authorization: Bearer amp_...")
+        }
+        AuthFailure::TooMany(_) => {
+            (StatusCode::TOO_MANY_REQUESTS, "too many requests without a valid enrollment token, retry later")
+        }
     };
     let mut response = text_and_close(status, text);
     let (name, value) = match failure {
-        AuthFailure::Unknown => (
-            WWW_AUTHENTICATE,
-            HeaderValue::from_static("Bearer realm=\"ampora agents\""),
-        ),
+        AuthFailure::Unknown => (WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"ampora agents\"")),
         AuthFailure::TooMany(seconds) => (RETRY_AFTER, HeaderValue::from(seconds)),
     };
     response.headers_mut().insert(name, value);
@@ -82,10 +66,7 @@ pub(super) fn denied(failure: AuthFailure) -> Response<Full<Bytes>> {
 
 /// Builds the 405 for an unsupported method.
 pub(super) fn wrong_method() -> Response<Full<Bytes>> {
-    let mut response = text(
-        StatusCode::METHOD_NOT_ALLOWED,
-        "use POST, or GET with an upgrade",
-    );
+    let mut response = text(StatusCode::METHOD_NOT_ALLOWED, "use POST, or GET with an upgrade");
     let allowed = HeaderValue::from_static("GET, POST");
     response.headers_mut().insert(ALLOW, allowed);
     response
@@ -93,10 +74,8 @@ pub(super) fn wrong_method() -> Response<Full<Bytes>> {
 
 /// Builds the 426 for a GET without an upgrade.
 pub(super) fn upgrade_required() -> Response<Full<Bytes>> {
-    let mut response = text(
-        StatusCode::UPGRADE_REQUIRED,
-        "agents connect here by WebSocket, or by POST of application/x-protobuf",
-    );
+    let mut response =
+        text(StatusCode::UPGRADE_REQUIRED, "agents connect here by WebSocket, or by POST of application/x-protobuf");
     let headers = response.headers_mut();
     headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
     headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));

@@ -48,11 +48,7 @@ pub(super) async fn respond<A: AgentHandler>(
     if path != connection.shared.limits.path {
         // Log only requests that probably come from agents, because load balancers' health checks also use other paths.
         if is_protobuf(headers) || handshake::is_upgrade(headers) {
-            log_refusal_with(
-                client,
-                "its path is not opamp.path",
-                &excerpt(path, PATH_BYTES_MAX),
-            );
+            log_refusal_with(client, "its path is not opamp.path", &excerpt(path, PATH_BYTES_MAX));
         }
         return reply::text_and_close(StatusCode::NOT_FOUND, "agents connect at opamp.path");
     }
@@ -87,10 +83,9 @@ pub(super) async fn respond<A: AgentHandler>(
         };
     }
     match *request.method() {
-        Method::POST => reply::text(
-            StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            "the content type has to be application/x-protobuf",
-        ),
+        Method::POST => {
+            reply::text(StatusCode::UNSUPPORTED_MEDIA_TYPE, "the content type has to be application/x-protobuf")
+        }
         Method::GET => reply::upgrade_required(),
         _ => reply::wrong_method(),
     }
@@ -100,19 +95,13 @@ pub(super) async fn respond<A: AgentHandler>(
 fn failure_log_text(failure: AuthFailure, headers: &HeaderMap) -> &'static str {
     match failure {
         AuthFailure::TooMany(_) => "too many requests without a valid enrollment token",
-        AuthFailure::Unknown if headers.contains_key(AUTHORIZATION) => {
-            "its enrollment token is not valid"
-        }
+        AuthFailure::Unknown if headers.contains_key(AUTHORIZATION) => "its enrollment token is not valid",
         AuthFailure::Unknown => "it sends no enrollment token",
     }
 }
 
 /// Reports a refused poll to the handler, so that the agent is not marked as stale while it waits to retry.
-fn report_deferred_poll<A: AgentHandler>(
-    connection: &HttpConnection<A>,
-    headers: &HeaderMap,
-    refusal: Overloaded,
-) {
+fn report_deferred_poll<A: AgentHandler>(connection: &HttpConnection<A>, headers: &HeaderMap, refusal: Overloaded) {
     let handler = &connection.shared.handler;
     let uid = headers.get(INSTANCE_UID).and_then(|uid| uid.to_str().ok());
     if let Some(uid) = uid {
@@ -145,11 +134,7 @@ pub(super) fn client_info<A: AgentHandler>(
     client: IpAddr,
     token: Option<Arc<str>>,
 ) -> ClientInfo {
-    ClientInfo {
-        client,
-        connection: connection.number,
-        token,
-    }
+    ClientInfo { client, connection: connection.number, token }
 }
 
 /// Whether the request comes from a browser, which sends at least one of these headers.

@@ -145,11 +145,7 @@ where
 
     /// Polls for incoming messages first, as they are the hot path. The other events cannot starve: the caller handles
     /// a push after every message, and the runtime makes a busy socket yield.
-    fn poll_event(
-        &mut self,
-        cx: &mut Context<'_>,
-        draining: Pin<&mut impl Future<Output = ()>>,
-    ) -> Poll<SocketEvent> {
+    fn poll_event(&mut self, cx: &mut Context<'_>, draining: Pin<&mut impl Future<Output = ()>>) -> Poll<SocketEvent> {
         // If the next message may take seconds to answer, check for a drain first, to avoid delaying it.
         let may_wait = self.handler.may_wait();
         let mut poll_timers = {
@@ -216,15 +212,11 @@ where
     }
 
     /// Handles anything that the socket has read, except a binary message.
-    async fn handle_other(
-        &mut self,
-        incoming: Option<Result<Message, Error>>,
-    ) -> Result<(), CloseReason> {
+    async fn handle_other(&mut self, incoming: Option<Result<Message, Error>>) -> Result<(), CloseReason> {
         match incoming {
             Some(Ok(Message::Text(_))) => {
                 count_rejected(RejectReason::Malformed);
-                self.close(CloseCode::Unsupported, "messages are binary")
-                    .await;
+                self.close(CloseCode::Unsupported, "messages are binary").await;
                 Err(CloseReason::Violation)
             }
             // The answer to a ping is already queued.
@@ -290,8 +282,7 @@ where
             } else {
                 RejectReason::Malformed
             });
-            self.close(CloseCode::Policy, "the message took too long")
-                .await;
+            self.close(CloseCode::Policy, "the message took too long").await;
             return Err(CloseReason::Violation);
         }
         if self.quiet_intervals >= QUIET_INTERVALS_MAX {
@@ -307,10 +298,7 @@ where
     async fn write(&mut self, bytes: Bytes) -> Result<(), CloseReason> {
         if bytes.len() > self.stream.message_bytes_max {
             count_rejected(RejectReason::Oversize);
-            tracing::error!(
-                bytes = bytes.len(),
-                "a message beyond the limit was not sent"
-            );
+            tracing::error!(bytes = bytes.len(), "a message beyond the limit was not sent");
             return Ok(());
         }
         if bytes.len() <= FRAME_BYTES {
@@ -318,8 +306,7 @@ where
             self.stream.queue_frame(opcode, true, &bytes);
             return Ok(());
         }
-        let total_timeout = self.write_timeout
-            + Duration::from_secs(bytes.len() as u64 / WRITE_BYTES_PER_SECOND_MIN);
+        let total_timeout = self.write_timeout + Duration::from_secs(bytes.len() as u64 / WRITE_BYTES_PER_SECOND_MIN);
         let writing = tokio::time::timeout(total_timeout, self.write_fragments(&bytes));
         Box::pin(writing).await.map_err(|_| count_slow_reader())?
     }
@@ -335,8 +322,7 @@ where
                 self.flush(self.write_timeout).await?;
                 Data::Continue
             };
-            self.stream
-                .queue_frame(OpCode::Data(data), index == last, part);
+            self.stream.queue_frame(OpCode::Data(data), index == last, part);
         }
         Ok(())
     }
@@ -348,15 +334,10 @@ where
 
     /// Sends a Close frame and waits briefly for the client's.
     async fn close(&mut self, code: CloseCode, reason: &'static str) {
-        let frame = CloseFrame {
-            code,
-            reason: reason.into(),
-        };
+        let frame = CloseFrame { code, reason: reason.into() };
         self.stream.queue_close(frame);
         if self.flush(CLOSE_WAIT).await.is_ok() {
-            let closing = async {
-                while let Some(Ok(_)) = poll_fn(|cx| self.stream.poll_message(cx)).await {}
-            };
+            let closing = async { while let Some(Ok(_)) = poll_fn(|cx| self.stream.poll_message(cx)).await {} };
             drop(tokio::time::timeout(CLOSE_WAIT, closing).await);
         }
     }
@@ -365,25 +346,13 @@ where
     async fn handle_read_error(&mut self, error: &Error) -> CloseReason {
         tracing::debug!(%error, "a socket failed");
         let (reason, code, text) = match error {
-            Error::Capacity(_) => (
-                RejectReason::Oversize,
-                CloseCode::Size,
-                "larger than opamp.max_message_bytes",
-            ),
+            Error::Capacity(_) => (RejectReason::Oversize, CloseCode::Size, "larger than opamp.max_message_bytes"),
             // Only text messages are checked for UTF-8, and those are always refused.
-            Error::Utf8(_) => (
-                RejectReason::Malformed,
-                CloseCode::Unsupported,
-                "messages are binary",
-            ),
+            Error::Utf8(_) => (RejectReason::Malformed, CloseCode::Unsupported, "messages are binary"),
             Error::Protocol(ProtocolError::ResetWithoutClosingHandshake) => {
                 return CloseReason::Lost;
             }
-            Error::Protocol(_) => (
-                RejectReason::Malformed,
-                CloseCode::Protocol,
-                "not the WebSocket protocol",
-            ),
+            Error::Protocol(_) => (RejectReason::Malformed, CloseCode::Protocol, "not the WebSocket protocol"),
             Error::ConnectionClosed
             | Error::AlreadyClosed
             | Error::Io(_)

@@ -27,17 +27,10 @@ impl Wake for FlaggingWaker {
 impl WakeupFilter {
     /// Calls `poll`, unless it was pending the last time and has not been woken since. Every call must poll the same
     /// futures.
-    pub(super) fn poll<T>(
-        &mut self,
-        cx: &Context<'_>,
-        poll: impl FnOnce(&mut Context<'_>) -> Poll<T>,
-    ) -> Poll<T> {
+    pub(super) fn poll<T>(&mut self, cx: &Context<'_>, poll: impl FnOnce(&mut Context<'_>) -> Poll<T>) -> Poll<T> {
         self.0.take_if(|waker| !waker.task.will_wake(cx.waker()));
         let waker = self.0.get_or_insert_with(|| {
-            Arc::new(FlaggingWaker {
-                is_woken: AtomicBool::new(true),
-                task: cx.waker().clone(),
-            })
+            Arc::new(FlaggingWaker { is_woken: AtomicBool::new(true), task: cx.waker().clone() })
         });
         if !waker.is_woken.swap(false, Ordering::AcqRel) {
             return Poll::Pending;
@@ -57,10 +50,7 @@ mod tests {
 
     #[test]
     fn a_pending_future_is_polled_again_only_after_a_wakeup() {
-        let task = Arc::new(FlaggingWaker {
-            is_woken: AtomicBool::new(false),
-            task: Waker::noop().clone(),
-        });
+        let task = Arc::new(FlaggingWaker { is_woken: AtomicBool::new(false), task: Waker::noop().clone() });
         let task_waker = Waker::from(task.clone());
         let cx = Context::from_waker(&task_waker);
         let (mut filter, mut registered) = (WakeupFilter::default(), None);

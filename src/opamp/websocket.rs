@@ -11,9 +11,7 @@ use std::task::{Context, Poll, Waker, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_tungstenite::tungstenite::protocol::frame::FrameHeader;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::OpCode;
-use tokio_tungstenite::tungstenite::protocol::{
-    CloseFrame, Role, WebSocketConfig, WebSocketContext,
-};
+use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig, WebSocketContext};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
 use super::frame_reader::FrameReader;
@@ -36,22 +34,13 @@ pub(super) struct WebSocket<S> {
 impl<S: AsyncRead + AsyncWrite + Unpin> WebSocket<S> {
     /// Wraps a connection whose opening handshake is complete.
     pub(super) fn new(reader: FrameReader<S>, message_bytes_max: usize) -> Self {
-        Self {
-            reader,
-            message_bytes_max,
-            library: None,
-            unsent: Vec::new(),
-            has_ended: false,
-        }
+        Self { reader, message_bytes_max, library: None, unsent: Vec::new(), has_ended: false }
     }
 
     /// Polls for the next message. Returns `None` after the closing handshake or an error.
     ///
     /// The answer to a Ping or Close frame is queued for the next flush.
-    pub(super) fn poll_message(
-        &mut self,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Message, Error>>> {
+    pub(super) fn poll_message(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Message, Error>>> {
         if self.has_ended {
             return Poll::Ready(None);
         }
@@ -99,21 +88,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> WebSocket<S> {
                 .max_frame_size(Some(self.message_bytes_max));
             Box::new(WebSocketContext::new(Role::Server, Some(config)))
         });
-        let stream = LibraryStream {
-            reader: &mut self.reader,
-            unsent: &mut self.unsent,
-            cx,
-        };
+        let stream = LibraryStream { reader: &mut self.reader, unsent: &mut self.unsent, cx };
         (library, stream)
     }
 
     /// Queues a frame for the next flush.
     pub(super) fn queue_frame(&mut self, opcode: OpCode, is_final: bool, payload: &[u8]) {
-        let header = FrameHeader {
-            is_final,
-            opcode,
-            ..FrameHeader::default()
-        };
+        let header = FrameHeader { is_final, opcode, ..FrameHeader::default() };
         let length = payload.len() as u64;
         self.unsent.reserve(header.len(length) + payload.len());
         // Writing to a vector cannot fail.

@@ -52,7 +52,5 @@ impl fmt::Display for Cursor {
 /// Returns `true` if `text` can be a part of a cursor: it is short, not empty, and has only safe characters.
 pub(super) fn is_valid_part(text: &str) -> bool {
     (1..=PART_BYTES_MAX).contains(&text.len())
-        && text
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
 }

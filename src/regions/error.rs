@@ -16,9 +16,7 @@ pub enum CallError {
     #[error("cannot connect: {0}")]
     Connect(String),
     /// The region does not trust the caller's key.
-    #[error(
-        "it does not accept this node's key: the invitation was removed, or this cluster was restored or replaced"
-    )]
+    #[error("it does not accept this node's key: the invitation was removed, or this cluster was restored or replaced")]
     KeyRefused,
     /// The node at the region's address presented an unknown key.
     #[error(
@@ -54,9 +52,7 @@ impl CallError {
     /// Classifies a failure to connect to `address`.
     pub(super) fn from_connect(address: &str, error: &io::Error) -> Self {
         match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-            Some(rustls::Error::AlertReceived(rustls::AlertDescription::AccessDenied)) => {
-                Self::KeyRefused
-            }
+            Some(rustls::Error::AlertReceived(rustls::AlertDescription::AccessDenied)) => Self::KeyRefused,
             Some(rustls::Error::InvalidCertificate(_)) => Self::UnknownKey(address.to_owned()),
             Some(_) | None => Self::Connect(format!("{address}: {error}")),
         }
@@ -72,10 +68,7 @@ impl CallError {
         match serde_json::from_slice(body) {
             _ if status.is_redirection() => Self::invalid("redirects are not followed"),
             _ if status == StatusCode::UNAUTHORIZED => Self::KeyRefused,
-            Ok(Refusal { code, detail }) => Self::Refused {
-                code,
-                detail: printable(&detail),
-            },
+            Ok(Refusal { code, detail }) => Self::Refused { code, detail: printable(&detail) },
             Err(_) => Self::invalid(format_args!("status {status}")),
         }
     }
@@ -86,10 +79,7 @@ impl CallError {
 
     /// Returns `true` if the region may have carried out the request.
     pub(crate) fn is_in_doubt(&self) -> bool {
-        matches!(
-            self,
-            Self::Timeout(_) | Self::Broken | Self::TooLarge(_) | Self::Invalid(_)
-        )
+        matches!(self, Self::Timeout(_) | Self::Broken | Self::TooLarge(_) | Self::Invalid(_))
     }
 
     /// Returns the value of the metric label `outcome`.
@@ -106,8 +96,5 @@ impl CallError {
 
 /// Truncates a text from another region and removes its control characters.
 pub(crate) fn printable(text: &str) -> String {
-    text.chars()
-        .filter(|c| !c.is_control())
-        .take(QUOTED_CHARS_MAX)
-        .collect()
+    text.chars().filter(|c| !c.is_control()).take(QUOTED_CHARS_MAX).collect()
 }

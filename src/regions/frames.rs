@@ -12,10 +12,7 @@ const FRAME_BYTES_MAX: usize = 1024 * 1024;
 
 /// Returns `true` if events of this kind are shared with other regions.
 pub(crate) fn is_shared(kind: &str) -> bool {
-    matches!(
-        kind.split('.').next(),
-        Some("agent" | "group" | "rollout" | "summary" | "resync")
-    )
+    matches!(kind.split('.').next(), Some("agent" | "group" | "rollout" | "summary" | "resync"))
 }
 
 /// The `data` of an event.
@@ -81,10 +78,7 @@ impl FrameParser {
             } else if line.is_empty() {
                 let frame = std::mem::take(&mut self.frame);
                 let kind = frame.data.as_ref().map(|data| &data.kind);
-                let has_object = frame
-                    .data
-                    .as_ref()
-                    .is_none_or(|data| data.object.get().starts_with('{'));
+                let has_object = frame.data.as_ref().is_none_or(|data| data.object.get().starts_with('{'));
                 // The id and the kind are copied into the merged stream, so they must not inject lines or separators.
                 if !has_object || !frame.id.iter().chain(kind).all(|word| is_valid_part(word)) {
                     return Err(CallError::invalid("an event is malformed"));
@@ -103,21 +97,16 @@ mod tests {
 
     #[test]
     fn parsing_does_not_depend_on_chunk_boundaries() {
-        let stream = b"event: x\ndata: {\"at\":\"t\",\"kind\":\"group.deleted\",\"object\":{\r\"a\":1}}\nid: 7\n\n: hi\n\n";
+        let stream =
+            b"event: x\ndata: {\"at\":\"t\",\"kind\":\"group.deleted\",\"object\":{\r\"a\":1}}\nid: 7\n\n: hi\n\n";
         for size in 1..=stream.len() {
             let (mut parser, mut text) = (FrameParser::default(), String::new());
             let mut cursor = Cursor::parse("us~3").unwrap();
-            for frame in stream
-                .chunks(size)
-                .flat_map(|chunk| parser.push(chunk).unwrap())
-            {
+            for frame in stream.chunks(size).flat_map(|chunk| parser.push(chunk).unwrap()) {
                 frame.write("eu", &mut cursor, &mut text);
             }
             let data = r#"{"at":"t","kind":"group.deleted","object":{"a":1,"region":"eu"}}"#;
-            assert_eq!(
-                text,
-                format!("event: group.deleted\ndata: {data}\nid: eu~7~us~3\n\n: keep-alive\n\n")
-            );
+            assert_eq!(text, format!("event: group.deleted\ndata: {data}\nid: eu~7~us~3\n\n: keep-alive\n\n"));
         }
     }
 

@@ -81,10 +81,7 @@ impl RegionEvents {
     /// Returns the next chunk. The stream ends when the link disconnects, because the node that sends it may have
     /// been removed from the region.
     pub(crate) async fn chunk(&mut self) -> Option<Bytes> {
-        let frame = self
-            .disconnected
-            .run_until_cancelled(self.body.frame())
-            .await;
+        let frame = self.disconnected.run_until_cancelled(self.body.frame()).await;
         frame??.ok()?.into_data().ok()
     }
 }
@@ -140,31 +137,18 @@ impl Link {
     ) -> Result<Response<Bytes>, CallError> {
         self.run_with_timeout(time_limit, async {
             let (head, body) = self.send(request).await?.into_parts();
-            Ok(Response::from_parts(
-                head,
-                collect_body(body, bytes_max).await?,
-            ))
+            Ok(Response::from_parts(head, collect_body(body, bytes_max).await?))
         })
         .await
     }
 
     /// Opens an event stream.
-    pub(crate) async fn open(
-        &self,
-        request: Request<Bytes>,
-        time_limit: Duration,
-    ) -> Result<RegionEvents, CallError> {
+    pub(crate) async fn open(&self, request: Request<Bytes>, time_limit: Duration) -> Result<RegionEvents, CallError> {
         self.run_with_timeout(time_limit, async {
-            let permit = Arc::clone(&self.stream_permits)
-                .try_acquire_owned()
-                .map_err(|_| CallError::Busy)?;
+            let permit = Arc::clone(&self.stream_permits).try_acquire_owned().map_err(|_| CallError::Busy)?;
             let disconnected = self.state.lock().disconnected.clone();
             let body = self.send(request).await?.into_body();
-            Ok(RegionEvents {
-                body,
-                disconnected,
-                _permit: permit,
-            })
+            Ok(RegionEvents { body, disconnected, _permit: permit })
         })
         .await
     }
@@ -175,9 +159,7 @@ impl Link {
         call: impl Future<Output = Result<T, CallError>>,
     ) -> Result<T, CallError> {
         let began_us = SystemClock.micros();
-        let result = timeout(time_limit, call)
-            .await
-            .unwrap_or(Err(CallError::Timeout(time_limit)));
+        let result = timeout(time_limit, call).await.unwrap_or(Err(CallError::Timeout(time_limit)));
         let outcome = result.as_ref().map_or_else(CallError::outcome, |_| "ok");
         telemetry::regions::record_request(&self.name, outcome, SystemClock.elapsed(began_us));
         result
@@ -185,10 +167,7 @@ impl Link {
 
     async fn send(&self, request: Request<Bytes>) -> Result<Response<Incoming>, CallError> {
         let mut sender = self.sender().await?;
-        let response = sender
-            .send_request(request.map(Full::new))
-            .await
-            .map_err(|_| CallError::Broken)?;
+        let response = sender.send_request(request.map(Full::new)).await.map_err(|_| CallError::Broken)?;
         let status = response.status();
         if status.is_success() {
             return Ok(response);
@@ -210,11 +189,7 @@ impl Link {
         };
         let mut attempts = FuturesUnordered::new();
         for (rank, index) in (0..).zip(first_address..first_address + roster.addresses.len()) {
-            attempts.push(self.connect(
-                &roster,
-                index % roster.addresses.len(),
-                CONNECT_STAGGER * rank,
-            ));
+            attempts.push(self.connect(&roster, index % roster.addresses.len(), CONNECT_STAGGER * rank));
         }
         let mut failure = CallError::Connect("no address is known".to_owned());
         while let Some(attempt) = attempts.next().await {
@@ -233,12 +208,7 @@ impl Link {
     }
 
     /// Connects to the address at `index` after `delay`. Returns the index with the sender.
-    async fn connect(
-        &self,
-        roster: &Roster,
-        index: usize,
-        delay: Duration,
-    ) -> Result<(usize, Sender), CallError> {
+    async fn connect(&self, roster: &Roster, index: usize, delay: Duration) -> Result<(usize, Sender), CallError> {
         sleep(delay).await;
         let address = &roster.addresses[index];
         let stream = connect_region(address, &self.key, &roster.keys).await;

@@ -33,47 +33,31 @@ impl<'a> RegionPage<'a> {
             && page.items.len() == page.positions.len()
             && (page.r#continue.is_none() || !page.items.is_empty())
             && page.items.iter().all(|item| item.get().starts_with('{'))
-            && page
-                .positions
-                .iter()
-                .all(|Position(_, token)| is_valid_part(token));
-        is_valid
-            .then_some(page)
-            .ok_or_else(|| CallError::invalid("the items do not form a page"))
+            && page.positions.iter().all(|Position(_, token)| is_valid_part(token));
+        is_valid.then_some(page).ok_or_else(|| CallError::invalid("the items do not form a page"))
     }
 }
 
 /// Returns the first `limit` items as a JSON array, and whether more follow. Moves `cursor` past them.
 ///
 /// Items with equal sort keys are ordered by the name of their region.
-pub(crate) fn merge(
-    pages: &[(Arc<str>, RegionPage<'_>)],
-    limit: usize,
-    cursor: &mut Cursor,
-) -> (String, bool) {
+pub(crate) fn merge(pages: &[(Arc<str>, RegionPage<'_>)], limit: usize, cursor: &mut Cursor) -> (String, bool) {
     let mut merged_counts = vec![0; pages.len()];
     let mut items = Vec::new();
     while items.len() < limit {
-        let next_items = pages
-            .iter()
-            .enumerate()
-            .filter_map(|(index, (region, page))| {
-                let Position(sort_key, token) = page.positions.get(merged_counts[index])?;
-                Some((sort_key, region, token, index))
-            });
+        let next_items = pages.iter().enumerate().filter_map(|(index, (region, page))| {
+            let Position(sort_key, token) = page.positions.get(merged_counts[index])?;
+            Some((sort_key, region, token, index))
+        });
         let Some((_, region, token, index)) = next_items.min() else {
             break;
         };
-        items.push(with_region(
-            pages[index].1.items[merged_counts[index]].get(),
-            region,
-        ));
+        items.push(with_region(pages[index].1.items[merged_counts[index]].get(), region));
         cursor.set(region, token);
         merged_counts[index] += 1;
     }
     let mut progress = pages.iter().zip(merged_counts);
-    let has_more =
-        progress.any(|((_, page), count)| count < page.items.len() || page.r#continue.is_some());
+    let has_more = progress.any(|((_, page), count)| count < page.items.len() || page.r#continue.is_some());
     (format!("[{}]", items.join(",")), has_more)
 }
 
@@ -102,48 +86,28 @@ mod tests {
     fn page_of(keys: &BTreeSet<u8>, after: Option<&str>, limit: usize) -> String {
         let first = after.map_or(0, |token| token.parse::<u8>().unwrap() + 1);
         let page = || keys.range(first..).take(limit);
-        let items: Vec<_> = page()
-            .map(|key| json!({"key": key, "region": "forged"}))
-            .collect();
-        let positions: Vec<_> = page()
-            .map(|key| Position(format!("{key:02}"), key.to_string()))
-            .collect();
-        json!({"items": items, "positions": positions, "continue": keys.range(first..).nth(limit).map(|_| "more")}).to_string()
+        let items: Vec<_> = page().map(|key| json!({"key": key, "region": "forged"})).collect();
+        let positions: Vec<_> = page().map(|key| Position(format!("{key:02}"), key.to_string())).collect();
+        json!({"items": items, "positions": positions, "continue": keys.range(first..).nth(limit).map(|_| "more")})
+            .to_string()
     }
 
     /// Reads all pages. Region 0 does not answer for the page with the number `outage`.
-    fn read_all(
-        regions: &[BTreeSet<u8>],
-        limit: usize,
-        outage: Option<usize>,
-    ) -> Vec<(u64, String)> {
+    fn read_all(regions: &[BTreeSet<u8>], limit: usize, outage: Option<usize>) -> Vec<(u64, String)> {
         let (mut cursor, mut merged) = (Cursor::default(), Vec::new());
         for number in 0.. {
             let is_outage = outage == Some(number);
             let answering = regions.iter().enumerate().skip(is_outage.into());
             let bodies: Vec<_> = answering
-                .map(|(index, keys)| {
-                    (
-                        index.to_string(),
-                        page_of(keys, cursor.get(&index.to_string()), limit),
-                    )
-                })
+                .map(|(index, keys)| (index.to_string(), page_of(keys, cursor.get(&index.to_string()), limit)))
                 .collect();
             let pages: Vec<_> = bodies
                 .iter()
-                .map(|(name, body)| {
-                    (
-                        name.as_str().into(),
-                        RegionPage::parse(body.as_bytes(), limit).unwrap(),
-                    )
-                })
+                .map(|(name, body)| (name.as_str().into(), RegionPage::parse(body.as_bytes(), limit).unwrap()))
                 .collect();
             let (items, has_more) = merge(&pages, limit, &mut cursor);
             for item in serde_json::from_str::<Vec<Value>>(&items).unwrap() {
-                merged.push((
-                    item["key"].as_u64().unwrap(),
-                    item["region"].as_str().unwrap().to_owned(),
-                ));
+                merged.push((item["key"].as_u64().unwrap(), item["region"].as_str().unwrap().to_owned()));
             }
             // If a region was missing from the last page, continue from the cursor to fetch its remaining items.
             if !has_more && !is_outage {

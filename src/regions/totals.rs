@@ -87,16 +87,8 @@ impl SummaryTotals {
         // Errors come first. Within a severity, cluster-wide problems (without agents) come first, then the others by
         // descending number of agents.
         sum.attention.sort_by_key(|problem| {
-            let agents = problem
-                .get("agents")
-                .and_then(Value::as_u64)
-                .filter(|agents| *agents > 0);
-            (
-                problem
-                    .get("severity")
-                    .is_none_or(|severity| severity != "error"),
-                agents.map(Reverse),
-            )
+            let agents = problem.get("agents").and_then(Value::as_u64).filter(|agents| *agents > 0);
+            (problem.get("severity").is_none_or(|severity| severity != "error"), agents.map(Reverse))
         });
         sum.attention.truncate(LISTED_MAX);
         sum
@@ -110,21 +102,13 @@ mod tests {
     #[test]
     fn the_rarest_values_become_others() {
         let part = |values: std::ops::Range<u64>| {
-            let numbers = values
-                .map(|value| (value.to_string(), value))
-                .chain([(OTHERS.to_owned(), 100)]);
-            CountTotals {
-                total: u64::MAX,
-                by: [("site".to_owned(), numbers.collect())].into(),
-            }
+            let numbers = values.map(|value| (value.to_string(), value)).chain([(OTHERS.to_owned(), 100)]);
+            CountTotals { total: u64::MAX, by: [("site".to_owned(), numbers.collect())].into() }
         };
         let sum = CountTotals::sum([part(1..41), part(30..53)].into_iter());
         // Each value has itself as its count. Value 30 is in both parts, so its count is 60. Of 52 values, the rarest
         // two (1 and 2) are added to the 200 others.
         let sites = &sum.by["site"];
-        assert_eq!(
-            (sum.total, sites.len(), sites["30"], sites[OTHERS]),
-            (u64::MAX, 51, 60, 203)
-        );
+        assert_eq!((sum.total, sites.len(), sites["30"], sites[OTHERS]), (u64::MAX, 51, 60, 203));
     }
 }

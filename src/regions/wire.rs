@@ -56,12 +56,7 @@ impl WireRoster {
         let roster = Roster {
             lineage: u128::from_str_radix(&self.cluster_id, 16).ok()?,
             index: self.index,
-            keys: self
-                .keys
-                .iter()
-                .map(FromHex::from_hex)
-                .collect::<Result<_, _>>()
-                .ok()?,
+            keys: self.keys.iter().map(FromHex::from_hex).collect::<Result<_, _>>().ok()?,
             addresses: self.addresses.clone(),
         };
         roster.is_valid().then_some(roster)
@@ -93,10 +88,7 @@ pub(crate) struct Contact {
 impl Contact {
     /// Returns the roster. Fails if it is malformed, has no addresses, or belongs to a cluster with another lineage.
     pub(crate) fn roster_of(&self, lineage: u128) -> Result<Roster, CallError> {
-        let roster = self
-            .roster
-            .to_roster()
-            .filter(|roster| roster.lineage == lineage && !roster.addresses.is_empty());
+        let roster = self.roster.to_roster().filter(|roster| roster.lineage == lineage && !roster.addresses.is_empty());
         roster.ok_or_else(|| CallError::invalid("it lacks the keys and addresses of this region"))
     }
 }

@@ -58,9 +58,7 @@ impl Coverage {
         let threshold = stage.percent().map_or(0, |percent| self.threshold(percent));
         let added: Vec<_> = self
             .uncovered
-            .extract_if(.., |agent| {
-                agent.placement < threshold || agent.matches_stage.get(index) == Some(&true)
-            })
+            .extract_if(.., |agent| agent.placement < threshold || agent.matches_stage.get(index) == Some(&true))
             .collect();
         self.covered += added.len();
         (threshold, added)
@@ -80,9 +78,7 @@ impl Coverage {
         let Some(last_index) = target_count.checked_sub(self.covered + 1) else {
             return 0;
         };
-        let (_, last_added, _) = self
-            .uncovered
-            .select_nth_unstable_by_key(last_index, |agent| agent.placement);
+        let (_, last_added, _) = self.uncovered.select_nth_unstable_by_key(last_index, |agent| agent.placement);
         last_added.placement.saturating_add(1)
     }
 }
@@ -92,21 +88,13 @@ impl Coverage {
 ///
 /// In a small group the highest placement among the added agents can be far above `percent` of the range. A threshold
 /// at that placement would cover too many of the agents that join later.
-pub(crate) fn tighten(
-    percent: u32,
-    threshold: u64,
-    added: &mut [UncoveredAgent],
-) -> (u64, Vec<InstanceUid>) {
+pub(crate) fn tighten(percent: u32, threshold: u64, added: &mut [UncoveredAgent]) -> (u64, Vec<InstanceUid>) {
     let nominal_threshold = u64::MAX.div_ceil(100).saturating_mul(percent.into());
     added.sort_unstable_by_key(|agent| std::cmp::Reverse(agent.placement));
     // A stage can list only `STAGE_NAMED_MAX` agents, so the threshold must cover the rest.
-    let threshold_min = added
-        .get(STAGE_NAMED_MAX)
-        .map_or(0, |agent| agent.placement.saturating_add(1));
+    let threshold_min = added.get(STAGE_NAMED_MAX).map_or(0, |agent| agent.placement.saturating_add(1));
     let threshold = threshold.min(nominal_threshold.max(threshold_min));
-    let listed_agents = added
-        .iter()
-        .take_while(|agent| agent.placement >= threshold);
+    let listed_agents = added.iter().take_while(|agent| agent.placement >= threshold);
     (threshold, listed_agents.map(|agent| agent.uid).collect())
 }
 
@@ -124,8 +112,7 @@ mod tests {
                 placement: at * percent,
                 matches_stage: [false; STAGES_MAX],
             });
-            let (threshold, listed_agents) =
-                tighten(10, 89 * percent + 1, &mut agents.collect::<Vec<_>>());
+            let (threshold, listed_agents) = tighten(10, 89 * percent + 1, &mut agents.collect::<Vec<_>>());
             (threshold / percent, listed_agents.len())
         };
         // A single agent at 89 % is listed by uid, so the threshold drops to the requested 10 %.

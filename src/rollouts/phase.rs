@@ -37,31 +37,21 @@ fn running_state(fleet: &Fleet, record: &RolloutRecord) -> &'static str {
         (Some(StageState::Waiting), _) | (Some(_), Some(_)) => "waiting",
         (Some(StageState::Soaking { .. }), None) => "soaking",
         // The version has settled, but late failures are still counted.
-        _ if watched_until_ms(fleet, record).is_some() && have_all_answered(record.counts) => {
-            "soaking"
-        }
+        _ if watched_until_ms(fleet, record).is_some() && have_all_answered(record.counts) => "soaking",
         _ => "running",
     }
 }
 
 /// Returns whether every agent has a result and at least one has confirmed.
 fn have_all_answered(counts: RolloutCounts) -> bool {
-    let answered = [
-        counts.confirmed,
-        counts.failed,
-        counts.unhealthy,
-        counts.silent,
-    ]
-    .map(u64::from);
+    let answered = [counts.confirmed, counts.failed, counts.unhealthy, counts.silent].map(u64::from);
     counts.confirmed > 0 && answered.iter().sum::<u64>() >= u64::from(counts.agents)
 }
 
 /// Returns the fleet time until which failures still count against a version that is fully rolled out (settled).
 pub(crate) fn watched_until_ms(fleet: &Fleet, record: &RolloutRecord) -> Option<u64> {
     let candidate = fleet.rollout(&record.group)?.candidate.as_ref()?;
-    let settled_ms = candidate
-        .settled_at_ms
-        .filter(|_| candidate.hash == record.to.hash)?;
+    let settled_ms = candidate.settled_at_ms.filter(|_| candidate.hash == record.to.hash)?;
     Some(settled_ms.saturating_add(fleet.rollout_rules().confirm_timeout_ms))
 }
 
@@ -71,11 +61,7 @@ pub(crate) const PAUSE_MS: u64 = 2_000;
 
 /// Returns the fleet time at which the soak time (observation period) of the current stage ends.
 pub(crate) fn soaks_until_ms(record: &RolloutRecord) -> Option<u64> {
-    let (opened_stage, planned_stage) = record
-        .stages
-        .iter()
-        .zip(&record.staged_plan()?.stages)
-        .next_back()?;
+    let (opened_stage, planned_stage) = record.stages.iter().zip(&record.staged_plan()?.stages).next_back()?;
     let StageState::Soaking { since_at_ms } = opened_stage.state else {
         return None;
     };

@@ -84,20 +84,14 @@ impl SimulatedAgent {
 
     /// Builds the first message of a connection.
     pub(super) fn first_message(&mut self, plan: &SimulationPlan) -> Vec<u8> {
-        if plan.resume && self.sequence > 0 {
-            self.heartbeat()
-        } else {
-            self.full_state(plan)
-        }
+        if plan.resume && self.sequence > 0 { self.heartbeat() } else { self.full_state(plan) }
     }
 
     /// Builds a full state report.
     pub(super) fn full_state(&mut self, plan: &SimulationPlan) -> Vec<u8> {
         let key_value = |key: &str, value: &str| wire::KeyValue {
             key: key.to_owned(),
-            value: Some(wire::AnyValue {
-                value: Some(wire::any_value::Value::StringValue(value.to_owned())),
-            }),
+            value: Some(wire::AnyValue { value: Some(wire::any_value::Value::StringValue(value.to_owned())) }),
         };
         let host = format!("host-{:06}", self.number);
         let mut attributes = vec![key_value("host.name", &host), key_value("os.type", "linux")];
@@ -138,11 +132,7 @@ impl SimulatedAgent {
         self.round += 1;
         let mut message = self.next_message();
         match profile {
-            Profile::Idle
-            | Profile::FlatOut
-            | Profile::Refusing
-            | Profile::Breaking
-            | Profile::Silent => {}
+            Profile::Idle | Profile::FlatOut | Profile::Refusing | Profile::Breaking | Profile::Silent => {}
             Profile::Chatty => {
                 let text = format!("queue {}", self.round % 97);
                 message.health = Some(self.health(true, &text, ""));
@@ -161,16 +151,9 @@ impl SimulatedAgent {
     }
 
     /// Handles a message from the server.
-    pub(super) fn receive(
-        &mut self,
-        plan: &SimulationPlan,
-        message: wire::ServerToAgent,
-    ) -> Reaction {
+    pub(super) fn receive(&mut self, plan: &SimulationPlan, message: wire::ServerToAgent) -> Reaction {
         const REPORT_FULL_STATE: u64 = 0x1;
-        let mut reaction = Reaction {
-            refused: message.error_response.is_some(),
-            ..Reaction::default()
-        };
+        let mut reaction = Reaction { refused: message.error_response.is_some(), ..Reaction::default() };
         if let Some(new) = message.agent_identification
             && let Ok(uid) = Uuid::from_slice(&new.new_instance_uid)
         {
@@ -206,9 +189,7 @@ impl SimulatedAgent {
         bodies.sort_by(|a, b| a.0.cmp(&b.0));
         let body = bodies.into_iter().next().map(|(_, file)| file.body);
         let body = body.unwrap_or_default();
-        let bad = body
-            .windows(BAD_MARKER.len())
-            .any(|window| window == BAD_MARKER.as_bytes());
+        let bad = body.windows(BAD_MARKER.len()).any(|window| window == BAD_MARKER.as_bytes());
         if bad && profile == Profile::Silent {
             return (bad, Vec::new());
         }
@@ -278,11 +259,7 @@ impl SimulatedAgent {
         wire::RemoteConfigStatus {
             last_remote_config_hash: self.config_hash.clone(),
             status: status.into(),
-            error_message: if self.failed {
-                format!("the configuration contains {BAD_MARKER}")
-            } else {
-                String::new()
-            },
+            error_message: if self.failed { format!("the configuration contains {BAD_MARKER}") } else { String::new() },
         }
     }
 }
@@ -314,11 +291,7 @@ mod tests {
 
     fn plan() -> SimulationPlan {
         SimulationPlan {
-            urls: vec![
-                "ws://127.0.0.1:4320/v1/opamp"
-                    .parse()
-                    .expect("the URL should parse"),
-            ],
+            urls: vec!["ws://127.0.0.1:4320/v1/opamp".parse().expect("the URL should parse")],
             agents: 1,
             per_socket: 1,
             profile: Profile::Idle,
@@ -357,23 +330,12 @@ mod tests {
             .config_map
             .expect("the file map should be set");
         assert_eq!(config.config_map[""].body.len(), 300);
-        let file = wire::AgentConfigFile {
-            body: Bytes::from_static(b"a: 1\n"),
-            ..Default::default()
-        };
+        let file = wire::AgentConfigFile { body: Bytes::from_static(b"a: 1\n"), ..Default::default() };
         let offer = wire::AgentRemoteConfig {
-            config: Some(wire::AgentConfigMap {
-                config_map: [(String::new(), file)].into_iter().collect(),
-            }),
+            config: Some(wire::AgentConfigMap { config_map: [(String::new(), file)].into_iter().collect() }),
             config_hash: Bytes::from_static(&[9; 32]),
         };
-        let reaction = agent.receive(
-            &plan,
-            wire::ServerToAgent {
-                remote_config: Some(offer),
-                ..Default::default()
-            },
-        );
+        let reaction = agent.receive(&plan, wire::ServerToAgent { remote_config: Some(offer), ..Default::default() });
         assert!(reaction.offered && reaction.responses.len() == 2);
         let last = decode(&reaction.responses[1]);
         assert_eq!(last.sequence_num, 2);
@@ -384,22 +346,12 @@ mod tests {
 
     #[test]
     fn resuming_agent_repeats_its_full_state_only_on_request() {
-        let plan = SimulationPlan {
-            resume: true,
-            ..plan()
-        };
+        let plan = SimulationPlan { resume: true, ..plan() };
         let mut agent = SimulatedAgent::new(&plan, 0, 1);
-        assert!(
-            decode(&agent.first_message(&plan))
-                .agent_description
-                .is_some()
-        );
+        assert!(decode(&agent.first_message(&plan)).agent_description.is_some());
         let resumed = decode(&agent.first_message(&plan));
         assert_eq!((resumed.sequence_num, resumed.agent_description), (1, None));
-        let full_state_request = wire::ServerToAgent {
-            flags: 1,
-            ..Default::default()
-        };
+        let full_state_request = wire::ServerToAgent { flags: 1, ..Default::default() };
         let reaction = agent.receive(&plan, full_state_request);
         let response = decode(&reaction.responses[0]);
         assert!(reaction.full_state_requested && response.agent_description.is_some());
@@ -413,10 +365,7 @@ mod tests {
                 config: Some(wire::AgentConfigMap {
                     config_map: [(
                         String::new(),
-                        wire::AgentConfigFile {
-                            body: Bytes::from_static(body),
-                            ..Default::default()
-                        },
+                        wire::AgentConfigFile { body: Bytes::from_static(body), ..Default::default() },
                     )]
                     .into_iter()
                     .collect(),
@@ -436,28 +385,16 @@ mod tests {
             let mut agent = SimulatedAgent::new(&plan, 0, 1);
             let reaction = agent.receive(&plan, offer(b"a: simulate-bad"));
             assert!(reaction.is_bad_offer && reaction.offered);
-            let sent: Vec<_> = reaction
-                .responses
-                .iter()
-                .map(|frame| decode(frame))
-                .collect();
-            let statuses = sent
-                .iter()
-                .filter_map(|sent| sent.remote_config_status.as_ref());
+            let sent: Vec<_> = reaction.responses.iter().map(|frame| decode(frame)).collect();
+            let statuses = sent.iter().filter_map(|sent| sent.remote_config_status.as_ref());
             let statuses: Vec<_> = statuses.map(|status| status.status()).collect();
             assert_eq!(statuses, expected, "{profile:?}");
-            let last = sent
-                .iter()
-                .filter_map(|sent| sent.health.as_ref())
-                .next_back();
+            let last = sent.iter().filter_map(|sent| sent.health.as_ref()).next_back();
             assert_eq!(last.map(|health| health.healthy), healthy, "{profile:?}");
             let good = agent.receive(&plan, offer(b"a: 1"));
             assert!(!good.is_bad_offer);
             let last_report = decode(good.responses.last().expect("the agent should answer"));
-            assert_eq!(
-                last_report.health.map(|health| health.healthy),
-                healthy.map(|_| true)
-            );
+            assert_eq!(last_report.health.map(|health| health.healthy), healthy.map(|_| true));
         }
     }
 
@@ -467,10 +404,7 @@ mod tests {
         let mut agent = SimulatedAgent::new(&plan, 0, 1);
         let reaction = agent.receive(
             &plan,
-            wire::ServerToAgent {
-                command: Some(wire::ServerToAgentCommand::default()),
-                ..Default::default()
-            },
+            wire::ServerToAgent { command: Some(wire::ServerToAgentCommand::default()), ..Default::default() },
         );
         let healthy: Vec<_> = reaction
             .responses

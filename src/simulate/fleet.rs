@@ -64,19 +64,13 @@ impl SimulatedFleet {
             connected_after_ms: None,
             plan,
         };
-        fleet.tasks.spawn(open_sockets(
-            fleet.plan.clone(),
-            fleet.stats.clone(),
-            endpoints,
-            fleet.tasks.clone(),
-        ));
+        fleet.tasks.spawn(open_sockets(fleet.plan.clone(), fleet.stats.clone(), endpoints, fleet.tasks.clone()));
         Ok(fleet)
     }
 
     /// Returns the statistics so far.
     pub fn summary(&self) -> SimulationSummary {
-        self.stats
-            .summary(self.plan.agents, self.connected_after_ms)
+        self.stats.summary(self.plan.agents, self.connected_after_ms)
     }
 
     /// Runs for `duration`, or until all sockets are open if it is `None`. Calls `progress`
@@ -115,17 +109,10 @@ async fn resolve_address(url: &Url) -> io::Result<SocketAddr> {
     let host = url.host_str().unwrap_or_default().to_owned();
     let port = url.port_or_known_default().unwrap_or_default();
     let mut addresses = tokio::net::lookup_host((host.as_str(), port)).await?;
-    addresses
-        .next()
-        .ok_or_else(|| io::Error::other(format!("{host} has no address")))
+    addresses.next().ok_or_else(|| io::Error::other(format!("{host} has no address")))
 }
 
-async fn open_sockets(
-    plan: Arc<SimulationPlan>,
-    stats: Arc<RunStats>,
-    endpoints: Arc<[ServerEndpoint]>,
-    tasks: Tasks,
-) {
+async fn open_sockets(plan: Arc<SimulationPlan>, stats: Arc<RunStats>, endpoints: Arc<[ServerEndpoint]>, tasks: Tasks) {
     let stopping = tasks.stopping();
     let mut tick = tokio::time::interval(OPENING_PERIOD);
     let per_second = u64::from(plan.connects_per_second);
@@ -140,12 +127,6 @@ async fn open_sockets(
             }
         }
         credit_thousandths -= 1000;
-        tasks.spawn(socket::keep_connected(
-            plan.clone(),
-            stats.clone(),
-            endpoints.clone(),
-            number,
-            stopping.clone(),
-        ));
+        tasks.spawn(socket::keep_connected(plan.clone(), stats.clone(), endpoints.clone(), number, stopping.clone()));
     }
 }

@@ -119,8 +119,7 @@ impl SimulationPlan {
     pub fn source_address(&self, socket: usize) -> Option<Ipv4Addr> {
         let host: Ipv4Addr = self.urls.first()?.host_str()?.parse().ok()?;
         let offset = u32::try_from(socket / SOCKETS_PER_SOURCE).ok()?;
-        host.is_loopback()
-            .then(|| Ipv4Addr::from(u32::from(Ipv4Addr::new(127, 0, 1, 1)) + offset))
+        host.is_loopback().then(|| Ipv4Addr::from(u32::from(Ipv4Addr::new(127, 0, 1, 1)) + offset))
     }
 }
 
@@ -156,10 +155,7 @@ mod tests {
     fn source_address_changes_before_its_ports_run_out() {
         let plan = plan();
         assert_eq!(plan.source_address(0), Some(Ipv4Addr::new(127, 0, 1, 1)));
-        assert_eq!(
-            plan.source_address(8_000),
-            Some(Ipv4Addr::new(127, 0, 1, 2))
-        );
+        assert_eq!(plan.source_address(8_000), Some(Ipv4Addr::new(127, 0, 1, 2)));
         let remote = SimulationPlan {
             urls: vec![Url::parse("ws://203.0.113.1:4320/v1/opamp").expect("the URL should parse")],
             ..plan
@@ -171,21 +167,9 @@ mod tests {
     fn invalid_parameters_are_reported() {
         assert_eq!(plan().check(), Ok(()));
         let https = Url::parse("https://127.0.0.1/").expect("the URL should parse");
-        let https_plan = SimulationPlan {
-            urls: vec![https],
-            ..plan()
-        };
-        assert_eq!(
-            https_plan.check(),
-            Err(PlanError::Scheme("https".to_owned()))
-        );
-        let without_agents = SimulationPlan {
-            agents: 0,
-            ..plan()
-        };
-        assert_eq!(
-            without_agents.check(),
-            Err(PlanError::Zero("the number of agents"))
-        );
+        let https_plan = SimulationPlan { urls: vec![https], ..plan() };
+        assert_eq!(https_plan.check(), Err(PlanError::Scheme("https".to_owned())));
+        let without_agents = SimulationPlan { agents: 0, ..plan() };
+        assert_eq!(without_agents.check(), Err(PlanError::Zero("the number of agents")));
     }
 }

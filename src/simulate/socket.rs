@@ -65,11 +65,7 @@ impl ServerEndpoint {
             let name = ServerName::try_from(host).map_err(io::Error::other)?;
             Ok((TlsConnector::from(Arc::new(settings)), name))
         };
-        Ok(Self {
-            url: url.clone(),
-            address,
-            tls: (url.scheme() == "wss").then(tls_settings).transpose()?,
-        })
+        Ok(Self { url: url.clone(), address, tls: (url.scheme() == "wss").then(tls_settings).transpose()? })
     }
 }
 
@@ -90,9 +86,7 @@ pub(super) async fn keep_connected(
     stop: CancellationToken,
 ) {
     let wall_ms = SystemClock.wall_ms();
-    let agents = plan
-        .agents_of(socket_number)
-        .map(|number| SimulatedAgent::new(&plan, number, wall_ms));
+    let agents = plan.agents_of(socket_number).map(|number| SimulatedAgent::new(&plan, number, wall_ms));
     let mut socket_agents = SocketAgents::new(agents);
     let mut backoff = RETRY_FIRST;
     let mut endpoint_index = socket_number;
@@ -144,11 +138,7 @@ async fn connect(
     socket_number: usize,
 ) -> Result<ClientSocket, ConnectFailure> {
     let open = async {
-        let socket = if endpoint.address.is_ipv4() {
-            TcpSocket::new_v4()?
-        } else {
-            TcpSocket::new_v6()?
-        };
+        let socket = if endpoint.address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
         if let Some(source) = plan.source_address(socket_number) {
             socket.bind(SocketAddr::from((source, 0)))?;
         }
@@ -160,22 +150,14 @@ async fn connect(
         })
     };
     let stream = open.await.map_err(|_| ConnectFailure::Failed)?;
-    let request = endpoint
-        .url
-        .as_str()
-        .into_client_request()
-        .map_err(|_| ConnectFailure::Failed)?;
-    let config = WebSocketConfig::default()
-        .read_buffer_size(BUFFER_BYTES)
-        .write_buffer_size(BUFFER_BYTES);
+    let request = endpoint.url.as_str().into_client_request().map_err(|_| ConnectFailure::Failed)?;
+    let config = WebSocketConfig::default().read_buffer_size(BUFFER_BYTES).write_buffer_size(BUFFER_BYTES);
     match tokio_tungstenite::client_async_with_config(request, stream, Some(config)).await {
         Ok((stream, _)) => Ok(stream),
         Err(Error::Http(response)) => {
             let seconds = response.headers().get(RETRY_AFTER);
             let seconds = seconds.and_then(|value| value.to_str().ok()?.parse().ok());
-            Err(ConnectFailure::Refused(Duration::from_secs(
-                seconds.unwrap_or(30),
-            )))
+            Err(ConnectFailure::Refused(Duration::from_secs(seconds.unwrap_or(30))))
         }
         Err(_) => Err(ConnectFailure::Failed),
     }
@@ -190,10 +172,7 @@ struct SocketAgents {
 
 impl SocketAgents {
     fn new(agents: impl Iterator<Item = SimulatedAgent>) -> Self {
-        Self {
-            agents: agents.map(|agent| (agent.uid(), agent)).collect(),
-            send_times_us: VecDeque::new(),
-        }
+        Self { agents: agents.map(|agent| (agent.uid(), agent)).collect(), send_times_us: VecDeque::new() }
     }
 
     /// Exchanges messages until the connection ends. Returns whether `stop` ended it.
@@ -205,11 +184,7 @@ impl SocketAgents {
         stop: &CancellationToken,
     ) -> bool {
         self.send_times_us.clear();
-        let first_messages: Vec<_> = self
-            .agents
-            .values_mut()
-            .map(|agent| agent.first_message(plan))
-            .collect();
+        let first_messages: Vec<_> = self.agents.values_mut().map(|agent| agent.first_message(plan)).collect();
         if self.send(&mut stream, first_messages, stats).await.is_err() {
             return false;
         }
@@ -256,9 +231,7 @@ impl SocketAgents {
         let mut incoming = first;
         for messages_read in 1..=READ_BATCH_MAX {
             match incoming? {
-                Ok(Message::Binary(payload)) => {
-                    outgoing.extend(self.receive(plan, stats, &payload))
-                }
+                Ok(Message::Binary(payload)) => outgoing.extend(self.receive(plan, stats, &payload)),
                 Ok(_) => {}
                 Err(_) => return None,
             }
@@ -276,17 +249,10 @@ impl SocketAgents {
     /// Builds `count` heartbeats of the socket's first agent.
     fn heartbeats(&mut self, count: usize) -> Vec<Vec<u8>> {
         let first = self.agents.values_mut().next();
-        first.map_or_else(Vec::new, |agent| {
-            (0..count).map(|_| agent.heartbeat()).collect()
-        })
+        first.map_or_else(Vec::new, |agent| (0..count).map(|_| agent.heartbeat()).collect())
     }
 
-    async fn send(
-        &mut self,
-        stream: &mut ClientSocket,
-        frames: Vec<Vec<u8>>,
-        stats: &RunStats,
-    ) -> Result<(), Error> {
+    async fn send(&mut self, stream: &mut ClientSocket, frames: Vec<Vec<u8>>, stats: &RunStats) -> Result<(), Error> {
         if frames.is_empty() {
             return Ok(());
         }
@@ -320,9 +286,7 @@ impl SocketAgents {
         let reaction = agent.receive(plan, message);
         if reaction.offered {
             increment(&stats.offers);
-            stats
-                .last_offer_us
-                .fetch_max(SystemClock.micros(), Ordering::Relaxed);
+            stats.last_offer_us.fetch_max(SystemClock.micros(), Ordering::Relaxed);
         }
         for (happened, counter) in [
             (reaction.is_bad_offer, &stats.bad_offers),
@@ -347,11 +311,7 @@ impl SocketAgents {
 /// Returns the interval between the periodic messages of the plan's profile.
 fn period(plan: &SimulationPlan) -> Duration {
     match plan.profile {
-        Profile::Idle
-        | Profile::FlatOut
-        | Profile::Refusing
-        | Profile::Breaking
-        | Profile::Silent => plan.heartbeat,
+        Profile::Idle | Profile::FlatOut | Profile::Refusing | Profile::Breaking | Profile::Silent => plan.heartbeat,
         Profile::Chatty => Duration::from_secs(1),
         Profile::CrashLooping => Duration::from_secs(5),
     }

@@ -73,11 +73,7 @@ impl RunStats {
     }
 
     /// Returns a snapshot of the counters.
-    pub(super) fn summary(
-        &self,
-        agents: usize,
-        connected_after_ms: Option<u64>,
-    ) -> SimulationSummary {
+    pub(super) fn summary(&self, agents: usize, connected_after_ms: Option<u64>) -> SimulationSummary {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let latency = self.latency.lock();
         let quantile = |q: f64| {

@@ -18,11 +18,7 @@ pub fn count_accepted(owner: Option<NodeId>, this_node: NodeId) {
 
 /// Initializes all counters to 0, so that they are exported before their first increment.
 pub(super) fn register() {
-    for name in [
-        names::DISPATCH_LOCAL,
-        names::DISPATCH_FORWARDED,
-        names::DISPATCH_NO_SESSION,
-    ] {
+    for name in [names::DISPATCH_LOCAL, names::DISPATCH_FORWARDED, names::DISPATCH_NO_SESSION] {
         counter!(name).absolute(0);
     }
 }

@@ -80,13 +80,7 @@ pub enum RejectReason {
 }
 
 impl RejectReason {
-    const ALL: [Self; 5] = [
-        Self::Oversize,
-        Self::Malformed,
-        Self::Capability,
-        Self::Auth,
-        Self::Overload,
-    ];
+    const ALL: [Self; 5] = [Self::Oversize, Self::Malformed, Self::Capability, Self::Auth, Self::Overload];
 
     fn label(self) -> &'static str {
         match self {
@@ -106,10 +100,8 @@ struct Handles {
 }
 
 static HANDLES: LazyLock<Handles> = LazyLock::new(|| Handles {
-    received: MessageKind::ALL
-        .map(|kind| metrics::counter!(names::FRAMES_RECEIVED, "kind" => kind.label())),
-    rejected: RejectReason::ALL
-        .map(|reason| metrics::counter!(names::FRAMES_REJECTED, "reason" => reason.label())),
+    received: MessageKind::ALL.map(|kind| metrics::counter!(names::FRAMES_RECEIVED, "kind" => kind.label())),
+    rejected: RejectReason::ALL.map(|reason| metrics::counter!(names::FRAMES_REJECTED, "reason" => reason.label())),
     duration: metrics::histogram!(names::FRAME_DURATION),
 });
 

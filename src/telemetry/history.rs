@@ -68,29 +68,14 @@ pub fn count_written(events: u64) {
 
 /// Describes the metrics and initializes all counters to 0.
 pub(super) fn register() {
-    describe_gauge!(
-        names::HISTORY_SPOOL_BYTES,
-        Unit::Bytes,
-        "Disk space used by the events in this node's spool"
-    );
-    describe_gauge!(
-        names::HISTORY_LAG,
-        Unit::Seconds,
-        "Age of the oldest event that has not reached history"
-    );
+    describe_gauge!(names::HISTORY_SPOOL_BYTES, Unit::Bytes, "Disk space used by the events in this node's spool");
+    describe_gauge!(names::HISTORY_LAG, Unit::Seconds, "Age of the oldest event that has not reached history");
     describe_counter!(
         names::HISTORY_WRITTEN,
         "Events that this node has written to Postgres, or to its local history without Postgres"
     );
-    describe_histogram!(
-        names::DB_QUERY_DURATION,
-        Unit::Seconds,
-        "Duration of history queries, by query and target"
-    );
-    describe_gauge!(
-        names::DB_POOL,
-        "Connections to Postgres, by state; `waiting` counts callers that wait for one"
-    );
+    describe_histogram!(names::DB_QUERY_DURATION, Unit::Seconds, "Duration of history queries, by query and target");
+    describe_gauge!(names::DB_POOL, "Connections to Postgres, by state; `waiting` counts callers that wait for one");
     describe_counter!(names::HISTORY_DROPPED, "History events dropped, by reason");
     counter!(names::HISTORY_WRITTEN).absolute(0);
     for reason in DropReason::ALL {

@@ -28,14 +28,12 @@ impl ResyncReason {
 
 /// Counts events that this node has published.
 pub fn count_published(kind: &'static str, count: usize) {
-    counter!(names::LIVE_EVENTS, "event_type" => kind, "direction" => "published")
-        .increment(count as u64);
+    counter!(names::LIVE_EVENTS, "event_type" => kind, "direction" => "published").increment(count as u64);
 }
 
 /// Counts events that were handed to a subscriber.
 pub fn count_delivered(kind: &'static str, count: usize) {
-    counter!(names::LIVE_EVENTS, "event_type" => kind, "direction" => "delivered")
-        .increment(count as u64);
+    counter!(names::LIVE_EVENTS, "event_type" => kind, "direction" => "delivered").increment(count as u64);
 }
 
 /// Counts changes that were merged with another change of the same object.
@@ -55,32 +53,16 @@ pub fn subscriber_gauge() -> Gauge {
 
 /// Describes the metrics and initializes them to 0.
 pub(super) fn register() {
-    describe_counter!(
-        names::LIVE_EVENTS,
-        "Events that were published, or delivered to a subscriber"
-    );
-    describe_counter!(
-        names::LIVE_COALESCED,
-        "Changes that were merged into another event"
-    );
-    describe_counter!(
-        names::LIVE_RESYNCS,
-        "Times that a subscriber had to read its lists again"
-    );
-    describe_counter!(
-        names::LIVE_DROPPED,
-        "Always 0: a subscriber that misses events gets a resync"
-    );
+    describe_counter!(names::LIVE_EVENTS, "Events that were published, or delivered to a subscriber");
+    describe_counter!(names::LIVE_COALESCED, "Changes that were merged into another event");
+    describe_counter!(names::LIVE_RESYNCS, "Times that a subscriber had to read its lists again");
+    describe_counter!(names::LIVE_DROPPED, "Always 0: a subscriber that misses events gets a resync");
     describe_gauge!(names::LIVE_SUBSCRIBERS, "Open event streams");
     count_published("agent.changed", 0);
     count_delivered("agent.changed", 0);
     count_coalesced(0);
     counter!(names::LIVE_DROPPED).absolute(0);
-    for reason in [
-        ResyncReason::Expired,
-        ResyncReason::Slow,
-        ResyncReason::Restored,
-    ] {
+    for reason in [ResyncReason::Expired, ResyncReason::Slow, ResyncReason::Restored] {
         counter!(names::LIVE_RESYNCS, "reason" => reason.as_str()).absolute(0);
     }
     subscriber_gauge().set(0);

@@ -16,8 +16,7 @@ use std::{
 use parking_lot::{Condvar, Mutex};
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::{
-    EnvFilter, Layer, Registry, fmt::MakeWriter, layer::SubscriberExt, reload,
-    util::SubscriberInitExt,
+    EnvFilter, Layer, Registry, fmt::MakeWriter, layer::SubscriberExt, reload, util::SubscriberInitExt,
 };
 
 use crate::config::{LogFormat, LogSection};
@@ -97,12 +96,7 @@ impl Logs {
         let queued = self.queue.counts.queued.load(Ordering::Acquire);
         let mut written = self.queue.counts.written.lock();
         let is_behind = |written: &mut u64| *written < queued;
-        !self
-            .queue
-            .counts
-            .progress
-            .wait_while_for(&mut written, is_behind, wait_max)
-            .timed_out()
+        !self.queue.counts.progress.wait_while_for(&mut written, is_behind, wait_max).timed_out()
     }
 }
 
@@ -110,8 +104,7 @@ impl Logs {
 ///
 /// These libraries log every step at `info`. openraft also logs every lost heartbeat at `warn`, although Ampora already
 /// logs each outage once.
-const DEFAULT_DIRECTIVES: &str =
-    "info,openraft=error,sled=warn,hyper=warn,h2=warn,refinery_core=warn";
+const DEFAULT_DIRECTIVES: &str = "info,openraft=error,sled=warn,hyper=warn,h2=warn,refinery_core=warn";
 
 /// Restricts a bare `debug` or `trace` to Ampora's crates, because libraries log payloads at those
 /// levels, including secrets. A directive that names a library still applies.
@@ -126,49 +119,24 @@ fn parse_filter(directives: &str) -> Result<EnvFilter, LogsError> {
     let restricted: Vec<String> = directives.split(',').map(restrict_to_ampora).collect();
     EnvFilter::builder()
         .parse(format!("{DEFAULT_DIRECTIVES},{}", restricted.join(",")))
-        .map_err(|source| LogsError::Level {
-            directives: directives.to_owned(),
-            source,
-        })
+        .map_err(|source| LogsError::Level { directives: directives.to_owned(), source })
 }
 
 fn build(
     log: &LogSection,
     stderr: StderrInfo,
     out: impl Write + Send + 'static,
-) -> Result<
-    (
-        impl SubscriberInitExt + tracing::Subscriber + Send + Sync,
-        Logs,
-    ),
-    LogsError,
-> {
+) -> Result<(impl SubscriberInitExt + tracing::Subscriber + Send + Sync, Logs), LogsError> {
     let (filter, handle) = reload::Layer::new(parse_filter(&log.level)?);
-    let format = log.format.unwrap_or(if stderr.is_terminal {
-        LogFormat::Text
-    } else {
-        LogFormat::Json
-    });
+    let format = log.format.unwrap_or(if stderr.is_terminal { LogFormat::Text } else { LogFormat::Json });
     let queue = LogQueue::start(out, format)?;
     let layer = tracing_subscriber::fmt::layer().with_writer(queue.clone());
     let layer = match format {
-        LogFormat::Text => layer
-            .with_ansi(stderr.is_terminal && stderr.allows_color)
-            .boxed(),
-        LogFormat::Json => layer
-            .json()
-            .flatten_event(true)
-            .with_span_list(false)
-            .boxed(),
+        LogFormat::Text => layer.with_ansi(stderr.is_terminal && stderr.allows_color).boxed(),
+        LogFormat::Json => layer.json().flatten_event(true).with_span_list(false).boxed(),
     };
     let subscriber = tracing_subscriber::registry().with(filter).with(layer);
-    Ok((
-        subscriber,
-        Logs {
-            filter: handle,
-            queue,
-        },
-    ))
+    Ok((subscriber, Logs { filter: handle, queue }))
 }
 
 /// The counters of the log queue.
@@ -197,14 +165,9 @@ impl LogQueue {
     fn start(out: impl Write + Send + 'static, format: LogFormat) -> Result<Self, io::Error> {
         let (lines, receiver) = sync_channel(LINES_QUEUED_MAX);
         let counts = Arc::new(LogCounters::default());
-        let queue = Self {
-            lines,
-            counts: Arc::clone(&counts),
-        };
+        let queue = Self { lines, counts: Arc::clone(&counts) };
         let run_writer = move || write_lines(out, &receiver, &counts, format);
-        std::thread::Builder::new()
-            .name("logs".to_owned())
-            .spawn(run_writer)?;
+        std::thread::Builder::new().name("logs".to_owned()).spawn(run_writer)?;
         Ok(queue)
     }
 
@@ -219,12 +182,7 @@ impl LogQueue {
 
 /// Writes queued lines and reports dropped ones. Write errors are ignored, since they cannot be
 /// logged.
-fn write_lines(
-    mut out: impl Write,
-    receiver: &Receiver<Vec<u8>>,
-    counts: &LogCounters,
-    format: LogFormat,
-) {
+fn write_lines(mut out: impl Write, receiver: &Receiver<Vec<u8>>, counts: &LogCounters, format: LogFormat) {
     let mut lost_reported = 0;
     while let Ok(line) = receiver.recv() {
         let _ = out.write_all(&line);
@@ -252,10 +210,7 @@ impl<'a> MakeWriter<'a> for LogQueue {
     type Writer = LineWriter<'a>;
 
     fn make_writer(&'a self) -> LineWriter<'a> {
-        LineWriter {
-            queue: self,
-            bytes: Vec::new(),
-        }
+        LineWriter { queue: self, bytes: Vec::new() }
     }
 }
 
@@ -269,8 +224,7 @@ struct LineWriter<'a> {
 impl Write for LineWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let remaining = LINE_BYTES_MAX.saturating_sub(self.bytes.len());
-        self.bytes
-            .extend_from_slice(&bytes[..bytes.len().min(remaining)]);
+        self.bytes.extend_from_slice(&bytes[..bytes.len().min(remaining)]);
         Ok(bytes.len())
     }
 
@@ -324,19 +278,9 @@ mod tests {
     fn capture_logs(format: LogFormat, scenario: impl FnOnce(&Logs, &SyncSender<()>)) -> String {
         let (unblock, open) = sync_channel(1);
         let written = Arc::new(Mutex::new(Vec::new()));
-        let out = GatedWriter {
-            open,
-            is_open: false,
-            output: Arc::clone(&written),
-        };
-        let log = LogSection {
-            format: Some(format),
-            level: "info".to_owned(),
-        };
-        let stderr = StderrInfo {
-            is_terminal: false,
-            allows_color: false,
-        };
+        let out = GatedWriter { open, is_open: false, output: Arc::clone(&written) };
+        let log = LogSection { format: Some(format), level: "info".to_owned() };
+        let stderr = StderrInfo { is_terminal: false, allows_color: false };
         let (subscriber, logs) = build(&log, stderr, out).unwrap();
         tracing::subscriber::with_default(subscriber, || scenario(&logs, &unblock));
         assert!(logs.flush(TIMEOUT));
@@ -355,15 +299,9 @@ mod tests {
             assert!((99..=100).contains(&lost), "{lost}");
             unblock.send(()).unwrap();
         });
-        let notices = text
-            .lines()
-            .filter(|line| line.contains("log.lines_lost"))
-            .count();
+        let notices = text.lines().filter(|line| line.contains("log.lines_lost")).count();
         assert_eq!(notices, 1, "{notices}");
-        assert!(
-            text.lines()
-                .all(|line| serde_json::from_str::<serde_json::Value>(line).is_ok())
-        );
+        assert!(text.lines().all(|line| serde_json::from_str::<serde_json::Value>(line).is_ok()));
     }
 
     #[test]
@@ -377,10 +315,7 @@ mod tests {
             tracing::debug!("after the error");
         });
         assert!(!text.contains("before the change"), "{text}");
-        assert!(
-            text.contains("after the change") && text.contains("after the error"),
-            "{text}"
-        );
+        assert!(text.contains("after the change") && text.contains("after the error"), "{text}");
     }
 
     #[test]
@@ -395,10 +330,7 @@ mod tests {
             logs.set_level("openraft=warn").unwrap();
             tracing::warn!(target: "openraft::core", "requested");
         });
-        assert!(
-            text.contains("still here") && text.contains("requested"),
-            "{text}"
-        );
+        assert!(text.contains("still here") && text.contains("requested"), "{text}");
         assert!(!text.contains("gone") && !text.contains("lost"), "{text}");
     }
 

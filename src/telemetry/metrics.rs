@@ -14,22 +14,16 @@ use super::{dispatches, frames, history, live, names, peers, regions, rollouts};
 pub const UPKEEP_PERIOD: Duration = Duration::from_secs(5);
 
 /// Buckets from 50 µs (a heartbeat) to 10 s (a timeout), about three per power of ten.
-const SECONDS_BUCKETS: [f64; 16] = [
-    0.000_05, 0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5,
-    1.0, 2.5, 10.0,
-];
+const SECONDS_BUCKETS: [f64; 16] =
+    [0.000_05, 0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0];
 
 /// Buckets for the time until a dispatch is sent. The target is 50 ms; a disconnected agent takes
 /// much longer.
-const DISPATCH_BUCKETS: [f64; 16] = [
-    0.002_5, 0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 60.0, 300.0, 900.0,
-    3600.0,
-];
+const DISPATCH_BUCKETS: [f64; 16] =
+    [0.002_5, 0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 60.0, 300.0, 900.0, 3600.0];
 
 /// Buckets for the time until a configuration is applied, from 10 ms to an hour.
-const APPLY_BUCKETS: [f64; 12] = [
-    0.01, 0.1, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 900.0, 3600.0,
-];
+const APPLY_BUCKETS: [f64; 12] = [0.01, 0.1, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 900.0, 3600.0];
 
 /// The metrics of this process.
 #[derive(Clone, Debug)]
@@ -45,14 +39,8 @@ impl Metrics {
     /// Fails when another recorder is installed.
     pub fn install() -> Result<Self, BuildError> {
         let handle = PrometheusBuilder::new()
-            .set_buckets_for_metric(
-                Matcher::Full(names::APPLY_DURATION.to_owned()),
-                &APPLY_BUCKETS,
-            )?
-            .set_buckets_for_metric(
-                Matcher::Full(names::DISPATCH_ENVELOPE_AGE.to_owned()),
-                &DISPATCH_BUCKETS,
-            )?
+            .set_buckets_for_metric(Matcher::Full(names::APPLY_DURATION.to_owned()), &APPLY_BUCKETS)?
+            .set_buckets_for_metric(Matcher::Full(names::DISPATCH_ENVELOPE_AGE.to_owned()), &DISPATCH_BUCKETS)?
             .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &SECONDS_BUCKETS)?
             .install_recorder()?;
         describe_opamp();
@@ -107,34 +95,18 @@ fn describe_backups() {
         Unit::Seconds,
         "Age of the last scheduled backup, or of the fleet if there is none"
     );
-    describe_gauge!(
-        names::BACKUP_AGE_MAX,
-        Unit::Seconds,
-        "Age at which the last backup counts as old"
-    );
-    describe_counter!(
-        names::BACKUP_FAILURES,
-        "Scheduled backups that failed on this node"
-    );
+    describe_gauge!(names::BACKUP_AGE_MAX, Unit::Seconds, "Age at which the last backup counts as old");
+    describe_counter!(names::BACKUP_FAILURES, "Scheduled backups that failed on this node");
 }
 
 fn describe_limits() {
-    describe_counter!(
-        names::BODIES_DROPPED,
-        "Reported bodies that were dropped, by reason"
-    );
-    describe_counter!(
-        names::FULL_STATES_ASKED,
-        "Agents that were asked for their full state"
-    );
+    describe_counter!(names::BODIES_DROPPED, "Reported bodies that were dropped, by reason");
+    describe_counter!(names::FULL_STATES_ASKED, "Agents that were asked for their full state");
     describe_counter!(
         names::FULL_STATES_DEFERRED,
         "Requests for full state that were deferred because the budget was exhausted"
     );
-    describe_counter!(
-        names::FULL_STATE_BYTES,
-        "Bytes of full state received on request"
-    );
+    describe_counter!(names::FULL_STATE_BYTES, "Bytes of full state received on request");
     describe_counter!(
         names::CONNECTIONS_CUT,
         "Connections that the server closed to protect its resources, by listener and reason"
@@ -142,87 +114,37 @@ fn describe_limits() {
 }
 
 fn describe_opamp() {
-    describe_gauge!(
-        names::ACTIVE_SESSIONS,
-        "Sessions that this node owns, by transport"
-    );
-    describe_gauge!(
-        names::MAX_SESSIONS,
-        "Maximum number of agent connections on this node"
-    );
-    describe_counter!(
-        names::FRAMES_RECEIVED,
-        "Messages received from agents, by kind"
-    );
-    describe_counter!(
-        names::FRAMES_REJECTED,
-        "Messages and connections refused, by reason"
-    );
-    describe_histogram!(
-        names::FRAME_DURATION,
-        Unit::Seconds,
-        "Time from a received message to its reply"
-    );
+    describe_gauge!(names::ACTIVE_SESSIONS, "Sessions that this node owns, by transport");
+    describe_gauge!(names::MAX_SESSIONS, "Maximum number of agent connections on this node");
+    describe_counter!(names::FRAMES_RECEIVED, "Messages received from agents, by kind");
+    describe_counter!(names::FRAMES_REJECTED, "Messages and connections refused, by reason");
+    describe_histogram!(names::FRAME_DURATION, Unit::Seconds, "Time from a received message to its reply");
     describe_histogram!(
         names::APPLY_DURATION,
         Unit::Seconds,
         "Time from the offer of a configuration to the agent's APPLIED"
     );
-    describe_counter!(
-        names::DISPATCH_LOCAL,
-        "Deliveries accepted on the node that owns the session"
-    );
-    describe_counter!(
-        names::DISPATCH_FORWARDED,
-        "Deliveries accepted on a node that does not own the session"
-    );
-    describe_counter!(
-        names::DISPATCH_NO_SESSION,
-        "Deliveries accepted while no node owned the session"
-    );
+    describe_counter!(names::DISPATCH_LOCAL, "Deliveries accepted on the node that owns the session");
+    describe_counter!(names::DISPATCH_FORWARDED, "Deliveries accepted on a node that does not own the session");
+    describe_counter!(names::DISPATCH_NO_SESSION, "Deliveries accepted while no node owned the session");
     describe_histogram!(
         names::DISPATCH_ENVELOPE_AGE,
         Unit::Seconds,
         "Time from the acceptance of a dispatch to its sending"
     );
-    describe_gauge!(
-        names::REPORT_LAG,
-        Unit::Seconds,
-        "Delay of the oldest report that waits to be written to the log"
-    );
-    describe_counter!(
-        names::SLOW_READERS,
-        "Connections closed because the agent stopped reading"
-    );
-    describe_counter!(
-        names::ACCEPT_ERRORS,
-        "Failures to accept an agent connection"
-    );
-    describe_counter!(
-        names::OFFERS_DISCARDED,
-        "Offers that were left out of a message, by reason"
-    );
-    describe_counter!(
-        names::OWNERSHIP_ACQUIRES,
-        "Claims of session ownership, by outcome"
-    );
+    describe_gauge!(names::REPORT_LAG, Unit::Seconds, "Delay of the oldest report that waits to be written to the log");
+    describe_counter!(names::SLOW_READERS, "Connections closed because the agent stopped reading");
+    describe_counter!(names::ACCEPT_ERRORS, "Failures to accept an agent connection");
+    describe_counter!(names::OFFERS_DISCARDED, "Offers that were left out of a message, by reason");
+    describe_counter!(names::OWNERSHIP_ACQUIRES, "Claims of session ownership, by outcome");
 }
 
 fn describe_leases() {
-    describe_counter!(
-        names::POLLS_FORWARDED,
-        "Polls of agents whose session another node owns, by outcome"
-    );
-    for name in [
-        names::LEADER_LEASE_ACQUISITIONS,
-        names::LEADER_LEASE_ACQUISITIONS_OLD,
-    ] {
+    describe_counter!(names::POLLS_FORWARDED, "Polls of agents whose session another node owns, by outcome");
+    for name in [names::LEADER_LEASE_ACQUISITIONS, names::LEADER_LEASE_ACQUISITIONS_OLD] {
         describe_counter!(name, "Named leases that this node acquired, by lease");
     }
-    describe_gauge!(
-        names::LEADER_LEASE_HELD,
-        "Whether this node holds the named lease"
-    );
+    describe_gauge!(names::LEADER_LEASE_HELD, "Whether this node holds the named lease");
 }
 
 fn describe_fleet() {
@@ -231,76 +153,34 @@ fn describe_fleet() {
         names::AGENTS_UNDESCRIBED,
         "Agents connected to this node that have sent no description for 10 s and are not listed"
     );
-    describe_gauge!(
-        names::AGENTS_CONFIG,
-        "Agents by the state of their remote configuration, each counted once"
-    );
-    describe_gauge!(
-        names::AGENTS_UNHEALTHY,
-        "Agents that report themselves as unhealthy"
-    );
+    describe_gauge!(names::AGENTS_CONFIG, "Agents by the state of their remote configuration, each counted once");
+    describe_gauge!(names::AGENTS_UNHEALTHY, "Agents that report themselves as unhealthy");
     describe_gauge!(
         names::CONFIG_QUARANTINED,
         "Configuration versions that failed on too many agents of a group and are not offered there"
     );
     describe_counter!(names::WEBHOOK_FAILURES, "Failed calls of the webhook");
-    describe_gauge!(
-        names::HEALTH_STATE,
-        "State of a part of this node: 0 ok, 1 degraded, 2 failed"
-    );
+    describe_gauge!(names::HEALTH_STATE, "State of a part of this node: 0 ok, 1 degraded, 2 failed");
     describe_gauge!(names::BUILD_INFO, "Always 1; its labels name the build");
 }
 
 fn describe_raft() {
     describe_gauge!(names::RAFT_TERM, "The Raft term of this node");
     describe_gauge!(names::RAFT_LEADER, "Whether this node is the leader");
-    describe_gauge!(
-        names::RAFT_LAST_LOG_INDEX,
-        "The index of the last entry in this node's log"
-    );
-    describe_gauge!(
-        names::RAFT_APPLIED_INDEX,
-        "The index of the last entry that this node has applied"
-    );
-    describe_gauge!(
-        names::RAFT_REPLICATION_LAG,
-        "Entries that a peer is behind, by peer"
-    );
-    describe_histogram!(
-        names::RAFT_APPEND_DURATION,
-        Unit::Seconds,
-        "Time from an append to its durable flush"
-    );
-    describe_histogram!(
-        names::RAFT_PROPOSE_DURATION,
-        Unit::Seconds,
-        "Time from a proposal to its outcome"
-    );
+    describe_gauge!(names::RAFT_LAST_LOG_INDEX, "The index of the last entry in this node's log");
+    describe_gauge!(names::RAFT_APPLIED_INDEX, "The index of the last entry that this node has applied");
+    describe_gauge!(names::RAFT_REPLICATION_LAG, "Entries that a peer is behind, by peer");
+    describe_histogram!(names::RAFT_APPEND_DURATION, Unit::Seconds, "Time from an append to its durable flush");
+    describe_histogram!(names::RAFT_PROPOSE_DURATION, Unit::Seconds, "Time from a proposal to its outcome");
 }
 
 fn describe_tls() {
-    describe_gauge!(
-        names::TLS_EXPIRY,
-        Unit::Seconds,
-        "Unix time at which the certificate in use expires, by listener"
-    );
-    describe_counter!(
-        names::TLS_RELOADS,
-        "Certificate reloads, by listener and result"
-    );
-    describe_counter!(
-        names::TLS_HANDSHAKE_FAILURES,
-        "Failed TLS handshakes, by listener"
-    );
+    describe_gauge!(names::TLS_EXPIRY, Unit::Seconds, "Unix time at which the certificate in use expires, by listener");
+    describe_counter!(names::TLS_RELOADS, "Certificate reloads, by listener and result");
+    describe_counter!(names::TLS_HANDSHAKE_FAILURES, "Failed TLS handshakes, by listener");
 }
 
 fn describe_peers() {
-    describe_counter!(
-        names::PEER_REFUSED,
-        "Connections and messages between nodes that were refused, by reason"
-    );
-    describe_counter!(
-        names::ADMIN_REFUSED,
-        "Requests that the admin listener refused, by reason"
-    );
+    describe_counter!(names::PEER_REFUSED, "Connections and messages between nodes that were refused, by reason");
+    describe_counter!(names::ADMIN_REFUSED, "Requests that the admin listener refused, by reason");
 }

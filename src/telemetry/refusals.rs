@@ -53,12 +53,7 @@ struct RefusalLog {
 
 impl RefusalLog {
     const fn new() -> Self {
-        Self {
-            logged: BTreeMap::new(),
-            minute_began_ms: 0,
-            lines_this_minute: 0,
-            left_out: 0,
-        }
+        Self { logged: BTreeMap::new(), minute_began_ms: 0, lines_this_minute: 0, left_out: 0 }
     }
 
     /// Decides whether a refusal may be logged. Returns the number of refusals suppressed before it, or `None` if it
@@ -98,16 +93,10 @@ mod tests {
     fn address_that_tries_again_is_logged_once_an_hour_for_each_reason() {
         let mut refusals = RefusalLog::new();
         assert_eq!(refusals.admit(address(1), "token", 0), Some(0));
-        assert_eq!(
-            refusals.admit(address(1), "token", REPEAT_AFTER_MS - 1),
-            None
-        );
+        assert_eq!(refusals.admit(address(1), "token", REPEAT_AFTER_MS - 1), None);
         assert_eq!(refusals.admit(address(1), "tls", 1), Some(0));
         assert_eq!(refusals.admit(address(2), "token", 1), Some(0));
-        assert_eq!(
-            refusals.admit(address(1), "token", REPEAT_AFTER_MS),
-            Some(0)
-        );
+        assert_eq!(refusals.admit(address(1), "token", REPEAT_AFTER_MS), Some(0));
     }
 
     #[test]
@@ -115,10 +104,7 @@ mod tests {
         let mut refusals = RefusalLog::new();
         let lines = (0..1_000).filter_map(|number| refusals.admit(address(number), "token", 5));
         assert_eq!(lines.count(), LINES_PER_MINUTE_MAX as usize);
-        assert_eq!(
-            refusals.admit(address(2_000), "token", 5 + MINUTE_MS),
-            Some(990)
-        );
+        assert_eq!(refusals.admit(address(2_000), "token", 5 + MINUTE_MS), Some(990));
     }
 
     #[test]

@@ -8,10 +8,7 @@ use super::names;
 /// Describes the metrics, and initializes the gate counters to 0, so that alerts detect their first increase.
 pub(super) fn register() {
     describe_gauge!(names::ROLLOUTS, "Stored rollouts, by state");
-    describe_counter!(
-        names::ROLLOUT_TRANSITIONS,
-        "State changes of rollouts while this node drove them"
-    );
+    describe_counter!(names::ROLLOUT_TRANSITIONS, "State changes of rollouts while this node drove them");
     describe_counter!(
         names::ROLLOUT_GATE_FIRED,
         "Rollouts that a gate paused or rolled back while this node drove them"

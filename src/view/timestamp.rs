@@ -43,14 +43,8 @@ mod tests {
 
     #[test]
     fn times_are_read_with_any_offset() {
-        assert_eq!(
-            parse_rfc3339("2023-11-14T22:13:20.123Z"),
-            Some(1_700_000_000_123)
-        );
-        assert_eq!(
-            parse_rfc3339("2023-11-15T00:13:20+02:00"),
-            Some(1_700_000_000_000)
-        );
+        assert_eq!(parse_rfc3339("2023-11-14T22:13:20.123Z"), Some(1_700_000_000_123));
+        assert_eq!(parse_rfc3339("2023-11-15T00:13:20+02:00"), Some(1_700_000_000_000));
         assert_eq!(parse_rfc3339("0566-12-14T09:46:59Z"), Some(0));
         for bad in ["", "2023-11-14", "2023-11-14T22:13:20", "now"] {
             assert_eq!(parse_rfc3339(bad), None, "{bad}");

@@ -2,10 +2,7 @@
 //!
 //! sled 0.34 flushes its log with `sync_file_range`, which flushes neither file metadata nor the disk cache. A symbol
 //! of the executable takes precedence over the one in libc, so the whole process uses the function defined here.
-#![expect(
-    unsafe_code,
-    reason = "the symbol override is the whole purpose of this file"
-)]
+#![expect(unsafe_code, reason = "the symbol override is the whole purpose of this file")]
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

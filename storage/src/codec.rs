@@ -80,16 +80,10 @@ pub fn encode_message<T: Serialize>(kind: EnvelopeKind, value: &T) -> io::Result
     encode_envelope::<T, MESSAGE_BYTES_MAX>(kind, value)
 }
 
-fn encode_envelope<T: Serialize, const MAX: usize>(
-    kind: EnvelopeKind,
-    value: &T,
-) -> io::Result<Vec<u8>> {
+fn encode_envelope<T: Serialize, const MAX: usize>(kind: EnvelopeKind, value: &T) -> io::Result<Vec<u8>> {
     let body = bincode::serde::encode_to_vec(value, bincode::<MAX>()).map_err(io::Error::other)?;
     if body.len() > MAX {
-        return Err(io::Error::other(format!(
-            "a value of {} bytes is larger than {MAX}",
-            body.len()
-        )));
+        return Err(io::Error::other(format!("a value of {} bytes is larger than {MAX}", body.len())));
     }
     let length = u32::try_from(body.len()).map_err(io::Error::other)?;
     let mut out = Vec::with_capacity(HEADER_BYTES + body.len() + CHECKSUM_BYTES);
@@ -119,13 +113,10 @@ pub fn decode_message<T: DeserializeOwned>(kind: EnvelopeKind, bytes: &[u8]) -> 
     decode_envelope::<T, MESSAGE_BYTES_MAX>(kind, bytes)
 }
 
-fn decode_envelope<T: DeserializeOwned, const MAX: usize>(
-    kind: EnvelopeKind,
-    bytes: &[u8],
-) -> io::Result<T> {
+fn decode_envelope<T: DeserializeOwned, const MAX: usize>(kind: EnvelopeKind, bytes: &[u8]) -> io::Result<T> {
     let body = verify_envelope(kind, bytes)?;
-    let (value, bytes_read) = bincode::serde::decode_from_slice(body, bincode::<MAX>())
-        .map_err(|error| invalid(kind, &error))?;
+    let (value, bytes_read) =
+        bincode::serde::decode_from_slice(body, bincode::<MAX>()).map_err(|error| invalid(kind, &error))?;
     if bytes_read != body.len() {
         return Err(invalid(kind, &"bytes are left over"));
     }
@@ -152,19 +143,13 @@ fn verify_envelope(kind: EnvelopeKind, bytes: &[u8]) -> io::Result<&[u8]> {
     let length = u32::try_from(body.len()).map_err(io::Error::other)?;
     expected.extend_from_slice(&length.to_be_bytes());
     if head != expected {
-        return Err(invalid(
-            kind,
-            &"it has another kind or was written by a newer version of this program",
-        ));
+        return Err(invalid(kind, &"it has another kind or was written by a newer version of this program"));
     }
     Ok(body)
 }
 
 fn invalid(kind: EnvelopeKind, what: &dyn std::fmt::Display) -> io::Error {
-    io::Error::new(
-        io::ErrorKind::InvalidData,
-        format!("a {kind:?} cannot be read: {what}"),
-    )
+    io::Error::new(io::ErrorKind::InvalidData, format!("a {kind:?} cannot be read: {what}"))
 }
 
 #[cfg(test)]
@@ -176,8 +161,7 @@ mod tests {
         let value = (7_u64, "text".to_owned(), vec![1_u8, 2, 3]);
         let bytes = encode(EnvelopeKind::Row, &value).expect("encoding should succeed");
         assert_eq!(
-            decode::<(u64, String, Vec<u8>)>(EnvelopeKind::Row, &bytes)
-                .expect("decoding should succeed"),
+            decode::<(u64, String, Vec<u8>)>(EnvelopeKind::Row, &bytes).expect("decoding should succeed"),
             value
         );
         assert!(decode::<(u64, String, Vec<u8>)>(EnvelopeKind::Vote, &bytes).is_err());
@@ -189,10 +173,7 @@ mod tests {
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();
             changed[at] ^= 1;
-            assert!(
-                decode::<(u64, String)>(EnvelopeKind::Row, &changed).is_err(),
-                "byte {at}"
-            );
+            assert!(decode::<(u64, String)>(EnvelopeKind::Row, &changed).is_err(), "byte {at}");
         }
         for end in 0..bytes.len() {
             assert!(decode::<(u64, String)>(EnvelopeKind::Row, &bytes[..end]).is_err());
@@ -212,8 +193,7 @@ mod tests {
     fn messages_may_be_larger_than_stored_values() {
         let large = vec!["x".repeat(VALUE_BYTES_MAX); 8];
         let bytes = encode_message(EnvelopeKind::PeerAnswer, &large).expect("8 MiB should fit");
-        let decoded: Vec<String> =
-            decode_message(EnvelopeKind::PeerAnswer, &bytes).expect("decoding should succeed");
+        let decoded: Vec<String> = decode_message(EnvelopeKind::PeerAnswer, &bytes).expect("decoding should succeed");
         assert!(decoded == large);
         assert!(decode::<Vec<String>>(EnvelopeKind::PeerAnswer, &bytes).is_err());
         assert!(encode(EnvelopeKind::PeerAnswer, &large).is_err());

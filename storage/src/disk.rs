@@ -40,11 +40,7 @@ pub struct DiskState {
 impl Disk {
     /// Creates a handle for the disk that holds `path`. `watermark` replaces the default watermark.
     pub fn new(path: &Path, watermark: Option<u64>) -> Self {
-        Self {
-            path: path.to_owned(),
-            watermark,
-            format_level: Arc::default(),
-        }
+        Self { path: path.to_owned(), watermark, format_level: Arc::default() }
     }
 
     /// Marks the directory as requiring a feature level. Call this before writing rows of that level.
@@ -62,8 +58,7 @@ impl Disk {
     /// Fails if the file system cannot be queried.
     pub fn state(&self) -> io::Result<DiskState> {
         let stat = rustix::fs::statvfs(&self.path)?;
-        let default_watermark =
-            (stat.f_blocks * stat.f_frsize / WATERMARK_DIVISOR).min(WATERMARK_BYTES_MAX);
+        let default_watermark = (stat.f_blocks * stat.f_frsize / WATERMARK_DIVISOR).min(WATERMARK_BYTES_MAX);
         Ok(DiskState {
             used_bytes: stat.f_blocks.saturating_sub(stat.f_bfree) * stat.f_frsize,
             free_bytes: stat.f_bavail * stat.f_frsize,
@@ -76,9 +71,7 @@ impl Disk {
     /// Such data is refused well before the watermark is reached, which leaves space for the log.
     pub fn has_spare_space(&self) -> bool {
         let state = self.state();
-        state.is_ok_and(|state| {
-            state.free_bytes >= state.watermark_bytes.saturating_mul(SPARE_FACTOR)
-        })
+        state.is_ok_and(|state| state.free_bytes >= state.watermark_bytes.saturating_mul(SPARE_FACTOR))
     }
 
     /// Returns why writes are refused, or `None` if they are allowed.
@@ -125,15 +118,10 @@ mod tests {
     fn writes_are_refused_only_below_the_watermark() {
         let dir = tempfile::tempdir().expect("a temporary directory should be created");
         assert_eq!(Disk::new(dir.path(), Some(1)).refusal(), None);
-        let refusal = Disk::new(dir.path(), Some(u64::MAX))
-            .refusal()
-            .expect("writes should be refused");
+        let refusal = Disk::new(dir.path(), Some(u64::MAX)).refusal().expect("writes should be refused");
         assert!(refusal.contains("almost full"), "{refusal}");
         assert!(Disk::new(dir.path(), Some(1)).has_spare_space());
-        let free = Disk::new(dir.path(), None)
-            .state()
-            .expect("statvfs should succeed")
-            .free_bytes;
+        let free = Disk::new(dir.path(), None).state().expect("statvfs should succeed").free_bytes;
         let half = Disk::new(dir.path(), Some(free / 2));
         assert!(half.refusal().is_none() && !half.has_spare_space());
     }

@@ -81,26 +81,16 @@ impl Flusher {
         std::thread::Builder::new()
             .name("flush".to_owned())
             .spawn(move || run_flush_thread(&*kv, &receiver, &timer))?;
-        Ok(Self {
-            queue,
-            manual_flusher: None,
-        })
+        Ok(Self { queue, manual_flusher: None })
     }
 
     /// Creates a flusher without a thread. Flushes run only through the returned [`ManualFlusher`].
     pub fn manual(kv: Arc<dyn Kv>) -> (Self, ManualFlusher) {
         let (queue, receiver) = sync_channel(PENDING_CALLBACKS_MAX);
         let manual = ManualFlusher {
-            inner: Arc::new(Mutex::new(ManualFlushState {
-                kv,
-                queue: receiver,
-                flush_result: Ok(()),
-            })),
+            inner: Arc::new(Mutex::new(ManualFlushState { kv, queue: receiver, flush_result: Ok(()) })),
         };
-        let flusher = Self {
-            queue,
-            manual_flusher: Some(manual.clone()),
-        };
+        let flusher = Self { queue, manual_flusher: Some(manual.clone()) };
         (flusher, manual)
     }
 
@@ -109,9 +99,7 @@ impl Flusher {
     /// # Errors
     /// Fails if the flush thread has ended.
     pub fn then(&self, callback: impl FnOnce(io::Result<()>) + Send + 'static) -> io::Result<()> {
-        self.queue
-            .send(Box::new(callback))
-            .map_err(|_| io::Error::other("the flush thread has ended"))
+        self.queue.send(Box::new(callback)).map_err(|_| io::Error::other("the flush thread has ended"))
     }
 
     /// Waits for a flush.
@@ -170,11 +158,9 @@ mod tests {
     #[test]
     fn every_flush_fails_after_a_failed_flush() {
         let kv = CrashKv::default();
-        let flusher =
-            Flusher::start(Arc::new(kv.clone()), untimed()).expect("startup should succeed");
+        let flusher = Flusher::start(Arc::new(kv.clone()), untimed()).expect("startup should succeed");
         flusher.wait().expect("the flush should succeed");
-        kv.batch(vec![Op::Put(b"a".to_vec(), Vec::new())])
-            .expect("the write should succeed");
+        kv.batch(vec![Op::Put(b"a".to_vec(), Vec::new())]).expect("the write should succeed");
         kv.fail();
         assert!(flusher.wait().is_err());
         // the disk recovers, but the lost write stays lost
@@ -184,20 +170,14 @@ mod tests {
 
     #[test]
     fn callers_are_notified_in_order() {
-        let flusher = Flusher::start(Arc::new(CrashKv::default()), untimed())
-            .expect("startup should succeed");
+        let flusher = Flusher::start(Arc::new(CrashKv::default()), untimed()).expect("startup should succeed");
         let (notifier, receiver) = sync_channel(100);
         for number in 0..100 {
             let notifier = notifier.clone();
             let callback = move |_| notifier.send(number).expect("the channel should be open");
-            flusher
-                .then(callback)
-                .expect("the thread should be running");
+            flusher.then(callback).expect("the thread should be running");
         }
         flusher.wait().expect("the flush should succeed");
-        assert_eq!(
-            receiver.try_iter().collect::<Vec<_>>(),
-            Vec::from_iter(0..100)
-        );
+        assert_eq!(receiver.try_iter().collect::<Vec<_>>(), Vec::from_iter(0..100));
     }
 }

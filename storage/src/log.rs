@@ -125,9 +125,7 @@ impl Log {
                 last = Some(entry.log_id());
                 match &entry.payload {
                     EntryPayload::Normal(proposal) => apply(entry.index(), proposal),
-                    EntryPayload::Membership(members) => {
-                        voters = members.voter_ids().map(NodeId).collect()
-                    }
+                    EntryPayload::Membership(members) => voters = members.voter_ids().map(NodeId).collect(),
                     EntryPayload::Blank => {}
                 }
             }
@@ -135,29 +133,15 @@ impl Log {
         let committed = self.read::<Option<LogId>>(EnvelopeKind::LogId, COMMITTED_KEY)?;
         let committed = committed.flatten().map_or(0, |id| id.index);
         let (term, index) = last.map_or((0, 0), |id| (id.leader_id.term, id.index));
-        Ok(LogEnd {
-            term,
-            index,
-            unconfirmed: index.saturating_sub(committed.max(state.index())),
-            voters,
-        })
+        Ok(LogEnd { term, index, unconfirmed: index.saturating_sub(committed.max(state.index())), voters })
     }
 
-    fn read<T: serde::de::DeserializeOwned>(
-        &self,
-        kind: EnvelopeKind,
-        key: &[u8],
-    ) -> io::Result<Option<T>> {
+    fn read<T: serde::de::DeserializeOwned>(&self, kind: EnvelopeKind, key: &[u8]) -> io::Result<Option<T>> {
         let bytes = parts::get(&*self.kv, key)?;
         bytes.map(|bytes| decode(kind, &bytes)).transpose()
     }
 
-    fn write<T: serde::Serialize>(
-        &self,
-        kind: EnvelopeKind,
-        key: &[u8],
-        value: &T,
-    ) -> io::Result<()> {
+    fn write<T: serde::Serialize>(&self, kind: EnvelopeKind, key: &[u8], value: &T) -> io::Result<()> {
         let mut ops = Vec::new();
         parts::put(&*self.kv, &mut ops, key, &encode(kind, value)?)?;
         self.kv.batch(ops)
@@ -192,8 +176,7 @@ impl Log {
         let Some((key, _)) = self.kv.last(&entry_key(from), to)? else {
             return Ok(None);
         };
-        let index =
-            entry_index(&key).ok_or_else(|| io::Error::other("a key of the log has no index"))?;
+        let index = entry_index(&key).ok_or_else(|| io::Error::other("a key of the log has no index"))?;
         Ok(Some(index))
     }
 
@@ -208,11 +191,8 @@ impl Log {
             let parts = self.kv.range(&start_key, &to, BATCH_OPS_MAX)?;
             // `Kv::last` is slow, so search again only if an index is missing. That happens before the first entry,
             // where an interrupted purge may have left much older ones.
-            next = if parts.is_empty() {
-                self.last_index(from, &start_key)?
-            } else {
-                (index > from).then(|| index - 1)
-            };
+            next =
+                if parts.is_empty() { self.last_index(from, &start_key)? } else { (index > from).then(|| index - 1) };
             if ops.len() + parts.len() > PURGE_OPS {
                 self.kv.batch(std::mem::take(&mut ops))?;
             }
@@ -239,9 +219,7 @@ impl Log {
                 .map(|key| Op::Remove(key.clone()))
                 .collect();
             if ops.is_empty() {
-                return Err(io::Error::other(
-                    "an entry has more parts than one may have",
-                ));
+                return Err(io::Error::other("an entry has more parts than one may have"));
             }
             self.kv.batch(ops)?;
         }
@@ -266,11 +244,7 @@ impl RaftLogReader<TypeConfig> for Log {
         self.entries(from, to, usize::MAX)
     }
 
-    async fn limited_get_log_entries(
-        &mut self,
-        start: u64,
-        end: u64,
-    ) -> Result<Vec<Entry>, io::Error> {
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
         self.entries(start, end, READ_BYTES_MAX)
     }
 
@@ -293,10 +267,7 @@ impl RaftLogStorage<TypeConfig> for Log {
             }
             None => purged,
         };
-        Ok(LogState {
-            last_purged_log_id: purged,
-            last_log_id: last.max(purged),
-        })
+        Ok(LogState { last_purged_log_id: purged, last_log_id: last.max(purged) })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -314,16 +285,10 @@ impl RaftLogStorage<TypeConfig> for Log {
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
-        Ok(self
-            .read::<Option<LogId>>(EnvelopeKind::LogId, COMMITTED_KEY)?
-            .flatten())
+        Ok(self.read::<Option<LogId>>(EnvelopeKind::LogId, COMMITTED_KEY)?.flatten())
     }
 
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        callback: IOFlushed<TypeConfig>,
-    ) -> Result<(), io::Error>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> Result<(), io::Error>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -342,8 +307,7 @@ impl RaftLogStorage<TypeConfig> for Log {
             callback.io_completed(Ok(()));
             return Ok(());
         }
-        self.flusher
-            .then(move |result| callback.io_completed(result))
+        self.flusher.then(move |result| callback.io_completed(result))
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
@@ -379,21 +343,14 @@ mod tests {
         for (term, index) in entries {
             let mut id = state(*index).last().ok_or(io::ErrorKind::NotFound)?;
             id.leader_id.term = *term;
-            let origin = Origin {
-                actor: "".into(),
-                request_id: "".into(),
-                idempotency: None,
-            };
+            let origin = Origin { actor: "".into(), request_id: "".into(), idempotency: None };
             let entry = proposal::Entry {
                 time_ms: 0,
                 wall_ms: 0,
                 origin,
                 proposal: Proposal::SweepTokens(SweepTokens { limit: 1 }),
             };
-            let entry = Entry {
-                log_id: id,
-                payload: EntryPayload::Normal(entry),
-            };
+            let entry = Entry { log_id: id, payload: EntryPayload::Normal(entry) };
             log.write(EnvelopeKind::LogEntry, &entry_key(*index), &entry)?;
         }
         let mut applied = Vec::new();

@@ -51,10 +51,7 @@ pub fn count(bytes: usize) -> usize {
 pub fn put_new(ops: &mut Vec<Op>, key: &[u8], value: &[u8]) -> io::Result<()> {
     let parts = count(value.len());
     if parts > PARTS_MAX {
-        return Err(io::Error::other(format!(
-            "a value of {} bytes is larger than a store may hold",
-            value.len()
-        )));
+        return Err(io::Error::other(format!("a value of {} bytes is larger than a store may hold", value.len())));
     }
     let length = u32::try_from(value.len()).map_err(io::Error::other)?;
     let part_count = u16::try_from(parts).map_err(io::Error::other)?;
@@ -99,9 +96,7 @@ pub fn remove(kv: &dyn Kv, ops: &mut Vec<Op>, key: &[u8]) -> io::Result<()> {
 
 fn stored_part_count(kv: &dyn Kv, key: &[u8]) -> io::Result<usize> {
     let first = kv.get(&part_key(key, 0)?)?;
-    Ok(first
-        .and_then(|first| parse_header(&first))
-        .map_or(0, |(parts, ..)| parts))
+    Ok(first.and_then(|first| parse_header(&first)).map_or(0, |(parts, ..)| parts))
 }
 
 /// Returns the complete value of a key.
@@ -137,18 +132,10 @@ impl PartAssembler {
     /// # Errors
     /// Fails if the part has no header.
     pub fn begin(key: &[u8], first: Vec<u8>) -> io::Result<Self> {
-        let (parts, length, crc) =
-            parse_header(&first).ok_or_else(|| damaged(key, "the header is incomplete"))?;
+        let (parts, length, crc) = parse_header(&first).ok_or_else(|| damaged(key, "the header is incomplete"))?;
         let mut value = Vec::with_capacity(length.min(PARTS_MAX * VALUE_BYTES_MAX));
         value.extend_from_slice(first.get(HEADER_BYTES..).unwrap_or_default());
-        Ok(Self {
-            key: key.to_vec(),
-            parts,
-            parts_seen: 1,
-            length,
-            crc,
-            value,
-        })
+        Ok(Self { key: key.to_vec(), parts, parts_seen: 1, length, crc, value })
     }
 
     /// Returns whether more parts are needed.
@@ -178,10 +165,7 @@ impl PartAssembler {
 }
 
 fn damaged(key: &[u8], what: &str) -> io::Error {
-    io::Error::new(
-        io::ErrorKind::InvalidData,
-        format!("the stored value {} is damaged: {what}", hex::encode(key)),
-    )
+    io::Error::new(io::ErrorKind::InvalidData, format!("the stored value {} is damaged: {what}", hex::encode(key)))
 }
 
 /// Number of pairs that [`walk`] reads at a time.
@@ -273,28 +257,16 @@ mod tests {
     fn values_of_all_sizes_are_read_back_and_removed_completely() {
         let kv = CrashKv::default();
         for bytes in [0, 1, PART_BYTES, PART_BYTES + 1, 262_144, 1_048_576, 5] {
-            let value: Vec<u8> = (0..bytes)
-                .map(|n| u8::try_from(n % 251).expect("the number should fit"))
-                .collect();
+            let value: Vec<u8> = (0..bytes).map(|n| u8::try_from(n % 251).expect("the number should fit")).collect();
             set(&kv, b"key", &value);
-            assert_eq!(
-                get(&kv, b"key").expect("the read should succeed"),
-                Some(value)
-            );
-            let stored = kv
-                .range(b"a", b"z", 1000)
-                .expect("the read should succeed")
-                .len();
+            assert_eq!(get(&kv, b"key").expect("the read should succeed"), Some(value));
+            let stored = kv.range(b"a", b"z", 1000).expect("the read should succeed").len();
             assert_eq!(stored, count(bytes), "{bytes} bytes");
         }
         let mut ops = Vec::new();
         remove(&kv, &mut ops, b"key").expect("the read should succeed");
         kv.batch(ops).expect("the removal should succeed");
-        assert!(
-            kv.range(b"a", b"z", 9)
-                .expect("the read should succeed")
-                .is_empty()
-        );
+        assert!(kv.range(b"a", b"z", 9).expect("the read should succeed").is_empty());
     }
 
     #[test]
@@ -309,14 +281,7 @@ mod tests {
             Ok(true)
         })
         .expect("the read should succeed");
-        assert_eq!(
-            seen,
-            [
-                (b"a".to_vec(), 5000),
-                (b"ab".to_vec(), 9000),
-                (b"b".to_vec(), 1)
-            ]
-        );
+        assert_eq!(seen, [(b"a".to_vec(), 5000), (b"ab".to_vec(), 9000), (b"b".to_vec(), 1)]);
     }
 
     #[test]
@@ -324,11 +289,9 @@ mod tests {
         let kv = CrashKv::default();
         set(&kv, b"key", &[7; 9000]);
         let second = part_key(b"key", 1).expect("the key should be valid");
-        kv.batch(vec![Op::Put(second.clone(), vec![8; PART_BYTES])])
-            .expect("the write should succeed");
+        kv.batch(vec![Op::Put(second.clone(), vec![8; PART_BYTES])]).expect("the write should succeed");
         assert!(get(&kv, b"key").is_err(), "a part of another value");
-        kv.batch(vec![Op::Remove(second)])
-            .expect("the removal should succeed");
+        kv.batch(vec![Op::Remove(second)]).expect("the removal should succeed");
         assert!(get(&kv, b"key").is_err(), "a missing part");
         assert!(walk(&kv, b"a", b"z", |_, _| Ok(true)).is_err());
     }

@@ -36,15 +36,9 @@ impl ReplayedStore {
         let loaded = store.rows().load()?;
         let mut fleet = Fleet::load(loaded.rows.into_iter()).map_err(io::Error::other)?;
         let mut disk_only_rows = BTreeMap::new();
-        let end = store.log().replay(&loaded.state, |index, entry| {
-            disk_only_rows.extend(fleet.apply(index, entry).puts)
-        })?;
-        Ok(Self {
-            fleet,
-            end,
-            disk_only_rows,
-            store,
-        })
+        let end =
+            store.log().replay(&loaded.state, |index, entry| disk_only_rows.extend(fleet.apply(index, entry).puts))?;
+        Ok(Self { fleet, end, disk_only_rows, store })
     }
 
     /// Writes the fleet as a backup, and flushes the file.
@@ -53,12 +47,7 @@ impl ReplayedStore {
     /// Fails if a row cannot be read or the file cannot be written.
     pub fn export(&self, header: &Header, mut file: &File) -> io::Result<()> {
         let rows = self.store.rows();
-        let read = |key: &RowKey| {
-            self.disk_only_rows
-                .get(key)
-                .cloned()
-                .map_or_else(|| rows.read(key), Ok)
-        };
+        let read = |key: &RowKey| self.disk_only_rows.get(key).cloned().map_or_else(|| rows.read(key), Ok);
         backup::export(&self.fleet, header, read, |chunk| file.write_all(&chunk))?;
         file.sync_all()
     }

@@ -94,8 +94,7 @@ impl<F: Read + Seek> VerifiedBackup<F> {
                 match rows.next()? {
                     Ok((RowKey::BodyPart(hash, part), _)) => {
                         // one bit per part; a body has at most 64 parts, so higher part numbers are ignored
-                        *part_masks.entry(hash).or_default() |=
-                            1_u64.checked_shl(part.into()).unwrap_or_default();
+                        *part_masks.entry(hash).or_default() |= 1_u64.checked_shl(part.into()).unwrap_or_default();
                     }
                     Ok((key, row)) if !key.is_disk_only() => return Some((key, row)),
                     Ok(_) => {}
@@ -113,8 +112,7 @@ impl<F: Read + Seek> VerifiedBackup<F> {
         let fleet = fleet?;
         let summary = rows.reader.summary()?;
         for key in fleet.row_keys() {
-            let (RowKey::BodyMeta(hash), Some(Row::BodyMeta(meta))) = (&key, fleet.row(&key))
-            else {
+            let (RowKey::BodyMeta(hash), Some(Row::BodyMeta(meta))) = (&key, fleet.row(&key)) else {
                 continue;
             };
             let stored_parts = part_masks.get(hash).copied().unwrap_or_default();
@@ -122,12 +120,7 @@ impl<F: Read + Seek> VerifiedBackup<F> {
                 return Err(RestoreError::Incomplete(*hash));
             }
         }
-        Ok(Self {
-            file,
-            header,
-            summary,
-            fleet,
-        })
+        Ok(Self { file, header, summary, fleet })
     }
 
     /// Writes the backup into an empty directory as the start of a new cluster.
@@ -141,11 +134,7 @@ impl<F: Read + Seek> VerifiedBackup<F> {
         options: &StoreOptions,
     ) -> Result<UnfinishedRestore, RestoreError> {
         check_empty(path)?;
-        let start_cluster = if cluster.is_survivor {
-            Fleet::recover
-        } else {
-            Fleet::restore
-        };
+        let start_cluster = if cluster.is_survivor { Fleet::recover } else { Fleet::restore };
         let changes = start_cluster(
             &mut self.fleet,
             &Restore {
@@ -159,47 +148,27 @@ impl<F: Read + Seek> VerifiedBackup<F> {
         );
         let state = AppliedState::founded(cluster.node, self.header.applied_index);
         let store = Store::open_to_restore(path, options)?;
-        format::raise(path, self.fleet.meta().feature_level)
-            .map_err(io_error("write the format"))?;
-        store
-            .log()
-            .begin(cluster.node, &state)
-            .map_err(io_error("begin the log"))?;
-        self.file
-            .rewind()
-            .map_err(io_error("read the file again"))?;
+        format::raise(path, self.fleet.meta().feature_level).map_err(io_error("write the format"))?;
+        store.log().begin(cluster.node, &state).map_err(io_error("begin the log"))?;
+        self.file.rewind().map_err(io_error("read the file again"))?;
         let mut backup_rows = BackupRows::open(&mut self.file)?;
         let fleet = &self.fleet;
-        let in_memory = fleet
-            .row_keys()
-            .filter_map(|key| fleet.row(&key).map(|row| (key, row)));
-        let (added, removed): (Vec<_>, Vec<_>) =
-            changes.puts.into_iter().partition(|(_, row)| row.is_some());
-        let added = added
-            .into_iter()
-            .filter_map(|(key, row)| row.map(|row| (key, row)));
-        let keep =
-            |key: &RowKey| key.is_disk_only() && removed.iter().all(|(removed, _)| removed != key);
-        let disk_only = backup_rows
-            .by_ref()
-            .filter(|read| read.as_ref().map_or(true, |(key, _)| keep(key)));
+        let in_memory = fleet.row_keys().filter_map(|key| fleet.row(&key).map(|row| (key, row)));
+        let (added, removed): (Vec<_>, Vec<_>) = changes.puts.into_iter().partition(|(_, row)| row.is_some());
+        let added = added.into_iter().filter_map(|(key, row)| row.map(|row| (key, row)));
+        let keep = |key: &RowKey| key.is_disk_only() && removed.iter().all(|(removed, _)| removed != key);
+        let disk_only = backup_rows.by_ref().filter(|read| read.as_ref().map_or(true, |(key, _)| keep(key)));
         let all_rows = in_memory.chain(added).map(Ok).chain(disk_only);
         let encoded = all_rows.map(|read: Result<(RowKey, Row), BackupError>| {
             let (key, row) = read.map_err(io::Error::other)?;
             let row = encode(EnvelopeKind::Row, &row)?;
             Ok((key, row))
         });
-        store
-            .rows()
-            .install_encoded(&state, encoded)
-            .map_err(io_error("write the rows"))?;
+        store.rows().install_encoded(&state, encoded).map_err(io_error("write the rows"))?;
         if backup_rows.reader.summary()?.sha256 != self.summary.sha256 {
             return Err(RestoreError::Changed);
         }
-        Ok(UnfinishedRestore {
-            store,
-            path: path.to_owned(),
-        })
+        Ok(UnfinishedRestore { store, path: path.to_owned() })
     }
 }
 
@@ -234,10 +203,7 @@ struct BackupRows<R> {
 
 impl<'a, F: Read> BackupRows<BufReader<&'a mut F>> {
     fn open(file: &'a mut F) -> Result<Self, BackupError> {
-        Ok(Self {
-            reader: Reader::open(BufReader::new(file))?,
-            chunk: Vec::new().into_iter(),
-        })
+        Ok(Self { reader: Reader::open(BufReader::new(file))?, chunk: Vec::new().into_iter() })
     }
 }
 

@@ -108,9 +108,7 @@ impl Rows {
     ) -> io::Result<Arc<Self>> {
         let rows = Self::manual(kv, flusher, disk, on_fatal_error)?;
         let writer = rows.shared.clone();
-        std::thread::Builder::new()
-            .name("rows".to_owned())
-            .spawn(move || writer.run_writer())?;
+        std::thread::Builder::new().name("rows".to_owned()).spawn(move || writer.run_writer())?;
         Ok(rows)
     }
 
@@ -143,17 +141,9 @@ impl Rows {
         }
         shared.kv.batch(ops)?;
         shared.flusher.wait()?;
-        let header = RowsHeader {
-            generation: next,
-            applied: state.clone(),
-        };
+        let header = RowsHeader { generation: next, applied: state.clone() };
         let mut switch = Vec::new();
-        parts::put(
-            &*shared.kv,
-            &mut switch,
-            HEADER_KEY,
-            &encode(EnvelopeKind::Applied, &header)?,
-        )?;
+        parts::put(&*shared.kv, &mut switch, HEADER_KEY, &encode(EnvelopeKind::Applied, &header)?)?;
         shared.kv.batch(switch)?;
         shared.flusher.wait()?;
         *generation = next;
@@ -164,9 +154,7 @@ impl Rows {
 
 impl std::fmt::Debug for Shared {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Rows")
-            .field("durable", &*self.durable.borrow())
-            .finish_non_exhaustive()
+        f.debug_struct("Rows").field("durable", &*self.durable.borrow()).finish_non_exhaustive()
     }
 }
 
@@ -179,19 +167,12 @@ impl Drop for Rows {
 
 fn read_header(kv: &dyn Kv) -> io::Result<RowsHeader> {
     let bytes = parts::get(kv, HEADER_KEY)?;
-    bytes.map_or_else(
-        || Ok(RowsHeader::default()),
-        |b| decode(EnvelopeKind::Applied, &b),
-    )
+    bytes.map_or_else(|| Ok(RowsHeader::default()), |b| decode(EnvelopeKind::Applied, &b))
 }
 
 /// Returns how much memory a disk-only row occupies while it waits to be written.
 fn disk_only_bytes(row: &Row) -> usize {
-    if let Row::BodyPart(bytes) = row {
-        bytes.len()
-    } else {
-        ROW_BYTES
-    }
+    if let Row::BodyPart(bytes) = row { bytes.len() } else { ROW_BYTES }
 }
 
 /// Returns the maximum number of store operations needed to write or remove a row: one for each part of the largest
@@ -331,16 +312,8 @@ impl Shared {
         for (key, row) in &segment.dirty {
             add(&mut ops, key, row)?;
         }
-        let header = RowsHeader {
-            generation,
-            applied: segment.state.clone(),
-        };
-        parts::put(
-            &*self.kv,
-            &mut ops,
-            HEADER_KEY,
-            &encode(EnvelopeKind::Applied, &header)?,
-        )?;
+        let header = RowsHeader { generation, applied: segment.state.clone() };
+        parts::put(&*self.kv, &mut ops, HEADER_KEY, &encode(EnvelopeKind::Applied, &header)?)?;
         self.kv.batch(ops)
     }
 }
@@ -353,10 +326,7 @@ fn advance(durable: &watch::Sender<u64>, index: u64) {
 /// Removes written rows from memory unless a later segment changes them. They are read from the store from now on.
 fn evict_written(pending: &mut PendingRows, segment: &Segment) {
     for key in segment.puts.keys() {
-        let is_changed_later = pending
-            .segments
-            .iter()
-            .any(|later| later.puts.contains_key(key));
+        let is_changed_later = pending.segments.iter().any(|later| later.puts.contains_key(key));
         if !is_changed_later {
             pending.puts.remove(key);
         }
@@ -376,17 +346,13 @@ impl RowStore for Rows {
         for (from, to) in in_memory_ranges(&prefix, end) {
             parts::walk(kv, &from, &to, |kv_key, value| {
                 let key_bytes = kv_key.get(prefix.len()..).unwrap_or_default();
-                let key = RowKey::from_bytes(key_bytes).ok_or_else(|| {
-                    io::Error::new(io::ErrorKind::InvalidData, "a row has an unknown key")
-                })?;
+                let key = RowKey::from_bytes(key_bytes)
+                    .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "a row has an unknown key"))?;
                 rows.push((key, decode(EnvelopeKind::Row, &value)?));
                 Ok(true)
             })?;
         }
-        Ok(LoadedState {
-            state: header.applied,
-            rows,
-        })
+        Ok(LoadedState { state: header.applied, rows })
     }
 
     fn stage(&self, change: EntryChanges) {
@@ -464,17 +430,14 @@ impl RowStore for Rows {
         }
         let generation = *self.shared.generation.lock();
         let bytes = parts::get(&*self.shared.kv, &row_key(generation, key))?;
-        bytes
-            .map(|bytes| decode(EnvelopeKind::Row, &bytes))
-            .transpose()
+        bytes.map(|bytes| decode(EnvelopeKind::Row, &bytes)).transpose()
     }
 
     fn install(&self, state: &AppliedState, rows: &[(RowKey, Row)]) -> io::Result<()> {
         if let Some((_, Row::Meta(meta))) = rows.iter().find(|(key, _)| *key == RowKey::Meta) {
             self.shared.raise_format(meta.feature_level)?;
         }
-        let encoded =
-            |(key, row): &(RowKey, Row)| Ok((key.clone(), encode(EnvelopeKind::Row, row)?));
+        let encoded = |(key, row): &(RowKey, Row)| Ok((key.clone(), encode(EnvelopeKind::Row, row)?));
         self.install_encoded(state, rows.iter().map(encoded))
     }
 }

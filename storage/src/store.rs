@@ -36,19 +36,13 @@ pub struct StoreOptions {
 
 impl Default for StoreOptions {
     fn default() -> Self {
-        Self {
-            watermark_bytes: None,
-            on_fatal_error: Arc::new(|_| {}),
-            timer: untimed(),
-        }
+        Self { watermark_bytes: None, on_fatal_error: Arc::new(|_| {}), timer: untimed() }
     }
 }
 
 impl std::fmt::Debug for StoreOptions {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("StoreOptions")
-            .field("watermark_bytes", &self.watermark_bytes)
-            .finish_non_exhaustive()
+        f.debug_struct("StoreOptions").field("watermark_bytes", &self.watermark_bytes).finish_non_exhaustive()
     }
 }
 
@@ -56,9 +50,7 @@ impl std::fmt::Debug for StoreOptions {
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// Another process uses the directory.
-    #[error(
-        "{path} is in use by another process (pid {pid}): stop it, or use another node.data_dir"
-    )]
+    #[error("{path} is in use by another process (pid {pid}): stop it, or use another node.data_dir")]
     Locked {
         /// The directory.
         path: PathBuf,
@@ -75,9 +67,7 @@ pub enum OpenError {
     #[error("a restore into {0} did not finish: empty the directory and restore the backup again")]
     Unfinished(PathBuf),
     /// A newer program wrote the directory.
-    #[error(
-        "{path} has format {found}, this program reads up to {FEATURE_LEVEL}: use a newer ampora"
-    )]
+    #[error("{path} has format {found}, this program reads up to {FEATURE_LEVEL}: use a newer ampora")]
     Newer {
         /// The directory.
         path: PathBuf,
@@ -141,23 +131,9 @@ impl Store {
         File::open(path)?.sync_all()
     }
 
-    fn open_for(
-        path: &Path,
-        options: &StoreOptions,
-        purpose: OpenPurpose,
-    ) -> Result<Self, OpenError> {
-        let io = |step| {
-            move |source| OpenError::Io {
-                path: path.to_owned(),
-                step,
-                source,
-            }
-        };
-        std::fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(path)
-            .map_err(io("make the directory"))?;
+    fn open_for(path: &Path, options: &StoreOptions, purpose: OpenPurpose) -> Result<Self, OpenError> {
+        let io = |step| move |source| OpenError::Io { path: path.to_owned(), step, source };
+        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(io("make the directory"))?;
         check_format(path)?;
         let lock = lock(path)?;
         // check again: another process may have initialized the directory before this one took the lock
@@ -174,26 +150,13 @@ impl Store {
         if is_new {
             format::create(path).map_err(io("write the format"))?;
         }
-        let kv = SledKv::open(&path.join("store"), options.on_fatal_error.clone())
-            .map_err(io("open the store"))?;
+        let kv = SledKv::open(&path.join("store"), options.on_fatal_error.clone()).map_err(io("open the store"))?;
         let kv = Arc::new(kv);
         let shared: Arc<dyn Kv> = kv.clone();
-        let flusher = Flusher::start(shared.clone(), options.timer.clone())
-            .map_err(io("start the flush thread"))?;
-        let rows = Rows::start(
-            shared,
-            flusher.clone(),
-            Some(disk.clone()),
-            options.on_fatal_error.clone(),
-        )
-        .map_err(io("open the rows"))?;
-        Ok(Self {
-            kv,
-            flusher,
-            rows,
-            disk,
-            _lock: lock,
-        })
+        let flusher = Flusher::start(shared.clone(), options.timer.clone()).map_err(io("start the flush thread"))?;
+        let rows = Rows::start(shared, flusher.clone(), Some(disk.clone()), options.on_fatal_error.clone())
+            .map_err(io("open the rows"))?;
+        Ok(Self { kv, flusher, rows, disk, _lock: lock })
     }
 
     /// Returns the Raft log.
@@ -248,10 +211,7 @@ pub fn check_empty(path: &Path) -> Result<(), OpenError> {
         return Err(OpenError::Unfinished(path.to_owned()));
     }
     Err(match lock_holder_pid(path) {
-        Some(pid) => OpenError::Locked {
-            path: path.to_owned(),
-            pid,
-        },
+        Some(pid) => OpenError::Locked { path: path.to_owned(), pid },
         None => OpenError::NotEmpty(path.to_owned()),
     })
 }
@@ -276,9 +236,7 @@ fn try_lock(file: &File) -> io::Result<bool> {
         match flock(file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => return Ok(true),
             Err(Errno::WOULDBLOCK) if is_locked(file) => return Ok(false),
-            Err(Errno::WOULDBLOCK) => {
-                std::thread::park_timeout(std::time::Duration::from_millis(1))
-            }
+            Err(Errno::WOULDBLOCK) => std::thread::park_timeout(std::time::Duration::from_millis(1)),
             Err(error) => return Err(error.into()),
         }
     }
@@ -308,21 +266,14 @@ fn check_format(path: &Path) -> Result<bool, OpenError> {
             return Err(OpenError::Foreign(path.to_owned()));
         }
         Err(source) => {
-            return Err(OpenError::Io {
-                path: path.to_owned(),
-                step: "read the format",
-                source,
-            });
+            return Err(OpenError::Io { path: path.to_owned(), step: "read the format", source });
         }
     };
     let found = text.trim_end().strip_prefix(FORMAT_PREFIX).map(str::trim);
     let parse_version = |found: &str| found.split(' ').next().unwrap_or_default().parse::<u16>();
     match found.map(|found| (found, parse_version(found))) {
         Some((_, Ok(version))) if version <= FEATURE_LEVEL => Ok(false),
-        Some((found, _)) => Err(OpenError::Newer {
-            path: path.to_owned(),
-            found: found.to_owned(),
-        }),
+        Some((found, _)) => Err(OpenError::Newer { path: path.to_owned(), found: found.to_owned() }),
         None => Err(OpenError::Foreign(path.to_owned())),
     }
 }
@@ -334,11 +285,7 @@ fn is_unused(path: &Path) -> bool {
         return false;
     };
     entries.all(|entry| {
-        entry.is_ok_and(|entry| {
-            ["lock", FORMAT_TEMP_FILE, "lost+found"]
-                .iter()
-                .any(|name| entry.file_name() == *name)
-        })
+        entry.is_ok_and(|entry| ["lock", FORMAT_TEMP_FILE, "lost+found"].iter().any(|name| entry.file_name() == *name))
     })
 }
 
@@ -361,20 +308,13 @@ fn lock(path: &Path) -> Result<File, OpenError> {
         write!(file, "{}", std::process::id())?;
         Ok(file)
     };
-    let io = |source| OpenError::Io {
-        path: path.to_owned(),
-        step: "lock the directory",
-        source,
-    };
+    let io = |source| OpenError::Io { path: path.to_owned(), step: "lock the directory", source };
     match open().map_err(io)? {
         (file, true) => write_pid(file).map_err(io),
         (mut file, false) => {
             let mut pid = String::new();
             file.read_to_string(&mut pid).map_err(io)?;
-            Err(OpenError::Locked {
-                path: path.to_owned(),
-                pid,
-            })
+            Err(OpenError::Locked { path: path.to_owned(), pid })
         }
     }
 }
@@ -388,8 +328,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory should be created");
         let path = dir.path().join("data");
         let store = Store::open(&path, &StoreOptions::default()).expect("opening should succeed");
-        let refused =
-            Store::open(&path, &StoreOptions::default()).expect_err("it should be locked");
+        let refused = Store::open(&path, &StoreOptions::default()).expect_err("it should be locked");
         let pid = std::process::id().to_string();
         assert!(refused.to_string().contains(&pid), "{refused}");
         drop(store);
@@ -437,10 +376,7 @@ mod tests {
     #[test]
     fn an_interrupted_first_start_can_be_repeated() {
         let dir = tempfile::tempdir().expect("a temporary directory should be created");
-        let full = StoreOptions {
-            watermark_bytes: Some(u64::MAX),
-            ..StoreOptions::default()
-        };
+        let full = StoreOptions { watermark_bytes: Some(u64::MAX), ..StoreOptions::default() };
         let refused = Store::open(dir.path(), &full).expect_err("the disk should be full");
         assert!(matches!(refused, OpenError::DiskFull(_)), "{refused}");
         std::fs::write(dir.path().join(FORMAT_TEMP_FILE), "amp").expect("the write should succeed");
@@ -448,32 +384,18 @@ mod tests {
         for _ in 0..3 {
             open_when_closed(dir.path());
         }
-        assert!(
-            dir.path()
-                .join("format")
-                .try_exists()
-                .expect("the read should succeed")
-        );
+        assert!(dir.path().join("format").try_exists().expect("the read should succeed"));
     }
 
     #[test]
     fn foreign_and_newer_directories_are_refused_unchanged() {
         let dir = tempfile::tempdir().expect("a temporary directory should be created");
-        std::fs::write(dir.path().join("thesis.txt"), "years of work")
-            .expect("the write should succeed");
-        let refused =
-            Store::open(dir.path(), &StoreOptions::default()).expect_err("opening should fail");
+        std::fs::write(dir.path().join("thesis.txt"), "years of work").expect("the write should succeed");
+        let refused = Store::open(dir.path(), &StoreOptions::default()).expect_err("opening should fail");
         assert!(matches!(refused, OpenError::Foreign(_)), "{refused}");
-        std::fs::write(dir.path().join("format"), "ampora data 99\n")
-            .expect("the write should succeed");
-        let refused =
-            Store::open(dir.path(), &StoreOptions::default()).expect_err("opening should fail");
+        std::fs::write(dir.path().join("format"), "ampora data 99\n").expect("the write should succeed");
+        let refused = Store::open(dir.path(), &StoreOptions::default()).expect_err("opening should fail");
         assert!(refused.to_string().contains("format 99"), "{refused}");
-        assert!(
-            !dir.path()
-                .join("store")
-                .try_exists()
-                .expect("the read should succeed")
-        );
+        assert!(!dir.path().join("store").try_exists().expect("the read should succeed"));
     }
 }

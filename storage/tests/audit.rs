@@ -4,9 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_raft::consensus::type_config::Runtime;
-use ampora_raft::consensus::{
-    Consensus, ConsensusConfig, EffectSink, LogLimits, RowStore, StateMachine, Timings,
-};
+use ampora_raft::consensus::{Consensus, ConsensusConfig, EffectSink, LogLimits, RowStore, StateMachine, Timings};
 use ampora_raft::effect::Effect;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::NodeId;
@@ -44,8 +42,7 @@ impl Clock for NoopHooks {
 fn open_rows(kv: &CrashKv) -> (Arc<Rows>, Flusher) {
     let kv: Arc<dyn Kv> = Arc::new(kv.clone());
     let flusher = Flusher::start(kv.clone(), untimed()).expect("startup should succeed");
-    let rows =
-        Rows::start(kv, flusher.clone(), None, Arc::new(|_| {})).expect("startup should succeed");
+    let rows = Rows::start(kv, flusher.clone(), None, Arc::new(|_| {})).expect("startup should succeed");
     (rows, flusher)
 }
 
@@ -67,11 +64,7 @@ async fn change_priority(consensus: &Consensus, priority: i32) {
         assign: Assign::Nothing,
         pace: None,
     });
-    let origin = Origin {
-        actor: "ann".into(),
-        request_id: "r".into(),
-        idempotency: None,
-    };
+    let origin = Origin { actor: "ann".into(), request_id: "r".into(), idempotency: None };
     let committed = consensus.propose(origin, put.by_operator("192.0.2.7".into()));
     let outcome = committed.await.expect("the proposal should commit").outcome;
     assert!(matches!(outcome, Outcome::Group { .. }), "{outcome:?}");
@@ -84,9 +77,7 @@ fn verify_chain(rows: &Rows) -> u64 {
     let head = fleet.audit();
     let mut previous = [0; 32];
     for seq in 1..=head.last {
-        let row = rows
-            .read(&RowKey::Audit(seq))
-            .expect("the read should succeed");
+        let row = rows.read(&RowKey::Audit(seq)).expect("the read should succeed");
         let Some(ampora_raft::rows::Row::Audit(record)) = row else {
             panic!("record {seq} is missing: {row:?}");
         };
@@ -119,15 +110,11 @@ fn a_snapshot_contains_the_audit_records() {
         drop(consensus);
         let (source, _flusher) = open_rows(&kv);
         assert_eq!(verify_chain(&source), 20);
-        let mut machine =
-            StateMachine::load(source, Arc::new(NoopHooks), 0).expect("loading should succeed");
-        let snapshot = machine
-            .build_snapshot()
-            .await
-            .expect("a snapshot should be built");
+        let mut machine = StateMachine::load(source, Arc::new(NoopHooks), 0).expect("loading should succeed");
+        let snapshot = machine.build_snapshot().await.expect("a snapshot should be built");
         let (target, _flusher) = open_rows(&CrashKv::default());
-        let mut target_machine = StateMachine::load(target.clone(), Arc::new(NoopHooks), 0)
-            .expect("loading should succeed");
+        let mut target_machine =
+            StateMachine::load(target.clone(), Arc::new(NoopHooks), 0).expect("loading should succeed");
         let installed = target_machine.install_snapshot(&snapshot.meta, snapshot.snapshot);
         installed.await.expect("the snapshot should be installed");
         assert_eq!(verify_chain(&target), 20);
@@ -145,32 +132,21 @@ fn a_replay_writes_the_same_records() {
         }
         let records = async |consensus: &Consensus| {
             let read = consensus.read_audit(1..=5).await;
-            let read = read.into_iter().map(|read| {
-                read.expect("the read should succeed")
-                    .expect("the value should exist")
-            });
+            let read =
+                read.into_iter().map(|read| read.expect("the read should succeed").expect("the value should exist"));
             read.collect::<Vec<_>>()
         };
         let before = records(&consensus).await;
         consensus.shutdown().await;
         drop(consensus);
         // Delete all rows, whose keys start with `r`, and the applied index.
-        let row_pairs = kv
-            .range(b"r", b"s", 10_000)
-            .expect("the read should succeed");
+        let row_pairs = kv.range(b"r", b"s", 10_000).expect("the read should succeed");
         let mut removals: Vec<_> = row_pairs.into_iter().map(|(key, _)| key).collect();
         removals.push(b"m:applied\0\0".to_vec());
         let removals = removals.into_iter().map(ampora_storage::kv::Op::Remove);
-        kv.batch(removals.collect())
-            .expect("the write should succeed");
+        kv.batch(removals.collect()).expect("the write should succeed");
         let (empty, _flusher) = open_rows(&kv);
-        assert!(
-            empty
-                .load()
-                .expect("the read should succeed")
-                .rows
-                .is_empty()
-        );
+        assert!(empty.load().expect("the read should succeed").rows.is_empty());
         let restarted = start(&kv).await;
         change_priority(&restarted, 5).await;
         assert_eq!(records(&restarted).await, before);

@@ -13,9 +13,7 @@ use ampora_raft::consensus::{BootstrapMode, Consensus, MemberStep, MembershipBas
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::{ConfigHash, Epoch, NodeId};
 use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{
-    Assign, Initialize, Proposal, PutGroup, RegisterNode, SetFeatureLevel, StageBody,
-};
+use ampora_raft::proposal::{Assign, Initialize, Proposal, PutGroup, RegisterNode, SetFeatureLevel, StageBody};
 use ampora_raft::selector::Selector;
 use ampora_storage::kv::CrashKv;
 
@@ -54,14 +52,8 @@ fn register_node(id: u64) -> Proposal {
 }
 
 async fn put_group(member: &Member, name: &str) {
-    let committed = member
-        .propose(create_group(name))
-        .await
-        .expect("the proposal should commit");
-    assert!(
-        matches!(committed.outcome, Outcome::Group { .. }),
-        "{committed:?}"
-    );
+    let committed = member.propose(create_group(name)).await.expect("the proposal should commit");
+    assert!(matches!(committed.outcome, Outcome::Group { .. }), "{committed:?}");
     // a node can read its own write immediately
     assert!(member.consensus().view().fleet.group(name).is_some());
 }
@@ -70,44 +62,23 @@ async fn put_group(member: &Member, name: &str) {
 async fn start_cluster() -> (Arc<Cluster>, [Member; 3]) {
     let cluster = Cluster::new();
     let one = cluster.start(NodeId(1), BootstrapMode::Create).await;
-    one.propose(Proposal::Initialize(Initialize { lineage: 7 }))
-        .await
-        .expect("initialization should succeed");
-    let level = Proposal::SetFeatureLevel(SetFeatureLevel {
-        level: FEATURE_LEVEL,
-    });
-    one.propose(level)
-        .await
-        .expect("the level should be raised");
+    one.propose(Proposal::Initialize(Initialize { lineage: 7 })).await.expect("initialization should succeed");
+    let level = Proposal::SetFeatureLevel(SetFeatureLevel { level: FEATURE_LEVEL });
+    one.propose(level).await.expect("the level should be raised");
     for name in ["a", "b"] {
         put_group(&one, name).await;
     }
     let two = cluster.start(NodeId(2), BootstrapMode::Join).await;
     let three = cluster.start(NodeId(3), BootstrapMode::Join).await;
     for joined in [&two, &three] {
-        let step = MemberStep::AddLearner {
-            node: joined.id,
-            address: "a:3".to_owned(),
-        };
-        one.consensus()
-            .change_membership(step)
-            .await
-            .expect("the learner should be added");
-        eventually("the node has the fleet", || {
-            joined.consensus().view().fleet.group("b").is_some()
-        })
-        .await;
+        let step = MemberStep::AddLearner { node: joined.id, address: "a:3".to_owned() };
+        one.consensus().change_membership(step).await.expect("the learner should be added");
+        eventually("the node has the fleet", || joined.consensus().view().fleet.group("b").is_some()).await;
     }
     let voter_ids = BTreeSet::from([NodeId(1), NodeId(2), NodeId(3)]);
-    one.consensus()
-        .change_membership(MemberStep::SetVoters(voter_ids))
-        .await
-        .expect("the voters should be set");
+    one.consensus().change_membership(MemberStep::SetVoters(voter_ids)).await.expect("the voters should be set");
     for member in [&one, &two, &three] {
-        eventually("the node knows the voters", || {
-            member.consensus().status().voters.len() == 3
-        })
-        .await;
+        eventually("the node knows the voters", || member.consensus().status().voters.len() == 3).await;
     }
     (cluster, [one, two, three])
 }
@@ -135,33 +106,13 @@ async fn any_node_accepts_writes_and_can_read_them() {
         put_group(member, &format!("g{index}")).await;
         let others = members.iter().filter(|other| other.id != member.id);
         for other in others {
-            other
-                .consensus()
-                .read_barrier()
-                .await
-                .expect("the leader should respond");
-            assert!(
-                other
-                    .consensus()
-                    .view()
-                    .fleet
-                    .group(&format!("g{index}"))
-                    .is_some()
-            );
+            other.consensus().read_barrier().await.expect("the leader should respond");
+            assert!(other.consensus().view().fleet.group(&format!("g{index}")).is_some());
         }
         eventually("there is a quorum", || member.consensus().status().quorum).await;
     }
-    let duplicate = members[2]
-        .propose(create_group("g0"))
-        .await
-        .expect("the proposal should commit");
-    assert!(
-        matches!(
-            duplicate.outcome,
-            Outcome::Rejected(Rejection::RevisionMismatch { .. })
-        ),
-        "{duplicate:?}"
-    );
+    let duplicate = members[2].propose(create_group("g0")).await.expect("the proposal should commit");
+    assert!(matches!(duplicate.outcome, Outcome::Rejected(Rejection::RevisionMismatch { .. })), "{duplicate:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -169,31 +120,19 @@ async fn the_others_continue_without_their_leader() {
     let (cluster, members) = start_cluster().await;
     let leader = leader_of(&members[0]).await;
     cluster.isolate(leader);
-    let rest: Vec<_> = members
-        .iter()
-        .filter(|member| member.id != leader)
-        .collect();
+    let rest: Vec<_> = members.iter().filter(|member| member.id != leader).collect();
     for (index, member) in rest.iter().enumerate() {
         put_group(member, &format!("after-{index}")).await;
         assert_ne!(member.consensus().status().leader, Some(leader));
     }
     // the isolated node can neither write nor serve reads
-    let isolated = &members
-        .iter()
-        .find(|member| member.id == leader)
-        .expect("the member should exist");
+    let isolated = &members.iter().find(|member| member.id == leader).expect("the member should exist");
     let refused = isolated.propose(create_group("alone")).await;
     assert!(refused.is_err(), "{refused:?}");
     assert!(isolated.consensus().read_barrier().await.is_err());
-    eventually("the isolated node knows that it has no quorum", || {
-        !isolated.consensus().status().quorum
-    })
-    .await;
+    eventually("the isolated node knows that it has no quorum", || !isolated.consensus().status().quorum).await;
     cluster.reconnect(leader);
-    eventually("the node catches up", || {
-        isolated.consensus().view().fleet.group("after-1").is_some()
-    })
-    .await;
+    eventually("the node catches up", || isolated.consensus().view().fleet.group("after-1").is_some()).await;
     let has_group = members.iter().map(|member| {
         let view = member.consensus().view();
         view.fleet.group("alone").is_some()
@@ -207,39 +146,22 @@ async fn the_others_continue_without_their_leader() {
 async fn leadership_can_be_transferred_and_members_can_leave() {
     let (_cluster, members) = start_cluster().await;
     let leader = leader_of(&members[0]).await;
-    let follower = members
-        .iter()
-        .find(|member| member.id != leader)
-        .expect("the member should exist");
+    let follower = members.iter().find(|member| member.id != leader).expect("the member should exist");
     follower
         .consensus()
         .change_membership(MemberStep::TransferLeadership(None))
         .await
         .expect("leadership should be transferred");
     eventually("another node leads", || {
-        follower
-            .consensus()
-            .status()
-            .leader
-            .is_some_and(|new_leader| new_leader != leader)
+        follower.consensus().status().leader.is_some_and(|new_leader| new_leader != leader)
     })
     .await;
     put_group(follower, "a-new-leader").await;
     let new_leader = leader_of(follower).await;
-    let unknown = follower
-        .consensus()
-        .change_membership(MemberStep::TransferLeadership(Some(NodeId(9))))
-        .await;
-    assert!(
-        matches!(unknown, Err(ProposeError::Unavailable(_))),
-        "{unknown:?}"
-    );
+    let unknown = follower.consensus().change_membership(MemberStep::TransferLeadership(Some(NodeId(9)))).await;
+    assert!(matches!(unknown, Err(ProposeError::Unavailable(_))), "{unknown:?}");
     // remove the leader itself: the others elect a new one
-    follower
-        .consensus()
-        .change_membership(MemberStep::Remove(leader))
-        .await
-        .expect("the removal should succeed");
+    follower.consensus().change_membership(MemberStep::Remove(leader)).await.expect("the removal should succeed");
     eventually("the old leader is no longer a member", || {
         let status = follower.consensus().status();
         !status.voters.contains(&leader) && !status.learners.contains(&leader)
@@ -253,40 +175,19 @@ async fn leadership_can_be_transferred_and_members_can_leave() {
 async fn a_node_that_is_far_behind_receives_a_snapshot() {
     let (cluster, members) = start_cluster().await;
     let leader = leader_of(&members[0]).await;
-    let lagging = members
-        .iter()
-        .find(|member| member.id != leader)
-        .expect("the member should exist");
-    let writer = members
-        .iter()
-        .find(|member| member.id == leader)
-        .expect("the member should exist");
+    let lagging = members.iter().find(|member| member.id != leader).expect("the member should exist");
+    let writer = members.iter().find(|member| member.id == leader).expect("the member should exist");
     cluster.isolate(lagging.id);
     for priority in 0..1_500 {
-        let changed = writer
-            .propose(set_priority(priority))
-            .await
-            .expect("the proposal should commit");
-        assert!(
-            matches!(changed.outcome, Outcome::Group { .. }),
-            "{changed:?}"
-        );
+        let changed = writer.propose(set_priority(priority)).await.expect("the proposal should commit");
+        assert!(matches!(changed.outcome, Outcome::Group { .. }), "{changed:?}");
     }
     put_group(writer, "last").await;
     let last_index = lagging.consensus().status().last_log_index;
-    eventually("the log was purged", || {
-        writer.consensus().status().purged_index > last_index
-    })
-    .await;
+    eventually("the log was purged", || writer.consensus().status().purged_index > last_index).await;
     cluster.reconnect(lagging.id);
-    eventually("the node has everything", || {
-        lagging.consensus().view().fleet.group("last").is_some()
-    })
-    .await;
-    assert!(
-        lagging.snapshots_installed() > 0,
-        "the node received single entries instead of a snapshot"
-    );
+    eventually("the node has everything", || lagging.consensus().view().fleet.group("last").is_some()).await;
+    assert!(lagging.snapshots_installed() > 0, "the node received single entries instead of a snapshot");
     put_group(lagging, "after").await;
 }
 
@@ -294,10 +195,7 @@ async fn a_node_that_is_far_behind_receives_a_snapshot() {
 async fn nodes_that_do_not_renew_their_liveness_expire() {
     let (_cluster, members) = start_cluster().await;
     for member in &members {
-        let registered = member
-            .propose(register_node(member.id.0))
-            .await
-            .expect("the proposal should commit");
+        let registered = member.propose(register_node(member.id.0)).await.expect("the proposal should commit");
         assert_eq!(registered.outcome, Outcome::Registered { epoch: Epoch(1) });
     }
     let is_live = |id: u64| {
@@ -328,11 +226,7 @@ async fn transfer_leadership(member: &Consensus, to: Option<NodeId>) {
     let transfer = async {
         while member.status().leader != to {
             // the request fails during an election
-            drop(
-                member
-                    .change_membership(MemberStep::TransferLeadership(to))
-                    .await,
-            );
+            drop(member.change_membership(MemberStep::TransferLeadership(to)).await);
             tokio::task::yield_now().await;
         }
     };
@@ -357,9 +251,7 @@ async fn take_step(member: &Consensus, id: Option<NodeId>, step: MemberStep) -> 
     let retry = async {
         loop {
             let basis = make_leader(member, id).await;
-            let result = member
-                .change_membership_if_current(step.clone(), basis.clone())
-                .await;
+            let result = member.change_membership_if_current(step.clone(), basis.clone()).await;
             if result.is_ok() {
                 return basis;
             }
@@ -379,45 +271,27 @@ async fn a_step_is_rejected_if_the_state_it_was_based_on_is_outdated() {
     };
     let leader = consensus_of(first);
     let mut others = members.iter().filter(|member| Some(member.id) != first);
-    let (next, demoted) = (
-        others.next().expect("the member should exist"),
-        others.next().expect("the member should exist"),
-    );
-    assert!(
-        next.consensus().status_and_basis().1.is_none(),
-        "a follower should have no basis for membership changes"
-    );
+    let (next, demoted) =
+        (others.next().expect("the member should exist"), others.next().expect("the member should exist"));
+    assert!(next.consensus().status_and_basis().1.is_none(), "a follower should have no basis for membership changes");
     let three_voters = || MemberStep::SetVoters(members.iter().map(|member| member.id).collect());
     let two_voters = MemberStep::SetVoters(first.into_iter().chain([next.id]).collect());
     let basis = take_step(leader, first, two_voters).await;
     // `basis` is outdated: it was observed while there were still three voters
-    let stale = leader
-        .change_membership_if_current(three_voters(), basis)
-        .await;
-    assert!(
-        matches!(stale, Err(ProposeError::Unavailable(_))),
-        "{stale:?}"
-    );
+    let stale = leader.change_membership_if_current(three_voters(), basis).await;
+    assert!(matches!(stale, Err(ProposeError::Unavailable(_))), "{stale:?}");
 
     let basis = make_leader(leader, first).await;
     for to in [Some(next.id), first] {
         transfer_leadership(leader, to).await;
         // `basis` has the current membership but an earlier term, so it is stale even if the node leads again
-        let stale = leader
-            .change_membership_if_current(three_voters(), basis.clone())
-            .await;
+        let stale = leader.change_membership_if_current(three_voters(), basis.clone()).await;
         assert!(stale.is_err(), "{stale:?}");
     }
-    leader
-        .read_barrier()
-        .await
-        .expect("the leader should respond");
+    leader.read_barrier().await.expect("the leader should respond");
     assert!(!leader.status().voters.contains(&demoted.id));
     take_step(leader, first, three_voters()).await;
-    eventually("the learner votes", || {
-        demoted.consensus().status().voters.contains(&demoted.id)
-    })
-    .await;
+    eventually("the learner votes", || demoted.consensus().status().voters.contains(&demoted.id)).await;
 }
 
 /// The leader's wall clock determines how much deadline time is added after a period without a leader.
@@ -429,27 +303,15 @@ async fn a_leader_with_a_wrong_clock_uses_the_time_of_the_other_nodes() {
     let leading = members.iter().find(|member| member.id == leader);
     let leading = leading.expect("the leader should be a member");
     let note = leading.consensus().clock_proposal(false, 0);
-    leading
-        .propose(note)
-        .await
-        .expect("the proposal should commit");
+    leading.propose(note).await.expect("the proposal should commit");
     leading.set_clock_ahead(FORTY_DAYS_MS);
     let clocks = leading.consensus().clocks().await;
     assert_eq!(clocks.correction_ms, Some(-FORTY_DAYS_MS.cast_signed()));
     assert_eq!(clocks.wrong, [(leader, FORTY_DAYS_MS.cast_signed())]);
-    let note = leading
-        .consensus()
-        .clock_proposal(true, -FORTY_DAYS_MS.cast_signed());
-    leading
-        .propose(note)
-        .await
-        .expect("the proposal should commit");
+    let note = leading.consensus().clock_proposal(true, -FORTY_DAYS_MS.cast_signed());
+    leading.propose(note).await.expect("the proposal should commit");
     let fleet = leading.consensus().view().fleet.clone();
-    assert!(
-        fleet.downtime().total_ms < FORTY_DAYS_MS / 40,
-        "{:?}",
-        fleet.downtime()
-    );
+    assert!(fleet.downtime().total_ms < FORTY_DAYS_MS / 40, "{:?}", fleet.downtime());
 }
 
 /// The first log entries name the founder of a cluster as the only voter. If the founder loses its state, it may hold
@@ -457,24 +319,17 @@ async fn a_leader_with_a_wrong_clock_uses_the_time_of_the_other_nodes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rebuilding_node_does_not_elect_itself_as_the_only_voter_of_its_log() {
     let (cluster, disk) = (Cluster::new(), Arc::new(CrashKv::default()));
-    let founder = cluster
-        .start_on(disk.clone(), NodeId(1), BootstrapMode::Create)
-        .await;
+    let founder = cluster.start_on(disk.clone(), NodeId(1), BootstrapMode::Create).await;
     put_group(&founder, "a").await;
     let term = founder.consensus().status().term;
     founder.consensus().shutdown().await;
     drop(founder);
-    let node = cluster
-        .start_on(disk, NodeId(1), BootstrapMode::Rebuild)
-        .await;
+    let node = cluster.start_on(disk, NodeId(1), BootstrapMode::Rebuild).await;
     // a sole voter would normally start an election within 150 ms
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(node.consensus().status().term, term);
     node.consensus().allow_elections();
-    eventually("an election starts", || {
-        node.consensus().status().term > term
-    })
-    .await;
+    eventually("an election starts", || node.consensus().status().term > term).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -483,14 +338,7 @@ async fn an_entry_is_committed_although_sending_it_takes_longer_than_a_heartbeat
     for member in &members {
         cluster.slow_down(member.id);
     }
-    let large = Proposal::StageBody(StageBody {
-        hash: ConfigHash([1; 32]),
-        part: 0,
-        parts: 1,
-        bytes: vec![7; 250_000].into(),
-    });
-    members[0]
-        .propose(large)
-        .await
-        .expect("the proposal should commit");
+    let large =
+        Proposal::StageBody(StageBody { hash: ConfigHash([1; 32]), part: 0, parts: 1, bytes: vec![7; 250_000].into() });
+    members[0].propose(large).await.expect("the proposal should commit");
 }

@@ -46,8 +46,7 @@ impl Clock for SteppingClock {
 async fn start(kv: &CrashKv, log_limits: LogLimits) -> Consensus {
     let kv: Arc<dyn Kv> = Arc::new(kv.clone());
     let flusher = Flusher::start(kv.clone(), untimed()).expect("the flusher should start");
-    let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {}))
-        .expect("the row store should start");
+    let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).expect("the row store should start");
     let config = ConsensusConfig::alone(NodeId(1), "a:1".to_owned(), 7, log_limits);
     let startup = Consensus::start(
         config,
@@ -75,11 +74,7 @@ fn put_group(n: usize, selector_bytes: usize) -> Proposal {
 }
 
 async fn propose(consensus: &Consensus, proposal: Proposal) -> Outcome {
-    let origin = Origin {
-        actor: "a".into(),
-        request_id: "r".into(),
-        idempotency: None,
-    };
+    let origin = Origin { actor: "a".into(), request_id: "r".into(), idempotency: None };
     let committed = consensus.propose(origin, proposal).await;
     committed.expect("the node should be the leader").outcome
 }
@@ -100,10 +95,7 @@ fn describe_groups(fleet: &Fleet) -> Vec<String> {
 
 async fn check_growth_and_restart() {
     const ENTRIES: u64 = 1_000;
-    let limits = LogLimits {
-        entries: ENTRIES,
-        ..LogLimits::default()
-    };
+    let limits = LogLimits { entries: ENTRIES, ..LogLimits::default() };
     let kv = CrashKv::default();
     let consensus = start(&kv, limits).await;
     let fill_and_purge = async {
@@ -128,17 +120,10 @@ async fn check_growth_and_restart() {
     let outcome = propose(&restarted, put_group(3, 10)).await;
     assert!(matches!(outcome, Outcome::Group { .. }), "{outcome:?}");
     assert!(restarted.status().purged_index <= status.purged_index);
-    let (before, after) = (
-        describe_groups(&view.fleet),
-        describe_groups(&restarted.view().fleet),
-    );
+    let (before, after) = (describe_groups(&view.fleet), describe_groups(&restarted.view().fleet));
     assert_eq!(before.len(), after.len());
     let differing = before.iter().zip(&after).filter(|(a, b)| a != b);
-    assert_eq!(
-        differing.count(),
-        1,
-        "only the group that was changed differs"
-    );
+    assert_eq!(differing.count(), 1, "only the group that was changed differs");
 }
 
 async fn check_oversized_entry() {
@@ -147,10 +132,7 @@ async fn check_oversized_entry() {
     let expected = Outcome::Rejected(Rejection::TooLarge("entry".into()));
     assert_eq!(outcome, expected);
     let outcome = propose(&consensus, put_group(1, 10)).await;
-    assert!(
-        matches!(outcome, Outcome::Group { .. }),
-        "the log still accepts entries: {outcome:?}"
-    );
+    assert!(matches!(outcome, Outcome::Group { .. }), "the log still accepts entries: {outcome:?}");
 }
 
 fn block_on(future: impl Future<Output = ()>) {

@@ -30,9 +30,7 @@ fn open(kv: Arc<dyn Kv>) -> io::Result<(Log, StateMachine)> {
 struct OnSled;
 
 impl StoreBuilder<TypeConfig, Log, StateMachine, tempfile::TempDir> for OnSled {
-    async fn build(
-        &self,
-    ) -> Result<(tempfile::TempDir, Log, StateMachine), StorageError<TypeConfig>> {
+    async fn build(&self) -> Result<(tempfile::TempDir, Log, StateMachine), StorageError<TypeConfig>> {
         let dir = tempfile::tempdir().expect("a temp dir should be created");
         let kv = SledKv::open(dir.path(), Arc::new(|_| {})).expect("a new store should open");
         let (log, machine) = open(Arc::new(kv)).expect("an empty store should load");
@@ -44,8 +42,7 @@ struct OnCrashModel;
 
 impl StoreBuilder<TypeConfig, Log, StateMachine, ()> for OnCrashModel {
     async fn build(&self) -> Result<((), Log, StateMachine), StorageError<TypeConfig>> {
-        let (log, machine) =
-            open(Arc::new(CrashKv::default())).expect("an empty store should load");
+        let (log, machine) = open(Arc::new(CrashKv::default())).expect("an empty store should load");
         Ok(((), log, machine))
     }
 }

@@ -26,10 +26,7 @@ fn a_token_can_be_created_used_and_revoked() {
     let token = text(&created, "token");
     assert_eq!(exit_code_with(&node, token), Some(0));
     let denied = run(&node, &["groups", "delete", "g", "--token", token]).failed(1);
-    assert_contains(
-        &denied,
-        &["code: forbidden", "use a token of a higher role"],
-    );
+    assert_contains(&denied, &["code: forbidden", "use a token of a higher role"]);
     let denied = run(&node, &["tokens", "list", "--token", token]).failed(1);
     assert_contains(&denied, &["code: forbidden"]);
     let list = run_line(&node, "tokens list -o wide").ok();
@@ -50,9 +47,7 @@ fn an_expired_token_is_rejected_and_removed() {
     let node = start(&[]);
     let created = json(&node, "tokens create short --role operator --ttl 1");
     let token = text(&created, "token");
-    eventually("the token is rejected", TIMEOUT, || {
-        (exit_code_with(&node, token) == Some(1)).then_some(())
-    });
+    eventually("the token is rejected", TIMEOUT, || (exit_code_with(&node, token) == Some(1)).then_some(()));
     // creating a token triggers the removal of expired tokens
     eventually("the token is removed", TIMEOUT, || {
         json(&node, "tokens create other --role viewer --ttl 1");
@@ -66,14 +61,7 @@ fn enrollment_tokens_can_be_created_listed_and_revoked() {
     let node = start(&["--set", "opamp.auth=token"]);
     let words = "enrollment create edge --uses 3 --ttl 24h --label env=prod --label site=b";
     let created = run_line(&node, words).ok();
-    assert_contains(
-        &created,
-        &[
-            "uses     0 of 3\n",
-            "labels   env=prod,site=b\n",
-            "token    amp_",
-        ],
-    );
+    assert_contains(&created, &["uses     0 of 3\n", "labels   env=prod,site=b\n", "token    amp_"]);
     let list = run_line(&node, "enrollment list").ok();
     assert_contains(&list, &["edge", "active", "0 of 3", "env=prod,site=b"]);
     assert!(!list.contains("amp_"), "{list}");
@@ -81,14 +69,8 @@ fn enrollment_tokens_can_be_created_listed_and_revoked() {
     let revoke = format!("enrollment revoke {id}");
     assert_contains(&run_line(&node, &revoke).ok(), &["revoked"]);
     assert_eq!(run_line(&node, "enrollment list -o name").ok(), "");
-    assert_contains(
-        &run_line(&node, &revoke).failed(1),
-        &["code: token_not_found"],
-    );
-    assert_contains(
-        &run_line(&node, "enrollment create a --label x").failed(2),
-        &["KEY=VALUE"],
-    );
+    assert_contains(&run_line(&node, &revoke).failed(1), &["code: token_not_found"]);
+    assert_contains(&run_line(&node, "enrollment create a --label x").failed(2), &["KEY=VALUE"]);
 }
 
 #[test]
@@ -113,10 +95,7 @@ fn a_missing_or_revoked_admin_token_is_replaced_at_startup() {
     let boss_token = text(&other, "token").to_owned();
     let revoked = run_line(&node, &format!("tokens revoke {admins}"));
     assert_eq!(revoked.code, Some(0), "{}", revoked.err);
-    assert_contains(
-        &revoked.err,
-        &["tokens that admin created still work", "(boss)"],
-    );
+    assert_contains(&revoked.err, &["tokens that admin created still work", "(boss)"]);
     assert_eq!(exit_code_with(&node, &second), Some(1));
     assert!(node.stop().success());
     let node = start_in(home.path(), &[]);

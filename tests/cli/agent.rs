@@ -26,12 +26,7 @@ pub(crate) struct Agent {
 impl Agent {
     /// Creates an agent and sends its first report. `number` determines its instance UID and host name.
     pub(crate) fn connect(endpoint: SocketAddr, number: u8, capabilities: u64) -> Agent {
-        let mut agent = Agent {
-            endpoint,
-            uid: [number; 16],
-            sequence: 0,
-            capabilities,
-        };
+        let mut agent = Agent { endpoint, uid: [number; 16], sequence: 0, capabilities };
         agent.exchange(wire::AgentToServer {
             agent_description: Some(wire::AgentDescription {
                 identifying_attributes: vec![label("service.name", "collector")],
@@ -63,10 +58,7 @@ impl Agent {
 
     /// Reports the agent's health.
     pub(crate) fn report_health(&mut self, is_healthy: bool) {
-        self.exchange(wire::AgentToServer {
-            health: Some(health(is_healthy)),
-            ..Default::default()
-        });
+        self.exchange(wire::AgentToServer { health: Some(health(is_healthy)), ..Default::default() });
     }
 
     /// Reports that the agent has applied the offered configuration.
@@ -83,10 +75,7 @@ impl Agent {
 
     /// Sends a disconnect message.
     pub(crate) fn leave(&mut self) {
-        self.exchange(wire::AgentToServer {
-            agent_disconnect: Some(wire::AgentDisconnect {}),
-            ..Default::default()
-        });
+        self.exchange(wire::AgentToServer { agent_disconnect: Some(wire::AgentDisconnect {}), ..Default::default() });
     }
 
     fn exchange(&mut self, mut message: wire::AgentToServer) -> wire::ServerToAgent {
@@ -102,22 +91,16 @@ impl Agent {
 fn post(endpoint: SocketAddr, body: &[u8]) -> Vec<u8> {
     let mut socket = TcpStream::connect(endpoint).expect("the server should accept");
     let timeout = Some(Duration::from_secs(20));
-    socket
-        .set_read_timeout(timeout)
-        .expect("the timeout should be set");
+    socket.set_read_timeout(timeout).expect("the timeout should be set");
     let head = format!(
         "POST /v1/opamp HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\
          content-type: application/x-protobuf\r\ncontent-length: {}\r\n\r\n",
         body.len()
     );
-    socket
-        .write_all(head.as_bytes())
-        .expect("the write should succeed");
+    socket.write_all(head.as_bytes()).expect("the write should succeed");
     socket.write_all(body).expect("the write should succeed");
     let mut response = Vec::new();
-    socket
-        .read_to_end(&mut response)
-        .expect("the server should respond");
+    socket.read_to_end(&mut response).expect("the server should respond");
     let end = response.windows(4).position(|four| four == b"\r\n\r\n");
     let at = end.expect("the response should have headers") + 4;
     let head = String::from_utf8_lossy(&response[..at]).to_lowercase();
@@ -129,15 +112,10 @@ fn post(endpoint: SocketAddr, body: &[u8]) -> Vec<u8> {
 fn label(key: &str, value: &str) -> wire::KeyValue {
     wire::KeyValue {
         key: key.to_owned(),
-        value: Some(wire::AnyValue {
-            value: Some(wire::any_value::Value::StringValue(value.to_owned())),
-        }),
+        value: Some(wire::AnyValue { value: Some(wire::any_value::Value::StringValue(value.to_owned())) }),
     }
 }
 
 fn health(is_healthy: bool) -> wire::ComponentHealth {
-    wire::ComponentHealth {
-        healthy: is_healthy,
-        ..Default::default()
-    }
+    wire::ComponentHealth { healthy: is_healthy, ..Default::default() }
 }

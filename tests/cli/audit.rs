@@ -27,20 +27,14 @@ fn make_changes(node: &Node) {
 fn changes_can_be_listed_verified_and_exported() {
     let node = start(&[]);
     assert_contains(&run_line(&node, "audit list").ok(), &["no records: "]);
-    assert_contains(
-        &run_line(&node, "audit verify").ok(),
-        &["chain    intact\nrecords  0\n"],
-    );
+    assert_contains(&run_line(&node, "audit verify").ok(), &["chain    intact\nrecords  0\n"]);
     assert_eq!(run_line(&node, "audit export").ok(), "");
     make_changes(&node);
     let list = run_line(&node, "audit list").ok();
     assert_eq!(list.lines().count(), 5, "{list}");
     assert_contains(
         &list,
-        &[
-            "admin  group.put       prod    priority 2 -> 3\n",
-            "admin  version.create  edge@1  bytes 5, ",
-        ],
+        &["admin  group.put       prod    priority 2 -> 3\n", "admin  version.create  edge@1  bytes 5, "],
     );
     let wide = run_line(&node, "audit list --target prod --limit 1 -o wide").out;
     assert_contains(&wide, &["127.0.0.1", "priority 2 -> 3\n"]);
@@ -48,27 +42,16 @@ fn changes_can_be_listed_verified_and_exported() {
     assert_eq!(names("--action version.create"), "1\n");
     assert_eq!(names("--actor nobody"), "");
     assert_eq!(names("--until 2020-01-01T00:00:00Z"), "");
-    assert_eq!(
-        names("--since 2020-01-01T00:00:00Z --target prod"),
-        "4\n3\n2\n"
-    );
-    assert_contains(
-        &run_line(&node, "audit list --since today").failed(2),
-        &["RFC 3339"],
-    );
+    assert_eq!(names("--since 2020-01-01T00:00:00Z --target prod"), "4\n3\n2\n");
+    assert_contains(&run_line(&node, "audit list --since today").failed(2), &["RFC 3339"]);
     let exported = run_line(&node, "audit export").ok();
-    let lines: Vec<Value> = exported
-        .lines()
-        .map(|line| serde_json::from_str(line).expect("the text should be JSON"))
-        .collect();
+    let lines: Vec<Value> =
+        exported.lines().map(|line| serde_json::from_str(line).expect("the text should be JSON")).collect();
     let numbers: Vec<_> = lines.iter().map(|line| line["seq"].as_u64()).collect();
     assert_eq!(numbers, [Some(4), Some(3), Some(2), Some(1)]);
     assert!(!exported.contains(&node.token));
     let verified = json(&node, "audit verify");
-    assert_eq!(
-        (&verified["records"], &verified["hash"]),
-        (&4.into(), &lines[0]["hash"])
-    );
+    assert_eq!((&verified["records"], &verified["hash"]), (&4.into(), &lines[0]["hash"]));
 }
 
 #[test]
@@ -85,10 +68,7 @@ fn the_chain_continues_after_a_shutdown_and_a_kill() {
     assert!(node.stop().success());
     let node = start_in(home.path(), &[]);
     assert_eq!(run_line(&node, "audit export").ok(), before);
-    assert_contains(
-        &run_line(&node, "audit verify").ok(),
-        &["intact\nrecords  5\n"],
-    );
+    assert_contains(&run_line(&node, "audit verify").ok(), &["intact\nrecords  5\n"]);
 }
 
 /// Returns the key of an audit record in the store, without the part number. The four zero bytes select the first
@@ -105,17 +85,13 @@ fn open(home: &Path) -> SledKv {
 /// Changes a stored record and recomputes its checksums, like an attacker who knows the storage format.
 fn forge(home: &Path, seq: u64, change: fn(&mut AuditRecord)) {
     let kv = open(home);
-    let stored = parts::get(&kv, &key(seq))
-        .expect("the read should succeed")
-        .expect("the value should exist");
-    let Row::Audit(record) = decode(EnvelopeKind::Row, &stored).expect("the value should decode")
-    else {
+    let stored = parts::get(&kv, &key(seq)).expect("the read should succeed").expect("the value should exist");
+    let Row::Audit(record) = decode(EnvelopeKind::Row, &stored).expect("the value should decode") else {
         panic!("the row is not an audit record");
     };
     let mut record = (*record).clone();
     change(&mut record);
-    let row =
-        encode(EnvelopeKind::Row, &Row::Audit(Arc::new(record))).expect("the value should encode");
+    let row = encode(EnvelopeKind::Row, &Row::Audit(Arc::new(record))).expect("the value should encode");
     let mut ops = Vec::new();
     parts::put(&kv, &mut ops, &key(seq), &row).expect("the value should fit");
     kv.batch(ops).expect("the batch should succeed");
@@ -131,11 +107,8 @@ fn errors_after_tampering(tamper: impl FnOnce(&Path)) -> (String, String) {
     assert!(node.stop().success());
     tamper(home.path());
     // the threads of a closed store release its lock a moment later
-    let store =
-        std::fs::File::open(home.path().join("data/store/db")).expect("the store should open");
-    eventually("the lock of the store", Duration::from_secs(30), || {
-        store.try_lock().ok()
-    });
+    let store = std::fs::File::open(home.path().join("data/store/db")).expect("the store should open");
+    eventually("the lock of the store", Duration::from_secs(30), || store.try_lock().ok());
     drop(store);
     let node = start_in(home.path(), &[]);
     let verified = run_line(&node, "audit verify");
@@ -151,19 +124,11 @@ fn a_flipped_bit_is_found_even_if_all_checksums_are_valid() {
         forge(home, 3, |record| {
             let mut actor = record.actor.as_bytes().to_vec();
             actor[0] ^= 1;
-            record.actor = String::from_utf8(actor)
-                .expect("the bytes should be UTF-8")
-                .into();
+            record.actor = String::from_utf8(actor).expect("the bytes should be UTF-8").into();
         });
     });
-    assert_contains(
-        &verified,
-        &["broken at record 3: the record's content does not match its hash"],
-    );
-    assert_contains(
-        &exported,
-        &["record 3: the content does not match its hash"],
-    );
+    assert_contains(&verified, &["broken at record 3: the record's content does not match its hash"]);
+    assert_contains(&exported, &["record 3: the content does not match its hash"]);
 }
 
 #[test]
@@ -175,10 +140,7 @@ fn a_changed_record_with_a_valid_hash_breaks_the_next_one() {
         });
     });
     assert_contains(&verified, &["broken at record 3: the record does not link"]);
-    assert_contains(
-        &exported,
-        &["record 3 does not follow the record before it"],
-    );
+    assert_contains(&exported, &["record 3 does not follow the record before it"]);
 }
 
 #[test]
@@ -186,14 +148,10 @@ fn a_record_with_an_invalid_checksum_is_found_and_the_node_starts() {
     let (verified, exported) = errors_after_tampering(|home| {
         let kv = open(home);
         let part = [key(2), vec![0; 2]].concat();
-        let mut value = kv
-            .get(&part)
-            .expect("the read should succeed")
-            .expect("the value should exist");
+        let mut value = kv.get(&part).expect("the read should succeed").expect("the value should exist");
         let middle = value.len() / 2;
         value[middle] ^= 1;
-        kv.batch(vec![Op::Put(part, value)])
-            .expect("the batch should succeed");
+        kv.batch(vec![Op::Put(part, value)]).expect("the batch should succeed");
         kv.flush().expect("the flush should succeed");
     });
     assert_contains(&verified, &["broken at record 2: "]);

@@ -76,23 +76,8 @@ fn fence(node: &Node, agent: &Agent) -> u64 {
 fn stable_agent_fields(node: &Node) -> Vec<Value> {
     let list = json(node, "agents list");
     let items = list["items"].as_array().expect("a list").iter();
-    let fields = [
-        "instance_uid",
-        "name",
-        "labels",
-        "server_labels",
-        "capabilities",
-        "group",
-        "first_seen",
-    ];
-    items
-        .map(|item| {
-            fields
-                .map(|field| item[field].clone())
-                .into_iter()
-                .collect()
-        })
-        .collect()
+    let fields = ["instance_uid", "name", "labels", "server_labels", "capabilities", "group", "first_seen"];
+    items.map(|item| fields.map(|field| item[field].clone()).into_iter().collect()).collect()
 }
 
 fn assert_audit_chain_intact(node: &Node) {
@@ -111,10 +96,7 @@ fn write(node: &Node, writer: usize, acked: &Acked, stop: &AtomicBool) {
         let body = format!("writer: {writer}\nturn: {iteration}\n");
         let name = format!("load-{writer}");
         let put = run_with_input(node, &["configs", "put", &name, "-", "-o", "name"], &body).ok();
-        acked
-            .lock()
-            .expect("the lock should not be poisoned")
-            .insert(put.trim_end().to_owned(), body);
+        acked.lock().expect("the lock should not be poisoned").insert(put.trim_end().to_owned(), body);
     }
 }
 
@@ -183,14 +165,8 @@ fn a_restore_keeps_acknowledged_writes_and_raises_fences() {
     let home = home.path().join("one");
     fs::write(home.join("data/admin.token"), format!("{token}\n")).expect("written");
     let node = start_in(&home, &[]);
-    assert_eq!(
-        node.token, token,
-        "the admin token in the backup stays valid"
-    );
-    assert_eq!(
-        json(&node, "cluster status")["cluster_id"],
-        lineages[0].as_str()
-    );
+    assert_eq!(node.token, token, "the admin token in the backup stays valid");
+    assert_eq!(json(&node, "cluster status")["cluster_id"], lineages[0].as_str());
     assert_eq!(stable_agent_fields(&node), agents_before);
     for (version, body) in &before {
         let raw = run_line(&node, &format!("configs show {version} --raw")).ok();
@@ -256,15 +232,10 @@ fn a_restored_cluster_has_one_node_with_the_configured_id() {
     run_backup(home.path(), &words, &file).ok();
     let node = start_in(home.path(), &[]);
     let cluster = json(&node, "cluster status");
-    assert_eq!(
-        (&cluster["node_id"], &cluster["leader_id"]),
-        (&json!(7), &json!(7))
-    );
+    assert_eq!((&cluster["node_id"], &cluster["leader_id"]), (&json!(7), &json!(7)));
     let live = cluster["nodes"].as_array().expect("a list").iter();
-    let live: Vec<_> = live
-        .filter(|node| node["live"] == true)
-        .map(|node| (node["id"].clone(), node["role"].clone()))
-        .collect();
+    let live: Vec<_> =
+        live.filter(|node| node["live"] == true).map(|node| (node["id"].clone(), node["role"].clone())).collect();
     assert_eq!(live, [(json!(7), json!("voter"))]);
 }
 
@@ -277,28 +248,19 @@ fn a_queued_restart_reaches_its_agent_at_most_once() {
     let words = format!("agents restart {} --no-wait -o json", agent.uid());
     let accepted: Value = serde_json::from_str(&run_line(&source, &words).ok()).expect("JSON");
     save(&source, &file);
-    assert!(
-        agent.poll().command.is_some(),
-        "the original cluster delivers the restart"
-    );
+    assert!(agent.poll().command.is_some(), "the original cluster delivers the restart");
     source.kill();
     restore(home.path(), &file);
     let node = start_in(home.path(), &[]);
     agent.move_to(node.opamp_addr);
     for _ in 0..3 {
-        assert!(
-            agent.poll().command.is_none(),
-            "the restored cluster does not deliver it again"
-        );
+        assert!(agent.poll().command.is_none(), "the restored cluster does not deliver it again");
     }
     let id = accepted["id"].to_string();
     let dispatch = json(&node, &format!("dispatch show {}", id.trim_matches('"')));
     assert_eq!(dispatch["state"], "done");
     assert_eq!(dispatch["deliveries"][0]["state"], "failed");
-    assert_contains(
-        &dispatch["deliveries"][0]["error"].to_string(),
-        &["outcome_unknown"],
-    );
+    assert_contains(&dispatch["deliveries"][0]["error"].to_string(), &["outcome_unknown"]);
 }
 
 /// An agent may have sent messages to the original cluster after the backup. The restored cluster must therefore
@@ -343,44 +305,23 @@ fn damaged_files_are_rejected_and_nothing_is_written() {
     };
     let cases: [(Vec<u8>, &str); 6] = [
         (changed(flip), "is damaged at byte"),
-        (
-            changed(|bytes| bytes.truncate(bytes.len() - 1)),
-            "it is incomplete",
-        ),
-        (
-            changed(|bytes| bytes.truncate(100_000)),
-            "it ends at byte 100000, before its end",
-        ),
-        (
-            changed(|bytes| bytes.push(b'\n')),
-            "there is data after its end",
-        ),
+        (changed(|bytes| bytes.truncate(bytes.len() - 1)), "it is incomplete"),
+        (changed(|bytes| bytes.truncate(100_000)), "it ends at byte 100000, before its end"),
+        (changed(|bytes| bytes.push(b'\n')), "there is data after its end"),
         (b"receivers: {}\n".to_vec(), "it is not a backup of ampora"),
-        (
-            changed(|bytes| bytes[19] = 9),
-            "it has backup format 9, this program reads up to 1",
-        ),
+        (changed(|bytes| bytes[19] = 9), "it has backup format 9, this program reads up to 1"),
     ];
     let file = home.path().join("bad.backup");
     for (bytes, message) in cases {
         fs::write(&file, bytes).expect("the file should be written");
-        assert_contains(
-            &run_backup(home.path(), &["inspect"], &file).failed(1),
-            &["cannot use ", message],
-        );
+        assert_contains(&run_backup(home.path(), &["inspect"], &file).failed(1), &["cannot use ", message]);
         let words = ["restore", "--data-dir", "data"];
-        assert_contains(
-            &run_backup(home.path(), &words, &file).failed(1),
-            &["cannot restore ", message],
-        );
+        assert_contains(&run_backup(home.path(), &words, &file).failed(1), &["cannot restore ", message]);
         let data = home.path().join("data").try_exists();
         assert!(!data.expect("readable"), "{message}");
     }
     let missing = home.path().join("none.backup");
-    assert_contains(
-        &run_backup(home.path(), &["inspect"], &missing).failed(1),
-        &["cannot read "],
-    );
+    assert_contains(&run_backup(home.path(), &["inspect"], &missing).failed(1), &["cannot read "]);
 }
 
 #[test]
@@ -391,26 +332,17 @@ fn a_directory_in_use_is_rejected_and_not_changed() {
     save(&node, &file);
     let words = ["restore", "--data-dir", "data"];
     let refused = || run_backup(home.path(), &words, &file).failed(1);
-    assert_contains(
-        &refused(),
-        &["is in use by another process", &node.pid().to_string()],
-    );
+    assert_contains(&refused(), &["is in use by another process", &node.pid().to_string()]);
     assert!(node.stop().success());
     let before = read_all_files(&home.path().join("data"));
-    assert_contains(
-        &refused(),
-        &["is not empty: a backup is restored into an empty directory only"],
-    );
+    assert_contains(&refused(), &["is not empty: a backup is restored into an empty directory only"]);
     assert_eq!(read_all_files(&home.path().join("data")), before);
 
     let other = home.path().join("other");
     fs::create_dir(&other).expect("the directory should be created");
     fs::write(other.join("thesis.txt"), "years of work").expect("written");
     let words = ["restore", "--data-dir", "other"];
-    assert_contains(
-        &run_backup(home.path(), &words, &file).failed(1),
-        &["other is not empty"],
-    );
+    assert_contains(&run_backup(home.path(), &words, &file).failed(1), &["other is not empty"]);
     assert_eq!(read_all_files(&other).len(), 1);
 }
 
@@ -427,18 +359,10 @@ fn an_unfinished_restore_cannot_be_opened() {
     let message = "did not finish: empty the directory and restore the backup again";
     let mut serve = ampora(home.path());
     serve.args(["serve", "--data-dir", "data"]);
-    serve.args([
-        "--set",
-        "opamp.listen=127.0.0.1:0",
-        "--set",
-        "admin.listen=127.0.0.1:0",
-    ]);
+    serve.args(["--set", "opamp.listen=127.0.0.1:0", "--set", "admin.listen=127.0.0.1:0"]);
     assert_contains(&CommandResult::run(serve).failed(1), &[message]);
     let words = ["restore", "--data-dir", "data"];
-    assert_contains(
-        &run_backup(home.path(), &words, &file).failed(1),
-        &[message],
-    );
+    assert_contains(&run_backup(home.path(), &words, &file).failed(1), &[message]);
 }
 
 #[test]
@@ -456,10 +380,7 @@ fn a_saved_file_is_private_and_only_replaced_on_request() {
     let second: Value = serde_json::from_str(&text).expect("JSON");
     assert_ne!(first["id"], second["id"]);
     let output = run(&node, &["backup", "inspect", name]).ok();
-    assert_contains(
-        &output,
-        &["1 tokens", second["sha256"].as_str().expect("text")],
-    );
+    assert_contains(&output, &["1 tokens", second["sha256"].as_str().expect("text")]);
     assert!(!String::from_utf8_lossy(&fs::read(&file).expect("a file")).contains(&node.token));
     let token = ["--token", "amp_nobody"];
     let refused = [&["backup", "save", "other.backup"][..], &token].concat();

@@ -38,10 +38,7 @@ fn a_restart_skips_disconnected_agents_and_runs_in_batches() {
         dry_run.contains("skipped: 1 not connected").then_some(())
     });
     let (result, restarts) = restart_all(&node, &mut agents, true);
-    assert_contains(
-        &result.ok(),
-        &["12 succeeded", "1 not connected", "batch       2"],
-    );
+    assert_contains(&result.ok(), &["12 succeeded", "1 not connected", "batch       2"]);
     assert_eq!(restarts, 12);
     assert_eq!(connect_agent(&node, 13, CAPABLE).poll().command, None);
 }

@@ -36,17 +36,11 @@ fn directory(files: &[(&str, &str)]) -> TempDir {
 }
 
 fn apply(node: &Node, directory: impl AsRef<Path>, options: &str) -> CommandResult {
-    run_line(
-        node,
-        &format!("apply -f {} {options}", directory.as_ref().display()),
-    )
+    run_line(node, &format!("apply -f {} {options}", directory.as_ref().display()))
 }
 
 fn export(node: &Node, directory: &TempDir, options: &str) -> CommandResult {
-    run_line(
-        node,
-        &format!("export {} {options}", directory.path().display()),
-    )
+    run_line(node, &format!("export {} {options}", directory.path().display()))
 }
 
 #[test]
@@ -54,39 +48,19 @@ fn applying_a_directory_is_idempotent_and_reversible() {
     let node = start(&[]);
     let mut agent = connect_agent(&node, 1, CAPABLE);
     let first = directory(&[("groups/README.md", "Ours."), ("groups/.keep", "")]);
-    assert_contains(
-        &apply(&node, &first, "--dry-run").ok(),
-        &["create group prod (1 agent)", "nothing was changed"],
-    );
-    assert_contains(
-        &apply(&node, &first, "--max-affected 0").failed(1),
-        &["too_many_affected"],
-    );
-    assert_contains(
-        &apply(&node, &first, "--max-affected 1").ok(),
-        &["applied 2 changes"],
-    );
+    assert_contains(&apply(&node, &first, "--dry-run").ok(), &["create group prod (1 agent)", "nothing was changed"]);
+    assert_contains(&apply(&node, &first, "--max-affected 0").failed(1), &["too_many_affected"]);
+    assert_contains(&apply(&node, &first, "--max-affected 1").ok(), &["applied 2 changes"]);
     let offer = eventually("the offer", TIMEOUT, || agent.poll().remote_config);
     assert_contains(&format!("{offer:?}"), &["rate: 1.10"]);
     let original = json(&node, "groups show prod");
-    assert_eq!(
-        apply(&node, &first, "--prune").ok(),
-        "nothing to change: 2 unchanged\n"
-    );
+    assert_eq!(apply(&node, &first, "--prune").ok(), "nothing to change: 2 unchanged\n");
 
     let prod = PROD.1.replace("1.10", "2, more: x") + "priority: 5\n";
-    let second = directory(&[
-        (EDGE.0, "a: 2\n"),
-        (PROD.0, &prod),
-        ("groups/lab.yml", "selector: env=lab"),
-    ]);
+    let second = directory(&[(EDGE.0, "a: 2\n"), (PROD.0, &prod), ("groups/lab.yml", "selector: env=lab")]);
     assert_contains(
         &apply(&node, &second, "").ok(),
-        &[
-            "edge@1 -> edge@2",
-            "priority: 0 -> 5",
-            "variable rate changed",
-        ],
+        &["edge@1 -> edge@2", "priority: 0 -> 5", "variable rate changed"],
     );
     apply(&node, &first, "").ok();
     let reverted = json(&node, "groups show prod");
@@ -111,27 +85,11 @@ fn an_invalid_file_is_reported_and_changes_nothing() {
         (version, &large, "must not exceed 1048576 bytes"),
         ("configurations/z/b.json", "{\n,", "b.json:2:1"),
         ("configurations/edge/a.yaml", "a: 1", "also defined by"),
-        (
-            group,
-            "selector: a=b\npriorty: 1\n",
-            "z.yaml:2:1: unknown field",
-        ),
+        (group, "selector: a=b\npriorty: 1\n", "z.yaml:2:1: unknown field"),
         (group, "priority: 1\nselector: a in (\n", "z.yaml:2:1"),
-        (
-            group,
-            "selector: a=b\nconfiguration: {name: no}",
-            "z.yaml:2:1",
-        ),
-        (
-            group,
-            "selector: a=b\nconfiguration: {name: edge}",
-            "variable rate",
-        ),
-        (
-            group,
-            "selector: a=b\nvariables: {a: '${ampora:a}'}",
-            "z.yaml:2:1: a variable refers to itself",
-        ),
+        (group, "selector: a=b\nconfiguration: {name: no}", "z.yaml:2:1"),
+        (group, "selector: a=b\nconfiguration: {name: edge}", "variable rate"),
+        (group, "selector: a=b\nvariables: {a: '${ampora:a}'}", "z.yaml:2:1: a variable refers to itself"),
         (group, "selector: &a [*a]\n", "z.yaml:1:"),
         (group, "selector: a=b\nvariables: {a: }", "has no value"),
         ("configurations/z/b.yaml~", "a: 1", "backup"),
@@ -146,15 +104,9 @@ fn an_invalid_file_is_reported_and_changes_nothing() {
     std::os::unix::fs::symlink(other.path().join(EDGE.0), with_symlink.path().join(version))
         .expect("the link should be created");
     assert_contains(&apply(&node, &with_symlink, "").failed(1), &["leads out"]);
-    assert_contains(
-        &apply(&node, other.path().join("groups"), "--prune").failed(1),
-        &["no files"],
-    );
+    assert_contains(&apply(&node, other.path().join("groups"), "--prune").failed(1), &["no files"]);
     for resource in ["configs", "groups"] {
-        assert_eq!(
-            run_line(&node, &format!("{resource} list -o name")).ok(),
-            ""
-        );
+        assert_eq!(run_line(&node, &format!("{resource} list -o name")).ok(), "");
     }
     apply(&node, directory(&[(version, pipeline)]), "--allow-errors").ok();
 }
@@ -167,24 +119,12 @@ fn an_export_reproduces_the_directory() {
         ("configurations/parts/team/b.yaml", "password: hunter22\n"),
         ("configurations/sdk.v2.json", "{\"a\": 1}"),
     ];
-    let (source, copy) = (
-        directory(&files),
-        TempDir::new().expect("a temp dir should be created"),
-    );
+    let (source, copy) = (directory(&files), TempDir::new().expect("a temp dir should be created"));
     apply(&node, &source, "").ok();
-    assert_contains(
-        &export(&node, &source, "").ok(),
-        &["0 files written, 0 removed"],
-    );
-    assert_contains(
-        &export(&node, &copy, "").failed(0),
-        &["b.yaml: seems to contain a secret"],
-    );
+    assert_contains(&export(&node, &source, "").ok(), &["0 files written, 0 removed"]);
+    assert_contains(&export(&node, &copy, "").failed(0), &["b.yaml: seems to contain a secret"]);
     for (path, text) in files {
-        assert_eq!(
-            fs::read_to_string(copy.path().join(path)).expect(path),
-            text
-        );
+        assert_eq!(fs::read_to_string(copy.path().join(path)).expect(path), text);
     }
     assert_contains(&apply(&node, &copy, "--prune").ok(), &["nothing to change"]);
 
@@ -192,43 +132,22 @@ fn an_export_reproduces_the_directory() {
     run_with_input(&node, &["configs", "put", "parts", "-"], "a: 3").ok();
     run_line(&node, "groups put prod --var zone=010").ok();
     assert_contains(&export(&node, &copy, "").failed(1), &["--force"]);
-    assert_contains(
-        &export(&node, &copy, "--force").failed(0),
-        &["pinned to an older version"],
-    );
+    assert_contains(&export(&node, &copy, "--force").failed(0), &["pinned to an older version"]);
     assert_contains(&apply(&node, &copy, "--prune").ok(), &["nothing to change"]);
 
-    run_with_input(
-        &node,
-        &["configs", "put", "edge", "-", "--as", "../../out.yaml"],
-        "a: 2",
-    )
-    .ok();
-    assert_contains(
-        &export(&node, &copy, "--force").failed(1),
-        &["cannot be the name of a file"],
-    );
+    run_with_input(&node, &["configs", "put", "edge", "-", "--as", "../../out.yaml"], "a: 2").ok();
+    assert_contains(&export(&node, &copy, "--force").failed(1), &["cannot be the name of a file"]);
 }
 
 #[test]
 fn the_commands_of_the_ci_examples_work() {
     let (node, fleet) = (start(&[]), directory(&[]));
-    for example in [
-        include_str!("../../deploy/ci/github-actions.yml"),
-        include_str!("../../deploy/ci/gitlab-ci.yml"),
-    ] {
-        let commands = example
-            .lines()
-            .filter_map(|line| line.split_once("ampora apply -f fleet"));
-        let outputs: Vec<_> = commands
-            .map(|(_, options)| apply(&node, &fleet, options).ok())
-            .collect();
+    for example in [include_str!("../../deploy/ci/github-actions.yml"), include_str!("../../deploy/ci/gitlab-ci.yml")] {
+        let commands = example.lines().filter_map(|line| line.split_once("ampora apply -f fleet"));
+        let outputs: Vec<_> = commands.map(|(_, options)| apply(&node, &fleet, options).ok()).collect();
         assert_eq!(outputs.len(), 2);
     }
-    assert_contains(
-        &run_line(&node, "configs versions edge").ok(),
-        &["GITHUB_SHA"],
-    );
+    assert_contains(&run_line(&node, "configs versions edge").ok(), &["GITHUB_SHA"]);
 }
 
 #[test]
@@ -236,8 +155,7 @@ fn symlinks_and_missing_directories_cause_no_deletions() {
     let node = start(&[]);
     let fleet = directory(&[("configurations/a/part.yaml", "a: 1")]);
     apply(&node, &fleet, "").ok();
-    std::os::unix::fs::symlink("a", fleet.path().join("configurations/b"))
-        .expect("the link should be created");
+    std::os::unix::fs::symlink("a", fleet.path().join("configurations/b")).expect("the link should be created");
     assert_contains(&export(&node, &fleet, "--force").failed(1), &["links"]);
     assert!(fleet.path().join("configurations/a/part.yaml").exists());
 

@@ -40,15 +40,9 @@ fn agents_can_be_listed_and_filtered() {
     let none = run_line(&node, "agents list --group none").failed(1);
     assert_contains(&none, &["code: group_not_found"]);
     let mistyped = run_line(&node, "agents list --selector prod").ok();
-    assert_contains(
-        &mistyped,
-        &["no agents\nhint: `prod` selects agents that have a label named prod"],
-    );
+    assert_contains(&mistyped, &["no agents\nhint: `prod` selects agents that have a label named prod"]);
     for (selector, hint) in [("env=prod*", "use `=~`"), ("server.address=db", "quote a")] {
-        assert_contains(
-            &run_line(&node, &format!("agents list --selector {selector}")).ok(),
-            &[hint],
-        );
+        assert_contains(&run_line(&node, &format!("agents list --selector {selector}")).ok(), &[hint]);
     }
     let limited = run_line(&node, "agents list --limit 1");
     assert_eq!(limited.out.lines().count(), 2, "{limited:?}");
@@ -68,10 +62,7 @@ fn an_agent_can_be_selected_by_its_name_or_a_prefix_of_its_uid() {
         assert_eq!(output.trim(), uid, "{text}");
     }
     let unknown = run_line(&node, "agents restart web-1").failed(1);
-    assert_contains(
-        &unknown,
-        &["no agent is named `web-1`", "agents list -q web-1"],
-    );
+    assert_contains(&unknown, &["no agent is named `web-1`", "agents list -q web-1"]);
     let labelled = run(&node, &["agents", "label", name, "team=core"]).ok();
     assert_contains(&labelled, &["team=core"]);
 }
@@ -82,15 +73,9 @@ fn restarting_many_agents_requires_confirmation() {
     let agents: Vec<_> = (1..=11).map(|n| connect_agent(&node, n, CAPABLE)).collect();
     let restart = "agents restart --selector env=prod --no-wait -o name";
     let refused = run_line(&node, restart).failed(1);
-    assert_contains(
-        &refused,
-        &["11 agents would be restarted", "--max-affected 11 or --yes"],
-    );
+    assert_contains(&refused, &["11 agents would be restarted", "--max-affected 11 or --yes"]);
     let dry_run = run_line(&node, "agents restart --selector env=prod --dry-run").ok();
-    assert_contains(
-        &dry_run,
-        &["nothing was done: 11 agents would be restarted\n"],
-    );
+    assert_contains(&dry_run, &["nothing was done: 11 agents would be restarted\n"]);
     let over_limit = run_line(&node, &format!("{restart} --max-affected 10")).failed(1);
     assert_contains(&over_limit, &["code: too_many_affected"]);
     assert_eq!(run_line(&node, "dispatch list -o name").ok(), "");
@@ -135,30 +120,16 @@ fn a_watched_list_is_printed_again_when_it_changes() {
     let output_file = node.data_dir().join("shown");
     let read = || std::fs::read_to_string(&output_file).unwrap_or_default();
     let output = std::fs::File::create(&output_file).unwrap();
-    let mut command = command_for(
-        &node,
-        &[
-            "agents",
-            "watch",
-            "--filter",
-            "state=connected",
-            "--sort",
-            "-name",
-        ],
-    );
+    let mut command = command_for(&node, &["agents", "watch", "--filter", "state=connected", "--sort", "-name"]);
     let mut watch = Background::start(command.stdout(output));
-    eventually("the empty list", TIMEOUT, || {
-        read().starts_with("no agents\n").then_some(())
-    });
+    eventually("the empty list", TIMEOUT, || read().starts_with("no agents\n").then_some(()));
     let mut agent = Agent::connect(node.opamp_addr, 1, STATUS_ONLY);
     eventually("the list with the agent", TIMEOUT, || {
         let text = read();
         (text.contains("LAST SEEN") && text.contains(&agent.uid())).then_some(())
     });
     agent.leave();
-    eventually("the list without the agent", TIMEOUT, || {
-        (read().matches("no agents\n").count() > 1).then_some(())
-    });
+    eventually("the list without the agent", TIMEOUT, || (read().matches("no agents\n").count() > 1).then_some(()));
     watch.interrupt();
     let ended = eventually("the end of the watch", TIMEOUT, || watch.try_wait());
     assert_eq!(ended, Some(0));
@@ -175,25 +146,15 @@ fn a_configuration_reaches_the_agents_of_a_group() {
     let over_limit = run_line(&node, &format!("{put} --max-affected 0")).failed(1);
     assert_contains(&over_limit, &["code: too_many_affected"]);
     let preview = "groups preview all --selector * --config edge";
-    assert_contains(
-        &run_line(&node, preview).ok(),
-        &[
-            "all would match 1 agent, 1 agent would change",
-            &agent.uid(),
-        ],
-    );
+    assert_contains(&run_line(&node, preview).ok(), &["all would match 1 agent, 1 agent would change", &agent.uid()]);
     let changing = run_line(&node, &format!("{preview} -o name")).ok();
     assert_eq!(changing.trim(), agent.uid());
     let created = run_line(&node, put).ok();
     assert_contains(&created, &["1 agent, 0 confirmed, 1 to change"]);
 
-    let hash = eventually("an offer", TIMEOUT, || {
-        Some(agent.poll().remote_config?.config_hash)
-    });
+    let hash = eventually("an offer", TIMEOUT, || Some(agent.poll().remote_config?.config_hash));
     agent.report_applied(&hash);
-    eventually("a confirmation", TIMEOUT, || {
-        (json(&node, "groups show all")["confirmed"] == 1).then_some(())
-    });
+    eventually("a confirmation", TIMEOUT, || (json(&node, "groups show all")["confirmed"] == 1).then_some(()));
     let list = run_line(&node, "agents list -o wide").ok();
     assert_contains(&list, &["applied", "edge@1"]);
     eventually("a settled version", TIMEOUT, || {
@@ -234,9 +195,7 @@ fn an_interrupted_command_reports_that_the_dispatch_continues() {
     let mut command = command_for(&node, &["agents", "restart", &agent.uid()]);
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut restart = Background::start(&mut command);
-    eventually("a query of the dispatch", TIMEOUT, || {
-        node.log().contains("/api/v1/dispatches/1").then_some(())
-    });
+    eventually("a query of the dispatch", TIMEOUT, || node.log().contains("/api/v1/dispatches/1").then_some(()));
     restart.interrupt();
     let printed = restart.wait_for_result().failed(1);
     assert_contains(&printed, &["`ampora dispatch show 1`"]);

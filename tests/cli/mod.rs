@@ -40,21 +40,12 @@ impl CommandResult {
 
     fn from_output(output: Output) -> CommandResult {
         let text = |bytes| String::from_utf8(bytes).expect("the bytes should be UTF-8");
-        CommandResult {
-            code: output.status.code(),
-            out: text(output.stdout),
-            err: text(output.stderr),
-        }
+        CommandResult { code: output.status.code(), out: text(output.stdout), err: text(output.stderr) }
     }
 
     /// Asserts that the command succeeded and wrote nothing to standard error. Returns its standard output.
     fn ok(self) -> String {
-        assert_eq!(
-            (self.code, self.err.as_str()),
-            (Some(0), ""),
-            "{}",
-            self.out
-        );
+        assert_eq!((self.code, self.err.as_str()), (Some(0), ""), "{}", self.out);
         self.out
     }
 
@@ -81,10 +72,7 @@ impl Background {
 
     /// Returns the exit code if the command has ended.
     fn try_wait(&mut self) -> Option<Option<i32>> {
-        let status = self
-            .child()
-            .try_wait()
-            .expect("the status should be available")?;
+        let status = self.child().try_wait().expect("the status should be available")?;
         Some(status.code())
     }
 
@@ -114,9 +102,7 @@ impl Drop for Background {
 /// Returns a command that runs in a node's directory and finds the node through its configuration.
 fn command_for(node: &Node, words: &[&str]) -> Command {
     let mut command = node.ampora();
-    command
-        .args(["--data-dir", "data", "--set", "admin.listen=127.0.0.1:0"])
-        .args(words);
+    command.args(["--data-dir", "data", "--set", "admin.listen=127.0.0.1:0"]).args(words);
     command
 }
 
@@ -137,9 +123,7 @@ fn run_with_input(node: &Node, words: &[&str], input: &str) -> CommandResult {
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the binary should run");
     let mut stdin = child.stdin.take().expect("stdin should be piped");
-    stdin
-        .write_all(input.as_bytes())
-        .expect("the write should succeed");
+    stdin.write_all(input.as_bytes()).expect("the write should succeed");
     drop(stdin);
     CommandResult::from_output(child.wait_with_output().expect("the command should exit"))
 }

@@ -14,9 +14,7 @@ fn invalid_arguments_exit_with_code_two() {
         &["agents", "list", "--limit", "0"],
         &["agents", "show", ""],
         &["agents", "history", "web-1", "--since", "tomorrow"],
-        &[
-            "tokens", "create", "ci", "--role", "viewer", "--ttl", "soon",
-        ],
+        &["tokens", "create", "ci", "--role", "viewer", "--ttl", "soon"],
         &["agents", "restart"],
         &["agents", "list", "-o", "xml"],
         &["configs", "put", "Upper", "-"],
@@ -34,12 +32,7 @@ fn invalid_arguments_exit_with_code_two() {
         let mut command = ampora(home.path());
         command.args(words);
         let result = CommandResult::run(command);
-        assert_eq!(
-            (result.code, result.out.as_str()),
-            (Some(2), ""),
-            "{words:?} {}",
-            result.err
-        );
+        assert_eq!((result.code, result.out.as_str()), (Some(2), ""), "{words:?} {}", result.err);
         assert!(!result.err.is_empty(), "{words:?}");
     }
     let created_files = std::fs::read_dir(home.path()).unwrap().count();
@@ -59,10 +52,7 @@ fn an_unreachable_node_is_reported_with_a_hint() {
         let mut command = ampora(home.path());
         command.args(*words);
         let printed = CommandResult::run(command).failed(1);
-        assert!(
-            printed.contains("cannot reach http://127.0.0.1:"),
-            "{printed}"
-        );
+        assert!(printed.contains("cannot reach http://127.0.0.1:"), "{printed}");
         assert!(printed.contains("`ampora serve`"), "{printed}");
     }
 }
@@ -79,10 +69,7 @@ fn a_stopped_node_is_not_confused_with_another_one() {
     let mut command = ampora(home.path());
     command.args(["status", "--data-dir", &data, "--set", &listen]);
     let printed = CommandResult::run(command).failed(1);
-    assert_contains(
-        &printed,
-        &[&format!("no node runs on {data}\n"), "ampora serve"],
-    );
+    assert_contains(&printed, &[&format!("no node runs on {data}\n"), "ampora serve"]);
 }
 
 #[test]
@@ -100,8 +87,7 @@ fn the_node_and_the_token_are_found_by_flags_environment_and_file() {
     let list = ["agents", "list"];
     let without_token = command(&list, &[("AMPORA_URL", url)]).failed(1);
     assert!(
-        without_token.contains("requires a token")
-            && without_token.contains("admin.token: No such file"),
+        without_token.contains("requires a token") && without_token.contains("admin.token: No such file"),
         "{without_token}"
     );
     let environment = [("AMPORA_URL", url), ("AMPORA_TOKEN", token)];
@@ -109,33 +95,19 @@ fn the_node_and_the_token_are_found_by_flags_environment_and_file() {
     let by_flags = ["--url", url, "agents", "list", "--token", token];
     assert_contains(&command(&by_flags, &[]).ok(), &["no agents\n"]);
     let proxy = "http://127.0.0.1:1";
-    let proxied = [
-        ("http_proxy", proxy),
-        ("HTTP_PROXY", proxy),
-        ("ALL_PROXY", proxy),
-    ];
+    let proxied = [("http_proxy", proxy), ("HTTP_PROXY", proxy), ("ALL_PROXY", proxy)];
     assert_contains(&command(&by_flags, &proxied).ok(), &["no agents\n"]);
     let wrong = ["--url", url, "--token", "amp_wrong", "agents", "list"];
     let refused = command(&wrong, &environment).failed(1);
-    assert!(
-        refused.contains("code: unauthenticated") && refused.contains("the token from --token"),
-        "{refused}"
-    );
+    assert!(refused.contains("code: unauthenticated") && refused.contains("the token from --token"), "{refused}");
     assert!(!refused.contains("amp_wrong"), "{refused}");
 
     let file = elsewhere.path().join("node.yaml");
     let data = node.data_dir().display().to_string();
-    std::fs::write(
-        &file,
-        format!("node:\n  data_dir: {data}\nadmin:\n  listen: 127.0.0.1:0\n"),
-    )
-    .unwrap();
+    std::fs::write(&file, format!("node:\n  data_dir: {data}\nadmin:\n  listen: 127.0.0.1:0\n")).unwrap();
     let by_file = ["agents", "list", "--config", "node.yaml"];
     assert_contains(&command(&by_file, &[]).ok(), &["no agents\n"]);
-    assert_contains(
-        &command(&list, &[("AMPORA_CONFIG", "node.yaml")]).ok(),
-        &["no agents\n"],
-    );
+    assert_contains(&command(&list, &[("AMPORA_CONFIG", "node.yaml")]).ok(), &["no agents\n"]);
     let by_dir = ["agents", "list", "--data-dir", &data];
     assert_contains(&command(&by_dir, &[]).ok(), &["no agents\n"]);
 }
@@ -144,22 +116,13 @@ fn the_node_and_the_token_are_found_by_flags_environment_and_file() {
 fn the_status_and_cluster_commands_describe_the_node() {
     let node = start(&[]);
     let status = run(&node, &["status"]).ok();
-    assert!(
-        status.contains("status   ok\n") && status.contains("nodes    1 of 1 live\n"),
-        "{status}"
-    );
+    assert!(status.contains("status   ok\n") && status.contains("nodes    1 of 1 live\n"), "{status}");
     let mut without_token = ampora(node.data_dir().join("bodies").as_path());
     without_token.args(["status", "--url", &node.admin_url]);
     let partial_status = CommandResult::run(without_token).ok();
-    assert!(
-        partial_status.contains("status   ok\n") && partial_status.contains("not known: "),
-        "{partial_status}"
-    );
+    assert!(partial_status.contains("status   ok\n") && partial_status.contains("not known: "), "{partial_status}");
     let cluster = run(&node, &["cluster", "status", "-o", "wide"]).ok();
-    assert!(
-        cluster.contains("voter, leader") && cluster.contains(&node.opamp_addr.to_string()),
-        "{cluster}"
-    );
+    assert!(cluster.contains("voter, leader") && cluster.contains(&node.opamp_addr.to_string()), "{cluster}");
     assert_eq!(run(&node, &["cluster", "status", "-o", "name"]).ok(), "1\n");
 }
 

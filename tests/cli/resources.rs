@@ -13,10 +13,7 @@ fn configurations_can_be_created_listed_and_shown() {
     let created = run_with_input(&node, &put, first).ok();
     assert_contains(&created, &["edge@1 created, hash "]);
     let again = run_with_input(&node, &put, first).ok();
-    assert_contains(
-        &again,
-        &["edge@1 is the newest version and has these bytes already"],
-    );
+    assert_contains(&again, &["edge@1 is the newest version and has these bytes already"]);
     let file = node.data_dir().join("second.yaml");
     std::fs::write(&file, "a: 1\n").unwrap();
     let file = file.display().to_string();
@@ -24,14 +21,8 @@ fn configurations_can_be_created_listed_and_shown() {
     let named = run(&node, &[&put[..], &["-o", "name"]].concat()).ok();
     assert_eq!(named, "edge@2\n");
 
-    assert_contains(
-        &run_line(&node, "configs list").ok(),
-        &["\nedge  2       2         "],
-    );
-    assert_contains(
-        &run_line(&node, "configs versions edge").ok(),
-        &["the second"],
-    );
+    assert_contains(&run_line(&node, "configs list").ok(), &["\nedge  2       2         "]);
+    assert_contains(&run_line(&node, "configs versions edge").ok(), &["the second"]);
     let versions = run_line(&node, "configs versions edge -o name").ok();
     assert_eq!(versions, "edge@2\nedge@1\n");
     let newest = run_line(&node, "configs versions edge --limit 1 -o name").ok();
@@ -40,14 +31,7 @@ fn configurations_can_be_created_listed_and_shown() {
     assert_contains(&output, &["version  edge@2\n", "text/yaml\na: 1\n"]);
     assert_eq!(run_line(&node, "configs show edge@1 --raw").ok(), first);
     let reverted = run_with_input(&node, &["configs", "put", "edge", "-"], first).ok();
-    assert_contains(
-        &reverted,
-        &[
-            "edge@3 created",
-            "the same bytes as edge@1",
-            "--config edge@3",
-        ],
-    );
+    assert_contains(&reverted, &["edge@3 created", "the same bytes as edge@1", "--config edge@3"]);
     let output = json(&node, "configs show edge@1");
     assert_eq!(output["files"][0]["body"], first);
 }
@@ -60,15 +44,9 @@ fn configuration_errors_contain_the_location_and_a_hint() {
     assert_contains(&broken, &["code: invalid_yaml", "line 2, column 1"]);
     let empty = run_with_input(&node, &put, "").failed(1);
     assert_contains(&empty, &["code: empty_configuration", "--allow-empty"]);
-    assert_contains(
-        &run_line(&node, "configs show edge").failed(1),
-        &["code: configuration_not_found"],
-    );
+    assert_contains(&run_line(&node, "configs show edge").failed(1), &["code: configuration_not_found"]);
     run_with_input(&node, &[&put[..], &["--allow-empty"]].concat(), "").ok();
-    assert_contains(
-        &run_line(&node, "configs show edge@9").failed(1),
-        &["code: version_not_found"],
-    );
+    assert_contains(&run_line(&node, "configs show edge@9").failed(1), &["code: version_not_found"]);
     assert_contains(
         &run_line(&node, "configs put edge absent.yaml").failed(1),
         &["cannot read absent.yaml: No such file"],
@@ -84,10 +62,7 @@ fn groups_can_be_created_listed_shown_and_deleted() {
     assert_contains(&dry_run, &["nothing was changed", "0 agents would change"]);
     assert_eq!(run_line(&node, "groups list -o name").ok(), "");
     let created = run_line(&node, put).ok();
-    assert_contains(
-        &created,
-        &["prod created: env=prod\nconfiguration  edge@1, rolling out\n"],
-    );
+    assert_contains(&created, &["prod created: env=prod\nconfiguration  edge@1, rolling out\n"]);
     assert_contains(&created, &["0 agents, 0 confirmed, 0 to change"]);
     let unchanged = run_line(&node, "groups put prod --priority 10").ok();
     assert_contains(&unchanged, &["prod unchanged: env=prod\n"]);
@@ -105,18 +80,12 @@ fn groups_can_be_created_listed_shown_and_deleted() {
     assert_contains(&output, &["pace           slow-start\n"]);
 
     let dry_run = run_line(&node, "groups delete prod --dry-run").ok();
-    assert_contains(
-        &dry_run,
-        &["nothing was changed\nwithout prod, 0 agents would change\n"],
-    );
+    assert_contains(&dry_run, &["nothing was changed\nwithout prod, 0 agents would change\n"]);
     run_line(&node, "groups show prod").ok();
     let deleted = run_line(&node, "groups delete prod --max-affected 0").ok();
     assert_eq!(deleted, "prod deleted\n");
     for command in ["groups delete prod", "groups show prod"] {
-        assert_contains(
-            &run_line(&node, command).failed(1),
-            &["code: group_not_found"],
-        );
+        assert_contains(&run_line(&node, command).failed(1), &["code: group_not_found"]);
     }
 }
 
@@ -126,10 +95,7 @@ fn group_errors_contain_the_location_and_the_reason() {
     run_line(&node, "groups put prod --selector *").ok();
     let selector = ["groups", "put", "x", "--selector", "env in (a"];
     let refused = run(&node, &selector).failed(1);
-    assert_contains(
-        &refused,
-        &["code: invalid_selector", "at /selector, line 1"],
-    );
+    assert_contains(&refused, &["code: invalid_selector", "at /selector, line 1"]);
     for (words, code) in [
         ("groups lift prod", "nothing_quarantined"),
         ("groups revert prod", "nothing_to_revert"),
@@ -172,10 +138,7 @@ fn dispatches_can_be_rejected_listed_and_cancelled() {
     let output = run_line(&node, "agents restart --selector *").ok();
     assert_contains(&output, &["no agent matched"]);
     assert_eq!(run_line(&node, "dispatch list -o name").ok(), "1\n");
-    assert_contains(
-        &run_line(&node, "dispatch show 1").ok(),
-        &["state       done\n"],
-    );
+    assert_contains(&run_line(&node, "dispatch show 1").ok(), &["state       done\n"]);
     assert_eq!(json(&node, "dispatch cancel 1")["state"], "done");
     let absent = run_line(&node, "dispatch show 9").failed(1);
     assert_contains(&absent, &["code: dispatch_not_found"]);

@@ -19,9 +19,7 @@ fn an_accepted_restart_is_delivered_after_the_leader_crashes() {
     let path = format!("/agents/{}", agent.uid);
     cluster.until(owner, &path, "the agent is served", |view| {
         let capabilities = view["capabilities"].as_array()?;
-        let can_restart = capabilities
-            .iter()
-            .any(|name| name == "AcceptsRestartCommand");
+        let can_restart = capabilities.iter().any(|name| name == "AcceptsRestartCommand");
         (can_restart && view["owner_node"] == owner).then_some(())
     });
     let body = json!({"action": {"restart": {}}, "target": {"agent": agent.uid.to_string()}});
@@ -35,17 +33,11 @@ fn an_accepted_restart_is_delivered_after_the_leader_crashes() {
     // the agent connects again, as after a restart
     agent.connect(cluster.node(owner).opamp_addr);
     agent.hello();
-    let id = accepted["id"]
-        .as_str()
-        .expect("the field should be a string");
+    let id = accepted["id"].as_str().expect("the field should be a string");
     let dispatch = format!("/dispatches/{id}");
-    cluster.until_within(
-        2 * TIMEOUT,
-        owner,
-        &dispatch,
-        "the dispatch is finished",
-        |view| (view["counts"]["succeeded"] == 1 && view["state"] == "done").then_some(()),
-    );
+    cluster.until_within(2 * TIMEOUT, owner, &dispatch, "the dispatch is finished", |view| {
+        (view["counts"]["succeeded"] == 1 && view["state"] == "done").then_some(())
+    });
     agent.send_heartbeat();
     agent.listen();
     assert_eq!(agent.restarts, 1);

@@ -62,11 +62,7 @@ fn two_agents_with_one_uid_receive_different_uids() {
             agent.listen();
         }
     }
-    assert_eq!(
-        first.renamed + second.renamed,
-        1,
-        "exactly one of them receives another UID"
-    );
+    assert_eq!(first.renamed + second.renamed, 1, "exactly one of them receives another UID");
     assert_ne!(first.uid, second.uid);
     assert!([first.uid, second.uid].contains(&uid), "one keeps its uid");
 }

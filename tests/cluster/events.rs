@@ -26,21 +26,13 @@ impl Events {
         let address = node.admin_url.trim_start_matches("http://");
         let mut socket = TcpStream::connect(address).unwrap();
         socket.set_read_timeout(Some(4 * TIMEOUT)).unwrap();
-        let headers =
-            format!("host: {address}\r\nauthorization: Bearer {token}\r\nlast-event-id: {last_id}");
-        write!(
-            socket,
-            "GET /api/v1/events?kinds={kinds} HTTP/1.0\r\n{headers}\r\n\r\n"
-        )
-        .unwrap();
+        let headers = format!("host: {address}\r\nauthorization: Bearer {token}\r\nlast-event-id: {last_id}");
+        write!(socket, "GET /api/v1/events?kinds={kinds} HTTP/1.0\r\n{headers}\r\n\r\n").unwrap();
         let mut reader = BufReader::new(socket);
         let mut status = String::new();
         reader.read_line(&mut status).unwrap();
         assert!(status.contains(" 200 "), "{status}");
-        Self {
-            reader,
-            last_id: last_id.to_owned(),
-        }
+        Self { reader, last_id: last_id.to_owned() }
     }
 
     /// Returns the next batch, or `None` at the end of the stream.
@@ -69,15 +61,11 @@ impl Events {
     pub(crate) fn expect(&mut self, expected: &[(&str, Value)]) {
         let mut missing = expected.to_vec();
         while !missing.is_empty() {
-            for event in self
-                .batch(&format!("{missing:?}"))
-                .expect("the stream should be open")
-            {
+            for event in self.batch(&format!("{missing:?}")).expect("the stream should be open") {
                 assert_ne!(event["kind"], "resync", "{event}");
                 missing.retain(|(kind, fields)| {
                     let mut fields = fields.as_object().unwrap().iter();
-                    event["kind"] != *kind
-                        || fields.any(|(name, value)| event["object"][name] != *value)
+                    event["kind"] != *kind || fields.any(|(name, value)| event["object"][name] != *value)
                 });
             }
         }
@@ -102,22 +90,13 @@ impl Events {
 
 /// Creates a viewer token and waits until the nodes in `slots` list it. Returns its secret and its API path.
 fn create_viewer_token(cluster: &Cluster, slots: &[u64]) -> (String, String) {
-    let (_, token) = cluster.change(
-        1,
-        Method::POST,
-        "/tokens",
-        &json!({"name": "watcher", "role": "viewer"}),
-    );
+    let (_, token) = cluster.change(1, Method::POST, "/tokens", &json!({"name": "watcher", "role": "viewer"}));
     for slot in slots {
-        cluster.until(*slot, "/tokens", "the token is known", |list| {
-            list.to_string().contains("watcher").then_some(())
-        });
+        cluster
+            .until(*slot, "/tokens", "the token is known", |list| list.to_string().contains("watcher").then_some(()));
     }
     let field = |name: &str| token[name].as_str().expect("the field should be a string");
-    (
-        field("token").to_owned(),
-        format!("/tokens/{}", field("id")),
-    )
+    (field("token").to_owned(), format!("/tokens/{}", field("id")))
 }
 
 #[test]
@@ -134,13 +113,7 @@ fn a_stream_continues_on_another_node_after_the_leader_is_killed() {
     events.expect(&[("agent.connected", row.clone())]);
 
     // On a busy machine, another node may have become the leader meanwhile.
-    let last_seen_term = events
-        .last_id
-        .rsplit('-')
-        .next()
-        .unwrap()
-        .parse::<u64>()
-        .unwrap();
+    let last_seen_term = events.last_id.rsplit('-').next().unwrap().parse::<u64>().unwrap();
     cluster.kill(leader);
     cluster.write_until(other, "missed", 3 * TIMEOUT);
     drop(agent);
@@ -155,19 +128,10 @@ fn a_stream_continues_on_another_node_after_the_leader_is_killed() {
     }
     events.expect(&expected);
     let summary = cluster.get(other, "/summary");
-    assert!(
-        summary["attention"].to_string().contains("node_down"),
-        "{summary}"
-    );
+    assert!(summary["attention"].to_string().contains("node_down"), "{summary}");
 
     eventually("the token is revoked", TIMEOUT, || {
-        matches!(
-            cluster
-                .try_request(other, Method::DELETE, &token_path, None)
-                .0,
-            204 | 404
-        )
-        .then_some(())
+        matches!(cluster.try_request(other, Method::DELETE, &token_path, None).0, 204 | 404).then_some(())
     });
     events.expect_end();
 }
@@ -182,20 +146,15 @@ fn every_node_reports_when_heartbeats_stop_and_resume() {
     }
     for (state, sends_heartbeats) in [("disconnected", false), ("connected", true)] {
         for slot in [1, 2, 3] {
-            cluster.until(
-                slot,
-                &format!("/agents?filter=state%3D{state}"),
-                state,
-                |list| {
-                    if sends_heartbeats {
-                        agent.send_heartbeat()
-                    } else {
-                        agent.listen()
-                    }
-                    // The socket stays open, so the agent keeps its owner.
-                    (list["items"][0]["owner_node"] == 2).then_some(())
-                },
-            );
+            cluster.until(slot, &format!("/agents?filter=state%3D{state}"), state, |list| {
+                if sends_heartbeats {
+                    agent.send_heartbeat()
+                } else {
+                    agent.listen()
+                }
+                // The socket stays open, so the agent keeps its owner.
+                (list["items"][0]["owner_node"] == 2).then_some(())
+            });
         }
     }
 }
@@ -211,8 +170,7 @@ fn a_single_node_counts_its_streams_and_ends_them_when_it_stops() {
     eventually("the closed stream is released", TIMEOUT, || {
         (cluster.metric(1, "ampora_live_bus_subscribers") == 1.0).then_some(())
     });
-    let delivered =
-        "ampora_live_bus_events_total{event_type=\"group.changed\",direction=\"delivered\"}";
+    let delivered = "ampora_live_bus_events_total{event_type=\"group.changed\",direction=\"delivered\"}";
     assert!(cluster.metric(1, delivered) >= 1.0);
     assert_eq!(cluster.get(1, "/summary")["trend"][0]["healthy"], 0);
 
@@ -221,13 +179,8 @@ fn a_single_node_counts_its_streams_and_ends_them_when_it_stops() {
     cluster.stop(1);
     events.expect_end();
     cluster.start_again(1);
-    let batch = Events::open(cluster.node(1), &token, "group.*", &last_id)
-        .batch("any event")
-        .unwrap();
+    let batch = Events::open(cluster.node(1), &token, "group.*", &last_id).batch("any event").unwrap();
     // The node sends the missed change only if it was still replaying its log when it began to publish events.
     // Otherwise it reports that the event ID has expired.
-    assert!(
-        batch[0]["object"]["reason"] == "expired" || batch[0]["object"]["name"] == "second",
-        "{batch:?}"
-    );
+    assert!(batch[0]["object"]["reason"] == "expired" || batch[0]["object"]["name"] == "second", "{batch:?}");
 }

@@ -6,9 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use ampora::simulate::{
-    Profile, ProgressCallback, SimulatedFleet, SimulationPlan, SimulationSummary,
-};
+use ampora::simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan, SimulationSummary};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
@@ -38,20 +36,14 @@ impl WriteLoad {
     /// Changes groups until `stop` is set. A change may fail only during a leader election, and is then retried.
     fn write(&self, url: &str, token: &str, writer: u64) {
         let runtime = tokio::runtime::Builder::new_current_thread();
-        let runtime = { runtime }
-            .enable_all()
-            .build()
-            .expect("the runtime should start");
+        let runtime = { runtime }.enable_all().build().expect("the runtime should start");
         let client = reqwest::Client::builder().no_proxy().build();
         let client = client.expect("the client should build");
         let send_request = |request: reqwest::RequestBuilder| {
             let request = request.bearer_auth(token);
             runtime.block_on(async {
                 let response = request.send().await.expect("the server should respond");
-                (
-                    response.status(),
-                    response.text().await.expect("the body should be readable"),
-                )
+                (response.status(), response.text().await.expect("the body should be readable"))
             })
         };
         let term = || {
@@ -88,11 +80,7 @@ impl WriteLoad {
 /// Starts simulated agents at one node.
 fn start_agents(runtime: &Runtime, opamp: std::net::SocketAddr) -> SimulatedFleet {
     let plan = SimulationPlan {
-        urls: vec![
-            format!("ws://{opamp}/v1/opamp")
-                .parse()
-                .expect("the URL should be valid"),
-        ],
+        urls: vec![format!("ws://{opamp}/v1/opamp").parse().expect("the URL should be valid")],
         agents: AGENTS,
         per_socket: 10,
         profile: Profile::Chatty,
@@ -105,9 +93,7 @@ fn start_agents(runtime: &Runtime, opamp: std::net::SocketAddr) -> SimulatedFlee
         seed: 1,
     };
     runtime.block_on(async {
-        let mut simulation = SimulatedFleet::start(plan)
-            .await
-            .expect("the address should be valid");
+        let mut simulation = SimulatedFleet::start(plan).await.expect("the address should be valid");
         let ignore_progress: ProgressCallback = Box::new(|_| {});
         simulation.run(None, &ignore_progress).await;
         simulation
@@ -132,8 +118,7 @@ fn wait_for_more_writes(writes: &WriteLoad, count: u64) {
     let goal = writes.done.load(Ordering::Relaxed) + count;
     let what = "more writes";
     eventually(what, 4 * TIMEOUT, || {
-        (writes.done.load(Ordering::Relaxed) >= goal || writes.stop.load(Ordering::Relaxed))
-            .then_some(())
+        (writes.done.load(Ordering::Relaxed) >= goal || writes.stop.load(Ordering::Relaxed)).then_some(())
     });
 }
 
@@ -143,10 +128,7 @@ fn nodes_join_by_a_snapshot_while_clients_are_active() {
     let runtime = Runtime::new().expect("the runtime should start");
     let simulation = start_agents(&runtime, cluster.node(1).opamp_addr);
     let writes = WriteLoad::default();
-    let (url, token) = (
-        cluster.node(1).admin_url.clone(),
-        cluster.node(1).token.clone(),
-    );
+    let (url, token) = (cluster.node(1).admin_url.clone(), cluster.node(1).token.clone());
     thread::scope(|scope| {
         let writers: Vec<_> = (0..WRITERS)
             .map(|writer| {

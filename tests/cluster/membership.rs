@@ -11,18 +11,13 @@ use crate::support::cluster::{Cluster, roles};
 impl Cluster {
     /// Waits until a node reports this leader.
     fn wait_for_leader(&self, slot: u64, leader: u64) {
-        self.until(slot, "/cluster", "the node is the leader", |view| {
-            (view["leader_id"] == leader).then_some(())
-        });
+        self.until(slot, "/cluster", "the node is the leader", |view| (view["leader_id"] == leader).then_some(()));
     }
 
     /// Fetches the audit records for `action` from the node in `slot`.
     fn audit_records(&self, slot: u64, action: &str) -> Vec<Value> {
         let found = self.get(slot, &format!("/audit?action={action}"));
-        found["items"]
-            .as_array()
-            .expect("the field should be an array")
-            .clone()
+        found["items"].as_array().expect("the field should be an array").clone()
     }
 
     fn role_of(&self, slot: u64, node: u64) -> String {
@@ -33,8 +28,7 @@ impl Cluster {
     /// Requests a role with an idempotency key. Returns the membership.
     fn request_role(&self, slot: u64, node: u64, role: &str, key: &str) -> Value {
         let body = json!({"node_id": node, "role": role});
-        let (status, response) =
-            self.keyed(slot, Method::POST, "/cluster/members", Some(&body), key);
+        let (status, response) = self.keyed(slot, Method::POST, "/cluster/members", Some(&body), key);
         assert_eq!(status, 200, "{response}");
         response
     }
@@ -60,55 +54,26 @@ fn a_demoted_node_stays_a_learner_when_the_leader_is_killed() {
     // prevents that
     let token = cluster.join_token(leader, &json!({}));
     cluster.start(4, &["--set", &format!("cluster.join={token}")]);
-    cluster.until(leader, "/cluster", "the new node is a voter", |view| {
-        (roles(view).get(&4)?.0 == "voter").then_some(())
-    });
+    cluster
+        .until(leader, "/cluster", "the new node is a voter", |view| (roles(view).get(&4)?.0 == "voter").then_some(()));
     assert_eq!(cluster.role_of(leader, demoted), "learner");
     let view = cluster.get(demoted, "/cluster");
-    let nodes = view["nodes"]
-        .as_array()
-        .expect("`nodes` should be an array");
+    let nodes = view["nodes"].as_array().expect("`nodes` should be an array");
     let held = nodes.iter().filter(|node| node["held"] == true);
     assert!(held.map(|node| &node["id"]).eq([&json!(demoted)]), "{view}");
 
     let records = cluster.audit_records(leader, "node.demote");
     assert_eq!(records.len(), 1, "{records:?}");
     assert_eq!(records[0]["target"], demoted.to_string());
-    assert_eq!(
-        records[0]["before"],
-        json!({"held": false, "role": "voter"})
-    );
-    assert!(
-        records[0]["from"]
-            .as_str()
-            .is_some_and(|from| from.starts_with("127.0.0."))
-    );
-    assert!(
-        records[0]["request_id"]
-            .as_str()
-            .is_some_and(|id| !id.is_empty())
-    );
+    assert_eq!(records[0]["before"], json!({"held": false, "role": "voter"}));
+    assert!(records[0]["from"].as_str().is_some_and(|from| from.starts_with("127.0.0.")));
+    assert!(records[0]["request_id"].as_str().is_some_and(|id| !id.is_empty()));
     let body = json!({"node_id": leader, "role": "learner"});
-    let (status, reused) = cluster.keyed(
-        demoted,
-        Method::POST,
-        "/cluster/members",
-        Some(&body),
-        "once",
-    );
-    assert_eq!(
-        (status, &reused["code"]),
-        (409, &json!("idempotency_key_reused"))
-    );
+    let (status, reused) = cluster.keyed(demoted, Method::POST, "/cluster/members", Some(&body), "once");
+    assert_eq!((status, &reused["code"]), (409, &json!("idempotency_key_reused")));
     // the cluster already has three voters, so the promotion is deferred until one of them is removed
     let body = json!({"node_id": demoted, "role": "voter"});
-    let (status, accepted) = cluster.keyed(
-        leader,
-        Method::POST,
-        "/cluster/members",
-        Some(&body),
-        "back",
-    );
+    let (status, accepted) = cluster.keyed(leader, Method::POST, "/cluster/members", Some(&body), "back");
     assert_eq!(status, 202, "{accepted}");
     cluster.run(leader, &["cluster", "remove", "4"]);
     cluster.until(leader, "/cluster", "the node is a voter again", |view| {
@@ -132,8 +97,7 @@ fn membership_requests_are_audited_once_and_all_nodes_report_lag() {
     // sent through a follower, twice with the same key; the leadership is not transferred back in between
     let body = json!({"node_id": other});
     for _ in 0..2 {
-        let (status, transfer) =
-            cluster.keyed(other, Method::POST, "/cluster/leader", Some(&body), "lead");
+        let (status, transfer) = cluster.keyed(other, Method::POST, "/cluster/leader", Some(&body), "lead");
         assert_eq!(status, 200, "{transfer}");
         cluster.wait_for_leader(other, other);
     }
@@ -143,15 +107,10 @@ fn membership_requests_are_audited_once_and_all_nodes_report_lag() {
     cluster.wait_for_leader(other, leader);
     // idempotency keys are scoped to the API token, so this is a repetition of the first transfer
     let (_, late) = cluster.keyed(other, Method::POST, "/cluster/leader", Some(&body), "lead");
-    assert_eq!(
-        late["leader_id"], leader,
-        "a late repetition changes nothing"
-    );
+    assert_eq!(late["leader_id"], leader, "a late repetition changes nothing");
     assert_eq!(cluster.audit_records(leader, "leader.transfer").len(), 2);
 
-    let removed = [1, 2, 3]
-        .into_iter()
-        .find(|node| *node != leader && *node != other);
+    let removed = [1, 2, 3].into_iter().find(|node| *node != leader && *node != other);
     let removed = removed.expect("a third node should exist");
     for _ in 0..2 {
         let path = format!("/cluster/members/{removed}");
@@ -162,21 +121,11 @@ fn membership_requests_are_audited_once_and_all_nodes_report_lag() {
     let (status, log) = cluster.wait_for_exit(removed);
     assert_eq!(status.code(), Some(1), "{log}");
     for (action, count) in [("node.remove", 1), ("node.demote", 1), ("node.join", 2)] {
-        assert_eq!(
-            cluster.audit_records(other, action).len(),
-            count,
-            "{action}"
-        );
+        assert_eq!(cluster.audit_records(other, action).len(), count, "{action}");
     }
     for _ in 0..2 {
         let body = json!({});
-        let (status, level) = cluster.keyed(
-            leader,
-            Method::POST,
-            "/cluster/feature-level",
-            Some(&body),
-            "level",
-        );
+        let (status, level) = cluster.keyed(leader, Method::POST, "/cluster/feature-level", Some(&body), "level");
         assert_eq!(status, 200, "{level}");
     }
     // the level was raised when the cluster was founded, so nothing changes
@@ -195,22 +144,14 @@ fn requests_that_would_lose_the_quorum_are_rejected_with_an_explanation() {
     let only_voter = "node 1 is the only voter: a cluster needs at least one";
     assert_refused(&cluster, &["demote", "1"], only_voter);
     assert_refused(&cluster, &["remove", "1"], only_voter);
-    assert_refused(
-        &cluster,
-        &["transfer-leader"],
-        "1 voter, 1 live: no other node could lead",
-    );
+    assert_refused(&cluster, &["transfer-leader"], "1 voter, 1 live: no other node could lead");
     for verb in ["demote", "promote", "remove", "transfer-leader"] {
         assert_refused(&cluster, &[verb, "9"], "no node 9 belongs to this cluster");
     }
     let token = cluster.join_token(1, &json!({"uses": 2}));
     let join = format!("cluster.join={token}");
     cluster.start(2, &["--set", &join]);
-    assert_refused(
-        &cluster,
-        &["promote", "2"],
-        "2 voters would tolerate no more failures than 1",
-    );
+    assert_refused(&cluster, &["promote", "2"], "2 voters would tolerate no more failures than 1");
     assert_refused(
         &cluster,
         &["transfer-leader", "2"],
@@ -219,39 +160,20 @@ fn requests_that_would_lose_the_quorum_are_rejected_with_an_explanation() {
     cluster.start(3, &["--set", &join]);
     cluster.wait_for_three_voters(1);
     cluster.kill(3);
-    cluster.until(1, "/cluster", "node 3 has expired", |view| {
-        (!roles(view).get(&3)?.1).then_some(())
-    });
-    let no_quorum =
-        "3 voters, 2 live; demoting node 2 leaves 2 voters of which 1 is live: quorum needs 2";
+    cluster.until(1, "/cluster", "node 3 has expired", |view| (!roles(view).get(&3)?.1).then_some(()));
+    let no_quorum = "3 voters, 2 live; demoting node 2 leaves 2 voters of which 1 is live: quorum needs 2";
     assert_refused(&cluster, &["demote", "2"], no_quorum);
-    let (status, printed) = cluster.post(
-        1,
-        "/cluster/members",
-        &json!({"node_id": 2, "role": "learner"}),
-    );
-    assert_eq!(
-        (status, &printed["code"]),
-        (409, &json!("quorum_would_be_lost"))
-    );
+    let (status, printed) = cluster.post(1, "/cluster/members", &json!({"node_id": 2, "role": "learner"}));
+    assert_eq!((status, &printed["code"]), (409, &json!("quorum_would_be_lost")));
     assert_eq!(printed["detail"], no_quorum);
-    assert_refused(
-        &cluster,
-        &["remove", "2"],
-        "removing node 2 leaves 2 voters of which 1 is live: quorum needs 2",
-    );
+    assert_refused(&cluster, &["remove", "2"], "removing node 2 leaves 2 voters of which 1 is live: quorum needs 2");
     assert_refused(
         &cluster,
         &["transfer-leader", "3"],
         "3 voters, 2 live; node 3 is not live: only a live voter can lead",
     );
     // rejected requests are not recorded
-    for action in [
-        "node.demote",
-        "node.promote",
-        "node.remove",
-        "leader.transfer",
-    ] {
+    for action in ["node.demote", "node.promote", "node.remove", "leader.transfer"] {
         assert_eq!(cluster.audit_records(1, action).len(), 0, "{action}");
     }
     // the dead node can be removed

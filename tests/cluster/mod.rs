@@ -59,12 +59,9 @@ fn check_killed_leader_is_replaced(cluster: &mut Cluster) {
     cluster.write_until(other, "after-kill", NEXT_WRITE_WITHIN);
     // the node restarts with its original flags, although their join token is already used up
     cluster.start_again(leader);
-    cluster.until(
-        leader,
-        "/groups/after-kill",
-        "the node has the missed change",
-        |group| group["name"].as_str().map(drop),
-    );
+    cluster.until(leader, "/groups/after-kill", "the node has the missed change", |group| {
+        group["name"].as_str().map(drop)
+    });
     cluster.wait_for_three_voters(leader);
 }
 
@@ -89,9 +86,7 @@ fn check_demotion_and_promotion(cluster: &Cluster) {
     assert!(printed.contains("voters    1, 2, 3"), "{printed}");
     let printed = cluster.run(leader, &["cluster", "transfer-leader", &other.to_string()]);
     assert_eq!(printed, format!("node {other} leads\n"));
-    cluster.until(leader, "/cluster", "the other node leads", |view| {
-        (view["leader_id"] == other).then_some(())
-    });
+    cluster.until(leader, "/cluster", "the other node leads", |view| (view["leader_id"] == other).then_some(()));
 }
 
 fn check_removed_node_exits(cluster: &mut Cluster) {
@@ -104,15 +99,9 @@ fn check_removed_node_exits(cluster: &mut Cluster) {
     assert!(log.contains("was removed from its cluster"), "{log}");
     let (status, printed) = cluster.start_failing(removed, &[]);
     assert_eq!(status.code(), Some(1), "{printed}");
-    assert!(
-        printed.contains("was removed from its cluster"),
-        "{printed}"
-    );
-    cluster.until(leader, "/cluster", "two nodes are left", |view| {
-        (roles(view).len() == 2).then_some(())
-    });
-    let (status, response) =
-        cluster.try_request(leader, reqwest::Method::DELETE, "/cluster/members/9", None);
+    assert!(printed.contains("was removed from its cluster"), "{printed}");
+    cluster.until(leader, "/cluster", "two nodes are left", |view| (roles(view).len() == 2).then_some(()));
+    let (status, response) = cluster.try_request(leader, reqwest::Method::DELETE, "/cluster/members/9", None);
     assert_eq!((status, &response["code"]), (404, &json!("node_not_found")));
 }
 
@@ -122,24 +111,16 @@ fn without_a_quorum_a_node_serves_stale_reads_and_rejects_changes() {
     cluster.put_group(1, "before");
     // from here on, only two of three voters are live
     cluster.kill(3);
-    cluster.until(1, "/cluster", "node 3 has expired", |view| {
-        (!roles(view).get(&3)?.1).then_some(())
-    });
+    cluster.until(1, "/cluster", "node 3 has expired", |view| (!roles(view).get(&3)?.1).then_some(()));
     let refused = cluster.run_failing(1, &["cluster", "remove", "2"]);
-    assert!(
-        refused.contains("leaves 2 voters of which 1 is live: quorum needs 2"),
-        "{refused}"
-    );
+    assert!(refused.contains("leaves 2 voters of which 1 is live: quorum needs 2"), "{refused}");
     cluster.kill(2);
-    cluster.until(1, "/cluster", "the quorum is lost", |view| {
-        (view["quorum"] == false).then_some(())
-    });
+    cluster.until(1, "/cluster", "the quorum is lost", |view| (view["quorum"] == false).then_some(()));
     let view = cluster.run(1, &["cluster", "status"]);
     assert!(view.contains("quorum   no"), "{view}");
     assert_eq!(cluster.get(1, "/groups/before")["name"], "before");
     let body = json!({"selector": "a=b"});
-    let (status, response) =
-        cluster.try_request(1, reqwest::Method::PUT, "/groups/never", Some(&body));
+    let (status, response) = cluster.try_request(1, reqwest::Method::PUT, "/groups/never", Some(&body));
     assert!(matches!(status, 503 | 504), "{response}");
     let quorum_message = "1 of 3 voters is in reach, 2 are needed";
     crate::support::eventually("an error with the number of voters", DEAD_WITHIN, || {
@@ -160,11 +141,7 @@ fn without_a_quorum_a_node_serves_stale_reads_and_rejects_changes() {
     cluster.start_again(2);
     cluster.write_until(1, "afterwards", NEXT_WRITE_WITHIN);
     cluster.start_again(3);
-    cluster.until_within(
-        DEAD_WITHIN,
-        3,
-        "/groups/afterwards",
-        "the node has caught up",
-        |group| group["name"].as_str().map(drop),
-    );
+    cluster.until_within(DEAD_WITHIN, 3, "/groups/afterwards", "the node has caught up", |group| {
+        group["name"].as_str().map(drop)
+    });
 }

@@ -25,33 +25,21 @@ fn lease_losses(cluster: &Cluster, slot: u64) -> usize {
 }
 
 /// Waits until a node shows an agent in the expected state.
-fn wait_for_agent(
-    cluster: &Cluster,
-    slot: u64,
-    agent: &Agent,
-    what: &str,
-    condition: impl Fn(&Value) -> bool,
-) {
+fn wait_for_agent(cluster: &Cluster, slot: u64, agent: &Agent, what: &str, condition: impl Fn(&Value) -> bool) {
     let path = format!("/agents/{}", agent.uid);
     cluster.until(slot, &path, what, |view| condition(view).then_some(()));
 }
 
 /// Waits until a node shows that `owner` serves the agent and that it runs this configuration.
 fn wait_for_config(cluster: &Cluster, slot: u64, agent: &Agent, owner: u64, hash: &str) {
-    wait_for_agent(
-        cluster,
-        slot,
-        agent,
-        "the agent runs the desired configuration",
-        |view| {
-            let config = &view["config"];
-            view["owner_node"] == owner
-                && view["state"] == "connected"
-                && config["desired_hash"] == hash
-                && config["reported_hash"] == hash
-                && config["drifted"] == false
-        },
-    );
+    wait_for_agent(cluster, slot, agent, "the agent runs the desired configuration", |view| {
+        let config = &view["config"];
+        view["owner_node"] == owner
+            && view["state"] == "connected"
+            && config["desired_hash"] == hash
+            && config["reported_hash"] == hash
+            && config["drifted"] == false
+    });
 }
 
 /// Connects an agent to a node and waits until it runs the desired configuration.
@@ -89,8 +77,7 @@ fn assert_rejects_changes(cluster: &Cluster, slot: u64) {
     let consistent = "/groups?consistent=true";
     let (status, reply) = cluster.try_request(slot, Method::GET, consistent, None);
     assert_eq!(status, 503, "{reply}");
-    let (status, headers, reply) =
-        cluster.try_request_with_headers(slot, Method::GET, "/groups", None);
+    let (status, headers, reply) = cluster.try_request_with_headers(slot, Method::GET, "/groups", None);
     assert_eq!(status, 200, "{reply}");
     assert_eq!(headers["ampora-stale"], "true", "{headers:?}");
     assert!(headers.contains_key("ampora-leader-contact-ms"));
@@ -117,8 +104,7 @@ fn an_isolated_leader_answers_agents_but_makes_no_offers_until_it_reconnects() {
         (lease_losses(&cluster, minority) > losses_before).then_some(())
     });
     assert_rejects_changes(&cluster, minority);
-    let (status, _, reply) =
-        cluster.try_request_with_headers(majority, Method::GET, "/groups/never", None);
+    let (status, _, reply) = cluster.try_request_with_headers(majority, Method::GET, "/groups/never", None);
     assert_eq!(status, 404, "{reply}");
 
     // on the majority side: changes succeed, and an agent that reconnects there receives its new configuration
@@ -155,11 +141,7 @@ fn an_isolated_leader_answers_agents_but_makes_no_offers_until_it_reconnects() {
         let offers = agent.offers.len();
         agent.send_heartbeat();
         agent.listen();
-        assert_eq!(
-            agent.offers.len(),
-            offers,
-            "the configuration is offered once"
-        );
+        assert_eq!(agent.offers.len(), offers, "the configuration is offered once");
         assert_eq!(agent.renamed, 0);
     }
     for slot in [1, 2, 3] {
@@ -191,13 +173,9 @@ fn a_follower_that_cannot_send_requests_makes_no_offers() {
     });
     let after = cluster.assign(leader, "stays", "second: 2\n");
     // the follower still receives the log, which determines the desired configuration
-    wait_for_agent(
-        &cluster,
-        follower,
-        &agent,
-        "the follower knows the new configuration",
-        |view| view["config"]["desired_hash"] == after.as_str(),
-    );
+    wait_for_agent(&cluster, follower, &agent, "the follower knows the new configuration", |view| {
+        view["config"]["desired_hash"] == after.as_str()
+    });
     for _ in 0..HEARTBEATS {
         agent.send_heartbeat();
         agent.listen();
@@ -206,16 +184,8 @@ fn a_follower_that_cannot_send_requests_makes_no_offers() {
     let body = json!({"action": {"restart": {}}, "target": {"agent": agent.uid.to_string()}});
     let (status, reply) = cluster.change(leader, Method::POST, "/dispatches", &body);
     assert_eq!(status, 202, "{reply}");
-    let dispatch = format!(
-        "/dispatches/{}",
-        reply["id"].as_str().expect("the field should be a string")
-    );
-    cluster.until(
-        follower,
-        &dispatch,
-        "the follower knows the restart",
-        |view| view["id"].as_str().map(drop),
-    );
+    let dispatch = format!("/dispatches/{}", reply["id"].as_str().expect("the field should be a string"));
+    cluster.until(follower, &dispatch, "the follower knows the restart", |view| view["id"].as_str().map(drop));
     for _ in 0..HEARTBEATS {
         agent.send_heartbeat();
         agent.listen();
@@ -234,9 +204,5 @@ fn a_follower_that_cannot_send_requests_makes_no_offers() {
     });
     agent.send_heartbeat();
     agent.listen();
-    assert_eq!(
-        (agent.offers.len(), agent.restarts),
-        (2, 1),
-        "each is delivered once"
-    );
+    assert_eq!((agent.offers.len(), agent.restarts), (2, 1), "each is delivered once");
 }

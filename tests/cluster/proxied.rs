@@ -46,16 +46,11 @@ fn owner(cluster: &Cluster, agent: &Agent) -> (u64, u64) {
 fn wait_for_config(cluster: &Cluster, agent: &Agent, hash: &str) {
     for slot in [1, 2, 3] {
         let path = format!("/agents/{}", agent.uid);
-        cluster.until(
-            slot,
-            &path,
-            "the agent runs the desired configuration",
-            |view| {
-                let config = &view["config"];
-                let runs = config["reported_hash"] == hash && config["desired_hash"] == hash;
-                (runs && config["status"] == "applied" && config["drifted"] == false).then_some(())
-            },
-        );
+        cluster.until(slot, &path, "the agent runs the desired configuration", |view| {
+            let config = &view["config"];
+            let runs = config["reported_hash"] == hash && config["desired_hash"] == hash;
+            (runs && config["status"] == "applied" && config["drifted"] == false).then_some(())
+        });
     }
 }
 
@@ -78,23 +73,15 @@ fn check_new_agents(cluster: &Cluster, proxy_address: SocketAddr, hash: &str) {
 /// Returns how often a node took over a session because the owner did not answer a forwarded poll in time.
 fn takeovers(cluster: &Cluster) -> f64 {
     let claimed = "ampora_opamp_polls_forwarded_total{outcome=\"claimed\"}";
-    [1, 2, 3]
-        .map(|slot| cluster.metric(slot, claimed))
-        .iter()
-        .sum()
+    [1, 2, 3].map(|slot| cluster.metric(slot, claimed)).iter().sum()
 }
 
 /// Returns how often nodes lost their lease because the machine was busy.
 fn lease_losses(cluster: &Cluster) -> usize {
-    let words = [
-        "cannot renew the liveness lease without a quorum",
-        "registering a new epoch",
-    ];
+    let words = ["cannot renew the liveness lease without a quorum", "registering a new epoch"];
     let logs = [1, 2, 3].map(|slot| cluster.node(slot).log());
     let lease_losses = logs.iter().flat_map(|log| log.lines());
-    lease_losses
-        .filter(|line| words.iter().any(|words| line.contains(words)))
-        .count()
+    lease_losses.filter(|line| words.iter().any(|words| line.contains(words))).count()
 }
 
 /// Sends many polls with a configuration change in between.
@@ -114,11 +101,7 @@ fn poll_across_a_config_change(cluster: &Cluster, agents: &mut [Agent; 2], text:
             agent.send_heartbeat();
         }
         agent.listen();
-        assert_eq!(
-            agent.offers.len(),
-            before + 1,
-            "the configuration is offered once"
-        );
+        assert_eq!(agent.offers.len(), before + 1, "the configuration is offered once");
         assert_eq!(agent.renamed, 0, "no agent is treated as a duplicate");
     }
     hash
@@ -126,12 +109,7 @@ fn poll_across_a_config_change(cluster: &Cluster, agents: &mut [Agent; 2], text:
 
 /// Kills the node that owns the sessions and changes the configuration. Other nodes must take over the agents and
 /// offer them the new configuration.
-fn check_owner_failover(
-    cluster: &mut Cluster,
-    agents: [Agent; 2],
-    proxy_address: SocketAddr,
-    killed: u64,
-) {
+fn check_owner_failover(cluster: &mut Cluster, agents: [Agent; 2], proxy_address: SocketAddr, killed: u64) {
     let [mut http_agent, mut ws_agent] = agents;
     // the WebSocket agent must be on another node, because tests/interop already covers killing that agent's node
     while owner(cluster, &ws_agent).0 == killed {
@@ -147,16 +125,11 @@ fn check_owner_failover(
         agent.wait_for_offers(before + 1);
         agent.apply();
         let path = format!("/agents/{}", agent.uid);
-        cluster.until(
-            other,
-            &path,
-            "the agent runs the desired configuration at another node",
-            |view| {
-                let config = &view["config"];
-                let runs = config["reported_hash"] == hash.as_str() && view["state"] == "connected";
-                (runs && view["owner_node"] != killed && config["drifted"] == false).then_some(())
-            },
-        );
+        cluster.until(other, &path, "the agent runs the desired configuration at another node", |view| {
+            let config = &view["config"];
+            let runs = config["reported_hash"] == hash.as_str() && view["state"] == "connected";
+            (runs && view["owner_node"] != killed && config["drifted"] == false).then_some(())
+        });
         agent.send_heartbeat();
         assert_eq!((agent.offers.len(), agent.renamed), (before + 1, 0));
     }
@@ -168,10 +141,7 @@ fn check_one_session_through_proxy(start: impl FnOnce(&Cluster, &Path) -> (Proxy
     let (_proxy, proxy_address) = start(&cluster, dir.path());
     let first = cluster.assign(1, "through", "first: 1\n");
 
-    let mut agents = [
-        Agent::polling("through", proxy_address),
-        Agent::connected("through", proxy_address),
-    ];
+    let mut agents = [Agent::polling("through", proxy_address), Agent::connected("through", proxy_address)];
     for agent in &mut agents {
         agent.hello();
         agent.wait_for_offers(1);
@@ -197,10 +167,7 @@ fn check_one_session_through_proxy(start: impl FnOnce(&Cluster, &Path) -> (Proxy
     let forwarded = "ampora_opamp_polls_forwarded_total{outcome=\"answered\"}";
     for slot in [1, 2, 3].into_iter().filter(|slot| *slot != owners[0].0) {
         let received = cluster.metric(slot, forwarded);
-        assert!(
-            received > 5.0,
-            "node {slot} forwarded only {received} polls"
-        );
+        assert!(received > 5.0, "node {slot} forwarded only {received} polls");
     }
     check_new_agents(&cluster, proxy_address, &hash);
     check_owner_failover(&mut cluster, agents, proxy_address, owners[0].0);

@@ -19,9 +19,7 @@ fn a_joining_node_is_not_ready_until_it_has_caught_up() {
     cluster.put_group(1, "shared");
     let join = format!("cluster.join={}", cluster.join_token(1, &json!({})));
     cluster.start(2, &["--set", &join]);
-    cluster.until(1, "/cluster", "node 2 is a member", |view| {
-        roles(view).get(&2)?.1.then_some(())
-    });
+    cluster.until(1, "/cluster", "node 2 is a member", |view| roles(view).get(&2)?.1.then_some(()));
     cluster.stop(2);
     cluster.stop(1);
     // leave the node with an identity but no data, as if it had been accepted but had not received a log entry yet
@@ -45,24 +43,16 @@ fn a_joining_node_is_not_ready_until_it_has_caught_up() {
         });
         assert_eq!(reason, "the node is joining a cluster and catching up");
         let log = || std::fs::read_to_string(home.join("serve.log")).unwrap_or_default();
-        eventually(
-            "a log message about what the node waits for",
-            TIMEOUT,
-            || {
-                log()
-                    .contains("this node has not heard from a leader yet")
-                    .then_some(())
-            },
-        );
+        eventually("a log message about what the node waits for", TIMEOUT, || {
+            log().contains("this node has not heard from a leader yet").then_some(())
+        });
         assert_eq!(cluster.fetch(&format!("http://{admin}/health/live")).0, 200);
         assert_eq!(cluster.fetch(&ready_url).0, 503, "no other node is running");
         cluster.start_again(1);
         started.join().expect("the node should become ready")
     });
     cluster.insert_node(2, started);
-    eventually("the node is ready", CAUGHT_UP_WITHIN, || {
-        (cluster.fetch(&ready_url).0 == 200).then_some(())
-    });
+    eventually("the node is ready", CAUGHT_UP_WITHIN, || (cluster.fetch(&ready_url).0 == 200).then_some(()));
     assert_eq!(cluster.get(2, "/groups/shared")["name"], "shared");
 }
 
@@ -78,19 +68,13 @@ fn a_joining_node_waits_for_the_member_in_its_token() {
     let started = std::thread::scope(|scope| {
         let started = scope.spawn(|| support::start_in(&home, &args));
         // the node keeps retrying while the member is down
-        eventually(
-            "repeated log messages about the unreachable member",
-            TIMEOUT,
-            || {
-                let log = std::fs::read_to_string(home.join("serve.log")).unwrap_or_default();
-                (log.matches("could not join the cluster yet").count() >= 2).then_some(())
-            },
-        );
+        eventually("repeated log messages about the unreachable member", TIMEOUT, || {
+            let log = std::fs::read_to_string(home.join("serve.log")).unwrap_or_default();
+            (log.matches("could not join the cluster yet").count() >= 2).then_some(())
+        });
         cluster.start_again(1);
         started.join().expect("the node should become ready")
     });
     cluster.insert_node(2, started);
-    cluster.until(1, "/cluster", "node 2 is a member", |view| {
-        roles(view).get(&2)?.1.then_some(())
-    });
+    cluster.until(1, "/cluster", "node 2 is a member", |view| roles(view).get(&2)?.1.then_some(()));
 }

@@ -20,9 +20,7 @@ fn join(cluster: &mut Cluster, slot: u64, token: &str, extra_flags: &[&str]) -> 
 
 /// Waits until the log of node 1 contains `words`. A separate thread writes the log, so lines may appear late.
 fn wait_for_log(cluster: &Cluster, words: &str) {
-    eventually(words, TIMEOUT, || {
-        cluster.node(1).log().contains(words).then_some(())
-    });
+    eventually(words, TIMEOUT, || cluster.node(1).log().contains(words).then_some(()));
 }
 
 /// Applies `change` to a token and encodes it again with a valid checksum.
@@ -44,34 +42,17 @@ fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
         let identity_file = cluster.home_of(slot).join("data/identity.json");
         assert!(!identity_file.exists(), "the new node is unchanged");
     };
-    assert_refused(
-        &valid[..valid.len() - 3],
-        11,
-        &[],
-        "the join token is damaged",
-    );
+    assert_refused(&valid[..valid.len() - 3], 11, &[], "the join token is damaged");
     assert_refused("ampj_AAAA", 12, &[], "the join token is damaged");
     let guessed = forged(&valid, |token| token.secret = Secret::new([1; 32]));
     // this attempt fails early, during the TLS handshake
-    assert_refused(
-        &guessed,
-        13,
-        &[],
-        "the cluster does not know this join token",
-    );
+    assert_refused(&guessed, 13, &[], "the cluster does not know this join token");
     let foreign = forged(&valid, |token| token.cluster ^= 1);
     assert_refused(&foreign, 14, &[], "make a new token");
     let unknown = forged(&valid, |token| token.keys = vec![[1; 32]]);
-    assert_refused(
-        &unknown,
-        15,
-        &[],
-        "no member of the cluster could be reached",
-    );
+    assert_refused(&unknown, 15, &[], "no member of the cluster could be reached");
     assert_refused(&valid, 16, &["--set", "node.id=1"], "node id 1 is taken");
-    eventually("the token has expired", TIMEOUT, || {
-        (issued.elapsed() > Duration::from_millis(1_500)).then_some(())
-    });
+    eventually("the token has expired", TIMEOUT, || (issued.elapsed() > Duration::from_millis(1_500)).then_some(()));
     assert_refused(&short_lived, 17, &[], "the join token has expired");
     // the token comes from a file, and no node responds at the address
     let file = cluster.node(1).data_dir().join("token");
@@ -91,11 +72,7 @@ fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
     ] {
         wait_for_log(&cluster, reason);
     }
-    assert_eq!(
-        roles(&cluster.get(1, "/cluster")).len(),
-        1,
-        "the cluster is unchanged"
-    );
+    assert_eq!(roles(&cluster.get(1, "/cluster")).len(), 1, "the cluster is unchanged");
     // the original token can still be used, but only once
     cluster.start(2, &["--set", &format!("cluster.join={valid}")]);
     let printed = join(&mut cluster, 19, &valid, &[]);

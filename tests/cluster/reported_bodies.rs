@@ -11,21 +11,13 @@ fn any_node_returns_what_an_agent_reported_to_another() {
     agent.hello();
     let path = format!("/agents/{}/effective-config", agent.uid);
     for slot in [owner, 1, 2, 3] {
-        cluster.until(
-            slot,
-            &path,
-            "the effective configuration is available",
-            |view| view["files"].as_array().map(drop),
-        );
+        cluster
+            .until(slot, &path, "the effective configuration is available", |view| view["files"].as_array().map(drop));
         let view = cluster.get(slot, &path);
         assert_eq!(view, cluster.get(owner, &path), "node {slot}");
     }
     cluster.kill(owner);
     let survivor = cluster.other_node(owner);
     let (status, response) = cluster.try_request(survivor, reqwest::Method::GET, &path, None);
-    assert_eq!(
-        (status, response["code"].as_str()),
-        (503, Some("body_unavailable")),
-        "{response}"
-    );
+    assert_eq!((status, response["code"].as_str()), (503, Some("body_unavailable")), "{response}");
 }

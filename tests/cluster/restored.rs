@@ -14,16 +14,11 @@ fn groups(cluster: &Cluster, slot: u64) -> Vec<String> {
 }
 
 fn wait_for_groups(cluster: &Cluster, slot: u64, expected: &[String]) {
-    cluster.until(
-        slot,
-        "/groups?limit=1000",
-        "the node has every group",
-        |view| {
-            let items = view["items"].as_array()?;
-            let names = items.iter().filter_map(|group| group["name"].as_str());
-            names.eq(expected).then_some(())
-        },
-    );
+    cluster.until(slot, "/groups?limit=1000", "the node has every group", |view| {
+        let items = view["items"].as_array()?;
+        let names = items.iter().filter_map(|group| group["name"].as_str());
+        names.eq(expected).then_some(())
+    });
 }
 
 #[test]
@@ -42,16 +37,9 @@ fn a_node_with_an_old_disk_starts_over_and_becomes_a_voter_again() {
     let expected = groups(&cluster, leader);
     cluster.restore_disk(restored, &copy);
     cluster.start_again(restored);
-    assert_eq!(
-        groups(&cluster, restored),
-        expected,
-        "the node is only ready when it has everything"
-    );
+    assert_eq!(groups(&cluster, restored), expected, "the node is only ready when it has everything");
     let log = cluster.node(restored).log();
-    assert!(
-        log.contains("this node has lost entries of the log"),
-        "{log}"
-    );
+    assert!(log.contains("this node has lost entries of the log"), "{log}");
     // the node is a voter again: once the third node is killed, the quorum depends on the restored node
     cluster.wait_for_three_voters(leader);
     // wait for the membership change to complete, because until then a quorum of the previous voters is needed
@@ -81,12 +69,7 @@ fn the_founder_with_an_old_disk_rejoins_its_cluster() {
     cluster.restore_disk(1, &copy);
     cluster.start_again(1);
     assert_eq!(groups(&cluster, 1), ["after"]);
-    assert!(
-        cluster
-            .node(1)
-            .log()
-            .contains("rebuilding from an empty log")
-    );
+    assert!(cluster.node(1).log().contains("rebuilding from an empty log"));
     assert!(!cluster.node(1).data_dir().join("catching-up.json").exists());
     cluster.wait_for_three_voters(1);
     cluster.put_group(1, "rejoined");
@@ -111,10 +94,7 @@ fn the_next_leader_detects_an_old_disk() {
     cluster.start_again(restored);
     wait_for_groups(&cluster, restored, &groups(&cluster, next));
     let log = cluster.node(restored).log();
-    assert!(
-        log.contains("this node has lost entries of the log"),
-        "{log}"
-    );
+    assert!(log.contains("this node has lost entries of the log"), "{log}");
 }
 
 /// Number of entries after which the leader has recorded the progress of its members. An idle cluster writes two
@@ -145,9 +125,7 @@ fn a_copy_of_a_running_node_exits_and_the_original_continues() {
     let node = format!("node {original} already runs at 127.0.0.{original}:");
     assert!(printed.contains(&node), "{printed}");
     let words = "a copy of the data directory of this node";
-    eventually("the original logs it", TIMEOUT, || {
-        cluster.node(original).log().contains(words).then_some(())
-    });
+    eventually("the original logs it", TIMEOUT, || cluster.node(original).log().contains(words).then_some(()));
     cluster.put_group(original, "served-on");
     cluster.wait_for_three_voters(leader);
     assert_eq!(groups(&cluster, original).len(), 2);
@@ -178,17 +156,11 @@ fn nodes_restored_from_different_times_converge() {
     let expected = groups(&cluster, 1);
     assert!(expected.contains(&"later-19".to_owned()), "{expected:?}");
     for slot in [1, 2, 3] {
-        cluster.until_within(
-            4 * TIMEOUT,
-            slot,
-            "/groups?limit=1000",
-            "all nodes have the same groups",
-            |view| {
-                let items = view["items"].as_array()?;
-                let names = items.iter().filter_map(|group| group["name"].as_str());
-                names.eq(&expected).then_some(())
-            },
-        );
+        cluster.until_within(4 * TIMEOUT, slot, "/groups?limit=1000", "all nodes have the same groups", |view| {
+            let items = view["items"].as_array()?;
+            let names = items.iter().filter_map(|group| group["name"].as_str());
+            names.eq(&expected).then_some(())
+        });
     }
     cluster.wait_for_three_voters(1);
     let groups_at = |slot| -> Value { cluster.get(slot, "/groups?limit=1000")["items"].clone() };

@@ -19,38 +19,20 @@ fn a_running_node_joins_and_keeps_its_process_and_its_token() {
     let refused = cluster.run_failing(2, &["cluster", "join", "--token-file", &file]);
     assert!(refused.contains("holds groups"), "{refused}");
     let join_request = json!({"token": token, "peer_address": "127.0.0.1:1", "discard": true});
-    assert_eq!(
-        cluster.get(2, "/groups/own")["name"],
-        "own",
-        "the node is unchanged"
-    );
+    assert_eq!(cluster.get(2, "/groups/own")["name"], "own", "the node is unchanged");
     let (status, response) = cluster.post(2, "/cluster/join", &join_request);
     // the node tries the unreachable `peer_address` first, then the addresses in the token
-    assert_eq!(
-        (status, &response["state"]),
-        (202, &json!("joining")),
-        "{response}"
-    );
-    cluster.until(1, "/cluster", "node 2 is a member", |view| {
-        roles(view).get(&2)?.1.then_some(())
-    });
-    cluster.until(
-        2,
-        "/groups/shared",
-        "the node has the data of the cluster",
-        |group| group["name"].as_str().map(drop),
-    );
+    assert_eq!((status, &response["state"]), (202, &json!("joining")), "{response}");
+    cluster.until(1, "/cluster", "node 2 is a member", |view| roles(view).get(&2)?.1.then_some(()));
+    cluster
+        .until(2, "/groups/shared", "the node has the data of the cluster", |group| group["name"].as_str().map(drop));
     assert_eq!(cluster.node(2).pid(), pid, "the same process");
     let (status, _) = cluster.try_request(2, reqwest::Method::GET, "/groups/own", None);
     assert_eq!(status, 404);
-    let entries =
-        std::fs::read_dir(cluster.node(2).data_dir()).expect("the directory should be readable");
+    let entries = std::fs::read_dir(cluster.node(2).data_dir()).expect("the directory should be readable");
     let is_set_aside = |name: &str| name.starts_with("set-aside-");
     let set_aside = entries.filter(|entry| {
-        let name = entry
-            .as_ref()
-            .expect("the entry should be readable")
-            .file_name();
+        let name = entry.as_ref().expect("the entry should be readable").file_name();
         is_set_aside(&name.to_string_lossy())
     });
     assert_eq!(set_aside.count(), 1, "its previous data is kept");

@@ -9,10 +9,7 @@ use crate::support::{Running, ampora, eventually, start};
 /// Returns a free port at an address that no other test uses.
 fn free_address(host: u8) -> String {
     let listener = TcpListener::bind(format!("127.0.43.{host}:0")).expect("a port should be free");
-    listener
-        .local_addr()
-        .expect("the address should be valid")
-        .to_string()
+    listener.local_addr().expect("the address should be valid").to_string()
 }
 
 fn flags(own_address: &str, seeds: &str) -> [String; 4] {
@@ -47,20 +44,13 @@ fn an_empty_node_cannot_answer_for_another_seed() {
     let seeds = format!("{own_address},{}", own_address.replace(':', ":0"));
     let path = home.path().join("log");
     let node = ampora(home.path())
-        .args([
-            "serve",
-            "--set=opamp.listen=127.0.0.1:0",
-            "--set=admin.listen=127.0.0.1:0",
-        ])
+        .args(["serve", "--set=opamp.listen=127.0.0.1:0", "--set=admin.listen=127.0.0.1:0"])
         .args(flags(&own_address, &seeds))
         .stderr(File::create(&path).unwrap())
         .spawn();
     let _node = Running(node.unwrap());
     eventually("the node waits", Duration::from_secs(120), || {
         assert!(!home.path().join("ampora-data/identity.json").is_file());
-        fs::read_to_string(&path)
-            .unwrap()
-            .contains("a different node answers")
-            .then_some(())
+        fs::read_to_string(&path).unwrap().contains("a different node answers").then_some(())
     });
 }

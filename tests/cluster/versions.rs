@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora::cluster::peer::{
-    AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinRequest, JoinResponse, KeyHash,
-    NodeKey, PeerHandler, PeerIdentity, PeerListener, TrustedKeys,
+    AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinRequest, JoinResponse, KeyHash, NodeKey, PeerHandler,
+    PeerIdentity, PeerListener, TrustedKeys,
 };
 use ampora::cluster::token::DecodedJoinToken;
 use ampora::config::Secret;
@@ -29,18 +29,14 @@ fn key() -> NodeKey {
 }
 
 fn runtime() -> tokio::runtime::Runtime {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .enable_all()
-        .build();
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
     runtime.expect("the runtime should start")
 }
 
 #[test]
 fn a_node_with_a_lower_feature_level_cannot_join() {
     let cluster = Cluster::of_one();
-    let token = DecodedJoinToken::decode(&cluster.join_token(1, &json!({})))
-        .expect("the token should decode");
+    let token = DecodedJoinToken::decode(&cluster.join_token(1, &json!({}))).expect("the token should decode");
     let (token_key, node_key) = (token.key().expect("the key should be available"), key());
     let (address, keys) = (&token.addresses[0], &token.keys);
     let join_request = |level| JoinRequest {
@@ -53,19 +49,9 @@ fn a_node_with_a_lower_feature_level_cannot_join() {
         wanted: None,
     };
     let request = async |level| {
-        ampora::cluster::peer::join(
-            address,
-            keys,
-            &token_key,
-            &node_key,
-            join_request(level),
-            TIMEOUT,
-        )
-        .await
+        ampora::cluster::peer::join(address, keys, &token_key, &node_key, join_request(level), TIMEOUT).await
     };
-    let received = runtime()
-        .block_on(request(1))
-        .expect("the member should respond");
+    let received = runtime().block_on(request(1)).expect("the member should respond");
     let JoinResponse::Refused { code, text } = received else {
         panic!("the node was accepted: {received:?}");
     };
@@ -75,11 +61,7 @@ fn a_node_with_a_lower_feature_level_cannot_join() {
         let log = cluster.node(1).log();
         (log.contains("incompatible_version") && log.contains("0.0.1")).then_some(())
     });
-    assert_eq!(
-        roles(&cluster.get(1, "/cluster")).len(),
-        1,
-        "the cluster is unchanged"
-    );
+    assert_eq!(roles(&cluster.get(1, "/cluster")).len(), 1, "the cluster is unchanged");
 }
 
 /// A member that claims to run another version and answers every join request with `join_response`.
@@ -94,21 +76,12 @@ impl PeerHandler for FakeMember {
     }
 
     fn hello(&self, _from: PeerIdentity, _hello: Hello) -> BoxFuture<'_, Hello> {
-        let hello = Hello {
-            version: "99.0.0".into(),
-            level: 99,
-            cluster_id: Some(self.cluster),
-            node: Some(NodeId(1)),
-        };
+        let hello =
+            Hello { version: "99.0.0".into(), level: 99, cluster_id: Some(self.cluster), node: Some(NodeId(1)) };
         ready(hello).boxed()
     }
 
-    fn join(
-        &self,
-        _token: KeyHash,
-        _key: KeyHash,
-        _join: JoinRequest,
-    ) -> BoxFuture<'_, JoinResponse> {
+    fn join(&self, _token: KeyHash, _key: KeyHash, _join: JoinRequest) -> BoxFuture<'_, JoinResponse> {
         ready(self.join_response.clone()).boxed()
     }
 
@@ -116,11 +89,7 @@ impl PeerHandler for FakeMember {
         unreachable!("no node can join")
     }
 
-    fn last_seen(
-        &self,
-        _from: NodeId,
-        _uids: Vec<InstanceUid>,
-    ) -> BoxFuture<'_, Vec<Option<AgentActivity>>> {
+    fn last_seen(&self, _from: NodeId, _uids: Vec<InstanceUid>) -> BoxFuture<'_, Vec<Option<AgentActivity>>> {
         unreachable!("no node can join")
     }
 
@@ -149,22 +118,13 @@ fn a_rejected_node_exits_and_prints_the_reason() {
         },
     };
     let any_port: SocketAddr = "127.0.0.1:0".parse().expect("the address should be valid");
-    let opened = runtime.block_on(PeerListener::open(
-        any_port,
-        &node_key,
-        trust,
-        Arc::new(member),
-        &tasks,
-    ));
+    let opened = runtime.block_on(PeerListener::open(any_port, &node_key, trust, Arc::new(member), &tasks));
     token.addresses = vec![opened.expect("a port should be free").to_string().into()];
     let flag = format!("cluster.join={}", token.encode());
     let (status, printed) = cluster.start_failing(11, &["--set", &flag]);
     tasks.stop();
     runtime.shutdown_timeout(Duration::from_secs(1));
     assert_eq!(status.code(), Some(1), "{printed}");
-    assert!(
-        printed.contains("the cluster uses feature level 99"),
-        "{printed}"
-    );
+    assert!(printed.contains("the cluster uses feature level 99"), "{printed}");
     assert!(!cluster.home_of(11).join("data/identity.json").exists());
 }

@@ -103,10 +103,9 @@ impl<'a> Agent<'a> {
 
     /// Waits until the server has a record of the agent and owns its session.
     pub(crate) fn wait_for_session(&self) {
-        self.server
-            .wait_for_agent("the session", self.uid, |agent| {
-                agent["state"] == "connected" && agent["labels"]["conf"] == self.label.as_str()
-            });
+        self.server.wait_for_agent("the session", self.uid, |agent| {
+            agent["state"] == "connected" && agent["labels"]["conf"] == self.label.as_str()
+        });
     }
 
     /// Builds the agent's next message, with only the fields that every message has.
@@ -163,11 +162,7 @@ impl<'a> Agent<'a> {
 
     /// Reports the status of a configuration.
     pub(crate) fn report(&mut self, hash: &[u8], status: RemoteConfigStatuses) -> ServerToAgent {
-        let error = if status == RemoteConfigStatuses::Failed {
-            "does not parse"
-        } else {
-            ""
-        };
+        let error = if status == RemoteConfigStatuses::Failed { "does not parse" } else { "" };
         self.send_part(|message| {
             message.remote_config_status = Some(messages::status(hash, status, error));
         })
@@ -214,10 +209,7 @@ impl<'a> Agent<'a> {
             Link::WebSocket(ws) => ws.drain(),
             Link::Http(_) => Vec::new(),
         };
-        messages
-            .into_iter()
-            .map(|message| self.record_offer(message))
-            .collect()
+        messages.into_iter().map(|message| self.record_offer(message)).collect()
     }
 
     /// Returns the next message that the server pushes over WebSocket. Over HTTP, polls and returns the reply.
@@ -232,11 +224,7 @@ impl<'a> Agent<'a> {
     }
 
     /// Returns the next message that meets a condition, pushed or as the reply to a poll.
-    pub(crate) fn next_matching(
-        &mut self,
-        what: &str,
-        condition: impl Fn(&ServerToAgent) -> bool,
-    ) -> ServerToAgent {
+    pub(crate) fn next_matching(&mut self, what: &str, condition: impl Fn(&ServerToAgent) -> bool) -> ServerToAgent {
         until(what, || Some(self.next()).filter(&condition))
     }
 
@@ -265,10 +253,7 @@ impl<'a> Agent<'a> {
     /// Waits until this configuration is the agent's desired configuration on the server.
     pub(crate) fn wait_for_desired(&self, hash: &[u8]) {
         let hash = hex::encode(hash);
-        self.server
-            .wait_for_agent("the assignment", self.uid, |agent| {
-                agent["config"]["desired_hash"] == hash
-            });
+        self.server.wait_for_agent("the assignment", self.uid, |agent| agent["config"]["desired_hash"] == hash);
     }
 
     /// Closes the connection and opens a new one.
@@ -294,10 +279,7 @@ fn connect(server: &Server, via: Via, token: Option<&str>) -> Link {
     match via {
         Via::WebSocket => {
             let bearer = token.map(|token| format!("Bearer {token}"));
-            let headers: Vec<_> = bearer
-                .iter()
-                .map(|bearer| ("Authorization", bearer.as_str()))
-                .collect();
+            let headers: Vec<_> = bearer.iter().map(|bearer| ("Authorization", bearer.as_str())).collect();
             let opened = Ws::try_open(server.opamp, Server::PATH, &headers);
             match opened {
                 Ok(ws) => Link::WebSocket(Box::new(ws)),
@@ -316,11 +298,7 @@ pub(crate) fn exchange(http: &mut Http, body: &[u8]) -> ServerToAgent {
 fn exchange_with(http: &mut Http, body: &[u8], token: Option<&str>) -> ServerToAgent {
     let bearer = token.map(|token| format!("Bearer {token}"));
     let mut headers = vec![PROTOBUF];
-    headers.extend(
-        bearer
-            .iter()
-            .map(|bearer| ("Authorization", bearer.as_str())),
-    );
+    headers.extend(bearer.iter().map(|bearer| ("Authorization", bearer.as_str())));
     http.request("POST", Server::PATH, &headers, body);
     read(&http.response())
 }

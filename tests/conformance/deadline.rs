@@ -81,11 +81,7 @@ impl Latencies {
     /// # Panics
     /// Panics if there were too few responses.
     pub(crate) fn assert_progress(&self) {
-        assert!(
-            self.responses > RESPONSES_DESPITE_DELAY,
-            "only {} responses",
-            self.responses
-        );
+        assert!(self.responses > RESPONSES_DESPITE_DELAY, "only {} responses", self.responses);
     }
 }
 

@@ -33,10 +33,7 @@ pub(crate) fn table(rows: &[Row], results: &Results) -> String {
             Proof::Test { name, .. } => results.contains_key(name),
         };
         if ran {
-            line(
-                &mut text,
-                format_args!("C-{:03}  {}", row.id, result(row, results)),
-            );
+            line(&mut text, format_args!("C-{:03}  {}", row.id, result(row, results)));
         }
     }
     text
@@ -48,24 +45,13 @@ fn line(text: &mut String, line: std::fmt::Arguments<'_>) {
 
 /// Returns the generated part of the document.
 fn generate_part(rows: &[Row], results: &Results) -> String {
-    let count = |word: &str| {
-        rows.iter()
-            .filter(|row| result(row, results) == word)
-            .count()
-    };
-    let mut text = format!(
-        "\n{ROWS} rows: {} pass, {} fail, {} are open.\n",
-        count("passes"),
-        count("fails"),
-        count("open")
-    );
+    let count = |word: &str| rows.iter().filter(|row| result(row, results) == word).count();
+    let mut text =
+        format!("\n{ROWS} rows: {} pass, {} fail, {} are open.\n", count("passes"), count("fails"), count("open"));
     for (at, (letter, first, title)) in GROUPS.iter().enumerate() {
         let end = GROUPS.get(at + 1).map_or(ROWS + 1, |next| next.1);
         line(&mut text, format_args!("\n### {letter}. {title}\n"));
-        line(
-            &mut text,
-            format_args!("| row | requirement | strength | result | test, or why it is open |"),
-        );
+        line(&mut text, format_args!("| row | requirement | strength | result | test, or why it is open |"));
         line(&mut text, format_args!("|---|---|---|---|---|"));
         for row in rows.iter().filter(|row| (*first..end).contains(&row.id)) {
             let evidence = match row.proof {

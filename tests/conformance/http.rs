@@ -19,10 +19,7 @@ pub(crate) struct Response {
 impl Response {
     /// Returns the first header with this name, which must be in lower case.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
-        let found = self
-            .headers
-            .iter()
-            .find(|(header_name, _)| header_name == name);
+        let found = self.headers.iter().find(|(header_name, _)| header_name == name);
         found.map(|(_, value)| value.as_str())
     }
 }
@@ -38,24 +35,15 @@ impl Http {
     /// Opens a connection.
     pub(crate) fn connect(address: SocketAddr) -> Http {
         let stream = TcpStream::connect(address).expect("the server should accept");
-        stream
-            .set_read_timeout(Some(WAIT_TIMEOUT))
-            .expect("the timeout should be set");
-        stream
-            .set_write_timeout(Some(WAIT_TIMEOUT))
-            .expect("the timeout should be set");
+        stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("the timeout should be set");
+        stream.set_write_timeout(Some(WAIT_TIMEOUT)).expect("the timeout should be set");
         stream.set_nodelay(true).expect("TCP_NODELAY should be set");
-        Http {
-            stream,
-            unread: Vec::new(),
-        }
+        Http { stream, unread: Vec::new() }
     }
 
     /// Sends bytes.
     pub(crate) fn send(&mut self, bytes: &[u8]) {
-        self.stream
-            .write_all(bytes)
-            .expect("the write should succeed");
+        self.stream.write_all(bytes).expect("the write should succeed");
     }
 
     /// Sends bytes. Returns false if the server has closed the connection.
@@ -64,13 +52,7 @@ impl Http {
     }
 
     /// Sends a request. Adds `Content-Length` if the body is not empty or the method is `POST`.
-    pub(crate) fn request(
-        &mut self,
-        method: &str,
-        path: &str,
-        headers: &[(&str, &str)],
-        body: &[u8],
-    ) {
+    pub(crate) fn request(&mut self, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) {
         let mut bytes = head(method, path, headers);
         if !body.is_empty() || method == "POST" {
             bytes.extend_from_slice(format!("Content-Length: {}\r\n", body.len()).as_bytes());
@@ -83,11 +65,7 @@ impl Http {
     /// Reads a response. Returns `None` if the connection ends before the headers are complete.
     pub(crate) fn try_response(&mut self) -> Option<Response> {
         let (status, headers) = self.try_head()?;
-        let mut response = Response {
-            status,
-            headers,
-            body: Vec::new(),
-        };
+        let mut response = Response { status, headers, body: Vec::new() };
         if response.header("transfer-encoding") == Some("chunked") {
             response.body = self.chunks();
         } else if let Some(length) = response.header("content-length") {
@@ -108,10 +86,7 @@ impl Http {
     /// Reads the status line and the headers.
     pub(crate) fn try_head(&mut self) -> Option<(u16, Vec<(String, String)>)> {
         let end = loop {
-            let found = self
-                .unread
-                .windows(4)
-                .position(|window| window == b"\r\n\r\n");
+            let found = self.unread.windows(4).position(|window| window == b"\r\n\r\n");
             if let Some(end) = found {
                 break end;
             }
@@ -119,8 +94,7 @@ impl Http {
                 return None;
             }
         };
-        let head = String::from_utf8(self.unread.drain(..end + 4).collect())
-            .expect("the bytes should be UTF-8");
+        let head = String::from_utf8(self.unread.drain(..end + 4).collect()).expect("the bytes should be UTF-8");
         let mut lines = head.trim_end().split("\r\n");
         let status = lines.next()?.split(' ').nth(1)?.parse().ok()?;
         let headers = lines
@@ -142,8 +116,7 @@ impl Http {
         let mut body = Vec::new();
         loop {
             let line = self.line();
-            let length =
-                usize::from_str_radix(line.trim(), 16).expect("the chunk length should be hex");
+            let length = usize::from_str_radix(line.trim(), 16).expect("the chunk length should be hex");
             body.extend(self.read_exactly(length));
             self.line();
             if length == 0 {
@@ -173,9 +146,7 @@ impl Http {
                     return true;
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error)
-                    if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) =>
-                {
+                Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                     panic!("no data arrived within {WAIT_TIMEOUT:?}")
                 }
                 Err(_) => return false,
@@ -185,9 +156,7 @@ impl Http {
 
     /// Closes the sending direction.
     pub(crate) fn shutdown_write(&self) {
-        self.stream
-            .shutdown(Shutdown::Write)
-            .expect("the shutdown should succeed");
+        self.stream.shutdown(Shutdown::Write).expect("the shutdown should succeed");
     }
 }
 
@@ -201,13 +170,7 @@ pub(crate) fn head(method: &str, path: &str, headers: &[(&str, &str)]) -> Vec<u8
 }
 
 /// Sends a request on a connection of its own.
-pub(crate) fn once(
-    address: SocketAddr,
-    method: &str,
-    path: &str,
-    headers: &[(&str, &str)],
-    body: &[u8],
-) -> Response {
+pub(crate) fn once(address: SocketAddr, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Response {
     let mut http = Http::connect(address);
     http.request(method, path, headers, body);
     http.response()

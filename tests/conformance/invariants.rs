@@ -23,30 +23,15 @@ pub(crate) fn check_frame(first_byte: u8, payload: &[u8]) {
         matches!(first_byte & 0x0F, 0x0 | 0x2 | 0x8 | 0x9 | 0xA),
         "servers send binary messages only: {first_byte:#x}"
     );
-    assert_eq!(
-        first_byte & 0x70,
-        0,
-        "nothing was negotiated that uses RSV bits"
-    );
-    assert!(
-        first_byte & 0x08 == 0 || payload.len() <= 125,
-        "control frames are short"
-    );
+    assert_eq!(first_byte & 0x70, 0, "nothing was negotiated that uses RSV bits");
+    assert!(first_byte & 0x08 == 0 || payload.len() <= 125, "control frames are short");
 }
 
 /// Checks a message. `body` contains the bytes from which it was decoded.
 pub(crate) fn check_message(message: &ServerToAgent, body: &[u8]) {
     MESSAGES.fetch_add(1, Ordering::Relaxed);
-    assert_eq!(
-        message.encoded_len(),
-        body.len(),
-        "the message has only fields that the schema defines"
-    );
-    assert_eq!(
-        message.capabilities & !DEFINED_BITS,
-        0,
-        "undefined bits are 0"
-    );
+    assert_eq!(message.encoded_len(), body.len(), "the message has only fields that the schema defines");
+    assert_eq!(message.capabilities & !DEFINED_BITS, 0, "undefined bits are 0");
     if let Some(error) = &message.error_response {
         assert!(
             is_empty_without(message, |rest| {
@@ -56,10 +41,7 @@ pub(crate) fn check_message(message: &ServerToAgent, body: &[u8]) {
         );
         assert!(!error.error_message.is_empty(), "an error has a message");
         let unavailable = error.r#type() == ServerErrorResponseType::Unavailable;
-        assert!(
-            unavailable || error.details.is_none(),
-            "only UNAVAILABLE has a retry time"
-        );
+        assert!(unavailable || error.details.is_none(), "only UNAVAILABLE has a retry time");
     }
     if message.command.is_some() {
         assert!(
@@ -72,10 +54,7 @@ pub(crate) fn check_message(message: &ServerToAgent, body: &[u8]) {
     }
     if let Some(identification) = &message.agent_identification {
         let uid = &identification.new_instance_uid;
-        assert!(
-            uid.len() == 16 && uid.iter().any(|byte| *byte != 0),
-            "a new UID has 16 bytes and is not zero"
-        );
+        assert!(uid.len() == 16 && uid.iter().any(|byte| *byte != 0), "a new UID has 16 bytes and is not zero");
     }
     if let Some(offer) = &message.remote_config {
         assert!(!offer.config_hash.is_empty(), "an offer has its hash");
@@ -84,10 +63,7 @@ pub(crate) fn check_message(message: &ServerToAgent, body: &[u8]) {
 }
 
 /// Returns whether only the UID is left in a message after `remove_parts` has been applied.
-fn is_empty_without(
-    message: &ServerToAgent,
-    remove_parts: impl FnOnce(&mut ServerToAgent),
-) -> bool {
+fn is_empty_without(message: &ServerToAgent, remove_parts: impl FnOnce(&mut ServerToAgent)) -> bool {
     let mut rest = message.clone();
     remove_parts(&mut rest);
     rest.instance_uid = Default::default();

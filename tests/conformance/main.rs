@@ -78,10 +78,7 @@ fn recording_trial(name: &'static str, run: fn(), results: &Arc<Mutex<Results>>)
     let results = results.clone();
     Trial::test(name, move || {
         let outcome = catch_unwind(AssertUnwindSafe(run));
-        results
-            .lock()
-            .expect("the lock should not be poisoned")
-            .insert(name, outcome.is_ok());
+        results.lock().expect("the lock should not be poisoned").insert(name, outcome.is_ok());
         match outcome {
             Ok(()) => Ok(()),
             Err(panic) => resume_unwind(panic),

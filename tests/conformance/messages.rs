@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use ampora_proto::wire::any_value::Value;
 use ampora_proto::wire::{
-    AgentConfigFile, AgentConfigMap, AgentDescription, AgentDisconnect, AgentToServer, AnyValue,
-    ComponentHealth, EffectiveConfig, KeyValue, RemoteConfigStatus, RemoteConfigStatuses,
+    AgentConfigFile, AgentConfigMap, AgentDescription, AgentDisconnect, AgentToServer, AnyValue, ComponentHealth,
+    EffectiveConfig, KeyValue, RemoteConfigStatus, RemoteConfigStatuses,
 };
 use ampora_proto::{identity, wire};
 use bytes::Bytes;
@@ -28,10 +28,7 @@ pub(crate) fn name() -> String {
 
 /// Returns an attribute.
 pub(crate) fn attribute(key: &str, value: Value) -> KeyValue {
-    KeyValue {
-        key: key.to_owned(),
-        value: Some(AnyValue { value: Some(value) }),
-    }
+    KeyValue { key: key.to_owned(), value: Some(AnyValue { value: Some(value) }) }
 }
 
 /// Returns an attribute with a string value.
@@ -49,11 +46,7 @@ pub(crate) fn description(labels: &[(&str, &str)]) -> AgentDescription {
 
 /// Returns a health report.
 pub(crate) fn health(healthy: bool, status: &str) -> ComponentHealth {
-    ComponentHealth {
-        healthy,
-        status: status.to_owned(),
-        ..ComponentHealth::default()
-    }
+    ComponentHealth { healthy, status: status.to_owned(), ..ComponentHealth::default() }
 }
 
 /// Returns an effective configuration with these file names and bodies.
@@ -63,14 +56,8 @@ pub(crate) fn effective(files: &[(&str, &[u8])]) -> EffectiveConfig {
         content_type: "text/yaml".to_owned(),
         ..AgentConfigFile::default()
     };
-    let files = files
-        .iter()
-        .map(|(name, body)| ((*name).to_owned(), file(body)));
-    EffectiveConfig {
-        config_map: Some(AgentConfigMap {
-            config_map: files.collect::<BTreeMap<_, _>>(),
-        }),
-    }
+    let files = files.iter().map(|(name, body)| ((*name).to_owned(), file(body)));
+    EffectiveConfig { config_map: Some(AgentConfigMap { config_map: files.collect::<BTreeMap<_, _>>() }) }
 }
 
 /// Returns the status of a remote configuration.
@@ -84,11 +71,7 @@ pub(crate) fn status(hash: &[u8], status: RemoteConfigStatuses, error: &str) -> 
 
 /// Returns a message with only a UID and a sequence number.
 pub(crate) fn bare(uid: Uuid, sequence_num: u64) -> AgentToServer {
-    AgentToServer {
-        instance_uid: Bytes::copy_from_slice(uid.as_bytes()),
-        sequence_num,
-        ..AgentToServer::default()
-    }
+    AgentToServer { instance_uid: Bytes::copy_from_slice(uid.as_bytes()), sequence_num, ..AgentToServer::default() }
 }
 
 /// Sets `agent_disconnect` in a message.
@@ -107,10 +90,7 @@ pub(crate) fn field(number: u32, bytes: &[u8]) -> Vec<u8> {
 
 /// Returns the type of the error in a reply, or `None` if it has none.
 pub(crate) fn error(message: &wire::ServerToAgent) -> Option<wire::ServerErrorResponseType> {
-    message
-        .error_response
-        .as_ref()
-        .map(wire::ServerErrorResponse::r#type)
+    message.error_response.as_ref().map(wire::ServerErrorResponse::r#type)
 }
 
 /// Returns whether a reply rejects a malformed message.

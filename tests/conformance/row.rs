@@ -52,10 +52,7 @@ macro_rules! row {
             id: $id,
             strength: $strength,
             text: $text,
-            proof: $crate::row::Proof::Test {
-                name: stringify!($test),
-                run: $test,
-            },
+            proof: $crate::row::Proof::Test { name: stringify!($test), run: $test },
         }
     };
 }
@@ -63,12 +60,7 @@ macro_rules! row {
 /// Creates a row without a test: `open!(7, "derived", "…", TLS)`.
 macro_rules! open {
     ($id:literal, $strength:literal, $text:literal, $reason:expr) => {
-        $crate::row::Row {
-            id: $id,
-            strength: $strength,
-            text: $text,
-            proof: $crate::row::Proof::Open($reason),
-        }
+        $crate::row::Row { id: $id, strength: $strength, text: $text, proof: $crate::row::Proof::Open($reason) }
     };
 }
 
@@ -132,11 +124,7 @@ pub(crate) fn check(rows: &[Row]) {
         match row.proof {
             Proof::Test { name, .. } => {
                 let prefix = format!("c_{:03}_", row.id);
-                assert!(
-                    name.starts_with(&prefix),
-                    "{name} should contain ID {}",
-                    row.id
-                );
+                assert!(name.starts_with(&prefix), "{name} should contain ID {}", row.id);
             }
             Proof::Elsewhere { file, names } => {
                 let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);

@@ -45,10 +45,7 @@ pub(crate) fn with_small_limit() -> Arc<Server> {
 
 /// Returns a shared server that detects silent agents quickly.
 pub(crate) fn with_short_timeouts() -> Arc<Server> {
-    let settings = [
-        "opamp.heartbeat_window_seconds=2",
-        "opamp.ping_interval_seconds=1",
-    ];
+    let settings = ["opamp.heartbeat_window_seconds=2", "opamp.ping_interval_seconds=1"];
     shared_with("short timeouts", &settings)
 }
 
@@ -64,18 +61,12 @@ pub(crate) fn with_token_auth() -> Arc<Server> {
 
 fn shared_with(name: &'static str, settings: &[&str]) -> Arc<Server> {
     let mut shared = SHARED.lock().expect("the lock should not be poisoned");
-    shared
-        .entry(name)
-        .or_insert_with(|| Arc::new(Server::start(settings)))
-        .clone()
+    shared.entry(name).or_insert_with(|| Arc::new(Server::start(settings))).clone()
 }
 
 /// Stops the shared servers.
 pub(crate) fn stop_shared() {
-    SHARED
-        .lock()
-        .expect("the lock should not be poisoned")
-        .clear();
+    SHARED.lock().expect("the lock should not be poisoned").clear();
 }
 
 impl Server {
@@ -103,10 +94,7 @@ impl Server {
             args.extend(["--set", setting]);
         }
         let node = support::start_in(directory.path(), &args);
-        let admin = node
-            .admin_url
-            .strip_prefix("http://")
-            .expect("the URL should be valid");
+        let admin = node.admin_url.strip_prefix("http://").expect("the URL should be valid");
         Server {
             opamp: node.opamp_addr,
             admin: admin.parse().expect("an address"),
@@ -155,13 +143,10 @@ impl Server {
     /// Returns the peak of the resident memory in bytes.
     pub(crate) fn peak_memory(&self) -> u64 {
         let pid = self.node.pid();
-        let status =
-            fs::read_to_string(format!("/proc/{pid}/status")).expect("a readable process status");
+        let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("a readable process status");
         let line = status.lines().find(|line| line.starts_with("VmHWM:"));
         let kib = line.and_then(|line| line.split_whitespace().nth(1));
-        kib.and_then(|kib| kib.parse::<u64>().ok())
-            .expect("VmHWM in KiB")
-            * 1024
+        kib.and_then(|kib| kib.parse::<u64>().ok()).expect("VmHWM in KiB") * 1024
     }
 
     /// Sends a request to the REST API without a token.
@@ -171,17 +156,10 @@ impl Server {
 
     /// Sends a JSON request to the REST API.
     pub(crate) fn request(&self, method: &str, path: &str, body: &Value) -> (u16, Value) {
-        let body = if body.is_null() {
-            Vec::new()
-        } else {
-            body.to_string().into_bytes()
-        };
+        let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
         let authorization = format!("Bearer {}", self.token);
-        let headers = [
-            ("Authorization", authorization.as_str()),
-            ("Content-Type", "application/json"),
-            ("Connection", "close"),
-        ];
+        let headers =
+            [("Authorization", authorization.as_str()), ("Content-Type", "application/json"), ("Connection", "close")];
         let path = format!("/api/v1{path}");
         let response = http::once(self.admin, method, &path, &headers, &body);
         let response_body = serde_json::from_slice(&response.body).unwrap_or(Value::Null);
@@ -196,12 +174,7 @@ impl Server {
     }
 
     /// Waits until an agent has the expected state in the REST API and returns it.
-    pub(crate) fn wait_for_agent(
-        &self,
-        description: &str,
-        uid: Uuid,
-        condition: impl Fn(&Value) -> bool,
-    ) -> Value {
+    pub(crate) fn wait_for_agent(&self, description: &str, uid: Uuid, condition: impl Fn(&Value) -> bool) -> Value {
         self.wait_for_resource(description, uid, "", condition)
     }
 
@@ -228,9 +201,7 @@ impl Server {
 
     /// Returns whether the agent has a record.
     pub(crate) fn has_agent(&self, uid: Uuid) -> bool {
-        self.request("GET", &format!("/agents/{uid}"), &Value::Null)
-            .0
-            == 200
+        self.request("GET", &format!("/agents/{uid}"), &Value::Null).0 == 200
     }
 
     /// Creates a version of the configuration `name`. Returns its number and its hash.
@@ -245,34 +216,18 @@ impl Server {
             })
             .collect();
         let request_body = json!({"files": files, "allow_empty": true});
-        let (status, created) = self.request(
-            "POST",
-            &format!("/configurations/{name}/versions"),
-            &request_body,
-        );
+        let (status, created) = self.request("POST", &format!("/configurations/{name}/versions"), &request_body);
         assert!(matches!(status, 200 | 201), "{status}: {created}");
-        let hash = hex::decode(
-            created["hash"]
-                .as_str()
-                .expect("the hash should be a string"),
-        )
-        .expect("the hash should be hexadecimal");
-        (
-            created["version"]
-                .as_u64()
-                .expect("the value should be a number"),
-            hash,
-        )
+        let hash = hex::decode(created["hash"].as_str().expect("the hash should be a string"))
+            .expect("the hash should be hexadecimal");
+        (created["version"].as_u64().expect("the value should be a number"), hash)
     }
 
     /// Assigns a configuration with these files to the agents whose `conf` label is `label`. Returns its hash.
     pub(crate) fn assign(&self, label: &str, files: &Files<'_>) -> Vec<u8> {
         let (version, hash) = self.create_version(label, files);
         let configuration = json!({"name": label, "version": version});
-        self.put_group(
-            label,
-            &json!({"selector": format!("conf={label}"), "configuration": configuration}),
-        );
+        self.put_group(label, &json!({"selector": format!("conf={label}"), "configuration": configuration}));
         hash
     }
 
@@ -325,20 +280,13 @@ impl Server {
         let headers = [("Connection", "close")];
         let response = http::once(self.admin, "GET", "/metrics", &headers, b"");
         let text = String::from_utf8(response.body).expect("valid UTF-8");
-        let line = text.lines().find(|line| {
-            line.strip_prefix(name)
-                .is_some_and(|rest| rest.starts_with(' '))
-        });
+        let line = text.lines().find(|line| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(' ')));
         let value = line.and_then(|line| line.rsplit(' ').next());
-        value.map_or(0.0, |value| {
-            value.parse().expect("the value should be a number")
-        })
+        value.map_or(0.0, |value| value.parse().expect("the value should be a number"))
     }
 
     /// Returns how many messages were rejected for the given reason.
     pub(crate) fn rejected_count(&self, reason: &str) -> f64 {
-        self.metric(&format!(
-            "ampora_opamp_frames_rejected_total{{reason=\"{reason}\"}}"
-        ))
+        self.metric(&format!("ampora_opamp_frames_rejected_total{{reason=\"{reason}\"}}"))
     }
 }

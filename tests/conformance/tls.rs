@@ -22,11 +22,7 @@ use crate::ws::UPGRADE;
 /// Returns the bytes of an HTTP/1.1 request that posts `body` to the OpAMP endpoint.
 pub(crate) fn poll(body: &[u8]) -> Vec<u8> {
     let length = body.len().to_string();
-    let mut bytes = head(
-        "POST",
-        Server::PATH,
-        &[PROTOBUF, ("Content-Length", &length)],
-    );
+    let mut bytes = head("POST", Server::PATH, &[PROTOBUF, ("Content-Length", &length)]);
     bytes.extend_from_slice(b"\r\n");
     bytes.extend_from_slice(body);
     bytes
@@ -68,10 +64,7 @@ impl TlsServer {
             fs::write(&path, pem).expect("the PEM file is written");
             format!("opamp.tls.{key}={}", path.display())
         };
-        let settings = [
-            write("cert_file", cert.pem()),
-            write("key_file", signing_key.serialize_pem()),
-        ];
+        let settings = [write("cert_file", cert.pem()), write("key_file", signing_key.serialize_pem())];
         TlsServer {
             server: Server::start(&settings.each_ref().map(String::as_str)),
             certificate: cert.der().clone(),
@@ -100,8 +93,7 @@ impl TlsServer {
 
     /// Polls like a client that prefers HTTP/2.
     pub(crate) fn poll_by_h2(&self, body: &[u8]) -> ServerToAgent {
-        let certificate = reqwest::Certificate::from_der(&self.certificate)
-            .expect("the certificate should be valid");
+        let certificate = reqwest::Certificate::from_der(&self.certificate).expect("the certificate should be valid");
         let url = format!("https://localhost:{}/v1/opamp", self.server.opamp.port());
         let polling = async {
             let client = reqwest::Client::builder()
@@ -111,18 +103,12 @@ impl TlsServer {
                 .build()
                 .expect("the client should build");
             let request = client.post(url).header(PROTOBUF.0, PROTOBUF.1);
-            let response = request
-                .body(body.to_vec())
-                .send()
-                .await
-                .expect("the server should respond");
+            let response = request.body(body.to_vec()).send().await.expect("the server should respond");
             assert_eq!(response.version(), reqwest::Version::HTTP_2);
             assert_eq!(response.status(), 200);
             response.bytes().await.expect("a body")
         };
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         read_body(&runtime.expect("the runtime should start").block_on(polling))
     }
 
@@ -151,30 +137,20 @@ impl TlsServer {
         (negotiated, response)
     }
 
-    fn connect(
-        &self,
-        endpoint: SocketAddr,
-        protocols: &[&str],
-    ) -> StreamOwned<ClientConnection, TcpStream> {
+    fn connect(&self, endpoint: SocketAddr, protocols: &[&str]) -> StreamOwned<ClientConnection, TcpStream> {
         let mut roots = RootCertStore::empty();
-        roots
-            .add(self.certificate.clone())
-            .expect("a valid root certificate");
+        roots.add(self.certificate.clone()).expect("a valid root certificate");
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let mut settings = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(rustls::ALL_VERSIONS)
             .expect("supported TLS versions")
             .with_root_certificates(roots)
             .with_no_client_auth();
-        settings.alpn_protocols = protocols
-            .iter()
-            .map(|name| name.as_bytes().to_vec())
-            .collect();
+        settings.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
         let name = ServerName::try_from("localhost").expect("a valid server name");
         let session = ClientConnection::new(Arc::new(settings), name).expect("a TLS client");
         let tcp = TcpStream::connect(endpoint).expect("connecting should succeed");
-        tcp.set_read_timeout(Some(WAIT_TIMEOUT))
-            .expect("a valid timeout");
+        tcp.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a valid timeout");
         StreamOwned::new(session, tcp)
     }
 }

@@ -54,22 +54,11 @@ pub(crate) const UPGRADE: [(&str, &str); 4] = [
 
 impl Ws {
     /// Opens a WebSocket. Fails with the status if the server does not switch protocols.
-    pub(crate) fn try_open(
-        address: SocketAddr,
-        path: &str,
-        extra_headers: &[(&str, &str)],
-    ) -> Result<Ws, u16> {
+    pub(crate) fn try_open(address: SocketAddr, path: &str, extra_headers: &[(&str, &str)]) -> Result<Ws, u16> {
         let mut http = Http::connect(address);
         http.request("GET", path, &[&UPGRADE, extra_headers].concat(), b"");
         let (status, response_headers) = http.try_head().expect("an answer to the upgrade");
-        if status == 101 {
-            Ok(Ws {
-                http,
-                response_headers,
-            })
-        } else {
-            Err(status)
-        }
+        if status == 101 { Ok(Ws { http, response_headers }) } else { Err(status) }
     }
 
     /// Opens a WebSocket.
@@ -115,23 +104,12 @@ impl Ws {
             }
         }
         let length_field = &self.http.unread[2..2 + length_bytes];
-        let extended_length = length_field
-            .iter()
-            .fold(0_usize, |sum, byte| sum << 8 | usize::from(*byte));
-        let length = if length_bytes == 0 {
-            usize::from(second_byte)
-        } else {
-            extended_length
-        };
+        let extended_length = length_field.iter().fold(0_usize, |sum, byte| sum << 8 | usize::from(*byte));
+        let length = if length_bytes == 0 { usize::from(second_byte) } else { extended_length };
         self.http.unread.drain(..2 + length_bytes);
         let payload = self.http.read_exactly(length);
         invariants::check_frame(first_byte, &payload);
-        Some(Frame {
-            last: first_byte & 0x80 != 0,
-            reserved: first_byte & 0x70,
-            opcode: first_byte & 0x0F,
-            payload,
-        })
+        Some(Frame { last: first_byte & 0x80 != 0, reserved: first_byte & 0x70, opcode: first_byte & 0x0F, payload })
     }
 
     /// Reads the next message, answering any pings that arrive first.
@@ -209,19 +187,11 @@ pub(crate) fn frame(first_byte: u8, payload: &[u8], masked: bool) -> Vec<u8> {
         length @ 0..126 => bytes.push(mask | u8::try_from(length).expect("fits in 7 bits")),
         length @ 126..0x1_0000 => {
             bytes.push(mask | 126);
-            bytes.extend_from_slice(
-                &u16::try_from(length)
-                    .expect("fits in 16 bits")
-                    .to_be_bytes(),
-            );
+            bytes.extend_from_slice(&u16::try_from(length).expect("fits in 16 bits").to_be_bytes());
         }
         length => {
             bytes.push(mask | 127);
-            bytes.extend_from_slice(
-                &u64::try_from(length)
-                    .expect("fits in 64 bits")
-                    .to_be_bytes(),
-            );
+            bytes.extend_from_slice(&u64::try_from(length).expect("fits in 64 bits").to_be_bytes());
         }
     }
     if masked {
@@ -244,10 +214,7 @@ pub(crate) fn close_code(frame: &Frame) -> u16 {
 
 /// Decodes a message from the server.
 pub(crate) fn decode_message(frame: &Frame) -> ServerToAgent {
-    assert!(
-        frame.last && frame.reserved == 0,
-        "expected one unfragmented, uncompressed frame"
-    );
+    assert!(frame.last && frame.reserved == 0, "expected one unfragmented, uncompressed frame");
     let (header, body) = frame.payload.split_first().expect("a header byte");
     assert_eq!(*header, 0, "the header is one zero byte");
     let message = ServerToAgent::decode(body).expect("a ServerToAgent");

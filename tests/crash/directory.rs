@@ -16,10 +16,7 @@ async fn a_directory_in_use_is_refused() {
     assert_eq!(status.code(), Some(1), "{stderr}");
     assert!(stderr.contains("in use by another process"), "{stderr}");
     assert!(stderr.contains(&first.id().to_string()), "{stderr}");
-    assert!(
-        stderr.contains("stop it, or use another node.data_dir"),
-        "{stderr}"
-    );
+    assert!(stderr.contains("stop it, or use another node.data_dir"), "{stderr}");
     let (status, _) = api.get("/health/ready").await;
     assert!(status.is_success(), "the first process continues");
 }
@@ -32,19 +29,11 @@ fn a_foreign_or_newer_directory_is_refused() {
     fs::write(data.join("thesis.txt"), "years of work").expect("the write succeeds");
     let (status, stderr) = run_to_exit(program(), &serve_args(&data));
     assert_eq!(status.code(), Some(1), "{stderr}");
-    assert!(
-        stderr.contains("use an empty directory as node.data_dir"),
-        "{stderr}"
-    );
+    assert!(stderr.contains("use an empty directory as node.data_dir"), "{stderr}");
     fs::write(data.join("format"), "ampora data 99\n").expect("the write succeeds");
     let (status, stderr) = run_to_exit(program(), &serve_args(&data));
     assert_eq!(status.code(), Some(1), "{stderr}");
-    assert!(
-        stderr.contains("format 99") && stderr.contains("use a newer ampora"),
-        "{stderr}"
-    );
-    let file_count = fs::read_dir(&data)
-        .expect("the directory should be readable")
-        .count();
+    assert!(stderr.contains("format 99") && stderr.contains("use a newer ampora"), "{stderr}");
+    let file_count = fs::read_dir(&data).expect("the directory should be readable").count();
     assert_eq!(file_count, 2, "the directory is unchanged");
 }

@@ -33,10 +33,8 @@ impl Disk {
         let home = tempfile::tempdir().expect("a temporary directory should be created");
         let data = home.path().join("data");
         fs::create_dir(&data).expect("the data directory should be created");
-        let mount = format!(
-            "mount -t tmpfs -o size={DISK_BYTES} tmpfs '{}' && echo mounted && exec sleep 600",
-            data.display()
-        );
+        let mount =
+            format!("mount -t tmpfs -o size={DISK_BYTES} tmpfs '{}' && echo mounted && exec sleep 600", data.display());
         let mut namespace_holder = Command::new("unshare")
             .args(["-m", "sh", "-c", &mount])
             .stdin(Stdio::null())
@@ -44,19 +42,10 @@ impl Disk {
             .spawn()
             .expect("unshare runs");
         let mut printed = [0; 8];
-        let out = namespace_holder
-            .stdout
-            .as_mut()
-            .expect("stdout should be piped");
+        let out = namespace_holder.stdout.as_mut().expect("stdout should be piped");
         let mounted = std::io::Read::read_exact(out, &mut printed);
-        assert!(
-            mounted.is_ok() && printed == *b"mounted\n",
-            "no tmpfs could be mounted: this test requires root"
-        );
-        Self {
-            namespace_holder,
-            home,
-        }
+        assert!(mounted.is_ok() && printed == *b"mounted\n", "no tmpfs could be mounted: this test requires root");
+        Self { namespace_holder, home }
     }
 
     /// Returns the path of the data directory inside the mount namespace.
@@ -90,8 +79,7 @@ impl Disk {
     }
 
     fn free_bytes(&self) -> u64 {
-        let stat =
-            rustix::fs::statvfs(self.path_from_outside()).expect("the file system can be queried");
+        let stat = rustix::fs::statvfs(self.path_from_outside()).expect("the file system can be queried");
         stat.f_bavail * stat.f_frsize
     }
 
@@ -101,10 +89,7 @@ impl Disk {
 
     /// Fills the disk in one step, so that only `remaining` bytes stay free.
     pub(crate) fn fill(&self, remaining: u64) {
-        let file = fs::File::options()
-            .create(true)
-            .append(true)
-            .open(self.filler());
+        let file = fs::File::options().create(true).append(true).open(self.filler());
         let file = file.expect("the filler file should open");
         // other processes may write concurrently, so the free space may end up below `remaining`
         while self.free_bytes() > remaining {
@@ -144,9 +129,7 @@ async fn create_config(api: &Api, n: usize, bytes: usize) -> Option<StatusCode> 
 }
 
 async fn has_config(api: &Api, n: usize, bytes: usize) -> bool {
-    let (_, found) = api
-        .get(&format!("/api/v1/configurations/c{n}/versions/1"))
-        .await;
+    let (_, found) = api.get(&format!("/api/v1/configurations/c{n}/versions/1")).await;
     found["files"][0]["body"].as_str().map(str::as_bytes) == Some(&body(n, bytes)[..])
 }
 
@@ -161,17 +144,10 @@ async fn storage_status(api: &Api) -> (String, String) {
 async fn changes_are_rejected_at_the_watermark_and_accepted_when_there_is_space() {
     let disk = Disk::new();
     let (mut process, api) = disk.ready().await;
-    assert_eq!(
-        create_config(&api, 1, 100_000).await,
-        Some(StatusCode::CREATED)
-    );
+    assert_eq!(create_config(&api, 1, 100_000).await, Some(StatusCode::CREATED));
     assert_eq!(storage_status(&api).await.0, "ok");
     disk.fill(DISK_BYTES / 20);
-    let refused = api
-        .version("c2", body(2, 100))
-        .send()
-        .await
-        .expect("the node responds");
+    let refused = api.version("c2", body(2, 100)).send().await.expect("the node responds");
     let (status, problem) = status_and_json(refused).await;
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "{problem}");
     assert_eq!(problem["code"], "unavailable");
@@ -193,10 +169,7 @@ async fn changes_are_rejected_at_the_watermark_and_accepted_when_there_is_space(
     disk.fill(DISK_BYTES / 20);
     let (status, printed) = run_to_exit("nsenter", &disk.nsenter_args());
     assert_eq!(status.code(), Some(1), "{printed}");
-    assert!(
-        printed.contains("free disk space before the start"),
-        "{printed}"
-    );
+    assert!(printed.contains("free disk space before the start"), "{printed}");
     disk.remove_filler();
     let (_process, api) = disk.ready().await;
     assert!(has_config(&api, 1, 100_000).await && has_config(&api, 2, 100).await);
@@ -272,10 +245,7 @@ async fn exits_on_full_disk(disk: Disk) -> bool {
     for n in acknowledged {
         assert!(has_config(&api, n, CONFIG_BYTES).await, "lost c{n}");
     }
-    assert_eq!(
-        create_config(&api, 1_000_000, 100).await,
-        Some(StatusCode::CREATED)
-    );
+    assert_eq!(create_config(&api, 1_000_000, 100).await, Some(StatusCode::CREATED));
     let blobs = count_blobs(&disk.path_from_outside());
     assert_eq!(blobs, 0);
     true

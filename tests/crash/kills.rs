@@ -28,18 +28,10 @@ fn assert_no_blobs(data: &Path) {
 }
 
 /// Runs the load for a random time and kills the process during it.
-async fn load_and_kill(
-    process: &mut Process,
-    api: &Api,
-    clients: &mut [Client],
-    round: usize,
-    rng: &mut StdRng,
-) {
+async fn load_and_kill(process: &mut Process, api: &Api, clients: &mut [Client], round: usize, rng: &mut StdRng) {
     let stop = Arc::new(AtomicBool::new(false));
     let duration = Duration::from_millis(rng.random_range(20..900));
-    let loads = clients
-        .iter_mut()
-        .map(|client| client.run(api, round, stop.clone()));
+    let loads = clients.iter_mut().map(|client| client.run(api, round, stop.clone()));
     let kill = async {
         tokio::time::sleep(duration).await;
         process.kill();
@@ -51,15 +43,12 @@ async fn load_and_kill(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn repeated_kills_lose_nothing() {
     let seed = env_number("AMPORA_SEED").unwrap_or_else(|| rand::rng().random_range(0..1_000_000));
-    let kills =
-        usize::try_from(env_number("AMPORA_KILLS").unwrap_or(20)).expect("the count should fit");
+    let kills = usize::try_from(env_number("AMPORA_KILLS").unwrap_or(20)).expect("the count should fit");
     println!("AMPORA_SEED={seed}");
     let mut rng = StdRng::seed_from_u64(seed);
     let home = tempfile::tempdir().expect("a temporary directory should be created");
     let data = home.path().join("data");
-    let mut clients: Vec<_> = (0..CLIENTS)
-        .map(|name| Client::new(name, rng.random()))
-        .collect();
+    let mut clients: Vec<_> = (0..CLIENTS).map(|name| Client::new(name, rng.random())).collect();
     let mut start_times = Vec::new();
     for round in 1..=kills {
         let mut process = Process::spawn(home.path(), &data);
@@ -92,11 +81,7 @@ async fn repeated_kills_lose_nothing() {
         versions += client.results.versions.len();
         dispatches += client.results.dispatches.len();
     }
-    assert_eq!(
-        count_dispatches(&api).await,
-        dispatches,
-        "one dispatch for each key"
-    );
+    assert_eq!(count_dispatches(&api).await, dispatches, "one dispatch for each key");
     start_times.sort();
     let percentile = |n: usize| start_times[(start_times.len() - 1) * n / 100];
     println!(
@@ -107,11 +92,7 @@ async fn repeated_kills_lose_nothing() {
         percentile(100)
     );
     assert!(versions > kills, "the load was too low");
-    assert!(
-        percentile(50) < Duration::from_secs(5),
-        "starts are slow: {:?}",
-        percentile(50)
-    );
+    assert!(percentile(50) < Duration::from_secs(5), "starts are slow: {:?}", percentile(50));
 }
 
 fn round_of(name: &str) -> usize {

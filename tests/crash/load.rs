@@ -73,11 +73,7 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new(name: usize, seed: u64) -> Self {
-        Self {
-            name,
-            results: WriteResults::default(),
-            rng: StdRng::seed_from_u64(seed),
-        }
+        Self { name, results: WriteResults::default(), rng: StdRng::seed_from_u64(seed) }
     }
 
     /// Makes changes one after another until `stop` is set or the server does not respond.
@@ -96,22 +92,13 @@ impl Client {
 
     async fn create_version(&mut self, api: &Api, round: usize) -> Option<()> {
         let body = Body::random(&mut self.rng);
-        let name = format!(
-            "c{}-{}-{round}",
-            self.name,
-            self.results.uploads / VERSIONS_PER_CONFIG
-        );
+        let name = format!("c{}-{}-{round}", self.name, self.results.uploads / VERSIONS_PER_CONFIG);
         self.results.uploads += 1;
         let response = api.version(&name, body.text()).send().await.ok()?;
         let (status, created) = complete_response(response).await?;
         assert_eq!(status, StatusCode::CREATED, "{created}");
-        let number = created["version"]
-            .as_u64()
-            .expect("the value should be a number");
-        let hash = created["hash"]
-            .as_str()
-            .expect("the hash should be a string")
-            .to_owned();
+        let number = created["version"].as_u64().expect("the value should be a number");
+        let hash = created["hash"].as_str().expect("the hash should be a string").to_owned();
         let before = self.results.versions.insert((name, number), (body, hash));
         assert!(before.is_none(), "a version number was used twice");
         Some(())
@@ -185,23 +172,15 @@ pub(crate) async fn verify(api: &Api, results: &WriteResults, round: usize) {
             assert_eq!(status, StatusCode::OK, "lost {name} {number}");
             assert_eq!(found["hash"].as_str(), Some(&**hash));
             let bytes = found["files"][0]["body"].as_str().expect("text").as_bytes();
-            assert!(
-                bytes == body.text(),
-                "{name} {number} has different content"
-            );
+            assert!(bytes == body.text(), "{name} {number} has different content");
         }
     }
     for (name, (acknowledged, requested)) in &results.groups {
         let (status, found) = api.get(&format!("/api/v1/groups/{name}")).await;
         if *acknowledged > 0 || status != StatusCode::NOT_FOUND {
             assert_eq!(status, StatusCode::OK, "lost {name}");
-            let priority = found["priority"]
-                .as_i64()
-                .expect("the value should be a number");
-            assert!(
-                (*acknowledged..=*requested).contains(&priority),
-                "{name}: {priority}"
-            );
+            let priority = found["priority"].as_i64().expect("the value should be a number");
+            assert!((*acknowledged..=*requested).contains(&priority), "{name}: {priority}");
         }
     }
     for (key, id) in &results.dispatches {
@@ -218,8 +197,7 @@ pub(crate) async fn count_dispatches(api: &Api) -> usize {
         if let Some(next) = &next {
             request = request.query(&[("continue", next)]);
         }
-        let (status, page) =
-            status_and_json(request.send().await.expect("the node responds")).await;
+        let (status, page) = status_and_json(request.send().await.expect("the node responds")).await;
         assert_eq!(status, StatusCode::OK, "{page}");
         count += page["items"].as_array().map_or(0, Vec::len);
         match page["continue"].as_str() {

@@ -43,10 +43,7 @@ pub(crate) fn serve_args(data: &Path) -> Vec<String> {
     let args = ["serve", "--data-dir", data];
     let ports = ["opamp.listen=127.0.0.1:0", "admin.listen=127.0.0.1:0"];
     let set_flags = ports.iter().flat_map(|set| ["--set", set]);
-    args.into_iter()
-        .chain(set_flags)
-        .map(str::to_owned)
-        .collect()
+    args.into_iter().chain(set_flags).map(str::to_owned).collect()
 }
 
 impl Process {
@@ -60,10 +57,7 @@ impl Process {
     /// Starts a command that runs the program.
     pub(crate) fn from_command(mut command: Command, home: &Path, data: &Path) -> Self {
         let log = || {
-            let opened = File::options()
-                .create(true)
-                .append(true)
-                .open(home.join("log"));
+            let opened = File::options().create(true).append(true).open(home.join("log"));
             opened.expect("the log file should open")
         };
         for (name, _) in std::env::vars_os() {
@@ -78,11 +72,7 @@ impl Process {
             .stderr(log())
             .spawn()
             .expect("the program starts");
-        Self {
-            child,
-            home: home.to_owned(),
-            data: data.to_owned(),
-        }
+        Self { child, home: home.to_owned(), data: data.to_owned() }
     }
 
     pub(crate) fn id(&self) -> u32 {
@@ -96,9 +86,7 @@ impl Process {
 
     /// Returns the exit status if the process has ended.
     pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
-        self.child
-            .try_wait()
-            .expect("waiting for the process should succeed")
+        self.child.try_wait().expect("waiting for the process should succeed")
     }
 
     /// Waits until the process is ready.
@@ -112,19 +100,12 @@ impl Process {
         let began = Instant::now();
         loop {
             if let Some(status) = self.exit_status() {
-                panic!(
-                    "the process ended with {status} during its start:\n{}",
-                    self.log()
-                );
+                panic!("the process ended with {status} during its start:\n{}", self.log());
             }
             if let Some(api) = Api::discover(data, self.id()) {
                 return api;
             }
-            assert!(
-                began.elapsed() < START_TIMEOUT,
-                "the process is not ready:\n{}",
-                self.log()
-            );
+            assert!(began.elapsed() < START_TIMEOUT, "the process is not ready:\n{}", self.log());
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
@@ -132,9 +113,7 @@ impl Process {
     /// Kills the process and waits until it has ended.
     pub(crate) fn kill(&mut self) {
         drop(self.child.kill());
-        self.child
-            .wait()
-            .expect("waiting for the process should succeed");
+        self.child.wait().expect("waiting for the process should succeed");
     }
 }
 
@@ -153,30 +132,20 @@ fn tail(log: &str) -> String {
 }
 
 /// Calls `check` until it returns a value.
-pub(crate) async fn eventually<T>(
-    what: &str,
-    timeout: Duration,
-    mut check: impl AsyncFnMut() -> Option<T>,
-) -> T {
+pub(crate) async fn eventually<T>(what: &str, timeout: Duration, mut check: impl AsyncFnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
         if let Some(found) = check().await {
             return found;
         }
-        assert!(
-            began.elapsed() < timeout,
-            "{what}: not reached within {timeout:?}"
-        );
+        assert!(began.elapsed() < timeout, "{what}: not reached within {timeout:?}");
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 
 /// Runs a command until it ends. Returns its exit status and its error output.
 pub(crate) fn run_to_exit(program: impl AsRef<OsStr>, args: &[String]) -> (ExitStatus, String) {
-    let output = Command::new(program)
-        .args(args)
-        .output()
-        .expect("the program can be started");
+    let output = Command::new(program).args(args).output().expect("the program can be started");
     let printed = String::from_utf8_lossy(&output.stderr).into_owned();
     (output.status, printed)
 }
@@ -203,21 +172,13 @@ impl Api {
     }
 
     pub(crate) async fn get(&self, path: &str) -> (StatusCode, Value) {
-        status_and_json(
-            self.request(Method::GET, path)
-                .send()
-                .await
-                .expect("the node responds"),
-        )
-        .await
+        status_and_json(self.request(Method::GET, path).send().await.expect("the node responds")).await
     }
 
     /// Returns a request that creates a version of a configuration.
     pub(crate) fn version(&self, name: &str, body: Vec<u8>) -> RequestBuilder {
         let path = format!("/api/v1/configurations/{name}/versions");
-        self.request(Method::POST, &path)
-            .header("content-type", "text/yaml")
-            .body(body)
+        self.request(Method::POST, &path).header("content-type", "text/yaml").body(body)
     }
 }
 
@@ -225,8 +186,5 @@ impl Api {
 pub(crate) async fn status_and_json(response: Response) -> (StatusCode, Value) {
     let status = response.status();
     let bytes = response.bytes().await.expect("the body should be readable");
-    (
-        status,
-        serde_json::from_slice(&bytes).unwrap_or(Value::Null),
-    )
+    (status, serde_json::from_slice(&bytes).unwrap_or(Value::Null))
 }

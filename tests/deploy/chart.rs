@@ -15,17 +15,10 @@ pub(super) const MINIMAL: &str = "--set image.repository=ampora,admin.insecure=t
 pub(super) const EVERYTHING: &str = "--values tests/deploy/everything.yaml";
 
 fn helm(subcommand: &str, values: &str) -> Result<String, String> {
-    static HELM: LazyLock<String> = LazyLock::new(|| {
-        output(&mut Command::new(source("tests/deploy/helm/build.sh"))).expect("Helm is built")
-    });
-    let line = format!(
-        "{subcommand} deploy/helm/ampora --namespace telemetry --kube-version 1.34.0 {values}"
-    );
-    output(
-        Command::new(HELM.trim())
-            .current_dir(source(""))
-            .args(line.split_whitespace()),
-    )
+    static HELM: LazyLock<String> =
+        LazyLock::new(|| output(&mut Command::new(source("tests/deploy/helm/build.sh"))).expect("Helm is built"));
+    let line = format!("{subcommand} deploy/helm/ampora --namespace telemetry --kube-version 1.34.0 {values}");
+    output(Command::new(HELM.trim()).current_dir(source("")).args(line.split_whitespace()))
 }
 
 /// The objects of the release `prod`.
@@ -35,17 +28,11 @@ impl Release {
     pub(super) fn render(values: &str) -> Self {
         let rendered = helm("template prod", values).expect("the chart should render");
         let documents = yaml_serde::Deserializer::from_str(&rendered);
-        Self(
-            documents
-                .map(|document| Value::deserialize(document).expect("Helm should print YAML"))
-                .collect(),
-        )
+        Self(documents.map(|document| Value::deserialize(document).expect("Helm should print YAML")).collect())
     }
 
     pub(super) fn find(&self, kind: &str, name: &str) -> Option<&Value> {
-        self.0
-            .iter()
-            .find(|object| object["kind"] == kind && object["metadata"]["name"] == name)
+        self.0.iter().find(|object| object["kind"] == kind && object["metadata"]["name"] == name)
     }
 
     /// Returns the `spec` of the object of this kind that is named `prod-ampora`.
@@ -56,9 +43,7 @@ impl Release {
 
 fn selects(selector: &Value, object: &Value) -> bool {
     let labels = selector.as_object().expect("a selector");
-    labels
-        .iter()
-        .all(|(key, value)| object["metadata"]["labels"][key] == *value)
+    labels.iter().all(|(key, value)| object["metadata"]["labels"][key] == *value)
 }
 
 #[test]
@@ -83,14 +68,8 @@ fn impossible_values_are_refused_with_a_reason() {
         ("admin.tlsSecret=a", "either admin.tlsSecret"),
         ("agents.ingress.enabled=true", "needs a host"),
         ("monitoring.rules.enabled=true", "select the job"),
-        (
-            "monitoring.serviceMonitor.enabled=true,admin.tlsSecret=a",
-            "IP addresses",
-        ),
-        (
-            "monitoring.serviceMonitor.enabled=true,config.metrics.auth=token",
-            "refuses scrapes",
-        ),
+        ("monitoring.serviceMonitor.enabled=true,admin.tlsSecret=a", "IP addresses"),
+        ("monitoring.serviceMonitor.enabled=true,config.metrics.auth=token", "refuses scrapes"),
         ("config.node.id=1", "each pod needs its own"),
         ("config.opamp.listen=a", "the chart derives it"),
         ("config.metrics.listen=a", "use the admin listener"),
@@ -130,32 +109,17 @@ fn traffic_and_policies_reach_the_pods() {
 fn the_rules_select_the_one_service_that_is_scraped() {
     let release = Release::render(EVERYTHING);
     let selector = &release.spec("ServiceMonitor")["selector"]["matchLabels"];
-    let scraped: Vec<_> = release
-        .0
-        .iter()
-        .filter(|object| selects(selector, object))
-        .collect();
+    let scraped: Vec<_> = release.0.iter().filter(|object| selects(selector, object)).collect();
     assert_eq!(scraped.len(), 1);
-    let scope = format!(
-        "job={}, namespace=\"telemetry\"",
-        scraped[0]["metadata"]["name"]
-    );
+    let scope = format!("job={}, namespace=\"telemetry\"", scraped[0]["metadata"]["name"]);
     let rules = release.spec("PrometheusRule");
-    for rule in items(&rules["groups"])
-        .iter()
-        .flat_map(|group| items(&group["rules"]))
-    {
+    for rule in items(&rules["groups"]).iter().flat_map(|group| items(&group["rules"])) {
         assert!(text(&rule["expr"]).contains(&scope), "{rule}");
     }
     assert!(rules.to_string().contains("> 7000000000"));
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, rules.to_string()).unwrap();
-    output(
-        Command::new("promtool")
-            .args(["check", "rules"])
-            .arg(file.path()),
-    )
-    .unwrap();
+    output(Command::new("promtool").args(["check", "rules"]).arg(file.path())).unwrap();
     let dashboard = release.find("ConfigMap", "prod-ampora-dashboard").unwrap();
     serde_json::from_str::<Value>(text(&dashboard["data"]["ampora.json"])).unwrap();
 }

@@ -25,9 +25,7 @@ fn source(path: &str) -> PathBuf {
 
 /// Runs a command. Returns its standard output on success, and both output streams as the error otherwise.
 fn output(command: &mut Command) -> Result<String, String> {
-    let output = command
-        .output()
-        .map_err(|error| format!("{command:?}: {error}"))?;
+    let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     if output.status.success() {
         return Ok(printed);

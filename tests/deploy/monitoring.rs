@@ -44,9 +44,7 @@ impl Prometheus {
     fn start() -> Self {
         let home = tempfile::tempdir().unwrap();
         let lines = RULES.split_inclusive('\n');
-        let mut rules: String = lines
-            .filter(|line| !line.trim().starts_with("for:"))
-            .collect();
+        let mut rules: String = lines.filter(|line| !line.trim().starts_with("for:")).collect();
         for (original, scaled) in SCALED_DOWN {
             assert!(rules.contains(original), "{original}");
             rules = rules.replace(original, scaled);
@@ -58,54 +56,32 @@ impl Prometheus {
         });
         fs::write(home.path().join("rules.yml"), rules).unwrap();
         fs::write(home.path().join("prometheus.yml"), config.to_string()).unwrap();
-        let address = TcpListener::bind("127.0.0.9:0")
-            .unwrap()
-            .local_addr()
-            .unwrap()
-            .to_string();
+        let address = TcpListener::bind("127.0.0.9:0").unwrap().local_addr().unwrap().to_string();
         let process = Command::new("prometheus")
             .args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"])
             .args(["--log.level=error", "--web.listen-address", &address])
             .current_dir(&home)
             .spawn();
-        Self {
-            _process: Running(process.unwrap()),
-            address,
-            home,
-        }
+        Self { _process: Running(process.unwrap()), address, home }
     }
 
     fn scrape(&self, cluster: &Cluster) {
         let targets = [1, 2, 3].map(|slot| cluster.node(slot).admin_url.replace("http://", ""));
-        fs::write(
-            self.home.path().join("targets.json"),
-            json!([{"targets": targets}]).to_string(),
-        )
-        .unwrap();
-        wait_for("three nodes are scraped", || {
-            self.has_result("sum(up) == 3")
-        });
+        fs::write(self.home.path().join("targets.json"), json!([{"targets": targets}]).to_string()).unwrap();
+        wait_for("three nodes are scraped", || self.has_result("sum(up) == 3"));
     }
 
     /// Returns whether a query has a result.
     fn has_result(&self, query: &str) -> bool {
         let mut curl = Command::new("curl");
-        curl.args([
-            "--noproxy",
-            "*",
-            "--data-urlencode",
-            &format!("query={query}"),
-        ]);
-        let response =
-            output(curl.arg(format!("{}/api/v1/query", self.address))).unwrap_or_default();
+        curl.args(["--noproxy", "*", "--data-urlencode", &format!("query={query}")]);
+        let response = output(curl.arg(format!("{}/api/v1/query", self.address))).unwrap_or_default();
         let response: Value = serde_json::from_str(&response).unwrap_or_default();
         !items(&response["data"]["result"]).is_empty()
     }
 
     fn has_fired(&self, alert: &str) -> bool {
-        self.has_result(&format!(
-            "ALERTS{{alertname='Ampora{alert}', alertstate='firing'}}[1h]"
-        ))
+        self.has_result(&format!("ALERTS{{alertname='Ampora{alert}', alertstate='firing'}}[1h]"))
     }
 
     fn wait_for_alerts(&self, alerts: &[&str]) {
@@ -128,25 +104,14 @@ impl Prometheus {
 /// Returns the alert name after each occurrence of `prefix` in `text`.
 fn alert_names<'a>(text: &'a str, prefix: &str) -> BTreeSet<&'a str> {
     let suffixes = text.split(prefix).skip(1);
-    suffixes
-        .filter_map(|rest| rest.split(['\n', ',', '`']).next())
-        .collect()
+    suffixes.filter_map(|rest| rest.split(['\n', ',', '`']).next()).collect()
 }
 
 fn simulate_agents(cluster: &Cluster, slot: u64, options: &str) -> Running {
     let node = cluster.node(slot);
-    let line = format!(
-        "simulate agents --opamp-url ws://{}/v1/opamp {options}",
-        node.opamp_addr
-    );
+    let line = format!("simulate agents --opamp-url ws://{}/v1/opamp {options}", node.opamp_addr);
     let mut command = node.ampora();
-    Running(
-        command
-            .args(line.split(' '))
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap(),
-    )
+    Running(command.args(line.split(' ')).stderr(Stdio::null()).spawn().unwrap())
 }
 
 #[test]
@@ -154,10 +119,7 @@ fn every_alert_has_a_unit_test_and_a_runbook_line() {
     let tests = source("deploy/prometheus/ampora-rules-test.yml");
     output(Command::new("promtool").args(["test", "rules"]).arg(&tests)).unwrap();
     let alerts = alert_names(RULES, "alert: Ampora");
-    assert_eq!(
-        alert_names(&fs::read_to_string(tests).unwrap(), "alertname: Ampora"),
-        alerts
-    );
+    assert_eq!(alert_names(&fs::read_to_string(tests).unwrap(), "alertname: Ampora"), alerts);
     let runbook = fs::read_to_string(source("docs/monitoring.md")).unwrap();
     assert_eq!(alert_names(&runbook, "\n| `Ampora"), alerts);
 }
@@ -182,16 +144,9 @@ fn every_alert_fires_and_every_panel_has_data() {
     trigger_agent_alerts(&prometheus, &cluster);
     trigger_postgres_alerts(&prometheus, &cluster, &postgres, &url);
     let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
-    for target in items(&dashboard["panels"])
-        .iter()
-        .flat_map(|panel| items(&panel["targets"]))
-    {
-        let query = text(&target["expr"])
-            .replace("$job", "ampora")
-            .replace("$namespace", "");
-        wait_for(&query, || {
-            prometheus.has_result(&query.replace("$__rate_interval", "1h"))
-        });
+    for target in items(&dashboard["panels"]).iter().flat_map(|panel| items(&panel["targets"])) {
+        let query = text(&target["expr"]).replace("$job", "ampora").replace("$namespace", "");
+        wait_for(&query, || prometheus.has_result(&query.replace("$__rate_interval", "1h")));
     }
     trigger_node_alerts(&prometheus, &mut cluster);
     prometheus.wait_for_alerts(&Vec::from_iter(alert_names(RULES, "alert: Ampora")));
@@ -199,16 +154,11 @@ fn every_alert_fires_and_every_panel_has_data() {
 
 fn trigger_agent_alerts(prometheus: &Prometheus, cluster: &Cluster) {
     let excess_agents = prometheus.assert_fires_after(&["NodeFull", "MessagesRejected"], || {
-        simulate_agents(
-            cluster,
-            1,
-            "--count 22 --profile refusing --label conf=edge --seed 1",
-        )
+        simulate_agents(cluster, 1, "--count 22 --profile refusing --label conf=edge --seed 1")
     });
-    prometheus.assert_fires_after(
-        &["VersionQuarantined", "ConfigNotApplied", "WebhookFailing"],
-        || cluster.assign(1, "edge", "bad: simulate-bad\n"),
-    );
+    prometheus.assert_fires_after(&["VersionQuarantined", "ConfigNotApplied", "WebhookFailing"], || {
+        cluster.assign(1, "edge", "bad: simulate-bad\n")
+    });
     cluster.assign(1, "edge", "good: 1\n");
     prometheus.assert_fires_after(&["AgentsUnhealthy"], || {
         simulate_agents(cluster, 2, "--count 2 --profile crash-looping --seed 2")
@@ -218,11 +168,7 @@ fn trigger_agent_alerts(prometheus: &Prometheus, cluster: &Cluster) {
         let line = "agents restart --selector conf=edge --include-offline --no-wait --yes";
         cluster.run(1, &Vec::from_iter(line.split(' ')))
     });
-    let _many_agents = simulate_agents(
-        cluster,
-        2,
-        "--count 300 --per-socket 50 --label conf=edge --seed 3",
-    );
+    let _many_agents = simulate_agents(cluster, 2, "--count 300 --per-socket 50 --label conf=edge --seed 3");
     let mut versions = 2..;
     wait_for("ReportsDelayed", || {
         cluster.assign(1, "edge", &format!("good: {}\n", versions.next().unwrap()));
@@ -230,12 +176,7 @@ fn trigger_agent_alerts(prometheus: &Prometheus, cluster: &Cluster) {
     });
 }
 
-fn trigger_postgres_alerts(
-    prometheus: &Prometheus,
-    cluster: &Cluster,
-    postgres: &Server,
-    url: &str,
-) {
+fn trigger_postgres_alerts(prometheus: &Prometheus, cluster: &Cluster, postgres: &Server, url: &str) {
     let _agents = simulate_agents(cluster, 1, "--count 15 --profile crash-looping --seed 4");
     prometheus.wait_for_alerts(&["FleetChatty"]);
     sql_at(
@@ -245,36 +186,26 @@ fn trigger_postgres_alerts(
     );
     prometheus.wait_for_alerts(&["PostgresSlow"]);
     postgres.kill();
-    wait_for("history is degraded", || {
-        prometheus.has_result("ALERTS{alertname='AmporaNodeDegraded', part='history'}")
-    });
+    wait_for("history is degraded", || prometheus.has_result("ALERTS{alertname='AmporaNodeDegraded', part='history'}"));
     prometheus.wait_for_alerts(&["HistoryDelayed"]);
     postgres.start_again();
     // Simulate a restore of an older database, which lacks events that the node has already deleted from its spool.
     wait_for("HistoryLost", || {
-        sql_at(
-            url,
-            "UPDATE history_cursor SET seq = 0 WHERE lineage IS NOT NULL",
-        );
+        sql_at(url, "UPDATE history_cursor SET seq = 0 WHERE lineage IS NOT NULL");
         prometheus.has_fired("HistoryLost")
     });
 }
 
 fn trigger_node_alerts(prometheus: &Prometheus, cluster: &mut Cluster) {
     let addresses = cluster.kill_in_place(1);
-    wait_for("a node is down", || {
-        prometheus.has_result("ALERTS{alertname='AmporaNodeDown'}")
-    });
+    wait_for("a node is down", || prometheus.has_result("ALERTS{alertname='AmporaNodeDown'}"));
     prometheus.wait_for_alerts(&["LeaseFlapping"]);
     prometheus.assert_fires_after(&["CertificateExpires"], || {
         let pair = Authority::new().sign(2020);
         for (name, content) in [
             ("cert.pem", &*pair.certificate),
             ("key.pem", &*pair.key),
-            (
-                "ampora.yaml",
-                "opamp: {tls: {cert_file: cert.pem, key_file: key.pem}}",
-            ),
+            ("ampora.yaml", "opamp: {tls: {cert_file: cert.pem, key_file: key.pem}}"),
         ] {
             fs::write(cluster.home_of(1).join(name), content).unwrap();
         }
@@ -290,14 +221,10 @@ fn trigger_node_alerts(prometheus: &Prometheus, cluster: &mut Cluster) {
         prometheus.has_result(lagging)
     });
     cluster.run(2, &["cluster", "remove", "1"]);
-    wait_for("a removed node does not lag", || {
-        !prometheus.has_result(lagging)
-    });
+    wait_for("a removed node does not lag", || !prometheus.has_result(lagging));
 
     // Pause the only remaining follower, so that the leader loses its quorum.
     let follower = if cluster.leader(2) == 2 { 3 } else { 2 };
     cluster.node(follower).signal(Signal::SIGSTOP);
-    wait_for("there is no leader", || {
-        prometheus.has_result("ALERTS{alertname='AmporaNoLeader'}")
-    });
+    wait_for("there is no leader", || prometheus.has_result("ALERTS{alertname='AmporaNoLeader'}"));
 }

@@ -36,41 +36,24 @@ fn ip(line: &str) {
 }
 
 fn write(path: &Path, content: impl AsRef<[u8]>) {
-    fs::create_dir_all(path.parent().expect("a parent"))
-        .expect("the directory should be accessible");
+    fs::create_dir_all(path.parent().expect("a parent")).expect("the directory should be accessible");
     fs::write(path, content).expect("the file should be written");
 }
 
 impl Pods {
     pub(super) fn new(release: Release, domain: &'static str) -> Self {
-        let home =
-            TempDir::with_prefix("ampora-").expect("a temporary directory should be created");
-        let network = home
-            .path()
-            .file_name()
-            .expect("a name")
-            .display()
-            .to_string();
+        let home = TempDir::with_prefix("ampora-").expect("a temporary directory should be created");
+        let network = home.path().file_name().expect("a name").display().to_string();
         ip(&format!("netns add {network}"));
         ip(&format!("-n {network} link add name hub up type bridge"));
         for pod in 0..PODS {
             let namespace = format!("{network}-{pod}");
             ip(&format!("netns add {namespace}"));
-            ip(&format!(
-                "-n {network} link add pod{pod} up master hub type veth peer eth0 netns {namespace}"
-            ));
+            ip(&format!("-n {network} link add pod{pod} up master hub type veth peer eth0 netns {namespace}"));
             ip(&format!("-n {namespace} link set eth0 up"));
             ip(&format!("-n {namespace} link set lo up"));
         }
-        Self {
-            release,
-            secrets: Value::Null,
-            domain,
-            home,
-            network,
-            running: BTreeMap::new(),
-            start_count: 0,
-        }
+        Self { release, secrets: Value::Null, domain, home, network, running: BTreeMap::new(), start_count: 0 }
     }
 
     pub(super) fn path(&self, pod: usize, name: &str) -> PathBuf {
@@ -85,28 +68,13 @@ impl Pods {
         self.start_count += 1;
         let address = format!("192.0.2.{}", self.start_count);
         ip(&format!("-n {}-{pod} address flush eth0", self.network));
-        ip(&format!(
-            "-n {}-{pod} address add {address}/24 dev eth0",
-            self.network
-        ));
+        ip(&format!("-n {}-{pod} address add {address}/24 dev eth0", self.network));
         self.write_volumes(pod);
         let log = File::create(self.path(pod, "log")).expect("the log file should open");
         let mut command = self.container_command(pod);
-        command.args(
-            items(&self.spec()["containers"][0]["args"])
-                .iter()
-                .map(text),
-        );
-        command
-            .stdout(log.try_clone().expect("the log file should open"))
-            .stderr(log);
-        self.running.insert(
-            pod,
-            (
-                address,
-                Running(command.spawn().expect("the pod should start")),
-            ),
-        );
+        command.args(items(&self.spec()["containers"][0]["args"]).iter().map(text));
+        command.stdout(log.try_clone().expect("the log file should open")).stderr(log);
+        self.running.insert(pod, (address, Running(command.spawn().expect("the pod should start"))));
         self.publish_dns_names();
     }
 
@@ -123,19 +91,14 @@ impl Pods {
     fn publish_dns_names(&self) {
         let set = self.release.spec("StatefulSet");
         let name = text(&set["serviceName"]);
-        let service = &self
-            .release
-            .find("Service", name)
-            .expect("the service should exist")["spec"];
+        let service = &self.release.find("Service", name).expect("the service should exist")["spec"];
         // Without these settings, Kubernetes starts pods one by one and publishes DNS names only for ready pods.
         assert_eq!(set["podManagementPolicy"], "Parallel");
         assert!(service["clusterIP"] == "None" && service["publishNotReadyAddresses"] == true);
-        let lines = self.running.iter().map(|(pod, (address, _))| {
-            format!(
-                "{address} prod-ampora-{pod}.{name}.telemetry.svc.{}\n",
-                self.domain
-            )
-        });
+        let lines = self
+            .running
+            .iter()
+            .map(|(pod, (address, _))| format!("{address} prod-ampora-{pod}.{name}.telemetry.svc.{}\n", self.domain));
         let hosts: String = lines.collect();
         for pod in 0..PODS {
             write(&self.path(pod, "root/etc/hosts"), &hosts);
@@ -144,22 +107,13 @@ impl Pods {
 
     fn mount_path(&self, volume: &Value) -> &str {
         let mut mounts = items(&self.spec()["containers"][0]["volumeMounts"]).iter();
-        text(
-            &mounts
-                .find(|mount| mount["name"] == volume["name"])
-                .expect("the volume should be mounted")["mountPath"],
-        )
+        text(&mounts.find(|mount| mount["name"] == volume["name"]).expect("the volume should be mounted")["mountPath"])
     }
 
     pub(super) fn write_volumes(&self, pod: usize) {
         let group = self.spec()["securityContext"]["fsGroup"].to_string();
         let disk = self.path(pod, "volume");
-        output(
-            Command::new("install")
-                .args(["-d", "-m", "2770", "-g", &group])
-                .arg(&disk),
-        )
-        .expect("a volume");
+        output(Command::new("install").args(["-d", "-m", "2770", "-g", &group]).arg(&disk)).expect("a volume");
         fs::create_dir_all(disk.join("lost+found")).expect("the directory should be accessible");
         for volume in items(&self.spec()["volumes"]) {
             let (kind, name) = match volume["secret"]["secretName"].as_str() {
@@ -167,11 +121,7 @@ impl Pods {
                 None => ("ConfigMap", text(&volume["configMap"]["name"])),
             };
             let rendered = self.release.find(kind, name).map(|object| &object["data"]);
-            for (key, value) in rendered
-                .unwrap_or(&self.secrets[name])
-                .as_object()
-                .expect(name)
-            {
+            for (key, value) in rendered.unwrap_or(&self.secrets[name]).as_object().expect(name) {
                 let path = self.path(pod, &format!("root{}/{key}", self.mount_path(volume)));
                 if kind == "Secret" && rendered.is_some() {
                     write(&path, BASE64_STANDARD.decode(text(value)).expect("Base64"));
@@ -189,9 +139,9 @@ impl Pods {
                 format!("prod-ampora-{pod}")
             } else {
                 let template = text(&variable["value"]).to_owned();
-                variables.iter().fold(template, |template, (name, value)| {
-                    template.replace(&format!("$({name})"), value)
-                })
+                variables
+                    .iter()
+                    .fold(template, |template, (name, value)| template.replace(&format!("$({name})"), value))
             };
             variables.insert(text(&variable["name"]), value);
         }
@@ -207,10 +157,7 @@ impl Pods {
             .arg(source("tests/deploy/container.sh"))
             .args([self.path(pod, "root"), self.path(pod, "volume")])
             .arg(self.mount_path(claim))
-            .arg(format!(
-                "{}:{}",
-                security["runAsUser"], security["runAsGroup"]
-            ))
+            .arg(format!("{}:{}", security["runAsUser"], security["runAsGroup"]))
             .arg(env!("CARGO_BIN_EXE_ampora"));
         command
     }
@@ -224,22 +171,10 @@ impl Pods {
     pub(super) fn passes_probe(&self, pod: usize, probe: &str) -> bool {
         let container = &self.spec()["containers"][0];
         let get = &container[probe]["httpGet"];
-        let port = items(&container["ports"])
-            .iter()
-            .find(|port| port["name"] == get["port"]);
-        let (address, port) = (
-            &self.running[&pod].0,
-            &port.expect("a port")["containerPort"],
-        );
-        let url = format!(
-            "{}://{address}:{port}{}",
-            text(&get["scheme"]),
-            text(&get["path"])
-        );
-        let line = format!(
-            "netns exec {}-{pod} curl --fail --insecure --noproxy * -m 5 {url}",
-            self.network
-        );
+        let port = items(&container["ports"]).iter().find(|port| port["name"] == get["port"]);
+        let (address, port) = (&self.running[&pod].0, &port.expect("a port")["containerPort"]);
+        let url = format!("{}://{address}:{port}{}", text(&get["scheme"]), text(&get["path"]));
+        let line = format!("netns exec {}-{pod} curl --fail --insecure --noproxy * -m 5 {url}", self.network);
         output(Command::new("ip").args(line.split(' '))).is_ok()
     }
 

@@ -15,28 +15,20 @@ fn wait_for_cluster(pods: &Pods, count: usize) {
             wait_for(probe, || pods.passes_probe(pod, probe));
         }
         wait_for("all members are live voters", || {
-            let status = pods
-                .exec(pod, "cluster status -o json")
-                .expect("a status should be returned");
+            let status = pods.exec(pod, "cluster status -o json").expect("a status should be returned");
             let status: Value = serde_json::from_str(&status).expect("JSON");
             let nodes = items(&status["nodes"]);
-            nodes.len() == count
-                && nodes
-                    .iter()
-                    .all(|node| node["role"] == "voter" && node["live"] == true)
+            nodes.len() == count && nodes.iter().all(|node| node["role"] == "voter" && node["live"] == true)
         });
     }
-    wait_for("a write", || {
-        pods.exec(0, "enrollment create probe").is_ok()
-    });
+    wait_for("a write", || pods.exec(0, "enrollment create probe").is_ok());
 }
 
 /// Waits until a pod logs that it is waiting for its seeds because of `reason`, then checks that it is not ready.
 fn assert_waiting_for_seeds(pods: &Pods, pod: usize, reason: &str) {
     wait_for(reason, || {
         let log = pods.log(pod);
-        log.lines()
-            .any(|line| line.contains("waiting for its seeds") && line.contains(reason))
+        log.lines().any(|line| line.contains("waiting for its seeds") && line.contains(reason))
     });
     assert!(!pods.passes_probe(pod, "readinessProbe"));
 }
@@ -65,9 +57,7 @@ fn three_pods_keep_their_cluster_when_disks_are_lost() {
     pods.start(0);
     assert_waiting_for_seeds(&pods, 0, "prod-ampora-2");
     pods.start(1);
-    wait_for("a member without a quorum is alive", || {
-        pods.passes_probe(1, "startupProbe")
-    });
+    wait_for("a member without a quorum is alive", || pods.passes_probe(1, "startupProbe"));
     pods.start(2);
     wait_for_cluster(&pods, 3);
     pods.exec(0, "groups show kept").unwrap();
@@ -90,8 +80,7 @@ fn three_pods_keep_their_cluster_when_disks_are_lost() {
     // Restore the backup on the first pod. The backup records that node 1 was removed.
     pods.write_volumes(0);
     std::fs::write(pods.path(0, "root/backup"), backup).unwrap();
-    pods.exec(0, "backup restore /backup --data-dir /var/lib/ampora/data")
-        .unwrap();
+    pods.exec(0, "backup restore /backup --data-dir /var/lib/ampora/data").unwrap();
     for pod in 0..3 {
         pods.start(pod);
     }

@@ -1,11 +1,7 @@
 //! Fuzzes `targets/config.rs`.
 #![no_main]
 
-#[expect(
-    dead_code,
-    unused_imports,
-    reason = "this build compiles the loader without the rest of the node"
-)]
+#[expect(dead_code, unused_imports, reason = "this build compiles the loader without the rest of the node")]
 #[path = "../../src/config/mod.rs"]
 mod config;
 #[path = "targets/config.rs"]

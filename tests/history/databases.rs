@@ -17,10 +17,8 @@ const AGENTS: usize = 20;
 /// Runs `ampora migrate` and returns its output.
 fn migrate(url: &str) -> String {
     let home = tempfile::tempdir().expect("a temporary directory should be created");
-    let output = ampora(home.path())
-        .args(["migrate", "--set", &postgres_setting(url)])
-        .output()
-        .expect("the binary runs");
+    let output =
+        ampora(home.path()).args(["migrate", "--set", &postgres_setting(url)]).output().expect("the binary runs");
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).expect("the output should be UTF-8")
 }
@@ -54,10 +52,7 @@ fn two_nodes_that_start_at_once_create_the_tables_once() {
     let nodes = nodes.map(|node| node.join().expect("the node starts"));
     let versions = "SELECT count(*) = count(DISTINCT version) AND count(*) = max(version) FROM ampora_schema_history";
     assert_eq!(server.sql(&database.name, versions), "t");
-    let tables = Tables {
-        server,
-        database: &database,
-    };
+    let tables = Tables { server, database: &database };
     for cluster in &nodes {
         assert_exports_once(cluster, &tables);
     }
@@ -68,10 +63,7 @@ fn two_nodes_that_start_at_once_create_the_tables_once() {
 fn a_new_cluster_continues_in_the_tables_of_its_predecessor() {
     let server = Server::shared(Version::Oldest);
     let database = server.database();
-    let tables = Tables {
-        server,
-        database: &database,
-    };
+    let tables = Tables { server, database: &database };
     let url = postgres_setting(&database.url);
     let mut previous_max_order = 0;
     for cluster_count in 1..=2 {
@@ -85,18 +77,12 @@ fn a_new_cluster_continues_in_the_tables_of_its_predecessor() {
         // fences are smaller
         let disconnected_sql = "FROM agent_latest WHERE kind = 'disconnected' AND \
                       (state #>> '{disconnected,order,0}')::bigint";
-        eventually(
-            "the latest states of its agents are written",
-            2 * TIMEOUT,
-            || {
-                let count = tables.number(&format!(
-                    "SELECT count(*) {disconnected_sql} > {previous_max_order}"
-                ));
-                (count == AGENTS as u64).then_some(())
-            },
-        );
-        previous_max_order = tables
-            .number("SELECT max((state #>> '{disconnected,order,0}')::bigint) FROM agent_latest");
+        eventually("the latest states of its agents are written", 2 * TIMEOUT, || {
+            let count = tables.number(&format!("SELECT count(*) {disconnected_sql} > {previous_max_order}"));
+            (count == AGENTS as u64).then_some(())
+        });
+        previous_max_order =
+            tables.number("SELECT max((state #>> '{disconnected,order,0}')::bigint) FROM agent_latest");
         drop(cluster);
         // raise the fences, as if leases had often changed holders in the old cluster
         tables.sql("UPDATE history_lease SET fence = fence + 1000");
@@ -107,10 +93,7 @@ fn a_new_cluster_continues_in_the_tables_of_its_predecessor() {
 fn a_newer_schema_is_not_changed_and_its_version_is_reported() {
     let server = Server::shared(Version::Newest);
     let database = server.database();
-    let tables = Tables {
-        server,
-        database: &database,
-    };
+    let tables = Tables { server, database: &database };
     let output = migrate(&database.url);
     assert!(output.contains("from version 0 to"), "{output}");
     tables.sql(
@@ -123,16 +106,9 @@ fn a_newer_schema_is_not_changed_and_its_version_is_reported() {
     let uid = cluster.agents(1, AGENTS).swap_remove(0);
     cluster.assert_operational(1, &uid);
     let path = format!("/agents/{uid}/history");
-    cluster.until(1, &path, "the history is available", |page| {
-        page["items"][0]["at"].as_str().map(drop)
-    });
+    cluster.until(1, &path, "the history is available", |page| page["items"][0]["at"].as_str().map(drop));
     cluster.wait_for_degraded(1, &["version 999"]);
-    let history_tables = [
-        "agent_status_history",
-        "audit_events",
-        "dispatch_envelopes",
-        "agent_latest",
-    ];
+    let history_tables = ["agent_status_history", "audit_events", "dispatch_envelopes", "agent_latest"];
     for table in history_tables {
         let rows = tables.number(&format!("SELECT count(*) FROM {table}"));
         assert_eq!(rows, 0, "{table}");
@@ -154,10 +130,7 @@ fn export_works_through_a_pooler_once_the_tables_exist() {
     let reason = cluster.wait_for_degraded(1, &["transaction mode"]);
     assert!(reason.contains("ampora migrate"), "{reason}");
     migrate(&database.url);
-    let tables = Tables {
-        server,
-        database: &database,
-    };
+    let tables = Tables { server, database: &database };
     assert_exports_once(&cluster, &tables);
     tables.assert_counters_match(&cluster, 1);
 }
@@ -167,9 +140,7 @@ fn start_with_untrusted_certificate() -> (Server, Database) {
     let server = Server::start(Version::Newest, Listen::Loopback, &[]);
     let params = CertificateParams::new(["127.0.0.1".to_owned()]).expect("a name");
     let key = KeyPair::generate().expect("a key should be generated");
-    let certificate = params
-        .self_signed(&key)
-        .expect("the certificate should be valid");
+    let certificate = params.self_signed(&key).expect("the certificate should be valid");
     server.write("server.crt", &certificate.pem());
     server.write("server.key", &key.serialize_pem());
     server.stop();
@@ -185,24 +156,12 @@ fn a_node_starts_despite_a_wrong_password_host_or_certificate() {
     let name = &database.name;
     let valid_url = server.tcp_url(name);
     let cases = [
-        (
-            valid_url.replace(PASSWORD, "hunter2secret-and-more"),
-            "refuses the connection",
-        ),
+        (valid_url.replace(PASSWORD, "hunter2secret-and-more"), "refuses the connection"),
         (valid_url.replace(name, "nowhere"), "refuses the connection"),
-        (
-            format!("postgres://postgres:{PASSWORD}@nowhere.invalid/{name}"),
-            "is unavailable",
-        ),
-        (
-            format!("postgres://postgres:{PASSWORD}@127.0.0.1:1/{name}"),
-            "is unavailable",
-        ),
+        (format!("postgres://postgres:{PASSWORD}@nowhere.invalid/{name}"), "is unavailable"),
+        (format!("postgres://postgres:{PASSWORD}@127.0.0.1:1/{name}"), "is unavailable"),
         (format!("{valid_url}?sslmode=verify-full"), "TLS"),
-        (
-            format!("{valid_url}?sslmode=verify-full&sslrootcert=/nowhere.pem"),
-            "/nowhere.pem",
-        ),
+        (format!("{valid_url}?sslmode=verify-full&sslrootcert=/nowhere.pem"), "/nowhere.pem"),
     ];
     for (url, reason) in cases {
         let cluster = Cluster::one_with(&[&postgres_setting(&url)]);
@@ -215,9 +174,6 @@ fn a_node_starts_despite_a_wrong_password_host_or_certificate() {
         cluster.assert_no_password_logged(1);
     }
     let cluster = Cluster::one_with(&[&postgres_setting(&format!("{valid_url}?sslmode=require"))]);
-    let tables = Tables {
-        server: &server,
-        database: &database,
-    };
+    let tables = Tables { server: &server, database: &database };
     assert_exports_once(&cluster, &tables);
 }

@@ -53,26 +53,20 @@ fn freeze_holder(cluster: &Cluster) -> (u64, u64, u64) {
 /// Returns the number of audit records.
 fn audit_record_count(cluster: &Cluster, slot: u64) -> u64 {
     let newest = cluster.get(slot, "/audit?limit=1");
-    newest["items"][0]["seq"]
-        .as_u64()
-        .expect("the value should be a number")
+    newest["items"][0]["seq"].as_u64().expect("the value should be a number")
 }
 
 #[test]
 fn each_record_is_written_once_while_the_lease_changes_holders() {
     let server = Server::shared(Version::Newest);
     let database = server.database();
-    let tables = Tables {
-        server,
-        database: &database,
-    };
+    let tables = Tables { server, database: &database };
     let url = postgres_setting(&database.url);
     let cluster = Cluster::three_with(&[&url, "dispatch.ownership_ttl_seconds=4"]);
     let endpoints = [1, 2, 3].map(|slot| cluster.node(slot).opamp_addr);
     let fleet = Fleet::quiet(AGENTS, &endpoints);
     let uids = cluster.agents(1, AGENTS);
-    let fence =
-        format!("SELECT coalesce(max(fence), 0) FROM history_lease WHERE name = '{EXPORT_LEASE}'");
+    let fence = format!("SELECT coalesce(max(fence), 0) FROM history_lease WHERE name = '{EXPORT_LEASE}'");
     cluster.wait_for_export(1);
     for (round, uid) in uids.iter().take(2).enumerate() {
         cluster.write_until(1, &format!("before-{round}"), TIMEOUT);
@@ -80,13 +74,9 @@ fn each_record_is_written_once_while_the_lease_changes_holders() {
         let (status, accepted) = cluster.change(1, Method::POST, "/dispatches", &body);
         assert_eq!(status, 202, "{accepted}");
         // Freezing the agent's owner during the restart would leave its outcome unknown.
-        let dispatch = format!(
-            "/dispatches/{}",
-            accepted["id"].as_str().expect("the ID should be a string")
-        );
-        cluster.until(1, &dispatch, "the restart has succeeded", |view| {
-            (view["counts"]["succeeded"] == 1).then_some(())
-        });
+        let dispatch = format!("/dispatches/{}", accepted["id"].as_str().expect("the ID should be a string"));
+        cluster
+            .until(1, &dispatch, "the restart has succeeded", |view| (view["counts"]["succeeded"] == 1).then_some(()));
         let records_before = audit_record_count(&cluster, 1);
         eventually("the first holder exports everything", 2 * TIMEOUT, || {
             (tables.exist() && tables.verified_audit_records() >= records_before).then_some(())
@@ -99,18 +89,13 @@ fn each_record_is_written_once_while_the_lease_changes_holders() {
         eventually("another node continues the export", 2 * TIMEOUT, || {
             (tables.verified_audit_records() >= records_after).then_some(())
         });
-        assert!(
-            tables.number(&fence) > old_fence,
-            "the new holder has a newer fence"
-        );
+        assert!(tables.number(&fence) > old_fence, "the new holder has a newer fence");
         cluster.node(holder).signal(Signal::SIGCONT);
         cluster.wait_for_three_voters(other);
         cluster.write_until(other, &format!("after-{round}"), TIMEOUT);
     }
     let envelopes = "SELECT count(*) FROM dispatch_envelopes WHERE state = 'succeeded'";
-    eventually("both restarts", TIMEOUT, || {
-        (tables.number(envelopes) == 2).then_some(())
-    });
+    eventually("both restarts", TIMEOUT, || (tables.number(envelopes) == 2).then_some(()));
     eventually("every record", TIMEOUT, || {
         (tables.verified_audit_records() == audit_record_count(&cluster, 1)).then_some(())
     });

@@ -3,9 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use ampora::simulate::{
-    Profile, ProgressCallback, SimulatedFleet, SimulationPlan, SimulationSummary,
-};
+use ampora::simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan, SimulationSummary};
 use tokio::runtime::Runtime;
 
 /// Number of agents that share a connection.
@@ -29,11 +27,7 @@ impl Fleet {
     }
 
     /// Like [`Self::chatty`], with large effective configurations.
-    pub(crate) fn with_large_configs(
-        agents: usize,
-        endpoints: &[SocketAddr],
-        bytes: usize,
-    ) -> Self {
+    pub(crate) fn with_large_configs(agents: usize, endpoints: &[SocketAddr], bytes: usize) -> Self {
         Self::start(agents, endpoints, Profile::Chatty, bytes)
     }
 
@@ -42,17 +36,8 @@ impl Fleet {
         Self::start(agents, endpoints, Profile::Idle, EFFECTIVE_BYTES)
     }
 
-    fn start(
-        agents: usize,
-        endpoints: &[SocketAddr],
-        profile: Profile,
-        effective_bytes: usize,
-    ) -> Self {
-        let url = |endpoint| {
-            format!("ws://{endpoint}/v1/opamp")
-                .parse()
-                .expect("the URL should be valid")
-        };
+    fn start(agents: usize, endpoints: &[SocketAddr], profile: Profile, effective_bytes: usize) -> Self {
+        let url = |endpoint| format!("ws://{endpoint}/v1/opamp").parse().expect("the URL should be valid");
         let plan = SimulationPlan {
             urls: endpoints.iter().map(url).collect(),
             agents,

@@ -45,50 +45,32 @@ fn all_nodes_return_the_same_history_and_report_missing_parts() {
         agent.report_unhealthy(&format!("seen by {slot}"));
     }
     let uid = agent.uid.to_string();
-    let items = eventually(
-        "all nodes return the same complete history",
-        TIMEOUT,
-        || {
-            let first = read_all_pages(&cluster, 1, &uid)?;
-            let (second, third) = (
-                read_all_pages(&cluster, 2, &uid)?,
-                read_all_pages(&cluster, 3, &uid)?,
-            );
-            let of_kind = |kind| first.iter().filter(move |item| item["kind"] == kind);
-            let connected_in_order = of_kind("connected").map(|item| item["node"].as_u64());
-            let connected_in_order = connected_in_order.eq([Some(3), Some(2), Some(1)]);
-            let has_both_disconnects = of_kind("disconnected").count() == 2;
-            let has_last_error = of_kind("health").next()?["body"]["last_error"] == "seen by 3";
-            (connected_in_order
-                && has_both_disconnects
-                && has_last_error
-                && first == second
-                && first == third)
-                .then_some(first)
-        },
-    );
+    let items = eventually("all nodes return the same complete history", TIMEOUT, || {
+        let first = read_all_pages(&cluster, 1, &uid)?;
+        let (second, third) = (read_all_pages(&cluster, 2, &uid)?, read_all_pages(&cluster, 3, &uid)?);
+        let of_kind = |kind| first.iter().filter(move |item| item["kind"] == kind);
+        let connected_in_order = of_kind("connected").map(|item| item["node"].as_u64());
+        let connected_in_order = connected_in_order.eq([Some(3), Some(2), Some(1)]);
+        let has_both_disconnects = of_kind("disconnected").count() == 2;
+        let has_last_error = of_kind("health").next()?["body"]["last_error"] == "seen by 3";
+        (connected_in_order && has_both_disconnects && has_last_error && first == second && first == third)
+            .then_some(first)
+    });
     let path = format!("/agents/{uid}/history?limit=1000");
     let full_history = json!(items);
     let wait_for_full_history = |cluster: &Cluster, what: &str| {
-        cluster.until(2, &path, what, |page| {
-            (page["complete"] == true && page["items"] == full_history).then_some(())
-        });
+        cluster.until(2, &path, what, |page| (page["complete"] == true && page["items"] == full_history).then_some(()));
     };
     wait_for_full_history(&cluster, "the complete history in one page");
 
     cluster.kill(1);
     let from_other_nodes = items.iter().filter(|item| item["node"] != 1);
     let remaining = json!(from_other_nodes.collect::<Vec<_>>());
-    cluster.until(
-        2,
-        &path,
-        "the events stored on the surviving nodes",
-        |page| {
-            // a page is not complete while a node is unavailable
-            assert_eq!(page["complete"], false, "{page}");
-            (page["items"] == remaining).then_some(())
-        },
-    );
+    cluster.until(2, &path, "the events stored on the surviving nodes", |page| {
+        // a page is not complete while a node is unavailable
+        assert_eq!(page["complete"], false, "{page}");
+        (page["items"] == remaining).then_some(())
+    });
     cluster.start_again(1);
     wait_for_full_history(&cluster, "the complete history again");
 }

@@ -146,10 +146,7 @@ fn locked_by_another_client_with_one_connection_in_the_pool() {
     let lock = "LOCK TABLE history_cursor IN ACCESS EXCLUSIVE MODE";
     let outage = Outage {
         tables: tables(&server, &database),
-        settings: &[
-            &postgres_setting(&server.tcp_url(&database.name)),
-            "postgres.max_pool_size=1",
-        ],
+        settings: &[&postgres_setting(&server.tcp_url(&database.name)), "postgres.max_pool_size=1"],
         begin: || server.hold(&database.name, lock),
         reasons: &["lock", "are in use"],
         responses: ExpectedResponses::Either,
@@ -200,17 +197,12 @@ fn unavailable_until_the_spool_overflows() {
     let agents = agent_count().max(OVERFLOW_AGENTS_MIN);
     let cap = SPOOL_BYTES.max(agents as u64 * SPOOL_BYTES_PER_AGENT);
     let spool_setting = format!("history.spool_max_bytes={cap}");
-    let cluster = Cluster::one_with(&[
-        &postgres_setting(&server.tcp_url(&database.name)),
-        &spool_setting,
-    ]);
+    let cluster = Cluster::one_with(&[&postgres_setting(&server.tcp_url(&database.name)), &spool_setting]);
     cluster.wait_for_export(1);
     server.stop();
     cluster.wait_for_degraded(1, &UNAVAILABLE);
     let fleet = Fleet::with_large_configs(agents, &[cluster.node(1).opamp_addr], EFFECTIVE_BYTES);
-    eventually("the spool is full", 4 * TIMEOUT, || {
-        (dropped(&cluster, 1, "collapsed") > 0.0).then_some(())
-    });
+    eventually("the spool is full", 4 * TIMEOUT, || (dropped(&cluster, 1, "collapsed") > 0.0).then_some(()));
     #[expect(clippy::cast_precision_loss, reason = "metrics are floats")]
     let bytes_max = (cap + OVERSHOOT_BYTES) as f64;
     for _ in 0..20 {

@@ -13,27 +13,15 @@ use crate::support::eventually;
 use crate::support::postgres::{Server, Version};
 
 /// Selects the current time in Postgres. The node runs on the same machine, so both use the same clock.
-const NOW: &str =
-    "SELECT to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD\"T\"HH24:MI:SS.MS\"Z\"')";
+const NOW: &str = "SELECT to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD\"T\"HH24:MI:SS.MS\"Z\"')";
 
 /// Returns the fleet at a past time, as printed by `agents list --at`, keyed by instance UID.
 fn fleet_at(cluster: &Cluster, time: &str) -> BTreeMap<String, Value> {
     let text = cluster.run(1, &["agents", "list", "--at", time, "-o", "json"]);
     let list: Value = serde_json::from_str(&text).expect("the output should be JSON");
-    let items = list["items"]
-        .as_array()
-        .expect("`items` should be an array")
-        .iter();
+    let items = list["items"].as_array().expect("`items` should be an array").iter();
     items
-        .map(|agent| {
-            (
-                agent["instance_uid"]
-                    .as_str()
-                    .expect("the UID should be a string")
-                    .to_owned(),
-                agent.clone(),
-            )
-        })
+        .map(|agent| (agent["instance_uid"].as_str().expect("the UID should be a string").to_owned(), agent.clone()))
         .collect()
 }
 
@@ -41,10 +29,7 @@ fn fleet_at(cluster: &Cluster, time: &str) -> BTreeMap<String, Value> {
 fn past_states_are_returned_after_agents_change_and_are_removed() {
     let server = Server::shared(Version::Newest);
     let database = server.database();
-    let tables = Tables {
-        server,
-        database: &database,
-    };
+    let tables = Tables { server, database: &database };
     let cluster = Cluster::one_with(&[&postgres_setting(&database.url)]);
     let before = tables.sql(NOW);
     let mut first = Agent::connected("one", cluster.node(1).opamp_addr);
@@ -76,38 +61,19 @@ fn past_states_are_returned_after_agents_change_and_are_removed() {
     let snapshot = fleet_at(&cluster, &while_healthy);
     assert_eq!(snapshot.keys().collect::<Vec<_>>(), [&first_uid]);
     let agent = &snapshot[&first_uid];
-    let actual = (
-        &agent["state"],
-        &agent["health"]["healthy"],
-        &agent["labels"]["conf"],
-    );
-    assert_eq!(
-        actual,
-        (&json!("connected"), &json!(true), &json!("one")),
-        "{agent}"
-    );
+    let actual = (&agent["state"], &agent["health"]["healthy"], &agent["labels"]["conf"]);
+    assert_eq!(actual, (&json!("connected"), &json!(true), &json!("one")), "{agent}");
     assert_eq!(agent["owner_node"], 1);
     let snapshot = fleet_at(&cluster, &while_unhealthy);
     assert_eq!(snapshot.len(), 2);
     let agent = &snapshot[&first_uid];
-    let actual = (
-        &agent["state"],
-        &agent["health"]["healthy"],
-        &agent["labels"]["conf"],
-    );
-    assert_eq!(
-        actual,
-        (&json!("connected"), &json!(false), &json!("two")),
-        "{agent}"
-    );
+    let actual = (&agent["state"], &agent["health"]["healthy"], &agent["labels"]["conf"]);
+    assert_eq!(actual, (&json!("connected"), &json!(false), &json!("two")), "{agent}");
     let snapshot = fleet_at(&cluster, &after_disconnect);
     assert_eq!(snapshot[&first_uid]["state"], "disconnected");
     assert_eq!(snapshot[&second_uid]["state"], "connected");
     let table = cluster.run(1, &["agents", "list", "--at", &while_unhealthy]);
-    assert!(
-        table.contains(&first_uid) && table.contains("connected"),
-        "{table}"
-    );
+    assert!(table.contains(&first_uid) && table.contains("connected"), "{table}");
 }
 
 #[test]
@@ -115,16 +81,10 @@ fn past_states_are_not_available_without_postgres() {
     let cluster = Cluster::of_one();
     let path = "/agents?at=2026-01-01T00:00:00Z";
     let (status, response) = cluster.try_request(1, Method::GET, path, None);
-    assert_eq!(
-        (status, &response["code"]),
-        (409, &json!("history_unsupported"))
-    );
+    assert_eq!((status, &response["code"]), (409, &json!("history_unsupported")));
     let printed = cluster.run_failing(1, &["agents", "list", "--at", "2026-01-01T00:00:00Z"]);
     assert!(printed.contains("postgres.url"), "{printed}");
-    for (path, expected_status) in [
-        ("/agents?at=yesterday", 400),
-        ("/agents?at=2026-01-01T00:00:00Z&q=x", 409),
-    ] {
+    for (path, expected_status) in [("/agents?at=yesterday", 400), ("/agents?at=2026-01-01T00:00:00Z&q=x", 409)] {
         let (status, response) = cluster.try_request(1, Method::GET, path, None);
         assert_eq!(status, expected_status, "{response}");
     }

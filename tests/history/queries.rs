@@ -38,20 +38,13 @@ fn run_agent_lifecycle(cluster: &Cluster) -> String {
     agent.report_unhealthy("no space, token=abcdefgh12345678");
     agent.report_label("else");
     let uid = agent.uid.to_string();
-    cluster.until(
-        1,
-        &format!("/agents/{uid}"),
-        "the node has everything that was reported",
-        |view| {
-            let runs_config = view["config"]["reported_hash"] == hash.as_str();
-            (runs_config && view["labels"]["conf"] == "else" && view["health"]["healthy"] == false)
-                .then_some(())
-        },
-    );
+    cluster.until(1, &format!("/agents/{uid}"), "the node has everything that was reported", |view| {
+        let runs_config = view["config"]["reported_hash"] == hash.as_str();
+        (runs_config && view["labels"]["conf"] == "else" && view["health"]["healthy"] == false).then_some(())
+    });
     drop(agent);
     eventually("the disconnect is in the history", TIMEOUT, || {
-        let (status, page) =
-            cluster.try_request(1, Method::GET, &format!("/agents/{uid}/history"), None);
+        let (status, page) = cluster.try_request(1, Method::GET, &format!("/agents/{uid}/history"), None);
         (status == 200 && page["items"][0]["kind"] == "disconnected").then_some(())
     });
     assert_all_events(cluster, &uid, &hash);
@@ -61,10 +54,7 @@ fn run_agent_lifecycle(cluster: &Cluster) -> String {
 /// Returns the items of a page, after asserting that the page is marked as complete.
 fn items(page: &Value) -> Vec<Value> {
     assert_eq!(page["complete"], true, "{page}");
-    page["items"]
-        .as_array()
-        .expect("`items` should be an array")
-        .clone()
+    page["items"].as_array().expect("`items` should be an array").clone()
 }
 
 /// Returns the items of one kind.
@@ -75,18 +65,10 @@ fn of_kind<'a>(items: &'a [Value], kind: &str) -> Vec<&'a Value> {
 /// Checks that all events are returned, newest first, in the format of the REST API.
 fn assert_all_events(cluster: &Cluster, uid: &str, hash: &str) {
     let items = items(&cluster.page(1, uid, "limit=1000"));
-    assert_eq!(
-        items.last().expect("there should be an event")["kind"],
-        "connected"
-    );
+    assert_eq!(items.last().expect("there should be an event")["kind"], "connected");
     assert_eq!(items[0]["body"]["reason"], "lost");
     let position = |item: &Value| (item["at"].to_string(), item["seq"].as_u64());
-    assert!(
-        items
-            .windows(2)
-            .all(|pair| position(&pair[0]) > position(&pair[1])),
-        "newest first: {items:#?}"
-    );
+    assert!(items.windows(2).all(|pair| position(&pair[0]) > position(&pair[1])), "newest first: {items:#?}");
     for item in &items {
         assert_eq!(item["node"], 1, "{item}");
         assert!(item["body"].is_object(), "{item}");
@@ -94,10 +76,7 @@ fn assert_all_events(cluster: &Cluster, uid: &str, hash: &str) {
     let health = of_kind(&items, "health");
     assert_eq!(health.len(), 2, "{health:?}");
     let unhealthy = health[0]["body"].to_string();
-    assert!(
-        unhealthy.contains("no space") && !unhealthy.contains("abcdefgh12345678"),
-        "{unhealthy}"
-    );
+    assert!(unhealthy.contains("no space") && !unhealthy.contains("abcdefgh12345678"), "{unhealthy}");
     let descriptions = of_kind(&items, "description");
     assert_eq!(descriptions.len(), 2, "{descriptions:?}");
     assert_eq!(descriptions[0]["body"]["labels"]["conf"], "else");
@@ -125,25 +104,15 @@ fn check_pages_and_filters(cluster: &Cluster, uid: &str) {
         }
         assert_eq!(paged_items, all_items, "pages of {limit}");
     }
-    for kinds in [
-        "health",
-        "connected,disconnected",
-        "packages",
-        "config_status,health",
-    ] {
+    for kinds in ["health", "connected,disconnected", "packages", "config_status,health"] {
         let kind_names: Vec<_> = kinds.split(',').collect();
-        let expected = all_items.iter().filter(|item| {
-            kind_names.contains(&item["kind"].as_str().expect("the kind should be a string"))
-        });
+        let expected = all_items
+            .iter()
+            .filter(|item| kind_names.contains(&item["kind"].as_str().expect("the kind should be a string")));
         let expected: Vec<_> = expected.cloned().collect();
-        assert_eq!(
-            items(&cluster.page(1, uid, &format!("kind={kinds}"))),
-            expected
-        );
+        assert_eq!(items(&cluster.page(1, uid, &format!("kind={kinds}"))), expected);
     }
-    let middle = all_items[all_items.len() / 2]["at"]
-        .as_str()
-        .expect("`at` should be a string");
+    let middle = all_items[all_items.len() / 2]["at"].as_str().expect("`at` should be a string");
     let is_since = |item: &&Value| item["at"].as_str().expect("`at` should be a string") >= middle;
     let (since, until): (Vec<_>, Vec<_>) = all_items.iter().partition(is_since);
     let query_events = |query: &str| items(&cluster.page(1, uid, query));
@@ -156,9 +125,7 @@ fn check_pages_and_filters(cluster: &Cluster, uid: &str) {
 /// Checks that invalid queries are rejected.
 fn check_invalid_queries(cluster: &Cluster, uid: &str) {
     let first = cluster.page(1, uid, "limit=1");
-    let token = first["continue"]
-        .as_str()
-        .expect("there should be a second page");
+    let token = first["continue"].as_str().expect("there should be a second page");
     let token_with_other_filter = format!("kind=health&limit=1&continue={token}");
     for query in [
         "kind=nonsense",
@@ -177,38 +144,21 @@ fn check_invalid_queries(cluster: &Cluster, uid: &str) {
     }
     let unknown = "/agents/01890000-0000-7000-8000-000000000000/history";
     let (status, response) = cluster.try_request(1, Method::GET, unknown, None);
-    assert_eq!(
-        (status, &response["code"]),
-        (404, &json!("agent_not_found"))
-    );
+    assert_eq!((status, &response["code"]), (404, &json!("agent_not_found")));
 }
 
 /// Removes the agent, and checks that `agents history` still prints its events.
 fn check_history_of_removed_agent(cluster: &Cluster, uid: &str) {
-    let (status, response) =
-        cluster.try_request(1, Method::DELETE, &format!("/agents/{uid}"), None);
+    let (status, response) = cluster.try_request(1, Method::DELETE, &format!("/agents/{uid}"), None);
     assert!(matches!(status, 200 | 204), "{response}");
     let (status, _) = cluster.try_request(1, Method::GET, &format!("/agents/{uid}"), None);
     assert_eq!(status, 404);
     let printed = cluster.run(1, &["agents", "history", uid]);
-    for word in [
-        "disconnected",
-        "health",
-        "description",
-        "config_status",
-        "connected",
-    ] {
+    for word in ["disconnected", "health", "description", "config_status", "connected"] {
         assert!(printed.contains(word), "{word}: {printed}");
     }
-    let limited = cluster.run(
-        1,
-        &["agents", "history", uid, "--kind", "health", "--limit", "1"],
-    );
-    assert_eq!(
-        limited.lines().count(),
-        2,
-        "expected a header and one row: {limited}"
-    );
+    let limited = cluster.run(1, &["agents", "history", uid, "--kind", "health", "--limit", "1"]);
+    assert_eq!(limited.lines().count(), 2, "expected a header and one row: {limited}");
 }
 
 fn check_queries(cluster: &Cluster, wait_until_stored: impl FnOnce(&str)) {
@@ -230,10 +180,7 @@ fn check_with_postgres(version: Version) {
     let database = server.database();
     let cluster = Cluster::one_with(&[&postgres_setting(&database.url)]);
     cluster.wait_for_export(1);
-    let tables = Tables {
-        server,
-        database: &database,
-    };
+    let tables = Tables { server, database: &database };
     check_queries(&cluster, |uid| {
         tables.wait_for_events("disconnected", 1);
         let returned_count = items(&cluster.page(1, uid, "limit=1000")).len();
@@ -244,10 +191,7 @@ fn check_with_postgres(version: Version) {
         // the node removes exported events from its spool
         let mut last = LastObserved((String::new(), 0.0));
         eventually("the spool is empty", 2 * TIMEOUT, || {
-            last.0 = (
-                tables.sql("SELECT name FROM agent_latest"),
-                cluster.metric(1, "ampora_history_spool_bytes"),
-            );
+            last.0 = (tables.sql("SELECT name FROM agent_latest"), cluster.metric(1, "ampora_history_spool_bytes"));
             (last.0.0 == uid && last.0.1 < 1.0).then_some(())
         });
     });

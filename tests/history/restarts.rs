@@ -15,10 +15,7 @@ const AGENTS: usize = 200;
 fn flushed_events_survive_a_kill_and_are_exported_after_the_next_start() {
     let server = Server::start(Version::Newest, Listen::Socket, &[]);
     let database = server.database();
-    let tables = Tables {
-        server: &server,
-        database: &database,
-    };
+    let tables = Tables { server: &server, database: &database };
     let mut cluster = Cluster::one_with(&[&postgres_setting(&database.url)]);
     let fleet = Fleet::chatty(AGENTS, &[cluster.node(1).opamp_addr]);
     tables.wait_for_events("connected", AGENTS as u64);
@@ -27,38 +24,26 @@ fn flushed_events_survive_a_kill_and_are_exported_after_the_next_start() {
     server.stop();
     let uid = cluster.agents(1, AGENTS).swap_remove(0);
     let health_page = || cluster.page(1, &uid, "limit=1000&kind=health");
-    let count_before = health_page()["items"]
-        .as_array()
-        .expect("`items` should be an array")
-        .len();
+    let count_before = health_page()["items"].as_array().expect("`items` should be an array").len();
     eventually("more events are flushed", TIMEOUT, || {
         let items = health_page()["items"].as_array()?.len();
         (items > count_before + 2).then_some(())
     });
-    let spooled = health_page()["items"]
-        .as_array()
-        .expect("`items` should be an array")
-        .clone();
+    let spooled = health_page()["items"].as_array().expect("`items` should be an array").clone();
     cluster.kill(1);
     fleet.leave();
     server.start_again();
 
     cluster.start_again(1);
     cluster.wait_for_export(1);
-    let newest = spooled[0]["seq"]
-        .as_u64()
-        .expect("`seq` should be a number");
+    let newest = spooled[0]["seq"].as_u64().expect("`seq` should be a number");
     let condition = format!("stream = '{first_stream}' AND seq = {newest}");
     let sql = format!("SELECT count(*) FROM agent_status_history WHERE {condition}");
-    eventually(
-        "the events that were flushed before the kill are in the table",
-        TIMEOUT,
-        || (tables.number(&sql) == 1).then_some(()),
-    );
-    let fleet = Fleet::chatty(AGENTS, &[cluster.node(1).opamp_addr]);
-    eventually("the second start has a stream of its own", TIMEOUT, || {
-        (tables.streams().len() == 2).then_some(())
+    eventually("the events that were flushed before the kill are in the table", TIMEOUT, || {
+        (tables.number(&sql) == 1).then_some(())
     });
+    let fleet = Fleet::chatty(AGENTS, &[cluster.node(1).opamp_addr]);
+    eventually("the second start has a stream of its own", TIMEOUT, || (tables.streams().len() == 2).then_some(()));
     fleet.leave();
     cluster.stop(1);
     tables.assert_complete();
@@ -66,16 +51,12 @@ fn flushed_events_survive_a_kill_and_are_exported_after_the_next_start() {
 
 /// Returns the kinds and sequence numbers of an agent's events in the table, newest first.
 fn exported_events(server: &Server, database: &Database, uid: &str) -> Vec<(String, u64)> {
-    let sql = format!(
-        "SELECT kind, seq FROM agent_status_history WHERE instance_uid = '{uid}' ORDER BY at DESC, seq DESC"
-    );
+    let sql =
+        format!("SELECT kind, seq FROM agent_status_history WHERE instance_uid = '{uid}' ORDER BY at DESC, seq DESC");
     let rows = server.sql(&database.name, &sql);
     let row = |line: &str| {
         let (kind, seq) = line.split_once('|').expect("a row should have two columns");
-        (
-            kind.to_owned(),
-            seq.parse().expect("`seq` should be a number"),
-        )
+        (kind.to_owned(), seq.parse().expect("`seq` should be a number"))
     };
     rows.lines().map(row).collect()
 }
@@ -84,17 +65,12 @@ fn exported_events(server: &Server, database: &Database, uid: &str) -> Vec<(Stri
 fn a_postgres_server_that_is_added_later_receives_the_existing_history() {
     let server = Server::shared(Version::Distribution);
     let database = server.database();
-    let tables = Tables {
-        server,
-        database: &database,
-    };
+    let tables = Tables { server, database: &database };
     let mut cluster = Cluster::of_one();
     let fleet = Fleet::chatty(AGENTS, &[cluster.node(1).opamp_addr]);
     let uid = cluster.agents(1, AGENTS).swap_remove(0);
     let health_path = format!("/agents/{uid}/history?kind=health");
-    cluster.until(1, &health_path, "some health events", |page| {
-        (page["items"].as_array()?.len() > 2).then_some(())
-    });
+    cluster.until(1, &health_path, "some health events", |page| (page["items"].as_array()?.len() > 2).then_some(()));
     fleet.stop();
     let disconnects_path = format!("/agents/{uid}/history?kind=disconnected");
     cluster.until(1, &disconnects_path, "the disconnect is recorded", |page| {
@@ -103,14 +79,9 @@ fn a_postgres_server_that_is_added_later_receives_the_existing_history() {
     let audit = cluster.get(1, "/audit?limit=1000")["items"].clone();
     let audit = audit.as_array().expect("`items` should be an array").len() as u64;
     let page = cluster.page(1, &uid, "limit=1000");
-    let local_events: Vec<_> = {
-        page["items"]
-            .as_array()
-            .expect("`items` should be an array")
-            .iter()
-    }
-    .map(|item| (item["kind"].clone(), item["seq"].clone()))
-    .collect();
+    let local_events: Vec<_> = { page["items"].as_array().expect("`items` should be an array").iter() }
+        .map(|item| (item["kind"].clone(), item["seq"].clone()))
+        .collect();
     cluster.stop(1);
 
     cluster.start(1, &["--set", &postgres_setting(&database.url)]);
@@ -119,14 +90,10 @@ fn a_postgres_server_that_is_added_later_receives_the_existing_history() {
     let table = exported_events(server, &database, &uid);
     assert_eq!(
         local_events,
-        { table.iter() }
-            .map(|(kind, seq)| (kind.as_str().into(), (*seq).into()))
-            .collect::<Vec<_>>()
+        { table.iter() }.map(|(kind, seq)| (kind.as_str().into(), (*seq).into())).collect::<Vec<_>>()
     );
     tables.assert_complete();
-    eventually("the complete audit log", TIMEOUT, || {
-        (tables.verified_audit_records() >= audit).then_some(())
-    });
+    eventually("the complete audit log", TIMEOUT, || (tables.verified_audit_records() >= audit).then_some(()));
     assert_eq!(cluster.page(1, &uid, "limit=1000")["items"], page["items"]);
 }
 
@@ -134,10 +101,7 @@ fn a_postgres_server_that_is_added_later_receives_the_existing_history() {
 fn disconnects_caused_by_a_shutdown_are_in_history_after_a_restart() {
     let server = Server::shared(Version::Newest);
     let database = server.database();
-    let tables = Tables {
-        server,
-        database: &database,
-    };
+    let tables = Tables { server, database: &database };
     for settings in [vec![], vec![postgres_setting(&database.url)]] {
         let settings: Vec<_> = settings.iter().map(String::as_str).collect();
         let mut cluster = Cluster::one_with(&settings);
@@ -152,15 +116,13 @@ fn disconnects_caused_by_a_shutdown_are_in_history_after_a_restart() {
             let path = format!("/agents/{uid}/history?limit=1");
             cluster.until(1, &path, "the last event is a drain", |page| {
                 let last = &page["items"][0];
-                (last["kind"] == "disconnected" && last["body"]["reason"] == "drained")
-                    .then_some(())
+                (last["kind"] == "disconnected" && last["body"]["reason"] == "drained").then_some(())
             });
         }
         if !settings.is_empty() {
             cluster.wait_for_export(1);
             tables.wait_for_events("disconnected", AGENTS as u64);
-            let drained =
-                "SELECT count(*) FROM agent_status_history WHERE body ->> 'reason' = 'drained'";
+            let drained = "SELECT count(*) FROM agent_status_history WHERE body ->> 'reason' = 'drained'";
             assert_eq!(tables.number(drained), AGENTS as u64);
             tables.assert_complete();
         }

@@ -16,19 +16,14 @@ const AGENTS: usize = 10;
 
 fn newest_audit_seq(cluster: &Cluster, slot: u64) -> u64 {
     let page = cluster.get(slot, "/audit?limit=1");
-    page["items"][0]["seq"]
-        .as_u64()
-        .expect("`seq` should be a number")
+    page["items"][0]["seq"].as_u64().expect("`seq` should be a number")
 }
 
 #[test]
 fn each_record_and_delivery_is_written_once_despite_a_restore() {
     let server = Server::shared(Version::Newest);
     let database = server.database();
-    let tables = Tables {
-        server,
-        database: &database,
-    };
+    let tables = Tables { server, database: &database };
     let mut cluster = Cluster::one_with(&[&postgres_setting(&database.url)]);
     let fleet = Fleet::quiet(AGENTS, &[cluster.node(1).opamp_addr]);
     let uids = cluster.agents(1, AGENTS);
@@ -51,31 +46,18 @@ fn each_record_and_delivery_is_written_once_despite_a_restore() {
 
     let home = cluster.home_of(2);
     let mut restore = ampora(&home);
-    restore.args([
-        "backup",
-        "restore",
-        &file,
-        "--data-dir",
-        "data",
-        "-o",
-        "json",
-    ]);
+    restore.args(["backup", "restore", &file, "--data-dir", "data", "-o", "json"]);
     let output = restore.output().expect("the binary should run");
     assert!(output.status.success(), "{output:?}");
-    let restored: Value =
-        serde_json::from_slice(&output.stdout).expect("the output should be JSON");
-    let lineage = restored["lineage"]
-        .as_str()
-        .expect("the lineage should be a string")
-        .to_owned();
+    let restored: Value = serde_json::from_slice(&output.stdout).expect("the output should be JSON");
+    let lineage = restored["lineage"].as_str().expect("the lineage should be a string").to_owned();
     cluster.start(2, &[]);
     cluster.wait_for_export(2);
     let fleet = Fleet::quiet(AGENTS, &[cluster.node(2).opamp_addr]);
     cluster.assert_operational(2, &uids[4]);
     cluster.assert_operational(2, &uids[5]);
     let last = newest_audit_seq(&cluster, 2);
-    let newest_sql =
-        format!("SELECT coalesce(max(seq), 0) FROM audit_events WHERE lineage = '{lineage}'");
+    let newest_sql = format!("SELECT coalesce(max(seq), 0) FROM audit_events WHERE lineage = '{lineage}'");
     eventually("the second cluster's records are exported", TIMEOUT, || {
         (tables.number(&newest_sql) == last && tables.number(deliveries_sql) == 6).then_some(())
     });
@@ -83,14 +65,8 @@ fn each_record_and_delivery_is_written_once_despite_a_restore() {
     let first = format!("SELECT min(seq) FROM audit_events WHERE lineage = '{lineage}'");
     let first = tables.number(&first);
     // `backup save` writes audit records of its own, and the backup contains only the first of those
-    assert!(
-        first > seq_before_save && first <= audit_seq,
-        "{seq_before_save} < {first} <= {audit_seq}"
-    );
-    assert_eq!(
-        tables.verified_audit_records(),
-        audit_seq + last + 1 - first
-    );
+    assert!(first > seq_before_save && first <= audit_seq, "{seq_before_save} < {first} <= {audit_seq}");
+    assert_eq!(tables.verified_audit_records(), audit_seq + last + 1 - first);
     fleet.stop();
 }
 
@@ -99,10 +75,7 @@ fn each_record_and_delivery_is_written_once_despite_a_restore() {
 fn an_older_copy_of_the_database_receives_the_missing_records_again() {
     let server = Server::shared(Version::Oldest);
     let database = server.database();
-    let tables = Tables {
-        server,
-        database: &database,
-    };
+    let tables = Tables { server, database: &database };
     let cluster = Cluster::one_with(&[&postgres_setting(&database.url)]);
     let fleet = Fleet::quiet(AGENTS, &[cluster.node(1).opamp_addr]);
     let uids = cluster.agents(1, AGENTS);
@@ -134,10 +107,7 @@ fn an_older_copy_of_the_database_receives_the_missing_records_again() {
 fn a_node_with_an_older_disk_exports_all_its_new_records() {
     let server = Server::shared(Version::Newest);
     let database = server.database();
-    let tables = Tables {
-        server,
-        database: &database,
-    };
+    let tables = Tables { server, database: &database };
     let mut cluster = Cluster::one_with(&[&postgres_setting(&database.url)]);
     cluster.put_group(1, "kept");
     let copy = cluster.snapshot(1);
@@ -156,9 +126,7 @@ fn a_node_with_an_older_disk_exports_all_its_new_records() {
             cluster.put_group(1, &format!("new-{group}"));
         }
         let new_records_sql = "SELECT count(*) FROM audit_events WHERE target LIKE 'new-%'";
-        eventually("all new records of the node", TIMEOUT, || {
-            (tables.number(new_records_sql) == after).then_some(())
-        });
+        eventually("all new records of the node", TIMEOUT, || (tables.number(new_records_sql) == after).then_some(()));
         assert_eq!(tables.verified_audit_records(), audit_seq + after);
     }
 }

@@ -49,24 +49,16 @@ impl Cluster {
     /// Waits until history is degraded for a reason that contains one of these texts.
     pub(crate) fn wait_for_degraded(&self, slot: u64, reasons: &[&str]) -> String {
         let mut last = LastObserved(Default::default());
-        let reason = eventually(
-            "history is degraded for the expected reason",
-            2 * TIMEOUT,
-            || {
-                last.0 = self.history_status(slot);
-                let (state, reason) = &last.0;
-                let is_expected =
-                    state == "degraded" && reasons.iter().any(|text| reason.contains(text));
-                is_expected.then(|| reason.clone())
-            },
-        );
+        let reason = eventually("history is degraded for the expected reason", 2 * TIMEOUT, || {
+            last.0 = self.history_status(slot);
+            let (state, reason) = &last.0;
+            let is_expected = state == "degraded" && reasons.iter().any(|text| reason.contains(text));
+            is_expected.then(|| reason.clone())
+        });
         let status = self.run(slot, &["status"]);
         assert!(status.contains("degraded"), "{status}");
         for text in [&reason, &status] {
-            assert!(
-                !text.contains(PASSWORD),
-                "the reason contains a password: {text}"
-            );
+            assert!(!text.contains(PASSWORD), "the reason contains a password: {text}");
         }
         reason
     }
@@ -101,17 +93,11 @@ impl Cluster {
         let mut path = "/agents?state=connected&limit=1000".to_owned();
         loop {
             let page = self.get(slot, &path);
-            let items = page["items"]
-                .as_array()
-                .expect("`items` should be an array")
-                .iter();
+            let items = page["items"].as_array().expect("`items` should be an array").iter();
             let described = items.filter(|agent| !agent["name"].is_null());
-            uids.extend(described.map(|agent| {
-                agent["instance_uid"]
-                    .as_str()
-                    .expect("the UID should be a string")
-                    .to_owned()
-            }));
+            uids.extend(
+                described.map(|agent| agent["instance_uid"].as_str().expect("the UID should be a string").to_owned()),
+            );
             let Some(next) = page["continue"].as_str() else {
                 return uids;
             };
@@ -131,10 +117,7 @@ impl Cluster {
     pub(crate) fn assert_operational(&self, slot: u64, uid: &str) {
         let mut durations = vec![timed(|| self.restart_agent(slot, uid))];
         while durations.last() >= Some(&CHANGE_TIME_LIMIT) {
-            assert!(
-                durations.len() < ATTEMPTS_MAX,
-                "the changes took {durations:?}"
-            );
+            assert!(durations.len() < ATTEMPTS_MAX, "the changes took {durations:?}");
             let attempt = durations.len();
             durations.push(timed(|| self.change_configuration(slot, uid, attempt)));
         }
@@ -145,13 +128,8 @@ impl Cluster {
         let body = json!({"action": {"restart": {}}, "target": {"agent": uid}});
         let (status, accepted) = self.change(slot, Method::POST, "/dispatches", &body);
         assert_eq!(status, 202, "{accepted}");
-        let path = format!(
-            "/dispatches/{}",
-            accepted["id"].as_str().expect("the ID should be a string")
-        );
-        self.until(slot, &path, "the restart", |view| {
-            (view["counts"]["succeeded"] == 1).then_some(())
-        });
+        let path = format!("/dispatches/{}", accepted["id"].as_str().expect("the ID should be a string"));
+        self.until(slot, &path, "the restart", |view| (view["counts"]["succeeded"] == 1).then_some(()));
     }
 
     fn change_configuration(&self, slot: u64, uid: &str, attempt: usize) {
@@ -159,15 +137,10 @@ impl Cluster {
         let text = format!("again: {attempt}\n");
         let hash = self.assign_to(slot, &format!("again-{name}"), &selector, &text);
         let path = format!("/agents/{uid}");
-        self.until(
-            slot,
-            &path,
-            "the agent runs the desired configuration",
-            |view| {
-                let config = &view["config"];
-                (config["reported_hash"] == hash && config["status"] == "applied").then_some(())
-            },
-        );
+        self.until(slot, &path, "the agent runs the desired configuration", |view| {
+            let config = &view["config"];
+            (config["reported_hash"] == hash && config["status"] == "applied").then_some(())
+        });
     }
 
     /// Checks that the latest events of an agent can be read regardless of the state of Postgres, and that the page's
@@ -201,10 +174,7 @@ impl<T: Debug> Drop for LastObserved<T> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let text = format!("last value: {:?}\n", self.0);
-            drop(std::io::Write::write_all(
-                &mut std::io::stderr(),
-                text.as_bytes(),
-            ));
+            drop(std::io::Write::write_all(&mut std::io::stderr(), text.as_bytes()));
         }
     }
 }

@@ -34,9 +34,7 @@ impl Tables<'_> {
     /// Runs a query that returns a single number.
     pub(crate) fn number(&self, sql: &str) -> u64 {
         let printed = self.sql(sql);
-        printed
-            .parse()
-            .unwrap_or_else(|_| panic!("{sql}: {printed}"))
+        printed.parse().unwrap_or_else(|_| panic!("{sql}: {printed}"))
     }
 
     /// Returns whether the tables exist.
@@ -46,9 +44,7 @@ impl Tables<'_> {
 
     /// Returns the number of events of the given kind.
     pub(crate) fn events(&self, kind: &str) -> u64 {
-        self.number(&format!(
-            "SELECT count(*) FROM agent_status_history WHERE kind = '{kind}'"
-        ))
+        self.number(&format!("SELECT count(*) FROM agent_status_history WHERE kind = '{kind}'"))
     }
 
     /// Waits until the table has `events` events of the given kind, and asserts that it has no more.
@@ -68,12 +64,8 @@ impl Tables<'_> {
              GROUP BY 1 ORDER BY min(h.at)",
         );
         let stream = |line: &str| {
-            let (id, rest) = line
-                .split_once('|')
-                .expect("a row should have several columns");
-            let mut numbers = rest
-                .split('|')
-                .map(|text| text.parse().expect("the column should be a number"));
+            let (id, rest) = line.split_once('|').expect("a row should have several columns");
+            let mut numbers = rest.split('|').map(|text| text.parse().expect("the column should be a number"));
             let mut next = || numbers.next().expect("the row should have another column");
             Stream {
                 id: id.replace('-', ""),
@@ -93,11 +85,7 @@ impl Tables<'_> {
         for stream in &streams {
             assert_eq!(stream.rows, stream.distinct, "duplicate events: {stream:?}");
             let expected = (1, stream.rows, stream.rows);
-            assert_eq!(
-                (stream.first, stream.last, stream.cursor),
-                expected,
-                "{stream:?}"
-            );
+            assert_eq!((stream.first, stream.last, stream.cursor), expected, "{stream:?}");
         }
         streams
     }
@@ -114,20 +102,12 @@ impl Tables<'_> {
         let written = "ampora_history_written_total";
         #[expect(clippy::cast_precision_loss, reason = "metrics are floats")]
         let (rows, last) = (stream.rows as f64, stream.last as f64);
-        eventually("the written events are counted", TIMEOUT, || {
-            (cluster.metric(slot, written) >= rows).then_some(())
-        });
+        eventually("the written events are counted", TIMEOUT, || (cluster.metric(slot, written) >= rows).then_some(()));
         let written = cluster.metric(slot, written);
-        let dropped_total: f64 = DROP_REASONS
-            .map(|reason| dropped(cluster, slot, reason))
-            .iter()
-            .sum();
+        let dropped_total: f64 = DROP_REASONS.map(|reason| dropped(cluster, slot, reason)).iter().sum();
         assert!((written - rows).abs() < 0.5, "{written} of {stream:?}");
         let accounted = written + dropped_total;
-        assert!(
-            (accounted - last).abs() < 0.5,
-            "{written} and {dropped_total} of {stream:?}"
-        );
+        assert!((accounted - last).abs() < 0.5, "{written} and {dropped_total} of {stream:?}");
     }
 
     /// Checks that the hash chain of the audit records is unbroken, even across a restore, and that no record is stored
@@ -138,8 +118,7 @@ impl Tables<'_> {
              (SELECT FROM audit_events AS before WHERE before.hash = this.previous AND before.seq = this.seq - 1)",
         );
         assert_eq!(unlinked, "", "records whose chain is broken");
-        let duplicates_sql =
-            "SELECT lineage, seq FROM audit_events GROUP BY 1, 2 HAVING count(*) > 1";
+        let duplicates_sql = "SELECT lineage, seq FROM audit_events GROUP BY 1, 2 HAVING count(*) > 1";
         assert_eq!(self.sql(duplicates_sql), "");
         self.number("SELECT count(*) FROM audit_events")
     }

@@ -25,19 +25,12 @@ impl Wire {
         let listener = TcpListener::bind("127.0.0.1:0").expect("the listener should be bound");
         let endpoint = listener.local_addr().expect("the listener should be bound");
         let state = Arc::<Mutex<State>>::default();
-        let wire = Self {
-            endpoint,
-            state: state.clone(),
-        };
+        let wire = Self { endpoint, state: state.clone() };
         // the thread ends with the test process
         thread::spawn(move || {
             for client in listener.incoming().map_while(Result::ok) {
                 // if relaying fails, the socket is closed and the client reads EOF
-                drop(relay(
-                    client,
-                    port,
-                    &mut state.lock().expect("the lock should not be poisoned"),
-                ));
+                drop(relay(client, port, &mut state.lock().expect("the lock should not be poisoned")));
             }
         });
         wire
@@ -58,10 +51,7 @@ impl Wire {
 
     /// Accepts new connections again after [`Self::cut`].
     pub(crate) fn reconnect(&self) {
-        self.state
-            .lock()
-            .expect("the lock should not be poisoned")
-            .is_cut = false;
+        self.state.lock().expect("the lock should not be poisoned").is_cut = false;
     }
 }
 
@@ -76,9 +66,7 @@ fn relay(client: TcpStream, port: u16, state: &mut State) -> io::Result<()> {
         return Ok(());
     }
     let server = TcpStream::connect(("127.0.0.1", port))?;
-    state
-        .sockets
-        .extend([client.try_clone()?, server.try_clone()?]);
+    state.sockets.extend([client.try_clone()?, server.try_clone()?]);
     let reverse = (server.try_clone()?, client.try_clone()?);
     for (from, to) in [(client, server), reverse] {
         thread::spawn(move || forward(from, to));

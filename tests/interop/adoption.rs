@@ -28,24 +28,13 @@ service:
 /// Waits until the collector itself reports a configuration with this marker, and returns it unredacted.
 async fn wait_for_raw_config(testbed: &Testbed, uid: &str, marker: &str) -> String {
     let path = format!("/agents/{uid}/effective-config?raw=true");
-    until(
-        "the collector runs the configuration",
-        POLL_TIMEOUT,
-        async || {
-            let response = testbed.rest().get(&path).await.try_status(200)?;
-            let body = response["files"][0]["body"]
-                .as_str()
-                .unwrap_or_default()
-                .to_owned();
-            // The supervisor may first report the file as it was sent. Only the collector's own report contains
-            // defaults such as `send_batch_size`.
-            if body.contains(marker) && body.contains("send_batch_size") {
-                Ok(body)
-            } else {
-                Err(body)
-            }
-        },
-    )
+    until("the collector runs the configuration", POLL_TIMEOUT, async || {
+        let response = testbed.rest().get(&path).await.try_status(200)?;
+        let body = response["files"][0]["body"].as_str().unwrap_or_default().to_owned();
+        // The supervisor may first report the file as it was sent. Only the collector's own report contains
+        // defaults such as `send_batch_size`.
+        if body.contains(marker) && body.contains("send_batch_size") { Ok(body) } else { Err(body) }
+    })
     .await
 }
 
@@ -71,39 +60,18 @@ async fn check_round_trip(collector_version: CollectorVersion) {
 
     let (url, token) = testbed.rest().url_and_token();
     let mut adopt = Command::new(env!("CARGO_BIN_EXE_ampora"));
-    adopt.args([
-        "agents", "adopt", uid, "adopted", "--url", &url, "--token", &token,
-    ]);
+    adopt.args(["agents", "adopt", uid, "adopted", "--url", &url, "--token", &token]);
     for (code, expected_text) in [(0, "TELEMETRY_RESOURCE_API_KEY"), (1, "exists")] {
         let output = adopt.output().unwrap();
         assert_eq!(output.status.code(), Some(code), "{output:?}");
-        assert!(
-            String::from_utf8_lossy(&output.stderr).contains(expected_text),
-            "{output:?}"
-        );
+        assert!(String::from_utf8_lossy(&output.stderr).contains(expected_text), "{output:?}");
     }
-    let version = testbed
-        .rest()
-        .get("/configurations/adopted/versions/1?raw=true")
-        .await
-        .expect_status(200);
+    let version = testbed.rest().get("/configurations/adopted/versions/1?raw=true").await.expect_status(200);
     let adopted = version["files"][0]["body"].as_str().unwrap();
-    for removed in [
-        "swordfish",
-        "opamp",
-        uid,
-        "host.name",
-        "team",
-        "send_batch_size",
-        "url_path",
-        "sampling",
-        "encoding",
-        "grpc",
-    ] {
-        assert!(
-            before.contains(removed) && !adopted.contains(removed),
-            "{removed}: {adopted}"
-        );
+    for removed in
+        ["swordfish", "opamp", uid, "host.name", "team", "send_batch_size", "url_path", "sampling", "encoding", "grpc"]
+    {
+        assert!(before.contains(removed) && !adopted.contains(removed), "{removed}: {adopted}");
     }
 
     // Switch to another marker first, so that the final report can only come from the adopted configuration.

@@ -69,16 +69,12 @@ impl Clients {
 
     /// Waits until at least `count` agents have more failures than in `before`.
     async fn wait_for_failures(&self, before: &[usize], count: usize) {
-        until(
-            "agents report connection failures",
-            RECOVERY_TIMEOUT,
-            async || {
-                let failures = self.failures();
-                let increased = failures.iter().zip(before).filter(|(now, then)| now > then);
-                let text = format!("{before:?}, {failures:?}");
-                (increased.count() >= count).then_some(()).ok_or(text)
-            },
-        )
+        until("agents report connection failures", RECOVERY_TIMEOUT, async || {
+            let failures = self.failures();
+            let increased = failures.iter().zip(before).filter(|(now, then)| now > then);
+            let text = format!("{before:?}, {failures:?}");
+            (increased.count() >= count).then_some(()).ok_or(text)
+        })
         .await;
     }
 
@@ -96,9 +92,8 @@ impl Clients {
                     || config["reported_hash"] != config["desired_hash"]
                     || config["status"] != "applied"
             });
-            let pending: Vec<_> = pending
-                .map(|record| format!("{} {:#}", record["agent_type"], record["config"]))
-                .collect();
+            let pending: Vec<_> =
+                pending.map(|record| format!("{} {:#}", record["agent_type"], record["config"])).collect();
             let outdated = self.agents.iter().map(|(agent, _)| agent);
             let outdated = outdated.filter(|agent| !agent.applied_config().contains(marker));
             let outdated: Vec<_> = outdated.map(|agent| agent.library).collect();
@@ -113,9 +108,7 @@ impl Clients {
             let has_uid = |record: &&serde_json::Value| record["instance_uid"] == uid.as_str();
             assert!(records.iter().any(|record| has_uid(&record)), "{agent:?}");
         }
-        let supervisor = records
-            .iter()
-            .find(|record| record["agent_type"] == "otelcol");
+        let supervisor = records.iter().find(|record| record["agent_type"] == "otelcol");
         let uid = supervisor.unwrap()["instance_uid"].as_str().unwrap();
         testbed.wait_effective(uid, marker).await;
         assert!(self.supervisor.collector().is_some());
@@ -125,10 +118,7 @@ impl Clients {
 /// Checks that no agent has sent an invalid message.
 async fn assert_nothing_malformed(testbed: &Testbed) {
     let (other_rejections, _) = testbed.rest().rejection_counts().await;
-    assert_eq!(
-        other_rejections, 0.0,
-        "messages were rejected for other reasons than overload"
-    );
+    assert_eq!(other_rejections, 0.0, "messages were rejected for other reasons than overload");
 }
 
 /// Causes a fault, and starts the server again while the agents still try to reconnect.
@@ -145,9 +135,7 @@ async fn inject_fault(fault: Fault, testbed: Testbed, clients: &Clients) -> Test
         Fault::Overloaded => {
             let overloaded = Server::restart(stopped.with(&[OVERLOAD_SETTING])).await;
             let before = clients.failures();
-            clients
-                .wait_for_failures(&before, LIBRARIES.len() - WITHOUT_REJECTION)
-                .await;
+            clients.wait_for_failures(&before, LIBRARIES.len() - WITHOUT_REJECTION).await;
             let (other_rejections, refused) = overloaded.rest.rejection_counts().await;
             assert_eq!(other_rejections, 0.0);
             assert!(refused > 0.0, "no agent was rejected");
@@ -161,10 +149,7 @@ async fn inject_fault(fault: Fault, testbed: Testbed, clients: &Clients) -> Test
 async fn clients_survive_all_faults() {
     let mut min_duration = Box::pin(tokio::time::sleep(DURATION_MIN));
     let mut testbed = Testbed::new(&[]).await;
-    testbed
-        .rest()
-        .create_version("edge", &pipeline("round-0"))
-        .await;
+    testbed.rest().create_version("edge", &pipeline("round-0")).await;
     testbed.rest().assign("edge").await;
     let mut clients = Clients::start(&testbed).await;
     clients.wait_for_config(&testbed, "round-0").await;
@@ -177,10 +162,7 @@ async fn clients_survive_all_faults() {
         assert_nothing_malformed(&testbed).await;
         testbed = inject_fault(fault, testbed, &clients).await;
         let marker = format!("round-{round}");
-        testbed
-            .rest()
-            .create_version("edge", &pipeline(&marker))
-            .await;
+        testbed.rest().create_version("edge", &pipeline(&marker)).await;
         testbed.rest().assign("edge").await;
         clients.wait_for_config(&testbed, &marker).await;
     }

@@ -30,11 +30,7 @@ impl Transport {
 pub(crate) fn build(part: &str) -> PathBuf {
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap();
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/interop/build.sh");
-    let output = Command::new(script)
-        .arg(part)
-        .env("CARGO_TARGET_DIR", target)
-        .output()
-        .unwrap();
+    let output = Command::new(script).arg(part).env("CARGO_TARGET_DIR", target).output().unwrap();
     let printed = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{printed}");
     PathBuf::from(String::from_utf8(output.stdout).unwrap().trim())
@@ -141,12 +137,7 @@ impl Supervisor {
 
     /// Starts a supervisor with these settings.
     pub(crate) fn with(dir: &Path, settings: &Settings) -> Self {
-        let Settings {
-            collector_version,
-            server,
-            apply_timeout,
-            agent,
-        } = settings;
+        let Settings { collector_version, server, apply_timeout, agent } = settings;
         let collector = collector_version.build("collector").join("otelcol-quiet");
         let agent: String = agent.iter().map(|line| format!("  {line}\n")).collect();
         let text = format!(
@@ -179,14 +170,9 @@ telemetry: {{logs: {{level: debug, output_paths: [stdout]}}}}
     }
 
     fn launch(dir: &Path, collector_version: CollectorVersion) -> Self {
-        let program = collector_version
-            .build("supervisor")
-            .join("opampsupervisor");
+        let program = collector_version.build("supervisor").join("opampsupervisor");
         let arguments = ["--config", "supervisor.yaml"];
-        Self {
-            process: Process::start("supervisor", &program, &arguments, dir),
-            dir: dir.to_owned(),
-        }
+        Self { process: Process::start("supervisor", &program, &arguments, dir), dir: dir.to_owned() }
     }
 
     /// Shuts the supervisor down. It stops its collector and sends a disconnect message.
@@ -266,9 +252,7 @@ service:
     /// Starts a collector with files in this directory.
     pub(crate) fn run(dir: &Path, arguments: &[&str]) -> Self {
         let program = build("collector").join("otelcol");
-        Self {
-            process: Process::start("collector", &program, arguments, dir),
-        }
+        Self { process: Process::start("collector", &program, arguments, dir) }
     }
 
     /// Kills the collector.

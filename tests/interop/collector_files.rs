@@ -4,10 +4,7 @@
 //! counts as confirmed only if the collector still rejects the file after every component was replaced by a
 //! *stand-in*: a component that the pinned collector includes.
 
-#![expect(
-    clippy::unwrap_in_result,
-    reason = "an error is a verdict, not a failure of the test"
-)]
+#![expect(clippy::unwrap_in_result, reason = "an error is a verdict, not a failure of the test")]
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,35 +18,19 @@ use super::clients::build;
 /// Runs `ampora check collector` on a file. Returns the name of the violated rule for each error.
 fn error_rules(file: &Path) -> Vec<Value> {
     let mut check = Command::new(env!("CARGO_BIN_EXE_ampora"));
-    let output = check
-        .args(["check", "collector", "-o", "json"])
-        .arg(file)
-        .output()
-        .unwrap();
-    let report: Value = serde_json::from_slice(&output.stdout)
-        .unwrap_or_else(|_| panic!("{}: {output:?}", file.display()));
+    let output = check.args(["check", "collector", "-o", "json"]).arg(file).output().unwrap();
+    let report: Value =
+        serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}: {output:?}", file.display()));
     let findings = report["findings"].as_array().unwrap().iter();
-    findings
-        .filter(|finding| finding["severity"] == "error")
-        .map(|finding| finding["rule"].clone())
-        .collect()
+    findings.filter(|finding| finding["severity"] == "error").map(|finding| finding["rule"].clone()).collect()
 }
 
 /// Runs `otelcol validate`, which starts no component. Returns its error output if it rejects the file.
 fn validate(collector: &Path, file: &Path) -> Result<(), String> {
     let mut command = Command::new(collector);
-    let output = command
-        .env_clear()
-        .args(["validate", "--config"])
-        .arg(file)
-        .output()
-        .unwrap();
+    let output = command.env_clear().args(["validate", "--config"]).arg(file).output().unwrap();
     let message = String::from_utf8_lossy(&output.stderr).into_owned();
-    if output.status.success() {
-        Ok(())
-    } else {
-        Err(message)
-    }
+    if output.status.success() { Ok(()) } else { Err(message) }
 }
 
 /// Returns the configuration in a file with every component replaced by a stand-in.
@@ -61,26 +42,16 @@ fn with_stand_ins(file: &Path) -> Option<Value> {
     let original = serde_json::to_value(original).ok()?;
     let opamp = json!({"server": {"ws": {"endpoint": "ws://127.0.0.1:1"}}});
     let mut result = json!({});
-    for (section, stand_in) in [
-        ("receivers", "nop"),
-        ("processors", "batch"),
-        ("exporters", "nop"),
-        ("extensions", "opamp"),
-    ] {
+    for (section, stand_in) in
+        [("receivers", "nop"), ("processors", "batch"), ("exporters", "nop"), ("extensions", "opamp")]
+    {
         let rename = |id: &str| format!("{stand_in}/{}", hex::encode(id.replace(' ', "")));
         let renamed_ids = |parent: &Value| -> Value {
             let ids = parent[section].as_array().into_iter().flatten();
             ids.filter_map(Value::as_str).map(rename).collect()
         };
-        let connectors = original["connectors"]
-            .as_object()
-            .filter(|_| stand_in == "nop");
-        for (id, _) in original[section]
-            .as_object()
-            .into_iter()
-            .chain(connectors)
-            .flatten()
-        {
+        let connectors = original["connectors"].as_object().filter(|_| stand_in == "nop");
+        for (id, _) in original[section].as_object().into_iter().chain(connectors).flatten() {
             result[section][rename(id)] = json!((stand_in == "opamp").then_some(&opamp));
         }
         if section == "extensions" {
@@ -108,27 +79,12 @@ fn confirm_errors(collector: &Path, file: &Path, rules: &[Value]) -> Result<bool
         return Err("the collector has no connectors");
     }
     let substituted = tempfile::NamedTempFile::new().unwrap();
-    fs::write(
-        &substituted,
-        with_stand_ins(file)
-            .ok_or("its components cannot be replaced")?
-            .to_string(),
-    )
-    .unwrap();
+    fs::write(&substituted, with_stand_ins(file).ok_or("its components cannot be replaced")?.to_string()).unwrap();
     let Err(message) = validate(collector, substituted.path()) else {
         return Ok(false);
     };
-    let causes = [
-        "is not configured",
-        "must have at least one",
-        "configuration specified",
-        "empty configuration",
-    ];
-    causes
-        .iter()
-        .any(|cause| message.contains(cause))
-        .then_some(true)
-        .ok_or("the collector has another objection")
+    let causes = ["is not configured", "must have at least one", "configuration specified", "empty configuration"];
+    causes.iter().any(|cause| message.contains(cause)).then_some(true).ok_or("the collector has another objection")
 }
 
 fn yaml_files(folder: &Path) -> Vec<PathBuf> {
@@ -137,10 +93,7 @@ fn yaml_files(folder: &Path) -> Vec<PathBuf> {
         let path = entry.path();
         if entry.file_type().unwrap().is_dir() {
             files.extend(yaml_files(&path));
-        } else if path
-            .extension()
-            .is_some_and(|extension| extension == "yaml" || extension == "yml")
-        {
+        } else if path.extension().is_some_and(|extension| extension == "yaml" || extension == "yml") {
             files.push(path);
         }
     }
@@ -150,17 +103,9 @@ fn yaml_files(folder: &Path) -> Vec<PathBuf> {
 /// Returns the test data of the module `otelcol`, in the version that the collector is built with.
 fn module_test_data() -> PathBuf {
     let output = Command::new("go")
-        .args([
-            "mod",
-            "download",
-            "-json",
-            "go.opentelemetry.io/collector/otelcol",
-        ])
+        .args(["mod", "download", "-json", "go.opentelemetry.io/collector/otelcol"])
         .envs([("GOWORK", "off"), ("GOTOOLCHAIN", "local"), ("GOFLAGS", "")])
-        .current_dir(concat!(
-            env!("CARGO_MANIFEST_DIR"),
-            "/tests/interop/collector"
-        ))
+        .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/interop/collector"))
         .output()
         .unwrap();
     assert!(output.status.success(), "{output:?}");
@@ -172,8 +117,7 @@ fn module_test_data() -> PathBuf {
 #[test]
 fn errors_are_confirmed_by_the_collector() {
     let collector = build("collector").join("otelcol");
-    let folder =
-        std::env::var_os("AMPORA_COLLECTOR_FILES").map_or_else(module_test_data, PathBuf::from);
+    let folder = std::env::var_os("AMPORA_COLLECTOR_FILES").map_or_else(module_test_data, PathBuf::from);
     let files = yaml_files(&folder);
     let (mut passed, mut confirmed, mut false_alarms) = (0, 0, Vec::new());
     for file in &files {
@@ -188,16 +132,9 @@ fn errors_are_confirmed_by_the_collector() {
             Err(reason) => eprintln!("review {} by hand: {reason}", file.display()),
         }
     }
-    eprintln!(
-        "{} files: {passed} pass, {confirmed} have errors that the collector confirms",
-        files.len()
-    );
+    eprintln!("{} files: {passed} pass, {confirmed} have errors that the collector confirms", files.len());
     assert!(false_alarms.is_empty(), "false alarms: {false_alarms:#?}");
-    assert!(
-        passed + confirmed > 0,
-        "no file in {} was compared",
-        folder.display()
-    );
+    assert!(passed + confirmed > 0, "no file in {} was compared", folder.display());
 }
 
 #[test]
@@ -213,14 +150,8 @@ fn unusual_yaml_syntax_and_encodings_are_accepted() {
     let texts = [
         with_bom,
         config("receivers::nop:", logs),
-        config(
-            "receivers: {'otlp::protocols::http': }",
-            &logs.replacen("nop", "otlp", 1),
-        ),
-        config(
-            receivers,
-            "'logs::receivers': [nop], 'logs::exporters': [nop]",
-        ),
+        config("receivers: {'otlp::protocols::http': }", &logs.replacen("nop", "otlp", 1)),
+        config(receivers, "'logs::receivers': [nop], 'logs::exporters': [nop]"),
         config(receivers, &format!("<<: {{{logs}}}")),
         config("&r receivers: {nop: }", &logs.replace("receivers", "*r ")),
     ];
@@ -229,17 +160,9 @@ fn unusual_yaml_syntax_and_encodings_are_accepted() {
     for bytes in texts.map(String::into_bytes).into_iter().chain([utf16]) {
         fs::write(&file, &bytes).unwrap();
         let verdicts = (validate(&collector, &file), error_rules(&file));
-        assert_eq!(
-            verdicts,
-            (Ok(()), vec![]),
-            "{}",
-            String::from_utf8_lossy(&bytes)
-        );
+        assert_eq!(verdicts, (Ok(()), vec![]), "{}", String::from_utf8_lossy(&bytes));
     }
     // A false alarm is detected even if the collector lacks the file's components.
     fs::write(&file, config(receivers, logs).replace("nop", "kafka")).unwrap();
-    assert_eq!(
-        confirm_errors(&collector, &file, &[json!("undefined_component")]),
-        Ok(false)
-    );
+    assert_eq!(confirm_errors(&collector, &file, &[json!("undefined_component")]), Ok(false));
 }

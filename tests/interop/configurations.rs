@@ -12,23 +12,13 @@ use super::testbed::{PIPELINE_SECRET, REJECTED_CONFIG, Testbed, pipeline};
 use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
 
 /// Starts a supervisor and waits until it runs the first version of `edge`.
-pub(crate) async fn start_configured(
-    testbed: &Testbed,
-    transport: Transport,
-) -> (Supervisor, String) {
-    let supervisor = Supervisor::start(
-        &testbed.client_dir("agent"),
-        &testbed.server.opamp,
-        transport,
-    );
+pub(crate) async fn start_configured(testbed: &Testbed, transport: Transport) -> (Supervisor, String) {
+    let supervisor = Supervisor::start(&testbed.client_dir("agent"), &testbed.server.opamp, transport);
     let agent = testbed.wait_connected(TIMEOUT).await;
     let uid = agent["instance_uid"].as_str().unwrap().to_owned();
     // A supervisor that is still starting may overwrite an offer with its initial configuration.
     testbed.wait_effective(&uid, "opamp").await;
-    testbed
-        .rest()
-        .create_version("edge", &pipeline("first"))
-        .await;
+    testbed.rest().create_version("edge", &pipeline("first")).await;
     testbed.rest().assign("edge").await;
     testbed.wait_applied(&uid, POLL_TIMEOUT).await;
     (supervisor, uid)
@@ -42,24 +32,16 @@ async fn a_connected_agent_receives_a_configuration_and_its_changes() {
     let agent = testbed.wait_connected(TIMEOUT).await;
     let uid = agent["instance_uid"].as_str().unwrap();
     for (offers, marker) in [(1, "first"), (2, "second")] {
-        let number = testbed
-            .rest()
-            .create_version("edge", &pipeline(marker))
-            .await;
+        let number = testbed.rest().create_version("edge", &pipeline(marker)).await;
         testbed.rest().assign("edge").await;
         let agent = testbed
-            .wait_for_agent(
-                uid,
-                "the agent has the new desired version",
-                TIMEOUT,
-                |agent| agent["config"]["desired"]["version"] == number,
-            )
+            .wait_for_agent(uid, "the agent has the new desired version", TIMEOUT, |agent| {
+                agent["config"]["desired"]["version"] == number
+            })
             .await;
         assert_eq!(agent["group"], "everyone");
         testbed.wait_applied(uid, TIMEOUT).await;
-        let effective = testbed
-            .wait_effective(uid, &format!("interop.marker: {marker}"))
-            .await;
+        let effective = testbed.wait_effective(uid, &format!("interop.marker: {marker}")).await;
         assert!(!effective.contains(PIPELINE_SECRET), "{effective}");
         assert_health_tree(&testbed, uid).await;
         assert_eq!(supervisor.offers(), offers);
@@ -100,19 +82,12 @@ async fn check_rejected_then_corrected(transport: Transport) {
     testbed.rest().assign("edge").await;
     wait_failed(&testbed, &uid, "exited unexpectedly").await;
     wait_for_failed_starts(&supervisor).await;
-    assert_eq!(
-        supervisor.offers(),
-        2,
-        "a failed configuration was offered again"
-    );
+    assert_eq!(supervisor.offers(), 2, "a failed configuration was offered again");
     let agent = testbed.rest().agent(&uid).await;
     assert_eq!(agent["health"]["healthy"], false, "{agent:#}");
     assert_eq!(agent["config"]["status"], "failed", "{agent:#}");
 
-    testbed
-        .rest()
-        .create_version("edge", &pipeline("healed"))
-        .await;
+    testbed.rest().create_version("edge", &pipeline("healed")).await;
     testbed.rest().assign("edge").await;
     testbed.wait_applied(&uid, POLL_TIMEOUT).await;
     testbed.wait_effective(&uid, "interop.marker: healed").await;
@@ -132,11 +107,7 @@ async fn a_failed_configuration_is_not_offered_again_after_the_server_was_killed
     testbed.wait_connected(TIMEOUT).await;
     wait_for_failed_starts(&supervisor).await;
     wait_failed(&testbed, &uid, "exited unexpectedly").await;
-    assert_eq!(
-        supervisor.offers(),
-        2,
-        "a failed configuration was offered again"
-    );
+    assert_eq!(supervisor.offers(), 2, "a failed configuration was offered again");
 }
 
 #[tokio::test]
@@ -155,27 +126,17 @@ async fn check_reverted(version: &serde_json::Value, transport: Transport) {
     let testbed = Testbed::new(&["rollout.quarantine_failures=1"]).await;
     let (supervisor, uid) = start_configured(&testbed, transport).await;
     let rest = testbed.rest();
-    rest.post("/configurations/edge/versions", version)
-        .await
-        .expect_status(201);
-    let slow_start =
-        json!({"configuration": {"name": "edge"}, "pace": "slow-start", "allow_missing": true});
-    rest.put("/groups/everyone", &slow_start)
-        .await
-        .expect_status(200);
+    rest.post("/configurations/edge/versions", version).await.expect_status(201);
+    let slow_start = json!({"configuration": {"name": "edge"}, "pace": "slow-start", "allow_missing": true});
+    rest.put("/groups/everyone", &slow_start).await.expect_status(200);
     let agent = testbed
-        .wait_for_agent(
-            &uid,
-            "the agent runs the previous version again",
-            POLL_TIMEOUT,
-            |agent| {
-                let config = &agent["config"];
-                config["why"] == "quarantined"
-                    && config["status"] == "applied"
-                    && config["reported_hash"] == config["desired_hash"]
-                    && agent["health"]["healthy"] == true
-            },
-        )
+        .wait_for_agent(&uid, "the agent runs the previous version again", POLL_TIMEOUT, |agent| {
+            let config = &agent["config"];
+            config["why"] == "quarantined"
+                && config["status"] == "applied"
+                && config["reported_hash"] == config["desired_hash"]
+                && agent["health"]["healthy"] == true
+        })
         .await;
     assert_eq!(agent["config"]["desired"]["version"], 1, "{agent:#}");
     assert_eq!(agent["config"]["drifted"], false, "{agent:#}");
@@ -183,11 +144,7 @@ async fn check_reverted(version: &serde_json::Value, transport: Transport) {
     let group = rest.get("/groups/everyone").await.expect_status(200);
     assert_eq!(group["quarantined"]["version"], 2, "{group:#}");
     assert_eq!(group["quarantined"]["failures"], 1, "{group:#}");
-    assert_eq!(
-        supervisor.offers(),
-        3,
-        "expected offers: version 1, the broken version, version 1 again"
-    );
+    assert_eq!(supervisor.offers(), 3, "expected offers: version 1, the broken version, version 1 again");
 }
 
 #[tokio::test]
@@ -217,13 +174,9 @@ async fn a_configuration_with_invalid_yaml_fails_without_affecting_the_collector
         let file = json!({"name": "", "content_type": content_type, "body": broken});
         json!({"files": [file]})
     };
-    rest.post(path, &file("text/yaml"))
-        .await
-        .assert_problem(422, "invalid_yaml");
+    rest.post(path, &file("text/yaml")).await.assert_problem(422, "invalid_yaml");
     // the server only checks files with a YAML content type, so the agent rejects this one
-    rest.post(path, &file("text/plain"))
-        .await
-        .expect_status(201);
+    rest.post(path, &file("text/plain")).await.expect_status(201);
     rest.assign("edge").await;
     wait_failed(&testbed, &uid, "yaml").await;
     assert_eq!(supervisor.collector(), collector);

@@ -13,18 +13,10 @@ use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
 const ATTEMPTS_MAX: usize = 4;
 
 /// Checks the description that every agent reports in its first messages.
-pub(crate) fn assert_described(
-    agent: &Value,
-    transport: Transport,
-    collector_version: CollectorVersion,
-) {
+pub(crate) fn assert_described(agent: &Value, transport: Transport, collector_version: CollectorVersion) {
     assert_eq!(agent["transport"], transport.name(), "{agent:#}");
     assert_eq!(agent["agent_type"], "otelcol", "{agent:#}");
-    assert_eq!(
-        agent["agent_version"],
-        collector_version.version(),
-        "{agent:#}"
-    );
+    assert_eq!(agent["agent_version"], collector_version.version(), "{agent:#}");
     let labels = &agent["labels"];
     assert_eq!(labels["service.name"], "otelcol", "{agent:#}");
     assert_eq!(labels["os.type"], "linux", "{agent:#}");
@@ -38,9 +30,7 @@ pub(crate) async fn assert_components(testbed: &Testbed, uid: &str) {
         let response = testbed.rest().get(&path).await.try_status(200)?;
         // An agent first reports only the hash of its components.
         let text = response.to_string();
-        (!response["components"].is_null())
-            .then_some(response)
-            .ok_or(text)
+        (!response["components"].is_null()).then_some(response).ok_or(text)
     })
     .await;
     assert!(response["hash"].is_string(), "{response:#}");
@@ -71,20 +61,13 @@ pub(crate) async fn assert_health_tree(testbed: &Testbed, uid: &str) {
 
 async fn check_first_connection(transport: Transport) {
     let testbed = Testbed::new(&[]).await;
-    let supervisor = Supervisor::start(
-        &testbed.client_dir("agent"),
-        &testbed.server.opamp,
-        transport,
-    );
+    let supervisor = Supervisor::start(&testbed.client_dir("agent"), &testbed.server.opamp, transport);
     let agent = testbed.wait_connected(TIMEOUT).await;
     let uid = agent["instance_uid"].as_str().unwrap();
     assert_described(&agent, transport, CollectorVersion::Newest);
     let labels = &agent["labels"];
     assert_eq!(labels["service.instance.id"], agent["instance_uid"]);
-    assert_eq!(
-        (labels["env"].as_str(), labels["team"].as_str()),
-        (Some("interop"), Some("core"))
-    );
+    assert_eq!((labels["env"].as_str(), labels["team"].as_str()), (Some("interop"), Some("core")));
     let capabilities = agent["capabilities"].as_array().unwrap();
     for name in [
         "ReportsStatus",
@@ -96,10 +79,7 @@ async fn check_first_connection(transport: Transport) {
         "ReportsAvailableComponents",
         "ReportsHeartbeat",
     ] {
-        assert!(
-            capabilities.iter().any(|capability| capability == name),
-            "{agent:#}"
-        );
+        assert!(capabilities.iter().any(|capability| capability == name), "{agent:#}");
     }
     assert_eq!(agent["config"]["status"], "unset", "{agent:#}");
     assert_eq!(agent["config"]["desired_hash"], Value::Null, "{agent:#}");
@@ -111,20 +91,12 @@ async fn check_first_connection(transport: Transport) {
         ("state=connected", 1),
         ("state=stale", 0),
     ] {
-        let list = testbed
-            .rest()
-            .get(&format!("/agents?{query}"))
-            .await
-            .expect_status(200);
+        let list = testbed.rest().get(&format!("/agents?{query}")).await.expect_status(200);
         assert_eq!(list["items"].as_array().unwrap().len(), count, "{query}");
     }
     // no configuration was assigned, so the collector has only the extension
     testbed.wait_effective(uid, "opamp").await;
-    testbed
-        .wait_for_agent(uid, "the agent is healthy", TIMEOUT, |agent| {
-            agent["health"]["healthy"] == true
-        })
-        .await;
+    testbed.wait_for_agent(uid, "the agent is healthy", TIMEOUT, |agent| agent["health"]["healthy"] == true).await;
     assert_eq!(supervisor.offers(), 0);
 }
 
@@ -160,10 +132,7 @@ async fn check_preassigned_config(transport: Transport) {
 /// Runs one attempt. Returns `false` if the supervisor hit its race condition.
 async fn try_preassigned_config(transport: Transport) -> bool {
     let testbed = Testbed::new(&[]).await;
-    testbed
-        .rest()
-        .create_version("edge", &pipeline("first"))
-        .await;
+    testbed.rest().create_version("edge", &pipeline("first")).await;
     let group = testbed.rest().assign("edge").await;
     assert_eq!(group["matched"], 0, "{group:#}");
     let dir = testbed.client_dir("agent");
@@ -178,18 +147,11 @@ async fn try_preassigned_config(transport: Transport) -> bool {
     assert_eq!(agent["config"]["desired"]["name"], "edge");
     let effective = testbed.wait_effective(uid, "interop.marker: first").await;
     assert!(!effective.contains(PIPELINE_SECRET), "{effective}");
-    assert!(
-        effective.contains("interop.api_key: \"[REDACTED]\""),
-        "{effective}"
-    );
+    assert!(effective.contains("interop.api_key: \"[REDACTED]\""), "{effective}");
     assert_health_tree(&testbed, uid).await;
     assert_components(&testbed, uid).await;
     assert_eq!(supervisor.offers(), 1);
-    let group = testbed
-        .rest()
-        .get("/groups/everyone")
-        .await
-        .expect_status(200);
+    let group = testbed.rest().get("/groups/everyone").await.expect_status(200);
     assert_eq!(
         (&group["matched"], &group["confirmed"], &group["failed"]),
         (&1.into(), &1.into(), &0.into()),

@@ -15,11 +15,7 @@ const PUSH_TIMEOUT: Duration = Duration::from_secs(100);
 
 /// Creates a dispatch and waits until it is finished.
 pub(crate) async fn dispatch(testbed: &Testbed, body: &Value, within: Duration) -> Value {
-    let accepted = testbed
-        .rest()
-        .post("/dispatches", body)
-        .await
-        .expect_status(202);
+    let accepted = testbed.rest().post("/dispatches", body).await.expect_status(202);
     let path = format!("/dispatches/{}", accepted["id"].as_str().unwrap());
     let done = until("the dispatch is done", within, async || {
         let view = testbed.rest().get(&path).await.expect_status(200);
@@ -64,11 +60,7 @@ async fn an_agent_can_be_restarted_by_its_uid() {
 
 #[tokio::test]
 async fn agents_can_be_restarted_by_selector_over_http() {
-    check_restart(
-        Transport::Http,
-        |_| json!({"selector": "env=interop && !gone"}),
-    )
-    .await;
+    check_restart(Transport::Http, |_| json!({"selector": "env=interop && !gone"})).await;
 }
 
 /// If only the start time changes, the server writes it to the Raft log at most once a minute. The new value may
@@ -82,17 +74,11 @@ async fn a_restart_changes_the_start_time() {
     assert!(started.is_string());
     let body = json!({"action": {"restart": {}}, "target": {"agent": uid}});
     assert_succeeded(&dispatch(&testbed, &body, TIMEOUT).await, &uid);
-    until(
-        "the new start time is available",
-        POLL_TIMEOUT,
-        async || {
-            let health = testbed.rest().get(&path).await.expect_status(200);
-            let text = format!("{started} before, now {health:#}");
-            (health["healthy"] == true && health["start_time"] != started)
-                .then_some(())
-                .ok_or(text)
-        },
-    )
+    until("the new start time is available", POLL_TIMEOUT, async || {
+        let health = testbed.rest().get(&path).await.expect_status(200);
+        let text = format!("{started} before, now {health:#}");
+        (health["healthy"] == true && health["start_time"] != started).then_some(()).ok_or(text)
+    })
     .await;
 }
 
@@ -120,10 +106,7 @@ async fn a_failed_configuration_can_be_pushed_again_and_applied() {
     let supervisor = Supervisor::with(&dir, &settings);
     let agent = testbed.wait_connected(TIMEOUT).await;
     let uid = agent["instance_uid"].as_str().unwrap();
-    testbed
-        .rest()
-        .create_version("edge", &pipeline("first"))
-        .await;
+    testbed.rest().create_version("edge", &pipeline("first")).await;
     testbed.rest().assign("edge").await;
     wait_failed(&testbed, uid, "timeout").await;
     testbed.wait_effective(uid, "interop.marker: first").await;

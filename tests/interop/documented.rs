@@ -22,9 +22,7 @@ fn blocks(section: &str) -> Vec<&'static str> {
     let (_, text) = PAGE.split_once(&heading).unwrap();
     let text = text.split("\n## ").next().unwrap();
     let blocks = text.split("```yaml\n").skip(1);
-    blocks
-        .map(|rest| rest.split("```").next().unwrap())
-        .collect()
+    blocks.map(|rest| rest.split("```").next().unwrap()).collect()
 }
 
 /// Replaces values in a text. The text must contain each of them.
@@ -48,50 +46,28 @@ async fn a_supervisor_starts_with_the_documented_file() {
             ("/usr/local/bin/otelcol", &collector.display().to_string()),
             ("/var/lib/otelcol/supervisor", &store.display().to_string()),
             // a busy machine needs more time than the default
-            (
-                "config_apply_timeout: 5s",
-                "config_apply_timeout: 8s\n  bootstrap_timeout: 30s",
-            ),
+            ("config_apply_timeout: 5s", "config_apply_timeout: 8s\n  bootstrap_timeout: 30s"),
         ],
     );
     let _supervisor = Supervisor::run(&dir, CollectorVersion::Newest, &settings);
     let agent = testbed.wait_connected(TIMEOUT).await;
     assert_eq!(agent["labels"]["env"], "prod", "{agent:#}");
     let capabilities = agent["capabilities"].as_array().unwrap();
-    for name in [
-        "AcceptsRemoteConfig",
-        "ReportsRemoteConfig",
-        "AcceptsRestartCommand",
-        "ReportsAvailableComponents",
-    ] {
-        assert!(
-            capabilities.iter().any(|capability| capability == name),
-            "no {name}: {agent:#}"
-        );
+    for name in ["AcceptsRemoteConfig", "ReportsRemoteConfig", "AcceptsRestartCommand", "ReportsAvailableComponents"] {
+        assert!(capabilities.iter().any(|capability| capability == name), "no {name}: {agent:#}");
     }
-    testbed
-        .rest()
-        .create_version("edge", &pipeline("documented"))
-        .await;
+    testbed.rest().create_version("edge", &pipeline("documented")).await;
     testbed.rest().assign("edge").await;
-    testbed
-        .wait_applied(agent["instance_uid"].as_str().unwrap(), TIMEOUT)
-        .await;
+    testbed.wait_applied(agent["instance_uid"].as_str().unwrap(), TIMEOUT).await;
 }
 
 async fn check_collector_connects(extension: &str, transport: Transport) {
     let testbed = Testbed::new(&[]).await;
     let dir = testbed.client_dir("agent");
     let write = |name: &str, text: &str| std::fs::write(Path::new(&dir).join(name), text).unwrap();
-    write(
-        "extension.yaml",
-        &replace_all(extension, &[("127.0.0.1:4320", &testbed.server.opamp)]),
-    );
+    write("extension.yaml", &replace_all(extension, &[("127.0.0.1:4320", &testbed.server.opamp)]));
     write("pipelines.yaml", PIPELINES);
-    let _collector = Collector::run(
-        &dir,
-        &["--config", "extension.yaml", "--config", "pipelines.yaml"],
-    );
+    let _collector = Collector::run(&dir, &["--config", "extension.yaml", "--config", "pipelines.yaml"]);
     let agent = testbed.wait_connected(TIMEOUT).await;
     assert_eq!(agent["labels"]["env"], "prod", "{agent:#}");
     assert_eq!(agent["transport"], transport.name(), "{agent:#}");

@@ -14,10 +14,7 @@ async fn start(testbed: &Testbed, transport: Transport) -> (Collector, String) {
     let dir = testbed.client_dir("agent");
     let collector = Collector::start(&dir, &testbed.server.opamp, transport);
     let agent = testbed.wait_connected(TIMEOUT).await;
-    (
-        collector,
-        agent["instance_uid"].as_str().unwrap().to_owned(),
-    )
+    (collector, agent["instance_uid"].as_str().unwrap().to_owned())
 }
 
 async fn check_read_only_agent(transport: Transport) {
@@ -29,10 +26,7 @@ async fn check_read_only_agent(transport: Transport) {
     assert_components(&testbed, &uid).await;
     assert_health_tree(&testbed, &uid).await;
     let effective = testbed.wait_effective(&uid, "receivers").await;
-    assert!(
-        effective.contains("interop.api_key: \"[REDACTED]\""),
-        "{effective}"
-    );
+    assert!(effective.contains("interop.api_key: \"[REDACTED]\""), "{effective}");
     assert!(!effective.contains(EXTENSION_SECRET), "{effective}");
 
     let rest = testbed.rest();
@@ -44,9 +38,7 @@ async fn check_read_only_agent(transport: Transport) {
     assert_eq!(agent["config"]["drifted"], false, "{agent:#}");
     for action in ["restart", "push_config"] {
         let body = json!({"action": {action: {}}, "target": {"agent": uid}});
-        rest.post("/dispatches", &body)
-            .await
-            .assert_problem(409, "lacks_capability");
+        rest.post("/dispatches", &body).await.assert_problem(409, "lacks_capability");
     }
 }
 
@@ -60,10 +52,7 @@ async fn a_collector_with_the_extension_is_visible_but_accepts_no_instructions_o
     check_read_only_agent(Transport::Http).await;
 }
 
-async fn check_server_restart(
-    transport: Transport,
-    stop_server: impl AsyncFn(Server) -> StoppedServer,
-) {
+async fn check_server_restart(transport: Transport, stop_server: impl AsyncFn(Server) -> StoppedServer) {
     let mut testbed = Testbed::new(&[]).await;
     let (_collector, uid) = start(&testbed, transport).await;
     assert_health_tree(&testbed, &uid).await;
@@ -101,9 +90,7 @@ async fn the_extension_reconnects_after_the_server_was_killed_over_http() {
 
 async fn wait_for_state(testbed: &Testbed, uid: &str, state: &str) -> Value {
     let what = format!("the agent is {state}");
-    testbed
-        .wait_for_agent(uid, &what, TIMEOUT, |agent| agent["state"] == state)
-        .await
+    testbed.wait_for_agent(uid, &what, TIMEOUT, |agent| agent["state"] == state).await
 }
 
 #[tokio::test]
@@ -119,9 +106,7 @@ async fn the_extension_sends_a_disconnect_message() {
     let connected = until("another agent is connected", TIMEOUT, async || {
         let mut agents = testbed.rest().agents().await;
         agents.retain(|agent| agent["state"] == "connected");
-        (agents.len() == 1)
-            .then_some(agents)
-            .ok_or_else(String::new)
+        (agents.len() == 1).then_some(agents).ok_or_else(String::new)
     })
     .await;
     assert_ne!(connected[0]["instance_uid"], uid);

@@ -32,19 +32,13 @@ fn owner(view: &Value) -> u64 {
 fn wait_until_managed(cluster: &Cluster, slot: u64, uid: &str, excluded: u64, hash: &str) -> Value {
     let mut found = Value::Null;
     let path = format!("/agents/{uid}");
-    cluster.until_within(
-        POLL_TIMEOUT,
-        slot,
-        &path,
-        "the agent runs the desired configuration",
-        |view| {
-            let config = &view["config"];
-            let runs_config = config["reported_hash"] == hash && config["status"] == "applied";
-            let is_served = view["state"] == "connected" && view["owner_node"] != excluded;
-            found = view.clone();
-            (runs_config && is_served && view["health"]["healthy"] == true).then_some(())
-        },
-    );
+    cluster.until_within(POLL_TIMEOUT, slot, &path, "the agent runs the desired configuration", |view| {
+        let config = &view["config"];
+        let runs_config = config["reported_hash"] == hash && config["status"] == "applied";
+        let is_served = view["state"] == "connected" && view["owner_node"] != excluded;
+        found = view.clone();
+        (runs_config && is_served && view["health"]["healthy"] == true).then_some(())
+    });
     assert_eq!(found["config"]["drifted"], false, "{found:#}");
     found
 }
@@ -69,9 +63,8 @@ fn check_restart_survives_leader_loss(cluster: &mut Cluster, uid: &str, owner: u
     let leader = cluster.other_node(owner);
     if cluster.leader(owner) != leader {
         cluster.run(owner, &["cluster", "transfer-leader", &leader.to_string()]);
-        cluster.until(owner, "/cluster", "leadership is transferred", |view| {
-            (view["leader_id"] == leader).then_some(())
-        });
+        cluster
+            .until(owner, "/cluster", "leadership is transferred", |view| (view["leader_id"] == leader).then_some(()));
     }
     let body = json!({"action": {"restart": {}}, "target": {"agent": uid}});
     let (status, accepted) = cluster.post(receiver, "/dispatches", &body);
@@ -79,16 +72,10 @@ fn check_restart_survives_leader_loss(cluster: &mut Cluster, uid: &str, owner: u
     assert_eq!(status, 202, "{accepted:#}");
     let path = format!("/dispatches/{}", accepted["id"].as_str().unwrap());
     let mut done = Value::Null;
-    cluster.until_within(
-        POLL_TIMEOUT,
-        receiver,
-        &path,
-        "the restart is done",
-        |view| {
-            done = view.clone();
-            (view["state"] == "done").then_some(())
-        },
-    );
+    cluster.until_within(POLL_TIMEOUT, receiver, &path, "the restart is done", |view| {
+        done = view.clone();
+        (view["state"] == "done").then_some(())
+    });
     assert_eq!(done["counts"]["succeeded"], 1, "{done:#}");
 }
 

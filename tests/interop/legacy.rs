@@ -33,14 +33,7 @@ fn first_message() -> Vec<u8> {
     let attribute = [field(1, b"service.name"), value].concat();
     let description = field(3, &field(1, &attribute));
     let uid = field(1, ULID.as_bytes());
-    [
-        uid,
-        vec![0x10, 1],
-        description,
-        vec![0x20, 7],
-        field(5, &[]),
-    ]
-    .concat()
+    [uid, vec![0x10, 1], description, vec![0x20, 7], field(5, &[])].concat()
 }
 
 /// Returns the second message, which is sent regardless of the reply: UID, sequence number 2, capabilities, and a
@@ -50,11 +43,7 @@ fn second_message() -> Vec<u8> {
     [uid, vec![0x10, 2, 0x20, 7], field(5, &[0x08, 1])].concat()
 }
 
-async fn exchange(
-    testbed: &Testbed,
-    request: &[u8],
-    is_complete: impl Fn(&[u8]) -> bool,
-) -> Vec<u8> {
+async fn exchange(testbed: &Testbed, request: &[u8], is_complete: impl Fn(&[u8]) -> bool) -> Vec<u8> {
     let mut stream = TcpStream::connect(&testbed.server.opamp).await.unwrap();
     stream.write_all(request).await.unwrap();
     read(&mut stream, is_complete).await
@@ -89,10 +78,7 @@ fn assert_refused(message: &[u8]) {
 }
 
 async fn start_healthy_agent(testbed: &Testbed) -> (Agent, String) {
-    testbed
-        .rest()
-        .create_version("edge", &pipeline("first"))
-        .await;
+    testbed.rest().create_version("edge", &pipeline("first")).await;
     testbed.rest().assign("edge").await;
     let dir = testbed.client_dir("agent");
     let transport = Transport::WebSocket;
@@ -107,17 +93,12 @@ async fn assert_agent_unaffected(testbed: &Testbed, refusals: f64, mut agent: Ag
     until("the rejections are counted", TIMEOUT, async || {
         let rejected = testbed.rest().metric("ampora_opamp_frames_rejected_total");
         let rejected = rejected.await;
-        let malformed = rejected
-            .iter()
-            .any(|(labels, count)| labels.contains("\"malformed\"") && *count == refusals);
+        let malformed = rejected.iter().any(|(labels, count)| labels.contains("\"malformed\"") && *count == refusals);
         malformed.then_some(()).ok_or(format!("{rejected:?}"))
     })
     .await;
     assert_eq!(testbed.rest().agents().await.len(), 1);
-    testbed
-        .rest()
-        .create_version("edge", &pipeline("second"))
-        .await;
+    testbed.rest().create_version("edge", &pipeline("second")).await;
     testbed.rest().assign("edge").await;
     agent.wait_applied(testbed, uid, "second").await;
     assert_eq!(agent.connects(), 1);
@@ -159,15 +140,11 @@ async fn a_legacy_client_is_rejected_over_websocket() {
     let testbed = Testbed::new(&[]).await;
     let (agent, uid) = start_healthy_agent(&testbed).await;
     let mut stream = TcpStream::connect(&testbed.server.opamp).await.unwrap();
-    let upgrade_request =
-        b"GET /v1/opamp HTTP/1.1\r\nhost: ampora\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
+    let upgrade_request = b"GET /v1/opamp HTTP/1.1\r\nhost: ampora\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
         sec-websocket-version: 13\r\nsec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
     stream.write_all(upgrade_request).await.unwrap();
     let upgrade_response = read(&mut stream, has_complete_head).await;
-    assert!(
-        upgrade_response.starts_with(b"HTTP/1.1 101"),
-        "{upgrade_response:?}"
-    );
+    assert!(upgrade_response.starts_with(b"HTTP/1.1 101"), "{upgrade_response:?}");
 
     for body in [first_message(), second_message()] {
         // a binary WebSocket message whose mask is zero
@@ -175,8 +152,7 @@ async fn a_legacy_client_is_rejected_over_websocket() {
         assert!(length < 126);
         let frame = [&[0x82, 0x80 | length, 0, 0, 0, 0], body.as_slice()].concat();
         stream.write_all(&frame).await.unwrap();
-        let is_complete =
-            |response: &[u8]| response.len() > 2 && response.len() >= 2 + usize::from(response[1]);
+        let is_complete = |response: &[u8]| response.len() > 2 && response.len() >= 2 + usize::from(response[1]);
         let response = read(&mut stream, is_complete).await;
         assert_eq!(response[0], 0x82, "{response:?}");
         assert_eq!(response[2], 0, "no header: {response:?}");

@@ -81,11 +81,7 @@ async fn check_configuration(library: Library, transport: Transport) {
         })
         .await;
     }
-    assert_eq!(
-        agent.offers(),
-        3,
-        "a failed configuration was offered again"
-    );
+    assert_eq!(agent.offers(), 3, "a failed configuration was offered again");
     assign(&testbed, &pipeline("healed")).await;
     agent.wait_applied(&testbed, &uid, "healed").await;
     assert_eq!(agent.offers(), 4);
@@ -129,11 +125,7 @@ async fn check_server_restart(
         assert_eq!(after[field], before[field], "{field}");
     }
     agent.wait_applied(&testbed, &uid, "first").await;
-    assert_eq!(
-        agent.offers(),
-        offers,
-        "the current configuration was offered again"
-    );
+    assert_eq!(agent.offers(), offers, "the current configuration was offered again");
 
     assign(&testbed, &pipeline("second")).await;
     agent.wait_applied(&testbed, &uid, "second").await;
@@ -288,8 +280,7 @@ async fn agents_above_the_limit_are_accepted_when_another_agent_has_left() {
         (Library::Java, Transport::Http),
     ] {
         let dir = testbed.client_dir(&format!("{}-{}", library.name(), transport.name()));
-        let agent =
-            Agent::start_with_short_interval(&dir, &testbed.server.opamp, library, transport);
+        let agent = Agent::start_with_short_interval(&dir, &testbed.server.opamp, library, transport);
         until("the agent is rejected", TIMEOUT, async || {
             let refusals = agent.refusals();
             (refusals > 0).then_some(()).ok_or_else(String::new)
@@ -308,9 +299,7 @@ async fn agents_above_the_limit_are_accepted_when_another_agent_has_left() {
     for (agent, uid) in &rejected_agents {
         until("the agent is listed", ADMISSION_TIMEOUT, async || {
             let agents = testbed.rest().agents().await;
-            let is_listed = agents
-                .iter()
-                .any(|record| record["instance_uid"] == uid.as_str());
+            let is_listed = agents.iter().any(|record| record["instance_uid"] == uid.as_str());
             is_listed.then_some(()).ok_or(format!("{agents:#?}"))
         })
         .await;

@@ -46,12 +46,7 @@ impl Library {
                 "ReportsRemoteConfig",
                 "ReportsHeartbeat",
             ],
-            Self::Node => &[
-                "ReportsStatus",
-                "AcceptsRemoteConfig",
-                "ReportsRemoteConfig",
-                "ReportsHeartbeat",
-            ],
+            Self::Node => &["ReportsStatus", "AcceptsRemoteConfig", "ReportsRemoteConfig", "ReportsHeartbeat"],
             Self::Python => &[
                 "ReportsStatus",
                 "AcceptsRemoteConfig",
@@ -60,11 +55,7 @@ impl Library {
                 "ReportsHeartbeat",
             ],
             // the library does not set `ReportsStatus`
-            Self::Java => &[
-                "AcceptsRemoteConfig",
-                "ReportsEffectiveConfig",
-                "ReportsRemoteConfig",
-            ],
+            Self::Java => &["AcceptsRemoteConfig", "ReportsEffectiveConfig", "ReportsRemoteConfig"],
         }
     }
 }
@@ -84,12 +75,7 @@ impl Agent {
     }
 
     /// Starts an agent that sends a message every few seconds, regardless of its library.
-    pub(crate) fn start_with_short_interval(
-        dir: &Path,
-        opamp: &str,
-        library: Library,
-        transport: Transport,
-    ) -> Self {
+    pub(crate) fn start_with_short_interval(dir: &Path, opamp: &str, library: Library, transport: Transport) -> Self {
         let extra_args: &[&str] = match library {
             Library::Java => &["restless"],
             Library::Go025 | Library::Go023 | Library::Node | Library::Python => &[],
@@ -97,13 +83,7 @@ impl Agent {
         Self::with(dir, opamp, library, transport, extra_args)
     }
 
-    fn with(
-        dir: &Path,
-        opamp: &str,
-        library: Library,
-        transport: Transport,
-        extra_args: &[&str],
-    ) -> Self {
+    fn with(dir: &Path, opamp: &str, library: Library, transport: Transport, extra_args: &[&str]) -> Self {
         let scheme = match transport {
             Transport::WebSocket => "ws",
             Transport::Http => "http",
@@ -132,12 +112,7 @@ impl Agent {
     }
 
     fn from_process(process: Process, dir: &Path, library: Library, transport: Transport) -> Self {
-        Self {
-            process,
-            dir: dir.to_owned(),
-            library,
-            transport,
-        }
+        Self { process, dir: dir.to_owned(), library, transport }
     }
 
     /// Returns whether the agent sends messages only when its state changes.
@@ -194,10 +169,7 @@ impl Agent {
 
     fn count_lines_starting_with(&self, prefix: &str) -> usize {
         let printed = self.process.output();
-        printed
-            .lines()
-            .filter(|line| line.starts_with(prefix))
-            .count()
+        printed.lines().filter(|line| line.starts_with(prefix)).count()
     }
 
     /// Checks that the agent is running, has kept its instance UID and has received no error.
@@ -215,9 +187,7 @@ impl Agent {
         if self.is_silent() {
             until("the agent is connected", TIMEOUT, async || {
                 let connects = self.connects();
-                (connects > 0)
-                    .then_some(())
-                    .ok_or_else(|| self.process.output())
+                (connects > 0).then_some(()).ok_or_else(|| self.process.output())
             })
             .await;
             self.touch();
@@ -236,14 +206,7 @@ impl Agent {
                 && config["reported_hash"] == config["desired_hash"]
                 && config["drifted"] == false
         };
-        testbed
-            .wait_for_agent(
-                uid,
-                "the configuration is applied",
-                POLL_TIMEOUT,
-                is_applied,
-            )
-            .await
+        testbed.wait_for_agent(uid, "the configuration is applied", POLL_TIMEOUT, is_applied).await
     }
 
     /// Shuts the agent down.

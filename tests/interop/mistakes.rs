@@ -19,10 +19,7 @@ async fn the_error_names_the_opamp_extension_if_a_collector_bypasses_its_supervi
     let extension = format!(
         "extensions: {{opamp: {{server: {{ws: {{endpoint: \"ws://{opamp}/v1/opamp\", tls: {{insecure: true}}}}}}}}}}\n"
     );
-    testbed
-        .rest()
-        .create_version("edge", &(extension + &pipeline("direct")))
-        .await;
+    testbed.rest().create_version("edge", &(extension + &pipeline("direct"))).await;
     testbed.rest().assign("edge").await;
     wait_failed(&testbed, uid, "extension `opamp`").await;
 }
@@ -34,13 +31,9 @@ async fn a_port_in_use_is_reported_or_a_hint_points_to_the_log() {
     let port_holder = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = port_holder.local_addr().unwrap().port();
     let mut settings = Settings::new(&testbed.server.opamp, Transport::WebSocket);
-    for (name, agent) in [
-        ("without-snippet", &[][..]),
-        (
-            "with-snippet",
-            &["collector_crash_log_snippet_kib: 1024"][..],
-        ),
-    ] {
+    for (name, agent) in
+        [("without-snippet", &[][..]), ("with-snippet", &["collector_crash_log_snippet_kib: 1024"][..])]
+    {
         settings.agent = agent;
         let dir = testbed.client_dir(name);
         let supervisor = Supervisor::with(&dir, &settings);
@@ -51,9 +44,7 @@ async fn a_port_in_use_is_reported_or_a_hint_points_to_the_log() {
         testbed.rest().assign("edge").await;
         wait_failed(&testbed, &uid, "exited unexpectedly").await;
         let view = testbed
-            .wait_for_agent(&uid, "the agent is unhealthy", TIMEOUT, |agent| {
-                agent["health"]["healthy"] == false
-            })
+            .wait_for_agent(&uid, "the agent is unhealthy", TIMEOUT, |agent| agent["health"]["healthy"] == false)
             .await;
         let (health, config) = (&view["health"], &view["config"]);
         let text = |value: &serde_json::Value| value.as_str().unwrap().to_owned();
@@ -63,27 +54,17 @@ async fn a_port_in_use_is_reported_or_a_hint_points_to_the_log() {
             }
         } else {
             for hint in [text(&health["hint"]), text(&config["hint"])] {
-                assert!(
-                    hint.contains("agent.log") && !hint.contains("refused"),
-                    "{view:#}"
-                );
+                assert!(hint.contains("agent.log") && !hint.contains("refused"), "{view:#}");
             }
             let log = std::fs::read_to_string(dir.join("supervisor-store/agent.log")).unwrap();
             assert!(log.contains("address already in use"), "{log}");
         }
         supervisor.stop().await;
         testbed.wait_released(&uid).await;
-        testbed
-            .rest()
-            .delete(&format!("/agents/{uid}"))
-            .await
-            .expect_status(204);
+        testbed.rest().delete(&format!("/agents/{uid}")).await.expect_status(204);
         until("the agent is removed", TIMEOUT, async || {
             let agents = testbed.rest().agents().await;
-            agents
-                .is_empty()
-                .then_some(())
-                .ok_or_else(|| format!("{agents:#?}"))
+            agents.is_empty().then_some(()).ok_or_else(|| format!("{agents:#?}"))
         })
         .await;
     }

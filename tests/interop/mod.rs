@@ -7,10 +7,7 @@
 //! tests.
 
 #![expect(clippy::unwrap_used, reason = "a panic shows where a test failed")]
-#![expect(
-    clippy::print_stderr,
-    reason = "a failed test prints the location of its logs"
-)]
+#![expect(clippy::print_stderr, reason = "a failed test prints the location of its logs")]
 
 mod adoption;
 mod all_at_once;

@@ -23,11 +23,7 @@ impl Process {
     /// Starts a program in `dir`. Its output is appended to `NAME.log` there.
     pub(crate) fn start(name: &str, program: &Path, arguments: &[&str], dir: &Path) -> Self {
         let log = dir.join(format!("{name}.log"));
-        let out = File::options()
-            .create(true)
-            .append(true)
-            .open(&log)
-            .unwrap();
+        let out = File::options().create(true).append(true).open(&log).unwrap();
         // `env --default-signal` resets SIGINT. Processes that a script starts in the background ignore this signal,
         // and their children inherit that.
         let mut command = Command::new("setpriv");

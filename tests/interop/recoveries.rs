@@ -10,10 +10,7 @@ async fn start_configured(testbed: &Testbed, settings: &Settings) -> (Supervisor
     let supervisor = Supervisor::with(&testbed.client_dir("agent"), settings);
     let agent = testbed.wait_connected(TIMEOUT).await;
     let uid = agent["instance_uid"].as_str().unwrap().to_owned();
-    testbed
-        .rest()
-        .create_version("edge", &pipeline("first"))
-        .await;
+    testbed.rest().create_version("edge", &pipeline("first")).await;
     testbed.rest().assign("edge").await;
     testbed.wait_applied(&uid, POLL_TIMEOUT).await;
     (supervisor, uid)
@@ -40,28 +37,13 @@ async fn a_supervisor_that_reverts_a_version_itself_is_not_offered_it_again() {
             && config["reported_hash"] != config["desired_hash"]
             && agent["health"]["healthy"] == true
     };
-    let agent = testbed
-        .wait_for_agent(
-            &uid,
-            "the agent has reverted the version",
-            POLL_TIMEOUT,
-            has_reverted,
-        )
-        .await;
+    let agent = testbed.wait_for_agent(&uid, "the agent has reverted the version", POLL_TIMEOUT, has_reverted).await;
     let error = agent["config"]["error"].as_str().unwrap();
     assert!(error.contains("exited unexpectedly"), "{agent:#}");
     testbed.wait_effective(&uid, "interop.marker: first").await;
     assert_eq!(supervisor.offers(), offers + 1);
-    let group = testbed
-        .rest()
-        .get("/groups/everyone")
-        .await
-        .expect_status(200);
-    assert_eq!(
-        (&group["confirmed"], &group["failed"]),
-        (&0.into(), &1.into()),
-        "{group:#}"
-    );
+    let group = testbed.rest().get("/groups/everyone").await.expect_status(200);
+    assert_eq!((&group["confirmed"], &group["failed"]), (&0.into(), &1.into()), "{group:#}");
 }
 
 /// Newer collectors report their original configuration file in addition to the effective configuration. Secrets must
@@ -91,12 +73,7 @@ service:
     testbed.wait_effective(uid, "reports_raw_config").await;
     let path = format!("/agents/{uid}/effective-config");
     let view = testbed.rest().get(&path).await.expect_status(200);
-    let names: Vec<_> = view["files"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|file| &file["name"])
-        .collect();
+    let names: Vec<_> = view["files"].as_array().unwrap().iter().map(|file| &file["name"]).collect();
     assert_eq!(names, ["", "raw"], "{view:#}");
     assert!(!view.to_string().contains("swordfish"), "{view:#}");
 }
@@ -126,9 +103,7 @@ mod nightly {
         let path = format!("/rollouts/{}", started["id"].as_str().unwrap());
         crate::interop::wait::until("the rollback", POLL_TIMEOUT, async || {
             let rollout = rest.get(&path).await.expect_status(200);
-            (rollout["state"] == "rolled_back")
-                .then_some(())
-                .ok_or(rollout.to_string())
+            (rollout["state"] == "rolled_back").then_some(()).ok_or(rollout.to_string())
         })
         .await;
         testbed

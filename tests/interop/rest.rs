@@ -28,21 +28,12 @@ impl ApiResponse {
 
     /// Like [`Self::expect_status`], but returns an error for any other status, so that the caller can retry.
     pub(crate) fn try_status(self, status: u16) -> Result<Value, String> {
-        if self.status == status {
-            Ok(self.body)
-        } else {
-            Err(format!("{} {:#}", self.status, self.body))
-        }
+        if self.status == status { Ok(self.body) } else { Err(format!("{} {:#}", self.status, self.body)) }
     }
 
     /// Checks the status and the code of an error.
     pub(crate) fn assert_problem(self, status: u16, code: &str) {
-        assert_eq!(
-            (self.status, self.body["code"].as_str()),
-            (status, Some(code)),
-            "{:#}",
-            self.body
-        );
+        assert_eq!((self.status, self.body["code"].as_str()), (status, Some(code)), "{:#}", self.body);
     }
 }
 
@@ -66,21 +57,11 @@ impl Rest {
     }
 
     pub(crate) async fn put(&self, path: &str, body: &Value) -> ApiResponse {
-        self.send(
-            Method::PUT,
-            path,
-            Some(("application/json", body.to_string())),
-        )
-        .await
+        self.send(Method::PUT, path, Some(("application/json", body.to_string()))).await
     }
 
     pub(crate) async fn post(&self, path: &str, body: &Value) -> ApiResponse {
-        self.send(
-            Method::POST,
-            path,
-            Some(("application/json", body.to_string())),
-        )
-        .await
+        self.send(Method::POST, path, Some(("application/json", body.to_string()))).await
     }
 
     pub(crate) async fn delete(&self, path: &str) -> ApiResponse {
@@ -91,16 +72,14 @@ impl Rest {
     pub(crate) async fn create_version(&self, name: &str, yaml: &str) -> u64 {
         let path = format!("/configurations/{name}/versions");
         let body = Some(("text/yaml", yaml.to_owned()));
-        let response = self
-            .send(Method::POST, &path, body)
-            .await
-            .expect_status(201);
+        let response = self.send(Method::POST, &path, body).await.expect_status(201);
         response["version"].as_u64().unwrap()
     }
 
     /// Assigns the newest version of a configuration to all agents.
     pub(crate) async fn assign(&self, name: &str) -> Value {
-        let group = json!({"selector": "*", "configuration": {"name": name}, "pace": "all-at-once", "allow_missing": true});
+        let group =
+            json!({"selector": "*", "configuration": {"name": name}, "pace": "all-at-once", "allow_missing": true});
         let response = self.put("/groups/everyone", &group).await;
         assert!(matches!(response.status, 200 | 201), "{:#}", response.body);
         response.body
@@ -133,19 +112,14 @@ impl Rest {
         let counts = self.metric("ampora_opamp_frames_rejected_total").await;
         let overload = |labels: &str| labels.contains("\"overload\"");
         let sum = |is_overload: bool| {
-            let matching = counts
-                .iter()
-                .filter(|(labels, _)| overload(labels) == is_overload);
+            let matching = counts.iter().filter(|(labels, _)| overload(labels) == is_overload);
             matching.map(|(_, count)| count).sum()
         };
         (sum(false), sum(true))
     }
 
     async fn send(&self, method: Method, path: &str, body: Option<(&str, String)>) -> ApiResponse {
-        let mut request = self
-            .http
-            .request(method, format!("{}{path}", self.base))
-            .bearer_auth(&self.token);
+        let mut request = self.http.request(method, format!("{}{path}", self.base)).bearer_auth(&self.token);
         if let Some((content_type, body)) = body {
             request = request.header("content-type", content_type).body(body);
         }

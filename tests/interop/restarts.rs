@@ -29,10 +29,7 @@ fn stable_fields_after_restart(agent: &Value) -> Value {
 }
 
 /// Stops the server with `stop_server` and starts it again on the same port.
-async fn check_server_restart(
-    transport: Transport,
-    stop_server: impl AsyncFn(Server) -> StoppedServer,
-) {
+async fn check_server_restart(transport: Transport, stop_server: impl AsyncFn(Server) -> StoppedServer) {
     let mut testbed = Testbed::new(&[]).await;
     let (supervisor, uid) = start_configured(&testbed, transport).await;
     let before = testbed.rest().agent(&uid).await;
@@ -50,15 +47,9 @@ async fn check_server_restart(
     assert!(after["fence"].as_u64() > before["fence"].as_u64());
     let after = testbed.wait_applied(&uid, TIMEOUT).await;
     assert_eq!(stable_fields(&after), stable_fields(&before));
-    assert_eq!(
-        (supervisor.collector(), supervisor.offers()),
-        (collector, offers)
-    );
+    assert_eq!((supervisor.collector(), supervisor.offers()), (collector, offers));
 
-    testbed
-        .rest()
-        .create_version("edge", &pipeline("second"))
-        .await;
+    testbed.rest().create_version("edge", &pipeline("second")).await;
     testbed.rest().assign("edge").await;
     testbed.wait_effective(&uid, "interop.marker: second").await;
     testbed.wait_applied(&uid, POLL_TIMEOUT).await;
@@ -94,10 +85,7 @@ async fn a_supervisor_disconnects_and_reconnects() {
     let disconnected = testbed.wait_released(&uid).await;
     assert_eq!(disconnected["group"], "everyone", "{disconnected:#}");
 
-    testbed
-        .rest()
-        .create_version("edge", &pipeline("second"))
-        .await;
+    testbed.rest().create_version("edge", &pipeline("second")).await;
     testbed.rest().assign("edge").await;
     let offline = testbed.rest().agent(&uid).await;
     assert_eq!(offline["config"]["why"], "offline", "{offline:#}");
@@ -119,17 +107,10 @@ async fn a_supervisor_that_kept_its_configuration_receives_no_offer() {
     let (supervisor, uid) = start_configured(&testbed, Transport::WebSocket).await;
     let before = testbed.rest().agent(&uid).await;
     let dir = supervisor.stop().await;
-    testbed
-        .wait_for_agent(&uid, "the agent is disconnected", TIMEOUT, |agent| {
-            agent["state"] == "disconnected"
-        })
-        .await;
+    testbed.wait_for_agent(&uid, "the agent is disconnected", TIMEOUT, |agent| agent["state"] == "disconnected").await;
     let supervisor = Supervisor::restart(&dir);
     testbed.wait_connected(TIMEOUT).await;
     let after = testbed.wait_applied(&uid, TIMEOUT).await;
-    assert_eq!(
-        stable_fields_after_restart(&after),
-        stable_fields_after_restart(&before)
-    );
+    assert_eq!(stable_fields_after_restart(&after), stable_fields_after_restart(&before));
     assert_eq!(supervisor.offers(), 1);
 }

@@ -21,32 +21,20 @@ const AGENTS: &str = "5";
 /// Creates objects of every kind, so that requests refer to existing objects.
 async fn create_fixtures(testbed: &Testbed) -> Process {
     for marker in ["first", "second"] {
-        testbed
-            .rest()
-            .create_version("edge", &pipeline(marker))
-            .await;
+        testbed.rest().create_version("edge", &pipeline(marker)).await;
     }
     testbed.rest().assign("edge").await;
     let url = format!("ws://{}/v1/opamp", testbed.server.opamp);
     let arguments = ["simulate", "agents", "--opamp-url", &url, "--count", AGENTS];
     let program = std::path::Path::new(env!("CARGO_BIN_EXE_ampora"));
-    let agents = Process::start(
-        "simulate",
-        program,
-        &arguments,
-        &testbed.client_dir("agents"),
-    );
+    let agents = Process::start("simulate", program, &arguments, &testbed.client_dir("agents"));
     until("the agents are connected", TIMEOUT, async || {
         let found = testbed.rest().agents().await.len().to_string();
         if found == AGENTS { Ok(()) } else { Err(found) }
     })
     .await;
     let restart = json!({"action": {"restart": {}}, "target": {"selector": "*"}});
-    testbed
-        .rest()
-        .post("/dispatches", &restart)
-        .await
-        .expect_status(202);
+    testbed.rest().post("/dispatches", &restart).await.expect_status(202);
     agents
 }
 
@@ -64,10 +52,7 @@ async fn every_response_conforms_to_the_document() {
     assert!(ended.success(), "{printed}");
     // all phases were run, and the token is still valid
     for phase in ["Examples", "Coverage", "Fuzzing", "Stateful"] {
-        assert!(
-            printed.contains(&format!("✅ {phase}")),
-            "{phase}: {printed}"
-        );
+        assert!(printed.contains(&format!("✅ {phase}")), "{phase}: {printed}");
     }
     testbed.rest().get("/cluster").await.expect_status(200);
 }

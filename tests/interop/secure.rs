@@ -25,10 +25,7 @@ impl TlsFiles {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().unwrap();
         let pem = params.self_signed(&key).unwrap().pem();
-        let files = Self {
-            dir: TempDir::new().unwrap(),
-            authority: Issuer::new(params, key),
-        };
+        let files = Self { dir: TempDir::new().unwrap(), authority: Issuer::new(params, key) };
         fs::write(files.path("ca.pem"), pem).unwrap();
         files.sign();
         files
@@ -65,19 +62,14 @@ impl TlsFiles {
                 labels.contains("\"opamp\"") && labels.contains("\"reloaded\"") && *count > 0.0
             };
             let is_reloaded = counts.iter().any(reloaded);
-            is_reloaded
-                .then_some(())
-                .ok_or_else(|| format!("{counts:?}"))
+            is_reloaded.then_some(()).ok_or_else(|| format!("{counts:?}"))
         })
         .await;
     }
 }
 
 async fn assign(testbed: &Testbed, marker: &str) {
-    testbed
-        .rest()
-        .create_version("edge", &pipeline(marker))
-        .await;
+    testbed.rest().create_version("edge", &pipeline(marker)).await;
     testbed.rest().assign("edge").await;
 }
 
@@ -112,12 +104,7 @@ async fn check_go_agent(transport: Transport) {
     let files = TlsFiles::new();
     let testbed = files.testbed().await;
     let dir = testbed.client_dir("agent");
-    let mut agent = Agent::secure(
-        &dir,
-        &testbed.server.opamp,
-        transport,
-        Path::new(&files.path("ca.pem")),
-    );
+    let mut agent = Agent::secure(&dir, &testbed.server.opamp, transport, Path::new(&files.path("ca.pem")));
     let uid = agent.uid().await;
     agent.wait_listed(&testbed).await;
     for marker in ["first", "second"] {
@@ -149,14 +136,8 @@ async fn a_failed_tls_handshake_is_logged_with_the_reason() {
     let (transport, authority) = (Transport::WebSocket, other_files.path("ca.pem"));
     let opamp = &secure.server.opamp;
     let _without_tls = Supervisor::start(&secure.client_dir("without"), opamp, transport);
-    let _wrong_authority =
-        Supervisor::secure(&secure.client_dir("stranger"), opamp, transport, &authority);
-    let _unexpected_tls = Supervisor::secure(
-        &plain.client_dir("with"),
-        &plain.server.opamp,
-        transport,
-        &authority,
-    );
+    let _wrong_authority = Supervisor::secure(&secure.client_dir("stranger"), opamp, transport, &authority);
+    let _unexpected_tls = Supervisor::secure(&plain.client_dir("with"), &plain.server.opamp, transport, &authority);
     for (testbed, reason) in [
         (&secure, "it does not use TLS"),
         (&secure, "it may not trust the authority"),

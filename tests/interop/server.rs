@@ -48,13 +48,10 @@ impl Server {
         let node_info = until("the server is ready", TIMEOUT, async || {
             process.borrow_mut().assert_running();
             let text = fs::read_to_string(dir.join("data/node.json")).unwrap_or_default();
-            let node_info: Value =
-                serde_json::from_str(&text).map_err(|error| error.to_string())?;
+            let node_info: Value = serde_json::from_str(&text).map_err(|error| error.to_string())?;
             // a killed node leaves its `node.json` behind, so check the process ID
             let pid = process.borrow().id();
-            (node_info["pid"].as_u64() == Some(pid.into()))
-                .then_some(node_info)
-                .ok_or(text)
+            (node_info["pid"].as_u64() == Some(pid.into())).then_some(node_info).ok_or(text)
         })
         .await;
         let token = fs::read_to_string(dir.join("data/admin.token")).unwrap();
@@ -71,9 +68,7 @@ impl Server {
     /// Returns the log messages about rejected agents.
     pub(crate) fn refusals(&self) -> Vec<String> {
         let log = self.process.output();
-        let lines = log
-            .lines()
-            .filter(|line| line.contains("an agent was refused"));
+        let lines = log.lines().filter(|line| line.contains("an agent was refused"));
         lines.map(ToOwned::to_owned).collect()
     }
 
@@ -87,22 +82,14 @@ impl Server {
         self.process.signal(Signal::SIGTERM);
         let status = self.process.wait_for_exit().await;
         assert!(status.success(), "the server ended with {status}");
-        StoppedServer {
-            dir: self.dir,
-            settings: self.settings,
-            opamp: self.opamp,
-        }
+        StoppedServer { dir: self.dir, settings: self.settings, opamp: self.opamp }
     }
 
     /// Kills the node.
     pub(crate) async fn kill(self) -> StoppedServer {
         self.process.signal(Signal::SIGKILL);
         self.process.wait_for_exit().await;
-        StoppedServer {
-            dir: self.dir,
-            settings: self.settings,
-            opamp: self.opamp,
-        }
+        StoppedServer { dir: self.dir, settings: self.settings, opamp: self.opamp }
     }
 }
 

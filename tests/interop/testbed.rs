@@ -58,11 +58,7 @@ impl Testbed {
         until("one agent is connected", within, async || {
             let mut agents = self.rest().agents().await;
             match agents.pop() {
-                Some(agent)
-                    if agents.is_empty()
-                        && agent["state"] == "connected"
-                        && agent["agent_type"] != "" =>
-                {
+                Some(agent) if agents.is_empty() && agent["state"] == "connected" && agent["agent_type"] != "" => {
                     Ok(agent)
                 }
                 last => Err(format!("{last:#?} and {} others", agents.len())),
@@ -81,11 +77,7 @@ impl Testbed {
     ) -> Value {
         until(what, within, async || {
             let agent = self.rest().agent(uid).await;
-            if condition(&agent) {
-                Ok(agent)
-            } else {
-                Err(format!("{agent:#}"))
-            }
+            if condition(&agent) { Ok(agent) } else { Err(format!("{agent:#}")) }
         })
         .await
     }
@@ -120,19 +112,15 @@ impl Testbed {
     /// Waits until the effective configuration of an agent contains `text`, and returns it.
     pub(crate) async fn wait_effective(&self, uid: &str, text: &str) -> String {
         let path = format!("/agents/{uid}/effective-config");
-        let body = until(
-            "the effective configuration contains the text",
-            POLL_TIMEOUT,
-            async || {
-                let response = self.rest().get(&path).await;
-                let response = response.try_status(200)?;
-                assert_eq!(response["redacted"], true);
-                let files = response["files"].as_array().unwrap();
-                let bodies = files.iter().map(|file| file["body"].as_str().unwrap());
-                let body = join_attributes(&bodies.collect::<Vec<_>>().join("\n"));
-                body.contains(text).then_some(body.clone()).ok_or(body)
-            },
-        );
+        let body = until("the effective configuration contains the text", POLL_TIMEOUT, async || {
+            let response = self.rest().get(&path).await;
+            let response = response.try_status(200)?;
+            assert_eq!(response["redacted"], true);
+            let files = response["files"].as_array().unwrap();
+            let bodies = files.iter().map(|file| file["body"].as_str().unwrap());
+            let body = join_attributes(&bodies.collect::<Vec<_>>().join("\n"));
+            body.contains(text).then_some(body.clone()).ok_or(body)
+        });
         body.await
     }
 }

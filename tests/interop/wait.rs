@@ -15,11 +15,7 @@ pub(crate) const POLL_TIMEOUT: Duration = Duration::from_secs(105);
 ///
 /// # Panics
 /// Panics if there is no value within the time limit, and prints the last error.
-pub(crate) async fn until<T>(
-    what: &str,
-    within: Duration,
-    check: impl AsyncFn() -> Result<T, String>,
-) -> T {
+pub(crate) async fn until<T>(what: &str, within: Duration, check: impl AsyncFn() -> Result<T, String>) -> T {
     let mut last_error = String::new();
     let polling = async {
         loop {

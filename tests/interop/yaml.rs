@@ -15,11 +15,8 @@ use super::clients::build;
 const FILES: u64 = 600;
 /// Number of differences that are printed.
 const PRINTED_MAX: usize = 10;
-const SEEDS: [&str; 3] = [
-    include_str!("yaml/connectors.yaml"),
-    include_str!("yaml/gateway.yaml"),
-    include_str!("yaml/logs.yaml"),
-];
+const SEEDS: [&str; 3] =
+    [include_str!("yaml/connectors.yaml"), include_str!("yaml/gateway.yaml"), include_str!("yaml/logs.yaml")];
 /// Texts that are inserted into files.
 const FRAGMENTS: &[&str] = &[
     "\t",
@@ -93,9 +90,7 @@ const FRAGMENTS: &[&str] = &[
 #[test]
 fn the_yaml_check_agrees_with_the_parser_of_collectors() {
     let count = std::env::var("AMPORA_YAML_FILES");
-    let count = count.map_or(FILES, |count| {
-        count.parse().expect("AMPORA_YAML_FILES should be a number")
-    });
+    let count = count.map_or(FILES, |count| count.parse().expect("AMPORA_YAML_FILES should be a number"));
     let mut files: Vec<Vec<u8>> = SEEDS.iter().map(|seed| seed.as_bytes().to_vec()).collect();
     files.extend((0..count).map(mutated_seed));
     let verdicts = collector_verdicts(&files);
@@ -106,27 +101,13 @@ fn the_yaml_check_agrees_with_the_parser_of_collectors() {
         let outcome = verdict.split(' ').next().unwrap_or_default();
         *verdict_counts.entry(outcome).or_insert(0) += 1;
         if (outcome == "refused") != ours.is_err() && !is_tolerated(file, ours.as_ref().ok()) {
-            differences.push(format!(
-                "{at}: a collector says {verdict}, the check {ours:?}"
-            ));
+            differences.push(format!("{at}: a collector says {verdict}, the check {ours:?}"));
         }
     }
     assert_eq!(verdicts.len(), files.len());
-    assert!(
-        verdict_counts["read"] > count / 10 && verdict_counts["refused"] > count / 10,
-        "{verdict_counts:?}"
-    );
-    let examples = differences
-        .iter()
-        .take(PRINTED_MAX)
-        .cloned()
-        .collect::<Vec<_>>();
-    assert!(
-        differences.is_empty(),
-        "{} of {count} differ:\n{}",
-        differences.len(),
-        examples.join("\n")
-    );
+    assert!(verdict_counts["read"] > count / 10 && verdict_counts["refused"] > count / 10, "{verdict_counts:?}");
+    let examples = differences.iter().take(PRINTED_MAX).cloned().collect::<Vec<_>>();
+    assert!(differences.is_empty(), "{} of {count} differ:\n{}", differences.len(), examples.join("\n"));
 }
 
 /// Returns whether the parsers may disagree on a file, because it uses YAML features that real collector configurations
@@ -137,8 +118,7 @@ fn is_tolerated(file: &[u8], ours: Option<&YamlSummary>) -> bool {
     let has_tags = text.contains("!!binary") || text.contains("!!null") || text.contains("!!map");
     // After the first document, go-yaml scans only two tokens, while our parser continues to the next document.
     let has_more_documents = ours.is_some_and(|ours| ours.has_more_documents);
-    let marker =
-        |line: &str| line.starts_with("---") || line.starts_with("...") || line.starts_with('%');
+    let marker = |line: &str| line.starts_with("---") || line.starts_with("...") || line.starts_with('%');
     let has_marker = text.lines().skip(2).any(marker);
     // Our parser checks all characters in advance, while go-yaml never reads those after the first document.
     let has_control = text.contains(['\0', '\u{1}', '\u{7f}']);
@@ -148,9 +128,7 @@ fn is_tolerated(file: &[u8], ours: Option<&YamlSummary>) -> bool {
 /// Returns one of the seeds with one or two random changes.
 fn mutated_seed(number: u64) -> Vec<u8> {
     let mut random = StdRng::seed_from_u64(number);
-    let mut text = SEEDS[random.random_range(0..SEEDS.len())]
-        .as_bytes()
-        .to_vec();
+    let mut text = SEEDS[random.random_range(0..SEEDS.len())].as_bytes().to_vec();
     for _ in 0..random.random_range(1..=2) {
         let at = random.random_range(0..=text.len());
         let piece = FRAGMENTS[random.random_range(0..FRAGMENTS.len())].bytes();
@@ -183,11 +161,7 @@ fn mutated_seed(number: u64) -> Vec<u8> {
 
 fn collector_verdicts(files: &[Vec<u8>]) -> Vec<String> {
     let program = build("yaml-reader").join("yaml-reader");
-    let mut reader = Command::new(program)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut reader = Command::new(program).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     let mut input = reader.stdin.take().unwrap();
     let mut framed = Vec::new();
     for file in files {

@@ -46,10 +46,7 @@ impl Authority {
         params.not_after = date_time_ymd(expiry_year, 1, 1);
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
-        CertifiedPem {
-            certificate: certificate.pem(),
-            key: key.serialize_pem(),
-        }
+        CertifiedPem { certificate: certificate.pem(), key: key.serialize_pem() }
     }
 }
 
@@ -62,21 +59,13 @@ pub(crate) struct Home {
 /// Returns the TLS settings of a listener whose files are in the home directory.
 pub(crate) fn tls_args(listener: &str) -> [String; 4] {
     let set = |key| format!("{listener}.tls.{key}_file={key}.pem");
-    [
-        "--set".to_owned(),
-        set("cert"),
-        "--set".to_owned(),
-        set("key"),
-    ]
+    ["--set".to_owned(), set("cert"), "--set".to_owned(), set("key")]
 }
 
 impl Home {
     /// Creates a directory with a valid certificate.
     pub(crate) fn new() -> Self {
-        let home = Self {
-            dir: tempfile::tempdir().unwrap(),
-            authority: Authority::new(),
-        };
+        let home = Self { dir: tempfile::tempdir().unwrap(), authority: Authority::new() };
         home.put(&home.authority.sign(2040));
         home.write("ca.pem", &home.authority.pem);
         home
@@ -102,15 +91,8 @@ impl Home {
 
     /// Starts a node in this directory, with TLS enabled on the named `listeners`.
     pub(crate) fn start(&self, listeners: &[&str], extra_args: &[&str]) -> crate::support::Node {
-        let tls: Vec<String> = listeners
-            .iter()
-            .flat_map(|listener| tls_args(listener))
-            .collect();
-        let args: Vec<&str> = tls
-            .iter()
-            .map(String::as_str)
-            .chain(extra_args.iter().copied())
-            .collect();
+        let tls: Vec<String> = listeners.iter().flat_map(|listener| tls_args(listener)).collect();
+        let args: Vec<&str> = tls.iter().map(String::as_str).chain(extra_args.iter().copied()).collect();
         crate::support::start_in(self.dir(), &args)
     }
 }

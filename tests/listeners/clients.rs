@@ -40,10 +40,7 @@ pub(crate) fn first_message(number: u8) -> Vec<u8> {
 }
 
 /// Returns an HTTP client that trusts one authority.
-pub(crate) fn http_client(
-    authority: &str,
-    customize: impl FnOnce(ClientBuilder) -> ClientBuilder,
-) -> Client {
+pub(crate) fn http_client(authority: &str, customize: impl FnOnce(ClientBuilder) -> ClientBuilder) -> Client {
     let authority = Certificate::from_pem(authority.as_bytes()).unwrap();
     let builder = Client::builder().no_proxy().tls_certs_only([authority]);
     customize(builder.timeout(TIMEOUT)).build().unwrap()
@@ -56,10 +53,8 @@ pub(crate) async fn poll(
     body: Vec<u8>,
     headers: &[(&str, &str)],
 ) -> reqwest::Result<Response> {
-    let mut request = client
-        .post(format!("{url}/v1/opamp"))
-        .header("content-type", "application/x-protobuf")
-        .body(body);
+    let mut request =
+        client.post(format!("{url}/v1/opamp")).header("content-type", "application/x-protobuf").body(body);
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
@@ -67,10 +62,7 @@ pub(crate) async fn poll(
 }
 
 /// Returns TLS settings that trust one authority.
-pub(crate) fn tls_config(
-    authority: &str,
-    versions: &[&'static SupportedProtocolVersion],
-) -> ClientConfig {
+pub(crate) fn tls_config(authority: &str, versions: &[&'static SupportedProtocolVersion]) -> ClientConfig {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut roots = RootCertStore::empty();
     let authority = CertificateDer::from_pem_slice(authority.as_bytes()).unwrap();
@@ -83,10 +75,7 @@ pub(crate) fn tls_config(
 }
 
 /// Opens a TLS connection. ALPN is only used if it is in the settings.
-pub(crate) async fn connect_tls(
-    endpoint: SocketAddr,
-    settings: ClientConfig,
-) -> std::io::Result<TlsStream<TcpStream>> {
+pub(crate) async fn connect_tls(endpoint: SocketAddr, settings: ClientConfig) -> std::io::Result<TlsStream<TcpStream>> {
     connect_tls_from([127, 0, 0, 1].into(), endpoint, "localhost", settings).await
 }
 
@@ -102,19 +91,12 @@ async fn connect_tls_from(
     let tcp = socket.connect(endpoint).await?;
     let name = ServerName::try_from(name.to_owned()).unwrap();
     let connecting = TlsConnector::from(Arc::new(settings)).connect(name, tcp);
-    timeout(TIMEOUT, connecting)
-        .await
-        .expect("the handshake should end in time")
+    timeout(TIMEOUT, connecting).await.expect("the handshake should end in time")
 }
 
 /// Returns the certificate that a listener presents, or `None` if the connection fails.
-pub(crate) async fn presented_certificate(
-    endpoint: SocketAddr,
-    authority: &str,
-) -> Option<Vec<u8>> {
-    let stream = connect_tls(endpoint, tls_config(authority, rustls::ALL_VERSIONS))
-        .await
-        .ok()?;
+pub(crate) async fn presented_certificate(endpoint: SocketAddr, authority: &str) -> Option<Vec<u8>> {
+    let stream = connect_tls(endpoint, tls_config(authority, rustls::ALL_VERSIONS)).await.ok()?;
     let (_, session) = stream.get_ref();
     Some(session.peer_certificates()?.first()?.to_vec())
 }
@@ -144,9 +126,7 @@ impl Socket {
         let frame = [vec![0], first_message(number)].concat();
         self.0.send(Message::binary(frame)).await.unwrap();
         loop {
-            let message = timeout(TIMEOUT, self.0.next())
-                .await
-                .expect("the server should respond");
+            let message = timeout(TIMEOUT, self.0.next()).await.expect("the server should respond");
             if let Message::Binary(bytes) = message.expect("the socket should be open").unwrap() {
                 return wire::ServerToAgent::decode(&bytes[1..]).unwrap();
             }

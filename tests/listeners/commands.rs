@@ -33,55 +33,34 @@ fn the_local_node_is_trusted_automatically_and_remote_nodes_need_a_ca_file() {
     let home = Home::new();
     let node = home.start(&["admin"], &[]);
     let local_args = ["agents", "list", "--data-dir", "data"];
-    assert!(
-        run(home.dir(), &local_args)
-            .unwrap()
-            .starts_with("no agents\n")
-    );
+    assert!(run(home.dir(), &local_args).unwrap().starts_with("no agents\n"));
     let status = run(home.dir(), &["status", "--data-dir", "data"]).unwrap();
     assert!(status.contains("status   ok\n"), "{status}");
 
     let other_dir = tempfile::tempdir().unwrap();
     let untrusted = run(other_dir.path(), &remote_args(&node, &[])).unwrap_err();
     assert!(
-        untrusted.contains("presents a certificate that is not trusted")
-            && untrusted.contains("--ca-file"),
+        untrusted.contains("presents a certificate that is not trusted") && untrusted.contains("--ca-file"),
         "{untrusted}"
     );
     let file = home.path("ca.pem").display().to_string();
     let trusted = remote_args(&node, &["--ca-file", &file]);
-    assert!(
-        run(other_dir.path(), &trusted)
-            .unwrap()
-            .starts_with("no agents\n")
-    );
+    assert!(run(other_dir.path(), &trusted).unwrap().starts_with("no agents\n"));
     let mut by_variable = ampora(other_dir.path());
-    by_variable
-        .args(remote_args(&node, &[]))
-        .env("AMPORA_CA_FILE", &file);
+    by_variable.args(remote_args(&node, &[])).env("AMPORA_CA_FILE", &file);
     assert!(by_variable.output().unwrap().status.success());
     std::fs::write(other_dir.path().join("other.pem"), Authority::new().pem).unwrap();
     let wrong = remote_args(&node, &["--ca-file", "other.pem"]);
-    assert!(
-        run(other_dir.path(), &wrong)
-            .unwrap_err()
-            .contains("not trusted")
-    );
+    assert!(run(other_dir.path(), &wrong).unwrap_err().contains("not trusted"));
     let missing = remote_args(&node, &["--ca-file", "none.pem"]);
     let printed = run(other_dir.path(), &missing).unwrap_err();
-    assert!(
-        printed.contains("cannot read none.pem: No such file"),
-        "{printed}"
-    );
+    assert!(printed.contains("cannot read none.pem: No such file"), "{printed}");
 
     // The node's certificate no longer matches the file. To the client, this looks the same as another process using
     // the port.
     home.write("cert.pem", &Authority::new().sign(2040).certificate);
     let changed = run(home.dir(), &local_args).unwrap_err();
-    assert!(
-        changed.contains("does not present the certificate in"),
-        "{changed}"
-    );
+    assert!(changed.contains("does not present the certificate in"), "{changed}");
 }
 
 #[test]
@@ -93,11 +72,7 @@ fn a_client_certificate_is_sent_if_the_server_requests_one() {
     let pair = home.authority.sign(2040);
     home.write("me.pem", &format!("{}{}", pair.certificate, pair.key));
     let args_with_cert = [&local_args[..], &["--client-cert", "me.pem"]].concat();
-    assert!(
-        run(home.dir(), &args_with_cert)
-            .unwrap()
-            .starts_with("no agents\n")
-    );
+    assert!(run(home.dir(), &args_with_cert).unwrap().starts_with("no agents\n"));
     drop(node);
 }
 

@@ -7,9 +7,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::certificates::Home;
-use super::clients::{
-    TIMEOUT, connect_tls, first_message, http_client, poll, send_raw, tls_config,
-};
+use super::clients::{TIMEOUT, connect_tls, first_message, http_client, poll, send_raw, tls_config};
 use crate::support::{Node, eventually, start};
 
 const TRUST_PROXIES: [&str; 8] = [
@@ -56,10 +54,7 @@ pub(crate) fn logged_client_address(node: &Node, id: &str) -> String {
     });
     let line: serde_json::Value = serde_json::from_str(&line).expect("the log line should be JSON");
     let address_field = line.get("client.address");
-    address_field
-        .and_then(|name| name.as_str())
-        .unwrap_or_default()
-        .to_owned()
+    address_field.and_then(|name| name.as_str()).unwrap_or_default().to_owned()
 }
 
 /// Waits until the log contains a message about this client of the agent listener.
@@ -68,9 +63,7 @@ pub(crate) fn wait_for_client_log(node: &Node, client: &str, expected_text: &str
         let log = node.log();
         let mut lines = log.lines().filter(|line| line.contains(expected_text));
         let address_field = format!("\"client.address\":\"{client}\"");
-        lines
-            .any(|line| line.contains(&address_field))
-            .then_some(())
+        lines.any(|line| line.contains(&address_field)).then_some(())
     });
 }
 
@@ -87,11 +80,7 @@ async fn the_address_of_an_operator_behind_a_trusted_proxy_is_logged() {
         // `X-Forwarded-For` is ignored, because the address in the PROXY header is not a trusted proxy
         ("id-both", PROXY_V1.to_vec(), forwarded, "192.0.2.7"),
     ] {
-        let response = send_raw(
-            endpoint,
-            &[proxy_header, request_with_id(id, extra_headers)].concat(),
-        )
-        .await;
+        let response = send_raw(endpoint, &[proxy_header, request_with_id(id, extra_headers)].concat()).await;
         assert!(response.starts_with("HTTP/1.1 401 "), "{response}");
         assert_eq!(logged_client_address(&node, id), client, "{id}");
     }
@@ -101,17 +90,12 @@ async fn the_address_of_an_operator_behind_a_trusted_proxy_is_logged() {
 async fn an_untrusted_client_cannot_set_another_address() {
     let node = start(&["--set", "admin.hosts=x"]);
     let endpoint = admin_addr(&node);
-    let response = send_raw(
-        endpoint,
-        &request_with_id("id-header", "x-forwarded-for: 192.0.2.8\r\n"),
-    )
-    .await;
+    let response = send_raw(endpoint, &request_with_id("id-header", "x-forwarded-for: 192.0.2.8\r\n")).await;
     assert!(response.starts_with("HTTP/1.1 401 "), "{response}");
     assert_eq!(logged_client_address(&node, "id-header"), "127.0.0.1");
     for endpoint in [endpoint, node.opamp_addr] {
         for header in [PROXY_V1.to_vec(), proxy_v2()] {
-            let response =
-                send_raw(endpoint, &[header, request_with_id("id-none", "")].concat()).await;
+            let response = send_raw(endpoint, &[header, request_with_id("id-none", "")].concat()).await;
             assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
         }
     }
@@ -130,10 +114,7 @@ async fn an_invalid_header_from_a_trusted_proxy_is_a_bad_request() {
             b"\r\n\r\n\0\r\nQUIT\n\x31\x11\0\x0c\0\0\0\0\0\0\0\0\0\0\0\0",
         ] {
             let response = send_raw(endpoint, header).await;
-            assert!(
-                response.starts_with("HTTP/1.1 400 ") && response.contains("PROXY header"),
-                "{response}"
-            );
+            assert!(response.starts_with("HTTP/1.1 400 ") && response.contains("PROXY header"), "{response}");
         }
     }
 }
@@ -150,13 +131,7 @@ async fn the_address_of_an_agent_behind_a_trusted_proxy_is_logged() {
     let response = poll(&client, &url, malformed.clone(), &forwarded).await;
     assert_eq!(response.unwrap().status(), 200);
     wait_for_client_log(&node, "192.0.2.9", "a poll is malformed");
-    assert_eq!(
-        poll(&client, &url, first_message(1), &[])
-            .await
-            .unwrap()
-            .status(),
-        200
-    );
+    assert_eq!(poll(&client, &url, first_message(1), &[]).await.unwrap().status(), 200);
 
     // the PROXY header precedes the TLS handshake
     let settings = || tls_config(&home.authority.pem, rustls::ALL_VERSIONS);
@@ -172,8 +147,5 @@ async fn the_address_of_an_agent_behind_a_trusted_proxy_is_logged() {
     tls.read_exact(&mut response).await.unwrap();
     assert_eq!(&response, b"HTTP/1.1 101");
     wait_for_client_log(&node, "2001:db8::7", "a socket opened");
-    assert!(
-        connect_tls(node.opamp_addr, settings()).await.is_ok(),
-        "the header is optional"
-    );
+    assert!(connect_tls(node.opamp_addr, settings()).await.is_ok(), "the header is optional");
 }

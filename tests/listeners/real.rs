@@ -42,11 +42,7 @@ fn admin_address(node: &Node) -> String {
 
 fn proxied_client(home: &Home, name: &str, port: u16) -> Client {
     let proxy_address = SocketAddr::from(([127, 0, 0, 1], port));
-    http_client(&home.authority.pem, |client| {
-        client
-            .local_address(IpAddr::from(CLIENT))
-            .resolve(name, proxy_address)
-    })
+    http_client(&home.authority.pem, |client| client.local_address(IpAddr::from(CLIENT)).resolve(name, proxy_address))
 }
 
 /// Checks that WebSocket connections and polls pass through the proxy, and that the client's address is logged.
@@ -54,9 +50,7 @@ fn proxied_client(home: &Home, name: &str, port: u16) -> Client {
 async fn check_agents_proxied(home: &Home, node: &Node, name: &str, port: u16) {
     let endpoint = SocketAddr::from(([127, 0, 0, 1], port));
     let settings = tls_config(&home.authority.pem, &[&TLS13]);
-    let mut socket = Socket::open_from(CLIENT.into(), endpoint, name, settings)
-        .await
-        .unwrap();
+    let mut socket = Socket::open_from(CLIENT.into(), endpoint, name, settings).await.unwrap();
     assert_eq!(socket.request(1).await.instance_uid, vec![1; 16]);
     wait_for_client_log(node, "127.0.0.9", "a socket opened");
 
@@ -64,13 +58,8 @@ async fn check_agents_proxied(home: &Home, node: &Node, name: &str, port: u16) {
     let url = format!("https://{name}:{port}");
     let forged = [("x-forwarded-for", "203.0.113.1")];
     for number in 2..6 {
-        let response = poll(&client, &url, first_message(number), &forged)
-            .await
-            .unwrap();
-        assert_eq!(
-            (response.status().as_u16(), response.version()),
-            (200, Version::HTTP_2)
-        );
+        let response = poll(&client, &url, first_message(number), &forged).await.unwrap();
+        assert_eq!((response.status().as_u16(), response.version()), (200, Version::HTTP_2));
     }
     let oversized = vec![0; 10_485_761];
     let refused = poll(&client, &url, oversized, &forged).await.unwrap();
@@ -91,43 +80,25 @@ async fn check_operators_proxied(home: &Home, node: &Node, name: &str, port: u16
         .header("x-request-id", "id-through")
         .header("x-forwarded-for", "203.0.113.1");
     let response = call.send().await.unwrap();
-    assert_eq!(
-        (response.status().as_u16(), response.version()),
-        (404, Version::HTTP_2)
-    );
+    assert_eq!((response.status().as_u16(), response.version()), (404, Version::HTTP_2));
     assert_eq!(logged_client_address(node, "id-through"), "127.0.0.9");
     let metrics = client.get(format!("https://{name}:{port}/metrics"));
-    assert_eq!(
-        metrics.send().await.unwrap().status(),
-        404,
-        "metrics are only available internally"
-    );
+    assert_eq!(metrics.send().await.unwrap().status(), 404, "metrics are only available internally");
 }
 
 /// Checks that the proxy passes on a single event without waiting for more.
 async fn check_events_proxied(home: &Home, node: &Node, name: &str, port: u16) {
     let client = proxied_client(home, name, port);
     let api = format!("https://{name}:{port}/api/v1");
-    let events = client
-        .get(format!("{api}/events?kinds=group.*"))
-        .bearer_auth(&node.token);
+    let events = client.get(format!("{api}/events?kinds=group.*")).bearer_auth(&node.token);
     let mut events = events.send().await.unwrap();
     assert_eq!(events.headers()["content-type"], "text/event-stream");
-    let put = client
-        .put(format!("{api}/groups/live"))
-        .bearer_auth(&node.token);
-    let put = put
-        .json(&serde_json::json!({"selector": "live"}))
-        .send()
-        .await;
+    let put = client.put(format!("{api}/groups/live")).bearer_auth(&node.token);
+    let put = put.json(&serde_json::json!({"selector": "live"})).send().await;
     put.unwrap().error_for_status().unwrap();
     let mut text = String::new();
     while !text.contains("event: group.changed\n") {
-        let chunk = events
-            .chunk()
-            .await
-            .unwrap()
-            .expect("the stream should stay open");
+        let chunk = events.chunk().await.unwrap().expect("the stream should stay open");
         text.push_str(&String::from_utf8_lossy(&chunk));
     }
 }
@@ -136,11 +107,7 @@ async fn check_events_proxied(home: &Home, node: &Node, name: &str, port: u16) {
 async fn nginx_forwards_agents_and_operators() {
     install();
     let home = Home::new();
-    home.put(
-        &home
-            .authority
-            .sign_for(&["agents.example.com", "ampora.example.com"]),
-    );
+    home.put(&home.authority.sign_for(&["agents.example.com", "ampora.example.com"]));
     let node = home.start(&[], &ARGS);
     let port = free_port();
     let path = |name: &str| home.path(name).display().to_string();
@@ -180,9 +147,7 @@ async fn nginx_forwards_agents_and_operators() {
 async fn haproxy_forwards_agents_and_operators() {
     install();
     let home = Home::new();
-    let pair = home
-        .authority
-        .sign_for(&["agents.example.com", "ampora.example.com"]);
+    let pair = home.authority.sign_for(&["agents.example.com", "ampora.example.com"]);
     home.put(&pair);
     home.write("both.pem", &format!("{}{}", pair.certificate, pair.key));
     let node = home.start(&["opamp"], &ARGS);
@@ -196,10 +161,7 @@ async fn haproxy_forwards_agents_and_operators() {
             ("bind :443", &format!("bind 127.0.0.1:{agents}")),
             ("bind :8443", &format!("bind 127.0.0.1:{operators}")),
             ("/etc/ampora/proxy/both.pem", &path("both.pem")),
-            (
-                "port 4321",
-                &format!("port {}", admin_address(&node).rsplit(':').next().unwrap()),
-            ),
+            ("port 4321", &format!("port {}", admin_address(&node).rsplit(':').next().unwrap())),
             ("127.0.0.1:4320", &node.opamp_addr.to_string()),
             ("127.0.0.1:4321", &admin_address(&node)),
         ],

@@ -20,21 +20,9 @@ fn invalid_certificates_are_reported_and_the_node_does_not_start() {
     let good = home.authority.sign(2040);
     let other = Authority::new().sign(2040);
     for (name, content, expected_text) in [
-        (
-            "key.pem",
-            other.key.as_str(),
-            "does not match `opamp.tls.key_file`",
-        ),
-        (
-            "key.pem",
-            "nonsense",
-            "`opamp.tls.key_file` (key.pem) holds no private key",
-        ),
-        (
-            "cert.pem",
-            "nonsense",
-            "`opamp.tls.cert_file` (cert.pem) holds no certificate",
-        ),
+        ("key.pem", other.key.as_str(), "does not match `opamp.tls.key_file`"),
+        ("key.pem", "nonsense", "`opamp.tls.key_file` (key.pem) holds no private key"),
+        ("cert.pem", "nonsense", "`opamp.tls.cert_file` (cert.pem) holds no certificate"),
         (
             "cert.pem",
             "-----BEGIN CERTIFICATE-----\n!\n-----END CERTIFICATE-----\n",
@@ -50,8 +38,5 @@ fn invalid_certificates_are_reported_and_the_node_does_not_start() {
     }
     home.put(&good);
     let printed = startup_error(&home, &["--set", "opamp.tls.client_ca_file=none.pem"]);
-    assert!(
-        printed.contains("`opamp.tls.client_ca_file` (none.pem) cannot be read: No such file"),
-        "{printed}"
-    );
+    assert!(printed.contains("`opamp.tls.client_ca_file` (none.pem) cannot be read: No such file"), "{printed}");
 }

@@ -17,11 +17,7 @@ fn der(pair: &CertifiedPem) -> Vec<u8> {
 async fn wait_for_certificate(home: &Home, node: &Node, pair: &CertifiedPem) {
     let wanted = der(pair);
     let polling = async {
-        while presented_certificate(node.opamp_addr, &home.authority.pem)
-            .await
-            .as_ref()
-            != Some(&wanted)
-        {
+        while presented_certificate(node.opamp_addr, &home.authority.pem).await.as_ref() != Some(&wanted) {
             tokio::task::yield_now().await;
         }
     };
@@ -30,9 +26,7 @@ async fn wait_for_certificate(home: &Home, node: &Node, pair: &CertifiedPem) {
 }
 
 fn wait_for_log(node: &Node, expected_text: &str) {
-    eventually(expected_text, TIMEOUT, || {
-        node.log().contains(expected_text).then_some(())
-    });
+    eventually(expected_text, TIMEOUT, || node.log().contains(expected_text).then_some(()));
 }
 
 #[tokio::test]
@@ -78,11 +72,7 @@ async fn an_invalid_certificate_is_rejected_and_the_old_one_stays_in_use() {
     let other = home.authority.sign(2041);
     let mut count = 0.0;
     for (name, content, expected_text) in [
-        (
-            "key.pem",
-            other.key.as_str(),
-            "the certificate belongs to a different key",
-        ),
+        ("key.pem", other.key.as_str(), "the certificate belongs to a different key"),
         ("key.pem", "nonsense", "holds no private key in PEM"),
         ("cert.pem", "nonsense", "holds no certificate in PEM"),
     ] {
@@ -92,10 +82,7 @@ async fn an_invalid_certificate_is_rejected_and_the_old_one_stays_in_use() {
         wait_for_log(&node, expected_text);
         assert!(node.log().contains("the old ones stay in use"));
         let old_der = Some(der(&old));
-        assert_eq!(
-            presented_certificate(node.opamp_addr, &home.authority.pem).await,
-            old_der
-        );
+        assert_eq!(presented_certificate(node.opamp_addr, &home.authority.pem).await, old_der);
         let new_count = metric(&client, &node.admin_url, refused).await.unwrap();
         assert!(new_count > count, "{new_count} {count}");
         count = new_count;
@@ -117,16 +104,11 @@ async fn an_expired_certificate_is_served_with_a_warning() {
     let refused = client.get(format!("https://{}/v1/opamp", node.opamp_addr));
     assert!(refused.send().await.is_err());
     let ready = async || {
-        let response = client
-            .get(format!("{}/health/ready", node.admin_url))
-            .send();
+        let response = client.get(format!("{}/health/ready", node.admin_url)).send();
         response.await.unwrap().text().await.unwrap()
     };
     let health = ready().await;
-    assert!(
-        health.contains("degraded") && health.contains(problem),
-        "{health}"
-    );
+    assert!(health.contains("degraded") && health.contains(problem), "{health}");
     home.put(&home.authority.sign(2100));
     wait_for_log(&node, "new certificates are in use");
     assert!(!ready().await.contains(problem));

@@ -8,9 +8,7 @@ use rustls::version::{TLS12, TLS13};
 use tokio_tungstenite::tungstenite::Error;
 
 use super::certificates::{Authority, Home};
-use super::clients::{
-    Socket, TIMEOUT, connect_tls, first_message, http_client, metric, poll, send_raw, tls_config,
-};
+use super::clients::{Socket, TIMEOUT, connect_tls, first_message, http_client, metric, poll, send_raw, tls_config};
 
 #[tokio::test]
 async fn agents_can_use_websocket_and_polls_with_both_http_versions() {
@@ -26,16 +24,10 @@ async fn agents_can_use_websocket_and_polls_with_both_http_versions() {
     let url = format!("https://{}", node.opamp_addr);
     let http2 = http_client(authority, |client| client);
     let response = poll(&http2, &url, first_message(2), &[]).await.unwrap();
-    assert_eq!(
-        (response.status().as_u16(), response.version()),
-        (200, Version::HTTP_2)
-    );
+    assert_eq!((response.status().as_u16(), response.version()), (200, Version::HTTP_2));
     let http1 = http_client(authority, reqwest::ClientBuilder::http1_only);
     let response = poll(&http1, &url, first_message(3), &[]).await.unwrap();
-    assert_eq!(
-        (response.status().as_u16(), response.version()),
-        (200, Version::HTTP_11)
-    );
+    assert_eq!((response.status().as_u16(), response.version()), (200, Version::HTTP_11));
     let mut other = tls_config(authority, &[&TLS13]);
     other.alpn_protocols = vec![b"spdy/1".to_vec()];
     let refused = connect_tls(node.opamp_addr, other).await;
@@ -50,23 +42,14 @@ async fn operators_can_use_both_http_versions() {
     let authority = &home.authority.pem;
     for (client, version) in [
         (http_client(authority, |client| client), Version::HTTP_2),
-        (
-            http_client(authority, reqwest::ClientBuilder::http1_only),
-            Version::HTTP_11,
-        ),
+        (http_client(authority, reqwest::ClientBuilder::http1_only), Version::HTTP_11),
     ] {
         let url = format!("{}/api/v1/agents", node.admin_url);
         let response = client.get(url).bearer_auth(&node.token).send().await;
         let response = response.unwrap();
-        assert_eq!(
-            (response.status().as_u16(), response.version()),
-            (200, version)
-        );
+        assert_eq!((response.status().as_u16(), response.version()), (200, version));
     }
-    assert!(
-        node.stop().success(),
-        "an idle HTTP/2 connection does not prevent the shutdown"
-    );
+    assert!(node.stop().success(), "an idle HTTP/2 connection does not prevent the shutdown");
 }
 
 #[tokio::test]
@@ -79,10 +62,7 @@ async fn a_client_without_tls_receives_an_error() {
         b"\r\n\r\n\0\r\nQUIT\n",
     ] {
         let response = send_raw(node.opamp_addr, bytes).await;
-        assert!(
-            response.starts_with("HTTP/1.1 400 ") && response.contains("speaks TLS"),
-            "{response}"
-        );
+        assert!(response.starts_with("HTTP/1.1 400 ") && response.contains("speaks TLS"), "{response}");
     }
 }
 
@@ -114,12 +94,7 @@ async fn client_certificates_are_required_if_an_authority_is_configured() {
     let refused = "ampora_opamp_frames_rejected_total{reason=\"auth\"}";
     // The client receives the TLS alert before the server counts the failure.
     for name in [failures, refused] {
-        let counted = async {
-            while metric(&trusted, &node.admin_url, name)
-                .await
-                .is_none_or(|count| count < 3.0)
-            {}
-        };
+        let counted = async { while metric(&trusted, &node.admin_url, name).await.is_none_or(|count| count < 3.0) {} };
         tokio::time::timeout(TIMEOUT, counted).await.expect(name);
     }
 }
@@ -128,11 +103,7 @@ async fn client_certificates_are_required_if_an_authority_is_configured() {
 async fn an_incomplete_handshake_times_out() {
     let home = Home::new();
     let node = home.start(&["opamp", "admin"], &[]);
-    let admin = node
-        .admin_url
-        .trim_start_matches("https://")
-        .parse()
-        .unwrap();
+    let admin = node.admin_url.trim_start_matches("https://").parse().unwrap();
     let min_wait = Duration::from_secs(5);
     #[expect(clippy::disallowed_methods, reason = "the test measures real time")]
     let timed = async |bytes| {
@@ -142,10 +113,7 @@ async fn an_incomplete_handshake_times_out() {
     // The first client sends nothing. The second sends only the start of a 512-byte TLS record.
     for bytes in [&b""[..], &[0x16, 3, 1, 2, 0, 1]] {
         let ((agents, took), operators) = tokio::join!(timed(bytes), send_raw(admin, bytes));
-        assert!(
-            took > min_wait,
-            "the connection was closed too early: {took:?}"
-        );
+        assert!(took > min_wait, "the connection was closed too early: {took:?}");
         assert_eq!((agents.as_str(), operators.as_str()), ("", ""));
     }
 }
@@ -180,21 +148,13 @@ async fn a_full_listener_completes_the_handshake_and_returns_503() {
 #[tokio::test]
 async fn clients_without_a_token_do_not_use_up_the_accept_rate_of_agents() {
     let home = Home::new();
-    let more = [
-        "--set",
-        "opamp.auth=token",
-        "--set",
-        "opamp.accept_rate_per_second=1",
-    ];
+    let more = ["--set", "opamp.auth=token", "--set", "opamp.accept_rate_per_second=1"];
     let node = home.start(&["opamp"], &more);
     let authority = &home.authority.pem;
     let client = http_client(authority, |client| client);
     let path = format!("{}/api/v1/enrollment-tokens", node.admin_url);
     let created = client.post(path).bearer_auth(&node.token);
-    let created = created
-        .json(&serde_json::json!({"name": "edge"}))
-        .send()
-        .await;
+    let created = created.json(&serde_json::json!({"name": "edge"})).send().await;
     let created: serde_json::Value = created.unwrap().json().await.unwrap();
     let token = format!("Bearer {}", created["token"].as_str().unwrap());
     let (mut rejected, mut closed) = (0, 0);
@@ -213,13 +173,7 @@ async fn clients_without_a_token_do_not_use_up_the_accept_rate_of_agents() {
     }
     assert!(rejected >= 10 && closed > 0, "{rejected} {closed}");
     let url = format!("https://{}", node.opamp_addr);
-    let response = poll(
-        &client,
-        &url,
-        first_message(1),
-        &[("authorization", &token)],
-    )
-    .await;
+    let response = poll(&client, &url, first_message(1), &[("authorization", &token)]).await;
     assert_eq!(response.unwrap().status(), 200);
 }
 
@@ -240,9 +194,5 @@ async fn a_connection_storm_is_rejected_before_the_handshakes() {
             Err(other) => panic!("{other}"),
         }
     }
-    assert!(
-        !open.is_empty() && closed > rejected,
-        "{} {rejected} {closed}",
-        open.len()
-    );
+    assert!(!open.is_empty() && closed > rejected, "{} {rejected} {closed}", open.len());
 }

@@ -10,32 +10,19 @@ use crate::support::cluster::Cluster;
 use crate::support::eventually;
 
 fn backups(directory: &Path) -> BTreeSet<String> {
-    let names = fs::read_dir(directory)
-        .unwrap()
-        .map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    let names = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
     names.filter(|name| name.ends_with(".backup")).collect()
 }
 
 #[test]
 fn a_failing_schedule_is_reported_and_a_working_one_keeps_the_newest_backups() {
-    let mut cluster = Cluster::one_with(&[
-        "backup.directory=mount",
-        "backup.interval_seconds=1",
-        "backup.keep=2",
-    ]);
+    let mut cluster = Cluster::one_with(&["backup.directory=mount", "backup.interval_seconds=1", "backup.keep=2"]);
     let (home, mut runbook) = (cluster.home_of(1), Runbook::open("backup-overdue.md", &[]));
     cluster.put_group(1, "saved");
-    wait_for(&cluster, 1, "/summary", |summary| {
-        summary["attention"][0]["code"] == "backup_overdue"
-    });
+    wait_for(&cluster, 1, "/summary", |summary| summary["attention"][0]["code"] == "backup_overdue");
     assert!(cluster.metric(1, "ampora_backup_age_seconds") >= 2.0);
-    eventually("the failure is logged", TIMEOUT, || {
-        cluster.node(1).log().find("cannot write to")
-    });
-    runbook.run(
-        &home,
-        &["the scheduled backup is overdue", "backup_age (backup."],
-    );
+    eventually("the failure is logged", TIMEOUT, || cluster.node(1).log().find("cannot write to"));
+    runbook.run(&home, &["the scheduled backup is overdue", "backup_age (backup."]);
     runbook.run(&home, &["by-hand.backup"]);
 
     let mount = home.join("mount");
@@ -51,18 +38,10 @@ fn a_failing_schedule_is_reported_and_a_working_one_keeps_the_newest_backups() {
     runbook.run(&home, &["backup.save"]);
     cluster.kill(1);
     let remaining = backups(&mount);
-    assert!(
-        remaining.contains(&foreign) && remaining.len() >= 3,
-        "{remaining:?}"
-    );
-    assert!(
-        !remaining.contains(seen.iter().nth(1).unwrap()),
-        "{remaining:?}"
-    );
-    let (code, printed) = run_local(
-        &cluster.home_of(2),
-        &format!("backup restore ../1/mount/{}", remaining.last().unwrap()),
-    );
+    assert!(remaining.contains(&foreign) && remaining.len() >= 3, "{remaining:?}");
+    assert!(!remaining.contains(seen.iter().nth(1).unwrap()), "{remaining:?}");
+    let (code, printed) =
+        run_local(&cluster.home_of(2), &format!("backup restore ../1/mount/{}", remaining.last().unwrap()));
     assert!(code == Some(0) && printed.contains("1 groups"), "{printed}");
     for slot in [1, 2] {
         let format = fs::read_to_string(cluster.home_of(slot).join("data/format")).unwrap();
@@ -83,26 +62,16 @@ mod nightly {
         assert!(cluster.metric(1, r#"ampora_leader_lease_held{leader="backup"}"#) > 0.0);
         cluster.stop(1);
         let before = backups(shared.path());
-        let next = eventually("the next backup", TIMEOUT, || {
-            backups(shared.path()).difference(&before).next().cloned()
-        });
+        let next =
+            eventually("the next backup", TIMEOUT, || backups(shared.path()).difference(&before).next().cloned());
         let [earlier, later] = [before.last().unwrap(), &next].map(|name| {
             let file = fs::File::open(shared.path().join(name)).unwrap();
-            ampora_storage::backup::Reader::open(file)
-                .unwrap()
-                .header()
-                .clone()
+            ampora_storage::backup::Reader::open(file).unwrap().header().clone()
         });
         assert_ne!(later.node.0, 1);
-        assert!(
-            later.created_ms - earlier.created_ms > 12_000,
-            "{earlier:?} {later:?}"
-        );
+        assert!(later.created_ms - earlier.created_ms > 12_000, "{earlier:?} {later:?}");
         wait_for(&cluster, 3, "/capacity", |body| {
-            crate::operations::capacity::capacity_item(body, "backup_age")["used"]
-                .as_u64()
-                .unwrap()
-                < 10
+            crate::operations::capacity::capacity_item(body, "backup_age")["used"].as_u64().unwrap() < 10
         });
     }
 }

@@ -36,18 +36,12 @@ fn a_survivor_becomes_a_cluster_with_every_change_that_it_received() {
     runbook.run(&home, &["cluster.recover", "group.put"]);
     runbook.run(&home, &["ampora serve"]);
     let view = cluster.get(2, "/cluster");
-    assert!(
-        view["cluster_id"] != old_cluster_id && roles(&view).len() == 1,
-        "{view}"
-    );
+    assert!(view["cluster_id"] != old_cluster_id && roles(&view).len() == 1, "{view}");
     let mut agent = Agent::connected("edge", cluster.node(2).opamp_addr);
     agent.hello();
     agent.wait_for_offer_of(&hash);
     let (status, printed) = cluster.start_failing(1, &[]);
-    assert!(
-        status.code() == Some(1) && printed.contains(SUPERSEDED),
-        "{printed}"
-    );
+    assert!(status.code() == Some(1) && printed.contains(SUPERSEDED), "{printed}");
 }
 
 mod nightly {
@@ -66,15 +60,9 @@ mod nightly {
         assert_refuses(&cluster, 1, "stop it first");
         cluster.stop(1);
         assert_eq!(run_local(&cluster.home_of(1), "cluster recover").0, Some(2));
-        assert_eq!(
-            run_local(&cluster.home_of(1), "cluster recover --yes").0,
-            Some(0)
-        );
+        assert_eq!(run_local(&cluster.home_of(1), "cluster recover --yes").0, Some(0));
         cluster.start_again(1);
-        let join = format!(
-            "cluster.join={}",
-            cluster.join_token(1, &json!({"uses": 3}))
-        );
+        let join = format!("cluster.join={}", cluster.join_token(1, &json!({"uses": 3})));
         assert_refuses(&cluster, 2, SUPERSEDED);
         for slot in [4, 5] {
             cluster.start(slot, &["--set", &join]);
@@ -95,9 +83,7 @@ mod nightly {
         let url = postgres.database().url;
         let wait_for_export = |target: &str| {
             let sql = format!("SELECT count(*) FROM audit_events WHERE target = '{target}'");
-            eventually(target, TIMEOUT, || {
-                (sql_at(&url, &sql).trim() == "1").then_some(())
-            });
+            eventually(target, TIMEOUT, || (sql_at(&url, &sql).trim() == "1").then_some(()));
         };
         let mut cluster = Cluster::three_on_a_net(&[&format!("postgres.url={url}")]);
         cluster.put_group(3, "kept");
@@ -106,29 +92,18 @@ mod nightly {
         cluster.kill(3);
         // The relays identify a node by `peer.listen` on its command line, so pass it to isolate this command too.
         let [listen, _] = cluster.net().settings(3);
-        let (code, printed) = run_local(
-            &cluster.home_of(3),
-            &format!("cluster recover --yes --set {listen}"),
-        );
+        let (code, printed) = run_local(&cluster.home_of(3), &format!("cluster recover --yes --set {listen}"));
         assert_eq!(code, Some(0), "{printed}");
         wait_for_export("lost");
         cluster.start_again(3);
         cluster.net().heal();
         for slot in [1, 2] {
             let (status, log) = cluster.wait_for_exit(slot);
-            assert!(
-                status.code() == Some(1) && log.contains(SUPERSEDED),
-                "{log}"
-            );
+            assert!(status.code() == Some(1) && log.contains(SUPERSEDED), "{log}");
         }
         cluster.put_group(3, "new");
-        assert_eq!(
-            cluster.run(3, &["groups", "list", "-o", "name"]),
-            "kept\nnew\n"
-        );
-        ["new", "lost", "kept"]
-            .into_iter()
-            .for_each(wait_for_export);
+        assert_eq!(cluster.run(3, &["groups", "list", "-o", "name"]), "kept\nnew\n");
+        ["new", "lost", "kept"].into_iter().for_each(wait_for_export);
         cluster.kill(3);
         assert!(cluster.start_failing(1, &[]).1.contains(SUPERSEDED));
         let (_, printed) = run_local(&cluster.home_of(1), "backup save --offline old.backup");

@@ -17,28 +17,17 @@ impl Runbook {
     /// Reads a page. `variables` are the shell variables that the page asks the operator to set.
     pub(super) fn open(name: &str, variables: &[(&str, &str)]) -> Self {
         let page = fs::read_to_string(Path::new(PAGES).join(name)).unwrap();
-        assert!(
-            !page.contains("`ampora "),
-            "{name} has a command outside of a block"
-        );
+        assert!(!page.contains("`ampora "), "{name} has a command outside of a block");
         let blocks = page.split("```").skip(1).step_by(2);
         Self {
-            blocks: blocks
-                .map(|block| block.strip_prefix("sh\n").unwrap().to_owned())
-                .collect(),
-            variables: variables
-                .iter()
-                .map(|&(name, value)| (name.into(), value.into()))
-                .collect(),
+            blocks: blocks.map(|block| block.strip_prefix("sh\n").unwrap().to_owned()).collect(),
+            variables: variables.iter().map(|&(name, value)| (name.into(), value.into())).collect(),
         }
     }
 
     /// Runs the next block on the node in `home`. Returns its output, which must contain the expected texts.
     pub(super) fn run(&mut self, home: &Path, expected: &[&str]) -> String {
-        let block = self
-            .blocks
-            .pop_front()
-            .expect("the page should have another block");
+        let block = self.blocks.pop_front().expect("the page should have another block");
         let script = block.replace("# exits with 1", "&& exit 9 || test $? = 1");
         let programs = Path::new(env!("CARGO_BIN_EXE_ampora")).parent().unwrap();
         let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
@@ -54,10 +43,7 @@ impl Runbook {
         );
         assert_eq!(code, Some(0), "{block}{printed}");
         for text in expected {
-            assert!(
-                printed.contains(text),
-                "`{text}` is missing:\n{block}{printed}"
-            );
+            assert!(printed.contains(text), "`{text}` is missing:\n{block}{printed}");
         }
         printed
     }
@@ -65,28 +51,16 @@ impl Runbook {
 
 impl Drop for Runbook {
     fn drop(&mut self) {
-        assert!(
-            self.blocks.is_empty() || std::thread::panicking(),
-            "not run: {:?}",
-            self.blocks
-        );
+        assert!(self.blocks.is_empty() || std::thread::panicking(), "not run: {:?}", self.blocks);
     }
 }
 
 #[test]
 fn every_page_is_listed_and_has_a_test() {
     let index = include_str!("../../docs/operations/README.md");
-    let tests = [
-        include_str!("backups.rs"),
-        include_str!("recovery.rs"),
-        include_str!("situations.rs"),
-    ]
-    .concat();
+    let tests = [include_str!("backups.rs"), include_str!("recovery.rs"), include_str!("situations.rs")].concat();
     for page in fs::read_dir(PAGES).unwrap() {
         let name = page.unwrap().file_name().into_string().unwrap();
-        assert!(
-            name == "README.md" || index.contains(&name) && tests.contains(&name),
-            "{name}"
-        );
+        assert!(name == "README.md" || index.contains(&name) && tests.contains(&name), "{name}");
     }
 }

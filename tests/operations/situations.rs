@@ -17,19 +17,14 @@ mod nightly {
     /// Starts a node with the token in the output of `cluster join-token`.
     fn join(cluster: &mut Cluster, slot: u64, printed: &str) {
         let mut words = printed.split([' ', '\'', '\n']);
-        let token = words
-            .find(|word| word.starts_with(ampora::config::JOIN_TOKEN_PREFIX))
-            .unwrap();
+        let token = words.find(|word| word.starts_with(ampora::config::JOIN_TOKEN_PREFIX)).unwrap();
         cluster.start(slot, &["--set", &format!("cluster.join={token}")]);
     }
 
     #[test]
     fn a_lost_node_is_replaced() {
         let mut cluster = Cluster::of_three();
-        let (home, mut runbook) = (
-            cluster.home_of(2),
-            Runbook::open("node-lost.md", &[("NODE", "1")]),
-        );
+        let (home, mut runbook) = (cluster.home_of(2), Runbook::open("node-lost.md", &[("NODE", "1")]));
         cluster.kill(1);
         wait_for(&cluster, 2, "/cluster", |view| !roles(view)[&1].1);
         runbook.run(&home, &["quorum   yes"]);
@@ -44,10 +39,8 @@ mod nightly {
         let url = postgres.database().url;
         let mut cluster = Cluster::three_with(&[&format!("postgres.url={url}")]);
         for (old, new) in [(1, 4), (2, 5), (3, 6)] {
-            let _agents = simulate_agents(
-                cluster.node(old),
-                &format!("--count 20 --profile crash-looping --seed {old}"),
-            );
+            let _agents =
+                simulate_agents(cluster.node(old), &format!("--count 20 --profile crash-looping --seed {old}"));
             let token = cluster.join_token(old, &json!({}));
             join(&mut cluster, new, &token);
             wait_for(&cluster, old, "/cluster", |view| view["agents"] == 20 * old);
@@ -56,25 +49,18 @@ mod nightly {
             cluster.run(new, &["cluster", "remove", &old.to_string()]);
             cluster.wait_for_three_voters(new);
         }
-        assert_eq!(
-            cluster.run(6, &["groups", "list", "-o", "name"]),
-            "by-1\nby-2\nby-3\n"
-        );
+        assert_eq!(cluster.run(6, &["groups", "list", "-o", "name"]), "by-1\nby-2\nby-3\n");
         cluster.run(6, &["audit", "verify"]);
         let last_events = "SELECT count(DISTINCT instance_uid) FROM agent_status_history WHERE kind = 'disconnected'";
         assert_eq!(sql_at(&url, last_events).trim(), "60");
-        let gaps =
-            "SELECT stream FROM agent_status_history GROUP BY stream HAVING count(*) <> max(seq)";
+        let gaps = "SELECT stream FROM agent_status_history GROUP BY stream HAVING count(*) <> max(seq)";
         assert_eq!(sql_at(&url, gaps).trim(), "");
     }
 
     #[test]
     fn a_full_disk_is_freed() {
         let (disk, home) = (Disk::new(), tempfile::tempdir().unwrap());
-        let (home, mut runbook) = (
-            home.path(),
-            Runbook::open("disk-full.md", &[("DATA_DIR", "data")]),
-        );
+        let (home, mut runbook) = (home.path(), Runbook::open("disk-full.md", &[("DATA_DIR", "data")]));
         std::os::unix::fs::symlink(disk.path_from_outside(), home.join("data")).unwrap();
         let _node = start_in(home, &[]);
         assert_eq!(run_local(home, "check capacity").0, Some(0));
@@ -91,14 +77,10 @@ mod nightly {
 
     #[test]
     fn a_lost_postgres_server_is_replaced() {
-        let [old, new] =
-            [(); 2].map(|()| Server::start(Version::Distribution, Listen::Socket, &[]));
+        let [old, new] = [(); 2].map(|()| Server::start(Version::Distribution, Listen::Socket, &[]));
         let url = new.database().url;
         let mut cluster = Cluster::one_with(&[&format!("postgres.url={}", old.database().url)]);
-        let (home, mut runbook) = (
-            cluster.home_of(1),
-            Runbook::open("postgres-gone.md", &[("NEW_URL", &url)]),
-        );
+        let (home, mut runbook) = (cluster.home_of(1), Runbook::open("postgres-gone.md", &[("NEW_URL", &url)]));
         cluster.put_group(1, "before");
         wait_for_status(&home, "history degraded", false);
         old.kill();
@@ -110,9 +92,7 @@ mod nightly {
         cluster.stop(1);
         cluster.start(1, &["--set", &format!("postgres.url={url}")]);
         let sql = "SELECT count(DISTINCT instance_uid) FROM agent_status_history, audit_events WHERE target = 'before'";
-        eventually("the export", TIMEOUT, || {
-            (sql_at(&url, sql).trim() == "3").then_some(())
-        });
+        eventually("the export", TIMEOUT, || (sql_at(&url, sql).trim() == "3").then_some(()));
         wait_for_status(&home, "history degraded", false);
         runbook.run(&home, &["ok"]);
     }
@@ -120,15 +100,8 @@ mod nightly {
     #[test]
     fn a_bad_configuration_is_rolled_back() {
         let cluster = Cluster::of_one();
-        let variables = [
-            ("GROUP", "edge"),
-            ("CONFIGURATION", "edge"),
-            ("GOOD_VERSION", "1"),
-        ];
-        let (home, mut runbook) = (
-            cluster.home_of(1),
-            Runbook::open("bad-configuration.md", &variables),
-        );
+        let variables = [("GROUP", "edge"), ("CONFIGURATION", "edge"), ("GOOD_VERSION", "1")];
+        let (home, mut runbook) = (cluster.home_of(1), Runbook::open("bad-configuration.md", &variables));
         let _agents = simulate_agents(cluster.node(1), "--count 30 --label conf=edge");
         wait_for(&cluster, 1, "/cluster", |view| view["agents"] == 30);
         let file = |exporter| {
@@ -140,10 +113,7 @@ mod nightly {
         let wait_until_all_run = |hash: &str| {
             wait_for(&cluster, 1, "/agents", |list| {
                 let mut agents = list["items"].as_array().unwrap().iter();
-                agents.all(|agent| {
-                    agent["config"]["reported_hash"] == hash
-                        && agent["config"]["status"] == "applied"
-                })
+                agents.all(|agent| agent["config"]["reported_hash"] == hash && agent["config"]["status"] == "applied")
             })
         };
         let good = cluster.assign(1, "edge", &file("otlp"));
@@ -154,8 +124,7 @@ mod nightly {
         wait_until_all_run(&good);
         wait_for(&cluster, 1, "/rollouts?state=open", |open| {
             open["items"][0].is_null()
-                || open["items"][0]["counts"]["confirmed"] == 30
-                    && open["items"][0]["state"] == "running"
+                || open["items"][0]["counts"]["confirmed"] == 30 && open["items"][0]["state"] == "running"
         });
         runbook.run(&home, &["edge@1"]);
         fs::write(home.join("corrected.yaml"), file("debug")).unwrap();
@@ -169,11 +138,7 @@ mod nightly {
         let file = us.home_of(1).join("token").display().to_string();
         let variables = [("REGION", "eu"), ("CLUSTER", "us"), ("TOKEN_FILE", &file)];
         let mut runbook = Runbook::open("region-away.md", &variables);
-        let wait_for_state = |state: &str| {
-            wait_for(&us, 1, "/regions", |list| {
-                list["items"][0]["state"] == state
-            })
-        };
+        let wait_for_state = |state: &str| wait_for(&us, 1, "/regions", |list| list["items"][0]["state"] == state);
         eu.kill(1);
         wait_for_state("unreachable");
         runbook.run(&us.home_of(1), &["unreachable"]);
@@ -189,11 +154,7 @@ mod nightly {
         home.put(&home.authority.sign(2020));
         let node = home.start(&["opamp", "admin"], &[]);
         let (address, new) = (node.opamp_addr.to_string(), home.authority.sign(2090));
-        let variables = [
-            ("KEY_FILE", "key.pem"),
-            ("CERT_FILE", "cert.pem"),
-            ("HOST_AND_PORT", &address),
-        ];
+        let variables = [("KEY_FILE", "key.pem"), ("CERT_FILE", "cert.pem"), ("HOST_AND_PORT", &address)];
         let mut runbook = Runbook::open("certificates-expire.md", &variables);
         runbook.run(home.dir(), &["expired"]);
         home.write("new-cert.pem", &new.certificate);

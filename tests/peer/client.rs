@@ -11,9 +11,7 @@ use rcgen::{CertificateParams, KeyPair, PKCS_ED25519, PublicKeyData, SigningKey}
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{
-    ClientConfig, DigitallySignedStruct, Error, SignatureScheme, SupportedProtocolVersion,
-};
+use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme, SupportedProtocolVersion};
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -30,9 +28,7 @@ pub(crate) struct Key {
 
 impl Key {
     pub(crate) fn new() -> Self {
-        Self {
-            pair: KeyPair::generate().expect("key generation should succeed"),
-        }
+        Self { pair: KeyPair::generate().expect("key generation should succeed") }
     }
 
     /// Returns the key that belongs to the secret of a join token. The derivation is implemented independently, so
@@ -40,13 +36,10 @@ impl Key {
     pub(crate) fn from_join_secret(secret: [u8; 32]) -> Self {
         let domain = b"ampora join token: seed of its bearer's Ed25519 key, 1\0";
         let seed = Sha256::digest([&domain[..], &secret].concat());
-        let header = hex::decode("302e020100300506032b657004220420")
-            .expect("the prefix should be valid hex");
+        let header = hex::decode("302e020100300506032b657004220420").expect("the prefix should be valid hex");
         let der = PrivatePkcs8KeyDer::from([&header[..], &seed].concat());
         let pair = KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519);
-        Self {
-            pair: pair.expect("the key should be valid"),
-        }
+        Self { pair: pair.expect("the key should be valid") }
     }
 
     /// Returns the public key and the signature that prove possession of this key in the TLS session `channel`.
@@ -54,10 +47,7 @@ impl Key {
         let public = self.pair.subject_public_key_info();
         let domain = b"ampora join: proof of a newcomer's key, 1\0";
         let signature = self.pair.sign(&[&domain[..], channel].concat());
-        (
-            public.into(),
-            signature.expect("signing should succeed").into(),
-        )
+        (public.into(), signature.expect("signing should succeed").into())
     }
 
     pub(crate) fn hash(&self) -> KeyHash {
@@ -67,14 +57,10 @@ impl Key {
     /// Returns an expired certificate for this key, issued to `name`. Nodes check only the key, so they must ignore the
     /// name and the expiry.
     fn certificate(&self, name: &str) -> CertificateDer<'static> {
-        let mut params =
-            CertificateParams::new(vec![name.to_owned()]).expect("the name should be valid");
+        let mut params = CertificateParams::new(vec![name.to_owned()]).expect("the name should be valid");
         params.not_before = rcgen::date_time_ymd(1999, 1, 1);
         params.not_after = rcgen::date_time_ymd(2000, 1, 1);
-        params
-            .self_signed(&self.pair)
-            .expect("self-signing should succeed")
-            .into()
+        params.self_signed(&self.pair).expect("self-signing should succeed").into()
     }
 
     fn private(&self) -> PrivateKeyDer<'static> {
@@ -100,10 +86,7 @@ pub(crate) fn settings(
             .expect("the certificate should match the key"),
         None => builder.with_no_client_auth(),
     };
-    settings.alpn_protocols = protocol
-        .map(|name| name.as_bytes().to_vec())
-        .into_iter()
-        .collect();
+    settings.alpn_protocols = protocol.map(|name| name.as_bytes().to_vec()).into_iter().collect();
     settings
 }
 
@@ -115,9 +98,7 @@ pub(crate) fn as_node(key: &Key) -> ClientConfig {
 /// Returns settings that send the certificate of one key and sign with another.
 pub(crate) fn with_stolen_certificate(certificate_key: &Key, signing_key: &Key) -> ClientConfig {
     let provider = rustls::crypto::aws_lc_rs::default_provider();
-    let signing = provider
-        .key_provider
-        .load_private_key(signing_key.private());
+    let signing = provider.key_provider.load_private_key(signing_key.private());
     let signing = signing.expect("the key should be valid");
     let certified = CertifiedKey::new(vec![certificate_key.certificate("stolen.example")], signing);
     let mut settings = as_node(signing_key);
@@ -175,9 +156,7 @@ impl Client {
 
     /// Returns the error with which the node closed the connection.
     pub(crate) async fn read_error(&mut self) -> io::Error {
-        self.read_response()
-            .await
-            .expect_err("the node should close the connection without a response")
+        self.read_response().await.expect_err("the node should close the connection without a response")
     }
 }
 

@@ -9,15 +9,11 @@ pub(crate) mod node;
 
 use std::io;
 
-use ampora::cluster::peer::{
-    CallRefusal, Hello, JoinRequest, JoinResponse, PeerAnswer, PeerCall, RemovalNotice,
-};
+use ampora::cluster::peer::{CallRefusal, Hello, JoinRequest, JoinResponse, PeerAnswer, PeerCall, RemovalNotice};
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use ampora_storage::codec::{EnvelopeKind, decode_message, encode_message};
 use bytes::Bytes;
-use rustls::AlertDescription::{
-    AccessDenied, CertificateRequired, DecryptError, NoApplicationProtocol,
-};
+use rustls::AlertDescription::{AccessDenied, CertificateRequired, DecryptError, NoApplicationProtocol};
 use rustls::version::{TLS12, TLS13};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -38,12 +34,7 @@ fn hello() -> Vec<u8> {
 }
 
 fn hello_with_version(version: &str) -> Vec<u8> {
-    encoded(&PeerCall::Hello(Hello {
-        version: version.into(),
-        level: 2,
-        cluster_id: None,
-        node: None,
-    }))
+    encoded(&PeerCall::Hello(Hello { version: version.into(), level: 2, cluster_id: None, node: None }))
 }
 
 fn join_request(public_key: Bytes, signature: Bytes) -> Vec<u8> {
@@ -85,11 +76,7 @@ async fn invalid_input_is_rejected_and_counted_and_the_node_keeps_serving() {
     let _guard = node::LISTENER_LOCK.lock().await;
     let (node, member) = (Node::start().await, Key::new());
     node.trust.set_members(&[(member.hash(), NodeId(2))].into());
-    assert_eq!(
-        node.refusals().len(),
-        8,
-        "the metric contains every reason from the start"
-    );
+    assert_eq!(node.refusals().len(), 8, "the metric contains every reason from the start");
     assert_serves(&node, &member).await;
     check_handshakes(&node, &member).await;
     check_keys(&node, &member).await;
@@ -103,56 +90,35 @@ async fn invalid_input_is_rejected_and_counted_and_the_node_keeps_serving() {
 
 async fn check_handshakes(node: &Node, member: &Key) {
     let before = node.refusals();
-    let mut plain = TcpStream::connect(node.address)
-        .await
-        .expect("should connect");
-    plain
-        .write_all(b"GET / HTTP/1.1\r\n\r\n")
-        .await
-        .expect("the request should be sent");
+    let mut plain = TcpStream::connect(node.address).await.expect("should connect");
+    plain.write_all(b"GET / HTTP/1.1\r\n\r\n").await.expect("the request should be sent");
     Client::wait_for_close(&mut plain).await;
     node.wait_for_refusals(&before, &[("handshake", 1)]).await;
 
     let before = node.refusals();
-    let old = Client::open(
-        node.address,
-        settings(Some(member), &TLS12, Some("ampora-peer/1")),
-    );
+    let old = Client::open(node.address, settings(Some(member), &TLS12, Some("ampora-peer/1")));
     assert!(old.await.is_err(), "only TLS 1.3 is accepted");
     let other = Client::open(node.address, settings(Some(member), &TLS13, Some("h2"))).await;
     let close_reason = other.err().expect("the handshake should fail");
-    assert_eq!(
-        alert(&close_reason),
-        Some(&rustls::Error::AlertReceived(NoApplicationProtocol))
-    );
+    assert_eq!(alert(&close_reason), Some(&rustls::Error::AlertReceived(NoApplicationProtocol)));
     node.wait_for_refusals(&before, &[("handshake", 2)]).await;
 
     let before = node.refusals();
     let without = Client::open(node.address, settings(Some(member), &TLS13, None)).await;
-    without
-        .expect("the handshake should succeed")
-        .read_error()
-        .await;
+    without.expect("the handshake should succeed").read_error().await;
     node.wait_for_refusals(&before, &[("handshake", 1)]).await;
 }
 
 async fn check_keys(node: &Node, member: &Key) {
     // with TLS 1.3, the handshake of the client is complete before the server has checked its certificate
-    for (key, expected) in [
-        (None, CertificateRequired),
-        (Some(Key::new()), AccessDenied),
-    ] {
+    for (key, expected) in [(None, CertificateRequired), (Some(Key::new()), AccessDenied)] {
         let before = node.refusals();
         let settings = settings(key.as_ref(), &TLS13, Some("ampora-peer/1"));
-        let mut client = Client::open(node.address, settings)
-            .await
-            .expect("the client side of the handshake should succeed");
+        let mut client =
+            Client::open(node.address, settings).await.expect("the client side of the handshake should succeed");
         client.send(&frame(1, 1, &hello())).await;
         let close_reason = client.read_error().await;
-        assert_eq!(
-            alert(&close_reason),
-            Some(&rustls::Error::AlertReceived(expected))
-        );
+        assert_eq!(alert(&close_reason), Some(&rustls::Error::AlertReceived(expected)));
         node.wait_for_refusals(&before, &[("key", 1)]).await;
     }
     assert_serves(node, member).await;
@@ -160,33 +126,23 @@ async fn check_keys(node: &Node, member: &Key) {
     // a certificate is not secret, so the signature must match its key
     let before = node.refusals();
     let settings = with_stolen_certificate(member, &Key::new());
-    let mut client = Client::open(node.address, settings)
-        .await
-        .expect("the client side of the handshake should succeed");
+    let mut client =
+        Client::open(node.address, settings).await.expect("the client side of the handshake should succeed");
     let close_reason = client.read_error().await;
-    assert_eq!(
-        alert(&close_reason),
-        Some(&rustls::Error::AlertReceived(DecryptError))
-    );
+    assert_eq!(alert(&close_reason), Some(&rustls::Error::AlertReceived(DecryptError)));
     node.wait_for_refusals(&before, &[("key", 1)]).await;
 
     // a TLS session cannot be resumed, because the client would skip authentication
     let settings = as_node(member);
-    let mut client = Client::open(node.address, settings.clone())
-        .await
-        .expect("a member should be able to connect");
+    let mut client = Client::open(node.address, settings.clone()).await.expect("a member should be able to connect");
     client.send(&frame(1, 1, &hello())).await;
     read_reply(&mut client, 1).await;
     node.trust.set_members(&[].into());
     let before = node.refusals();
-    let mut again = Client::open(node.address, settings)
-        .await
-        .expect("the client side of the handshake should succeed");
+    let mut again =
+        Client::open(node.address, settings).await.expect("the client side of the handshake should succeed");
     let close_reason = again.read_error().await;
-    assert_eq!(
-        alert(&close_reason),
-        Some(&rustls::Error::AlertReceived(AccessDenied))
-    );
+    assert_eq!(alert(&close_reason), Some(&rustls::Error::AlertReceived(AccessDenied)));
     // the existing connection can no longer be used either
     client.send(&frame(2, 1, &hello())).await;
     client.read_error().await;
@@ -206,32 +162,23 @@ async fn check_frames(node: &Node, member: &Key) {
     ];
     for (reason, bytes) in fatal_frames {
         let before = node.refusals();
-        let mut client = Client::open(node.address, as_node(member))
-            .await
-            .expect("a member should be able to connect");
+        let mut client = Client::open(node.address, as_node(member)).await.expect("a member should be able to connect");
         client.send(&bytes).await;
         client.read_error().await;
         node.wait_for_refusals(&before, &[(reason, 1)]).await;
     }
 
     let before = node.refusals();
-    let mut client = Client::open(node.address, as_node(member))
-        .await
-        .expect("a member should be able to connect");
+    let mut client = Client::open(node.address, as_node(member)).await.expect("a member should be able to connect");
     client.send(&frame(5, 1, &hello())).await;
-    assert!(matches!(
-        read_reply(&mut client, 5).await,
-        PeerAnswer::Hello(_)
-    ));
+    assert!(matches!(read_reply(&mut client, 5).await, PeerAnswer::Hello(_)));
     client.send(&frame(5, 1, &hello())).await;
     client.read_error().await;
     node.wait_for_refusals(&before, &[("replayed", 1)]).await;
 
     // a complete frame with invalid content is answered, and the connection stays open
     let before = node.refusals();
-    let mut client = Client::open(node.address, as_node(member))
-        .await
-        .expect("a member should be able to connect");
+    let mut client = Client::open(node.address, as_node(member)).await.expect("a member should be able to connect");
     let mut damaged = hello();
     damaged[12] ^= 1;
     let too_many_uids = PeerCall::LastSeen(vec![InstanceUid::nil(); 1001]);
@@ -250,20 +197,14 @@ async fn check_frames(node: &Node, member: &Key) {
         assert_eq!(refusal, expected);
     }
     client.send(&frame(9, 1, &hello())).await;
-    assert!(matches!(
-        read_reply(&mut client, 9).await,
-        PeerAnswer::Hello(_)
-    ));
-    node.wait_for_refusals(&before, &[("malformed", 3), ("oversize", 2)])
-        .await;
+    assert!(matches!(read_reply(&mut client, 9).await, PeerAnswer::Hello(_)));
+    node.wait_for_refusals(&before, &[("malformed", 3), ("oversize", 2)]).await;
 
     // a client that disconnects in the middle of a frame is not counted
     let before = node.refusals();
     let whole = frame(1, 1, &hello());
     for end in [1, 16, 17, whole.len() - 1] {
-        let mut client = Client::open(node.address, as_node(member))
-            .await
-            .expect("a member should be able to connect");
+        let mut client = Client::open(node.address, as_node(member)).await.expect("a member should be able to connect");
         client.send(&whole[..end]).await;
     }
     assert_serves(node, member).await;
@@ -276,32 +217,20 @@ async fn check_join_tokens(node: &Node) {
     node.trust.set_join_tokens(&[bearer.hash()].into());
     let before = node.refusals();
     for other in [Key::from_join_secret([4; 32]), Key::new()] {
-        let mut client = Client::open(node.address, as_node(&other))
-            .await
-            .expect("the client side of the handshake should succeed");
+        let mut client =
+            Client::open(node.address, as_node(&other)).await.expect("the client side of the handshake should succeed");
         client.send(&frame(1, 1, &hello())).await;
         let close_reason = client.read_error().await;
-        assert_eq!(
-            alert(&close_reason),
-            Some(&rustls::Error::AlertReceived(AccessDenied))
-        );
+        assert_eq!(alert(&close_reason), Some(&rustls::Error::AlertReceived(AccessDenied)));
     }
     node.wait_for_refusals(&before, &[("key", 2)]).await;
 
     let before = node.refusals();
-    let mut client = Client::open(node.address, as_node(&bearer))
-        .await
-        .expect("the token should be accepted");
-    for (number, call) in [
-        (1, PeerCall::LastSeen(vec![])),
-        (2, PeerCall::Body(BodyHash([1; 32]))),
-    ] {
+    let mut client = Client::open(node.address, as_node(&bearer)).await.expect("the token should be accepted");
+    for (number, call) in [(1, PeerCall::LastSeen(vec![])), (2, PeerCall::Body(BodyHash([1; 32])))] {
         client.send(&frame(number, 1, &encoded(&call))).await;
         let refused = read_reply(&mut client, number).await;
-        assert!(
-            matches!(refused, PeerAnswer::Refused(CallRefusal::NotAMember)),
-            "{refused:?}"
-        );
+        assert!(matches!(refused, PeerAnswer::Refused(CallRefusal::NotAMember)), "{refused:?}");
     }
     node.wait_for_refusals(&before, &[("stranger", 2)]).await;
     // A stranger may make only four calls on a connection, so the fifth closes it.
@@ -309,38 +238,27 @@ async fn check_join_tokens(node: &Node) {
         client.send(&frame(number, 1, &hello())).await;
     }
     for number in 3..=4 {
-        assert!(matches!(
-            read_reply(&mut client, number).await,
-            PeerAnswer::Hello(_)
-        ));
+        assert!(matches!(read_reply(&mut client, number).await, PeerAnswer::Hello(_)));
     }
     client.read_error().await;
 
     let before = node.refusals();
-    let mut client = Client::open(node.address, as_node(&bearer))
-        .await
-        .expect("the token should be accepted");
+    let mut client = Client::open(node.address, as_node(&bearer)).await.expect("the token should be accepted");
     client.send(&header(STRANGER_BYTES_MAX + 1, 1, 1)).await;
     client.read_error().await;
     node.wait_for_refusals(&before, &[("oversize", 1)]).await;
     node.trust.set_join_tokens(&[].into());
-    let mut client = Client::open(node.address, as_node(&bearer))
-        .await
-        .expect("the client side of the handshake should succeed");
+    let mut client =
+        Client::open(node.address, as_node(&bearer)).await.expect("the client side of the handshake should succeed");
     let close_reason = client.read_error().await;
-    assert_eq!(
-        alert(&close_reason),
-        Some(&rustls::Error::AlertReceived(AccessDenied))
-    );
+    assert_eq!(alert(&close_reason), Some(&rustls::Error::AlertReceived(AccessDenied)));
 }
 
 /// A new node must prove in its TLS session that it holds its own key.
 async fn check_key_proofs(node: &Node, member: &Key) {
     let (bearer, own, other) = (Key::from_join_secret([3; 32]), Key::new(), Key::new());
     node.trust.set_join_tokens(&[bearer.hash()].into());
-    let mut client = Client::open(node.address, as_node(&bearer))
-        .await
-        .expect("the token should be accepted");
+    let mut client = Client::open(node.address, as_node(&bearer)).await.expect("the token should be accepted");
     let channel = client.channel_binding();
     let (public, signature) = own.prove(&channel);
     let before = node.refusals();
@@ -351,48 +269,26 @@ async fn check_key_proofs(node: &Node, member: &Key) {
         (Bytes::new(), Bytes::new()),
     ];
     for (number, (public, signature)) in (1..).zip(bad) {
-        client
-            .send(&frame(number, 1, &join_request(public, signature)))
-            .await;
+        client.send(&frame(number, 1, &join_request(public, signature))).await;
         let refused = read_reply(&mut client, number).await;
-        assert!(
-            matches!(refused, PeerAnswer::Refused(CallRefusal::Unproven)),
-            "{refused:?}"
-        );
+        assert!(matches!(refused, PeerAnswer::Refused(CallRefusal::Unproven)), "{refused:?}");
     }
     node.wait_for_refusals(&before, &[("key", 3)]).await;
-    client
-        .send(&frame(
-            4,
-            1,
-            &join_request(public.clone(), signature.clone()),
-        ))
-        .await;
+    client.send(&frame(4, 1, &join_request(public.clone(), signature.clone()))).await;
     let received = read_reply(&mut client, 4).await;
     assert!(
         matches!(&received, PeerAnswer::Redeemed(JoinResponse::Refused { code, .. }) if **code == *"join_token_spent"),
         "{received:?}"
     );
     // a proof is not valid in another session
-    let mut again = Client::open(node.address, as_node(&bearer))
-        .await
-        .expect("the token should be accepted");
-    again
-        .send(&frame(1, 1, &join_request(public, signature)))
-        .await;
+    let mut again = Client::open(node.address, as_node(&bearer)).await.expect("the token should be accepted");
+    again.send(&frame(1, 1, &join_request(public, signature))).await;
     let refused = read_reply(&mut again, 1).await;
-    assert!(matches!(
-        refused,
-        PeerAnswer::Refused(CallRefusal::Unproven)
-    ));
+    assert!(matches!(refused, PeerAnswer::Refused(CallRefusal::Unproven)));
     // a member does not use a join token
-    let mut client = Client::open(node.address, as_node(member))
-        .await
-        .expect("a member should be able to connect");
+    let mut client = Client::open(node.address, as_node(member)).await.expect("a member should be able to connect");
     let (public, signature) = own.prove(&client.channel_binding());
-    client
-        .send(&frame(1, 1, &join_request(public, signature)))
-        .await;
+    client.send(&frame(1, 1, &join_request(public, signature))).await;
     let refused = read_reply(&mut client, 1).await;
     assert!(matches!(refused, PeerAnswer::Refused(CallRefusal::NoToken)));
     node.trust.set_join_tokens(&[].into());
@@ -401,23 +297,15 @@ async fn check_key_proofs(node: &Node, member: &Key) {
 /// A removed node is informed of its removal, regardless of its request. This is not counted as a rejection.
 async fn check_removed_node(node: &Node) {
     let removed = Key::new();
-    let notice = RemovalNotice {
-        cluster_id: 7,
-        node: NodeId(5),
-    };
+    let notice = RemovalNotice { cluster_id: 7, node: NodeId(5) };
     node.trust.set_removed(&[(removed.hash(), notice)].into());
     let before = node.refusals();
-    let mut client = Client::open(node.address, as_node(&removed))
-        .await
-        .expect("the connection should be accepted");
+    let mut client = Client::open(node.address, as_node(&removed)).await.expect("the connection should be accepted");
     let seen = encoded(&PeerCall::LastSeen(vec![]));
     for (number, call) in [(1, hello()), (2, seen)] {
         client.send(&frame(number, 1, &call)).await;
         let received = read_reply(&mut client, number).await;
-        assert!(
-            matches!(received, PeerAnswer::Removed(received) if received == notice),
-            "{received:?}"
-        );
+        assert!(matches!(received, PeerAnswer::Removed(received) if received == notice), "{received:?}");
     }
     assert_eq!(node.refusals(), before);
     node.trust.set_removed(&[].into());
@@ -428,9 +316,7 @@ async fn check_connection_limits(node: &Node, member: &Key) {
     let (key, mut held) = (Key::from_join_secret([3; 32]), Vec::new());
     node.trust.set_join_tokens(&[key.hash()].into());
     while held.len() < STRANGERS_MAX {
-        let mut client = Client::open(node.address, as_node(&key))
-            .await
-            .expect("the token should be accepted");
+        let mut client = Client::open(node.address, as_node(&key)).await.expect("the token should be accepted");
         client.send(&frame(1, 1, &hello())).await;
         // the slots of earlier connections may become free a moment later
         if client.read_response().await.is_ok() {
@@ -438,9 +324,8 @@ async fn check_connection_limits(node: &Node, member: &Key) {
         }
     }
     let before = node.refusals();
-    let mut client = Client::open(node.address, as_node(&key))
-        .await
-        .expect("the client side of the handshake should succeed");
+    let mut client =
+        Client::open(node.address, as_node(&key)).await.expect("the client side of the handshake should succeed");
     client.send(&frame(1, 1, &hello())).await;
     client.read_error().await;
     node.wait_for_refusals(&before, &[("overloaded", 1)]).await;
@@ -452,14 +337,9 @@ async fn check_connection_limits(node: &Node, member: &Key) {
     let before = node.refusals()["overloaded"];
     let mut silent = Vec::new();
     for _ in 0..2 * HANDSHAKES_MAX {
-        silent.push(
-            TcpStream::connect(node.address)
-                .await
-                .expect("should connect"),
-        );
+        silent.push(TcpStream::connect(node.address).await.expect("should connect"));
     }
-    node.wait_until(|refused| refused["overloaded"] >= before + HANDSHAKES_MAX as u64)
-        .await;
+    node.wait_until(|refused| refused["overloaded"] >= before + HANDSHAKES_MAX as u64).await;
     drop(silent);
     let again = async {
         loop {
@@ -478,9 +358,7 @@ async fn check_connection_limits(node: &Node, member: &Key) {
 
     // a connection that stays silent is closed
     let before = node.refusals();
-    let mut silent = TcpStream::connect(node.address)
-        .await
-        .expect("should connect");
+    let mut silent = TcpStream::connect(node.address).await.expect("should connect");
     Client::wait_for_close(&mut silent).await;
     node.wait_for_refusals(&before, &[("handshake", 1)]).await;
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora::cluster::peer::{
-    AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinRequest, JoinResponse, KeyHash,
-    NodeKey, PeerHandler, PeerIdentity, PeerListener, TrustedKeys,
+    AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinRequest, JoinResponse, KeyHash, NodeKey, PeerHandler,
+    PeerIdentity, PeerListener, TrustedKeys,
 };
 use ampora::tasks::Tasks;
 use ampora::telemetry::metrics::Metrics;
@@ -36,12 +36,7 @@ impl PeerHandler for TestHandler {
         ready(hello).boxed()
     }
 
-    fn join(
-        &self,
-        _token: KeyHash,
-        _key: KeyHash,
-        _join: JoinRequest,
-    ) -> BoxFuture<'_, JoinResponse> {
+    fn join(&self, _token: KeyHash, _key: KeyHash, _join: JoinRequest) -> BoxFuture<'_, JoinResponse> {
         let (code, text) = ("join_token_spent".into(), "spent".into());
         ready(JoinResponse::Refused { code, text }).boxed()
     }
@@ -50,11 +45,7 @@ impl PeerHandler for TestHandler {
         unreachable!("these tests forward no polls")
     }
 
-    fn last_seen(
-        &self,
-        _from: NodeId,
-        uids: Vec<InstanceUid>,
-    ) -> BoxFuture<'_, Vec<Option<AgentActivity>>> {
+    fn last_seen(&self, _from: NodeId, uids: Vec<InstanceUid>) -> BoxFuture<'_, Vec<Option<AgentActivity>>> {
         ready(vec![None; uids.len()]).boxed()
     }
 
@@ -84,22 +75,14 @@ impl Node {
         let (trust, tasks) = (TrustedKeys::new(), Tasks::new());
         let key = NodeKey::load_or_generate(dir.path()).expect("the node key should be created");
         let any_port = "127.0.0.1:0".parse().expect("the address should be valid");
-        let opened =
-            PeerListener::open(any_port, &key, trust.clone(), Arc::new(TestHandler), &tasks).await;
-        Self {
-            address: opened.expect("the listener should open"),
-            trust,
-            metrics,
-            tasks,
-        }
+        let opened = PeerListener::open(any_port, &key, trust.clone(), Arc::new(TestHandler), &tasks).await;
+        Self { address: opened.expect("the listener should open"), trust, metrics, tasks }
     }
 
     /// Returns the numbers of rejections by reason.
     pub(crate) fn refusals(&self) -> BTreeMap<String, u64> {
         let text = self.metrics.render();
-        let lines = text
-            .lines()
-            .filter_map(|line| line.strip_prefix(REFUSALS_METRIC));
+        let lines = text.lines().filter_map(|line| line.strip_prefix(REFUSALS_METRIC));
         lines
             .filter_map(|line| {
                 let (label, count) = line.rsplit_once(' ')?;
@@ -110,16 +93,10 @@ impl Node {
     }
 
     /// Waits until exactly these rejections were added since `before`.
-    pub(crate) async fn wait_for_refusals(
-        &self,
-        before: &BTreeMap<String, u64>,
-        added: &[(&str, u64)],
-    ) {
+    pub(crate) async fn wait_for_refusals(&self, before: &BTreeMap<String, u64>, added: &[(&str, u64)]) {
         let mut expected = before.clone();
         for (reason, count) in added {
-            *expected
-                .get_mut(*reason)
-                .expect("the metric should have this reason") += count;
+            *expected.get_mut(*reason).expect("the metric should have this reason") += count;
         }
         self.wait_until(|refused| *refused == expected).await;
     }

@@ -39,13 +39,10 @@ struct Intruder<'a> {
 impl<'a> Intruder<'a> {
     /// Accepts an invitation. Returns two callers: one with the token's key, and one with the registered node key.
     fn invited(host: &'a Cluster, runtime: &'a Runtime, name: &'static str) -> [Self; 2] {
-        let token = DecodedJoinToken::decode_invitation(&invite(
-            host,
-            &json!({"name": name, "grant": name}),
-        ))
-        .unwrap();
+        let token = DecodedJoinToken::decode_invitation(&invite(host, &json!({"name": name, "grant": name}))).unwrap();
         let node_key = NodeKey::from_join_secret(&ampora::entropy::bytes()).unwrap();
-        let roster = json!({"cluster_id": "7", "index": 1, "keys": [hex::encode(node_key.key_hash())], "addresses": []});
+        let roster =
+            json!({"cluster_id": "7", "index": 1, "keys": [hex::encode(node_key.key_hash())], "addresses": []});
         let callers = [token.key().unwrap(), node_key].map(|key| {
             let roster = Roster {
                 lineage: token.cluster,
@@ -53,21 +50,9 @@ impl<'a> Intruder<'a> {
                 keys: token.keys.clone(),
                 addresses: token.addresses.clone(),
             };
-            Self {
-                host,
-                runtime,
-                name,
-                link: Link::new("eu".into(), Arc::new(key), roster),
-            }
+            Self { host, runtime, name, link: Link::new("eu".into(), Arc::new(key), roster) }
         });
-        assert_eq!(
-            callers[0].call(
-                "post",
-                "/region/v1/accept",
-                &json!({"region": "eu", "roster": roster})
-            ),
-            "ok"
-        );
+        assert_eq!(callers[0].call("post", "/region/v1/accept", &json!({"region": "eu", "roster": roster})), "ok");
         callers
     }
 
@@ -78,20 +63,10 @@ impl<'a> Intruder<'a> {
             .uri(format!("https://localhost{path}"))
             .header("ampora-region", self.name)
             .header("ampora-operator", "eve")
-            .header(
-                "authorization",
-                format!("Bearer {}", self.host.node(1).token),
-            )
+            .header("authorization", format!("Bearer {}", self.host.node(1).token))
             .header("content-type", "application/json");
-        let body = if body.is_null() {
-            String::new()
-        } else {
-            body.to_string()
-        };
-        match self.runtime.block_on(
-            self.link
-                .call(request.body(body.into()).unwrap(), TIMEOUT, 0),
-        ) {
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        match self.runtime.block_on(self.link.call(request.body(body.into()).unwrap(), TIMEOUT, 0)) {
             Ok(_) | Err(CallError::TooLarge(_)) => "ok".to_owned(),
             Err(CallError::Refused { code, .. }) => code,
             Err(CallError::KeyRefused) => "unauthenticated".to_owned(),
@@ -112,52 +87,25 @@ fn every_route_is_denied_unless_the_grant_lists_it() {
     let paths = document["paths"].as_object().unwrap();
     assert!(paths.len() > 50);
     for (route, operations) in paths {
-        let path = route
-            .replace("{uid}", &uid)
-            .replace("{id}", &rollout)
-            .replace("{name}", "edge")
-            .replace(['{', '}'], "");
+        let path =
+            route.replace("{uid}", &uid).replace("{id}", &rollout).replace("{name}", "edge").replace(['{', '}'], "");
         for method in operations.as_object().unwrap().keys() {
-            let codes = [&token_holder, &reader, &writer]
-                .map(|caller| caller.call(method, &path, &Value::Null));
+            let codes = [&token_holder, &reader, &writer].map(|caller| caller.call(method, &path, &Value::Null));
             let expected = match (&**method, route.trim_start_matches("/api/v1")) {
                 ("get", "/agents/{uid}/components") => ["not_reported"; 2],
                 ("get", route) if READABLE.contains(&route) => ["ok"; 2],
                 ("get", _) => ["region_forbidden"; 2],
                 _ => ["region_read_only", "region_forbidden"],
             };
-            assert_eq!(
-                codes,
-                ["unauthenticated", expected[0], expected[1]],
-                "{method} {route}"
-            );
+            assert_eq!(codes, ["unauthenticated", expected[0], expected[1]], "{method} {route}");
         }
     }
-    assert_eq!(
-        reader.call("post", "/region/v1/rollouts", &Value::Null),
-        "region_read_only"
-    );
-    assert_eq!(
-        writer.call("get", "/api/v1/agents?region=*", &Value::Null),
-        "region_forbidden"
-    );
-    assert_eq!(
-        writer.call("get", "/api/v1/agents?filter=password%3D~a*", &Value::Null),
-        "forbidden"
-    );
-    let restored =
-        json!({"cluster_id": "8", "index": 2, "keys": ["0".repeat(64)], "addresses": []});
-    assert_eq!(
-        reader.call("post", "/region/v1/contact", &restored),
-        "unauthenticated"
-    );
-    assert_eq!(
-        column(&eu.get(1, "/audit?actor=eve@read"), "/action"),
-        ["region.accept"]
-    );
+    assert_eq!(reader.call("post", "/region/v1/rollouts", &Value::Null), "region_read_only");
+    assert_eq!(writer.call("get", "/api/v1/agents?region=*", &Value::Null), "region_forbidden");
+    assert_eq!(writer.call("get", "/api/v1/agents?filter=password%3D~a*", &Value::Null), "forbidden");
+    let restored = json!({"cluster_id": "8", "index": 2, "keys": ["0".repeat(64)], "addresses": []});
+    assert_eq!(reader.call("post", "/region/v1/contact", &restored), "unauthenticated");
+    assert_eq!(column(&eu.get(1, "/audit?actor=eve@read"), "/action"), ["region.accept"]);
     reader.name = "rollouts";
-    assert_eq!(
-        reader.call("get", "/api/v1/agents", &Value::Null),
-        "unauthenticated"
-    );
+    assert_eq!(reader.call("get", "/api/v1/agents", &Value::Null), "unauthenticated");
 }

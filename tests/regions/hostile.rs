@@ -5,9 +5,7 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use ampora::cluster::peer::{
-    KeyHash, NodeKey, PeerListener, RegionHandler, RegionStream, TrustedKeys,
-};
+use ampora::cluster::peer::{KeyHash, NodeKey, PeerListener, RegionHandler, RegionStream, TrustedKeys};
 use ampora::cluster::token::DecodedJoinToken;
 use ampora::config::Secret;
 use ampora::net::{HttpLimits, HttpVersion, serve_http};
@@ -43,41 +41,25 @@ impl RegionHandler for HostileRegion {
             listener: "test",
         };
         let handler = move |request| respond(request, contact.clone());
-        Box::pin(async move {
-            drop(serve_http(stream, HttpVersion::Http2, handler, limits, &Tasks::new()).await)
-        })
+        Box::pin(async move { drop(serve_http(stream, HttpVersion::Http2, handler, limits, &Tasks::new()).await) })
     }
 }
 
 async fn respond(request: Request<Incoming>, contact: String) -> Response<Body> {
     let (head, body) = request.into_parts();
     drop(body.collect().await);
-    let page =
-        r#"{"items": [{"name": "g", "new": "field"}], "positions": [["67", "t"]], "new": 1}"#;
+    let page = r#"{"items": [{"name": "g", "new": "field"}], "positions": [["67", "t"]], "new": 1}"#;
     let chunks = |chunk: Bytes, times| stream::repeat(Ok::<_, Infallible>(chunk)).take(times);
     let gigabyte = || Body::from_stream(chunks(vec![b' '; 1 << 16].into(), 1 << 14));
     let response = Response::builder();
-    let response = match head
-        .uri
-        .query()
-        .and_then(|query| query.split("text=").nth(1))
-    {
+    let response = match head.uri.query().and_then(|query| query.split("text=").nth(1)) {
         None => response.body(contact.into()),
-        Some("short") => response
-            .header("content-length", 500)
-            .body(Body::from_stream(chunks(page.into(), 1))),
-        Some("long") => response
-            .header("content-length", 5)
-            .body(Body::from_stream(chunks(page.into(), 1))),
+        Some("short") => response.header("content-length", 500).body(Body::from_stream(chunks(page.into(), 1))),
+        Some("long") => response.header("content-length", 5).body(Body::from_stream(chunks(page.into(), 1))),
         Some("declared") => response.header("content-length", 1 << 30).body(gigabyte()),
         Some("undeclared") => response.body(gigabyte()),
-        Some("redirect") => response
-            .status(307)
-            .header("location", "/api/v1/groups?text=valid")
-            .body(Body::empty()),
-        Some("endless") => response.body(Body::from_stream(
-            chunks(page.into(), 1).chain(stream::pending()),
-        )),
+        Some("redirect") => response.status(307).header("location", "/api/v1/groups?text=valid").body(Body::empty()),
+        Some("endless") => response.body(Body::from_stream(chunks(page.into(), 1).chain(stream::pending()))),
         Some("garbage") => response.body("<html>".into()),
         Some(_) => response.body(page.into()),
     };
@@ -88,27 +70,15 @@ async fn respond(request: Request<Incoming>, contact: String) -> Response<Body> 
 fn invalid_or_oversized_responses_from_a_region_are_rejected_with_a_reason() {
     let _guard = LISTENER_LOCK.blocking_lock();
     let (us, runtime) = (Cluster::of_one(), tokio::runtime::Runtime::new().unwrap());
-    let (key, trust, tasks) = (
-        NodeKey::from_join_secret(&[1; 32]).unwrap(),
-        TrustedKeys::new(),
-        Tasks::new(),
-    );
-    let opening = PeerListener::open(
-        ([127, 0, 0, 1], 0).into(),
-        &key,
-        trust.clone(),
-        Arc::new(TestHandler),
-        &tasks,
-    );
+    let (key, trust, tasks) = (NodeKey::from_join_secret(&[1; 32]).unwrap(), TrustedKeys::new(), Tasks::new());
+    let opening = PeerListener::open(([127, 0, 0, 1], 0).into(), &key, trust.clone(), Arc::new(TestHandler), &tasks);
     let address = runtime.block_on(opening).unwrap().to_string();
     let contact = json!({
         "invited": "us", "grant": "read", "version": "0.3.0", "new": 1,
         "roster": {"cluster_id": "7", "index": 1, "keys": [hex::encode(key.key_hash())], "addresses": [address], "new": 1},
         "summary": {"agents": {}, "rollouts": {}, "cluster": {"quorum": true, "nodes": 1, "live": 1}, "new": 1},
     });
-    let handler: Arc<dyn RegionHandler> = Arc::new(HostileRegion {
-        contact: contact.to_string(),
-    });
+    let handler: Arc<dyn RegionHandler> = Arc::new(HostileRegion { contact: contact.to_string() });
     trust.set_region_handler(&handler);
     let token = |key| {
         DecodedJoinToken {
@@ -120,22 +90,15 @@ fn invalid_or_oversized_responses_from_a_region_are_rejected_with_a_reason() {
         .encode_invitation()
     };
     let wrong_key_request = json!({"name": "eu", "token": token([0; 32])});
-    assert_refused(
-        us.post(1, "/regions", &wrong_key_request),
-        "region_unreachable",
-        "has an unknown key",
-    );
+    assert_refused(us.post(1, "/regions", &wrong_key_request), "region_unreachable", "has an unknown key");
     assert_eq!(add(&us, "eu", &token(key.key_hash())).1["version"], "0.3.0");
     check_invalid_responses_are_omitted(&us);
 }
 
 fn check_invalid_responses_are_omitted(us: &Cluster) {
-    us.until(
-        1,
-        "/agents/counts?region=eu&text=undeclared",
-        "the limit",
-        |counts| (counts["incomplete"][0]["reason"] == "its answer exceeds 512 KiB").then_some(()),
-    );
+    us.until(1, "/agents/counts?region=eu&text=undeclared", "the limit", |counts| {
+        (counts["incomplete"][0]["reason"] == "its answer exceeds 512 KiB").then_some(())
+    });
     for (text, reason) in [
         ("short", "wrong length"),
         ("long", "wrong length"),
@@ -145,28 +108,11 @@ fn check_invalid_responses_are_omitted(us: &Cluster) {
         ("garbage", "not valid"),
     ] {
         us.put_group(1, text);
-        us.until(
-            1,
-            &format!("/groups?region=*&text={text}"),
-            reason,
-            |list| {
-                assert_eq!(column(list, "/region"), ["us"]);
-                list["incomplete"][0]["reason"]
-                    .as_str()
-                    .unwrap()
-                    .contains(reason)
-                    .then_some(())
-            },
-        );
+        us.until(1, &format!("/groups?region=*&text={text}"), reason, |list| {
+            assert_eq!(column(list, "/region"), ["us"]);
+            list["incomplete"][0]["reason"].as_str().unwrap().contains(reason).then_some(())
+        });
     }
-    assert_eq!(
-        column(&get(us, "/groups?region=eu&text=valid").1, "/new"),
-        ["field"]
-    );
-    assert!(
-        us.metric(
-            1,
-            "ampora_region_request_duration_seconds_count{region=\"eu\",outcome=\"invalid\"}"
-        ) >= 5.0
-    );
+    assert_eq!(column(&get(us, "/groups?region=eu&text=valid").1, "/new"), ["field"]);
+    assert!(us.metric(1, "ampora_region_request_duration_seconds_count{region=\"eu\",outcome=\"invalid\"}") >= 5.0);
 }

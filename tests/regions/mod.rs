@@ -35,9 +35,7 @@ pub(crate) fn connect(host: &Cluster, name: &str, invited: &Cluster, invitation:
 
 /// Sends a `POST`, and repeats it while the region is unreachable, which can happen briefly on a busy machine.
 fn post(cluster: &Cluster, path: &str, body: &Value) -> (u16, Value) {
-    eventually(path, TIMEOUT, || {
-        Some(cluster.change(1, Method::POST, path, body)).filter(|(status, _)| *status != 502)
-    })
+    eventually(path, TIMEOUT, || Some(cluster.change(1, Method::POST, path, body)).filter(|(status, _)| *status != 502))
 }
 
 /// Repeats a `GET` until every region has answered in time.
@@ -55,41 +53,25 @@ fn assert_prints(cluster: &Cluster, command: &str, expected: &str) {
         Some(cluster.command(1, &args))
             .filter(|(_, stdout, stderr)| !format!("{stdout}{stderr}").contains("unreachable"))
     });
-    assert!(
-        stdout.contains(expected) || stderr.contains(expected),
-        "{command}: {stdout}{stderr}"
-    );
+    assert!(stdout.contains(expected) || stderr.contains(expected), "{command}: {stdout}{stderr}");
 }
 
 #[track_caller]
 fn assert_refused((_, problem): (u16, Value), code: &str, reason: &str) {
     assert_eq!(problem["code"], code, "{problem}");
-    assert!(
-        problem["detail"].as_str().unwrap().contains(reason),
-        "{problem}"
-    );
+    assert!(problem["detail"].as_str().unwrap().contains(reason), "{problem}");
 }
 
 /// Returns a field of every item of a list.
 fn column(list: &Value, pointer: &str) -> Vec<String> {
-    let items = list["items"]
-        .as_array()
-        .unwrap_or_else(|| panic!("{list}"))
-        .iter();
-    items
-        .map(|item| item.pointer(pointer).unwrap().as_str().unwrap().to_owned())
-        .collect()
+    let items = list["items"].as_array().unwrap_or_else(|| panic!("{list}")).iter();
+    items.map(|item| item.pointer(pointer).unwrap().as_str().unwrap().to_owned()).collect()
 }
 
 /// Connects one agent for each value of the label `conf`, and waits until all are listed.
 fn agents(cluster: &Cluster, labels: &[&str]) -> Vec<Agent> {
-    let mut agents: Vec<_> = labels
-        .iter()
-        .map(|label| Agent::connected(label, cluster.node(1).opamp_addr))
-        .collect();
+    let mut agents: Vec<_> = labels.iter().map(|label| Agent::connected(label, cluster.node(1).opamp_addr)).collect();
     agents.iter_mut().for_each(Agent::hello);
-    cluster.until(1, "/summary", "all agents", |summary| {
-        (summary["agents"]["healthy"] == labels.len()).then_some(())
-    });
+    cluster.until(1, "/summary", "all agents", |summary| (summary["agents"]["healthy"] == labels.len()).then_some(()));
     agents
 }

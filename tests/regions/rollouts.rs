@@ -10,31 +10,18 @@ use super::*;
 
 fn rollout_request(changes: &Value) -> Value {
     let mut body = json!({"region": "eu", "group": "dev", "configuration": {"name": "edge"}, "max_affected": 2});
-    body.as_object_mut()
-        .unwrap()
-        .extend(changes.as_object().unwrap().clone());
+    body.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
     body
 }
 
 #[test]
 fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
     // Use long intervals, because the test agents do not answer pings while the test makes other calls.
-    let eu = Cluster::one_with(&[
-        "opamp.ping_interval_seconds=3600",
-        "opamp.heartbeat_window_seconds=3600",
-    ]);
+    let eu = Cluster::one_with(&["opamp.ping_interval_seconds=3600", "opamp.heartbeat_window_seconds=3600"]);
     let mut us = Cluster::of_one();
-    connect(
-        &eu,
-        "eu",
-        &us,
-        &json!({"name": "us", "grant": "rollouts", "selector": "conf!=prod", "max_affected": 2}),
-    );
+    connect(&eu, "eu", &us, &json!({"name": "us", "grant": "rollouts", "selector": "conf!=prod", "max_affected": 2}));
     connect(&us, "us", &eu, &json!({"name": "eu"}));
-    let mut connected = agents(
-        &eu,
-        &["dev", "dev", "later", "prod", "large", "large", "large"],
-    );
+    let mut connected = agents(&eu, &["dev", "dev", "later", "prod", "large", "large", "large"]);
     for group in ["dev", "prod", "large", "empty"] {
         eu.assign(1, group, "a: 1");
     }
@@ -44,37 +31,22 @@ fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
     }
     let local_rollout = column(&eu.get(1, "/rollouts?group=dev"), "/id").remove(0);
     // This ends the local rollout.
-    eu.change(
-        1,
-        Method::PUT,
-        "/groups/dev",
-        &json!({"configuration": null}),
-    );
+    eu.change(1, Method::PUT, "/groups/dev", &json!({"configuration": null}));
     let hash = us.assign(1, "edge", "a: 2");
     check_refusals_store_nothing(&eu, &us, &local_rollout);
 
     let staged = rollout_request(&json!({"stages": [{"percent": 100}]}));
     let [first, repeated] = [(); 2].map(|()| {
         let send = || us.keyed(1, Method::POST, "/rollouts", Some(&staged), "once");
-        eventually("an outcome", TIMEOUT, || {
-            Some(send()).filter(|(status, _)| (200..500).contains(status))
-        })
-        .1
+        eventually("an outcome", TIMEOUT, || Some(send()).filter(|(status, _)| (200..500).contains(status))).1
     });
-    assert_eq!(
-        (&first["region"], &first["id"]),
-        (&json!("eu"), &repeated["id"]),
-        "{first}"
-    );
+    assert_eq!((&first["region"], &first["id"]), (&json!("eu"), &repeated["id"]), "{first}");
     let id = first["id"].as_str().unwrap();
     check_a_local_pause_cannot_be_resumed_remotely(&eu, &us, id);
     let sent = us.get(1, "/audit?action=region.send_version");
     let actor = format!("{}@us", column(&sent, "/actor")[0]);
     let actions = column(&eu.get(1, &format!("/audit?actor={actor}")), "/action").join(" ");
-    assert!(
-        actions.ends_with("rollout.pause rollout.start version.create region.accept"),
-        "{actions}"
-    );
+    assert!(actions.ends_with("rollout.pause rollout.start version.create region.accept"), "{actions}");
 
     check_removal_cancels_scheduled_rollouts(&eu, &us);
     us.kill(1);
@@ -82,31 +54,18 @@ fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
         agent.wait_for_offer_of(&hash);
         agent.apply();
     }
-    eu.until(
-        1,
-        &format!("/rollouts/{id}"),
-        "both agents confirm",
-        |rollout| (rollout["counts"]["confirmed"] == 2).then_some(()),
-    );
+    eu.until(1, &format!("/rollouts/{id}"), "both agents confirm", |rollout| {
+        (rollout["counts"]["confirmed"] == 2).then_some(())
+    });
 }
 
 fn check_a_local_pause_cannot_be_resumed_remotely(eu: &Cluster, us: &Cluster, id: &str) {
-    let send_command = |from, command: &str| {
-        post(
-            from,
-            &format!("/rollouts/{id}/{command}?region=eu"),
-            &json!({}),
-        )
-    };
+    let send_command = |from, command: &str| post(from, &format!("/rollouts/{id}/{command}?region=eu"), &json!({}));
     assert_prints(us, &format!("rollouts pause {id} --region eu"), "paused");
     assert_eq!(send_command(us, "resume").0, 200);
     assert_eq!(send_command(us, "pause").0, 200);
     assert_eq!(send_command(eu, "pause").1["state"], "paused");
-    assert_refused(
-        send_command(us, "resume"),
-        "region_forbidden",
-        "local operator",
-    );
+    assert_refused(send_command(us, "resume"), "region_forbidden", "local operator");
     assert_eq!(send_command(eu, "resume").0, 200);
 }
 
@@ -118,74 +77,28 @@ fn check_refusals_store_nothing(eu: &Cluster, us: &Cluster, local_rollout: &str)
         (json!({"replaces": local_rollout}), "not started by"),
         (json!({"allow_missing": true}), "components"),
         (json!({"stages": stages, "on_gate": "pause"}), "by itself"),
-        (
-            json!({"stages": stages, "gates": {"failed_percent": 6}}),
-            "not loosen",
-        ),
+        (json!({"stages": stages, "gates": {"failed_percent": 6}}), "not loosen"),
     ] {
-        assert_refused(
-            post(us, "/rollouts", &rollout_request(&changes)),
-            "region_forbidden",
-            reason,
-        );
+        assert_refused(post(us, "/rollouts", &rollout_request(&changes)), "region_forbidden", reason);
     }
     for (changes, code, reason) in [
-        (
-            json!({"max_affected": null}),
-            "validation_failed",
-            "needs max_affected",
-        ),
-        (
-            json!({"max_affected": 1}),
-            "too_many_affected",
-            "2 agents would change",
-        ),
+        (json!({"max_affected": null}), "validation_failed", "needs max_affected"),
+        (json!({"max_affected": 1}), "too_many_affected", "2 agents would change"),
         (json!({"region": "*"}), "region_not_found", "*"),
-        (
-            json!({"group": "large", "max_affected": 9}),
-            "too_many_affected",
-            "us may change 2",
-        ),
+        (json!({"group": "large", "max_affected": 9}), "too_many_affected", "us may change 2"),
     ] {
-        assert_refused(
-            post(us, "/rollouts", &rollout_request(&changes)),
-            code,
-            reason,
-        );
+        assert_refused(post(us, "/rollouts", &rollout_request(&changes)), code, reason);
     }
-    assert_refused(
-        post(eu, "/rollouts/1/pause?region=us", &json!({})),
-        "region_read_only",
-        "eu",
-    );
-    assert_prints(
-        us,
-        "rollouts start dev --config edge --region eu --dry-run",
-        "us.edge@1",
-    );
-    assert_refused(
-        get(eu, "/configurations/us.edge"),
-        "configuration_not_found",
-        "",
-    );
+    assert_refused(post(eu, "/rollouts/1/pause?region=us", &json!({})), "region_read_only", "eu");
+    assert_prints(us, "rollouts start dev --config edge --region eu --dry-run", "us.edge@1");
+    assert_refused(get(eu, "/configurations/us.edge"), "configuration_not_found", "");
 }
 
 fn check_removal_cancels_scheduled_rollouts(eu: &Cluster, us: &Cluster) {
-    eu.change(
-        1,
-        Method::PUT,
-        "/groups/later",
-        &json!({"selector": "conf=later"}),
-    );
+    eu.change(1, Method::PUT, "/groups/later", &json!({"selector": "conf=later"}));
     let tomorrow = rfc3339(SystemClock.wall_ms() + 86_400_000);
     let plan = json!({"group": "later", "stages": [{"percent": 100}], "start_at": tomorrow});
-    assert_eq!(
-        post(us, "/rollouts", &rollout_request(&plan)).1["state"],
-        "scheduled"
-    );
+    assert_eq!(post(us, "/rollouts", &rollout_request(&plan)).1["state"], "scheduled");
     eu.run(1, &["regions", "remove", "us"]);
-    assert_eq!(
-        column(&eu.get(1, "/rollouts?group=later"), "/state"),
-        ["cancelled"]
-    );
+    assert_eq!(column(&eu.get(1, "/rollouts?group=later"), "/state"), ["cancelled"]);
 }

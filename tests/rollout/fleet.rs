@@ -32,12 +32,7 @@ impl Fleet {
         let home = tempfile::tempdir().expect("the directory should be created");
         let node = start_in(home.path(), args);
         let simulated = connect_agents(&node, agents, profile).await;
-        let fleet = Fleet {
-            node: Some(node),
-            simulated,
-            client: Client::new(),
-            home,
-        };
+        let fleet = Fleet { node: Some(node), simulated, client: Client::new(), home };
         let deadline = Instant::now() + TIMEOUT;
         while fleet.reporting_agent_count().await < agents {
             assert!(Instant::now() < deadline, "not all agents are connected");
@@ -50,14 +45,9 @@ impl Fleet {
     pub(crate) async fn start_configured(agents: usize, profile: Profile, args: &[&str]) -> Fleet {
         let fleet = Fleet::start(agents, profile, args).await;
         fleet.create_version(GOOD_CONFIG).await;
-        let body =
-            json!({"selector": "*", "configuration": {"name": "edge"}, "pace": "all-at-once"});
+        let body = json!({"selector": "*", "configuration": {"name": "edge"}, "pace": "all-at-once"});
         fleet.put_group(&body).await;
-        fleet
-            .until("all agents run the good version", |group| {
-                group["confirmed"] == agents
-            })
-            .await;
+        fleet.until("all agents run the good version", |group| group["confirmed"] == agents).await;
         fleet
     }
 
@@ -91,10 +81,7 @@ impl Fleet {
 
     async fn reporting_agent_count(&self) -> usize {
         let list = self.request(Method::GET, "/agents?limit=1000", None).await;
-        let items = list["items"]
-            .as_array()
-            .expect("`items` should be an array")
-            .iter();
+        let items = list["items"].as_array().expect("`items` should be an array").iter();
         items.filter(|agent| agent["health"].is_object()).count()
     }
 
@@ -103,9 +90,7 @@ impl Fleet {
         let node = self.node();
         let url = format!("{}/api/v1/configurations/edge/versions", node.admin_url);
         let request = self.client.post(url).bearer_auth(&node.token);
-        let request = request
-            .header("content-type", "text/yaml")
-            .body(body.to_owned());
+        let request = request.header("content-type", "text/yaml").body(body.to_owned());
         let created = success_json(request.send().await.expect("the node should respond")).await;
         json!({"name": "edge", "version": created["version"], "hash": created["hash"]})
     }
@@ -117,8 +102,7 @@ impl Fleet {
 
     /// Returns the result of a dry run of a change.
     pub(crate) async fn dry_run_put(&self, body: &Value) -> Value {
-        self.request(Method::PUT, "/groups/all?dry_run=true", Some(body))
-            .await
+        self.request(Method::PUT, "/groups/all?dry_run=true", Some(body)).await
     }
 
     /// Stops all agents and starts only the first `agents` of them again. The records of the others remain.
@@ -133,18 +117,16 @@ impl Fleet {
             home: self.home,
         };
         fleet
-            .until(
-                "only some agents are connected and run the configuration",
-                |group| group["confirmed"] == agents && group["disconnected"] == before - agents,
-            )
+            .until("only some agents are connected and run the configuration", |group| {
+                group["confirmed"] == agents && group["disconnected"] == before - agents
+            })
             .await;
         fleet
     }
 
     /// Posts an action to the group, such as `quarantine/lift` or `revert`.
     pub(crate) async fn group_action(&self, action: &str) -> Value {
-        self.request(Method::POST, &format!("/groups/all/{action}"), None)
-            .await
+        self.request(Method::POST, &format!("/groups/all/{action}"), None).await
     }
 
     /// Returns the group.
@@ -166,11 +148,7 @@ impl Fleet {
             if condition(&group) {
                 return;
             }
-            assert!(
-                Instant::now() < deadline,
-                "{what}: {group:#} {:?}",
-                self.summary()
-            );
+            assert!(Instant::now() < deadline, "{what}: {group:#} {:?}", self.summary());
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
@@ -192,18 +170,10 @@ impl Fleet {
     /// Returns the value of a metric, or 0 if it is missing. `name` includes the labels.
     pub(crate) async fn metric(&self, name: &str) -> f64 {
         let url = format!("{}/metrics", self.node().admin_url);
-        let response = self
-            .client
-            .get(url)
-            .send()
-            .await
-            .expect("the node should respond");
+        let response = self.client.get(url).send().await.expect("the node should respond");
         let text = response.text().await.expect("the body should be text");
         let mut lines = text.lines();
-        let line = lines.find(|line| {
-            line.strip_prefix(name)
-                .is_some_and(|rest| rest.starts_with(' '))
-        });
+        let line = lines.find(|line| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(' ')));
         let value = line.and_then(|line| line.rsplit(' ').next());
         value.map_or(0.0, |value| value.parse().expect("should be a number"))
     }
@@ -228,13 +198,9 @@ impl Fleet {
 
 /// Returns the plan for agents that connect to these nodes.
 pub(crate) fn plan(nodes: &[&Node], agents: usize, profile: Profile) -> SimulationPlan {
-    let urls = nodes
-        .iter()
-        .map(|node| format!("ws://{}/v1/opamp", node.opamp_addr));
+    let urls = nodes.iter().map(|node| format!("ws://{}/v1/opamp", node.opamp_addr));
     SimulationPlan {
-        urls: urls
-            .map(|url| url.parse().expect("the URL should be valid"))
-            .collect(),
+        urls: urls.map(|url| url.parse().expect("the URL should be valid")).collect(),
         agents,
         per_socket: 20,
         profile,
@@ -251,9 +217,7 @@ pub(crate) fn plan(nodes: &[&Node], agents: usize, profile: Profile) -> Simulati
 /// Connects agents. The seed is fixed, so every call gives the agents the same identities.
 async fn connect_agents(node: &Node, agents: usize, profile: Profile) -> SimulatedFleet {
     let plan = plan(&[node], agents, profile);
-    let mut simulated = SimulatedFleet::start(plan)
-        .await
-        .expect("the agents should start");
+    let mut simulated = SimulatedFleet::start(plan).await.expect("the agents should start");
     let ignore_progress: ampora::simulate::ProgressCallback = Box::new(|_| {});
     simulated.run(None, &ignore_progress).await;
     simulated

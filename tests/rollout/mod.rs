@@ -25,9 +25,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(60);
 async fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverted() {
     let fleet = Fleet::start(AGENTS, Profile::Refusing, &[]).await;
     let good = fleet.create_version(GOOD_CONFIG).await;
-    fleet
-        .put_group(&json!({"selector": "*", "configuration": {"name": "edge"}}))
-        .await;
+    fleet.put_group(&json!({"selector": "*", "configuration": {"name": "edge"}})).await;
     let mut batch_sizes = Vec::new();
     fleet
         .until("all agents run the good version", |group| {
@@ -49,32 +47,22 @@ async fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverte
     // Polling may miss any of the batches, so only check that the observed sizes belong to this sequence.
     let doubling = [10, 20, 40, 80, 160, 320, 400];
     assert!(
-        !batch_sizes.is_empty()
-            && batch_sizes.is_sorted()
-            && batch_sizes.iter().all(|size| doubling.contains(size)),
+        !batch_sizes.is_empty() && batch_sizes.is_sorted() && batch_sizes.iter().all(|size| doubling.contains(size)),
         "{batch_sizes:?}"
     );
 
     fleet.create_version(BAD_CONFIG).await;
+    fleet.put_group(&json!({"configuration": {"name": "edge"}})).await;
     fleet
-        .put_group(&json!({"configuration": {"name": "edge"}}))
-        .await;
-    fleet
-        .until(
-            "the version is quarantined and all agents run the previous one",
-            |group| {
-                assert!(fleet.bad_offers() <= FIRST_BATCH, "{group}");
-                group["quarantined"]["version"] == 2 && group["confirmed"] == AGENTS
-            },
-        )
+        .until("the version is quarantined and all agents run the previous one", |group| {
+            assert!(fleet.bad_offers() <= FIRST_BATCH, "{group}");
+            group["quarantined"]["version"] == 2 && group["confirmed"] == AGENTS
+        })
         .await;
     tokio::time::sleep(OBSERVATION_TIME).await;
     assert!((3..=FIRST_BATCH).contains(&fleet.bad_offers()));
     let group = fleet.group().await;
-    assert_eq!(
-        (&group["settled"], &group["confirmed"]),
-        (&good, &json!(AGENTS))
-    );
+    assert_eq!((&group["settled"], &group["confirmed"]), (&good, &json!(AGENTS)));
     let agent = fleet.agent().await;
     assert_eq!(agent["config"]["why"], "quarantined", "{agent}");
     fleet.until_metric("ampora_config_quarantined", 1.0).await;
@@ -100,17 +88,12 @@ async fn a_version_that_makes_agents_unhealthy_is_reverted() {
     let args = ["--set", "rollout.confirm_timeout_seconds=10"];
     let fleet = Fleet::start_configured(AGENTS, Profile::Breaking, &args).await;
     fleet.create_version(BAD_CONFIG).await;
+    fleet.put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"})).await;
     fleet
-        .put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
-        .await;
-    fleet
-        .until(
-            "the version is quarantined and all agents run the previous one",
-            |group| {
-                assert!(fleet.bad_offers() <= FIRST_BATCH, "{group}");
-                group["quarantined"]["version"] == 2 && group["confirmed"] == AGENTS
-            },
-        )
+        .until("the version is quarantined and all agents run the previous one", |group| {
+            assert!(fleet.bad_offers() <= FIRST_BATCH, "{group}");
+            group["quarantined"]["version"] == 2 && group["confirmed"] == AGENTS
+        })
         .await;
     tokio::time::sleep(OBSERVATION_TIME).await;
     assert!((3..=FIRST_BATCH).contains(&fleet.bad_offers()));
@@ -123,14 +106,8 @@ async fn a_rollout_waits_for_silent_agents_and_can_be_reverted() {
     let args = ["--set", "rollout.confirm_timeout_seconds=1"];
     let fleet = Fleet::start_configured(AGENTS, Profile::Silent, &args).await;
     fleet.create_version(BAD_CONFIG).await;
-    fleet
-        .put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
-        .await;
-    fleet
-        .until("the first batch has received the version", |_| {
-            fleet.bad_offers() == FIRST_BATCH
-        })
-        .await;
+    fleet.put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"})).await;
+    fleet.until("the first batch has received the version", |_| fleet.bad_offers() == FIRST_BATCH).await;
     tokio::time::sleep(OBSERVATION_TIME).await;
     let group = fleet.group().await;
     assert_eq!(group["window"]["agents"], FIRST_BATCH, "{group}");
@@ -149,20 +126,15 @@ async fn a_rollout_waits_for_silent_agents_and_can_be_reverted() {
 async fn a_rollout_to_all_agents_at_once_is_reverted_too() {
     let fleet = Fleet::start_configured(AGENTS, Profile::Refusing, &[]).await;
     fleet.create_version(BAD_CONFIG).await;
+    fleet.put_group(&json!({"configuration": {"name": "edge"}, "pace": "all-at-once"})).await;
     fleet
-        .put_group(&json!({"configuration": {"name": "edge"}, "pace": "all-at-once"}))
-        .await;
-    fleet
-        .until(
-            "the version is quarantined and all agents run the previous one",
-            |group| group["quarantined"]["version"] == 2 && group["confirmed"] == AGENTS,
-        )
+        .until("the version is quarantined and all agents run the previous one", |group| {
+            group["quarantined"]["version"] == 2 && group["confirmed"] == AGENTS
+        })
         .await;
     fleet.until_metric("ampora_config_quarantined", 1.0).await;
     fleet.create_version("good: 3\n").await;
-    fleet
-        .put_group(&json!({"configuration": {"name": "edge"}}))
-        .await;
+    fleet.put_group(&json!({"configuration": {"name": "edge"}})).await;
     fleet
         .until("a corrected version replaces it", |group| {
             group["settled"]["version"] == 3 && group["confirmed"] == AGENTS
@@ -177,23 +149,14 @@ async fn a_restart_of_the_server_does_not_enlarge_the_batch() {
     let args = ["--set", "rollout.confirm_timeout_seconds=600"];
     let mut fleet = Fleet::start_configured(AGENTS, Profile::Silent, &args).await;
     fleet.create_version(BAD_CONFIG).await;
-    fleet
-        .put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
-        .await;
-    fleet
-        .until("the first batch has received the version", |_| {
-            fleet.bad_offers() == FIRST_BATCH
-        })
-        .await;
+    fleet.put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"})).await;
+    fleet.until("the first batch has received the version", |_| fleet.bad_offers() == FIRST_BATCH).await;
     fleet.restart(&args).await;
     tokio::time::sleep(OBSERVATION_TIME).await;
     let group = fleet.group().await;
     assert_eq!(group["window"]["agents"], FIRST_BATCH, "{group}");
     assert_eq!(group["confirmed"], 0, "{group}");
-    assert!(
-        fleet.bad_offers() <= 2 * FIRST_BATCH,
-        "the same ten agents receive it at most twice"
-    );
+    assert!(fleet.bad_offers() <= 2 * FIRST_BATCH, "the same ten agents receive it at most twice");
     fleet.stop().await;
 }
 
@@ -202,24 +165,14 @@ async fn a_restart_of_the_server_does_not_enlarge_the_batch() {
 async fn the_first_batch_of_a_small_group_is_one_agent() {
     let fleet = Fleet::start_configured(6, Profile::Refusing, &[]).await;
     fleet.create_version(BAD_CONFIG).await;
-    fleet
-        .put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
-        .await;
-    fleet
-        .until("one agent rejects the version", |group| {
-            group["failed"] == 1
-        })
-        .await;
+    fleet.put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"})).await;
+    fleet.until("one agent rejects the version", |group| group["failed"] == 1).await;
     tokio::time::sleep(OBSERVATION_TIME).await;
     assert_eq!(fleet.bad_offers(), 1);
     let good = fleet.create_version("good: 3\n").await;
+    fleet.put_group(&json!({"configuration": {"name": "edge"}})).await;
     fleet
-        .put_group(&json!({"configuration": {"name": "edge"}}))
-        .await;
-    fleet
-        .until("all agents run the corrected version", |group| {
-            group["settled"] == good && group["confirmed"] == 6
-        })
+        .until("all agents run the corrected version", |group| group["settled"] == good && group["confirmed"] == 6)
         .await;
     fleet.stop().await;
 }
@@ -229,13 +182,9 @@ async fn a_group_too_small_to_reach_the_failure_limit_is_rolled_back_if_all_agen
     let args = ["--set", "rollout.confirm_timeout_seconds=1"];
     let fleet = Fleet::start_configured(1, Profile::Refusing, &args).await;
     fleet.create_version(BAD_CONFIG).await;
+    fleet.put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"})).await;
     fleet
-        .put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
-        .await;
-    fleet
-        .until("the rollout has ended", |group| {
-            group["quarantined"]["version"] == 2 && group["rollout"].is_null()
-        })
+        .until("the rollout has ended", |group| group["quarantined"]["version"] == 2 && group["rollout"].is_null())
         .await;
     fleet.stop().await;
 }

@@ -25,12 +25,8 @@ impl Rings {
     fn new(cluster: Cluster, slots: &[u64], size: usize, fragile: Profile) -> Self {
         let runtime = Runtime::new().expect("the runtime should start");
         let nodes: Vec<_> = slots.iter().map(|slot| cluster.node(*slot)).collect();
-        let parts = [
-            ("canary", 3, fragile),
-            ("canary", 7, Profile::Idle),
-            ("rest", 27, fragile),
-            ("rest", 63, Profile::Idle),
-        ];
+        let parts =
+            [("canary", 3, fragile), ("canary", 7, Profile::Idle), ("rest", 27, fragile), ("rest", 63, Profile::Idle)];
         let agents = (1..)
             .zip(parts)
             .map(|(seed, (ring, percent, profile))| {
@@ -40,53 +36,32 @@ impl Rings {
                     seed,
                     ..plan(&nodes, size * percent / 100, profile)
                 };
-                runtime
-                    .block_on(SimulatedFleet::start(plan))
-                    .expect("the agents should start")
+                runtime.block_on(SimulatedFleet::start(plan)).expect("the agents should start")
             })
             .collect();
         cluster.assign_to(1, "edge", "*", GOOD_CONFIG);
         let body = json!({"files": [{"body": BAD_CONFIG}]});
         cluster.change(1, Method::POST, "/configurations/edge/versions", &body);
-        let rings = Self {
-            cluster,
-            agents,
-            size,
-            runtime,
-        };
+        let rings = Self { cluster, agents, size, runtime };
         rings.until_all_run(1);
         rings
     }
 
-    fn until(
-        &self,
-        slot: u64,
-        path: &str,
-        what: &str,
-        condition: impl Fn(&Value) -> bool,
-    ) -> Value {
+    fn until(&self, slot: u64, path: &str, what: &str, condition: impl Fn(&Value) -> bool) -> Value {
         let mut last = Value::Null;
         self.cluster
-            .until_within(TIMEOUT, slot, path, what, |response| {
-                condition(response).then(|| last = response.clone())
-            });
+            .until_within(TIMEOUT, slot, path, what, |response| condition(response).then(|| last = response.clone()));
         last
     }
 
     fn until_all_run(&self, version: u32) {
-        self.until(
-            1,
-            "/groups/edge",
-            "all agents run the settled version",
-            |group| group["settled"]["version"] == version && group["confirmed"] == self.size,
-        );
+        self.until(1, "/groups/edge", "all agents run the settled version", |group| {
+            group["settled"]["version"] == version && group["confirmed"] == self.size
+        });
     }
 
     fn newest_rollout_id(&self) -> String {
-        self.cluster.get(1, "/rollouts")["items"][0]["id"]
-            .as_str()
-            .expect("the ID should be a string")
-            .to_owned()
+        self.cluster.get(1, "/rollouts")["items"][0]["id"].as_str().expect("the ID should be a string").to_owned()
     }
 
     /// Starts a rollout to the canaries and then to all. Returns its path.
@@ -99,25 +74,15 @@ impl Rings {
         });
         let (status, rollout) = self.cluster.change(1, Method::POST, "/rollouts", &body);
         assert_eq!(status, 201, "{rollout}");
-        format!(
-            "/rollouts/{}",
-            rollout["id"].as_str().expect("the ID should be a string")
-        )
+        format!("/rollouts/{}", rollout["id"].as_str().expect("the ID should be a string"))
     }
 
     /// Waits for the rollback, and checks that only canaries have ever received the version.
     fn assert_contained(&self, path: &str, gate: &str) {
-        let rollout = self.until(1, path, "the rollout has ended", |rollout| {
-            rollout["ended_at"].is_string()
-        });
+        let rollout = self.until(1, path, "the rollout has ended", |rollout| rollout["ended_at"].is_string());
         let stages = &rollout["stages"];
         assert_eq!(
-            [
-                &rollout["state"],
-                &rollout["gate"],
-                &stages[0]["state"],
-                &stages[1]["state"]
-            ],
+            [&rollout["state"], &rollout["gate"], &stages[0]["state"], &stages[1]["state"]],
             ["rolled_back", gate, "stopped", "pending"],
             "{rollout:#}"
         );
@@ -154,9 +119,7 @@ fn agents_that_vanish_during_the_soak_time_roll_the_version_back() {
         r#"ampora_rollout_state_transitions_total{from="soaking",to="rolling_back"}"#,
         r#"ampora_rollouts{state="rolled_back"}"#,
     ] {
-        eventually(name, TIMEOUT, || {
-            (rings.cluster.metric(1, name) == 1.0).then_some(())
-        });
+        eventually(name, TIMEOUT, || (rings.cluster.metric(1, name) == 1.0).then_some(()));
     }
 }
 
@@ -165,47 +128,24 @@ fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
     let rings = Rings::new(Cluster::of_one(), &[1], 100, Profile::Idle);
     let file = rings.cluster.home_of(1).join("plan.yaml");
     let soon = time::OffsetDateTime::now_utc() + time::Duration::SECOND;
-    let soon = soon
-        .format(&time::format_description::well_known::Rfc3339)
-        .expect("the time should be valid");
+    let soon = soon.format(&time::format_description::well_known::Rfc3339).expect("the time should be valid");
     let stages = "[{percent: 25, advance: manual}, {percent: 50}, {percent: 100}]";
-    std::fs::write(&file, format!("start_at: {soon}\nstages: {stages}"))
-        .expect("the plan should be written");
-    let (file, first) = (
-        file.to_str().expect("the path should be UTF-8"),
-        rings.newest_rollout_id(),
-    );
+    std::fs::write(&file, format!("start_at: {soon}\nstages: {stages}")).expect("the plan should be written");
+    let (file, first) = (file.to_str().expect("the path should be UTF-8"), rings.newest_rollout_id());
     let run = |args: &[&str]| rings.cluster.run(1, &[&["rollouts"], args].concat());
-    let start = [
-        "start",
-        "edge",
-        "--config=edge@2",
-        "--plan",
-        file,
-        "--replaces",
-        &first,
-        "--output=name",
-    ];
+    let start = ["start", "edge", "--config=edge@2", "--plan", file, "--replaces", &first, "--output=name"];
     let preview = run(&[&start[..], &["--dry-run"]].concat());
     let id = run(&start).trim().to_owned();
-    let rollout = rings.until(
-        1,
-        &format!("/rollouts/{id}"),
-        "the first stage waits",
-        |rollout| rollout["state"] == "waiting" && rollout["stages"][0]["confirmed"] == 25,
-    );
+    let rollout = rings.until(1, &format!("/rollouts/{id}"), "the first stage waits", |rollout| {
+        rollout["state"] == "waiting" && rollout["stages"][0]["confirmed"] == 25
+    });
     let [start, opened] = [&rollout["start_at"], &rollout["stages"][0]["opened_at"]]
         .map(|time| time.as_str().expect("the time should be valid"));
     assert!(start <= opened, "{rollout:#}");
     let agents = rings.cluster.get(1, "/agents?limit=100");
-    let agents = agents["items"]
-        .as_array()
-        .expect("`items` should be an array")
-        .iter();
+    let agents = agents["items"].as_array().expect("`items` should be an array").iter();
     let reached = agents.filter(|agent| agent["config"]["desired"]["version"] == 2);
-    let mut reached: Vec<_> = reached
-        .filter_map(|agent| agent["instance_uid"].as_str())
-        .collect();
+    let mut reached: Vec<_> = reached.filter_map(|agent| agent["instance_uid"].as_str()).collect();
     reached.sort_unstable();
     assert_eq!(reached, preview.lines().take(25).collect::<Vec<_>>());
     assert_eq!(rings.offers().iter().sum::<u64>(), 25);
@@ -216,9 +156,7 @@ fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
 
     // A confirmed rollout does not block the next one while it watches for late failures.
     let path = format!("/rollouts/{id}");
-    rings.until(1, &path, "all agents are counted", |rollout| {
-        rollout["counts"]["confirmed"] == 100
-    });
+    rings.until(1, &path, "all agents are counted", |rollout| rollout["counts"]["confirmed"] == 100);
     run(&["start", "edge", "--config=edge@1", "--stages=100"]);
     assert_eq!(rings.cluster.get(1, &path)["state"], "succeeded");
 }
@@ -230,16 +168,9 @@ mod nightly {
     /// roll back.
     #[test]
     fn a_bad_version_stays_within_its_stage_despite_a_leader_crash_and_a_partition() {
-        let mut rings = Rings::new(
-            Cluster::three_on_a_net(&[]),
-            &[1, 2, 3],
-            2_000,
-            Profile::Breaking,
-        );
+        let mut rings = Rings::new(Cluster::three_on_a_net(&[]), &[1, 2, 3], 2_000, Profile::Breaking);
         let path = rings.start(0);
-        eventually("the first offer", TIMEOUT, || {
-            (rings.agents[0].summary().bad_offers > 0).then_some(())
-        });
+        eventually("the first offer", TIMEOUT, || (rings.agents[0].summary().bad_offers > 0).then_some(()));
         for slot in 1..=3 {
             rings.until(slot, &path, "every node has the rollout", |_| true);
         }
@@ -249,9 +180,7 @@ mod nightly {
         rings.cluster.net().isolate(cut_off);
         assert_eq!(rings.cluster.get(cut_off, &path)["gate"], Value::Null);
         rings.cluster.start_in_place(&addresses);
-        rings.until(leader, &path, "the majority stops the rollout", |rollout| {
-            rollout["gate"].is_string()
-        });
+        rings.until(leader, &path, "the majority stops the rollout", |rollout| rollout["gate"].is_string());
         rings.cluster.net().heal();
         rings.assert_contained(&path, "unhealthy");
     }

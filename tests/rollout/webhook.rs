@@ -18,23 +18,13 @@ async fn a_quarantine_is_posted_again_after_a_failure() {
         status.await.unwrap_or(StatusCode::OK)
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let setting = format!(
-        "rollout.webhook_url=http://{}/hook",
-        listener.local_addr().unwrap()
-    );
+    let setting = format!("rollout.webhook_url=http://{}/hook", listener.local_addr().unwrap());
     tokio::spawn(axum::serve(listener, Router::new().route("/hook", post(receive))).into_future());
 
     let fleet = Fleet::start_configured(20, Profile::Refusing, &["--set", &setting]).await;
     fleet.create_version(BAD_CONFIG).await;
-    fleet
-        .put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
-        .await;
-    let mut next_request = async || {
-        tokio::time::timeout(TIMEOUT, requests.recv())
-            .await
-            .unwrap()
-            .unwrap()
-    };
+    fleet.put_group(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"})).await;
+    let mut next_request = async || tokio::time::timeout(TIMEOUT, requests.recv()).await.unwrap().unwrap();
     let (first, respond) = next_request().await;
     // Sending fails if the request has already timed out, but the node retries after a timeout too.
     let _ = respond.send(StatusCode::BAD_GATEWAY);

@@ -10,9 +10,8 @@ use std::time::Duration;
 use ampora_proto::identity;
 use ampora_proto::wire::any_value::Value;
 use ampora_proto::wire::{
-    AgentConfigFile, AgentConfigMap, AgentDescription, AgentRemoteConfig, AgentToServer, AnyValue,
-    ComponentHealth, EffectiveConfig, KeyValue, RemoteConfigStatus, RemoteConfigStatuses,
-    ServerToAgent,
+    AgentConfigFile, AgentConfigMap, AgentDescription, AgentRemoteConfig, AgentToServer, AnyValue, ComponentHealth,
+    EffectiveConfig, KeyValue, RemoteConfigStatus, RemoteConfigStatuses, ServerToAgent,
 };
 use bytes::Bytes;
 use prost::Message as _;
@@ -105,15 +104,8 @@ impl Agent {
         let runtime = tokio::runtime::Builder::new_current_thread();
         self.link = Link::Polling(Box::new(Polling {
             url: format!("http://{address}/v1/opamp"),
-            client: reqwest::Client::builder()
-                .no_proxy()
-                .timeout(TIMEOUT)
-                .build()
-                .expect("the client should build"),
-            runtime: { runtime }
-                .enable_all()
-                .build()
-                .expect("the runtime should start"),
+            client: reqwest::Client::builder().no_proxy().timeout(TIMEOUT).build().expect("the client should build"),
+            runtime: { runtime }.enable_all().build().expect("the runtime should start"),
         }));
     }
 
@@ -149,17 +141,11 @@ impl Agent {
     }
 
     fn with_full_state(&self, message: AgentToServer) -> AgentToServer {
-        let status = if self.running_hash.is_empty() {
-            RemoteConfigStatuses::Unset
-        } else {
-            RemoteConfigStatuses::Applied
-        };
+        let status =
+            if self.running_hash.is_empty() { RemoteConfigStatuses::Unset } else { RemoteConfigStatuses::Applied };
         AgentToServer {
             agent_description: Some(self.description()),
-            health: Some(ComponentHealth {
-                healthy: true,
-                ..ComponentHealth::default()
-            }),
+            health: Some(ComponentHealth { healthy: true, ..ComponentHealth::default() }),
             effective_config: Some(effective_config(&self.running_hash)),
             remote_config_status: Some(self.status(status)),
             ..message
@@ -192,18 +178,12 @@ impl Agent {
         label.clone_into(&mut self.label);
         let message = self.message();
         let description = Some(self.description());
-        self.request(&AgentToServer {
-            agent_description: description,
-            ..message
-        });
+        self.request(&AgentToServer { agent_description: description, ..message });
     }
 
     /// Reports that the last offered configuration was applied.
     pub(crate) fn apply(&mut self) {
-        let offer = self
-            .offers
-            .last()
-            .expect("the agent should have received an offer");
+        let offer = self.offers.last().expect("the agent should have received an offer");
         self.running_hash = offer.config_hash.clone();
         self.resent_full_state = false;
         let message = self.message();
@@ -226,9 +206,7 @@ impl Agent {
             (self.offers.len() >= count).then_some(())
         });
         let hashes = self.offers.iter();
-        let hashes: Vec<_> = hashes
-            .map(|offer| hex::encode(&offer.config_hash))
-            .collect();
+        let hashes: Vec<_> = hashes.map(|offer| hex::encode(&offer.config_hash)).collect();
         assert_eq!(hashes.len(), count, "{}: {hashes:?}", self.label);
     }
 
@@ -253,9 +231,7 @@ impl Agent {
             }
             Link::Socket(socket) => {
                 let framed = [vec![0], message.encode_to_vec()].concat();
-                socket
-                    .send(Message::binary(framed))
-                    .expect("the socket should be open");
+                socket.send(Message::binary(framed)).expect("the socket should be open");
                 vec![read(socket).expect("the server should respond")]
             }
         };
@@ -288,18 +264,13 @@ impl Agent {
         let is_for_this_agent = message.instance_uid == self.uid.as_bytes()[..];
         assert_eq!(message.error_response, None);
         if let Some(identification) = &message.agent_identification {
-            let new_uid = Uuid::from_slice(&identification.new_instance_uid)
-                .expect("the new UID should have 16 bytes");
+            let new_uid = Uuid::from_slice(&identification.new_instance_uid).expect("the new UID should have 16 bytes");
             assert_ne!(new_uid, self.uid);
             self.uid = new_uid;
             self.renamed += 1;
         }
-        let is_for_this_agent =
-            is_for_this_agent || message.instance_uid == self.uid.as_bytes()[..];
-        assert!(
-            is_for_this_agent,
-            "a message for another agent: {message:?}"
-        );
+        let is_for_this_agent = is_for_this_agent || message.instance_uid == self.uid.as_bytes()[..];
+        assert!(is_for_this_agent, "a message for another agent: {message:?}");
         let wants_full_state = message.flags & 1 != 0;
         self.full_states += usize::from(wants_full_state);
         self.restarts += usize::from(message.command.is_some());
@@ -329,11 +300,7 @@ impl Polling {
             self.runtime.block_on(async {
                 let response = request.send().await.ok()?;
                 if response.status() != 200 {
-                    assert_eq!(
-                        response.status(),
-                        503,
-                        "clients only repeat a message after this status"
-                    );
+                    assert_eq!(response.status(), 503, "clients only repeat a message after this status");
                     return None;
                 }
                 response.bytes().await.ok()
@@ -349,15 +316,11 @@ fn read(socket: &mut WebSocket<TcpStream>) -> Option<ServerToAgent> {
     loop {
         match socket.read() {
             Ok(Message::Binary(bytes)) => {
-                return Some(
-                    ServerToAgent::decode(&bytes[1..]).expect("the message should be decodable"),
-                );
+                return Some(ServerToAgent::decode(&bytes[1..]).expect("the message should be decodable"));
             }
             Ok(Message::Close(frame)) => panic!("the node closed: {frame:?}"),
             Ok(_) => {}
-            Err(Error::Io(error))
-                if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) =>
-            {
+            Err(Error::Io(error)) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                 return None;
             }
             Err(error) => panic!("the socket ended: {error}"),
@@ -366,12 +329,7 @@ fn read(socket: &mut WebSocket<TcpStream>) -> Option<ServerToAgent> {
 }
 
 fn attribute(key: &str, value: &str) -> KeyValue {
-    KeyValue {
-        key: key.to_owned(),
-        value: Some(AnyValue {
-            value: Some(Value::StringValue(value.to_owned())),
-        }),
-    }
+    KeyValue { key: key.to_owned(), value: Some(AnyValue { value: Some(Value::StringValue(value.to_owned())) }) }
 }
 
 /// Returns the effective configuration. For simplicity, its text is the hash of the offer.
@@ -381,9 +339,5 @@ fn effective_config(running_hash: &Bytes) -> EffectiveConfig {
         content_type: "text/plain".to_owned(),
         ..AgentConfigFile::default()
     };
-    EffectiveConfig {
-        config_map: Some(AgentConfigMap {
-            config_map: [(String::new(), file)].into(),
-        }),
-    }
+    EffectiveConfig { config_map: Some(AgentConfigMap { config_map: [(String::new(), file)].into() }) }
 }

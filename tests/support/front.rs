@@ -9,10 +9,7 @@ use crate::support::free_port;
 use crate::support::proxy::{self, Proxy};
 
 fn port_of(address: &str) -> &str {
-    address
-        .rsplit(':')
-        .next()
-        .expect("the address should have a port")
+    address.rsplit(':').next().expect("the address should have a port")
 }
 
 /// Pairs each address in the shipped configurations with the real address that replaces it.
@@ -29,9 +26,7 @@ fn replacements(cluster: &Cluster) -> Vec<(String, String)> {
 
 fn as_str_pairs(replacements: &[(String, String)]) -> Vec<(&str, &str)> {
     let pairs = replacements.iter();
-    pairs
-        .map(|(shipped, replacement)| (shipped.as_str(), replacement.as_str()))
-        .collect()
+    pairs.map(|(shipped, replacement)| (shipped.as_str(), replacement.as_str())).collect()
 }
 
 /// Starts nginx in front of three nodes. Returns the proxy and its address for agents.
@@ -74,10 +69,7 @@ pub(crate) fn haproxy(cluster: &Cluster, dir: &Path) -> (Proxy, SocketAddr) {
         (tls.to_owned(), String::new()),
         ("maxconn 30000".to_owned(), "maxconn 256".to_owned()),
         ("bind :443".to_owned(), format!("bind 127.0.0.1:{agents}")),
-        (
-            "bind :8443".to_owned(),
-            format!("bind 127.0.0.1:{operators}"),
-        ),
+        ("bind :8443".to_owned(), format!("bind 127.0.0.1:{operators}")),
     ];
     for slot in [1, 2, 3] {
         let shipped = format!("10.0.0.{slot}:4320 check port 4321");

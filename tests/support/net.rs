@@ -63,19 +63,14 @@ struct RelayRoute {
 impl Net {
     /// Creates relays for these nodes, without interruptions.
     pub(crate) fn between(nodes: &[u64]) -> Self {
-        let runtime = Builder::new_multi_thread()
-            .worker_threads(1)
-            .enable_all()
-            .build()
-            .expect("the runtime should start");
+        let runtime =
+            Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("the runtime should start");
         let mut listeners = Vec::new();
         let mut routes = BTreeMap::new();
         for node in nodes {
             let relay = TcpListener::bind("127.0.0.1:0").expect("the address should be usable");
             let route = RelayRoute {
-                real: format!("127.0.0.{node}:{}", free_port())
-                    .parse()
-                    .expect("the address should be usable"),
+                real: format!("127.0.0.{node}:{}", free_port()).parse().expect("the address should be usable"),
                 advertised: relay.local_addr().expect("the address should be usable"),
             };
             routes.insert(*node, route);
@@ -84,36 +79,22 @@ impl Net {
         let routes = Arc::new(routes);
         let (interruptions, _) = watch::channel(Interruptions::default());
         for (node, listener) in listeners {
-            runtime.spawn(relay(
-                node,
-                listener,
-                routes.clone(),
-                interruptions.subscribe(),
-            ));
+            runtime.spawn(relay(node, listener, routes.clone(), interruptions.subscribe()));
         }
-        Self {
-            routes,
-            interruptions,
-            _runtime: runtime,
-        }
+        Self { routes, interruptions, _runtime: runtime }
     }
 
     /// Returns the settings that a node needs to use its relay.
     pub(crate) fn settings(&self, node: u64) -> [String; 2] {
         let route = self.routes[&node];
-        [
-            format!("peer.listen={}", route.real),
-            format!("peer.advertise={}", route.advertised),
-        ]
+        [format!("peer.listen={}", route.real), format!("peer.advertise={}", route.advertised)]
     }
 
     /// Interrupts all connections from and to a node.
     pub(crate) fn isolate(&self, node: u64) {
         self.interruptions.send_modify(|interruptions| {
             for other in self.routes.keys().filter(|other| **other != node) {
-                interruptions
-                    .directions
-                    .extend([(node, *other), (*other, node)]);
+                interruptions.directions.extend([(node, *other), (*other, node)]);
             }
         });
     }
@@ -122,9 +103,7 @@ impl Net {
     pub(crate) fn block_outbound(&self, node: u64) {
         self.interruptions.send_modify(|interruptions| {
             let others = self.routes.keys().filter(|other| **other != node);
-            interruptions
-                .connections
-                .extend(others.map(|other| (node, *other)));
+            interruptions.connections.extend(others.map(|other| (node, *other)));
         });
     }
 
@@ -157,13 +136,7 @@ async fn relay(
             let (in_read, in_write) = inbound.into_split();
             let (out_read, out_write) = outbound.into_split();
             let connection = (from, node);
-            let reverse = forward(
-                (node, from),
-                connection,
-                interruptions.clone(),
-                out_read,
-                in_write,
-            );
+            let reverse = forward((node, from), connection, interruptions.clone(), out_read, in_write);
             Handle::current().spawn(reverse);
             forward(connection, connection, interruptions, in_read, out_write).await;
         });
@@ -181,11 +154,7 @@ async fn forward(
     let mut buffer = vec![0; BUFFER_BYTES];
     loop {
         let read = from.read(&mut buffer).await.unwrap_or(0);
-        if interruptions
-            .wait_for(|interruptions| !interruptions.blocks(direction, connection))
-            .await
-            .is_err()
-        {
+        if interruptions.wait_for(|interruptions| !interruptions.blocks(direction, connection)).await.is_err() {
             return;
         }
         if read == 0 || to.write_all(&buffer[..read]).await.is_err() {
@@ -216,8 +185,7 @@ fn owner(endpoints: [SocketAddr; 2], routes: &BTreeMap<u64, RelayRoute>) -> Opti
         let Ok(command_line) = fs::read_to_string(process.join("cmdline")) else {
             continue;
         };
-        let listens_on =
-            |route: &RelayRoute| command_line.contains(&format!("peer.listen={}\0", route.real));
+        let listens_on = |route: &RelayRoute| command_line.contains(&format!("peer.listen={}\0", route.real));
         let Some((node, _)) = routes.iter().find(|(_, route)| listens_on(route)) else {
             continue;
         };

@@ -75,11 +75,7 @@ pub(crate) fn ampora(home: &Path) -> Command {
 }
 
 /// Calls `check` until it returns a value.
-pub(crate) fn eventually<T>(
-    what: &str,
-    within: Duration,
-    mut check: impl FnMut() -> Option<T>,
-) -> T {
+pub(crate) fn eventually<T>(what: &str, within: Duration, mut check: impl FnMut() -> Option<T>) -> T {
     let checks = within.as_millis() / CHECK_INTERVAL.as_millis();
     for _ in 0..checks {
         if let Some(found) = check() {
@@ -119,20 +115,12 @@ fn launch(home: PathBuf, temp_dir: Option<TempDir>, args: &[&str]) -> Node {
         }
         node.node_info()
     });
-    let address = |name: &str| {
-        node_info[name]
-            .as_str()
-            .expect("the address should be valid")
-            .to_owned()
-    };
+    let address = |name: &str| node_info[name].as_str().expect("the address should be valid").to_owned();
     let has_tls = node_info["admin_certificate"].is_string();
     let scheme = if has_tls { "https" } else { "http" };
     node.admin_url = format!("{scheme}://{}", address("admin_address"));
-    node.opamp_addr = address("opamp_address")
-        .parse()
-        .expect("the address should be valid");
-    let token = fs::read_to_string(node.data_dir().join("admin.token"))
-        .expect("the token should be readable");
+    node.opamp_addr = address("opamp_address").parse().expect("the address should be valid");
+    let token = fs::read_to_string(node.data_dir().join("admin.token")).expect("the token should be readable");
     token.trim_end().clone_into(&mut node.token);
     node
 }
@@ -166,9 +154,7 @@ impl Node {
 
     /// Waits until the process has ended by itself.
     pub(crate) fn ended(&mut self) -> ExitStatus {
-        eventually("the end of the node", STOP_TIMEOUT, || {
-            self.child.try_wait().expect("waiting should succeed")
-        })
+        eventually("the end of the node", STOP_TIMEOUT, || self.child.try_wait().expect("waiting should succeed"))
     }
 
     /// Shuts the node down and waits until the process has ended.
@@ -213,10 +199,7 @@ fn a_node_can_be_started_stopped_and_killed() {
     assert_ne!(second.opamp_addr.port(), 0);
     second.kill();
     let third = start_in(home.path(), &[]);
-    let ready = third
-        .ampora()
-        .args(["status", "--url", &third.admin_url])
-        .output();
+    let ready = third.ampora().args(["status", "--url", &third.admin_url]).output();
     assert!(ready.expect("the binary should run").status.success());
     drop(start(&[]));
 }

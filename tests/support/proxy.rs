@@ -20,8 +20,7 @@ pub(crate) struct Proxy(Child);
 
 impl Drop for Proxy {
     fn drop(&mut self) {
-        let group =
-            Pid::from_raw(i32::try_from(self.0.id()).expect("the PID should fit in an `i32`"));
+        let group = Pid::from_raw(i32::try_from(self.0.id()).expect("the PID should fit in an `i32`"));
         // the process may have ended by itself
         let _ = killpg(group, Signal::SIGKILL);
         drop(self.0.wait());
@@ -31,18 +30,14 @@ impl Drop for Proxy {
 /// Installs missing proxies.
 pub(crate) fn install() {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/listeners/proxies.sh");
-    let output = Command::new(script)
-        .output()
-        .expect("the script should run");
+    let output = Command::new(script).output().expect("the script should run");
     assert!(output.status.success(), "{output:?}");
 }
 
 /// Copies the shipped configuration `name` into `dir` and applies `replacements`. Panics if a text to be replaced
 /// is missing.
 pub(crate) fn write(dir: &Path, name: &str, replacements: &[(&str, &str)]) {
-    let shipped = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("deploy/proxy")
-        .join(name);
+    let shipped = Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/proxy").join(name);
     let mut text = fs::read_to_string(shipped).expect("the shipped file should be readable");
     for (shipped, replacement) in replacements {
         assert!(text.contains(shipped), "{name} has no {shipped}");

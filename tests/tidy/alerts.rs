@@ -23,8 +23,7 @@ pub(crate) fn on_unknown_metrics(tree: &Tree) -> Vec<String> {
     rules
         .flat_map(|file| {
             let words = file.text.as_deref().unwrap_or_default();
-            let words =
-                words.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+            let words = words.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
             words
                 .filter(|word| word.starts_with("ampora_"))
                 .map(|word| word.strip_suffix("_bucket").unwrap_or(word))
@@ -38,17 +37,11 @@ pub(crate) fn on_unknown_metrics(tree: &Tree) -> Vec<String> {
 fn an_alert_on_an_unknown_metric_is_found() {
     let tree = Tree::of(&[
         (NAMES_FILE, "const A: &str = \"ampora_agents\";"),
-        (
-            "deploy/prometheus/a.yml",
-            "expr: max(ampora_agents) > ampora_agent",
-        ),
+        ("deploy/prometheus/a.yml", "expr: max(ampora_agents) > ampora_agent"),
         ("deploy/grafana/a.json", "rate(ampora_time_bucket[1m])"),
     ]);
     assert_eq!(
         on_unknown_metrics(&tree),
-        [
-            "deploy/prometheus/a.yml: ampora_agent",
-            "deploy/grafana/a.json: ampora_time"
-        ]
+        ["deploy/prometheus/a.yml: ampora_agent", "deploy/grafana/a.json: ampora_time"]
     );
 }

@@ -18,9 +18,7 @@ pub(crate) fn code_of(source: &str) -> String {
             code.push(chars[at]);
             at += 1;
         } else {
-            let blanked = chars[at..end]
-                .iter()
-                .map(|c| if *c == '\n' { '\n' } else { ' ' });
+            let blanked = chars[at..end].iter().map(|c| if *c == '\n' { '\n' } else { ' ' });
             code.extend(blanked);
             at = end;
         }
@@ -30,9 +28,7 @@ pub(crate) fn code_of(source: &str) -> String {
 
 /// Returns the part of a source file before its unit tests.
 pub(crate) fn without_unit_tests(code: &str) -> &str {
-    code.split("#[cfg(test)]\nmod tests {")
-        .next()
-        .unwrap_or(code)
+    code.split("#[cfg(test)]\nmod tests {").next().unwrap_or(code)
 }
 
 /// Returns the 1-based numbers of the lines that contain a path such as `tokio::spawn` as a complete name.
@@ -47,16 +43,11 @@ pub(crate) fn lines_with(code: &str, path: &str) -> Vec<usize> {
         })
     };
     let numbered = code.lines().enumerate();
-    numbered
-        .filter(|(_, line)| contains_word(line))
-        .map(|(index, _)| index + 1)
-        .collect()
+    numbered.filter(|(_, line)| contains_word(line)).map(|(index, _)| index + 1).collect()
 }
 
 fn line_end(chars: &[char], at: usize) -> usize {
-    (at..chars.len())
-        .find(|i| chars[*i] == '\n')
-        .unwrap_or(chars.len())
+    (at..chars.len()).find(|i| chars[*i] == '\n').unwrap_or(chars.len())
 }
 
 fn block_comment_end(chars: &[char], at: usize) -> usize {
@@ -105,9 +96,7 @@ fn raw_string_end(chars: &[char], at: usize) -> usize {
 /// Returns the end of a character literal, or the start if it is a lifetime.
 fn char_literal_end(chars: &[char], at: usize) -> usize {
     match (chars.get(at + 1), chars.get(at + 2)) {
-        (Some('\\'), _) => (at + 3..chars.len())
-            .find(|i| chars[*i] == '\'')
-            .map_or(at, |end| end + 1),
+        (Some('\\'), _) => (at + 3..chars.len()).find(|i| chars[*i] == '\'').map_or(at, |end| end + 1),
         (Some(_), Some('\'')) => at + 3,
         _ => at,
     }
@@ -131,11 +120,5 @@ fn comments_and_literals_are_removed_and_lines_are_kept() {
 fn paths_are_found_as_whole_names() {
     let code = "use sled::Db;\nlet x = unsled::y;\nsled_like::z();\nb(sled::open())\n";
     assert_eq!(lines_with(code, "sled::"), [1, 4]);
-    assert_eq!(
-        lines_with(
-            "tokio::spawn(a);\ntokio::spawn_blocking(b);\n",
-            "tokio::spawn"
-        ),
-        [1]
-    );
+    assert_eq!(lines_with("tokio::spawn(a);\ntokio::spawn_blocking(b);\n", "tokio::spawn"), [1]);
 }

@@ -2,19 +2,9 @@
 
 use super::tree::Tree;
 
-const DECISION_PARTS: [&str; 5] = [
-    "## Context",
-    "## Decision",
-    "## Consequences",
-    "## Alternatives",
-    "## Log",
-];
+const DECISION_PARTS: [&str; 5] = ["## Context", "## Decision", "## Consequences", "## Alternatives", "## Log"];
 
-const CHANGELOG_PARTS: [&str; 3] = [
-    "### Safety and performance",
-    "### Features",
-    "### Internals",
-];
+const CHANGELOG_PARTS: [&str; 3] = ["### Safety and performance", "### Features", "### Internals"];
 
 /// Maximum number of lines of a decision record.
 const DECISION_LINES_MAX: usize = 80;
@@ -24,18 +14,11 @@ pub(crate) fn malformed_decisions(tree: &Tree) -> Vec<String> {
     for (path, text) in tree.texts(|path| path.starts_with("docs/adr/")) {
         let name = path.trim_start_matches("docs/adr/");
         if !is_dated(name) {
-            found.push(format!(
-                "{path} is not named YYYY-MM-DD-what-was-decided.md"
-            ));
+            found.push(format!("{path} is not named YYYY-MM-DD-what-was-decided.md"));
         }
-        let parts: Vec<&str> = text
-            .lines()
-            .filter(|line| line.starts_with("## "))
-            .collect();
+        let parts: Vec<&str> = text.lines().filter(|line| line.starts_with("## ")).collect();
         if parts != DECISION_PARTS {
-            found.push(format!(
-                "{path} has the parts {parts:?}, not {DECISION_PARTS:?}"
-            ));
+            found.push(format!("{path} has the parts {parts:?}, not {DECISION_PARTS:?}"));
         }
         let lines = text.lines().count();
         if lines > DECISION_LINES_MAX {
@@ -53,10 +36,7 @@ fn is_dated(name: &str) -> bool {
     };
     let is_slug = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     let slug = slug.strip_suffix(".md").unwrap_or_default();
-    date.len() == 11
-        && date.chars().enumerate().all(is_date_char)
-        && !slug.is_empty()
-        && slug.chars().all(is_slug)
+    date.len() == 11 && date.chars().enumerate().all(is_date_char) && !slug.is_empty() && slug.chars().all(is_slug)
 }
 
 pub(crate) fn malformed_changelog(tree: &Tree) -> Vec<String> {
@@ -72,15 +52,11 @@ pub(crate) fn malformed_changelog(tree: &Tree) -> Vec<String> {
         } else if line.starts_with("### ") {
             let part = CHANGELOG_PARTS.iter().position(|part| *part == line);
             if part.is_none() || part <= last_part {
-                found.push(format!(
-                    "{location}: `{line}` is not one of {CHANGELOG_PARTS:?} in this order"
-                ));
+                found.push(format!("{location}: `{line}` is not one of {CHANGELOG_PARTS:?} in this order"));
             }
             last_part = part;
         } else if line.starts_with("- ") && last_part.is_none() {
-            found.push(format!(
-                "{location}: an entry belongs to none of {CHANGELOG_PARTS:?}"
-            ));
+            found.push(format!("{location}: an entry belongs to none of {CHANGELOG_PARTS:?}"));
         }
     }
     found
@@ -99,10 +75,7 @@ pub(crate) fn dead_links(tree: &Tree) -> Vec<String> {
 }
 
 fn links(line: &str) -> impl Iterator<Item = &str> {
-    let targets = line
-        .split("](")
-        .skip(1)
-        .filter_map(|rest| rest.split_once(')'));
+    let targets = line.split("](").skip(1).filter_map(|rest| rest.split_once(')'));
     targets.map(|(target, _)| target.split('#').next().unwrap_or(target))
 }
 
@@ -112,10 +85,7 @@ fn target_exists(tree: &Tree, from: &str, target: &str) -> bool {
     }
     let mut at: Vec<&str> = from.split('/').collect();
     at.pop();
-    for part in target
-        .split('/')
-        .filter(|part| !part.is_empty() && *part != ".")
-    {
+    for part in target.split('/').filter(|part| !part.is_empty() && *part != ".") {
         if part != ".." {
             at.push(part);
         } else if at.pop().is_none() {
@@ -134,12 +104,7 @@ fn malformed_decisions_are_found() {
     assert_eq!(tree("docs/adr/2026-11-24-a-choice.md", &good), 0);
     assert_eq!(tree("docs/adr/2026-11-24-a-choice.md", swapped), 1);
     assert_eq!(tree("docs/adr/2026-11-24-a-choice.md", &long), 1);
-    for name in [
-        "0001-choice.md",
-        "2026-11-24.md",
-        "2026-11-24-A.md",
-        "2026-1-24-a.md",
-    ] {
+    for name in ["0001-choice.md", "2026-11-24.md", "2026-11-24-A.md", "2026-1-24-a.md"] {
         assert_eq!(tree(&format!("docs/adr/{name}"), &good), 1, "{name}");
     }
 }
@@ -147,29 +112,16 @@ fn malformed_decisions_are_found() {
 #[test]
 fn a_malformed_changelog_is_found() {
     let lines = |text: &str| malformed_changelog(&Tree::of(&[("CHANGELOG.md", text)])).len();
-    assert_eq!(
-        lines(
-            "## 1\n### Safety and performance\n- a\n### Internals\n- b\n## 0\n### Features\n- c\n"
-        ),
-        0
-    );
+    assert_eq!(lines("## 1\n### Safety and performance\n- a\n### Internals\n- b\n## 0\n### Features\n- c\n"), 0);
     assert_eq!(lines("## 1\n### Features\n### Safety and performance\n"), 1);
     assert_eq!(lines("## 1\n### Fixes\n"), 1);
     assert_eq!(lines("## 1\n- stray\n"), 1);
-    assert_eq!(
-        malformed_changelog(&Tree::default()),
-        ["CHANGELOG.md is missing"]
-    );
+    assert_eq!(malformed_changelog(&Tree::default()), ["CHANGELOG.md is missing"]);
 }
 
 #[test]
 fn dead_links_are_found() {
     let text = "[a](b.md) [c](../README.md#part) [d](https://x.example/y) [e](gone.md) [f](adr/)\n";
-    let tree = Tree::of(&[
-        ("docs/a.md", text),
-        ("docs/b.md", ""),
-        ("README.md", ""),
-        ("docs/adr/x", ""),
-    ]);
+    let tree = Tree::of(&[("docs/a.md", text), ("docs/b.md", ""), ("README.md", ""), ("docs/adr/x", "")]);
     assert_eq!(dead_links(&tree), ["docs/a.md:1: gone.md does not exist"]);
 }

@@ -37,19 +37,13 @@ fn rewrite_or_fail(path: &Path, current: &[u8]) {
     if std::env::var_os("AMPORA_REWRITE").is_some() {
         fs::write(path, current).expect("a writable document");
     } else {
-        panic!(
-            "the generated part of {} is outdated; run `make fix`",
-            path.display()
-        );
+        panic!("the generated part of {} is outdated; run `make fix`", path.display());
     }
 }
 
 #[test]
 fn configuration_reference_is_current() {
-    check(
-        "docs/configuration.md",
-        &ampora::config::format_key_reference(),
-    );
+    check("docs/configuration.md", &ampora::config::format_key_reference());
 }
 
 #[test]

@@ -36,13 +36,7 @@ const RULES: &[Rule] = &[
     Rule {
         names: &["openraft::", "openraft_rt::", "openraft_rt_tokio::"],
         within: EVERYWHERE,
-        allowed: &[
-            "raft/src/consensus/",
-            "raft/tests/",
-            "storage/src/log.rs",
-            "storage/src/log/",
-            "storage/tests/",
-        ],
+        allowed: &["raft/src/consensus/", "raft/tests/", "storage/src/log.rs", "storage/src/log/", "storage/tests/"],
         applies_to_tests: true,
         why: "only the adapter uses this alpha release",
     },
@@ -56,15 +50,7 @@ const RULES: &[Rule] = &[
     Rule {
         names: &["prost::"],
         within: EVERYWHERE,
-        allowed: &[
-            "proto/",
-            "src/agents/",
-            "src/simulate/",
-            "src/view/reported.rs",
-            "tests/",
-            "benches/",
-            "chaos/",
-        ],
+        allowed: &["proto/", "src/agents/", "src/simulate/", "src/view/reported.rs", "tests/", "benches/", "chaos/"],
         applies_to_tests: true,
         why: "only code that handles OpAMP messages uses wire types",
     },
@@ -132,24 +118,15 @@ pub(crate) fn misplaced(tree: &Tree) -> Vec<String> {
         let code = code_of(text);
         let is_test_file = path.ends_with("tests.rs") || path.contains("/tests/");
         for rule in RULES {
-            let is_under =
-                |prefixes: &[&str]| prefixes.iter().any(|prefix| path.starts_with(prefix));
+            let is_under = |prefixes: &[&str]| prefixes.iter().any(|prefix| path.starts_with(prefix));
             let applies = rule.applies_to_tests || !is_test_file;
             if !applies || !is_under(rule.within) || is_under(rule.allowed) {
                 continue;
             }
-            let scanned = if rule.applies_to_tests {
-                &code
-            } else {
-                without_unit_tests(&code)
-            };
+            let scanned = if rule.applies_to_tests { &code } else { without_unit_tests(&code) };
             for name in rule.names {
                 let lines = lines_with(scanned, name);
-                found.extend(
-                    lines
-                        .iter()
-                        .map(|line| format!("{path}:{line}: `{name}`: {}", rule.why)),
-                );
+                found.extend(lines.iter().map(|line| format!("{path}:{line}: `{name}`: {}", rule.why)));
             }
         }
     }
@@ -159,67 +136,23 @@ pub(crate) fn misplaced(tree: &Tree) -> Vec<String> {
 #[test]
 fn each_rule_detects_violations_and_accepts_allowed_files() {
     let violations = [
-        (
-            "storage/src/rows.rs",
-            "use sled::Db;",
-            "storage/src/kv/sled.rs",
-        ),
-        (
-            "src/node/run.rs",
-            "use openraft::Raft;",
-            "raft/src/consensus/mod.rs",
-        ),
-        (
-            "storage/src/log.rs",
-            "bincode::serde::x();",
-            "storage/src/codec.rs",
-        ),
+        ("storage/src/rows.rs", "use sled::Db;", "storage/src/kv/sled.rs"),
+        ("src/node/run.rs", "use openraft::Raft;", "raft/src/consensus/mod.rs"),
+        ("storage/src/log.rs", "bincode::serde::x();", "storage/src/codec.rs"),
         ("src/api/mod.rs", "use prost::Message;", "src/agents/mod.rs"),
-        (
-            "proto/src/session.rs",
-            "tokio::time::x();",
-            "src/opamp/mod.rs",
-        ),
-        (
-            "raft/src/fleet/mod.rs",
-            "use ampora_proto::x;",
-            "src/agents/mod.rs",
-        ),
-        (
-            "proto/tests/a.rs",
-            "use ampora_raft::x;",
-            "src/agents/mod.rs",
-        ),
-        (
-            "storage/src/log.rs",
-            "use ampora_proto::x;",
-            "src/agents/mod.rs",
-        ),
+        ("proto/src/session.rs", "tokio::time::x();", "src/opamp/mod.rs"),
+        ("raft/src/fleet/mod.rs", "use ampora_proto::x;", "src/agents/mod.rs"),
+        ("proto/tests/a.rs", "use ampora_raft::x;", "src/agents/mod.rs"),
+        ("storage/src/log.rs", "use ampora_proto::x;", "src/agents/mod.rs"),
         ("src/node/run.rs", "tokio::spawn(x);", "src/tasks.rs"),
-        (
-            "raft/src/fleet/mod.rs",
-            "std::time::Instant::now();",
-            "src/clock.rs",
-        ),
+        ("raft/src/fleet/mod.rs", "std::time::Instant::now();", "src/clock.rs"),
         ("src/cli/mod.rs", "std::env::vars_os();", "src/main.rs"),
-        (
-            "proto/src/frame.rs",
-            "unsafe { x() }",
-            "storage/src/barrier.rs",
-        ),
+        ("proto/src/frame.rs", "unsafe { x() }", "storage/src/barrier.rs"),
     ];
     assert_eq!(violations.len(), RULES.len(), "one violation for each rule");
     for (path, code, allowed) in violations {
-        assert_eq!(
-            misplaced(&Tree::of(&[(path, code)])).len(),
-            1,
-            "{path}: {code}"
-        );
-        assert_eq!(
-            misplaced(&Tree::of(&[(allowed, code)])),
-            [""; 0],
-            "{allowed}: {code}"
-        );
+        assert_eq!(misplaced(&Tree::of(&[(path, code)])).len(), 1, "{path}: {code}");
+        assert_eq!(misplaced(&Tree::of(&[(allowed, code)])), [""; 0], "{allowed}: {code}");
     }
 }
 
@@ -227,8 +160,5 @@ fn each_rule_detects_violations_and_accepts_allowed_files() {
 fn unit_tests_may_read_clocks() {
     let text = "fn a() {}\n#[cfg(test)]\nmod tests {\n    Instant::now();\n}\n";
     assert!(misplaced(&Tree::of(&[("src/a.rs", text)])).is_empty());
-    assert_eq!(
-        misplaced(&Tree::of(&[("src/a.rs", "Instant::now();")])).len(),
-        1
-    );
+    assert_eq!(misplaced(&Tree::of(&[("src/a.rs", "Instant::now();")])).len(), 1);
 }

@@ -28,18 +28,14 @@ pub(crate) fn violations(tree: &Tree) -> Vec<String> {
         for root in ["crate::", &"super::".repeat(depth)] {
             for (at, _) in code.match_indices(root) {
                 let imports = first_names(&code[at + root.len()..]);
-                for import in imports
-                    .into_iter()
-                    .filter(|name| rank(name) > Some(own_rank))
-                {
+                for import in imports.into_iter().filter(|name| rank(name) > Some(own_rank)) {
                     let line = code[..=at].lines().count();
                     found.push(format!("{path}:{line}: `{module}` imports `{import}`"));
                 }
             }
         }
     }
-    let exists =
-        |name: &&str| tree.has(&format!("src/{name}")) || tree.has(&format!("src/{name}.rs"));
+    let exists = |name: &&str| tree.has(&format!("src/{name}")) || tree.has(&format!("src/{name}.rs"));
     let missing = order.iter().filter(|module| !exists(module));
     found.extend(missing.map(|module| format!("{DOCUMENT}: `{module}` does not exist")));
     found
@@ -56,9 +52,7 @@ fn documented_order(tree: &Tree) -> Vec<&str> {
 
 /// Returns the identifier at the start of a text.
 fn first_name(text: &str) -> &str {
-    let mut names = text
-        .trim_start()
-        .split(|c: char| !c.is_alphanumeric() && c != '_');
+    let mut names = text.trim_start().split(|c: char| !c.is_alphanumeric() && c != '_');
     names.next().unwrap_or_default()
 }
 
@@ -81,12 +75,7 @@ fn first_names(code: &str) -> Vec<&str> {
 
 fn violations_with(path: &str, code: &str) -> Vec<String> {
     let table = "| `src/net/` | sockets |\n| `src/api/` | REST |\n";
-    let files = [
-        (DOCUMENT, table),
-        ("src/net/a.rs", ""),
-        ("src/api/a.rs", ""),
-        (path, code),
-    ];
+    let files = [(DOCUMENT, table), ("src/net/a.rs", ""), ("src/api/a.rs", ""), (path, code)];
     violations(&Tree::of(&files))
 }
 

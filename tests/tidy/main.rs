@@ -22,37 +22,19 @@ type Check = fn(&Tree) -> Vec<String>;
 
 /// All checks with the names that a failure prints.
 const CHECKS: &[(&str, Check)] = &[
-    (
-        "every source file starts with a description",
-        files::without_description,
-    ),
+    ("every source file starts with a description", files::without_description),
     ("source files stay short", files::too_long),
     ("files stay small", files::too_large),
     ("modules have descriptive names", files::with_vague_names),
     ("modules use only allowed imports", imports::misplaced),
     ("modules import in one direction", layers::violations),
-    (
-        "crates have only allowed dependencies",
-        manifests::rule_violations,
-    ),
-    (
-        "pinned dependencies have exact versions",
-        manifests::inexact_versions,
-    ),
+    ("crates have only allowed dependencies", manifests::rule_violations),
+    ("pinned dependencies have exact versions", manifests::inexact_versions),
     ("mutants are disabled by default", manifests::mutants),
     ("there are no marks of unfinished work", words::unfinished),
-    (
-        "no file names a local path or a text generation tool",
-        words::foreign,
-    ),
-    (
-        "decisions have the required format",
-        documents::malformed_decisions,
-    ),
-    (
-        "the changelog has the required format",
-        documents::malformed_changelog,
-    ),
+    ("no file names a local path or a text generation tool", words::foreign),
+    ("decisions have the required format", documents::malformed_decisions),
+    ("the changelog has the required format", documents::malformed_changelog),
     ("links between documents work", documents::dead_links),
     ("alerts use existing metrics", alerts::on_unknown_metrics),
 ];
@@ -62,16 +44,7 @@ fn tree_is_tidy() {
     let tree = Tree::read();
     let mut problems = Vec::new();
     for (name, check) in CHECKS {
-        problems.extend(
-            check(&tree)
-                .into_iter()
-                .map(|found| format!("{name}: {found}")),
-        );
+        problems.extend(check(&tree).into_iter().map(|found| format!("{name}: {found}")));
     }
-    assert!(
-        problems.is_empty(),
-        "{} problems\n{}",
-        problems.len(),
-        problems.join("\n")
-    );
+    assert!(problems.is_empty(), "{} problems\n{}", problems.len(), problems.join("\n"));
 }

@@ -4,37 +4,17 @@
 use super::tree::Tree;
 
 /// Crates whose next version may change the format of stored data or of messages between nodes.
-const PINNED_CRATES: [&str; 5] = [
-    "bincode",
-    "openraft",
-    "openraft-rt",
-    "openraft-rt-tokio",
-    "sled",
-];
+const PINNED_CRATES: [&str; 5] = ["bincode", "openraft", "openraft-rt", "openraft-rt-tokio", "sled"];
 
 /// Dependencies that a crate must not have, with the reason.
 const FORBIDDEN: &[(&str, &[&str], &str)] = &[
-    (
-        "proto",
-        &[
-            "ampora",
-            "ampora-raft",
-            "ampora-storage",
-            "tokio",
-            "openraft",
-        ],
-        "the protocol must not perform I/O",
-    ),
+    ("proto", &["ampora", "ampora-raft", "ampora-storage", "tokio", "openraft"], "the protocol must not perform I/O"),
     (
         "raft",
         &["ampora", "ampora-proto", "ampora-storage", "sled", "prost"],
         "`raft` must not depend on other crates of this repository",
     ),
-    (
-        "storage",
-        &["ampora", "ampora-proto", "prost"],
-        "`storage` may only depend on `raft`",
-    ),
+    ("storage", &["ampora", "ampora-proto", "prost"], "`storage` may only depend on `raft`"),
 ];
 
 /// A dependency as written in a manifest.
@@ -60,11 +40,7 @@ fn dependencies(manifest: &str) -> Vec<Dependency<'_>> {
                 None => (name.trim(), requirement.trim()),
             };
             let is_in_workspace_table = section == "workspace.dependencies";
-            found.push(Dependency {
-                name,
-                requirement,
-                is_in_workspace_table,
-            });
+            found.push(Dependency { name, requirement, is_in_workspace_table });
         }
     }
     found
@@ -81,12 +57,9 @@ pub(crate) fn rule_violations(tree: &Tree) -> Vec<String> {
                     found.push(format!("{path} depends on {name}: {why}"));
                 }
             }
-            let is_shared = dependency.is_in_workspace_table
-                || dependency.requirement.contains("workspace = true");
+            let is_shared = dependency.is_in_workspace_table || dependency.requirement.contains("workspace = true");
             if !is_shared && !is_separate_workspace(path, text) {
-                found.push(format!(
-                    "{path}: {name} has a version of its own; versions belong in the root manifest"
-                ));
+                found.push(format!("{path}: {name} has a version of its own; versions belong in the root manifest"));
             }
         }
     }
@@ -118,15 +91,11 @@ pub(crate) fn inexact_versions(tree: &Tree) -> Vec<String> {
     let root = tree.texts(|path| path == "Cargo.toml").next();
     let declared = root.map(|(_, text)| dependencies(text)).unwrap_or_default();
     let is_exact = |name: &str| {
-        let mut table = declared
-            .iter()
-            .filter(|dependency| dependency.is_in_workspace_table);
+        let mut table = declared.iter().filter(|dependency| dependency.is_in_workspace_table);
         table.any(|dependency| dependency.name == name && dependency.requirement.contains("\"="))
     };
     let loose = PINNED_CRATES.into_iter().filter(|name| !is_exact(name));
-    loose
-        .map(|name| format!("{name} needs an exact version (`=`) in the root manifest"))
-        .collect()
+    loose.map(|name| format!("{name} needs an exact version (`=`) in the root manifest")).collect()
 }
 
 #[test]
@@ -149,10 +118,7 @@ fn enabled_mutants_are_found() {
     let found = |text: &str| mutants(&Tree::of(&[("chaos/Cargo.toml", text)])).len();
     assert_eq!(found("[features]\nmutants = [\"ampora/mutants\"]\n"), 0);
     assert_eq!(found("[features]\ndefault = [\"mutants\"]\n"), 1);
-    assert_eq!(
-        found("ampora = { workspace = true, features = [\"mutants\"] }\n"),
-        1
-    );
+    assert_eq!(found("ampora = { workspace = true, features = [\"mutants\"] }\n"), 1);
 }
 
 #[test]
@@ -168,8 +134,5 @@ fn inexact_versions_are_found() {
     let root = "[workspace.dependencies]\nbincode = { version = \"=2.0.1\" }\nopenraft = { version = \"0.10\" }\n\
                 openraft-rt = \"=1\"\nopenraft-rt-tokio = \"=1\"\nsled = \"=0.34.7\"\n";
     let found = inexact_versions(&Tree::of(&[("Cargo.toml", root)]));
-    assert_eq!(
-        found,
-        ["openraft needs an exact version (`=`) in the root manifest"]
-    );
+    assert_eq!(found, ["openraft needs an exact version (`=`) in the root manifest"]);
 }

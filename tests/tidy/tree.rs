@@ -40,9 +40,7 @@ impl Tree {
             bytes: text.len() as u64,
             text: Some((*text).to_owned()),
         };
-        Self {
-            files: files.iter().map(file).collect(),
-        }
+        Self { files: files.iter().map(file).collect() }
     }
 
     fn add(&mut self, root: &Path, directory: &Path, depth: usize) {
@@ -55,9 +53,7 @@ impl Tree {
                     self.add(root, &path, depth + 1);
                 }
             } else if kind.is_file() && path.file_name().is_some_and(|name| name != ".git") {
-                let name = path
-                    .strip_prefix(root)
-                    .expect("the path should be below the root");
+                let name = path.strip_prefix(root).expect("the path should be below the root");
                 self.files.push(File {
                     path: name.to_string_lossy().replace('\\', "/"),
                     bytes: kind.len(),
@@ -68,15 +64,9 @@ impl Tree {
     }
 
     /// Returns the text files whose path `wanted` accepts.
-    pub(crate) fn texts<'a>(
-        &'a self,
-        wanted: impl Fn(&str) -> bool + 'a,
-    ) -> impl Iterator<Item = (&'a str, &'a str)> {
+    pub(crate) fn texts<'a>(&'a self, wanted: impl Fn(&str) -> bool + 'a) -> impl Iterator<Item = (&'a str, &'a str)> {
         let path_and_text = |file: &'a File| Some((file.path.as_str(), file.text.as_deref()?));
-        self.files
-            .iter()
-            .filter(move |file| wanted(&file.path))
-            .filter_map(path_and_text)
+        self.files.iter().filter(move |file| wanted(&file.path)).filter_map(path_and_text)
     }
 
     pub(crate) fn rust(&self) -> impl Iterator<Item = (&str, &str)> {
@@ -85,9 +75,7 @@ impl Tree {
 
     pub(crate) fn has(&self, path: &str) -> bool {
         let dir_prefix = format!("{path}/");
-        self.files
-            .iter()
-            .any(|file| file.path == path || file.path.starts_with(&dir_prefix))
+        self.files.iter().any(|file| file.path == path || file.path.starts_with(&dir_prefix))
     }
 }
 
@@ -96,9 +84,6 @@ pub(crate) fn root() -> PathBuf {
 }
 
 fn is_skipped(directory: &Path) -> bool {
-    let name = directory
-        .file_name()
-        .map(|name| name.to_string_lossy())
-        .unwrap_or_default();
+    let name = directory.file_name().map(|name| name.to_string_lossy()).unwrap_or_default();
     name.starts_with("target") || [".git", "ampora-data", "dist", "node_modules"].contains(&&*name)
 }

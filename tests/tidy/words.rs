@@ -4,15 +4,7 @@
 
 use super::tree::Tree;
 
-const UNFINISHED: [&str; 7] = [
-    "TODO",
-    "FIXME",
-    "XXX",
-    "HACK",
-    "unimplemented!",
-    "todo!",
-    "#[ignore",
-];
+const UNFINISHED: [&str; 7] = ["TODO", "FIXME", "XXX", "HACK", "unimplemented!", "todo!", "#[ignore"];
 
 const FOREIGN: [&str; 12] = [
     "/home/",
@@ -46,10 +38,7 @@ fn lines_with_any(tree: &Tree, words: &[&str], fold: fn(&str) -> String) -> Vec<
     for (path, text) in tree.texts(|path| !is_exempt(path) && !path.ends_with(".sum")) {
         for (index, line) in text.lines().enumerate() {
             let folded = fold(line);
-            for word in words
-                .iter()
-                .filter(|word| contains_word(&folded, &fold(word)))
-            {
+            for word in words.iter().filter(|word| contains_word(&folded, &fold(word))) {
                 found.push(format!("{path}:{}: `{word}`", index + 1));
             }
         }
@@ -71,8 +60,7 @@ fn contains_word(line: &str, word: &str) -> bool {
 
 #[test]
 fn unfinished_work_is_found_as_whole_words() {
-    let text =
-        "// TODO: later\nlet x = \"XXXX\";\ntodo!()\nautodoc\n#[ignore]\n#[ignore = \"slow\"]\n";
+    let text = "// TODO: later\nlet x = \"XXXX\";\ntodo!()\nautodoc\n#[ignore]\n#[ignore = \"slow\"]\n";
     let found = unfinished(&Tree::of(&[("src/a.rs", text), ("tests/tidy/a.rs", text)]));
     let lines = ["1: `TODO`", "3: `todo!`", "5: `#[ignore`", "6: `#[ignore`"];
     assert_eq!(found, lines.map(|line| format!("src/a.rs:{line}")));

@@ -47,10 +47,7 @@ struct Crowd {
 
 /// Runs all scenarios.
 pub(crate) async fn independence(home: &Path, report: &mut Report) -> anyhow::Result<()> {
-    let (us, ap) = (
-        Region::start(home, "us", US).await?,
-        Region::start(home, "ap", AP).await?,
-    );
+    let (us, ap) = (Region::start(home, "us", US).await?, Region::start(home, "ap", AP).await?);
     ap.invite(&us, "read").await?;
     tokio::time::sleep(Duration::from_secs(4)).await;
     let before = lab::bytes_between_nodes()?;
@@ -67,11 +64,7 @@ pub(crate) async fn independence(home: &Path, report: &mut Report) -> anyhow::Re
     eu.until_three_voters().await?;
     let acceptance = eu.invite(&us, "rollouts").await?;
     us.invite(&eu, "read").await?;
-    let second_use = ap
-        .operator
-        .request(AP, Method::POST, "/regions", Some(&acceptance))
-        .await
-        .body;
+    let second_use = ap.operator.request(AP, Method::POST, "/regions", Some(&acceptance)).await.body;
     report.require(
         "an invitation used twice",
         &second_use["detail"].to_string(),
@@ -79,18 +72,9 @@ pub(crate) async fn independence(home: &Path, report: &mut Report) -> anyhow::Re
         second_use["code"] == "invitation_refused",
     );
 
-    let crowds = vec![
-        populate(&eu, &[EU, EU_NEW].concat()).await?,
-        populate(&us, &[US]).await?,
-        populate(&ap, &[AP]).await?,
-    ];
-    let mut world = World {
-        eu,
-        us,
-        ap,
-        report,
-        crowds,
-    };
+    let crowds =
+        vec![populate(&eu, &[EU, EU_NEW].concat()).await?, populate(&us, &[US]).await?, populate(&ap, &[AP]).await?];
+    let mut world = World { eu, us, ap, report, crowds };
     world.cut_all_but_one_node().await?;
     world.slow_link().await?;
     world.cut_during_rollouts().await?;
@@ -100,13 +84,7 @@ pub(crate) async fn independence(home: &Path, report: &mut Report) -> anyhow::Re
 }
 
 async fn upload(region: &Region, name: &str, text: &str) -> anyhow::Result<Value> {
-    region
-        .change(
-            Method::POST,
-            &format!("/configurations/{name}/versions"),
-            json!({"files": [{"body": text}]}),
-        )
-        .await
+    region.change(Method::POST, &format!("/configurations/{name}/versions"), json!({"files": [{"body": text}]})).await
 }
 
 /// Connects agents and gives them a configuration.
@@ -117,35 +95,21 @@ async fn populate(region: &Region, slots: &[u64]) -> anyhow::Result<Crowd> {
         ..crowds::plan(slots, AGENTS, 100, "crowd", region.slot())?
     };
     let fleet = SimulatedFleet::start(plan).await?;
-    region
-        .until("/summary", |summary| summary["agents"]["healthy"] == AGENTS)
-        .await?;
+    region.until("/summary", |summary| summary["agents"]["healthy"] == AGENTS).await?;
     upload(region, "base", "a: 1").await?;
     let group = json!({"selector": "*", "configuration": {"name": "base"}, "pace": "all-at-once"});
     region.change(Method::PUT, "/groups/all", group).await?;
-    region
-        .until("/summary", |summary| summary["config"]["current"] == AGENTS)
-        .await?;
-    Ok(Crowd {
-        region: region.name,
-        lost: 0,
-        offers: fleet.summary().offers_applied,
-        fleet,
-    })
+    region.until("/summary", |summary| summary["config"]["current"] == AGENTS).await?;
+    Ok(Crowd { region: region.name, lost: 0, offers: fleet.summary().offers_applied, fleet })
 }
 
 impl World<'_> {
     /// Waits until `us` reports all agents with their configuration, and checks that no agent was disturbed.
     ///
     /// Only the agents of the region `stopped` may have reconnected, because their own nodes were stopped.
-    pub(super) async fn check_agents(
-        &mut self,
-        after: &str,
-        stopped: Option<&str>,
-    ) -> anyhow::Result<()> {
-        let is_complete = |summary: &Value| {
-            summary["agents"]["healthy"] == 3 * AGENTS && summary["config"]["current"] == 3 * AGENTS
-        };
+    pub(super) async fn check_agents(&mut self, after: &str, stopped: Option<&str>) -> anyhow::Result<()> {
+        let is_complete =
+            |summary: &Value| summary["agents"]["healthy"] == 3 * AGENTS && summary["config"]["current"] == 3 * AGENTS;
         self.us.until("/summary?region=*", is_complete).await?;
         let (mut lost, mut offers) = (0, 0);
         for crowd in &mut self.crowds {
@@ -157,12 +121,7 @@ impl World<'_> {
             (crowd.lost, crowd.offers) = (now.connections_lost, now.offers_applied);
         }
         let result = format!("{lost} connections to running nodes lost, {offers} unplanned offers");
-        self.report.require(
-            &format!("agents after {after}"),
-            &result,
-            "none",
-            lost + offers == 0,
-        );
+        self.report.require(&format!("agents after {after}"), &result, "none", lost + offers == 0);
         Ok(())
     }
 
@@ -178,15 +137,8 @@ impl World<'_> {
             incomplete["region"],
             incomplete["reason"]
         );
-        let holds = listed == 2 * AGENTS
-            && incomplete["region"] == missing
-            && incomplete["since"].is_string();
-        self.report.require(
-            &format!("merged list {during}"),
-            &result,
-            "the others, and the reason",
-            holds,
-        );
+        let holds = listed == 2 * AGENTS && incomplete["region"] == missing && incomplete["since"].is_string();
+        self.report.require(&format!("merged list {during}"), &result, "the others, and the reason", holds);
     }
 
     /// Leaves `us` only one reachable node of `eu`, first one and then another, so that `us` must switch nodes at least
@@ -196,9 +148,7 @@ impl World<'_> {
         let before = since().await;
         for cut in EU.windows(2) {
             lab::cut(&[(US, cut[0]), (US, cut[1])])?;
-            self.us
-                .until("/groups?region=eu", |list| items(list, "items").len() == 1)
-                .await?;
+            self.us.until("/groups?region=eu", |list| items(list, "items").len() == 1).await?;
             lab::heal()?;
         }
         let is_same = since().await == before;
@@ -214,9 +164,7 @@ impl World<'_> {
     async fn slow_link(&mut self) -> anyhow::Result<()> {
         lab::throttle(AP, US)?;
         self.check_partial("over a link of 64 kbit/s", "ap").await;
-        self.us
-            .until("/groups?region=ap", |list| items(list, "items").len() == 1)
-            .await?;
+        self.us.until("/groups?region=ap", |list| items(list, "items").len() == 1).await?;
         lab::unthrottle(AP)?;
         self.check_agents("a slow link", None).await
     }
@@ -224,16 +172,9 @@ impl World<'_> {
     /// Starts a bad and a good rollout from `us`, and right after each start cuts the link between `us` and `eu` in one
     /// direction.
     async fn cut_during_rollouts(&mut self) -> anyhow::Result<()> {
-        self.eu
-            .until("/rollouts?state=open", |list| list["items"] == json!([]))
-            .await?;
+        self.eu.until("/rollouts?state=open", |list| list["items"] == json!([])).await?;
         for (direction, cut, text, end) in [
-            (
-                "us to eu",
-                EU.map(|node| (US, node)),
-                "a: simulate-bad",
-                "rolled_back",
-            ),
+            ("us to eu", EU.map(|node| (US, node)), "a: simulate-bad", "rolled_back"),
             ("eu to us", EU.map(|node| (node, US)), "a: 2", "succeeded"),
         ] {
             upload(&self.us, "edge", text).await?;
@@ -241,26 +182,14 @@ impl World<'_> {
             let body = json!({"region": "eu", "group": "all", "configuration": {"name": "edge"}, "stages": stages, "start_at": rfc3339(SystemClock.wall_ms() + 4_000), "max_affected": AGENTS});
             let started = self.us.change(Method::POST, "/rollouts", body).await?;
             lab::cut(&cut)?;
-            let path = format!(
-                "/rollouts/{}",
-                started["id"].as_str().context("the rollout has no ID")?
-            );
-            ensure!(
-                self.eu.get(&path).await["ended_at"].is_null(),
-                "the rollout ended before the cut"
-            );
+            let path = format!("/rollouts/{}", started["id"].as_str().context("the rollout has no ID")?);
+            ensure!(self.eu.get(&path).await["ended_at"].is_null(), "the rollout ended before the cut");
             let began = Stopwatch::now();
-            self.check_partial(&format!("right after a cut from {direction}"), "eu")
-                .await;
+            self.check_partial(&format!("right after a cut from {direction}"), "eu").await;
             self.us.wait_for_region_state("eu", "unreachable").await?;
-            self.report.record(
-                &format!("a cut from {direction} is shown after"),
-                &seconds(began.elapsed()),
-            );
+            self.report.record(&format!("a cut from {direction} is shown after"), &seconds(began.elapsed()));
             self.check_partial("once the cut is known", "eu").await;
-            self.eu
-                .until(&path, |rollout| rollout["ended_at"].is_string())
-                .await?;
+            self.eu.until(&path, |rollout| rollout["ended_at"].is_string()).await?;
             let state = self.eu.get(&path).await["state"].take();
             self.report.require(
                 &format!("a rollout of `{text}` from us, during the cut"),
@@ -270,8 +199,7 @@ impl World<'_> {
             );
             lab::heal()?;
             let took = self.us.wait_for_region_state("eu", "reachable").await?;
-            self.report
-                .record("the end of the cut is shown after", &seconds(took));
+            self.report.record("the end of the cut is shown after", &seconds(took));
         }
         let eu = &mut self.crowds[0];
         let seen = eu.fleet.summary();
@@ -288,8 +216,7 @@ impl World<'_> {
     async fn kill_region(&mut self) -> anyhow::Result<()> {
         self.eu.nodes.clear();
         let took = self.us.wait_for_region_state("eu", "unreachable").await?;
-        self.report
-            .record("a killed region is shown after", &seconds(took));
+        self.report.record("a killed region is shown after", &seconds(took));
         self.check_partial("without a killed region", "eu").await;
         for region in [&self.us, &self.ap] {
             upload(region, "meanwhile", "a: 1").await?;

@@ -52,48 +52,31 @@ impl Region {
     /// Makes a change that must succeed. Retries the request while the response status is 503.
     async fn change(&self, method: Method, path: &str, body: Value) -> anyhow::Result<Value> {
         let send = async || {
-            let response = self
-                .operator
-                .request(self.slot(), method.clone(), path, Some(&body))
-                .await;
+            let response = self.operator.request(self.slot(), method.clone(), path, Some(&body)).await;
             (response.status != 503).then_some(response)
         };
         let response = until(path, WAIT_LIMIT, send).await?;
-        ensure!(
-            response.is_success(),
-            "{} {path}: {}",
-            self.name,
-            response.body
-        );
+        ensure!(response.is_success(), "{} {path}: {}", self.name, response.body);
         Ok(response.body)
     }
 
     /// Waits until the response to `GET path` satisfies `condition`. Returns how long that took.
-    async fn until(
-        &self,
-        path: &str,
-        condition: impl Fn(&Value) -> bool,
-    ) -> anyhow::Result<Duration> {
+    async fn until(&self, path: &str, condition: impl Fn(&Value) -> bool) -> anyhow::Result<Duration> {
         let (began, mut last) = (Stopwatch::now(), Value::Null);
         let reached = until(path, 3 * WAIT_LIMIT, async || {
             last = self.get(path).await;
             condition(&last).then_some(())
         });
-        reached
-            .await
-            .with_context(|| format!("{} answered {last}", self.name))?;
+        reached.await.with_context(|| format!("{} answered {last}", self.name))?;
         Ok(began.elapsed())
     }
 
     async fn wait_for_region_state(&self, other: &str, state: &str) -> anyhow::Result<Duration> {
-        self.until("/regions", |list| named(list, other)["state"] == state)
-            .await
+        self.until("/regions", |list| named(list, other)["state"] == state).await
     }
 
     async fn join(&mut self, slot: u64) -> anyhow::Result<()> {
-        let created = self
-            .change(Method::POST, "/cluster/join-tokens", json!({}))
-            .await?;
+        let created = self.change(Method::POST, "/cluster/join-tokens", json!({})).await?;
         let node = Node::start(&self.home, slot, created["token"].as_str()).await?;
         self.nodes.insert(slot, node);
         Ok(())
@@ -101,11 +84,7 @@ impl Region {
 
     async fn until_three_voters(&self) -> anyhow::Result<Duration> {
         self.until("/cluster", |cluster| {
-            items(cluster, "nodes")
-                .iter()
-                .filter(|node| node["role"] == "voter" && node["live"] == true)
-                .count()
-                == 3
+            items(cluster, "nodes").iter().filter(|node| node["role"] == "voter" && node["live"] == true).count() == 3
         })
         .await
     }
@@ -113,13 +92,9 @@ impl Region {
     /// Invites `other` to call this cluster. Returns the request with which `other` accepted the invitation.
     async fn invite(&self, other: &Self, grant: &str) -> anyhow::Result<Value> {
         let invitation = json!({"name": other.name, "grant": grant});
-        let created = self
-            .change(Method::POST, "/regions/invitations", invitation)
-            .await?;
+        let created = self.change(Method::POST, "/regions/invitations", invitation).await?;
         let acceptance = json!({"name": self.name, "token": created["token"]});
-        other
-            .change(Method::POST, "/regions", acceptance.clone())
-            .await?;
+        other.change(Method::POST, "/regions", acceptance.clone()).await?;
         Ok(acceptance)
     }
 }
@@ -130,8 +105,5 @@ fn items<'a>(response: &'a Value, field: &str) -> &'a [Value] {
 
 /// Returns the item of a list with this name, or null.
 fn named<'a>(list: &'a Value, name: &str) -> &'a Value {
-    items(list, "items")
-        .iter()
-        .find(|item| item["name"] == name)
-        .unwrap_or(&Value::Null)
+    items(list, "items").iter().find(|item| item["name"] == name).unwrap_or(&Value::Null)
 }

@@ -20,11 +20,7 @@ const AGENTS_PER_SOCKET: u16 = 50;
 const SAMPLES: usize = 100;
 
 /// Runs the measurement with a fifth of the agents in each region.
-pub(crate) async fn merged_pages(
-    home: &Path,
-    arguments: &Arguments,
-    report: &mut Report,
-) -> anyhow::Result<()> {
+pub(crate) async fn merged_pages(home: &Path, arguments: &Arguments, report: &mut Report) -> anyhow::Result<()> {
     let per_region = arguments.agents / NAMES.len();
     let (mut regions, mut fleets) = (Vec::new(), Vec::new());
     for (slot, name) in (1..).zip(NAMES) {
@@ -32,24 +28,11 @@ pub(crate) async fn merged_pages(
         let plan = SimulationPlan {
             per_socket: AGENTS_PER_SOCKET.into(),
             heartbeat: Duration::from_secs(3600),
-            ..crowds::plan(
-                &[slot],
-                per_region,
-                arguments.rate.div_ceil(AGENTS_PER_SOCKET.into()),
-                "crowd",
-                slot,
-            )?
+            ..crowds::plan(&[slot], per_region, arguments.rate.div_ceil(AGENTS_PER_SOCKET.into()), "crowd", slot)?
         };
         fleets.push(SimulatedFleet::start(plan).await?);
-        let took = region
-            .until("/summary", |summary| {
-                summary["agents"]["total"] == per_region
-            })
-            .await?;
-        note(&format!(
-            "{name} has {per_region} agents after {}",
-            seconds(took)
-        ));
+        let took = region.until("/summary", |summary| summary["agents"]["total"] == per_region).await?;
+        note(&format!("{name} has {per_region} agents after {}", seconds(took)));
         if let Some(first) = regions.first() {
             region.invite(first, "read").await?;
         }
@@ -59,15 +42,8 @@ pub(crate) async fn merged_pages(
     let began = Stopwatch::now();
     let (first, second) = (read_all(reader, 1000).await?, read_all(reader, 937).await?);
     let distinct = first.iter().collect::<BTreeSet<_>>().len();
-    let result = format!(
-        "{} rows, {distinct} distinct, in {}",
-        first.len(),
-        seconds(began.elapsed() / 2)
-    );
-    let holds = first == second
-        && first.is_sorted()
-        && first.len() == distinct
-        && distinct == per_region * NAMES.len();
+    let result = format!("{} rows, {distinct} distinct, in {}", first.len(), seconds(began.elapsed() / 2));
+    let holds = first == second && first.is_sorted() && first.len() == distinct && distinct == per_region * NAMES.len();
     report.require(
         "all pages of five regions, twice, with different page sizes",
         &result,
@@ -76,10 +52,7 @@ pub(crate) async fn merged_pages(
     );
     for sort in ["uid", "state"] {
         let path = format!("/agents?fields=row&sort={sort}");
-        let (one, five) = (
-            p95(reader, &path).await?,
-            p95(reader, &format!("{path}&region=*")).await?,
-        );
+        let (one, five) = (p95(reader, &path).await?, p95(reader, &format!("{path}&region=*")).await?);
         report.record(
             &format!("p95 of the first 100 rows by {sort}"),
             &format!("{one:.1?} for one cluster, {five:.1?} for five"),
@@ -93,17 +66,9 @@ async fn read_all(reader: &Region, limit: usize) -> anyhow::Result<Vec<String>> 
     let (mut rows, mut continuation) = (Vec::new(), String::new());
     loop {
         let path = format!("/agents?region=*&fields=row&limit={limit}{continuation}");
-        let is_complete =
-            |page: &serde_json::Value| page["incomplete"].as_array().is_some_and(Vec::is_empty);
-        let page = until(&path, WAIT_LIMIT, async || {
-            Some(reader.get(&path).await).filter(is_complete)
-        })
-        .await?;
-        rows.extend(
-            items(&page, "items")
-                .iter()
-                .map(|row| format!("{} {}", row["instance_uid"], row["region"])),
-        );
+        let is_complete = |page: &serde_json::Value| page["incomplete"].as_array().is_some_and(Vec::is_empty);
+        let page = until(&path, WAIT_LIMIT, async || Some(reader.get(&path).await).filter(is_complete)).await?;
+        rows.extend(items(&page, "items").iter().map(|row| format!("{} {}", row["instance_uid"], row["region"])));
         match page["continue"].as_str() {
             Some(token) => continuation = format!("&continue={token}"),
             None => return Ok(rows),
@@ -118,10 +83,7 @@ async fn p95(reader: &Region, path: &str) -> anyhow::Result<Duration> {
         let page = reader.get(path).await;
         times.push(began.elapsed());
         let is_complete = items(&page, "incomplete").is_empty();
-        ensure!(
-            is_complete && !items(&page, "items").is_empty(),
-            "{path}: {page}"
-        );
+        ensure!(is_complete && !items(&page, "items").is_empty(), "{path}: {page}");
     }
     times.sort();
     Ok(times[SAMPLES * 95 / 100 - 1])

@@ -20,36 +20,15 @@ pub(super) async fn replace_keys(world: &mut World<'_>) -> anyhow::Result<()> {
         eu.operator = Operator::new(eu.nodes[&new].token()?)?;
         eu.wait_for_region_state("us", "reachable").await?;
         let address = json!(format!("{}:4322", lab::address(new)));
-        us.until("/regions", |list| {
-            items(named(list, "eu"), "addresses").contains(&address)
-        })
-        .await?;
-        eu.change(
-            Method::DELETE,
-            &format!("/cluster/members/{id}"),
-            Value::Null,
-        )
-        .await?;
-        eu.nodes
-            .remove(&old)
-            .context("no such node")?
-            .wait_for_exit()
-            .await?;
+        us.until("/regions", |list| items(named(list, "eu"), "addresses").contains(&address)).await?;
+        eu.change(Method::DELETE, &format!("/cluster/members/{id}"), Value::Null).await?;
+        eu.nodes.remove(&old).context("no such node")?.wait_for_exit().await?;
         eu.until_three_voters().await?;
     }
     let addresses = json!(EU_NEW.map(|slot| format!("{}:4322", lab::address(slot))));
-    us.until("/regions", |list| {
-        named(list, "eu")["addresses"] == addresses
-    })
-    .await?;
-    us.until("/regions/invitations", |list| {
-        named(list, "eu")["nodes"] == 3
-    })
-    .await?;
-    eu.until("/agents/counts?region=us", |counts| {
-        counts["total"] == AGENTS
-    })
-    .await?;
+    us.until("/regions", |list| named(list, "eu")["addresses"] == addresses).await?;
+    us.until("/regions/invitations", |list| named(list, "eu")["nodes"] == 3).await?;
+    eu.until("/agents/counts?region=us", |counts| counts["total"] == AGENTS).await?;
     let is_same = named(&us.get("/regions").await, "eu")["since"] == named(&before, "eu")["since"];
     world.report.require(
         "all keys and addresses of a region replaced",
@@ -66,53 +45,25 @@ pub(super) async fn restore(world: &mut World<'_>) -> anyhow::Result<()> {
     let home = ap.home.join("restored");
     let program = std::env::current_exe()?.with_file_name("ampora");
     std::fs::create_dir_all(home.join(AP.to_string()))?;
-    let [program, file, data] = [
-        program,
-        home.join("ap.backup"),
-        home.join(format!("{AP}/data")),
-    ]
-    .map(|path| path.display().to_string());
+    let [program, file, data] =
+        [program, home.join("ap.backup"), home.join(format!("{AP}/data"))].map(|path| path.display().to_string());
     let url = format!("http://{}:4321", lab::address(AP));
-    lab::run(
-        &program,
-        &[
-            "backup",
-            "save",
-            &file,
-            "--url",
-            &url,
-            "--token",
-            &ap.nodes[&AP].token()?,
-        ],
-    )?;
+    lab::run(&program, &["backup", "save", &file, "--url", &url, "--token", &ap.nodes[&AP].token()?])?;
     ap.nodes.clear();
     lab::run(&program, &["backup", "restore", &file, "--data-dir", &data])?;
     *ap = Region::start(&home, "ap", AP).await?;
     // Creating a join token opens the peer listener.
-    ap.change(Method::POST, "/cluster/join-tokens", json!({}))
-        .await?;
-    us.until("/regions", |list| {
-        named(list, "ap")["reason"].to_string().contains("restored")
-    })
-    .await?;
-    report.record(
-        "a restored region is shown as",
-        &named(&us.get("/regions").await, "ap")["reason"].to_string(),
-    );
-    us.change(Method::DELETE, "/regions/ap", Value::Null)
-        .await?;
+    ap.change(Method::POST, "/cluster/join-tokens", json!({})).await?;
+    us.until("/regions", |list| named(list, "ap")["reason"].to_string().contains("restored")).await?;
+    report.record("a restored region is shown as", &named(&us.get("/regions").await, "ap")["reason"].to_string());
+    us.change(Method::DELETE, "/regions/ap", Value::Null).await?;
     ap.invite(us, "read").await?;
-    world
-        .check_agents("a restore and a new invitation", Some("ap"))
-        .await?;
+    world.check_agents("a restore and a new invitation", Some("ap")).await?;
 
     // Restart `us` to check that it stored the keys of the new `eu` nodes in its log. Restart `ap` after it, so that
     // `us` starts while one of its regions is down.
     for region in [&mut world.us, &mut world.ap] {
-        region
-            .nodes
-            .values()
-            .try_for_each(crate::node::Node::request_shutdown)?;
+        region.nodes.values().try_for_each(crate::node::Node::request_shutdown)?;
         for node in region.nodes.values_mut() {
             node.wait_for_exit().await?;
         }
@@ -120,15 +71,7 @@ pub(super) async fn restore(world: &mut World<'_>) -> anyhow::Result<()> {
     for region in [&mut world.us, &mut world.ap] {
         *region = Region::start(&region.home, region.name, region.slot()).await?;
     }
-    let took = world
-        .us
-        .until("/agents/counts?region=*", |counts| {
-            counts["total"] == 3 * AGENTS
-        })
-        .await?;
-    world.report.record(
-        "after a restart before its region, the view is complete in",
-        &crate::wait::seconds(took),
-    );
+    let took = world.us.until("/agents/counts?region=*", |counts| counts["total"] == 3 * AGENTS).await?;
+    world.report.record("after a restart before its region, the view is complete in", &crate::wait::seconds(took));
     Ok(())
 }

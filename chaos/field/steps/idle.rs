@@ -27,11 +27,7 @@ impl Counters {
         for slot in testbed.slots() {
             written.push(testbed.node(slot)?.bytes_written()?);
         }
-        Ok(Self {
-            entries: cluster.last_log_index,
-            between_nodes: lab::bytes_between_nodes()?,
-            written,
-        })
+        Ok(Self { entries: cluster.last_log_index, between_nodes: lab::bytes_between_nodes()?, written })
     }
 }
 

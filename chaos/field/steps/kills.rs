@@ -32,18 +32,14 @@ pub(crate) async fn kill_follower(testbed: &mut Testbed) -> anyhow::Result<()> {
     testbed.kill(victim)?;
     let began = Stopwatch::now();
     testbed
-        .wait_for_cluster(other, "the others own every agent", |seen| {
-            seen.owned_excluding(victim) == agent_count
-        })
+        .wait_for_cluster(other, "the others own every agent", |seen| seen.owned_excluding(victim) == agent_count)
         .await?;
     let took = began.elapsed();
     let mut ids = Vec::new();
     for uid in &sampled_uids {
         let response = dispatches::restart(&testbed.operator, other, uid).await;
         ensure!(response.is_success(), "{response:?}");
-        let id = response.body["id"]
-            .as_str()
-            .context("the dispatch has no ID")?;
+        let id = response.body["id"].as_str().context("the dispatch has no ID")?;
         ids.push(id.to_owned());
     }
     until("finished restarts", WAIT_LIMIT, async || {
@@ -65,26 +61,14 @@ pub(crate) async fn kill_follower(testbed: &mut Testbed) -> anyhow::Result<()> {
 }
 
 async fn count_owned_by(testbed: &Testbed, queried_slot: u64, owner: u64) -> anyhow::Result<usize> {
-    let seen = testbed
-        .operator
-        .cluster(queried_slot)
-        .await
-        .context("no response")?;
+    let seen = testbed.operator.cluster(queried_slot).await.context("no response")?;
     let node = seen.nodes.iter().find(|node| node.id == owner);
     Ok(node.context("the owner is not a member")?.sessions)
 }
 
 /// Returns some agents of a node.
-async fn sample_agents_of(
-    testbed: &Testbed,
-    queried_slot: u64,
-    owner: u64,
-) -> anyhow::Result<Vec<String>> {
-    let page = testbed
-        .operator
-        .get(queried_slot, "/agents?limit=1000")
-        .await
-        .body;
+async fn sample_agents_of(testbed: &Testbed, queried_slot: u64, owner: u64) -> anyhow::Result<Vec<String>> {
+    let page = testbed.operator.get(queried_slot, "/agents?limit=1000").await.body;
     let items = page["items"].as_array().context("no agent list")?;
     let owned_items = items.iter().filter(|item| item["owner_node"] == owner);
     let uids = owned_items.filter_map(|item| item["instance_uid"].as_str().map(str::to_owned));
@@ -120,9 +104,7 @@ pub(crate) async fn kill_leaders(testbed: &mut Testbed) -> anyhow::Result<()> {
         .await?;
         writes.push(began.elapsed());
         testbed
-            .wait_for_cluster(other, "the others own every agent", |seen| {
-                seen.owned_excluding(leader) == agent_count
-            })
+            .wait_for_cluster(other, "the others own every agent", |seen| seen.owned_excluding(leader) == agent_count)
             .await?;
         owned.push(began.elapsed());
         testbed.start_again(leader).await?;

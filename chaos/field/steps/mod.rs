@@ -14,18 +14,13 @@ use crate::wait::{Stopwatch, seconds};
 pub(crate) async fn run_all(testbed: &mut Testbed) -> anyhow::Result<()> {
     let load = std::fs::read_to_string("/proc/loadavg")?;
     let load: Vec<&str> = load.split(' ').take(2).collect();
-    testbed.report.record(
-        "load average before the test, over one and five minutes",
-        &load.join(", "),
-    );
+    testbed.report.record("load average before the test, over one and five minutes", &load.join(", "));
     note("the fleet without agents");
     idle::measure_writes(testbed, "no agents").await?;
     let took = testbed.connect_crowd().await?;
     let (agents, rate) = (testbed.agents(), testbed.arguments.rate);
     testbed.report.record(
-        &format!(
-            "{agents} agents with {rate} new connections per second: time until all are owned"
-        ),
+        &format!("{agents} agents with {rate} new connections per second: time until all are owned"),
         &seconds(took),
     );
     idle::wait_until_idle(testbed).await?;

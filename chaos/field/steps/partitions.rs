@@ -44,21 +44,9 @@ struct Cut {
 }
 
 const CUTS: [Cut; 3] = [
-    Cut {
-        name: "leader isolated in both directions",
-        can_send: false,
-        can_receive: false,
-    },
-    Cut {
-        name: "leader can only send",
-        can_send: true,
-        can_receive: false,
-    },
-    Cut {
-        name: "leader can only receive",
-        can_send: false,
-        can_receive: true,
-    },
+    Cut { name: "leader isolated in both directions", can_send: false, can_receive: false },
+    Cut { name: "leader can only send", can_send: true, can_receive: false },
+    Cut { name: "leader can only receive", can_send: false, can_receive: true },
 ];
 
 impl Cut {
@@ -66,9 +54,7 @@ impl Cut {
         let outgoing = others.iter().map(|other| (leader, *other));
         let incoming = others.iter().map(|other| (*other, leader));
         let outgoing = outgoing.filter(|_| !self.can_send);
-        outgoing
-            .chain(incoming.filter(|_| !self.can_receive))
-            .collect()
+        outgoing.chain(incoming.filter(|_| !self.can_receive)).collect()
     }
 }
 
@@ -100,10 +86,7 @@ async fn assign(testbed: &Testbed, slot: u64, text: &str) -> anyhow::Result<()> 
     let body = json!({"files": files});
     let path = "/configurations/witness/versions";
     let call_api = |method, path, body| async move {
-        let response = testbed
-            .operator
-            .request(slot, method, path, Some(body))
-            .await;
+        let response = testbed.operator.request(slot, method, path, Some(body)).await;
         anyhow::ensure!(response.is_success(), "{response:?}");
         Ok(response.body)
     };
@@ -113,30 +96,18 @@ async fn assign(testbed: &Testbed, slot: u64, text: &str) -> anyhow::Result<()> 
         "configuration": {"name": "witness", "version": created["version"]},
         "pace": "all-at-once",
     });
-    call_api(Method::PUT, "/groups/witness", &body)
-        .await
-        .map(drop)
+    call_api(Method::PUT, "/groups/witness", &body).await.map(drop)
 }
 
 /// Returns the counters of a node's original witnesses, excluding those that connected during a partition.
 fn witness_counts(testbed: &Testbed, slot: u64) -> Counts {
-    let mut crowds_of_node = testbed
-        .witnesses
-        .iter()
-        .filter(|(crowd_slot, _)| *crowd_slot == slot);
+    let mut crowds_of_node = testbed.witnesses.iter().filter(|(crowd_slot, _)| *crowd_slot == slot);
     let summary = crowds_of_node.next().map(|(_, crowd)| crowd.summary());
-    summary.map_or(
-        Counts {
-            replies: 0,
-            offers: 0,
-            lost: 0,
-        },
-        |summary| Counts {
-            replies: summary.replies,
-            offers: summary.offers_applied,
-            lost: summary.connections_lost,
-        },
-    )
+    summary.map_or(Counts { replies: 0, offers: 0, lost: 0 }, |summary| Counts {
+        replies: summary.replies,
+        offers: summary.offers_applied,
+        lost: summary.connections_lost,
+    })
 }
 
 async fn partition(testbed: &mut Testbed, round: usize, cut: Cut) -> anyhow::Result<()> {
@@ -160,10 +131,7 @@ async fn partition(testbed: &mut Testbed, round: usize, cut: Cut) -> anyhow::Res
         (now > lease_losses).then(|| began.elapsed())
     })
     .await?;
-    testbed.report.record(
-        &format!("{}: time until its lease has ended", cut.name),
-        &seconds(lease_lost_after),
-    );
+    testbed.report.record(&format!("{}: time until its lease has ended", cut.name), &seconds(lease_lost_after));
     let isolated = check_old_leader(testbed, round, cut, leader, majority_slot).await?;
 
     lab::heal()?;
@@ -195,10 +163,8 @@ async fn partition(testbed: &mut Testbed, round: usize, cut: Cut) -> anyhow::Res
     );
     restart_load::check_deliveries(testbed, cut.name, &responses, &results).await?;
     let peaks = testbed.take_peak_counts();
-    let (lost, renamed) = (
-        testbed.total(|crowd| crowd.connections_lost) - lost,
-        testbed.total(|crowd| crowd.renamed) - renamed,
-    );
+    let (lost, renamed) =
+        (testbed.total(|crowd| crowd.connections_lost) - lost, testbed.total(|crowd| crowd.renamed) - renamed);
     let agents = testbed.agents();
     testbed.report.require(
         &format!("{}, whole test: agents; lost connections; changed instance UIDs; most agents shown as disconnected, as stale", cut.name),
@@ -254,10 +220,7 @@ async fn measure_first_write(
     );
     let (first, after) = first.context("no response")?;
     testbed.report.record(
-        &format!(
-            "{}: response to a change that was requested at the moment of the cut",
-            cut.name
-        ),
+        &format!("{}: response to a change that was requested at the moment of the cut", cut.name),
         &format!("{}, after {}", describe(&first), seconds(after)),
     );
     Ok(())
@@ -273,10 +236,7 @@ async fn check_old_leader(
 ) -> anyhow::Result<Counts> {
     let others = testbed.others(leader);
     let before = witness_counts(testbed, leader);
-    let offers_before: u64 = others
-        .iter()
-        .map(|slot| witness_counts(testbed, *slot).offers)
-        .sum();
+    let offers_before: u64 = others.iter().map(|slot| witness_counts(testbed, *slot).offers).sum();
     let late = crowds::witnesses(leader, LATE_AGENTS, 100 + round as u64).await?;
     testbed.witnesses.push((leader, late));
     assign(testbed, majority_slot, &format!("turn: {round}\n")).await?;
@@ -284,18 +244,12 @@ async fn check_old_leader(
     let read = testbed.operator.get(leader, "/groups").await;
     tokio::time::sleep(OBSERVE_AFTER_LEASE_LOSS).await;
     let after = witness_counts(testbed, leader);
-    let offers_after: u64 = others
-        .iter()
-        .map(|slot| witness_counts(testbed, *slot).offers)
-        .sum();
+    let offers_after: u64 = others.iter().map(|slot| witness_counts(testbed, *slot).offers).sum();
     let newcomers = testbed.witnesses.last().map(|(_, crowd)| crowd.summary());
     let newcomers = newcomers.context("no late agents")?;
     let is_stale = read.headers.contains_key("ampora-stale");
     testbed.report.require(
-        &format!(
-            "{}: the old leader rejects a change; marks a read as stale",
-            cut.name
-        ),
+        &format!("{}: the old leader rejects a change; marks a read as stale", cut.name),
         &format!("{}; {is_stale}", describe(&refused)),
         "503, retryable, without effect; true",
         refused.status == 503 && refused.body["may_have_taken_effect"] == "no" && is_stale,
@@ -331,17 +285,10 @@ pub(crate) async fn drop_random_packets(testbed: &mut Testbed) -> anyhow::Result
     note("random packet loss");
     let duration = Duration::from_secs(30);
     let slots = testbed.slots();
-    let pairs = slots
-        .iter()
-        .flat_map(|from| slots.iter().map(move |to| (*from, *to)));
+    let pairs = slots.iter().flat_map(|from| slots.iter().map(move |to| (*from, *to)));
     let directions: Vec<Direction> = pairs.filter(|(from, to)| from != to).collect();
     testbed.take_peak_counts();
-    let term = testbed
-        .operator
-        .cluster(1)
-        .await
-        .context("no response")?
-        .term;
+    let term = testbed.operator.cluster(1).await.context("no response")?.term;
     let lost = testbed.total(|crowd| crowd.connections_lost);
     let pace = PacedRequests::begin(&testbed.operator, &testbed.targets, &slots, PER_SECOND);
     lab::drop_at_random(&directions)?;
@@ -357,23 +304,11 @@ pub(crate) async fn drop_random_packets(testbed: &mut Testbed) -> anyhow::Result
     let recovery_time = testbed.wait_until_recovered(WAIT_LIMIT).await?;
     let responses = pace.stop().await?;
     let results = dispatches::results(&testbed.operator, 1, &responses.accepted).await;
-    let terms = testbed
-        .operator
-        .cluster(1)
-        .await
-        .context("no response")?
-        .term
-        - term;
-    let name = format!(
-        "{} % of packets between nodes lost for half a minute",
-        lab::LOSS_PERCENT
-    );
+    let terms = testbed.operator.cluster(1).await.context("no response")?.term - term;
+    let name = format!("{} % of packets between nodes lost for half a minute", lab::LOSS_PERCENT);
     testbed.report.record(
         &format!("{name}: accepted writes; new terms; time until the cluster has recovered"),
-        &format!(
-            "{writes} of {attempts}; {terms}; {}",
-            seconds(recovery_time)
-        ),
+        &format!("{writes} of {attempts}; {terms}; {}", seconds(recovery_time)),
     );
     restart_load::check_deliveries(testbed, &name, &responses, &results).await?;
     let peaks = testbed.take_peak_counts();

@@ -48,13 +48,10 @@ pub(crate) async fn add_learner_under_load(testbed: &mut Testbed) -> anyhow::Res
     testbed.start(4).await?;
     let ready_after = began.elapsed();
     let leader = testbed.leader().await?;
-    let is_up_to_date_learner = |node: &crate::operator::Member| {
-        node.id == 4 && node.live && node.role == "learner" && node.lag == Some(0)
-    };
+    let is_up_to_date_learner =
+        |node: &crate::operator::Member| node.id == 4 && node.live && node.role == "learner" && node.lag == Some(0);
     testbed
-        .wait_for_cluster(leader, "an up-to-date learner", |seen| {
-            seen.nodes.iter().any(is_up_to_date_learner)
-        })
+        .wait_for_cluster(leader, "an up-to-date learner", |seen| seen.nodes.iter().any(is_up_to_date_learner))
         .await?;
     let took = began.elapsed();
     let joined = LatencyHistogram::read_from(&testbed.operator, &slots).await;
@@ -94,23 +91,13 @@ pub(crate) async fn check_deliveries(
     let took = |percent| percentile(&results.finished_ms, percent);
     testbed.report.require(
         &format!("{when}: requested restarts; results with the time from accepted to confirmed"),
-        &format!(
-            "{}; {}, p50 {} ms, p99 {} ms",
-            responses.describe(),
-            results.describe(),
-            took(50),
-            took(99)
-        ),
+        &format!("{}; {}, p50 {} ms, p99 {} ms", responses.describe(), results.describe(), took(50), took(99)),
         "all finished",
         results.open == 0,
     );
     let slot = *testbed.slots().last().context("no node is running")?;
     let totals = Totals::of_fleet(&testbed.operator, slot).await?;
-    let Totals {
-        succeeded,
-        failed,
-        open,
-    } = totals;
+    let Totals { succeeded, failed, open } = totals;
     let restarts = testbed.restarts();
     testbed.report.require(
         "all deliveries so far: succeeded, failed, unfinished; restarts that agents carried out",

@@ -54,12 +54,7 @@ pub(super) async fn run(clients: Clients, number: usize, mut rng: Rng) {
         .with_version(uuid::Version::SortRand)
         .with_variant(uuid::Variant::RFC4122)
         .into_uuid();
-    let mut agent = SimulatedAgent {
-        clients,
-        number,
-        rng,
-        reporter: Reporter::new(uid),
-    };
+    let mut agent = SimulatedAgent { clients, number, rng, reporter: Reporter::new(uid) };
     loop {
         agent.publish_state(None);
         let pause = agent.rng.millis(50, 1_500);
@@ -97,26 +92,15 @@ impl SimulatedAgent {
         };
         let (to_server, from_agent) = mpsc::channel(SOCKET_MAX);
         let (to_agent, mut inbox) = mpsc::channel(SOCKET_MAX);
-        let incoming = NewConnection {
-            uid: self.reporter.uid,
-            from_agent,
-            to_agent,
-        };
+        let incoming = NewConnection { uid: self.reporter.uid, from_agent, to_agent };
         if sender.try_send(incoming).is_err() {
             return;
         }
-        let hello = if self.rng.chance(500) {
-            self.reporter.full_state()
-        } else {
-            self.reporter.heartbeat()
-        };
+        let hello = if self.rng.chance(500) { self.reporter.full_state() } else { self.reporter.heartbeat() };
         if to_server.send(hello).await.is_err() {
             return;
         }
-        self.note(format_args!(
-            "{} comes to n{}",
-            self.reporter.uid, handle.node
-        ));
+        self.note(format_args!("{} comes to n{}", self.reporter.uid, handle.node));
         self.publish_state(Some(handle.node));
         let mut silent_for = Duration::ZERO;
         loop {
@@ -162,9 +146,7 @@ impl SimulatedAgent {
             return Vec::new();
         };
         for instruction in instructions(bytes) {
-            self.clients
-                .oracle
-                .on_received(self.reporter.uid, &instruction);
+            self.clients.oracle.on_received(self.reporter.uid, &instruction);
         }
         let mut outgoing = Vec::new();
         if let Some(new) = &message.agent_identification
@@ -174,15 +156,12 @@ impl SimulatedAgent {
             self.reporter.uid = uid;
         }
         if let Some(offer) = message.remote_config {
-            self.clients
-                .oracle
-                .on_offered(self.number, &offer.config_hash);
+            self.clients.oracle.on_offered(self.number, &offer.config_hash);
             let files = offer.config.unwrap_or_default().config_map;
             let bodies = files.into_values().map(|file| file.body);
-            let fails = bodies.into_iter().any(|body| {
-                body.windows(BAD_MARKER.len())
-                    .any(|window| window == BAD_MARKER.as_bytes())
-            });
+            let fails = bodies
+                .into_iter()
+                .any(|body| body.windows(BAD_MARKER.len()).any(|window| window == BAD_MARKER.as_bytes()));
             outgoing.extend(self.reporter.apply_offer(offer.config_hash, fails));
         }
         if message.command.is_some() {

@@ -44,8 +44,7 @@ impl Clients {
     pub fn start(&self, seed: u64) {
         for number in 0..AGENTS {
             let purpose = 1_000 + u64::try_from(number).unwrap_or(0);
-            self.tasks
-                .spawn(agent::run(self.clone(), number, Rng::new(seed, purpose)));
+            self.tasks.spawn(agent::run(self.clone(), number, Rng::new(seed, purpose)));
         }
         let operators = [
             operator::Role::Configurations,
@@ -55,12 +54,7 @@ impl Clients {
             operator::Role::Registers,
         ];
         for (number, role) in (2_000..).zip(operators) {
-            self.tasks.spawn(operator::run(
-                self.clone(),
-                number,
-                role,
-                Rng::new(seed, number),
-            ));
+            self.tasks.spawn(operator::run(self.clone(), number, role, Rng::new(seed, number)));
         }
     }
 

@@ -56,12 +56,7 @@ struct Operator {
 
 /// Runs an operator until fault injection ends.
 pub(super) async fn run(clients: Clients, number: u64, role: Role, rng: Rng) {
-    let mut operator = Operator {
-        clients,
-        rng,
-        name: format!("{role:?}-{number}").to_lowercase(),
-        calls: 0,
-    };
+    let mut operator = Operator { clients, rng, name: format!("{role:?}-{number}").to_lowercase(), calls: 0 };
     let mut round = 0;
     while !operator.clients.have_faults_ended() {
         let pause = match role {
@@ -94,19 +89,12 @@ impl Operator {
         Origin {
             actor: self.name.as_str().into(),
             request_id: key.as_str().into(),
-            idempotency: Some(Idempotency {
-                key: key.as_str().into(),
-                digest,
-            }),
+            idempotency: Some(Idempotency { key: key.as_str().into(), digest }),
         }
     }
 
     /// Sends a request to a random node, without retrying.
-    async fn propose_once(
-        &mut self,
-        origin: &Origin,
-        proposal: &Proposal,
-    ) -> Result<Committed, ProposeError> {
+    async fn propose_once(&mut self, origin: &Origin, proposal: &Proposal) -> Result<Committed, ProposeError> {
         let (reply_tx, reply_rx) = oneshot::channel();
         let request = OperatorRequest::Propose {
             origin: origin.clone(),
@@ -124,9 +112,7 @@ impl Operator {
         let no_leader = ProposeError::NotLeader { hint: None };
         let handles = self.clients.handles.clone();
         let handle = self.rng.pick(&handles).ok_or(no_leader.clone())?;
-        let sender = handle
-            .with(|process| process.requests.clone())
-            .ok_or(no_leader.clone())?;
+        let sender = handle.with(|process| process.requests.clone()).ok_or(no_leader.clone())?;
         sender.try_send(request).map_err(|_| no_leader)
     }
 
@@ -137,10 +123,7 @@ impl Operator {
             match self.propose_once(&origin, &proposal).await {
                 Ok(committed) => {
                     self.clients.oracle.check_durable(committed.index);
-                    self.note(format_args!(
-                        "{} is done at {}",
-                        origin.request_id, committed.index
-                    ));
+                    self.note(format_args!("{} is done at {}", origin.request_id, committed.index));
                     return Some(committed.outcome);
                 }
                 Err(error) => self.note(format_args!("{}: {error}", origin.request_id)),
@@ -157,38 +140,23 @@ impl Operator {
         let Some((version, _)) = self.create_version(round, bad).await else {
             return;
         };
-        if let Some(Outcome::Group { group, .. }) =
-            self.request(assign(version, Pace::SlowStart)).await
-        {
-            self.clients
-                .oracle
-                .record_acked(Acked::Group(group.name.clone(), group.revision));
+        if let Some(Outcome::Group { group, .. }) = self.request(assign(version, Pace::SlowStart)).await {
+            self.clients.oracle.record_acked(Acked::Group(group.name.clone(), group.revision));
         }
     }
 
     /// Creates a version of the configuration `edge`. Returns its number and hash.
     async fn create_version(&mut self, round: u64, bad: bool) -> Option<(u32, ConfigHash)> {
-        let text = format!(
-            "round: {round}\nwhat: {}\n",
-            if bad { BAD_MARKER } else { "works" }
-        );
+        let text = format!("round: {round}\nwhat: {}\n", if bad { BAD_MARKER } else { "works" });
         let size = text.len();
-        let file = File {
-            name: String::new(),
-            content_type: "text/yaml".to_owned(),
-            body: text.into(),
-        };
+        let file = File { name: String::new(), content_type: "text/yaml".to_owned(), body: text.into() };
         let files = Files::new(vec![file]).ok()?;
         let digest = hash(&files);
         if bad {
             self.clients.oracle.mark_as_bad(digest);
         }
-        let stage = Proposal::StageBody(StageBody {
-            hash: ConfigHash(digest),
-            part: 0,
-            parts: 1,
-            bytes: encode_files(&files),
-        });
+        let stage =
+            Proposal::StageBody(StageBody { hash: ConfigHash(digest), part: 0, parts: 1, bytes: encode_files(&files) });
         self.request_without_key(stage).await?;
         let configuration: Arc<str> = "edge".into();
         let version = Proposal::CreateVersion(CreateVersion {
@@ -204,20 +172,13 @@ impl Operator {
         let Some(Outcome::Version { version, .. }) = self.request(version).await else {
             return None;
         };
-        self.clients.oracle.record_acked(Acked::Version(
-            configuration.clone(),
-            version.number,
-            version.hash,
-        ));
+        self.clients.oracle.record_acked(Acked::Version(configuration.clone(), version.number, version.hash));
         Some((version.number, version.hash))
     }
 
     /// Sends a proposal that needs no idempotency key, because it only prepares a later proposal.
     async fn request_without_key(&mut self, proposal: Proposal) -> Option<Outcome> {
-        let origin = Origin {
-            idempotency: None,
-            ..self.origin()
-        };
+        let origin = Origin { idempotency: None, ..self.origin() };
         for _ in 0..ATTEMPTS_MAX {
             if let Ok(committed) = self.propose_once(&origin, &proposal).await {
                 return Some(committed.outcome);
@@ -250,9 +211,7 @@ impl Operator {
             expires_in_ms: self.rng.between(2_000, 20_000),
         });
         if let Some(Outcome::Dispatch(dispatch)) = self.request(dispatch).await {
-            self.clients
-                .oracle
-                .record_acked(Acked::Dispatch(dispatch.id));
+            self.clients.oracle.record_acked(Acked::Dispatch(dispatch.id));
         }
     }
 
@@ -277,8 +236,7 @@ impl Operator {
     async fn read(&mut self, register: u64) -> Option<(u64, i32)> {
         let began_us = self.clients.trace.now_us();
         let (reply_tx, reply_rx) = oneshot::channel();
-        self.send_to_random_node(OperatorRequest::Read { reply_tx })
-            .ok()?;
+        self.send_to_random_node(OperatorRequest::Read { reply_tx }).ok()?;
         let read = tokio::time::timeout(TIMEOUT, reply_rx).await;
         let view: Arc<View> = read.ok()?.ok()?.ok()?;
         let group = view.fleet.group(&register_name(register));
@@ -314,21 +272,12 @@ impl Operator {
                 self.clients.oracle.record_acked(acked);
                 (Op::Write { expected }, group.revision, Some(group.priority))
             }
-            Some(Outcome::Rejected(Rejection::RevisionMismatch { current, .. })) => {
-                (Op::Refused, current, None)
-            }
+            Some(Outcome::Rejected(Rejection::RevisionMismatch { current, .. })) => (Op::Refused, current, None),
             // the write may still take effect at any time, but it was not acknowledged
             Some(_) | None => return,
         };
         self.note(format_args!("writes {register}: {op:?} at {revision}"));
-        self.clients.oracle.record_call(Call {
-            register,
-            op,
-            began_us,
-            ended_us,
-            revision,
-            value,
-        });
+        self.clients.oracle.record_call(Call { register, op, began_us, ended_us, revision, value });
     }
 }
 
@@ -339,10 +288,7 @@ fn assign(version: u32, pace: Pace) -> Proposal {
         revision: None,
         selector: Some(Selector::everyone()),
         priority: None,
-        assign: Assign::Version {
-            configuration: "edge".into(),
-            version: Some(version),
-        },
+        assign: Assign::Version { configuration: "edge".into(), version: Some(version) },
         pace: Some(pace),
     })
 }

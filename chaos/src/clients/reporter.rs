@@ -34,9 +34,7 @@ pub(super) struct Reporter {
 fn string_attribute(key: &str, value: &str) -> wire::KeyValue {
     wire::KeyValue {
         key: key.to_owned(),
-        value: Some(wire::AnyValue {
-            value: Some(wire::any_value::Value::StringValue(value.to_owned())),
-        }),
+        value: Some(wire::AnyValue { value: Some(wire::any_value::Value::StringValue(value.to_owned())) }),
     }
 }
 
@@ -111,9 +109,7 @@ impl Reporter {
             agent_description: Some(description),
             health: Some(self.health()),
             remote_config_status: Some(self.config_status()),
-            custom_capabilities: Some(wire::CustomCapabilities {
-                capabilities: vec![CAPABILITY.to_owned()],
-            }),
+            custom_capabilities: Some(wire::CustomCapabilities { capabilities: vec![CAPABILITY.to_owned()] }),
             ..self.message()
         };
         framed(&message)
@@ -127,10 +123,7 @@ impl Reporter {
     pub(super) fn toggle_health(&mut self) -> Bytes {
         self.health_round += 1;
         self.healthy = !self.healthy;
-        let message = wire::AgentToServer {
-            health: Some(self.health()),
-            ..self.message()
-        };
+        let message = wire::AgentToServer { health: Some(self.health()), ..self.message() };
         framed(&message)
     }
 
@@ -145,17 +138,10 @@ impl Reporter {
     pub(super) fn apply_offer(&mut self, hash: Bytes, fails: bool) -> Vec<Bytes> {
         self.applied = hash;
         let mut outgoing = Vec::new();
-        let final_status = if fails {
-            wire::RemoteConfigStatuses::Failed
-        } else {
-            wire::RemoteConfigStatuses::Applied
-        };
+        let final_status = if fails { wire::RemoteConfigStatuses::Failed } else { wire::RemoteConfigStatuses::Applied };
         for status in [wire::RemoteConfigStatuses::Applying, final_status] {
             self.status = status;
-            let message = wire::AgentToServer {
-                remote_config_status: Some(self.config_status()),
-                ..self.message()
-            };
+            let message = wire::AgentToServer { remote_config_status: Some(self.config_status()), ..self.message() };
             outgoing.push(framed(&message));
         }
         outgoing

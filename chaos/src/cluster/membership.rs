@@ -5,9 +5,7 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora::cluster::{
-    RestartCheck, drive_members, origin, rebuild, rendezvous, run_restart_checks,
-};
+use ampora::cluster::{RestartCheck, drive_members, origin, rebuild, rendezvous, run_restart_checks};
 use ampora::tasks::Tasks;
 use ampora_raft::consensus::{self, BootstrapMode, Consensus};
 use ampora_raft::fleet::FEATURE_LEVEL;
@@ -46,12 +44,7 @@ pub(super) async fn prepare_disk(environment: &mut Environment) -> io::Result<()
         }
     }
     let last_index = last_index(&environment.disk).await?;
-    recovery::confirmed_kept(
-        &environment.trace,
-        &environment.oracle.fleet(),
-        node,
-        last_index,
-    );
+    recovery::confirmed_kept(&environment.trace, &environment.oracle.fleet(), node, last_index);
     Ok(())
 }
 
@@ -62,11 +55,7 @@ pub(super) async fn prepare_disk(environment: &mut Environment) -> io::Result<()
 pub async fn start_copy(mut environment: Environment) {
     let is_registered = environment.handle.with(|process| process.server.is_some());
     let is_hidden = environment.rng.chance(500) && is_registered;
-    let probe = if is_hidden {
-        Err(ErrorKind::TimedOut)
-    } else {
-        Ok(())
-    };
+    let probe = if is_hidden { Err(ErrorKind::TimedOut) } else { Ok(()) };
     let trace = &environment.trace;
     match check(&environment, probe).await {
         Ok(result) => recovery::one_process(trace, environment.handle.node, &result, true),
@@ -75,22 +64,12 @@ pub async fn start_copy(mut environment: Environment) {
 }
 
 /// Runs the restart checks. `probe` is the result of connecting to the node's recorded address.
-async fn check(
-    environment: &Environment,
-    probe: Result<(), ErrorKind>,
-) -> io::Result<RestartCheck> {
-    let (network, others) = (
-        environment.network.of(environment.handle.node),
-        others(environment),
-    );
+async fn check(environment: &Environment, probe: Result<(), ErrorKind>) -> io::Result<RestartCheck> {
+    let (network, others) = (environment.network.of(environment.handle.node), others(environment));
     let last_index = last_index(&environment.disk).await?;
     let probe = |_| std::future::ready(probe.map_err(io::Error::from));
-    let result =
-        run_restart_checks(&*network, &*environment.clocks, &others, probe, last_index).await;
-    environment.trace.note(
-        &environment.handle.name(),
-        format_args!("restart check: {result:?}"),
-    );
+    let result = run_restart_checks(&*network, &*environment.clocks, &others, probe, last_index).await;
+    environment.trace.note(&environment.handle.name(), format_args!("restart check: {result:?}"));
     Ok(result)
 }
 
@@ -98,48 +77,25 @@ async fn check(
 async fn last_index(disk: &CrashKv) -> io::Result<u64> {
     let kv: Arc<dyn Kv> = Arc::new(disk.after_crash(0));
     let (flusher, _flushes) = Flusher::manual(kv.clone());
-    let rows = Rows::manual(
-        kv.clone(),
-        flusher.clone(),
-        None,
-        Arc::new(|_: &io::Error| {}),
-    )?;
+    let rows = Rows::manual(kv.clone(), flusher.clone(), None, Arc::new(|_: &io::Error| {}))?;
     consensus::last_index(Log::new(kv, flusher), &*rows).await
 }
 
 fn others(environment: &Environment) -> Vec<NodeId> {
     let members = environment.members.iter().copied();
-    members
-        .filter(|member| *member != environment.handle.node)
-        .collect()
+    members.filter(|member| *member != environment.handle.node).collect()
 }
 
 /// Starts the tasks that find members, record their progress, and add them again after a rebuild.
 pub(super) fn spawn(environment: &Environment, consensus: &Consensus, tasks: &Tasks) {
-    let (node, addresses) = (
-        environment.handle.node,
-        environment.network.addresses.clone(),
-    );
-    let book = AddressBook {
-        node,
-        members: environment.members.clone(),
-        addresses: addresses.clone(),
-    };
+    let (node, addresses) = (environment.handle.node, environment.network.addresses.clone());
+    let book = AddressBook { node, members: environment.members.clone(), addresses: addresses.clone() };
     // `cluster.join` names the first node
     let configured = vec![addresses.of(NodeId(1))];
-    tasks.spawn(rendezvous::discover_peers(
-        book,
-        consensus.clone(),
-        node,
-        configured,
-    ));
+    tasks.spawn(rendezvous::discover_peers(book, consensus.clone(), node, configured));
     tasks.spawn(consensus.clone().drive_progress());
 
-    let (log, nodes, stop) = (
-        consensus.clone(),
-        environment.members.len(),
-        tasks.stopping(),
-    );
+    let (log, nodes, stop) = (consensus.clone(), environment.members.len(), tasks.stopping());
     tasks.spawn(async move {
         // wait until the cluster is formed, or `drive_members` would remove learners that have no peer record yet
         while log.view().fleet.peers().count() < nodes {
@@ -150,24 +106,14 @@ pub(super) fn spawn(environment: &Environment, consensus: &Consensus, tasks: &Ta
 
     let log = consensus.clone();
     tasks.spawn(async move {
-        let own = Peer {
-            id: node,
-            key: key(node),
-            address: addresses.of(node),
-            level: FEATURE_LEVEL,
-        };
+        let own = Peer { id: node, key: key(node), address: addresses.of(node), level: FEATURE_LEVEL };
         loop {
             tokio::time::sleep(PERIOD).await;
             let view = log.view();
             for peer in view.fleet.peers() {
                 addresses.learn(node, peer.id, &peer.address);
             }
-            if view.fleet.node(node).is_some()
-                && view
-                    .fleet
-                    .peer(node)
-                    .is_none_or(|peer| peer.address != own.address)
-            {
+            if view.fleet.node(node).is_some() && view.fleet.peer(node).is_none_or(|peer| peer.address != own.address) {
                 let put = Proposal::PutPeer(PutPeer { peer: own.clone() });
                 drop(log.propose(origin::of_node(node), put).await);
             }

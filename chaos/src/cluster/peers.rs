@@ -8,12 +8,7 @@ use tokio::sync::mpsc;
 use crate::network::{ENVELOPE_KIND, Network, Packet, Payload};
 
 /// Runs until the process ends.
-pub(super) async fn drive(
-    mut inbox: mpsc::Receiver<Packet>,
-    consensus: Consensus,
-    network: Network,
-    tasks: Tasks,
-) {
+pub(super) async fn drive(mut inbox: mpsc::Receiver<Packet>, consensus: Consensus, network: Network, tasks: Tasks) {
     while let Some(packet) = inbox.recv().await {
         match packet.payload {
             Payload::Response(bytes) => network.deliver_response(packet.call, bytes),

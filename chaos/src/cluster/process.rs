@@ -50,10 +50,7 @@ const LIVENESS_TTL: Duration = Duration::from_millis(4_900);
 const LOCK_DELAY: Duration = Duration::from_secs(1);
 
 /// Log limits that are reached within seconds, so that every run purges the log and sends snapshots to lagging nodes.
-const LOG_LIMITS: LogLimits = LogLimits {
-    bytes: 4 * 1024 * 1024,
-    entries: 100,
-};
+const LOG_LIMITS: LogLimits = LogLimits { bytes: 4 * 1024 * 1024, entries: 100 };
 
 /// The environment of the process.
 #[derive(Debug)]
@@ -111,9 +108,7 @@ async fn run(mut environment: Environment) -> anyhow::Result<()> {
         }
         consensus.allow_elections();
     }
-    environment
-        .trace
-        .note(&environment.handle.name(), format_args!("is epoch {epoch}"));
+    environment.trace.note(&environment.handle.name(), format_args!("is epoch {epoch}"));
     let server = create_server(&environment, &consensus, changes, epoch)?;
     spawn_duties(&server, &environment, &tasks);
     let (connections, mut accepted) = mpsc::channel::<NewConnection>(QUEUE_CAPACITY);
@@ -124,12 +119,7 @@ async fn run(mut environment: Environment) -> anyhow::Result<()> {
     let mut sockets = 0;
     while let Some(incoming) = accepted.recv().await {
         sockets += 1;
-        tasks.spawn(sockets::serve(
-            server.clone(),
-            environment.oracle.clone(),
-            sockets,
-            incoming,
-        ));
+        tasks.spawn(sockets::serve(server.clone(), environment.oracle.clone(), sockets, incoming));
     }
     Ok(())
 }
@@ -142,9 +132,7 @@ async fn start_consensus(
 ) -> anyhow::Result<Consensus> {
     let node = environment.handle.node;
     let (inbox, packets) = mpsc::channel(INBOX_MAX);
-    environment
-        .handle
-        .with(|process| process.inbox = Some(inbox));
+    environment.handle.with(|process| process.inbox = Some(inbox));
     let (log, rows) = open_store(environment, tasks)?;
     let config = ConsensusConfig {
         node,
@@ -157,27 +145,14 @@ async fn start_consensus(
     };
     let clock = environment.clocks.clone();
     let sink = changes.clone();
-    let consensus =
-        Consensus::start(config, log, rows, clock, sink, Arc::new(IgnoreTimings)).await?;
-    environment.trace.note(
-        &environment.handle.name(),
-        format_args!("starts at {}", consensus.view().applied_index),
-    );
+    let consensus = Consensus::start(config, log, rows, clock, sink, Arc::new(IgnoreTimings)).await?;
+    environment.trace.note(&environment.handle.name(), format_args!("starts at {}", consensus.view().applied_index));
     tasks.spawn(consensus.clone().drive_time());
     tasks.spawn(consensus.clone().drive_leases());
     let network = environment.network.clone();
-    tasks.spawn(peers::drive(
-        packets,
-        consensus.clone(),
-        network,
-        tasks.clone(),
-    ));
+    tasks.spawn(peers::drive(packets, consensus.clone(), network, tasks.clone()));
     let (requests, incoming_requests) = mpsc::channel(QUEUE_CAPACITY);
-    tasks.spawn(serve_operators(
-        incoming_requests,
-        consensus.clone(),
-        tasks.clone(),
-    ));
+    tasks.spawn(serve_operators(incoming_requests, consensus.clone(), tasks.clone()));
     environment.handle.with(|process| {
         process.consensus = Some(consensus.clone());
         process.requests = Some(requests);
@@ -193,10 +168,7 @@ async fn start_consensus(
 }
 
 /// Opens the store on the simulated disk.
-fn open_store(
-    environment: &mut Environment,
-    tasks: &Tasks,
-) -> anyhow::Result<(Log, Arc<ObservedRows>)> {
+fn open_store(environment: &mut Environment, tasks: &Tasks) -> anyhow::Result<(Log, Arc<ObservedRows>)> {
     let kv: Arc<dyn Kv> = Arc::new(environment.disk.clone());
     let (flusher, flushes) = Flusher::manual(kv.clone());
     let (trace, name) = (environment.trace.clone(), environment.handle.name());
@@ -207,14 +179,8 @@ fn open_store(
     let rng = Rng::new(environment.rng.number(), 1);
     tasks.spawn(disk::flush(flushes, rng, environment.is_stalling.clone()));
     tasks.spawn(disk::write_rows(rows.clone()));
-    environment
-        .handle
-        .with(|process| process.rows = Some(rows.clone()));
-    let observed_rows = ObservedRows {
-        node: environment.handle.node,
-        rows,
-        oracle: environment.oracle.clone(),
-    };
+    environment.handle.with(|process| process.rows = Some(rows.clone()));
+    let observed_rows = ObservedRows { node: environment.handle.node, rows, oracle: environment.oracle.clone() };
     Ok((Log::new(kv, flusher), Arc::new(observed_rows)))
 }
 
@@ -232,30 +198,14 @@ fn spawn_duties(server: &Arc<AgentServer>, environment: &Environment, tasks: &Ta
     server.changes.check_all();
     let hold = |name| (server.clone(), name, LOCK_DELAY, stop.clone());
     let (agent_server, name, delay, until) = hold(leases::ROLLOUT);
-    tasks.spawn(leases::hold(
-        agent_server,
-        name,
-        delay,
-        until,
-        rollout::perform,
-    ));
+    tasks.spawn(leases::hold(agent_server, name, delay, until, rollout::perform));
     let (agent_server, name, delay, until) = hold(leases::DELIVERIES);
-    tasks.spawn(leases::hold(
-        agent_server,
-        name,
-        delay,
-        until,
-        ampora::duties::deliveries::perform,
-    ));
+    tasks.spawn(leases::hold(agent_server, name, delay, until, ampora::duties::deliveries::perform));
     let (agent_server, name, delay, until) = hold(duty::NAME);
     let (handle, oracle) = (environment.handle.clone(), environment.oracle.clone());
-    tasks.spawn(leases::hold(
-        agent_server,
-        name,
-        delay,
-        until,
-        move |lease| duty::perform(lease, handle.clone(), oracle.clone()),
-    ));
+    tasks.spawn(leases::hold(agent_server, name, delay, until, move |lease| {
+        duty::perform(lease, handle.clone(), oracle.clone())
+    }));
 }
 
 fn create_server(
@@ -270,10 +220,7 @@ fn create_server(
         consensus: consensus.clone(),
         clock: environment.clocks.clone(),
         entropy: entropy(Rng::new(environment.rng.clone().number(), 2)),
-        proposer: Proposer {
-            node,
-            agents_max: 1_000,
-        },
+        proposer: Proposer { node, agents_max: 1_000 },
         liveness: LocalLiveness::new(epoch, LIVENESS_TTL),
         renewals: Arc::new(consensus.clone()),
         settings: AgentSettings {
@@ -320,20 +267,14 @@ async fn register(consensus: &Consensus, node: NodeId) -> Epoch {
 }
 
 /// Handles requests of operators, each in a task of its own. Runs until the process ends.
-async fn serve_operators(
-    mut incoming_requests: mpsc::Receiver<OperatorRequest>,
-    consensus: Consensus,
-    tasks: Tasks,
-) {
+async fn serve_operators(mut incoming_requests: mpsc::Receiver<OperatorRequest>, consensus: Consensus, tasks: Tasks) {
     while let Some(request) = incoming_requests.recv().await {
         let consensus = consensus.clone();
         tasks.spawn(async move {
             match request {
-                OperatorRequest::Propose {
-                    origin,
-                    proposal,
-                    reply_tx,
-                } => drop(reply_tx.send(consensus.propose(origin, *proposal).await)),
+                OperatorRequest::Propose { origin, proposal, reply_tx } => {
+                    drop(reply_tx.send(consensus.propose(origin, *proposal).await))
+                }
                 OperatorRequest::Read { reply_tx } => {
                     let read = consensus.read_barrier().await;
                     drop(reply_tx.send(read.map(|_| consensus.view())));

@@ -13,12 +13,7 @@ use crate::handle::NewConnection;
 use crate::invariants::Oracle;
 
 /// Serves a connection until either side closes it.
-pub(super) async fn serve(
-    server: Arc<AgentServer>,
-    oracle: Oracle,
-    number: u64,
-    mut incoming: NewConnection,
-) {
+pub(super) async fn serve(server: Arc<AgentServer>, oracle: Oracle, number: u64, mut incoming: NewConnection) {
     let mut socket = AgentEndpoint::new(server.clone()).connect(ClientInfo {
         client: IpAddr::V4(Ipv4Addr::LOCALHOST),
         connection: number,

@@ -37,16 +37,12 @@ pub enum Acked {
 impl Acked {
     fn is_in(&self, fleet: &Fleet) -> bool {
         match self {
-            Self::Version(name, number, hash) => {
-                fleet.configuration(name).is_some_and(|configuration| {
-                    let found = configuration.versions.iter().find(|v| v.number == *number);
-                    found.is_some_and(|version| version.hash == *hash)
-                })
-            }
+            Self::Version(name, number, hash) => fleet.configuration(name).is_some_and(|configuration| {
+                let found = configuration.versions.iter().find(|v| v.number == *number);
+                found.is_some_and(|version| version.hash == *hash)
+            }),
             Self::Dispatch(id) => fleet.dispatch(*id).is_some(),
-            Self::Group(name, revision) => fleet
-                .group(name)
-                .is_some_and(|group| group.revision >= *revision),
+            Self::Group(name, revision) => fleet.group(name).is_some_and(|group| group.revision >= *revision),
         }
     }
 }
@@ -56,9 +52,7 @@ pub(super) fn check_purge(trace: &Trace, node: NodeId, purged: u64, durable: u64
     if purged > durable {
         trace.violation(
             "acked_survives",
-            format_args!(
-                "n{node} purged its log up to {purged}, its rows are durable up to {durable}"
-            ),
+            format_args!("n{node} purged its log up to {purged}, its rows are durable up to {durable}"),
         );
     }
 }
@@ -74,17 +68,11 @@ pub(super) struct Check {
 impl Check {
     /// Checks an entry that is being acknowledged to an operator.
     pub(super) fn check_durable(&mut self, trace: &Trace, handles: &[NodeHandle], index: u64) {
-        let durable_copies = handles
-            .iter()
-            .filter(|handle| self.has_entry_on_disk(handle, index))
-            .count();
+        let durable_copies = handles.iter().filter(|handle| self.has_entry_on_disk(handle, index)).count();
         if durable_copies * 2 <= handles.len() {
             trace.violation(
                 "acked_survives",
-                format_args!(
-                    "entry {index} is acknowledged but only on {durable_copies} disks of {}",
-                    handles.len()
-                ),
+                format_args!("entry {index} is acknowledged but only on {durable_copies} disks of {}", handles.len()),
             );
         }
     }
@@ -104,9 +92,7 @@ impl Check {
     pub(super) fn check_at_end(&self, trace: &Trace, views: &[(NodeId, Arc<View>)]) {
         // nodes that are behind lack later data, which `liveness` reports
         let newest = views.iter().map(|(_, view)| view.applied_index).max();
-        let up_to_date = views
-            .iter()
-            .filter(|(_, view)| Some(view.applied_index) == newest);
+        let up_to_date = views.iter().filter(|(_, view)| Some(view.applied_index) == newest);
         for (node, view) in up_to_date {
             for acked in &self.acked {
                 if !acked.is_in(&view.fleet) {

@@ -31,12 +31,7 @@ impl Check {
         &self.bad
     }
 
-    pub(super) fn on_received(
-        &mut self,
-        trace: &Trace,
-        uid: InstanceUid,
-        instruction: &Instruction,
-    ) {
+    pub(super) fn on_received(&mut self, trace: &Trace, uid: InstanceUid, instruction: &Instruction) {
         let Instruction::Offer(hash) = instruction else {
             return;
         };

@@ -83,10 +83,7 @@ pub(super) fn check(trace: &Trace, sizes: &Sizes) {
     ];
     for (name, count, limit) in limits {
         if count > limit {
-            trace.violation(
-                "bounded",
-                format_args!("{count} {name} exceed the limit of {limit}: {sizes:?}"),
-            );
+            trace.violation("bounded", format_args!("{count} {name} exceed the limit of {limit}: {sizes:?}"));
         }
     }
 }

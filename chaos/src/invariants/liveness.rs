@@ -68,25 +68,15 @@ fn agent_problem(fleet: &Fleet, agent: &AgentState, bad: &BTreeSet<Vec<u8>>) -> 
     };
     let owner = fleet.valid_session(record).map(|session| session.node);
     if agent.node.is_none() || owner != agent.node {
-        return Some(format!(
-            "{uid} is connected to {:?} but owned by {owner:?}",
-            agent.node
-        ));
+        return Some(format!("{uid} is connected to {:?} but owned by {owner:?}", agent.node));
     }
     let reported = record.config.reported_hash.as_deref().unwrap_or_default();
     if reported != agent.applied {
-        return Some(format!(
-            "{uid} runs {} but its record has {}",
-            hex(&agent.applied),
-            hex(reported)
-        ));
+        return Some(format!("{uid} runs {} but its record has {}", hex(&agent.applied), hex(reported)));
     }
     let healthy = record.health.as_ref().map(|health| health.healthy);
     if healthy != Some(agent.healthy) {
-        return Some(format!(
-            "{uid} is healthy: {}, but its record has {healthy:?}",
-            agent.healthy
-        ));
+        return Some(format!("{uid} is healthy: {}, but its record has {healthy:?}", agent.healthy));
     }
     configuration_problem(fleet, record, agent, bad)
 }
@@ -104,30 +94,20 @@ fn configuration_problem(
     if agent.applied == desired || failed && bad.contains(&desired[..]) {
         return None;
     }
-    Some(format!(
-        "{} runs {} but should run {}",
-        agent.uid,
-        hex(&agent.applied),
-        hex(&desired)
-    ))
+    Some(format!("{} runs {} but should run {}", agent.uid, hex(&agent.applied), hex(&desired)))
 }
 
 fn unfinished_dispatch(fleet: &Fleet) -> Option<String> {
     let mut dispatches = fleet.dispatches(None);
     let unfinished = dispatches.find(|dispatch| {
-        dispatch.counts.queued + dispatch.counts.sent > 0
-            || matches!(dispatch.state, DispatchState::Expanding { .. })
+        dispatch.counts.queued + dispatch.counts.sent > 0 || matches!(dispatch.state, DispatchState::Expanding { .. })
     });
     unfinished.map(|dispatch| format!("dispatch {} is {:?}", dispatch.id, dispatch.counts))
 }
 
 fn unfinished_rollout(fleet: &Fleet) -> Option<String> {
     let (group, _, candidate) = fleet.running_rollouts().next()?;
-    Some(format!(
-        "the rollout of {} to {} is unfinished: {candidate:?}",
-        group.name,
-        hex(&candidate.hash.0)
-    ))
+    Some(format!("the rollout of {} to {} is unfinished: {candidate:?}", group.name, hex(&candidate.hash.0)))
 }
 
 fn hex(hash: &[u8]) -> String {
@@ -135,9 +115,5 @@ fn hex(hash: &[u8]) -> String {
     for byte in hash.iter().take(4) {
         text.push_str(&format!("{byte:02x}"));
     }
-    if text.is_empty() {
-        "nothing".to_owned()
-    } else {
-        text
-    }
+    if text.is_empty() { "nothing".to_owned() } else { text }
 }

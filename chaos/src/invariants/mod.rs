@@ -82,11 +82,7 @@ struct RowChange<'a> {
 impl Oracle {
     /// Creates an observer of these nodes.
     pub fn new(trace: Trace, handles: Arc<Vec<NodeHandle>>) -> Self {
-        Self {
-            trace,
-            handles,
-            state: Arc::default(),
-        }
+        Self { trace, handles, state: Arc::default() }
     }
 
     /// Called when a node applies an entry.
@@ -98,10 +94,7 @@ impl Oracle {
         if index != state.index + 1 {
             return;
         }
-        self.trace.note(
-            &format!("n{node}"),
-            format_args!("applies {index} {digest:016x}"),
-        );
+        self.trace.note(&format!("n{node}"), format_args!("applies {index} {digest:016x}"));
         let before = std::mem::replace(&mut state.fleet, change.fleet.clone());
         state.index = index;
         for key in &change.dirty {
@@ -130,10 +123,7 @@ impl Oracle {
         let uid = recipient(bytes).unwrap_or(uid);
         let node = server.proposer.node;
         for instruction in instructions {
-            self.trace.note(
-                &format!("n{node}"),
-                format_args!("tells {uid} {instruction:?}"),
-            );
+            self.trace.note(&format!("n{node}"), format_args!("tells {uid} {instruction:?}"));
         }
         let handle = self.handles.iter().find(|handle| handle.node == node);
         let drift_in_bound = handle.is_some_and(NodeHandle::is_drift_in_bound);
@@ -145,12 +135,8 @@ impl Oracle {
     pub fn on_received(&self, uid: InstanceUid, instruction: &Instruction) {
         let mut guard = self.state.lock();
         let state = &mut *guard;
-        state
-            .terminal_once
-            .on_received(&self.trace, uid, instruction);
-        state
-            .bad_change_contained
-            .on_received(&self.trace, uid, instruction);
+        state.terminal_once.on_received(&self.trace, uid, instruction);
+        state.bad_change_contained.on_received(&self.trace, uid, instruction);
     }
 
     /// Called before an operator changes which agents a staged rollout may reach.
@@ -185,9 +171,7 @@ impl Oracle {
     /// Called when the entry at this index is acknowledged to an operator.
     pub fn check_durable(&self, index: u64) {
         let mut state = self.state.lock();
-        state
-            .acked_survives
-            .check_durable(&self.trace, &self.handles, index);
+        state.acked_survives.check_durable(&self.trace, &self.handles, index);
     }
 
     /// Called when the creation of data is acknowledged to an operator.
@@ -205,18 +189,13 @@ impl Oracle {
     pub fn wrote_under_lease(&self, node: NodeId, fence: Option<Fence>, index: u64) {
         if let Some(fence) = fence {
             let mut state = self.state.lock();
-            state
-                .one_holder
-                .record_write(&self.trace, node, fence, index);
+            state.one_holder.record_write(&self.trace, node, fence, index);
         }
     }
 
     /// Checks that at most one of the running nodes may act under the simulated lease. Called in every step.
     pub fn check_lease_holders<'a>(&self, running: impl Iterator<Item = &'a NodeHandle>) {
-        one_holder::check_holders(
-            &self.trace,
-            running.filter(|handle| handle.is_drift_in_bound()),
-        );
+        one_holder::check_holders(&self.trace, running.filter(|handle| handle.is_drift_in_bound()));
     }
 
     /// Checks the sizes of a node's collections.
@@ -295,17 +274,12 @@ fn recipient(bytes: &[u8]) -> Option<InstanceUid> {
 pub fn instructions(bytes: &[u8]) -> Vec<Instruction> {
     use ampora_proto::wire::ServerToAgent;
     use prost::Message;
-    let Some(message) = bytes
-        .get(1..)
-        .and_then(|body| ServerToAgent::decode(body).ok())
-    else {
+    let Some(message) = bytes.get(1..).and_then(|body| ServerToAgent::decode(body).ok()) else {
         return Vec::new();
     };
     let offer = message.remote_config;
-    let mut instructions: Vec<_> = offer
-        .map(|offer| Instruction::Offer(offer.config_hash.to_vec()))
-        .into_iter()
-        .collect();
+    let mut instructions: Vec<_> =
+        offer.map(|offer| Instruction::Offer(offer.config_hash.to_vec())).into_iter().collect();
     instructions.extend(message.command.map(|_| Instruction::Restart));
     let custom = message.custom_message;
     instructions.extend(custom.map(|custom| Instruction::Message(custom.data.to_vec())));

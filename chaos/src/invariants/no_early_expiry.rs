@@ -11,21 +11,14 @@ use ampora_raft::rows::Row;
 use super::RowChange;
 
 pub(super) fn on_row_changed(changed: &RowChange<'_>) {
-    let (Some(Row::Node(before)), Some(Row::Node(after))) = (&changed.before, &changed.after)
-    else {
+    let (Some(Row::Node(before)), Some(Row::Node(after))) = (&changed.before, &changed.after) else {
         return;
     };
     if !before.live || after.live || before.epoch != after.epoch {
         return;
     }
-    changed.trace.note(
-        "fleet",
-        format_args!("n{} in epoch {} has expired", after.id, after.epoch),
-    );
-    let handle = changed
-        .handles
-        .iter()
-        .find(|handle| handle.node == after.id);
+    changed.trace.note("fleet", format_args!("n{} in epoch {} has expired", after.id, after.epoch));
+    let handle = changed.handles.iter().find(|handle| handle.node == after.id);
     let Some(handle) = handle.filter(|handle| handle.is_drift_in_bound()) else {
         return;
     };
@@ -34,9 +27,6 @@ pub(super) fn on_row_changed(changed: &RowChange<'_>) {
         Some(server.liveness.epoch() == after.epoch && server.may_act())
     });
     if may_act == Some(true) {
-        changed.trace.violation(
-            "no_early_expiry",
-            format_args!("n{} acts in epoch {}", after.id, after.epoch),
-        );
+        changed.trace.violation("no_early_expiry", format_args!("n{} acts in epoch {}", after.id, after.epoch));
     }
 }

@@ -27,9 +27,7 @@ impl Check {
         if let Some((other, (other_fence, other_node))) = newer.or(older) {
             trace.violation(
                 "one_holder",
-                format_args!(
-                    "n{node} wrote {index} under {fence}, n{other_node} wrote {other} under {other_fence}"
-                ),
+                format_args!("n{node} wrote {index} under {fence}, n{other_node} wrote {other} under {other_fence}"),
             );
         }
         self.writes.insert(index, (fence, node));
@@ -45,9 +43,6 @@ pub(super) fn check_holders<'a>(trace: &Trace, running: impl Iterator<Item = &'a
         })
         .collect();
     if holders.len() > 1 {
-        trace.violation(
-            "one_holder",
-            format_args!("all of these may act: {holders:?}"),
-        );
+        trace.violation("one_holder", format_args!("all of these may act: {holders:?}"));
     }
 }

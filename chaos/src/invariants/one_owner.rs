@@ -35,10 +35,9 @@ impl Check {
         {
             let newest = self.newest.entry(agent.uid).or_insert(session.fence);
             if session.fence < *newest {
-                changed.trace.violation(
-                    "one_owner",
-                    format_args!("{} goes back from {newest} to {}", agent.uid, session.fence),
-                );
+                changed
+                    .trace
+                    .violation("one_owner", format_args!("{} goes back from {newest} to {}", agent.uid, session.fence));
             }
             *newest = session.fence.max(*newest);
         }
@@ -49,10 +48,7 @@ impl Check {
         {
             changed.trace.violation(
                 "one_owner",
-                format_args!(
-                    "a batch of n{} in epoch {} that is over took effect",
-                    after.id, after.epoch
-                ),
+                format_args!("a batch of n{} in epoch {} that is over took effect", after.id, after.epoch),
             );
         }
     }
@@ -77,13 +73,9 @@ pub(super) fn check_instruction(
         return trace.violation("one_owner", message);
     }
     let local_view = server.consensus.view();
-    let session = local_view
-        .fleet
-        .agent_record(uid)
-        .and_then(|record| local_view.fleet.valid_session(record));
-    let has_valid_session = session.is_some_and(|session| {
-        (session.node, session.epoch, session.fence) == (node, epoch, fence)
-    });
+    let session = local_view.fleet.agent_record(uid).and_then(|record| local_view.fleet.valid_session(record));
+    let has_valid_session =
+        session.is_some_and(|session| (session.node, session.epoch, session.fence) == (node, epoch, fence));
     if !has_valid_session {
         trace.violation(
             "one_owner",
@@ -92,13 +84,8 @@ pub(super) fn check_instruction(
             ),
         );
     }
-    let live = newest
-        .node(node)
-        .is_some_and(|record| record.live && record.epoch == epoch);
+    let live = newest.node(node).is_some_and(|record| record.live && record.epoch == epoch);
     if drift_in_bound && !live {
-        trace.violation(
-            "one_owner",
-            format_args!("n{node} acts for {uid} in epoch {epoch}, whose end is committed"),
-        );
+        trace.violation("one_owner", format_args!("n{node} acts for {uid} in epoch {epoch}, whose end is committed"));
     }
 }

@@ -70,10 +70,7 @@ impl Check {
 }
 
 fn report_violation(trace: &Trace, reason: &str, call: &Call, other: &Call) {
-    trace.violation(
-        "reads_linearizable",
-        format_args!("{reason}: {call:?} and {other:?}"),
-    );
+    trace.violation("reads_linearizable", format_args!("{reason}: {call:?} and {other:?}"));
 }
 
 fn check_values(trace: &Trace, calls: &[Call]) {
@@ -126,14 +123,7 @@ mod tests {
     use super::*;
 
     fn call(op: Op, began_us: u64, ended_us: u64, revision: u64, value: i32) -> Call {
-        Call {
-            register: 1,
-            op,
-            began_us,
-            ended_us,
-            revision,
-            value: Some(value),
-        }
+        Call { register: 1, op, began_us, ended_us, revision, value: Some(value) }
     }
 
     fn violations(calls: &[Call]) -> usize {
@@ -163,17 +153,11 @@ mod tests {
     fn each_kind_of_violation_is_detected() {
         let write = Op::Write { expected: 0 };
         // a stale read
-        assert_eq!(
-            violations(&[call(write, 0, 10, 5, 1), call(Op::Read, 11, 12, 0, 0)]),
-            1
-        );
+        assert_eq!(violations(&[call(write, 0, 10, 5, 1), call(Op::Read, 11, 12, 0, 0)]), 1);
         // a lost write
         let lost = [call(write, 0, 10, 5, 1), call(write, 1, 10, 7, 2)];
         assert_eq!(violations(&lost), 1);
         // a revision with two values
-        assert_eq!(
-            violations(&[call(write, 0, 10, 5, 1), call(Op::Read, 1, 12, 5, 3)]),
-            1
-        );
+        assert_eq!(violations(&[call(write, 0, 10, 5, 1), call(Op::Read, 1, 12, 5, 3)]), 1);
     }
 }

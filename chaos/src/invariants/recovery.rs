@@ -29,15 +29,8 @@ pub(crate) fn confirmed_kept(trace: &Trace, fleet: &Fleet, node: NodeId, last_in
 /// `one_process`: a starting process is refused exactly if another process runs with its identity.
 pub(crate) fn one_process(trace: &Trace, node: NodeId, result: &RestartCheck, is_copy: bool) {
     if matches!(result, RestartCheck::Copied { .. }) != is_copy {
-        let process = if is_copy {
-            "a copy"
-        } else {
-            "the only process"
-        };
-        trace.violation(
-            "one_process",
-            format_args!("{process} of n{node} gets {result:?}"),
-        );
+        let process = if is_copy { "a copy" } else { "the only process" };
+        trace.violation("one_process", format_args!("{process} of n{node} gets {result:?}"));
     }
 }
 
@@ -45,10 +38,7 @@ pub(crate) fn one_process(trace: &Trace, node: NodeId, result: &RestartCheck, is
 pub(crate) fn members_reconnect(trace: &Trace, addresses: &Addresses, members: &[NodeId]) {
     for from in members {
         if let Some(to) = members.iter().find(|to| !addresses.reaches(*from, **to)) {
-            trace.violation(
-                "members_reconnect",
-                format_args!("n{from} does not know the address of n{to}"),
-            );
+            trace.violation("members_reconnect", format_args!("n{from} does not know the address of n{to}"));
         }
     }
 }
@@ -59,9 +49,6 @@ pub(crate) fn members_reconnect(trace: &Trace, addresses: &Addresses, members: &
 pub(crate) fn no_invented_downtime(trace: &Trace, fleet: &Fleet) {
     let total_ms = fleet.downtime().total_ms;
     if total_ms > DOWNTIME_MAX_MS {
-        trace.violation(
-            "no_invented_downtime",
-            format_args!("the fleet counts {total_ms} ms without a leader"),
-        );
+        trace.violation("no_invented_downtime", format_args!("the fleet counts {total_ms} ms without a leader"));
     }
 }

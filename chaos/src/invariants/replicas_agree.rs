@@ -29,9 +29,7 @@ impl Check {
         if first_digest != digest {
             trace.violation(
                 "replicas_agree",
-                format_args!(
-                    "entry {index} is {first_digest:016x} on n{first_node} and {digest:016x} on n{node}"
-                ),
+                format_args!("entry {index} is {first_digest:016x} on n{first_node} and {digest:016x} on n{node}"),
             );
         }
         digest
@@ -46,10 +44,7 @@ pub(super) fn check_at_end(trace: &Trace, views: &[(NodeId, Arc<View>)]) {
         if left.applied_index == right.applied_index && left.fleet != right.fleet {
             trace.violation(
                 "replicas_agree",
-                format_args!(
-                    "the fleets of n{a} and n{b} at {} differ",
-                    left.applied_index
-                ),
+                format_args!("the fleets of n{a} and n{b} at {} differ", left.applied_index),
             );
         }
     }

@@ -17,16 +17,14 @@ fn health_round(agent: &AgentRecord) -> Option<u64> {
 }
 
 pub(super) fn on_row_changed(changed: &RowChange<'_>) {
-    let (Some(Row::Agent(before)), Some(Row::Agent(after))) = (&changed.before, &changed.after)
-    else {
+    let (Some(Row::Agent(before)), Some(Row::Agent(after))) = (&changed.before, &changed.after) else {
         return;
     };
     if let (Some(previous), Some(current)) = (health_round(before), health_round(after))
         && current < previous
     {
-        changed.trace.violation(
-            "reports_in_order",
-            format_args!("{} goes back from round {previous} to {current}", after.uid),
-        );
+        changed
+            .trace
+            .violation("reports_in_order", format_args!("{} goes back from round {previous} to {current}", after.uid));
     }
 }

@@ -27,27 +27,15 @@ impl StageBounds {
             return;
         }
         if number >= self.covered {
-            trace.violation(
-                "stage_contained",
-                format_args!("a{number} received the version outside its stage"),
-            );
+            trace.violation("stage_contained", format_args!("a{number} received the version outside its stage"));
         } else if self.paused_from.is_some_and(|first| number >= first) {
-            trace.violation(
-                "paused_means_paused",
-                format_args!("a{number} received the version during the pause"),
-            );
+            trace.violation("paused_means_paused", format_args!("a{number} received the version during the pause"));
         }
     }
 
     pub(super) fn check_rollback(&self, trace: &Trace, agents: &[AgentState]) {
-        if let Some(number) = agents
-            .iter()
-            .position(|agent| agent.applied != self.settled)
-        {
-            trace.violation(
-                "rollback_reaches_all",
-                format_args!("a{number} does not run the settled version"),
-            );
+        if let Some(number) = agents.iter().position(|agent| agent.applied != self.settled) {
+            trace.violation("rollback_reaches_all", format_args!("a{number} does not run the settled version"));
         }
     }
 }

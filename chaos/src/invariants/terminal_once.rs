@@ -27,10 +27,7 @@ pub(super) struct Check {
 fn is_final(state: &DeliveryState) -> bool {
     match state {
         DeliveryState::Held | DeliveryState::Queued | DeliveryState::Sent => false,
-        DeliveryState::Succeeded
-        | DeliveryState::Failed(_)
-        | DeliveryState::Expired
-        | DeliveryState::Cancelled => true,
+        DeliveryState::Succeeded | DeliveryState::Failed(_) | DeliveryState::Expired | DeliveryState::Cancelled => true,
     }
 }
 
@@ -44,8 +41,7 @@ impl Check {
             Some(_) | None => None,
         };
         let is_invalid_transition = before.is_some_and(|before| {
-            is_final(before) && *before != after.state
-                || *before == DeliveryState::Sent && after.state.is_pending()
+            is_final(before) && *before != after.state || *before == DeliveryState::Sent && after.state.is_pending()
         });
         if is_invalid_transition {
             changed.trace.violation(
@@ -70,12 +66,7 @@ impl Check {
         }
     }
 
-    pub(super) fn on_received(
-        &mut self,
-        trace: &Trace,
-        uid: InstanceUid,
-        instruction: &Instruction,
-    ) {
+    pub(super) fn on_received(&mut self, trace: &Trace, uid: InstanceUid, instruction: &Instruction) {
         match instruction {
             Instruction::Offer(_) => {}
             Instruction::Restart => {
@@ -93,10 +84,8 @@ impl Check {
                 let key = (uid, data.clone());
                 let text = String::from_utf8_lossy(data);
                 if !self.messages_marked.contains(&key) {
-                    trace.violation(
-                        "terminal_once",
-                        format_args!("{uid} received {text} before it was marked as sent"),
-                    );
+                    trace
+                        .violation("terminal_once", format_args!("{uid} received {text} before it was marked as sent"));
                 }
                 if !self.messages_received.insert(key) {
                     trace.violation("terminal_once", format_args!("{uid} received {text} twice"));

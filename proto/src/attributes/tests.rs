@@ -16,10 +16,7 @@ fn text_value(text: &str) -> wire::AnyValue {
 }
 
 fn pair(key: &str, value: wire::AnyValue) -> wire::KeyValue {
-    wire::KeyValue {
-        key: key.to_owned(),
-        value: Some(value),
-    }
+    wire::KeyValue { key: key.to_owned(), value: Some(value) }
 }
 
 fn list(values: Vec<wire::AnyValue>) -> wire::AnyValue {
@@ -41,17 +38,8 @@ fn identifying_attributes_take_precedence_then_the_last_value() {
             pair("a", text_value("4")),
         ],
     };
-    let pairs: Vec<_> = merged(&description)
-        .into_iter()
-        .map(|a| (a.key.to_owned(), a.text.into_owned()))
-        .collect();
-    assert_eq!(
-        pairs,
-        [
-            ("a".to_owned(), "4".to_owned()),
-            ("b".to_owned(), "2".to_owned())
-        ]
-    );
+    let pairs: Vec<_> = merged(&description).into_iter().map(|a| (a.key.to_owned(), a.text.into_owned())).collect();
+    assert_eq!(pairs, [("a".to_owned(), "4".to_owned()), ("b".to_owned(), "2".to_owned())]);
 }
 
 /// C-106.
@@ -63,24 +51,15 @@ fn every_kind_of_value_is_converted_to_text() {
     };
     check(Some(text_value("x \"y\"")), ("x \"y\"", true));
     check(Some(wrap(Any::BoolValue(true))), ("true", true));
-    check(
-        Some(wrap(Any::IntValue(i64::MIN))),
-        ("-9223372036854775808", true),
-    );
+    check(Some(wrap(Any::IntValue(i64::MIN))), ("-9223372036854775808", true));
     check(Some(wrap(Any::DoubleValue(1.5))), ("1.5", true));
     check(Some(wrap(Any::DoubleValue(f64::NAN))), ("NaN", true));
-    check(
-        Some(wrap(Any::BytesValue(Bytes::from_static(&[0, 255])))),
-        ("\"AP8=\"", false),
-    );
+    check(Some(wrap(Any::BytesValue(Bytes::from_static(&[0, 255])))), ("\"AP8=\"", false));
     check(None, ("null", false));
     check(Some(wire::AnyValue { value: None }), ("null", false));
     let nested = list(vec![
         wrap(Any::DoubleValue(f64::INFINITY)),
-        map(vec![pair(
-            "k",
-            list(vec![wrap(Any::IntValue(1)), wire::AnyValue { value: None }]),
-        )]),
+        map(vec![pair("k", list(vec![wrap(Any::IntValue(1)), wire::AnyValue { value: None }]))]),
     ]);
     check(Some(nested), (r#"["inf",{"k":[1,null]}]"#, false));
 }
@@ -90,10 +69,7 @@ fn name_type_and_version_are_derived_from_attributes() {
     let uid = InstanceUid::from_u128(7);
     let identity_of = |pairs: &[(&str, &str)]| {
         let identifying_attributes = pairs.iter().map(|(k, v)| pair(k, text_value(v))).collect();
-        let description = wire::AgentDescription {
-            identifying_attributes,
-            ..Default::default()
-        };
+        let description = wire::AgentDescription { identifying_attributes, ..Default::default() };
         identity(&merged(&description), uid)
     };
     assert_eq!(identity_of(&[]).name, uid.to_string());
@@ -105,28 +81,15 @@ fn name_type_and_version_are_derived_from_attributes() {
         ("service.version", "v"),
     ]);
     assert_eq!(
-        (
-            complete.name.as_str(),
-            complete.agent_type.as_str(),
-            complete.agent_version.as_str()
-        ),
+        (complete.name.as_str(), complete.agent_type.as_str(), complete.agent_version.as_str()),
         ("h", "t", "v")
     );
-    assert_eq!(
-        identity_of(&[("host.name", ""), ("service.instance.id", "i")]).name,
-        "i"
-    );
+    assert_eq!(identity_of(&[("host.name", ""), ("service.instance.id", "i")]).name, "i");
 }
 
 #[test]
 fn the_fingerprint_distinguishes_keys_from_values() {
-    let fingerprint_of = |key: &str, text: &str| {
-        fingerprint(&[Attribute {
-            key,
-            text: text.into(),
-            scalar: true,
-        }])
-    };
+    let fingerprint_of = |key: &str, text: &str| fingerprint(&[Attribute { key, text: text.into(), scalar: true }]);
     assert_eq!(fingerprint_of("ab", "c"), fingerprint_of("ab", "c"));
     assert_ne!(fingerprint_of("ab", "c"), fingerprint_of("a", "bc"));
 }
@@ -161,14 +124,8 @@ fn health_omits_times_that_the_agent_did_not_report() {
 
 #[test]
 fn components_keep_their_tree() {
-    let leaf = wire::ComponentDetails {
-        metadata: vec![pair("v", text_value("1"))],
-        ..Default::default()
-    };
-    let root = wire::ComponentDetails {
-        sub_component_map: [("otlp".to_owned(), leaf)].into(),
-        ..Default::default()
-    };
+    let leaf = wire::ComponentDetails { metadata: vec![pair("v", text_value("1"))], ..Default::default() };
+    let root = wire::ComponentDetails { sub_component_map: [("otlp".to_owned(), leaf)].into(), ..Default::default() };
     let list = wire::AvailableComponents {
         components: [("receivers".to_owned(), root)].into(),
         hash: Bytes::from_static(&[0x0A, 0xFF]),
@@ -188,16 +145,9 @@ fn the_deepest_message_is_converted_on_a_small_stack() {
         let mut health = wire::ComponentHealth::default();
         for _ in 0..depth {
             let map = [("c".to_owned(), health)].into();
-            health = wire::ComponentHealth {
-                component_health_map: map,
-                ..Default::default()
-            };
+            health = wire::ComponentHealth { component_health_map: map, ..Default::default() };
         }
-        wire::AgentToServer {
-            health: Some(health),
-            ..Default::default()
-        }
-        .encode_to_vec()
+        wire::AgentToServer { health: Some(health), ..Default::default() }.encode_to_vec()
     };
     let deepest = (1..100)
         .take_while(|depth| wire::AgentToServer::decode(encode_nested(*depth).as_slice()).is_ok())
@@ -208,10 +158,7 @@ fn the_deepest_message_is_converted_on_a_small_stack() {
         let message = wire::AgentToServer::decode(bytes.as_slice()).unwrap();
         health_json(&message.health.unwrap()).to_string().len()
     };
-    let worker = std::thread::Builder::new()
-        .stack_size(512 * 1024)
-        .spawn(convert)
-        .unwrap();
+    let worker = std::thread::Builder::new().stack_size(512 * 1024).spawn(convert).unwrap();
     assert!(worker.join().unwrap() > deepest);
     assert!(wire::AgentToServer::decode(encode_nested(200).as_slice()).is_err());
 }

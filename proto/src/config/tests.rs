@@ -7,20 +7,11 @@ use proptest::prelude::*;
 use super::*;
 
 fn file(name: &str, content_type: &str, body: &[u8]) -> File {
-    File {
-        name: name.to_owned(),
-        content_type: content_type.to_owned(),
-        body: Bytes::copy_from_slice(body),
-    }
+    File { name: name.to_owned(), content_type: content_type.to_owned(), body: Bytes::copy_from_slice(body) }
 }
 
 fn files(list: &[(&str, &str, &[u8])]) -> Files {
-    Files::new(
-        list.iter()
-            .map(|(name, content_type, body)| file(name, content_type, body))
-            .collect(),
-    )
-    .unwrap()
+    Files::new(list.iter().map(|(name, content_type, body)| file(name, content_type, body)).collect()).unwrap()
 }
 
 /// C-120: agents report the hash back to the server, so the way it is computed must never change.
@@ -56,13 +47,9 @@ fn every_part_of_a_file_affects_the_hash() {
 fn limits_are_exact() {
     let empty_files = |count: usize| (0..count).map(|n| file(&n.to_string(), "", b"")).collect();
     assert!(Files::new(empty_files(FILES_MAX)).is_ok());
-    assert_eq!(
-        Files::new(empty_files(FILES_MAX + 1)),
-        Err(FilesError::TooMany)
-    );
+    assert_eq!(Files::new(empty_files(FILES_MAX + 1)), Err(FilesError::TooMany));
 
-    let with_body =
-        |bytes: usize| Files::new(vec![file("a", "", &vec![b'x'; bytes]), file("b", "", b"y")]);
+    let with_body = |bytes: usize| Files::new(vec![file("a", "", &vec![b'x'; bytes]), file("b", "", b"y")]);
     assert!(with_body(BODY_BYTES_MAX - 1).is_ok());
     assert_eq!(with_body(BODY_BYTES_MAX), Err(FilesError::TooLarge));
 
@@ -72,19 +59,13 @@ fn limits_are_exact() {
 
     let with_type = |bytes: usize| Files::new(vec![file("", &"n".repeat(bytes), b"")]);
     assert!(with_type(CONTENT_TYPE_BYTES_MAX).is_ok());
-    assert_eq!(
-        with_type(CONTENT_TYPE_BYTES_MAX + 1),
-        Err(FilesError::ContentTypeTooLong)
-    );
+    assert_eq!(with_type(CONTENT_TYPE_BYTES_MAX + 1), Err(FilesError::ContentTypeTooLong));
 }
 
 #[test]
 fn a_name_can_be_empty_but_must_be_unique() {
     assert_eq!(files(&[("", "", b"")]).len(), 1);
-    assert_eq!(
-        Files::new(vec![file("a", "", b"1"), file("a", "", b"2")]),
-        Err(FilesError::Duplicate("a".to_owned()))
-    );
+    assert_eq!(Files::new(vec![file("a", "", b"1"), file("a", "", b"2")]), Err(FilesError::Duplicate("a".to_owned())));
 }
 
 #[test]
@@ -95,16 +76,10 @@ fn truncated_extended_or_unsorted_bytes_are_not_canonical() {
     }
     let mut longer = bytes.to_vec();
     longer.push(0);
-    assert_eq!(
-        decode_files(Bytes::from(longer)),
-        Err(FilesError::NotCanonical)
-    );
+    assert_eq!(decode_files(Bytes::from(longer)), Err(FilesError::NotCanonical));
     // The header has 8 bytes and each file has 15, so this swaps the two files.
     let swapped = [&bytes[..8], &bytes[23..], &bytes[8..23]].concat();
-    assert_eq!(
-        decode_files(Bytes::from(swapped)),
-        Err(FilesError::NotCanonical)
-    );
+    assert_eq!(decode_files(Bytes::from(swapped)), Err(FilesError::NotCanonical));
 }
 
 proptest! {

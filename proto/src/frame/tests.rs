@@ -35,10 +35,7 @@ fn assert_rejected(result: Result<Incoming, Box<Malformed>>, reason: MalformedRe
     assert_eq!(reply.instance_uid, uid);
     let error = reply.error_response.take().unwrap();
     assert_eq!(error.r#type(), wire::ServerErrorResponseType::BadRequest);
-    assert_eq!(
-        error.details, None,
-        "only overload has a retry delay (C-301)"
-    );
+    assert_eq!(error.details, None, "only overload has a retry delay (C-301)");
     assert!(error.error_message.starts_with(&reason.to_string()));
     reply.instance_uid = Bytes::new();
     assert_eq!(*reply, wire::ServerToAgent::default());
@@ -48,11 +45,7 @@ fn assert_rejected(result: Result<Incoming, Box<Malformed>>, reason: MalformedRe
 #[test]
 fn the_header_may_be_zero_or_padded_or_missing() {
     let body = encode_body(&heartbeat());
-    let expected = Incoming {
-        uid: UID,
-        message: Box::new(heartbeat()),
-        digest: digest(&body),
-    };
+    let expected = Incoming { uid: UID, message: Box::new(heartbeat()), digest: digest(&body) };
     assert_eq!(decode_ws(&[&[0x00], &body]).as_ref(), Ok(&expected));
     assert_eq!(decode_ws(&[&[0x80, 0x00], &body]).as_ref(), Ok(&expected));
     let longest = [0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x00];
@@ -66,16 +59,8 @@ fn the_header_may_be_zero_or_padded_or_missing() {
 #[test]
 fn an_unknown_header_is_rejected_with_the_uid_of_the_sender() {
     let body = encode_body(&heartbeat());
-    assert_rejected(
-        decode_ws(&[&[0x01], &body]),
-        MalformedReason::UnknownHeader,
-        UID.as_bytes(),
-    );
-    assert_rejected(
-        decode_ws(&[&[0x81, 0x01], &body]),
-        MalformedReason::UnknownHeader,
-        UID.as_bytes(),
-    );
+    assert_rejected(decode_ws(&[&[0x01], &body]), MalformedReason::UnknownHeader, UID.as_bytes());
+    assert_rejected(decode_ws(&[&[0x81, 0x01], &body]), MalformedReason::UnknownHeader, UID.as_bytes());
 }
 
 /// C-015, C-016.
@@ -84,16 +69,8 @@ fn empty_messages_and_incomplete_headers_are_rejected() {
     assert_rejected(decode_ws(&[]), MalformedReason::Empty, &[]);
     assert_rejected(decode_ws(&[&[0x80]]), MalformedReason::Header, &[]);
     assert_rejected(decode_ws(&[&[0xFF; 10]]), MalformedReason::Header, &[]);
-    assert_rejected(
-        decode_ws(&[&[0x80; 11], &[0x00]]),
-        MalformedReason::Header,
-        &[],
-    );
-    assert_rejected(
-        decode_ws(&[&[0x80; 9], &[0x02]]),
-        MalformedReason::Header,
-        &[],
-    );
+    assert_rejected(decode_ws(&[&[0x80; 11], &[0x00]]), MalformedReason::Header, &[]);
+    assert_rejected(decode_ws(&[&[0x80; 9], &[0x02]]), MalformedReason::Header, &[]);
 }
 
 /// C-014, C-061, C-062, C-063.
@@ -101,31 +78,12 @@ fn empty_messages_and_incomplete_headers_are_rejected() {
 fn a_uid_has_sixteen_bytes_and_is_not_zero() {
     assert_rejected(decode_ws(&[&[0x00]]), MalformedReason::Uid, &[]);
     assert_rejected(decode_http(Bytes::new()), MalformedReason::Uid, &[]);
-    for uid in [
-        &[7; 15][..],
-        &[7; 17],
-        &[0; 16],
-        b"01ARZ3NDEKTSV4RRFFQ69G5FAV",
-    ] {
-        let message = wire::AgentToServer {
-            instance_uid: Bytes::copy_from_slice(uid),
-            ..heartbeat()
-        };
-        assert_rejected(
-            decode_ws(&[&[0x00], &encode_body(&message)]),
-            MalformedReason::Uid,
-            uid,
-        );
+    for uid in [&[7; 15][..], &[7; 17], &[0; 16], b"01ARZ3NDEKTSV4RRFFQ69G5FAV"] {
+        let message = wire::AgentToServer { instance_uid: Bytes::copy_from_slice(uid), ..heartbeat() };
+        assert_rejected(decode_ws(&[&[0x00], &encode_body(&message)]), MalformedReason::Uid, uid);
     }
-    let huge = wire::AgentToServer {
-        instance_uid: Bytes::from(vec![7; 65]),
-        ..heartbeat()
-    };
-    assert_rejected(
-        decode_http(Bytes::from(encode_body(&huge))),
-        MalformedReason::Uid,
-        &[],
-    );
+    let huge = wire::AgentToServer { instance_uid: Bytes::from(vec![7; 65]), ..heartbeat() };
+    assert_rejected(decode_http(Bytes::from(encode_body(&huge))), MalformedReason::Uid, &[]);
 }
 
 /// C-117, C-291, C-294.
@@ -133,40 +91,15 @@ fn a_uid_has_sixteen_bytes_and_is_not_zero() {
 fn an_invalid_body_is_rejected_with_the_uid_of_the_sender() {
     // Field 5 (`health`) announces 127 bytes, but only one byte follows.
     let truncated = [encode_body(&heartbeat()), vec![0x2A, 0x7F, 0x01]].concat();
-    assert_rejected(
-        decode_ws(&[&[0x00], &truncated]),
-        MalformedReason::Protobuf,
-        UID.as_bytes(),
-    );
+    assert_rejected(decode_ws(&[&[0x00], &truncated]), MalformedReason::Protobuf, UID.as_bytes());
     // health.last_error = 0xFF, which is not valid UTF-8.
-    let invalid_utf8 = [
-        encode_body(&heartbeat()),
-        vec![0x2A, 0x03, 0x1A, 0x01, 0xFF],
-    ]
-    .concat();
-    assert_rejected(
-        decode_ws(&[&[0x00], &invalid_utf8]),
-        MalformedReason::Protobuf,
-        UID.as_bytes(),
-    );
-    assert_rejected(
-        decode_ws(&[&[0x00], &[0xFF; 40]]),
-        MalformedReason::Protobuf,
-        &[],
-    );
+    let invalid_utf8 = [encode_body(&heartbeat()), vec![0x2A, 0x03, 0x1A, 0x01, 0xFF]].concat();
+    assert_rejected(decode_ws(&[&[0x00], &invalid_utf8]), MalformedReason::Protobuf, UID.as_bytes());
+    assert_rejected(decode_ws(&[&[0x00], &[0xFF; 40]]), MalformedReason::Protobuf, &[]);
     // The uid (field 1) is still found if it follows fields of other wire types.
-    let uid_last = [
-        &[
-            0x10, 0x05, 0x41, 1, 2, 3, 4, 5, 6, 7, 8, 0x45, 1, 2, 3, 4, 0x0A, 16,
-        ][..],
-        UID.as_bytes(),
-        &[0x2A, 0x7F],
-    ];
-    assert_rejected(
-        decode_ws(&[&[0x00], &uid_last.concat()]),
-        MalformedReason::Protobuf,
-        UID.as_bytes(),
-    );
+    let uid_last =
+        [&[0x10, 0x05, 0x41, 1, 2, 3, 4, 5, 6, 7, 8, 0x45, 1, 2, 3, 4, 0x0A, 16][..], UID.as_bytes(), &[0x2A, 0x7F]];
+    assert_rejected(decode_ws(&[&[0x00], &uid_last.concat()]), MalformedReason::Protobuf, UID.as_bytes());
 }
 
 /// C-117: a health tree and an attribute value with 200 levels each.
@@ -211,10 +144,8 @@ fn a_component_tree_that_nests_too_deeply_is_rejected() {
     let decode = |levels: usize| {
         let mut details = wire::ComponentDetails::default();
         for _ in 1..levels {
-            details = wire::ComponentDetails {
-                sub_component_map: [("c".to_owned(), details)].into(),
-                ..Default::default()
-            };
+            details =
+                wire::ComponentDetails { sub_component_map: [("c".to_owned(), details)].into(), ..Default::default() };
         }
         let message = wire::AgentToServer {
             available_components: Some(wire::AvailableComponents {
@@ -240,49 +171,18 @@ fn unknown_fields_unknown_values_and_any_order_are_accepted() {
         &[0xBD, 0x06, 1, 2, 3, 4],
         &[0x3A, 0x02, 0x10, 77],
     ];
-    let sequence_first = [
-        vec![0x10, 0x09],
-        vec![0x0A, 16],
-        UID.as_bytes().to_vec(),
-        unknown.concat(),
-    ]
-    .concat();
+    let sequence_first = [vec![0x10, 0x09], vec![0x0A, 16], UID.as_bytes().to_vec(), unknown.concat()].concat();
     let incoming = decode_http(Bytes::from(sequence_first)).unwrap();
     assert_eq!((incoming.uid, incoming.message.sequence_num), (UID, 9));
-    assert_eq!(
-        incoming
-            .message
-            .remote_config_status
-            .map(|status| status.status),
-        Some(77)
-    );
+    assert_eq!(incoming.message.remote_config_status.map(|status| status.status), Some(77));
 
-    let description = wire::AgentDescription {
-        identifying_attributes: vec![wire::KeyValue::default()],
-        ..Default::default()
-    };
-    let partial = wire::AgentToServer {
-        agent_description: Some(description),
-        ..Default::default()
-    };
-    let merged = decode_http(Bytes::from(
-        [
-            encode_body(&heartbeat()),
-            encode_body(&partial),
-            encode_body(&partial),
-        ]
-        .concat(),
-    ))
-    .unwrap();
-    assert_eq!(
-        merged
-            .message
-            .agent_description
-            .unwrap()
-            .identifying_attributes
-            .len(),
-        2
-    );
+    let description =
+        wire::AgentDescription { identifying_attributes: vec![wire::KeyValue::default()], ..Default::default() };
+    let partial = wire::AgentToServer { agent_description: Some(description), ..Default::default() };
+    let merged =
+        decode_http(Bytes::from([encode_body(&heartbeat()), encode_body(&partial), encode_body(&partial)].concat()))
+            .unwrap();
+    assert_eq!(merged.message.agent_description.unwrap().identifying_attributes.len(), 2);
 }
 
 /// C-010: a WebSocket message is a zero byte followed by a valid body. An offer that was encoded separately and
@@ -290,15 +190,8 @@ fn unknown_fields_unknown_values_and_any_order_are_accepted() {
 #[test]
 fn an_encoded_offer_can_be_appended_to_any_message() {
     let files = Files::new(vec![
-        File {
-            name: "b".to_owned(),
-            content_type: "text/yaml".to_owned(),
-            body: Bytes::from_static(&[0, 0xFF]),
-        },
-        File {
-            name: String::new(),
-            ..File::default()
-        },
+        File { name: "b".to_owned(), content_type: "text/yaml".to_owned(), body: Bytes::from_static(&[0, 0xFF]) },
+        File { name: String::new(), ..File::default() },
     ])
     .unwrap();
     let offer = encode_offer(&files, [9; 32]);
@@ -330,14 +223,8 @@ fn an_encoded_offer_can_be_appended_to_any_message() {
 /// A configuration without files is encoded as an empty map instead of being omitted (C-135).
 #[test]
 fn an_offer_without_files_contains_an_empty_map() {
-    let bytes = encode_http(
-        &wire::ServerToAgent::default(),
-        Some(&encode_offer(&Files::default(), [1; 32])),
-    );
-    let offered = wire::ServerToAgent::decode(bytes)
-        .unwrap()
-        .remote_config
-        .unwrap();
+    let bytes = encode_http(&wire::ServerToAgent::default(), Some(&encode_offer(&Files::default(), [1; 32])));
+    let offered = wire::ServerToAgent::decode(bytes).unwrap().remote_config.unwrap();
     assert_eq!(offered.config, Some(wire::AgentConfigMap::default()));
 }
 
@@ -345,13 +232,8 @@ fn an_offer_without_files_contains_an_empty_map() {
 #[test]
 fn a_request_for_a_uid_is_recognized_among_other_flags() {
     let requests_uid = |flags: u64| {
-        let message = wire::AgentToServer {
-            flags,
-            ..heartbeat()
-        };
-        decode_http(Bytes::from(encode_body(&message)))
-            .unwrap()
-            .requests_uid()
+        let message = wire::AgentToServer { flags, ..heartbeat() };
+        decode_http(Bytes::from(encode_body(&message))).unwrap().requests_uid()
     };
     assert_eq!([0, 1, 2, 3].map(requests_uid), [false, true, false, true]);
 }
@@ -359,12 +241,8 @@ fn a_request_for_a_uid_is_recognized_among_other_flags() {
 /// C-300, C-301.
 #[test]
 fn the_retry_delay_under_overload_is_in_nanoseconds() {
-    let reply = refusal(
-        Bytes::new(),
-        wire::ServerErrorResponseType::Unavailable,
-        "busy".to_owned(),
-        Some(30_000_000_000),
-    );
+    let reply =
+        refusal(Bytes::new(), wire::ServerErrorResponseType::Unavailable, "busy".to_owned(), Some(30_000_000_000));
     let details = reply.error_response.unwrap().details.unwrap();
     let wire::server_error_response::Details::RetryInfo(info) = details;
     assert_eq!(info.retry_after_nanoseconds, 30_000_000_000);

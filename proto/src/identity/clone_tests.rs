@@ -32,13 +32,7 @@ struct TestCluster {
 
 impl TestCluster {
     fn start_agent(&mut self, node: usize, connection: ConnectionKey, fingerprint: u64) {
-        self.agents.push(ClonedAgent {
-            node,
-            connection,
-            fingerprint,
-            sequence: 0,
-            has_own_uid: false,
-        });
+        self.agents.push(ClonedAgent { node, connection, fingerprint, sequence: 0, has_own_uid: false });
         self.send(self.agents.len() - 1, true);
     }
 
@@ -59,11 +53,7 @@ impl TestCluster {
             return;
         }
         self.last_sequence = Some(sender.sequence);
-        if let Some(old_owner) = self
-            .owner
-            .replace(node)
-            .filter(|old_owner| *old_owner != node)
-        {
+        if let Some(old_owner) = self.owner.replace(node).filter(|old_owner| *old_owner != node) {
             self.holders[old_owner].message(Sender::on(OTHER_NODE), self.now_ms);
             self.holders[node].record_remote_takeover(self.now_ms);
         }
@@ -84,11 +74,7 @@ impl TestCluster {
                 }
             }
         }
-        order
-            .iter()
-            .copied()
-            .filter(|index| !self.agents[*index].has_own_uid)
-            .collect()
+        order.iter().copied().filter(|index| !self.agents[*index].has_own_uid).collect()
     }
 }
 

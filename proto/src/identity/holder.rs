@@ -73,17 +73,11 @@ pub struct Sender {
 impl Sender {
     /// Creates a sender that is known only by its connection.
     pub fn on(connection: ConnectionKey) -> Self {
-        Self {
-            connection,
-            fingerprint: None,
-            sequence: 0,
-            previous: Some(0),
-        }
+        Self { connection, fingerprint: None, sequence: 0, previous: Some(0) }
     }
 
     fn breaks_sequence(&self) -> bool {
-        self.previous
-            .is_some_and(|previous| previous.checked_add(1) != Some(self.sequence))
+        self.previous.is_some_and(|previous| previous.checked_add(1) != Some(self.sequence))
     }
 }
 
@@ -138,8 +132,7 @@ impl Contest {
     fn require_new_uid(&mut self, agent: &Displaced, keeper: &Displaced) -> Option<u64> {
         let is_unique = |fingerprint: &u64| {
             let mut others = self.displaced.iter().chain([keeper]);
-            keeper.fingerprint.is_some()
-                && others.all(|other| other.fingerprint != Some(*fingerprint))
+            keeper.fingerprint.is_some() && others.all(|other| other.fingerprint != Some(*fingerprint))
         };
         let shared = [POLLS, OTHER_NODE, keeper.connection];
         let newcomer = Newcomer {
@@ -177,9 +170,7 @@ impl Holder {
         }
         match self.connection {
             None => self.set_holder(sender),
-            Some(holder) if holder == sender.connection => {
-                self.handle_holder_message(sender, now_ms)
-            }
+            Some(holder) if holder == sender.connection => self.handle_holder_message(sender, now_ms),
             Some(holder) => return self.handle_challenge(holder, sender, now_ms),
         }
         Verdict::Serve
@@ -194,8 +185,7 @@ impl Holder {
         }
         let holder = self.connection.filter(|holder| *holder != connection)?;
         let position = self.find(|agent| agent.connection == connection)?;
-        Some(self.handle_sign_of_life(holder, position, None, now_ms))
-            .filter(|verdict| *verdict != Verdict::Bystander)
+        Some(self.handle_sign_of_life(holder, position, None, now_ms)).filter(|verdict| *verdict != Verdict::Bystander)
     }
 
     /// Notes that a connection is closed. The next connection then gets the uid without a takeover.
@@ -225,9 +215,7 @@ impl Holder {
 
     /// Returns `true` if the holder took the uid back from another node recently.
     pub fn has_reclaimed(&self) -> bool {
-        self.contest
-            .as_ref()
-            .is_some_and(|contest| contest.seniority.reclaims > 0)
+        self.contest.as_ref().is_some_and(|contest| contest.seniority.reclaims > 0)
     }
 
     /// Returns `true` if the last poll may have come from any of several agents, so that a description is needed.
@@ -236,10 +224,7 @@ impl Holder {
             && self.connection == Some(POLLS)
             && self.contest.as_ref().is_some_and(|contest| {
                 !contest.newcomers.is_empty()
-                    || contest
-                        .displaced
-                        .iter()
-                        .any(|agent| agent.connection == POLLS)
+                    || contest.displaced.iter().any(|agent| agent.connection == POLLS)
                     || (REUSED_POLLS_TO_ASK..REUSED_POLLS_TO_WARN).contains(&contest.reused)
             })
     }
@@ -275,15 +260,10 @@ impl Holder {
     }
 
     fn find_newcomer(&self, sender: Sender) -> Option<Newcomer> {
-        self.contest
-            .as_ref()?
-            .newcomers
-            .iter()
-            .copied()
-            .find(|newcomer| {
-                newcomer.socket == Some(sender.connection)
-                    || sender.fingerprint.is_some() && newcomer.fingerprint == sender.fingerprint
-            })
+        self.contest.as_ref()?.newcomers.iter().copied().find(|newcomer| {
+            newcomer.socket == Some(sender.connection)
+                || sender.fingerprint.is_some() && newcomer.fingerprint == sender.fingerprint
+        })
     }
 
     /// Makes the sender the holder. A sender without a description inherits the fingerprint if the sequence continues.
@@ -300,11 +280,7 @@ impl Holder {
             connection,
             fingerprint: self.fingerprint,
             sequence: self.sequence,
-            seniority: self
-                .contest
-                .as_ref()
-                .map(|contest| contest.seniority)
-                .unwrap_or_default(),
+            seniority: self.contest.as_ref().map(|contest| contest.seniority).unwrap_or_default(),
             at_ms: now_ms,
             alive_at_ms: None,
         }
@@ -316,10 +292,7 @@ impl Holder {
         let contest = self.touch_contest(now_ms);
         contest.displaced.truncate(REMEMBERED_MAX - 1);
         contest.displaced.push(agent);
-        contest.seniority = Seniority {
-            is_late: true,
-            reclaims: 0,
-        };
+        contest.seniority = Seniority { is_late: true, reclaims: 0 };
     }
 
     /// Handles a message on the connection of the holder. Over HTTP, it may come from any agent.
@@ -328,11 +301,7 @@ impl Holder {
         let is_retry = Some(sender.sequence) == sender.previous
             && contest.is_some_and(|contest| now_ms < contest.retries_until_ms);
         // A new process starts at sequence number 0 or 1, so these numbers do not count as reused.
-        if sender.connection == POLLS
-            && sender.sequence > 1
-            && Some(sender.sequence) <= sender.previous
-            && !is_retry
-        {
+        if sender.connection == POLLS && sender.sequence > 1 && Some(sender.sequence) <= sender.previous && !is_retry {
             let last_active_ms = contest.map_or(now_ms, |contest| contest.at_ms);
             let contest = self.touch_contest(last_active_ms);
             contest.retries_until_ms = now_ms.saturating_add(RETRY_WINDOW_MS);
@@ -344,12 +313,8 @@ impl Holder {
         }
         let is_other = self.fingerprint.is_some() && self.fingerprint != sender.fingerprint;
         // Clones that started together use the same sequence numbers, so one seems to continue the other's sequence.
-        let clone_index = self.find(|agent| {
-            agent.fingerprint == sender.fingerprint && agent.sequence == self.sequence
-        });
-        if is_other
-            && (self.has_sequence_break || sender.breaks_sequence() || clone_index.is_some())
-        {
+        let clone_index = self.find(|agent| agent.fingerprint == sender.fingerprint && agent.sequence == self.sequence);
+        if is_other && (self.has_sequence_break || sender.breaks_sequence() || clone_index.is_some()) {
             let returning_index = self.find(|agent| {
                 agent.fingerprint == sender.fingerprint
                     && (is_recent(agent.at_ms, now_ms) || sender.sequence > agent.sequence)
@@ -362,9 +327,7 @@ impl Holder {
         }
         if let Some(contest) = &mut self.contest {
             let own = (sender.connection, sender.fingerprint);
-            contest
-                .displaced
-                .retain(|agent| (agent.connection, agent.fingerprint) != own);
+            contest.displaced.retain(|agent| (agent.connection, agent.fingerprint) != own);
         }
         self.set_holder(sender);
     }
@@ -374,22 +337,18 @@ impl Holder {
         // Another node always takes over, because the replicated log has already assigned the session to it.
         if sender.connection != OTHER_NODE {
             if are_different(sender.fingerprint, self.fingerprint)
-                && let Some(position) = self.find(|agent| {
-                    agent.fingerprint == sender.fingerprint && is_recent(agent.at_ms, now_ms)
-                })
+                && let Some(position) =
+                    self.find(|agent| agent.fingerprint == sender.fingerprint && is_recent(agent.at_ms, now_ms))
             {
                 return self.restore_holder(holder, position, sender.connection, now_ms);
             }
             if let Some(position) = self.find(|agent| {
-                agent.connection == sender.connection
-                    && (agent.connection != POLLS || is_recent(agent.at_ms, now_ms))
+                agent.connection == sender.connection && (agent.connection != POLLS || is_recent(agent.at_ms, now_ms))
             }) {
                 return self.handle_sign_of_life(holder, position, sender.fingerprint, now_ms);
             }
-            let alive_index =
-                self.find(|agent| agent.alive_at_ms.is_some_and(|ms| is_recent(ms, now_ms)));
-            let just_displaced_index =
-                self.find(|agent| now_ms < agent.at_ms.saturating_add(TAKEOVER_MS));
+            let alive_index = self.find(|agent| agent.alive_at_ms.is_some_and(|ms| is_recent(ms, now_ms)));
+            let just_displaced_index = self.find(|agent| now_ms < agent.at_ms.saturating_add(TAKEOVER_MS));
             if alive_index.and(just_displaced_index).is_some() {
                 return Verdict::Bystander;
             }
@@ -422,19 +381,10 @@ impl Holder {
                 return Verdict::Bystander;
             }
         }
-        let Displaced {
-            connection,
-            seniority,
-            ..
-        } = *agent;
-        if holder == OTHER_NODE
-            && connection != POLLS
-            && (seniority.is_late || seniority.reclaims >= RECLAIMS_MAX)
-        {
+        let Displaced { connection, seniority, .. } = *agent;
+        if holder == OTHER_NODE && connection != POLLS && (seniority.is_late || seniority.reclaims >= RECLAIMS_MAX) {
             let agent = contest.displaced.remove(position);
-            return Verdict::NewUid {
-                fingerprint: contest.require_new_uid(&agent, &previous_holder),
-            };
+            return Verdict::NewUid { fingerprint: contest.require_new_uid(&agent, &previous_holder) };
         }
         self.restore_holder(holder, position, connection, now_ms)
     }
@@ -450,10 +400,7 @@ impl Holder {
         let previous_holder = self.holder_as_displaced(holder, now_ms);
         let contest = self.touch_contest(now_ms);
         let mut by_arrival = contest.displaced.split_off(position).into_iter();
-        let Some(keeper) = by_arrival.next().map(|agent| Displaced {
-            connection,
-            ..agent
-        }) else {
+        let Some(keeper) = by_arrival.next().map(|agent| Displaced { connection, ..agent }) else {
             return Verdict::Bystander;
         };
         for agent in by_arrival {
@@ -461,19 +408,13 @@ impl Holder {
         }
         let fingerprint = contest.require_new_uid(&previous_holder, &keeper);
         contest.seniority = Seniority {
-            reclaims: keeper
-                .seniority
-                .reclaims
-                .saturating_add(u8::from(holder == OTHER_NODE)),
+            reclaims: keeper.seniority.reclaims.saturating_add(u8::from(holder == OTHER_NODE)),
             ..keeper.seniority
         };
         self.connection = Some(connection);
         self.fingerprint = keeper.fingerprint;
         self.sequence = keeper.sequence;
-        Verdict::Keep {
-            newcomer: holder,
-            fingerprint,
-        }
+        Verdict::Keep { newcomer: holder, fingerprint }
     }
 }
 

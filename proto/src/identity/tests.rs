@@ -18,22 +18,12 @@ fn uid(number: u128) -> InstanceUid {
 
 /// A message that continues the agent's sequence.
 fn in_sequence(connection: ConnectionKey, fingerprint: Option<u64>) -> Sender {
-    Sender {
-        connection,
-        fingerprint,
-        sequence: 1,
-        previous: Some(0),
-    }
+    Sender { connection, fingerprint, sequence: 1, previous: Some(0) }
 }
 
 /// A message whose sequence number does not follow that of the previous message with this uid.
 fn out_of_sequence(connection: ConnectionKey, fingerprint: Option<u64>) -> Sender {
-    Sender {
-        connection,
-        fingerprint,
-        sequence: 0,
-        previous: Some(0),
-    }
+    Sender { connection, fingerprint, sequence: 0, previous: Some(0) }
 }
 
 /// Passes each step `(time in ms, sender, expected verdict)` to the holder and checks the verdict.
@@ -49,10 +39,7 @@ fn new_uids_are_uuid_v7_of_the_given_time() {
     let new_uid = uuid_v7(0x0123_4567_89AB, [0xFF; 10]);
     assert_eq!(new_uid.get_version_num(), 7);
     assert_eq!(new_uid.get_variant(), uuid::Variant::RFC4122);
-    assert_eq!(
-        new_uid.as_bytes()[..6],
-        [0x01, 0x23, 0x45, 0x67, 0x89, 0xAB]
-    );
+    assert_eq!(new_uid.as_bytes()[..6], [0x01, 0x23, 0x45, 0x67, 0x89, 0xAB]);
 }
 
 /// C-068, C-070.
@@ -85,15 +72,7 @@ fn closing_a_connection_removes_its_alias_but_keeps_the_description_alias() {
     assert_eq!(aliases.resolve(B, uid(1), 0), Some(uid(7)));
     aliases.connection_gone(B);
     assert_eq!(aliases.resolve(B, uid(1), 0), None);
-    assert_eq!(
-        aliases.issue(
-            &[Scope::Connection(C), Scope::Description(200)],
-            uid(1),
-            uid(9),
-            0
-        ),
-        uid(7)
-    );
+    assert_eq!(aliases.issue(&[Scope::Connection(C), Scope::Description(200)], uid(1), uid(9), 0), uid(7));
     assert_eq!(aliases.resolve(C, uid(1), 0), Some(uid(7)));
 }
 
@@ -104,9 +83,7 @@ fn the_least_recently_used_alias_is_removed_first() {
     aliases.issue(&[Scope::Anywhere], uid(2), uid(12), 1);
     aliases.resolve(A, uid(1), 2);
     aliases.issue(&[Scope::Anywhere], uid(3), uid(13), 3);
-    let is_present: Vec<_> = (1..=3)
-        .map(|n| aliases.resolve(A, uid(n), 4).is_some())
-        .collect();
+    let is_present: Vec<_> = (1..=3).map(|n| aliases.resolve(A, uid(n), 4).is_some()).collect();
     assert_eq!((aliases.len(), is_present), (2, vec![true, false, true]));
 }
 
@@ -120,16 +97,8 @@ fn a_reconnect_takes_over_while_the_old_socket_is_silent() {
             (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
             (9, in_sequence(A, None), Verdict::Serve),
             (10, in_sequence(B, None), Verdict::TakeOver { displaced: A }),
-            (
-                20,
-                in_sequence(C, FINGERPRINT_A),
-                Verdict::TakeOver { displaced: B },
-            ),
-            (
-                ALIAS_MS + 20,
-                out_of_sequence(A, None),
-                Verdict::TakeOver { displaced: C },
-            ),
+            (20, in_sequence(C, FINGERPRINT_A), Verdict::TakeOver { displaced: B }),
+            (ALIAS_MS + 20, out_of_sequence(A, None), Verdict::TakeOver { displaced: C }),
         ],
     );
 }
@@ -138,29 +107,16 @@ fn a_reconnect_takes_over_while_the_old_socket_is_silent() {
 #[test]
 fn a_live_first_agent_with_another_description_keeps_the_uid() {
     let mut holder = Holder::default();
-    let first_agent_keeps_uid = Verdict::Keep {
-        newcomer: B,
-        fingerprint: FINGERPRINT_B,
-    };
+    let first_agent_keeps_uid = Verdict::Keep { newcomer: B, fingerprint: FINGERPRINT_B };
     assert_verdicts(
         &mut holder,
         &[
             (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
-            (
-                10,
-                out_of_sequence(B, FINGERPRINT_B),
-                Verdict::TakeOver { displaced: A },
-            ),
+            (10, out_of_sequence(B, FINGERPRINT_B), Verdict::TakeOver { displaced: A }),
             (11, out_of_sequence(A, None), first_agent_keeps_uid),
             (12, in_sequence(A, None), Verdict::Serve),
             // The second agent reconnects before it has adopted its new uid.
-            (
-                500_000,
-                out_of_sequence(C, FINGERPRINT_B),
-                Verdict::NewUid {
-                    fingerprint: FINGERPRINT_B,
-                },
-            ),
+            (500_000, out_of_sequence(C, FINGERPRINT_B), Verdict::NewUid { fingerprint: FINGERPRINT_B }),
             (500_001, in_sequence(A, FINGERPRINT_A), Verdict::Serve),
         ],
     );
@@ -175,19 +131,8 @@ fn the_first_agent_is_recognized_by_its_description_on_another_connection() {
         &mut holder,
         &[
             (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
-            (
-                10,
-                out_of_sequence(B, FINGERPRINT_B),
-                Verdict::TakeOver { displaced: A },
-            ),
-            (
-                20,
-                out_of_sequence(C, FINGERPRINT_A),
-                Verdict::Keep {
-                    newcomer: B,
-                    fingerprint: FINGERPRINT_B,
-                },
-            ),
+            (10, out_of_sequence(B, FINGERPRINT_B), Verdict::TakeOver { displaced: A }),
+            (20, out_of_sequence(C, FINGERPRINT_A), Verdict::Keep { newcomer: B, fingerprint: FINGERPRINT_B }),
         ],
     );
 }
@@ -196,19 +141,12 @@ fn the_first_agent_is_recognized_by_its_description_on_another_connection() {
 #[test]
 fn an_identical_displaced_agent_regains_the_uid_with_two_messages_in_a_minute() {
     let mut holder = Holder::default();
-    let first_agent_keeps_uid = Verdict::Keep {
-        newcomer: B,
-        fingerprint: None,
-    };
+    let first_agent_keeps_uid = Verdict::Keep { newcomer: B, fingerprint: None };
     assert_verdicts(
         &mut holder,
         &[
             (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
-            (
-                10_000,
-                out_of_sequence(B, FINGERPRINT_A),
-                Verdict::TakeOver { displaced: A },
-            ),
+            (10_000, out_of_sequence(B, FINGERPRINT_A), Verdict::TakeOver { displaced: A }),
             (10_999, out_of_sequence(A, None), Verdict::Bystander),
             (11_000, out_of_sequence(A, None), Verdict::Bystander),
             (69_999, out_of_sequence(A, None), first_agent_keeps_uid),
@@ -223,11 +161,7 @@ fn two_messages_more_than_a_minute_apart_do_not_regain_the_uid() {
         &mut holder,
         &[
             (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
-            (
-                10_000,
-                out_of_sequence(B, FINGERPRINT_A),
-                Verdict::TakeOver { displaced: A },
-            ),
+            (10_000, out_of_sequence(B, FINGERPRINT_A), Verdict::TakeOver { displaced: A }),
             (60_000, out_of_sequence(A, None), Verdict::Bystander),
             (120_000, out_of_sequence(A, None), Verdict::Bystander),
         ],
@@ -241,23 +175,13 @@ fn pongs_on_the_displaced_socket_count_as_messages() {
         &mut holder,
         &[
             (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
-            (
-                10_000,
-                out_of_sequence(B, None),
-                Verdict::TakeOver { displaced: A },
-            ),
+            (10_000, out_of_sequence(B, None), Verdict::TakeOver { displaced: A }),
         ],
     );
     assert_eq!(holder.pong(B, 20_000), None);
     assert_eq!(holder.pong(C, 20_000), None);
     assert_eq!(holder.pong(A, 20_000), None);
-    assert_eq!(
-        holder.pong(A, 50_000),
-        Some(Verdict::Keep {
-            newcomer: B,
-            fingerprint: None
-        })
-    );
+    assert_eq!(holder.pong(A, 50_000), Some(Verdict::Keep { newcomer: B, fingerprint: None }));
 }
 
 #[test]
@@ -267,18 +191,10 @@ fn a_contested_uid_moves_at_most_every_five_seconds() {
         &mut holder,
         &[
             (0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
-            (
-                10_000,
-                out_of_sequence(B, FINGERPRINT_A),
-                Verdict::TakeOver { displaced: A },
-            ),
+            (10_000, out_of_sequence(B, FINGERPRINT_A), Verdict::TakeOver { displaced: A }),
             (11_000, out_of_sequence(A, None), Verdict::Bystander),
             (14_999, out_of_sequence(C, None), Verdict::Bystander),
-            (
-                15_000,
-                out_of_sequence(C, None),
-                Verdict::TakeOver { displaced: B },
-            ),
+            (15_000, out_of_sequence(C, None), Verdict::TakeOver { displaced: B }),
         ],
     );
 }
@@ -287,15 +203,9 @@ fn a_contested_uid_moves_at_most_every_five_seconds() {
 #[test]
 fn a_closed_connection_is_not_displaced() {
     let mut holder = Holder::default();
-    assert_verdicts(
-        &mut holder,
-        &[(0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve)],
-    );
+    assert_verdicts(&mut holder, &[(0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve)]);
     holder.connection_gone(A);
-    assert_verdicts(
-        &mut holder,
-        &[(1, out_of_sequence(B, FINGERPRINT_B), Verdict::Serve)],
-    );
+    assert_verdicts(&mut holder, &[(1, out_of_sequence(B, FINGERPRINT_B), Verdict::Serve)]);
     holder.connection_gone(A);
     assert_eq!(holder.connection(), Some(B));
 }
@@ -311,20 +221,8 @@ fn over_http_the_second_agent_gets_a_new_uid_when_the_first_returns() {
             (10_000, out_of_sequence(A, FINGERPRINT_B), Verdict::Serve),
             (20_000, out_of_sequence(A, None), Verdict::Serve),
             (20_001, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve),
-            (
-                30_000,
-                out_of_sequence(A, FINGERPRINT_B),
-                Verdict::NewUid {
-                    fingerprint: FINGERPRINT_B,
-                },
-            ),
-            (
-                31_000,
-                out_of_sequence(A, FINGERPRINT_B),
-                Verdict::NewUid {
-                    fingerprint: FINGERPRINT_B,
-                },
-            ),
+            (30_000, out_of_sequence(A, FINGERPRINT_B), Verdict::NewUid { fingerprint: FINGERPRINT_B }),
+            (31_000, out_of_sequence(A, FINGERPRINT_B), Verdict::NewUid { fingerprint: FINGERPRINT_B }),
             (40_000, in_sequence(A, FINGERPRINT_A), Verdict::Serve),
         ],
     );
@@ -333,19 +231,10 @@ fn over_http_the_second_agent_gets_a_new_uid_when_the_first_returns() {
 #[test]
 fn a_description_can_change_repeatedly_while_the_sequence_continues() {
     let mut holder = Holder::default();
-    assert_verdicts(
-        &mut holder,
-        &[(0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve)],
-    );
-    for (step, fingerprint) in [FINGERPRINT_B, FINGERPRINT_A, FINGERPRINT_B, FINGERPRINT_A]
-        .into_iter()
-        .enumerate()
-    {
+    assert_verdicts(&mut holder, &[(0, out_of_sequence(A, FINGERPRINT_A), Verdict::Serve)]);
+    for (step, fingerprint) in [FINGERPRINT_B, FINGERPRINT_A, FINGERPRINT_B, FINGERPRINT_A].into_iter().enumerate() {
         let now_ms = u64::try_from(step).unwrap();
-        assert_eq!(
-            holder.message(in_sequence(A, fingerprint), now_ms),
-            Verdict::Serve
-        );
+        assert_eq!(holder.message(in_sequence(A, fingerprint), now_ms), Verdict::Serve);
     }
 }
 

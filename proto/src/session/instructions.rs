@@ -63,34 +63,24 @@ impl Session {
     ///
     /// # Errors
     /// If the agent did not announce the capability (C-249), or [`super::OUTSTANDING_MAX`] messages are waiting.
-    pub fn custom_message(
-        &mut self,
-        id: InstructionId,
-        message: wire::CustomMessage,
-    ) -> Result<(), InstructionError> {
+    pub fn custom_message(&mut self, id: InstructionId, message: wire::CustomMessage) -> Result<(), InstructionError> {
         let announced = self.custom_capabilities.as_ref();
         let is_announced = announced.is_some_and(|names| names.contains(&message.capability));
         // If the stored list is incomplete, the capability may be among those that were omitted.
         if !is_announced && !self.has_more_custom_capabilities {
             return Err(InstructionError::Unsupported);
         }
-        self.instructions
-            .get_or_insert_default()
-            .queue_message(id, message)
+        self.instructions.get_or_insert_default().queue_message(id, message)
     }
 
     /// Returns `true` if another custom message can be queued.
     pub fn can_queue_message(&self) -> bool {
-        self.instructions
-            .as_ref()
-            .is_none_or(|queue| queue.can_queue_message())
+        self.instructions.as_ref().is_none_or(|queue| queue.can_queue_message())
     }
 
     /// Cancels an instruction that was not sent yet. Returns `false` if it was sent or does not exist.
     pub fn cancel(&mut self, id: InstructionId) -> bool {
-        self.instructions
-            .as_mut()
-            .is_some_and(|queue| queue.cancel(id))
+        self.instructions.as_mut().is_some_and(|queue| queue.cancel(id))
     }
 
     /// Ends the session on this node, and ends all instructions that were not sent yet.

@@ -28,13 +28,10 @@ use crate::capabilities::agent;
 use crate::frame::Incoming;
 use crate::wire;
 
-pub use offers::{
-    OFFER_RETRY_FIRST_MS, OFFER_RETRY_MAX_MS, OFFER_RETRY_POLL_MS, RECOVERED_AFTER_MS,
-};
+pub use offers::{OFFER_RETRY_FIRST_MS, OFFER_RETRY_MAX_MS, OFFER_RETRY_POLL_MS, RECOVERED_AFTER_MS};
 pub use outgoing::{MessageOutcome, Outgoing, SessionEvent, full_state_request};
 pub use queue::{
-    InstructionError, InstructionId, OUTSTANDING_MAX, PUSH_CONFIRM_MS, RESTART_CONFIRM_MS,
-    still_unhealthy,
+    InstructionError, InstructionId, OUTSTANDING_MAX, PUSH_CONFIRM_MS, RESTART_CONFIRM_MS, still_unhealthy,
 };
 pub use report::Report;
 pub use sequence::{FULL_STATE_FIRST_MS, FULL_STATE_MAX_MS};
@@ -93,17 +90,11 @@ pub struct Session {
     /// Identifies the component list that was requested on this connection, by a digest of its hash (C-257).
     requested_components: Option<u64>,
     /// Capabilities for custom messages that the agent announced. Most agents announce none.
-    #[expect(
-        clippy::box_collection,
-        reason = "the box takes 8 bytes per session instead of 24"
-    )]
+    #[expect(clippy::box_collection, reason = "the box takes 8 bytes per session instead of 24")]
     custom_capabilities: Option<Box<Vec<String>>>,
     has_more_custom_capabilities: bool,
     /// The agent's error text while it is unhealthy; otherwise `None`.
-    #[expect(
-        clippy::box_collection,
-        reason = "the box takes 8 bytes per session instead of 24"
-    )]
+    #[expect(clippy::box_collection, reason = "the box takes 8 bytes per session instead of 24")]
     health_error: Option<Box<String>>,
     sequence: SequenceTracker,
     offers: OfferState,
@@ -135,16 +126,8 @@ impl Session {
 
     /// Processes one message and returns the reply (C-083). A byte-identical repetition gets a reply, but has no
     /// other effect (C-295, C-296).
-    pub fn handle_message(
-        &mut self,
-        incoming: Incoming,
-        context: &mut MessageContext<'_>,
-    ) -> MessageOutcome {
-        let Incoming {
-            uid,
-            mut message,
-            digest,
-        } = incoming;
+    pub fn handle_message(&mut self, incoming: Incoming, context: &mut MessageContext<'_>) -> MessageOutcome {
+        let Incoming { uid, mut message, digest } = incoming;
         let mut events = Vec::new();
         self.uid = uid;
         let reconnected = self.attach(context);
@@ -158,9 +141,7 @@ impl Session {
         }
         let is_complete = report::is_complete(&message, self.capabilities);
         let last_number = self.sequence.last();
-        let step =
-            self.sequence
-                .advance(message.sequence_num, digest, has_description, is_complete);
+        let step = self.sequence.advance(message.sequence_num, digest, has_description, is_complete);
         if step == SequenceStep::Gap {
             events.push(SessionEvent::GapSeen);
         }
@@ -194,12 +175,7 @@ impl Session {
         self.is_attached = !goodbye;
         let reply = self.reply(instance_uid, repeated, components, context, &mut events);
         self.drain_events(&mut events);
-        MessageOutcome {
-            reply,
-            report,
-            goodbye: goodbye && !repeated,
-            events,
-        }
+        MessageOutcome { reply, report, goodbye: goodbye && !repeated, events }
     }
 
     /// Returns the next server-initiated message, over WebSocket only. Restart commands precede offers, and each
@@ -215,33 +191,20 @@ impl Session {
         if let Some((id, custom)) = self.next_custom_message() {
             let mut message = outgoing::ack(uid);
             message.custom_message = Some(custom);
-            return Some(Outgoing {
-                message,
-                offer: None,
-                instruction_ids: vec![id],
-            });
+            return Some(Outgoing { message, offer: None, instruction_ids: vec![id] });
         }
         if std::mem::take(&mut self.full_state_due) && self.sequence.needs_full_state() {
             return Some(outgoing::full_state_request(uid));
         }
         let hash = self.take_offer(now_ms)?;
         let instruction_ids = self.attach_pushes(hash, now_ms);
-        Some(Outgoing {
-            message: outgoing::ack(uid),
-            offer: Some(hash),
-            instruction_ids,
-        })
+        Some(Outgoing { message: outgoing::ack(uid), offer: Some(hash), instruction_ids })
     }
 
     /// Queues a request for the full state, to be sent by [`Self::next_unsolicited`]. Returns `false` if the request
     /// is not needed, was made recently, or is refused by `allowed`, which reserves it from the node's budget.
-    pub fn queue_full_state_request(
-        &mut self,
-        now_ms: u64,
-        allowed: &mut dyn FnMut() -> bool,
-    ) -> bool {
-        let is_requested =
-            self.can_initiate() && self.sequence.take_full_state_request(now_ms, allowed);
+    pub fn queue_full_state_request(&mut self, now_ms: u64, allowed: &mut dyn FnMut() -> bool) -> bool {
+        let is_requested = self.can_initiate() && self.sequence.take_full_state_request(now_ms, allowed);
         self.full_state_due |= is_requested;
         is_requested
     }
@@ -292,11 +255,7 @@ impl Session {
         let instructions = self.instructions.as_ref();
         let has_push = instructions.is_some_and(|queue| queue.has_pushes());
         let instruction_ms = instructions.and_then(|queue| queue.next_deadline_ms());
-        let offer_ms = if self.can_initiate() {
-            self.offers.due_at_ms(self.recipient(), has_push)
-        } else {
-            None
-        };
+        let offer_ms = if self.can_initiate() { self.offers.due_at_ms(self.recipient(), has_push) } else { None };
         instruction_ms.into_iter().chain(offer_ms).min()
     }
 
@@ -376,18 +335,13 @@ impl Session {
     ) -> Outgoing {
         let now_ms = context.now_ms;
         let may_instruct = self.is_owned && self.is_attached;
-        let reply_may_instruct =
-            may_instruct && self.transport == Transport::Http && context.new_uid.is_none();
+        let reply_may_instruct = may_instruct && self.transport == Transport::Http && context.new_uid.is_none();
         if reply_may_instruct && let Some(command) = self.next_restart(&uid, now_ms) {
             self.reply_had_offer = false;
             return command;
         }
         let mut message = outgoing::ack(uid);
-        if self.is_attached
-            && self
-                .sequence
-                .take_full_state_request(now_ms, context.full_state_allowed)
-        {
+        if self.is_attached && self.sequence.take_full_state_request(now_ms, context.full_state_allowed) {
             message.flags |= outgoing::REPORT_FULL_STATE;
             events.push(SessionEvent::FullStateRequested);
         } else if self.is_attached
@@ -398,9 +352,9 @@ impl Session {
             self.requested_components = Some(digest);
             events.push(SessionEvent::ComponentsRequested);
         }
-        message.agent_identification = context.new_uid.map(|new_uid| wire::AgentIdentification {
-            new_instance_uid: Bytes::copy_from_slice(new_uid.as_bytes()),
-        });
+        message.agent_identification = context
+            .new_uid
+            .map(|new_uid| wire::AgentIdentification { new_instance_uid: Bytes::copy_from_slice(new_uid.as_bytes()) });
         let mut instruction_ids = Vec::new();
         if reply_may_instruct && let Some((id, custom)) = self.next_custom_message() {
             message.custom_message = Some(custom);
@@ -417,11 +371,7 @@ impl Session {
         if let Some(hash) = offer {
             instruction_ids.extend(self.attach_pushes(hash, now_ms));
         }
-        Outgoing {
-            message,
-            offer,
-            instruction_ids,
-        }
+        Outgoing { message, offer, instruction_ids }
     }
 
     /// Returns `true` if messages other than replies can be sent.
@@ -432,14 +382,8 @@ impl Session {
     fn next_restart(&mut self, uid: &Bytes, now_ms: u64) -> Option<Outgoing> {
         let id = self.instructions.as_mut()?.next_restart(now_ms)?;
         let mut message = outgoing::ack(uid.clone());
-        message.command = Some(wire::ServerToAgentCommand {
-            r#type: wire::CommandType::Restart.into(),
-        });
-        Some(Outgoing {
-            message,
-            offer: None,
-            instruction_ids: vec![id],
-        })
+        message.command = Some(wire::ServerToAgentCommand { r#type: wire::CommandType::Restart.into() });
+        Some(Outgoing { message, offer: None, instruction_ids: vec![id] })
     }
 
     fn next_custom_message(&mut self) -> Option<(InstructionId, wire::CustomMessage)> {
@@ -447,18 +391,12 @@ impl Session {
     }
 
     fn take_offer(&mut self, now_ms: u64) -> Option<[u8; 32]> {
-        let has_push = self
-            .instructions
-            .as_ref()
-            .is_some_and(|queue| queue.has_pushes());
+        let has_push = self.instructions.as_ref().is_some_and(|queue| queue.has_pushes());
         self.offers.take_due(now_ms, self.recipient(), has_push)
     }
 
     fn recipient(&self) -> Recipient {
-        Recipient {
-            capabilities: self.capabilities,
-            transport: self.transport,
-        }
+        Recipient { capabilities: self.capabilities, transport: self.transport }
     }
 
     fn attach_pushes(&mut self, hash: [u8; 32], now_ms: u64) -> Vec<InstructionId> {

@@ -103,10 +103,7 @@ struct FailedConfig {
 
 impl FailedConfig {
     fn new(hash: [u8; 32]) -> Box<Self> {
-        Box::new(Self {
-            hash,
-            recovery: Recovery::Pending,
-        })
+        Box::new(Self { hash, recovery: Recovery::Pending })
     }
 }
 
@@ -152,17 +149,10 @@ pub(super) struct OfferState {
 
 impl OfferState {
     pub(super) fn new(stored: &StoredState) -> Self {
-        let offered = stored.sent_hash.map(|hash| LastOffer {
-            tries: 0,
-            written: true,
-            ..LastOffer::new(hash, 0)
-        });
+        let offered = stored.sent_hash.map(|hash| LastOffer { tries: 0, written: true, ..LastOffer::new(hash, 0) });
         Self {
             desired: None,
-            reported: stored
-                .reported_hash
-                .as_deref()
-                .map_or(ReportedHash::Nothing, ReportedHash::from_bytes),
+            reported: stored.reported_hash.as_deref().map_or(ReportedHash::Nothing, ReportedHash::from_bytes),
             reported_failed: stored.status == wire::RemoteConfigStatuses::Failed,
             reported_applying: stored.status == wire::RemoteConfigStatuses::Applying,
             failure: stored.failed_hash.map(FailedConfig::new),
@@ -191,11 +181,7 @@ impl OfferState {
     /// Notes a reported status. Returns the reported hash if the status is FAILED.
     ///
     /// APPLIED does not clear a failure while the agent is unhealthy.
-    pub(super) fn record_status(
-        &mut self,
-        status: &wire::RemoteConfigStatus,
-        is_unhealthy: bool,
-    ) -> Option<[u8; 32]> {
+    pub(super) fn record_status(&mut self, status: &wire::RemoteConfigStatus, is_unhealthy: bool) -> Option<[u8; 32]> {
         let state = status.status();
         let applying_hash = self.reported_applying.then_some(self.reported);
         self.reported_applying = state == wire::RemoteConfigStatuses::Applying;
@@ -354,12 +340,9 @@ impl OfferState {
 
     /// Returns the time at which the agent has been healthy for long enough to retry the failed configuration.
     fn recovered_at_ms(&self, failure: &FailedConfig) -> Option<u64> {
-        let is_last_status =
-            self.reported_failed && self.reported == ReportedHash::Hash(failure.hash);
+        let is_last_status = self.reported_failed && self.reported == ReportedHash::Hash(failure.hash);
         match failure.recovery {
-            Recovery::HealthySince(at_ms) if is_last_status => {
-                Some(at_ms.saturating_add(RECOVERED_AFTER_MS))
-            }
+            Recovery::HealthySince(at_ms) if is_last_status => Some(at_ms.saturating_add(RECOVERED_AFTER_MS)),
             Recovery::HealthySince(_) | Recovery::Pending | Recovery::Retried => None,
         }
     }
@@ -378,18 +361,11 @@ impl OfferState {
 
     pub(super) fn forget_failure(&mut self, hash: [u8; 32]) {
         self.failure.take_if(|failure| failure.hash == hash);
-        self.offered = self
-            .offered
-            .filter(|offered| offered.hash != hash || !offered.answered);
+        self.offered = self.offered.filter(|offered| offered.hash != hash || !offered.answered);
     }
 
     /// Returns the hash to offer with the next message, if an offer is due, and records the offer.
-    pub(super) fn take_due(
-        &mut self,
-        now_ms: u64,
-        recipient: Recipient,
-        has_push: bool,
-    ) -> Option<[u8; 32]> {
+    pub(super) fn take_due(&mut self, now_ms: u64, recipient: Recipient, has_push: bool) -> Option<[u8; 32]> {
         let due_at_ms = self.due_at_ms(recipient, has_push)?;
         if now_ms < due_at_ms {
             return None;
@@ -398,19 +374,14 @@ impl OfferState {
         let previous = self.offered.filter(|offered| offered.hash == hash);
         // Reset the retry count if the previous process applied the configuration and ran for a while.
         let previous = previous.filter(|offered| !offered.ran_before_restart(now_ms));
-        let tries = previous
-            .map_or(0, |offered| offered.tries)
-            .saturating_add(1);
+        let tries = previous.map_or(0, |offered| offered.tries).saturating_add(1);
         if let Some(failure) = &mut self.failure
             && failure.hash == hash
             && matches!(failure.recovery, Recovery::HealthySince(_))
         {
             failure.recovery = Recovery::Retried;
         }
-        self.offered = Some(LastOffer {
-            tries,
-            ..LastOffer::new(hash, now_ms)
-        });
+        self.offered = Some(LastOffer { tries, ..LastOffer::new(hash, now_ms) });
         Some(hash)
     }
 
@@ -453,11 +424,7 @@ impl LastOffer {
         if !self.written {
             Some(retry_at_ms(self.tries))
         } else if self.lost || self.superseded && recipient.reports_status() {
-            Some(if self.tries <= 1 {
-                0
-            } else {
-                retry_at_ms(self.tries - 1)
-            })
+            Some(if self.tries <= 1 { 0 } else { retry_at_ms(self.tries - 1) })
         } else if !recipient.reports_status() {
             let is_repeated = is_polling && (1..UNREPORTED_TRIES_MAX).contains(&self.tries);
             let wait_ms = OFFER_RETRY_UNREPORTED_MS.saturating_mul(u64::from(self.tries));

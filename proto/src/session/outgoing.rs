@@ -70,20 +70,12 @@ pub enum SessionEvent {
 
 /// The smallest complete reply (C-083): the uid as the agent sent it, and the server's capabilities (C-074).
 pub(super) fn ack(uid: Bytes) -> wire::ServerToAgent {
-    wire::ServerToAgent {
-        instance_uid: uid,
-        capabilities: server::ANNOUNCED,
-        ..Default::default()
-    }
+    wire::ServerToAgent { instance_uid: uid, capabilities: server::ANNOUNCED, ..Default::default() }
 }
 
 /// A message that only requests the full state.
 pub fn full_state_request(uid: Bytes) -> Outgoing {
     let mut message = ack(uid);
     message.flags |= REPORT_FULL_STATE;
-    Outgoing {
-        message,
-        offer: None,
-        instruction_ids: Vec::new(),
-    }
+    Outgoing { message, offer: None, instruction_ids: Vec::new() }
 }

@@ -61,11 +61,7 @@ struct SentPush {
 
 /// The error that operators see when an agent is unhealthy after a push. It includes the agent's own text.
 pub fn still_unhealthy(last_error: &str, status: &str) -> String {
-    let text = if last_error.is_empty() {
-        status
-    } else {
-        last_error
-    };
+    let text = if last_error.is_empty() { status } else { last_error };
     if text.is_empty() {
         return "still unhealthy".to_owned();
     }
@@ -145,20 +141,17 @@ impl InstructionQueue {
 
     /// Ends all waiting pushes, because no configuration is assigned to the agent any more.
     pub(super) fn drop_pushes(&mut self) {
-        self.events
-            .extend(self.pushes.drain(..).map(SessionEvent::PushUnassigned));
+        self.events.extend(self.pushes.drain(..).map(SessionEvent::PushUnassigned));
     }
 
     /// Fails a push whose offer is too large for a message.
     pub(super) fn fail_oversized_push(&mut self, id: InstructionId) {
-        self.events
-            .push(SessionEvent::PushFailed(id, TOO_LARGE.to_owned()));
+        self.events.push(SessionEvent::PushFailed(id, TOO_LARGE.to_owned()));
     }
 
     pub(super) fn cancel(&mut self, id: InstructionId) -> bool {
-        let queued_len = |instructions: &Self| {
-            instructions.restarts.len() + instructions.pushes.len() + instructions.messages.len()
-        };
+        let queued_len =
+            |instructions: &Self| instructions.restarts.len() + instructions.pushes.len() + instructions.messages.len();
         let len_before = queued_len(self);
         self.restarts.retain(|queued| *queued != id);
         self.pushes.retain(|queued| *queued != id);
@@ -169,12 +162,7 @@ impl InstructionQueue {
     /// Takes the next restart. It is never sent again, whatever happens (C-242).
     pub(super) fn next_restart(&mut self, now_ms: u64) -> Option<InstructionId> {
         let id = self.restarts.pop_front()?;
-        self.sent_restarts.push(SentRestart {
-            id,
-            since_ms: now_ms,
-            written: false,
-            unhealthy_seen: false,
-        });
+        self.sent_restarts.push(SentRestart { id, since_ms: now_ms, written: false, unhealthy_seen: false });
         Some(id)
     }
 
@@ -185,12 +173,7 @@ impl InstructionQueue {
     /// Assigns all waiting pushes to an offer of `hash` that is about to be sent.
     pub(super) fn attach_pushes(&mut self, hash: [u8; 32], now_ms: u64) -> Vec<InstructionId> {
         let ids = std::mem::take(&mut self.pushes);
-        self.sent_pushes.extend(ids.iter().map(|id| SentPush {
-            id: *id,
-            hash,
-            since_ms: now_ms,
-            written: false,
-        }));
+        self.sent_pushes.extend(ids.iter().map(|id| SentPush { id: *id, hash, since_ms: now_ms, written: false }));
         ids
     }
 
@@ -203,19 +186,11 @@ impl InstructionQueue {
             }
             !written
         });
-        for sent in self
-            .sent_restarts
-            .iter_mut()
-            .filter(|sent| ids.contains(&sent.id))
-        {
+        for sent in self.sent_restarts.iter_mut().filter(|sent| ids.contains(&sent.id)) {
             sent.written = true;
             sent.since_ms = now_ms;
         }
-        for sent in self
-            .sent_pushes
-            .iter_mut()
-            .filter(|sent| ids.contains(&sent.id))
-        {
+        for sent in self.sent_pushes.iter_mut().filter(|sent| ids.contains(&sent.id)) {
             sent.written = true;
             sent.since_ms = now_ms;
         }
@@ -225,11 +200,7 @@ impl InstructionQueue {
     /// custom messages are not, because they may have reached the agent.
     pub(super) fn connection_lost(&mut self) {
         let events = &mut self.events;
-        events.extend(
-            self.unwritten_messages
-                .drain(..)
-                .map(SessionEvent::MessageLost),
-        );
+        events.extend(self.unwritten_messages.drain(..).map(SessionEvent::MessageLost));
         self.sent_restarts.retain(|sent| {
             if !sent.written {
                 events.push(SessionEvent::RestartUnconfirmed(sent.id));
@@ -250,16 +221,8 @@ impl InstructionQueue {
     pub(super) fn abandon_unsent(&mut self) {
         self.connection_lost();
         let events = &mut self.events;
-        events.extend(
-            self.restarts
-                .drain(..)
-                .map(SessionEvent::RestartUnconfirmed),
-        );
-        events.extend(
-            self.messages
-                .drain(..)
-                .map(|(id, _)| SessionEvent::MessageLost(id)),
-        );
+        events.extend(self.restarts.drain(..).map(SessionEvent::RestartUnconfirmed));
+        events.extend(self.messages.drain(..).map(|(id, _)| SessionEvent::MessageLost(id)));
         events.extend(self.pushes.drain(..).map(SessionEvent::PushUnconfirmed));
     }
 
@@ -273,9 +236,7 @@ impl InstructionQueue {
         if healthy {
             self.confirm_restarts(|sent| sent.unhealthy_seen);
         } else {
-            self.sent_restarts
-                .iter_mut()
-                .for_each(|sent| sent.unhealthy_seen |= sent.written);
+            self.sent_restarts.iter_mut().for_each(|sent| sent.unhealthy_seen |= sent.written);
         }
     }
 
@@ -315,12 +276,10 @@ impl InstructionQueue {
     /// Drops instructions that the agent no longer supports (C-244).
     pub(super) fn drop_unsupported(&mut self, capabilities: u64) {
         if capabilities & agent::ACCEPTS_RESTART_COMMAND == 0 {
-            self.events
-                .extend(self.restarts.drain(..).map(SessionEvent::Unsupported));
+            self.events.extend(self.restarts.drain(..).map(SessionEvent::Unsupported));
         }
         if capabilities & agent::ACCEPTS_REMOTE_CONFIG == 0 {
-            self.events
-                .extend(self.pushes.drain(..).map(SessionEvent::Unsupported));
+            self.events.extend(self.pushes.drain(..).map(SessionEvent::Unsupported));
         }
     }
 
@@ -328,12 +287,7 @@ impl InstructionQueue {
     ///
     /// `is_in_use` returns whether the agent uses a hash. `health_error` is the error text of an unhealthy agent.
     /// Health matters because a supervisor reports APPLIED for an unchanged hash even while its collector crashes.
-    pub(super) fn expire(
-        &mut self,
-        now_ms: u64,
-        is_in_use: impl Fn([u8; 32]) -> bool,
-        health_error: Option<&String>,
-    ) {
+    pub(super) fn expire(&mut self, now_ms: u64, is_in_use: impl Fn([u8; 32]) -> bool, health_error: Option<&String>) {
         let events = &mut self.events;
         self.sent_restarts.retain(|sent| {
             let is_expired = now_ms >= sent.since_ms.saturating_add(RESTART_CONFIRM_MS);
@@ -346,9 +300,7 @@ impl InstructionQueue {
             let is_expired = now_ms >= sent.since_ms.saturating_add(PUSH_CONFIRM_MS);
             if is_expired {
                 events.push(match health_error {
-                    _ if !sent.written || !is_in_use(sent.hash) => {
-                        SessionEvent::PushUnconfirmed(sent.id)
-                    }
+                    _ if !sent.written || !is_in_use(sent.hash) => SessionEvent::PushUnconfirmed(sent.id),
                     Some(reason) => SessionEvent::PushFailed(sent.id, reason.clone()),
                     None => SessionEvent::PushSucceeded(sent.id),
                 });
@@ -362,14 +314,8 @@ impl InstructionQueue {
         if !self.events.is_empty() {
             return Some(0);
         }
-        let restarts = self
-            .sent_restarts
-            .iter()
-            .map(|sent| sent.since_ms.saturating_add(RESTART_CONFIRM_MS));
-        let pushes = self
-            .sent_pushes
-            .iter()
-            .map(|sent| sent.since_ms.saturating_add(PUSH_CONFIRM_MS));
+        let restarts = self.sent_restarts.iter().map(|sent| sent.since_ms.saturating_add(RESTART_CONFIRM_MS));
+        let pushes = self.sent_pushes.iter().map(|sent| sent.since_ms.saturating_add(PUSH_CONFIRM_MS));
         restarts.chain(pushes).min()
     }
 

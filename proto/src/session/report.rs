@@ -55,40 +55,18 @@ pub(super) fn extract(message: &mut wire::AgentToServer) -> Option<Box<Report>> 
 pub(super) fn is_complete(message: &wire::AgentToServer, capabilities: u64) -> bool {
     let parts = [
         (agent::REPORTS_HEALTH, message.health.is_some()),
-        (
-            agent::REPORTS_EFFECTIVE_CONFIG,
-            message.effective_config.is_some(),
-        ),
-        (
-            agent::REPORTS_REMOTE_CONFIG,
-            message.remote_config_status.is_some(),
-        ),
-        (
-            agent::REPORTS_PACKAGE_STATUSES,
-            message.package_statuses.is_some(),
-        ),
-        (
-            agent::REPORTS_AVAILABLE_COMPONENTS,
-            message.available_components.is_some(),
-        ),
-        (
-            agent::REPORTS_CONNECTION_SETTINGS_STATUS,
-            message.connection_settings_status.is_some(),
-        ),
+        (agent::REPORTS_EFFECTIVE_CONFIG, message.effective_config.is_some()),
+        (agent::REPORTS_REMOTE_CONFIG, message.remote_config_status.is_some()),
+        (agent::REPORTS_PACKAGE_STATUSES, message.package_statuses.is_some()),
+        (agent::REPORTS_AVAILABLE_COMPONENTS, message.available_components.is_some()),
+        (agent::REPORTS_CONNECTION_SETTINGS_STATUS, message.connection_settings_status.is_some()),
     ];
-    message.agent_description.is_some()
-        && parts
-            .iter()
-            .all(|(bit, present)| *present || capabilities & bit == 0)
+    message.agent_description.is_some() && parts.iter().all(|(bit, present)| *present || capabilities & bit == 0)
 }
 
 impl Session {
     /// Updates the session from the parts of a message, and returns those parts as a report.
-    pub(super) fn apply_report(
-        &mut self,
-        message: &mut wire::AgentToServer,
-        now_ms: u64,
-    ) -> Option<Box<Report>> {
+    pub(super) fn apply_report(&mut self, message: &mut wire::AgentToServer, now_ms: u64) -> Option<Box<Report>> {
         if let Some(custom) = &message.custom_capabilities {
             self.custom_capabilities = box_if_not_empty(&custom.capabilities);
             self.has_more_custom_capabilities = false;
@@ -98,8 +76,8 @@ impl Session {
         }
         let was_unhealthy = self.health_error.is_some();
         if let Some(health) = &message.health {
-            self.health_error = (!health.healthy)
-                .then(|| Box::new(still_unhealthy(&health.last_error, &health.status)));
+            self.health_error =
+                (!health.healthy).then(|| Box::new(still_unhealthy(&health.last_error, &health.status)));
         }
         if let Some(status) = &message.remote_config_status {
             let is_unhealthy = self.health_error.is_some();

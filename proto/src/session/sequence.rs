@@ -47,9 +47,7 @@ impl Session {
     ///
     /// A session that continues from this number does not need to request the full state.
     pub fn resumable_sequence(&self) -> Option<u64> {
-        self.sequence
-            .last()
-            .filter(|_| !self.sequence.needs_full_state())
+        self.sequence.last().filter(|_| !self.sequence.needs_full_state())
     }
 }
 
@@ -119,9 +117,7 @@ impl SequenceTracker {
         self.last = Some(number);
         self.digest = digest;
         match step {
-            SequenceStep::Next | SequenceStep::Restart if has_description => {
-                self.full_state_received()
-            }
+            SequenceStep::Next | SequenceStep::Restart if has_description => self.full_state_received(),
             SequenceStep::Gap | SequenceStep::First if is_full_state => self.full_state_received(),
             SequenceStep::Gap | SequenceStep::First => self.needs_full_state = true,
             SequenceStep::Next | SequenceStep::Restart | SequenceStep::Repeat => {}
@@ -136,11 +132,7 @@ impl SequenceTracker {
 
     /// Returns `true` if the reply must request the full state: it is needed, the delay has passed, and
     /// `try_reserve` grants a request from the node's budget. The request is then recorded as made.
-    pub(super) fn take_full_state_request(
-        &mut self,
-        now_ms: u64,
-        try_reserve: &mut dyn FnMut() -> bool,
-    ) -> bool {
+    pub(super) fn take_full_state_request(&mut self, now_ms: u64, try_reserve: &mut dyn FnMut() -> bool) -> bool {
         let is_too_soon = now_ms < self.requested_at_ms.saturating_add(self.wait_ms);
         if !self.needs_full_state || is_too_soon && self.wait_ms != 0 || !try_reserve() {
             return false;

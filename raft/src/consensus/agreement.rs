@@ -34,10 +34,7 @@ struct Digests {
 
 impl Default for DigestComparison {
     fn default() -> Self {
-        Self {
-            digests: Mutex::default(),
-            divergence: watch::Sender::new(None),
-        }
+        Self { digests: Mutex::default(), divergence: watch::Sender::new(None) }
     }
 }
 
@@ -89,8 +86,7 @@ impl DigestComparison {
     fn update_and_compare(&self, change: impl FnOnce(&mut Digests)) {
         let mut digests = self.digests.lock();
         change(&mut digests);
-        if let (Some((own_index, own_digest)), Some((leader_index, leader_digest))) =
-            (digests.own, digests.leader)
+        if let (Some((own_index, own_digest)), Some((leader_index, leader_digest))) = (digests.own, digests.leader)
             && own_index == leader_index
             && own_digest != leader_digest
         {
@@ -135,11 +131,7 @@ mod tests {
         comparison.record_own_digest((5, 1));
         comparison.record_leader_digest((5, 1));
         comparison.record_leader_digest((6, 2));
-        assert_eq!(
-            divergence(&comparison),
-            None,
-            "this node has no digest for this index"
-        );
+        assert_eq!(divergence(&comparison), None, "this node has no digest for this index");
         comparison.record_own_digest((6, 2));
         assert_eq!(divergence(&comparison), None);
         comparison.record_own_digest((7, 3));
@@ -170,10 +162,7 @@ mod tests {
         assert_eq!(contradiction_at(Some(id(5, 100)), Some(&committed)), None);
         assert_eq!(contradiction_at(Some(id(4, 60)), Some(&committed)), None);
         assert_eq!(contradiction_at(Some(id(6, 101)), Some(&committed)), None);
-        assert_eq!(
-            contradiction_at(Some(id(6, 90)), Some(&committed)),
-            Some(90)
-        );
+        assert_eq!(contradiction_at(Some(id(6, 90)), Some(&committed)), Some(90));
         assert_eq!(contradiction_at(Some(id(6, 90)), None), None);
         assert_eq!(contradiction_at(None, Some(&committed)), None);
     }

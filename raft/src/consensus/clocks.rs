@@ -36,8 +36,7 @@ impl Consensus {
     pub async fn clocks(&self) -> ClockComparison {
         let (status, view) = (self.status(), self.view());
         let own_ms = self.clock.wall_ms();
-        let is_alone =
-            status.voters == [status.node] || mutants::is_active(Mutant::LeaderClockTrusted);
+        let is_alone = status.voters == [status.node] || mutants::is_active(Mutant::LeaderClockTrusted);
         // Below `SAFETY_LEVEL`, the log cannot record a corrected time (see `clock_proposal`), so no voter is asked.
         if is_alone || view.fleet.meta().feature_level < SAFETY_LEVEL {
             return compare_clocks(own_ms, &[(status.node, own_ms)], 1);
@@ -46,10 +45,7 @@ impl Consensus {
         let calls = others.map(|voter| async move {
             let request = RaftRequest::member_state();
             let call = self.network.call(*voter, request, REQUEST_TIMEOUT);
-            let response = tokio::time::timeout(REQUEST_TIMEOUT, call)
-                .await
-                .ok()?
-                .ok()?;
+            let response = tokio::time::timeout(REQUEST_TIMEOUT, call).await.ok()?.ok()?;
             Some((*voter, response.into_member_state()?.wall_ms))
         });
         let responses = join_all(calls).await;
@@ -75,16 +71,9 @@ impl Consensus {
 /// Finds the time on which a majority of the voters agrees. A voter that did not respond counts as disagreeing.
 fn compare_clocks(own_ms: u64, clocks: &[(NodeId, u64)], voter_count: usize) -> ClockComparison {
     let is_near = |a: u64, b: u64| a.abs_diff(b) <= DIFFERENCE_MAX_MS;
-    let count_agreeing = |reference: u64| {
-        clocks
-            .iter()
-            .filter(|(_, clock)| is_near(*clock, reference))
-            .count()
-    };
+    let count_agreeing = |reference: u64| clocks.iter().filter(|(_, clock)| is_near(*clock, reference)).count();
     let times = clocks.iter().map(|(_, clock)| *clock);
-    let agreed_ms = times
-        .filter(|clock| count_agreeing(*clock) > voter_count / 2)
-        .min();
+    let agreed_ms = times.filter(|clock| count_agreeing(*clock) > voter_count / 2).min();
     let offset_ms = |clock: u64, reference: u64| {
         let difference = i128::from(clock) - i128::from(reference);
         i64::try_from(difference).unwrap_or(i64::MAX)
@@ -92,14 +81,10 @@ fn compare_clocks(own_ms: u64, clocks: &[(NodeId, u64)], voter_count: usize) -> 
     let reference_ms = agreed_ms.unwrap_or(own_ms);
     // Without a majority, all clocks are reported as wrong if any of them differs from this node's clock.
     let is_disputed = count_agreeing(own_ms) < clocks.len();
-    let wrong = clocks
-        .iter()
-        .filter(|(_, clock)| agreed_ms.map_or(is_disputed, |agreed| !is_near(*clock, agreed)));
+    let wrong = clocks.iter().filter(|(_, clock)| agreed_ms.map_or(is_disputed, |agreed| !is_near(*clock, agreed)));
     ClockComparison {
         correction_ms: agreed_ms.map(|agreed_ms| offset_ms(agreed_ms, own_ms)),
-        wrong: wrong
-            .map(|(node, clock)| (*node, offset_ms(*clock, reference_ms)))
-            .collect(),
+        wrong: wrong.map(|(node, clock)| (*node, offset_ms(*clock, reference_ms))).collect(),
     }
 }
 
@@ -112,9 +97,7 @@ mod tests {
 
     /// Returns the correction for node 1, and the nodes whose clocks are wrong.
     fn correction_and_outliers(own: u64, others: &[u64], voters: usize) -> (Option<i64>, Vec<u64>) {
-        let clocks = (2..)
-            .zip(others)
-            .map(|(node, clock)| (NodeId(node), *clock));
+        let clocks = (2..).zip(others).map(|(node, clock)| (NodeId(node), *clock));
         let clocks: Vec<_> = [(NodeId(1), own)].into_iter().chain(clocks).collect();
         let comparison = compare_clocks(own, &clocks, voters);
         let wrong = comparison.wrong.iter().map(|(node, _)| node.0).collect();
@@ -125,29 +108,16 @@ mod tests {
     fn a_leader_whose_clock_is_wrong_follows_the_majority() {
         let forty_days_ms = 40 * 86_400_000;
         let (ahead, behind) = (NOW + 40 * DAY, NOW - 40 * DAY);
-        assert_eq!(
-            correction_and_outliers(ahead, &[NOW, NOW], 3),
-            (Some(-forty_days_ms), vec![1])
-        );
-        assert_eq!(
-            correction_and_outliers(behind, &[NOW, NOW], 3),
-            (Some(forty_days_ms), vec![1])
-        );
-        assert_eq!(
-            correction_and_outliers(NOW + 5, &[NOW, ahead], 3),
-            (Some(-5), vec![3])
-        );
+        assert_eq!(correction_and_outliers(ahead, &[NOW, NOW], 3), (Some(-forty_days_ms), vec![1]));
+        assert_eq!(correction_and_outliers(behind, &[NOW, NOW], 3), (Some(forty_days_ms), vec![1]));
+        assert_eq!(correction_and_outliers(NOW + 5, &[NOW, ahead], 3), (Some(-5), vec![3]));
         assert_eq!(correction_and_outliers(NOW, &[], 1), (Some(0), vec![]));
     }
 
     #[test]
     fn no_clock_is_corrected_without_a_majority() {
         let ahead = NOW + 40 * DAY;
-        assert_eq!(
-            correction_and_outliers(ahead, &[NOW], 3),
-            (None, vec![1, 2]),
-            "one voter is down"
-        );
+        assert_eq!(correction_and_outliers(ahead, &[NOW], 3), (None, vec![1, 2]), "one voter is down");
         assert_eq!(correction_and_outliers(NOW, &[NOW], 3), (Some(0), vec![]));
         assert_eq!(correction_and_outliers(NOW, &[], 3), (None, vec![]));
         assert_eq!(correction_and_outliers(NOW, &[NOW], 5), (None, vec![]));

@@ -136,9 +136,7 @@ pub struct Consensus {
 
 impl fmt::Debug for Consensus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Consensus")
-            .field("applied", &self.view.load().applied_index)
-            .finish_non_exhaustive()
+        f.debug_struct("Consensus").field("applied", &self.view.load().applied_index).finish_non_exhaustive()
     }
 }
 
@@ -163,37 +161,22 @@ impl Consensus {
         let state = log.get_log_state().await.map_err(StartError::Log)?;
         let last_index = state.last_log_id.as_ref().map_or(0, |id| id.index);
         let is_log_empty = state.last_log_id.is_none();
-        let mut machine =
-            StateMachine::load(store.clone(), sink, last_index).map_err(StartError::Load)?;
+        let mut machine = StateMachine::load(store.clone(), sink, last_index).map_err(StartError::Load)?;
         let log_usage = machine.limit_log(config.log);
         let (view, agreement) = (machine.view(), machine.agreement());
         let may_elect = config.begin != BootstrapMode::Rebuild;
         let settings = Arc::new(settings(may_elect)?);
         let node = config.node.0;
         let network = Network(config.network.clone());
-        let raft = Runtime::scope(config.seed, async move {
-            Raft::new(node, settings, network, log, machine).await
-        })
-        .await
-        .map_err(|error| StartError::Raft(error.to_string()))?;
+        let raft = Runtime::scope(config.seed, async move { Raft::new(node, settings, network, log, machine).await })
+            .await
+            .map_err(|error| StartError::Raft(error.to_string()))?;
         if is_log_empty && config.begin == BootstrapMode::Create {
             let members = BTreeMap::from([(node, BasicNode::new(config.address))]);
-            raft.initialize(members)
-                .await
-                .map_err(|error| StartError::Raft(error.to_string()))?;
-        } else if may_elect
-            && raft
-                .metrics()
-                .borrow_watched()
-                .membership_config
-                .voter_ids()
-                .eq([node])
-        {
+            raft.initialize(members).await.map_err(|error| StartError::Raft(error.to_string()))?;
+        } else if may_elect && raft.metrics().borrow_watched().membership_config.voter_ids().eq([node]) {
             // The only voter does not need to wait for an election.
-            raft.trigger()
-                .elect(false)
-                .await
-                .map_err(|error| StartError::Raft(error.to_string()))?;
+            raft.trigger().elect(false).await.map_err(|error| StartError::Raft(error.to_string()))?;
         }
         Ok(Self {
             raft,
@@ -227,10 +210,7 @@ impl Consensus {
         let (term, is_leader) = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
-            (
-                metrics.current_term,
-                metrics.current_leader == Some(metrics.id),
-            )
+            (metrics.current_term, metrics.current_leader == Some(metrics.id))
         };
         let mut stamper = self.stamper.lock();
         if !is_leader {
@@ -319,13 +299,8 @@ impl Consensus {
     pub async fn shutdown(&self) {
         let applied_index = self.view.load().applied_index;
         let flush = self.store.wait_durable(applied_index);
-        if !matches!(
-            tokio::time::timeout(PROPOSE_DEADLINE, flush).await,
-            Ok(Ok(()))
-        ) {
-            tracing::warn!(
-                "rows were not flushed before shutdown; they will be restored from the log"
-            );
+        if !matches!(tokio::time::timeout(PROPOSE_DEADLINE, flush).await, Ok(Ok(()))) {
+            tracing::warn!("rows were not flushed before shutdown; they will be restored from the log");
         }
         if let Err(error) = self.raft.shutdown().await {
             tracing::warn!(%error, "consensus did not shut down cleanly");

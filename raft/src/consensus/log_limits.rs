@@ -16,10 +16,7 @@ pub struct LogLimits {
 
 impl Default for LogLimits {
     fn default() -> Self {
-        Self {
-            bytes: 512 * 1024 * 1024,
-            entries: 100_000,
-        }
+        Self { bytes: 512 * 1024 * 1024, entries: 100_000 }
     }
 }
 
@@ -52,30 +49,20 @@ pub(super) struct LogUsage {
 
 impl LogUsage {
     pub(super) fn new(limits: LogLimits) -> Self {
-        Self {
-            limits,
-            first: None,
-            last: LogPosition::default(),
-            step_ends: VecDeque::new(),
-        }
+        Self { limits, first: None, last: LogPosition::default(), step_ends: VecDeque::new() }
     }
 
     /// Counts an applied entry.
     pub(super) fn record_applied(&mut self, index: u64, bytes: usize) {
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
-        let before = LogPosition {
-            index: index.saturating_sub(1),
-            bytes: 0,
-        };
+        let before = LogPosition { index: index.saturating_sub(1), bytes: 0 };
         let first = *self.first.get_or_insert(before);
         self.last.index = index;
         self.last.bytes = self.last.bytes.saturating_add(bytes);
         let step_start = self.step_ends.back().copied().unwrap_or(first);
         // A low entry limit makes the steps smaller too.
         let step_entries = STEP_ENTRIES.min(self.limits.entries / 4).max(1);
-        if self.last.bytes - step_start.bytes >= STEP_BYTES
-            || self.last.index - step_start.index >= step_entries
-        {
+        if self.last.bytes - step_start.bytes >= STEP_BYTES || self.last.index - step_start.index >= step_entries {
             self.step_ends.push_back(self.last);
         }
     }
@@ -107,10 +94,7 @@ mod tests {
 
     #[test]
     fn many_entries_are_purged_in_steps_until_the_log_is_within_its_limits() {
-        let mut log_usage = LogUsage::new(LogLimits {
-            bytes: u64::MAX,
-            entries: 10_000,
-        });
+        let mut log_usage = LogUsage::new(LogLimits { bytes: u64::MAX, entries: 10_000 });
         let mut purged = 0;
         for index in 1..=20_000 {
             log_usage.record_applied(index, 100);
@@ -125,10 +109,7 @@ mod tests {
 
     #[test]
     fn large_entries_are_purged_by_their_size() {
-        let mut log_usage = LogUsage::new(LogLimits {
-            bytes: 40 * STEP_BYTES,
-            entries: u64::MAX,
-        });
+        let mut log_usage = LogUsage::new(LogLimits { bytes: 40 * STEP_BYTES, entries: u64::MAX });
         for index in 1..=1_600 {
             log_usage.record_applied(index, 256 * 1024);
         }
@@ -147,10 +128,7 @@ mod tests {
         let mut purged = 0;
         let mut last = 0;
         for _ in 0..20 {
-            let mut log_usage = LogUsage::new(LogLimits {
-                bytes: u64::MAX,
-                entries: 1_000,
-            });
+            let mut log_usage = LogUsage::new(LogLimits { bytes: u64::MAX, entries: 1_000 });
             for _ in 0..600 {
                 last += 1;
                 log_usage.record_applied(last, 100);

@@ -49,10 +49,7 @@ pub struct StateMachine {
 const ENTRY_WITHOUT_PROPOSAL_BYTES: usize = 256;
 
 /// Builds a fleet from rows, and interns the strings of its records to save memory.
-fn load_fleet(
-    rows: impl Iterator<Item = (RowKey, Row)>,
-    interner: &mut StringInterner,
-) -> io::Result<Fleet> {
+fn load_fleet(rows: impl Iterator<Item = (RowKey, Row)>, interner: &mut StringInterner) -> io::Result<Fleet> {
     let rows = rows.map(|(key, mut row)| {
         if let Row::Agent(record) = &mut row {
             interner.intern_record(Arc::make_mut(record));
@@ -85,9 +82,7 @@ fn intern_reports(entry: &mut Entry, interner: &mut StringInterner) {
         return;
     };
     for op in &mut batch.ops {
-        if let SessionOp::Report { update, .. } | SessionOp::ClaimDescribed { first: update, .. } =
-            op
-        {
+        if let SessionOp::Report { update, .. } | SessionOp::ClaimDescribed { first: update, .. } = op {
             interner.intern_update(update);
         }
     }
@@ -95,9 +90,7 @@ fn intern_reports(entry: &mut Entry, interner: &mut StringInterner) {
 
 impl fmt::Debug for StateMachine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Machine")
-            .field("applied", &self.state.index())
-            .finish_non_exhaustive()
+        f.debug_struct("Machine").field("applied", &self.state.index()).finish_non_exhaustive()
     }
 }
 
@@ -106,18 +99,11 @@ impl StateMachine {
     ///
     /// # Errors
     /// If rows are damaged or inconsistent.
-    pub fn load(
-        store: Arc<dyn RowStore>,
-        sink: Arc<dyn EffectSink>,
-        last_replayed_index: u64,
-    ) -> io::Result<Self> {
+    pub fn load(store: Arc<dyn RowStore>, sink: Arc<dyn EffectSink>, last_replayed_index: u64) -> io::Result<Self> {
         let loaded = store.load()?;
         let mut interner = StringInterner::default();
         let fleet = load_fleet(loaded.rows.into_iter(), &mut interner)?;
-        let view = View {
-            fleet: fleet.clone(),
-            applied_index: loaded.state.index(),
-        };
+        let view = View { fleet: fleet.clone(), applied_index: loaded.state.index() };
         Ok(Self {
             state: loaded.state,
             fleet,
@@ -181,8 +167,7 @@ impl StateMachine {
         let (outcome, effects, dirty, puts) = match &entry.payload {
             EntryPayload::Blank => (Outcome::Done, Vec::new(), Vec::new(), Vec::new()),
             EntryPayload::Membership(membership) => {
-                self.state.membership =
-                    StoredMembershipOf::<TypeConfig>::new(Some(id), membership.clone());
+                self.state.membership = StoredMembershipOf::<TypeConfig>::new(Some(id), membership.clone());
                 (Outcome::Done, Vec::new(), Vec::new(), Vec::new())
             }
             EntryPayload::Normal(entry)
@@ -195,20 +180,10 @@ impl StateMachine {
             EntryPayload::Normal(entry) => {
                 let applied = self.fleet.apply(index, entry);
                 self.compare_digests(index, &entry.proposal);
-                (
-                    applied.outcome,
-                    applied.effects,
-                    applied.dirty,
-                    applied.puts,
-                )
+                (applied.outcome, applied.effects, applied.dirty, applied.puts)
             }
         };
-        self.store.stage(EntryChanges {
-            state: self.state.clone(),
-            fleet: self.fleet.clone(),
-            dirty,
-            puts,
-        });
+        self.store.stage(EntryChanges { state: self.state.clone(), fleet: self.fleet.clone(), dirty, puts });
         self.publish_view(index);
         if index > self.last_replayed_index && !effects.is_empty() {
             self.sink.publish(index, effects);
@@ -227,10 +202,7 @@ impl StateMachine {
     }
 
     fn publish_view(&self, index: u64) {
-        self.view.store(Arc::new(View {
-            fleet: self.fleet.clone(),
-            applied_index: index,
-        }));
+        self.view.store(Arc::new(View { fleet: self.fleet.clone(), applied_index: index }));
     }
 }
 
@@ -266,12 +238,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         meta: &SnapshotMetaOf<TypeConfig>,
         snapshot: SnapshotData,
     ) -> Result<(), io::Error> {
-        let state = AppliedState {
-            last: meta.last_log_id,
-            membership: meta.last_membership.clone(),
-        };
-        let (store, interner, new_state) =
-            (self.store.clone(), self.interner.clone(), state.clone());
+        let state = AppliedState { last: meta.last_log_id, membership: meta.last_membership.clone() };
+        let (store, interner, new_state) = (self.store.clone(), self.interner.clone(), state.clone());
         // This may take seconds, and consensus must stay responsive.
         let work = move || install(&*store, interner, &new_state, &snapshot);
         let (fleet, interner) = offload(work).await??;
@@ -285,9 +253,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
-    async fn get_current_snapshot(
-        &mut self,
-    ) -> Result<Option<SnapshotOf<TypeConfig, SnapshotData>>, io::Error> {
+    async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<TypeConfig, SnapshotData>>, io::Error> {
         // Snapshots are taken on demand. No old ones are kept.
         Ok(self.state.last.is_some().then(|| self.take_snapshot()))
     }

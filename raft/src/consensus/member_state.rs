@@ -6,9 +6,7 @@
 use super::handle::Consensus;
 use super::propose::unexpected_response;
 use super::status::RaftStatus;
-use super::wire::{
-    MemberState, MemberStep, ProposeError, RaftRequest, RaftResponse, Request, Response,
-};
+use super::wire::{MemberState, MemberStep, ProposeError, RaftRequest, RaftResponse, Request, Response};
 use crate::fleet::{Fleet, SAFETY_LEVEL};
 use crate::ids::NodeId;
 use crate::outcome::Outcome;
@@ -42,9 +40,7 @@ impl RaftResponse {
     /// The response of a node whose log has not started.
     #[must_use]
     pub fn not_started() -> Self {
-        Self(Response::Refused(
-            "the node has not started its log yet".into(),
-        ))
+        Self(Response::Refused("the node has not started its log yet".into()))
     }
 
     /// The result of [`RaftRequest::member_state`]; `None` if the node could not respond.
@@ -93,39 +89,27 @@ impl Consensus {
     pub(super) async fn remove_for_rejoin(&self, node: NodeId) -> Result<(), ProposeError> {
         let status = self.status();
         if status.leader != Some(status.node) {
-            return Err(ProposeError::NotLeader {
-                hint: status.leader,
-            });
+            return Err(ProposeError::NotLeader { hint: status.leader });
         }
         let level = self.view().fleet.meta().feature_level;
         can_commit_without(&status, &self.view().fleet, node)?;
-        self.change_membership_as_leader(MemberStep::Remove(node))
-            .await?;
+        self.change_membership_as_leader(MemberStep::Remove(node)).await?;
         // From this level on, the fleet records the confirmed index of each member. An index of 0 clears the record.
         if level >= SAFETY_LEVEL {
-            let reset_progress = Proposal::NoteProgress(NoteProgress {
-                confirmed: vec![(node, 0)],
-                ..NoteProgress::default()
-            });
+            let reset_progress =
+                Proposal::NoteProgress(NoteProgress { confirmed: vec![(node, 0)], ..NoteProgress::default() });
             let outcome = self.propose_as_leader(reset_progress).await?;
             if outcome != Outcome::Done {
                 return Err(ProposeError::Unavailable(outcome.to_string()));
             }
         }
-        tracing::warn!(
-            peer.id = node.0,
-            "a member lost log entries that it had confirmed; it rejoins as a learner"
-        );
+        tracing::warn!(peer.id = node.0, "a member lost log entries that it had confirmed; it rejoins as a learner");
         Ok(())
     }
 }
 
 /// Checks whether the other voters can commit the removal of `node`.
-fn can_commit_without(
-    status: &RaftStatus,
-    fleet: &Fleet,
-    node: NodeId,
-) -> Result<(), ProposeError> {
+fn can_commit_without(status: &RaftStatus, fleet: &Fleet, node: NodeId) -> Result<(), ProposeError> {
     if !status.voters.contains(&node) {
         return Ok(());
     }
@@ -156,11 +140,7 @@ mod tests {
             let entry = Entry {
                 time_ms: 1,
                 wall_ms: 1,
-                origin: Origin {
-                    actor: text.clone(),
-                    request_id: text.clone(),
-                    idempotency: None,
-                },
+                origin: Origin { actor: text.clone(), request_id: text.clone(), idempotency: None },
                 proposal: Proposal::RegisterNode(RegisterNode {
                     node: NodeId(*node),
                     name: text.clone(),
@@ -185,10 +165,7 @@ mod tests {
         };
         assert!(can_remove(&[1, 2, 3], &[1, 2], 3));
         assert!(can_remove(&[1, 2, 3], &[1, 2, 3], 3));
-        assert!(
-            !can_remove(&[1, 2, 3], &[1, 3], 3),
-            "the removed node does not count"
-        );
+        assert!(!can_remove(&[1, 2, 3], &[1, 3], 3), "the removed node does not count");
         assert!(!can_remove(&[1, 2], &[1, 2], 2));
         assert!(can_remove(&[1, 2], &[1], 3), "a learner has no vote");
         assert!(can_remove(&[1, 2, 3, 4, 5], &[1, 2, 3], 5));

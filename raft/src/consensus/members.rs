@@ -65,12 +65,8 @@ impl Consensus {
             MemberStep::TransferLeadership(to) => return self.transfer(to).await,
         };
         let conditions = [
-            Precondition::CommittedLeaderId {
-                committed_leader_id: basis.leader,
-            },
-            Precondition::LastMembershipLogId {
-                last_membership_log_id: basis.membership,
-            },
+            Precondition::CommittedLeaderId { committed_leader_id: basis.leader },
+            Precondition::LastMembershipLogId { last_membership_log_id: basis.membership },
         ];
         let pending = self.raft.change_membership_if(change, true, conditions);
         let result = tokio::time::timeout(PROPOSE_DEADLINE, pending).await;
@@ -87,9 +83,7 @@ impl Consensus {
             None => Err(ProposeError::NotLeader { hint: None }),
             Some(leader) if leader == status.node => self.change_membership_as_leader(step).await,
             Some(leader) => {
-                let response = self
-                    .call(leader, RaftRequest(Request::Member(step)))
-                    .await?;
+                let response = self.call(leader, RaftRequest(Request::Member(step))).await?;
                 if let Response::Member(result) = response {
                     return result;
                 }
@@ -98,16 +92,11 @@ impl Consensus {
         }
     }
 
-    pub(super) async fn change_membership_as_leader(
-        &self,
-        step: MemberStep,
-    ) -> Result<(), ProposeError> {
+    pub(super) async fn change_membership_as_leader(&self, step: MemberStep) -> Result<(), ProposeError> {
         let change = async {
             match step {
                 MemberStep::AddLearner { node, address } => {
-                    let added = self
-                        .raft
-                        .add_learner(node.0, BasicNode::new(address), false);
+                    let added = self.raft.add_learner(node.0, BasicNode::new(address), false);
                     to_propose_result(added.await)
                 }
                 MemberStep::SetVoters(voters) => {
@@ -141,34 +130,20 @@ impl Consensus {
     async fn transfer(&self, to: Option<NodeId>) -> Result<(), ProposeError> {
         let status = self.status();
         let most_up_to_date = || {
-            let others = status
-                .matched
-                .iter()
-                .filter(|(node, _)| *node != status.node);
+            let others = status.matched.iter().filter(|(node, _)| *node != status.node);
             let voters = others.filter(|(node, _)| status.voters.contains(node));
-            voters
-                .max_by_key(|(node, index)| (*index, *node))
-                .map(|(node, _)| *node)
+            voters.max_by_key(|(node, index)| (*index, *node)).map(|(node, _)| *node)
         };
         let Some(to) = to.or_else(most_up_to_date) else {
-            return Err(ProposeError::Unavailable(
-                "there is no other voter".to_owned(),
-            ));
+            return Err(ProposeError::Unavailable("there is no other voter".to_owned()));
         };
         if to == status.node {
             return Ok(());
         }
         if !status.voters.contains(&to) {
-            return Err(ProposeError::Unavailable(format!(
-                "node {} does not vote",
-                to.0
-            )));
+            return Err(ProposeError::Unavailable(format!("node {} does not vote", to.0)));
         }
-        self.raft
-            .trigger()
-            .transfer_leader(to.0)
-            .await
-            .map_err(|_| ProposeError::Stopped)?;
+        self.raft.trigger().transfer_leader(to.0).await.map_err(|_| ProposeError::Stopped)?;
         let mut metrics = self.raft.metrics();
         let transferred = async {
             while metrics.borrow_watched().current_leader != Some(to.0) {
@@ -178,10 +153,7 @@ impl Consensus {
         };
         match tokio::time::timeout(TRANSFER_DEADLINE, transferred).await {
             Ok(result) => result,
-            Err(_elapsed) => Err(ProposeError::Unavailable(format!(
-                "node {} has not become the leader in time",
-                to.0
-            ))),
+            Err(_elapsed) => Err(ProposeError::Unavailable(format!("node {} has not become the leader in time", to.0))),
         }
     }
 }
@@ -192,13 +164,9 @@ fn to_propose_result<T>(
     match result {
         Ok(_) => Ok(()),
         Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
-            Err(ProposeError::NotLeader {
-                hint: forward.leader_id.map(NodeId),
-            })
+            Err(ProposeError::NotLeader { hint: forward.leader_id.map(NodeId) })
         }
-        Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_))) => {
-            Err(ProposeError::OutcomeUnknown)
-        }
+        Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_))) => Err(ProposeError::OutcomeUnknown),
         Err(RaftError::APIError(error)) => Err(ProposeError::Unavailable(error.to_string())),
         Err(RaftError::Fatal(_)) => Err(ProposeError::Stopped),
     }

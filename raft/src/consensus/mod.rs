@@ -34,12 +34,9 @@ pub use handle::{BootstrapMode, Consensus, ConsensusConfig, StartError, View, la
 pub use log_limits::LogLimits;
 pub use machine::StateMachine;
 pub use members::MembershipBasis;
-pub use ports::{
-    AppliedState, EffectSink, EntryChanges, LoadedState, NoPeers, PeerNetwork, RowStore, Timings,
-};
+pub use ports::{AppliedState, EffectSink, EntryChanges, LoadedState, NoPeers, PeerNetwork, RowStore, Timings};
 pub use snapshot::SnapshotData;
 pub use status::{CONTACT_MAX_MS, RaftStatus};
 pub use wire::{
-    Committed, MESSAGE_BYTES_MAX, MemberState, MemberStep, Progress, ProposeError, RaftRequest,
-    RaftResponse,
+    Committed, MESSAGE_BYTES_MAX, MemberState, MemberStep, Progress, ProposeError, RaftRequest, RaftResponse,
 };

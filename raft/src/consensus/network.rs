@@ -14,8 +14,8 @@ use openraft::alias::{SnapshotOf, VoteOf};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::{BasicNode, EntryPayload, OptionalSend, RaftNetworkV2};
 
@@ -63,23 +63,14 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Connection;
 
     async fn new_client(&mut self, target: u64, _node: &BasicNode) -> Connection {
-        Connection {
-            network: self.0.clone(),
-            target: NodeId(target),
-        }
+        Connection { network: self.0.clone(), target: NodeId(target) }
     }
 }
 
 impl Connection {
-    async fn call(
-        &self,
-        request: Request,
-        time_limit: Duration,
-    ) -> Result<Response, RPCError<TypeConfig>> {
+    async fn call(&self, request: Request, time_limit: Duration) -> Result<Response, RPCError<TypeConfig>> {
         // The limit is also enforced here, in case the network implementation exceeds it.
-        let pending_call = self
-            .network
-            .call(self.target, RaftRequest(request), time_limit);
+        let pending_call = self.network.call(self.target, RaftRequest(request), time_limit);
         match tokio::time::timeout(time_limit, pending_call).await {
             Ok(Ok(response)) => Ok(response.0),
             Ok(Err(error)) => Err(RPCError::Unreachable(Unreachable::new(&error))),
@@ -95,11 +86,7 @@ impl Connection {
         part: SnapshotPart,
         install_timeout: Duration,
     ) -> Result<Response, StreamingError<TypeConfig>> {
-        let time_limit = if part.is_last {
-            install_timeout
-        } else {
-            PART_DEADLINE
-        };
+        let time_limit = if part.is_last { install_timeout } else { PART_DEADLINE };
         Ok(self.call(Request::Snapshot(part), time_limit).await?)
     }
 

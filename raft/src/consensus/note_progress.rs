@@ -49,18 +49,12 @@ impl RecordedProgress {
         let has_elapsed = |since_ms: u64, period_ms| now_ms.saturating_sub(since_ms) >= period_ms;
         let live_epochs = fleet.nodes().filter(|node| node.live);
         let live_epochs: Vec<_> = live_epochs.map(|node| (node.id, node.epoch)).collect();
-        let is_digest_current =
-            self.digest_request
-                .as_ref()
-                .is_some_and(|(requested_ms, requested_epochs)| {
-                    *requested_epochs == live_epochs
-                        && !has_elapsed(*requested_ms, DIGEST_PERIOD_MS)
-                });
+        let is_digest_current = self.digest_request.as_ref().is_some_and(|(requested_ms, requested_epochs)| {
+            *requested_epochs == live_epochs && !has_elapsed(*requested_ms, DIGEST_PERIOD_MS)
+        });
         let takes_digest = !is_digest_current && all_run_same_version(fleet);
         let digest = own_digest.filter(|(index, _)| *index > self.digest_index);
-        let is_due = self
-            .recorded_ms
-            .is_none_or(|recorded_ms| has_elapsed(recorded_ms, RECORD_PERIOD_MS));
+        let is_due = self.recorded_ms.is_none_or(|recorded_ms| has_elapsed(recorded_ms, RECORD_PERIOD_MS));
         if !is_due && !takes_digest && digest.is_none() {
             return None;
         }
@@ -71,21 +65,14 @@ impl RecordedProgress {
         if let Some((index, _)) = digest {
             self.digest_index = index;
         }
-        Some(NoteProgress {
-            confirmed: confirmed_indices(status),
-            digest,
-            takes_digest,
-        })
+        Some(NoteProgress { confirmed: confirmed_indices(status), digest, takes_digest })
     }
 }
 
 /// Returns `true` if all live nodes run the same version. Digests are not comparable otherwise, because program
 /// versions may differ in how they apply an entry.
 fn all_run_same_version(fleet: &Fleet) -> bool {
-    let mut versions = fleet
-        .nodes()
-        .filter(|node| node.live)
-        .map(|node| Arc::clone(&node.version));
+    let mut versions = fleet.nodes().filter(|node| node.live).map(|node| Arc::clone(&node.version));
     let first = versions.next();
     versions.all(|version| Some(version) == first)
 }
@@ -158,16 +145,12 @@ mod tests {
 
     #[test]
     fn only_known_and_committed_indices_are_recorded() {
-        assert_eq!(
-            confirmed_indices(&status()),
-            [(NodeId(1), 90), (NodeId(2), 80)]
-        );
+        assert_eq!(confirmed_indices(&status()), [(NodeId(1), 90), (NodeId(2), 80)]);
     }
 
     #[test]
     fn a_new_leader_requests_a_digest_and_records_the_result_once() {
-        let (mut recorded, fleet, status) =
-            (RecordedProgress::default(), Fleet::default(), status());
+        let (mut recorded, fleet, status) = (RecordedProgress::default(), Fleet::default(), status());
         let mut next = |now_ms, own_digest| recorded.take_due(now_ms, &status, &fleet, own_digest);
         let first = next(0, None).expect("a new leader should record at once");
         assert!(first.takes_digest && first.digest.is_none());

@@ -17,13 +17,9 @@ pub(super) fn spawn_detached(work: impl FnOnce() + Send + 'static) {
 ///
 /// Tests and the simulation use a single-threaded runtime. There, `work` runs immediately, because the timing of
 /// another thread would not be reproducible.
-pub(super) async fn offload<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> io::Result<T> {
+pub(super) async fn offload<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
     if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
         return Ok(work());
     }
-    tokio::task::spawn_blocking(work)
-        .await
-        .map_err(io::Error::other)
+    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)
 }

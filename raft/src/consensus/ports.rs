@@ -31,14 +31,10 @@ type LeaderId = <TypeConfig as RaftTypeConfig>::LeaderId;
 impl AppliedState {
     /// Returns the state of a new single-node cluster whose data was restored up to `index`.
     pub fn founded(node: NodeId, index: u64) -> Self {
-        let last =
-            LogIdOf::<TypeConfig>::new(LeaderId::new_committed(Self::FOUNDING_TERM, node.0), index);
+        let last = LogIdOf::<TypeConfig>::new(LeaderId::new_committed(Self::FOUNDING_TERM, node.0), index);
         // There is no address: the listener is not open yet, and no other node needs it.
         let membership = Membership::new_with_defaults(vec![[node.0].into()], []);
-        Self {
-            last: Some(last),
-            membership: StoredMembershipOf::<TypeConfig>::new(Some(last), membership),
-        }
+        Self { last: Some(last), membership: StoredMembershipOf::<TypeConfig>::new(Some(last), membership) }
     }
 
     /// The term of the state that [`Self::founded`] creates. The first election has a higher term.

@@ -60,11 +60,7 @@ impl Consensus {
     ///
     /// # Errors
     /// [`ProposeError`] indicates whether the proposal may have taken effect.
-    pub async fn propose(
-        &self,
-        origin: Origin,
-        proposal: Proposal,
-    ) -> Result<Committed, ProposeError> {
+    pub async fn propose(&self, origin: Origin, proposal: Proposal) -> Result<Committed, ProposeError> {
         let start_ms = self.clock.boot_ms();
         let mut pause = RETRY_FIRST;
         let result = loop {
@@ -93,22 +89,12 @@ impl Consensus {
     pub(super) fn remote_leader(&self) -> Option<NodeId> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        let leader = metrics
-            .current_leader
-            .filter(|leader| *leader != metrics.id);
+        let leader = metrics.current_leader.filter(|leader| *leader != metrics.id);
         leader.map(NodeId)
     }
 
-    async fn forward(
-        &self,
-        leader: NodeId,
-        origin: &Origin,
-        proposal: &Proposal,
-    ) -> Result<Committed, ProposeError> {
-        let request = RaftRequest(Request::Propose {
-            origin: origin.clone(),
-            proposal: Box::new(proposal.clone()),
-        });
+    async fn forward(&self, leader: NodeId, origin: &Origin, proposal: &Proposal) -> Result<Committed, ProposeError> {
+        let request = RaftRequest(Request::Propose { origin: origin.clone(), proposal: Box::new(proposal.clone()) });
         let response = self.call(leader, request).await?;
         if let Response::Proposed(result) = response {
             return result;
@@ -118,11 +104,7 @@ impl Consensus {
 
     /// Sends a request to the leader. If it may have arrived but no response does, the error is
     /// [`ProposeError::OutcomeUnknown`].
-    pub(super) async fn call(
-        &self,
-        leader: NodeId,
-        request: RaftRequest,
-    ) -> Result<Response, ProposeError> {
+    pub(super) async fn call(&self, leader: NodeId, request: RaftRequest) -> Result<Response, ProposeError> {
         let pending_call = self.network.call(leader, request, PROPOSE_DEADLINE);
         let result = tokio::select! {
             result = tokio::time::timeout(PROPOSE_DEADLINE, pending_call) => result,
@@ -155,11 +137,7 @@ impl Consensus {
     }
 
     /// Proposes a change on this node, which must be the leader. Returns when this node has applied the entry.
-    pub(super) async fn propose_locally(
-        &self,
-        origin: Origin,
-        proposal: Proposal,
-    ) -> Result<Committed, ProposeError> {
+    pub(super) async fn propose_locally(&self, origin: Origin, proposal: Proposal) -> Result<Committed, ProposeError> {
         if self.store.is_overloaded()
             || self.store.backlog_percent() > REFUSE_REPORTS_PERCENT && is_deferrable(&proposal)
         {
@@ -190,12 +168,7 @@ impl Consensus {
 
     /// Creates an entry with the current fleet time and wall time.
     fn new_entry(&self, origin: Origin, proposal: Proposal) -> Entry {
-        Entry {
-            time_ms: self.fleet_time_ms(),
-            wall_ms: self.clock.wall_ms(),
-            origin,
-            proposal,
-        }
+        Entry { time_ms: self.fleet_time_ms(), wall_ms: self.clock.wall_ms(), origin, proposal }
     }
 
     /// Appends the entry to the log, and waits for its outcome. Each attempt gives the entry a new time.
@@ -206,10 +179,7 @@ impl Consensus {
             let entry = self.new_entry(entry.origin.clone(), entry.proposal.clone());
             let forward = match self.raft.client_write(entry).await {
                 Ok(response) => {
-                    return Ok(Committed {
-                        index: response.log_id.index,
-                        outcome: response.data,
-                    });
+                    return Ok(Committed { index: response.log_id.index, outcome: response.data });
                 }
                 Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => forward,
                 Err(RaftError::APIError(
@@ -224,9 +194,7 @@ impl Consensus {
             // Without a lease or during a transfer of leadership, this node may become the leader in a moment.
             let is_transient = forward.reason != ForwardReason::NotLeader && other_leader.is_none();
             if !is_transient || waited >= LEADER_LEASE_DEADLINE {
-                return Err(ProposeError::NotLeader {
-                    hint: other_leader.map(NodeId),
-                });
+                return Err(ProposeError::NotLeader { hint: other_leader.map(NodeId) });
             }
             tokio::time::sleep(pause).await;
             waited += pause;
@@ -246,14 +214,8 @@ impl Consensus {
                 }
             }
         };
-        if tokio::time::timeout(PROPOSE_DEADLINE, caught_up)
-            .await
-            .is_err()
-        {
-            tracing::warn!(
-                index,
-                "this node has not caught up with the committed entries in time"
-            );
+        if tokio::time::timeout(PROPOSE_DEADLINE, caught_up).await.is_err() {
+            tracing::warn!(index, "this node has not caught up with the committed entries in time");
         }
     }
 }

@@ -30,9 +30,7 @@ impl Consensus {
         let index = self.committed_index().await?;
         self.wait_applied(index).await;
         if self.view.load().applied_index < index {
-            return Err(ProposeError::Unavailable(
-                "this node has not caught up with the committed entries".to_owned(),
-            ));
+            return Err(ProposeError::Unavailable("this node has not caught up with the committed entries".to_owned()));
         }
         Ok(index)
     }
@@ -72,13 +70,9 @@ impl Consensus {
         match result {
             Ok(Ok((log_id, _))) => Ok(log_id.index()),
             Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
-                Err(ProposeError::NotLeader {
-                    hint: forward.leader_id.map(NodeId),
-                })
+                Err(ProposeError::NotLeader { hint: forward.leader_id.map(NodeId) })
             }
-            Ok(Err(RaftError::APIError(error))) => {
-                Err(ProposeError::Unavailable(error.to_string()))
-            }
+            Ok(Err(RaftError::APIError(error))) => Err(ProposeError::Unavailable(error.to_string())),
             Ok(Err(RaftError::Fatal(_))) => Err(ProposeError::Stopped),
             Err(_elapsed) => Err(timeout_error()),
         }
@@ -110,10 +104,7 @@ impl Consensus {
     /// Reads the audit records with these numbers. Returns one result per number, in order.
     ///
     /// A result is `None` if there is no such record. An unreadable record fails only its own result.
-    pub async fn read_audit(
-        &self,
-        numbers: RangeInclusive<u64>,
-    ) -> Vec<io::Result<Option<Arc<AuditRecord>>>> {
+    pub async fn read_audit(&self, numbers: RangeInclusive<u64>) -> Vec<io::Result<Option<Arc<AuditRecord>>>> {
         let (store, to_read) = (self.store.clone(), numbers.clone());
         let read = move || to_read.map(|seq| read_record(&*store, seq)).collect();
         let results = offload(read).await;
@@ -132,9 +123,6 @@ fn read_record(store: &dyn RowStore, seq: u64) -> io::Result<Option<Arc<AuditRec
     match store.read(&RowKey::Audit(seq))? {
         None => Ok(None),
         Some(Row::Audit(record)) => Ok(Some(record)),
-        Some(_) => Err(io::Error::new(
-            io::ErrorKind::InvalidData,
-            "the row does not contain an audit record",
-        )),
+        Some(_) => Err(io::Error::new(io::ErrorKind::InvalidData, "the row does not contain an audit record")),
     }
 }

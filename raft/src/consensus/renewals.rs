@@ -51,11 +51,7 @@ struct PendingRenewal {
 
 impl Renewals {
     pub(super) fn new(node: NodeId, ttl: Duration) -> Self {
-        Self {
-            node,
-            ttl_ms: u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX),
-            pending: Mutex::default(),
-        }
+        Self { node, ttl_ms: u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX), pending: Mutex::default() }
     }
 
     /// Queues a renewal, and waits until a tick has renewed the lease. Returns `false` if the epoch is over.
@@ -82,8 +78,7 @@ impl Renewals {
             let epoch = newest_epochs.entry(renewal.node).or_insert(renewal.epoch);
             *epoch = renewal.epoch.max(*epoch);
         }
-        let is_newest =
-            |renewal: &PendingRenewal| newest_epochs.get(&renewal.node) == Some(&renewal.epoch);
+        let is_newest = |renewal: &PendingRenewal| newest_epochs.get(&renewal.node) == Some(&renewal.epoch);
         let (newest, older): (Vec<_>, Vec<_>) = pending.into_iter().partition(is_newest);
         for renewal in older {
             drop(renewal.reply.send(Ok(false)));
@@ -133,9 +128,7 @@ impl Consensus {
             let status = self.status();
             if status.leader != Some(status.node) {
                 started_term = None;
-                self.renewals.fail_all(&ProposeError::NotLeader {
-                    hint: status.leader,
-                });
+                self.renewals.fail_all(&ProposeError::NotLeader { hint: status.leader });
                 continue;
             }
             if started_term != Some(status.term) {
@@ -162,21 +155,13 @@ impl Consensus {
         if !self.uses_leases() {
             let fleet = &self.view.load().fleet;
             for renewal in pending {
-                let live = fleet
-                    .node(renewal.node)
-                    .is_some_and(|node| node.live && node.epoch == renewal.epoch);
+                let live = fleet.node(renewal.node).is_some_and(|node| node.live && node.epoch == renewal.epoch);
                 drop(renewal.reply.send(Ok(live)));
             }
             return;
         }
-        let renewals = pending
-            .iter()
-            .map(|renewal| (renewal.node, renewal.epoch))
-            .collect();
-        let proposal = Proposal::Tick(Tick {
-            ttl_ms: self.renewals.ttl_ms,
-            renewals,
-        });
+        let renewals = pending.iter().map(|renewal| (renewal.node, renewal.epoch)).collect();
+        let proposal = Proposal::Tick(Tick { ttl_ms: self.renewals.ttl_ms, renewals });
         let outcome = self.propose_as_leader(proposal).await;
         for renewal in pending {
             let result = match &outcome {
@@ -189,15 +174,9 @@ impl Consensus {
     }
 
     /// Makes a proposal with this node as its actor. This node must be the leader.
-    pub(super) async fn propose_as_leader(
-        &self,
-        proposal: Proposal,
-    ) -> Result<Outcome, ProposeError> {
-        let origin = Origin {
-            actor: format!("node:{}", self.renewals.node.0).into(),
-            request_id: "".into(),
-            idempotency: None,
-        };
+    pub(super) async fn propose_as_leader(&self, proposal: Proposal) -> Result<Outcome, ProposeError> {
+        let origin =
+            Origin { actor: format!("node:{}", self.renewals.node.0).into(), request_id: "".into(), idempotency: None };
         let committed = self.propose_locally(origin, proposal).await?;
         Ok(committed.outcome)
     }

@@ -31,11 +31,7 @@ pub(super) struct IncomingSnapshot {
 
 impl IncomingSnapshot {
     /// Adds the next part. Returns all rows once the last part has arrived.
-    fn add_part(
-        &mut self,
-        from: NodeId,
-        mut part: SnapshotPart,
-    ) -> Result<Option<Vec<(RowKey, Row)>>, Arc<str>> {
+    fn add_part(&mut self, from: NodeId, mut part: SnapshotPart) -> Result<Option<Vec<(RowKey, Row)>>, Arc<str>> {
         let rows = std::mem::take(&mut part.rows);
         if part.number == 0 {
             *self = Self::default();
@@ -49,15 +45,10 @@ impl IncomingSnapshot {
             });
             if !is_next_part {
                 *self = Self::default();
-                return Err(
-                    "a part of the snapshot is missing; send it again from the start".into(),
-                );
+                return Err("a part of the snapshot is missing; send it again from the start".into());
             }
         }
-        self.bytes = rows
-            .iter()
-            .map(|(_, row)| row_bytes(row))
-            .fold(self.bytes, usize::saturating_add);
+        self.bytes = rows.iter().map(|(_, row)| row_bytes(row)).fold(self.bytes, usize::saturating_add);
         if self.bytes > SNAPSHOT_BYTES_MAX {
             *self = Self::default();
             return Err("the snapshot exceeds the size limit".into());
@@ -87,25 +78,18 @@ impl Consensus {
                 }
                 let response = self.raft.append_entries(append).await;
                 if response.is_ok() {
-                    self.contact_ms
-                        .store(self.clock.boot_ms(), Ordering::Relaxed);
+                    self.contact_ms.store(self.clock.boot_ms(), Ordering::Relaxed);
                 }
                 or_refused(response.map(Response::Append))
             }
             Request::Vote(vote) => or_refused(self.raft.vote(vote).await.map(Response::Vote)),
-            Request::PreVote(vote) => {
-                or_refused(self.raft.pre_vote(vote).await.map(Response::Vote))
-            }
+            Request::PreVote(vote) => or_refused(self.raft.pre_vote(vote).await.map(Response::Vote)),
             Request::Snapshot(part) => self.receive_snapshot_part(from, part).await,
-            Request::TransferLeader(request) => {
-                match self.raft.handle_transfer_leader(request).await {
-                    Ok(response) => Response::TransferLeader(response),
-                    Err(fatal) => Response::Refused(fatal.to_string().into()),
-                }
-            }
-            Request::Propose { origin, proposal } => {
-                Response::Proposed(self.propose_locally(origin, *proposal).await)
-            }
+            Request::TransferLeader(request) => match self.raft.handle_transfer_leader(request).await {
+                Ok(response) => Response::TransferLeader(response),
+                Err(fatal) => Response::Refused(fatal.to_string().into()),
+            },
+            Request::Propose { origin, proposal } => Response::Proposed(self.propose_locally(origin, *proposal).await),
             Request::Renew { epoch } => Response::Renewed(self.renewals.add(from, epoch).await),
             Request::ReadIndex => Response::ReadIndex(self.read_index().await),
             Request::Member(step) => Response::Member(self.change_membership_as_leader(step).await),
@@ -130,8 +114,7 @@ impl Consensus {
             Ok(None) => return Response::SnapshotPart,
             Err(reason) => return Response::Refused(reason),
         };
-        self.contact_ms
-            .store(self.clock.boot_ms(), Ordering::Relaxed);
+        self.contact_ms.store(self.clock.boot_ms(), Ordering::Relaxed);
         let snapshot = SnapshotData::from_rows(rows);
         let snapshot = SnapshotOf::<TypeConfig, SnapshotData> { meta, snapshot };
         match self.raft.install_full_snapshot(vote, snapshot).await {

@@ -18,10 +18,7 @@ pub struct SnapshotData {
 #[derive(Clone, Debug)]
 enum SnapshotSource {
     /// Taken on this node: the fleet, and the store for rows that are only on disk.
-    Own {
-        fleet: Box<Fleet>,
-        store: Arc<dyn RowStore>,
-    },
+    Own { fleet: Box<Fleet>, store: Arc<dyn RowStore> },
     /// Received as rows from another node.
     Rows(Arc<Vec<(RowKey, Row)>>),
 }
@@ -29,19 +26,12 @@ enum SnapshotSource {
 impl SnapshotData {
     /// Creates a snapshot of this node's fleet. Rows that are only on disk are read from `store` on demand.
     pub(super) fn from_fleet(fleet: Fleet, store: Arc<dyn RowStore>) -> Self {
-        Self {
-            source: SnapshotSource::Own {
-                fleet: Box::new(fleet),
-                store,
-            },
-        }
+        Self { source: SnapshotSource::Own { fleet: Box::new(fleet), store } }
     }
 
     /// Creates a snapshot from received rows.
     pub fn from_rows(rows: Vec<(RowKey, Row)>) -> Self {
-        Self {
-            source: SnapshotSource::Rows(Arc::new(rows)),
-        }
+        Self { source: SnapshotSource::Rows(Arc::new(rows)) }
     }
 
     /// Returns the in-memory rows in key order, followed by those that are only on disk.
@@ -53,10 +43,7 @@ impl SnapshotData {
             SnapshotSource::Rows(rows) => return Ok(rows.to_vec()),
             SnapshotSource::Own { fleet, store } => (fleet, store),
         };
-        let mut rows: Vec<_> = fleet
-            .row_keys()
-            .filter_map(|key| fleet.row(&key).map(|row| (key, row)))
-            .collect();
+        let mut rows: Vec<_> = fleet.row_keys().filter_map(|key| fleet.row(&key).map(|row| (key, row))).collect();
         let bodies: Vec<_> = rows
             .iter()
             .filter_map(|(key, row)| match (key, row) {

@@ -56,14 +56,10 @@ impl Consensus {
     }
 
     pub(super) fn status_of(&self, metrics: &RaftMetrics<TypeConfig>) -> RaftStatus {
-        let index = |id: &Option<openraft::alias::LogIdOf<TypeConfig>>| {
-            id.as_ref().map_or(0, |id| id.index)
-        };
+        let index = |id: &Option<openraft::alias::LogIdOf<TypeConfig>>| id.as_ref().map_or(0, |id| id.index);
         let since_contact_ms = self.ms_since_contact(metrics);
         let progress = metrics.replication.iter().flatten();
-        let matched = progress
-            .map(|(id, log_id)| (NodeId(*id), index(log_id)))
-            .collect();
+        let matched = progress.map(|(id, log_id)| (NodeId(*id), index(log_id))).collect();
         let membership = metrics.membership_config.membership();
         RaftStatus {
             node: NodeId(metrics.id),
@@ -92,12 +88,8 @@ impl Consensus {
         }
         // A leader whose program supports less than `MEMBERS_LEVEL` cannot decode this request.
         let view = self.view();
-        view.fleet
-            .peer(leader)
-            .filter(|peer| peer.level >= MEMBERS_LEVEL)?;
-        let response = self
-            .network
-            .call(leader, RaftRequest(Request::Progress), time_limit);
+        view.fleet.peer(leader).filter(|peer| peer.level >= MEMBERS_LEVEL)?;
+        let response = self.network.call(leader, RaftRequest(Request::Progress), time_limit);
         match tokio::time::timeout(time_limit, response).await {
             Ok(Ok(RaftResponse(Response::Progress(progress)))) => progress,
             Ok(Ok(_) | Err(_)) | Err(_) => None,
@@ -115,10 +107,7 @@ impl Consensus {
         let others = status.matched.into_iter();
         let others = others.filter(|(node, _)| *node != status.node);
         let own = (status.node, status.applied_index);
-        Progress {
-            committed_index: status.committed_index,
-            reached: others.chain([own]).collect(),
-        }
+        Progress { committed_index: status.committed_index, reached: others.chain([own]).collect() }
     }
 
     /// Milliseconds since a quorum confirmed this leader, or since the last message from the leader.

@@ -11,8 +11,7 @@ openraft::declare_raft_types!(
 );
 
 /// The runtime for openraft: tokio with seeded random numbers, so that the same code runs in the simulation.
-pub type Runtime =
-    openraft_rt::deterministic_rng::DeterministicRng<openraft_rt_tokio::TokioRuntime>;
+pub type Runtime = openraft_rt::deterministic_rng::DeterministicRng<openraft_rt_tokio::TokioRuntime>;
 
 impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

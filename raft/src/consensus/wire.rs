@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use openraft::alias::{SnapshotMetaOf, VoteOf};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use serde::{Deserialize, Serialize};
 
@@ -202,9 +202,5 @@ pub struct MemberState {
 
 /// An upper bound for the size of a row in a [`SnapshotPart`].
 pub(super) fn row_bytes(row: &Row) -> usize {
-    if let Row::BodyPart(bytes) = row {
-        bytes.len() + RECORD_BYTES_MAX
-    } else {
-        RECORD_BYTES_MAX
-    }
+    if let Row::BodyPart(bytes) = row { bytes.len() + RECORD_BYTES_MAX } else { RECORD_BYTES_MAX }
 }

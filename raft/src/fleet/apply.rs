@@ -34,21 +34,13 @@ impl Fleet {
     }
 
     /// Performs the proposal, or returns the stored outcome if its idempotency key was used before.
-    fn perform_once<'a>(
-        &mut self,
-        cx: &mut Context<'a>,
-        entry: &'a Entry,
-    ) -> Result<Outcome, Rejection> {
+    fn perform_once<'a>(&mut self, cx: &mut Context<'a>, entry: &'a Entry) -> Result<Outcome, Rejection> {
         check_origin(&entry.origin)?;
         let Some(idempotency) = &entry.origin.idempotency else {
             return entry.proposal.apply(self, cx);
         };
         if let Some(row) = self.idempotency.get(&idempotency.key) {
-            return if row.digest == idempotency.digest {
-                Ok(row.outcome.clone())
-            } else {
-                Err(Rejection::KeyReused)
-            };
+            return if row.digest == idempotency.digest { Ok(row.outcome.clone()) } else { Err(Rejection::KeyReused) };
         }
         let outcome = entry.proposal.apply(self, cx)?;
         self.store_outcome(cx, idempotency, &outcome);
@@ -56,18 +48,9 @@ impl Fleet {
     }
 
     /// Stores the outcome for an idempotency key. If there are too many keys, the oldest is removed.
-    fn store_outcome(
-        &mut self,
-        cx: &mut Context<'_>,
-        idempotency: &Idempotency,
-        outcome: &Outcome,
-    ) {
-        let row = IdempotencyRow {
-            digest: idempotency.digest,
-            outcome: outcome.clone(),
-            index: cx.index,
-            at_ms: cx.time_ms,
-        };
+    fn store_outcome(&mut self, cx: &mut Context<'_>, idempotency: &Idempotency, outcome: &Outcome) {
+        let row =
+            IdempotencyRow { digest: idempotency.digest, outcome: outcome.clone(), index: cx.index, at_ms: cx.time_ms };
         self.put_idempotency_key(cx, Arc::clone(&idempotency.key), row);
         if self.idempotency.len() > IDEMPOTENCY_MAX {
             self.drop_oldest_idempotency_key(cx);

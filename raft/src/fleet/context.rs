@@ -90,24 +90,13 @@ impl<'a> Context<'a> {
     /// Reports the change that the entry makes: the action, its target, and the target before and after.
     ///
     /// If an operator made the proposal, the last call becomes an audit record. See [`super::audit`].
-    pub(super) fn audit(
-        &mut self,
-        action: &'static str,
-        target: &(impl Display + ?Sized),
-        before: Json,
-        after: Json,
-    ) {
+    pub(super) fn audit(&mut self, action: &'static str, target: &(impl Display + ?Sized), before: Json, after: Json) {
         if self.client_address.is_none() {
             return;
         }
         let target = target.to_string();
         let end = target.floor_char_boundary(TEXT_BYTES_MAX);
-        self.change = Some(AuditedChange {
-            action,
-            target: target[..end].into(),
-            before,
-            after,
-        });
+        self.change = Some(AuditedChange { action, target: target[..end].into(), before, after });
     }
 
     /// Returns the client's address and the change, if an operator made the proposal and changed something.
@@ -135,31 +124,17 @@ impl<'a> Context<'a> {
 
     pub(super) fn finish(mut self, outcome: Outcome) -> Applied {
         let changed = self.changed_dispatches.into_iter();
-        self.effects
-            .extend(changed.map(|dispatch| Effect::DispatchChanged { dispatch }));
-        Applied {
-            outcome,
-            effects: self.effects,
-            dirty: self.dirty.into_iter().collect(),
-            puts: self.puts,
-        }
+        self.effects.extend(changed.map(|dispatch| Effect::DispatchChanged { dispatch }));
+        Applied { outcome, effects: self.effects, dirty: self.dirty.into_iter().collect(), puts: self.puts }
     }
 }
 
 /// Rejects a selector that is too large to have come from the parser.
 pub(super) fn check_selector_size(selector: &Selector) -> Result<(), Rejection> {
-    if selector.bytes() > SELECTOR_BYTES_MAX {
-        Err(Rejection::TooLarge("selector".into()))
-    } else {
-        Ok(())
-    }
+    if selector.bytes() > SELECTOR_BYTES_MAX { Err(Rejection::TooLarge("selector".into())) } else { Ok(()) }
 }
 
 /// Rejects a text that is longer than `max` bytes.
 pub(super) fn check_length(text: &str, max: usize, subject: &str) -> Result<(), Rejection> {
-    if text.len() > max {
-        Err(Rejection::TooLarge(subject.into()))
-    } else {
-        Ok(())
-    }
+    if text.len() > max { Err(Rejection::TooLarge(subject.into())) } else { Ok(()) }
 }

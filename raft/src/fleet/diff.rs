@@ -12,19 +12,14 @@ use super::Fleet;
 use crate::ids::{DispatchId, InstanceUid, RolloutId};
 
 /// Returns the sorted keys whose values were added, removed or replaced, even by an equal value.
-pub fn changed_keys<K: Ord + Clone, V, const N: usize>(
-    old: &Map<K, Arc<V>, N>,
-    new: &Map<K, Arc<V>, N>,
-) -> Vec<K> {
+pub fn changed_keys<K: Ord + Clone, V, const N: usize>(old: &Map<K, Arc<V>, N>, new: &Map<K, Arc<V>, N>) -> Vec<K> {
     let mut old = Vec::from_iter(old.root().map(Unvisited::Tree));
     let mut new = Vec::from_iter(new.root().map(Unvisited::Tree));
     let mut keys = Vec::new();
     loop {
         let (order, changed_key) = match (old.last(), new.last()) {
             (None, None) => return keys,
-            (Some(Unvisited::Tree(a)), Some(Unvisited::Tree(b)))
-                if a.identity() == b.identity() =>
-            {
+            (Some(Unvisited::Tree(a)), Some(Unvisited::Tree(b))) if a.identity() == b.identity() => {
                 (Ordering::Equal, None)
             }
             (Some(Unvisited::Tree(_)), _) | (_, Some(Unvisited::Tree(_))) => {

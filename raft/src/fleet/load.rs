@@ -66,17 +66,14 @@ impl Fleet {
                 self.meta = meta;
                 false
             }
-            (RowKey::Node(id), Row::Node(node)) if *id == node.id => {
-                self.nodes.insert_cow(*id, node).is_some()
-            }
+            (RowKey::Node(id), Row::Node(node)) if *id == node.id => self.nodes.insert_cow(*id, node).is_some(),
             (RowKey::Agent(uid), Row::Agent(agent)) if *uid == agent.uid => {
                 self.derived.index_agent(None, Some(&agent));
                 self.agents.insert_cow(*uid, agent).is_some()
             }
-            (RowKey::Configuration(name), Row::Configuration(value)) if *name == value.name => self
-                .configurations
-                .insert_cow(Arc::clone(name), value)
-                .is_some(),
+            (RowKey::Configuration(name), Row::Configuration(value)) if *name == value.name => {
+                self.configurations.insert_cow(Arc::clone(name), value).is_some()
+            }
             (RowKey::BodyMeta(hash), Row::BodyMeta(meta)) => {
                 self.derived.index_body(*hash, &meta);
                 self.bodies.insert_cow(*hash, meta).is_some()
@@ -109,61 +106,42 @@ impl Fleet {
                 self.tokens.insert_cow(Arc::clone(id), token).is_some()
             }
             (RowKey::Idempotency(name), Row::Idempotency(row)) => {
-                self.derived
-                    .idempotency_order
-                    .insert_cow((row.index, Arc::clone(name)));
+                self.derived.idempotency_order.insert_cow((row.index, Arc::clone(name)));
                 self.idempotency.insert_cow(Arc::clone(name), row).is_some()
             }
             (RowKey::Rollout(name), Row::Rollout(rollout)) if *name == rollout.group => {
                 self.derived.index_candidate(&rollout);
-                self.rollouts
-                    .insert_cow(Arc::clone(name), rollout)
-                    .is_some()
+                self.rollouts.insert_cow(Arc::clone(name), rollout).is_some()
             }
-            (RowKey::RolloutRules, Row::RolloutRules(rules)) => {
-                self.rollout_rules.replace(rules).is_some()
-            }
+            (RowKey::RolloutRules, Row::RolloutRules(rules)) => self.rollout_rules.replace(rules).is_some(),
             (_, row) => self.load_other_row(&key, row)?,
         };
-        if is_duplicate {
-            Err(LoadError::DuplicateKey(key))
-        } else {
-            Ok(())
-        }
+        if is_duplicate { Err(LoadError::DuplicateKey(key)) } else { Ok(()) }
     }
 
     /// Loads rows of tokens, enrollments, rollout records and the cluster. Returns whether the row was a duplicate.
     fn load_other_row(&mut self, key: &RowKey, row: Row) -> Result<bool, LoadError> {
         Ok(match (key, row) {
             (RowKey::EnrollmentToken(id), Row::EnrollmentToken(token)) if *id == token.id => {
-                self.derived
-                    .enrollment_hashes
-                    .insert_cow((token.hash, Arc::clone(id)));
-                self.enrollment_tokens
-                    .insert_cow(Arc::clone(id), token)
-                    .is_some()
+                self.derived.enrollment_hashes.insert_cow((token.hash, Arc::clone(id)));
+                self.enrollment_tokens.insert_cow(Arc::clone(id), token).is_some()
             }
             (RowKey::Enrollment(uid), Row::Enrollment(enrollment)) if *uid == enrollment.agent => {
                 self.index_enrollment(&enrollment);
                 self.enrollments.insert_cow(*uid, enrollment).is_some()
             }
-            (RowKey::BrowserSessions(id), Row::BrowserSessions(row)) => self
-                .browser_sessions
-                .insert_cow(Arc::clone(id), row)
-                .is_some(),
+            (RowKey::BrowserSessions(id), Row::BrowserSessions(row)) => {
+                self.browser_sessions.insert_cow(Arc::clone(id), row).is_some()
+            }
             (RowKey::LastBackup, Row::LastBackup(row)) => self.last_backup.replace(row).is_some(),
             (RowKey::TokenNote(id), Row::TokenNote(note)) if *id == note.token => {
                 self.token_notes.insert_cow(Arc::clone(id), note).is_some()
             }
-            (RowKey::Regions, Row::Regions(row)) => {
-                std::mem::replace(&mut self.regions, row) != Arc::default()
-            }
+            (RowKey::Regions, Row::Regions(row)) => std::mem::replace(&mut self.regions, row) != Arc::default(),
             (RowKey::Variables(name), Row::Variables(row)) => {
                 self.variables.insert_cow(Arc::clone(name), row).is_some()
             }
-            (RowKey::Silence(uid), Row::Silence(row)) => {
-                self.silences.insert_cow(*uid, row).is_some()
-            }
+            (RowKey::Silence(uid), Row::Silence(row)) => self.silences.insert_cow(*uid, row).is_some(),
             (RowKey::RolloutRecord(id), Row::RolloutRecord(record)) if *id == record.id => {
                 self.derived.index_rollout_record(&record);
                 self.rollout_records.insert_cow(*id, record).is_some()
@@ -214,9 +192,7 @@ impl Fleet {
         for configuration in self.configurations(None) {
             let versions = &configuration.versions;
             if !versions.is_sorted_by(|a, b| a.number < b.number)
-                || versions
-                    .last()
-                    .is_some_and(|last| last.number > configuration.newest)
+                || versions.last().is_some_and(|last| last.number > configuration.newest)
             {
                 let key = RowKey::Configuration(Arc::clone(&configuration.name));
                 return Err(contradiction(key, "its versions are not in order"));
@@ -228,10 +204,7 @@ impl Fleet {
         for (hash, body) in &self.bodies {
             let version_count = references.remove(hash).unwrap_or(0);
             if version_count != body.references || version_count > 0 && !body.is_complete() {
-                return Err(contradiction(
-                    RowKey::BodyMeta(*hash),
-                    "its references differ",
-                ));
+                return Err(contradiction(RowKey::BodyMeta(*hash), "its references differ"));
             }
         }
         match references.into_keys().next() {
@@ -243,15 +216,11 @@ impl Fleet {
     fn check_groups(&self) -> Result<(), LoadError> {
         for group in self.groups(None) {
             let assignment = group.assignment.iter();
-            let versions =
-                assignment.flat_map(|assigned| assigned.settled.iter().chain(&assigned.next));
+            let versions = assignment.flat_map(|assigned| assigned.settled.iter().chain(&assigned.next));
             for version in versions {
                 if !self.can_offer(&group.name, version) {
                     let key = RowKey::Group(Arc::clone(&group.name));
-                    return Err(contradiction(
-                        key,
-                        "it assigns a version that does not exist",
-                    ));
+                    return Err(contradiction(key, "it assigns a version that does not exist"));
                 }
             }
         }
@@ -280,10 +249,7 @@ impl Fleet {
     fn check_audit(&self) -> Result<(), LoadError> {
         let head = &self.audit;
         if head.first > head.last.saturating_add(1) || head.last > 0 && head.first == 0 {
-            return Err(contradiction(
-                RowKey::AuditHead,
-                "its numbers are not in order",
-            ));
+            return Err(contradiction(RowKey::AuditHead, "its numbers are not in order"));
         }
         Ok(())
     }

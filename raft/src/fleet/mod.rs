@@ -44,9 +44,7 @@ use immutable_chunkmap::set::Set;
 pub use agents::desired::{Desired, FIRST_BATCH_THRESHOLD, placement};
 pub use agents::search::{Search, SearchStep};
 pub use backups::restore::{RESTORE_OFFSET, Restore};
-pub use cluster::initialize::{
-    FEATURE_LEVEL, MEMBERS_LEVEL, SAFETY_LEVEL, SCALE_LEVEL, first_version,
-};
+pub use cluster::initialize::{FEATURE_LEVEL, MEMBERS_LEVEL, SAFETY_LEVEL, SCALE_LEVEL, first_version};
 pub(crate) use context::Context;
 pub use diff::changed_keys;
 pub use dispatches::create_dispatch::supports_action;
@@ -60,10 +58,9 @@ use crate::effect::Effect;
 use crate::ids::{ConfigHash, DispatchId, InstanceUid, NodeId, RolloutId};
 use crate::outcome::{Outcome, Rejection};
 use crate::records::{
-    AgentRecord, AuditHead, BodyMeta, BrowserSessions, ClusterHead, Configuration, Delivery,
-    Dispatch, Downtime, Enrollment, EnrollmentToken, FleetMeta, Group, GroupVariables, JoinToken,
-    LastBackup, Lease, Liveness, LogProgress, MemberNote, Node, Peer, Regions, Rollout,
-    RolloutRecord, RolloutRules, Silence, Token, TokenNote,
+    AgentRecord, AuditHead, BodyMeta, BrowserSessions, ClusterHead, Configuration, Delivery, Dispatch, Downtime,
+    Enrollment, EnrollmentToken, FleetMeta, Group, GroupVariables, JoinToken, LastBackup, Lease, Liveness, LogProgress,
+    MemberNote, Node, Peer, Regions, Rollout, RolloutRecord, RolloutRules, Silence, Token, TokenNote,
 };
 use crate::rows::{IdempotencyRow, Row, RowKey};
 
@@ -179,10 +176,7 @@ pub struct Applied {
 
 /// Builds the rejection for a full collection.
 fn limit_reached(what: &str, max: usize) -> Rejection {
-    Rejection::LimitReached {
-        what: what.into(),
-        max: u32::try_from(max).unwrap_or(u32::MAX),
-    }
+    Rejection::LimitReached { what: what.into(), max: u32::try_from(max).unwrap_or(u32::MAX) }
 }
 
 /// Returns the first key of an index.

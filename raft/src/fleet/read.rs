@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::Fleet;
 use crate::ids::{ConfigHash, DispatchId, Epoch, InstanceUid, NodeId};
 use crate::records::{
-    AgentRecord, BodyMeta, Candidate, Configuration, Delivery, Dispatch, Downtime, FleetMeta,
-    Group, Node, Rollout, RolloutRules, Session, Token, VersionRef,
+    AgentRecord, BodyMeta, Candidate, Configuration, Delivery, Dispatch, Downtime, FleetMeta, Group, Node, Rollout,
+    RolloutRules, Session, Token, VersionRef,
 };
 use crate::rows::{Row, RowKey};
 
@@ -37,8 +37,7 @@ impl Fleet {
 
     /// Iterates over the agents that have a description, sorted by uid and starting after the uid `after`.
     pub fn agents(&self, after: Option<InstanceUid>) -> impl Iterator<Item = &Arc<AgentRecord>> {
-        self.agent_records(after)
-            .filter(|agent| agent.is_described())
+        self.agent_records(after).filter(|agent| agent.is_described())
     }
 
     /// The number of agents with a description.
@@ -53,14 +52,9 @@ impl Fleet {
 
     /// Iterates over the records of all agents, with or without a description, sorted by uid and starting after the
     /// uid `after`.
-    pub fn agent_records(
-        &self,
-        after: Option<InstanceUid>,
-    ) -> impl Iterator<Item = &Arc<AgentRecord>> {
+    pub fn agent_records(&self, after: Option<InstanceUid>) -> impl Iterator<Item = &Arc<AgentRecord>> {
         let from = after.map_or(Unbounded, Excluded);
-        self.agents
-            .range::<InstanceUid, _>((from, Unbounded))
-            .map(|(_, agent)| agent)
+        self.agents.range::<InstanceUid, _>((from, Unbounded)).map(|(_, agent)| agent)
     }
 
     /// The number of agent records, with or without a description. The setting `agents.max` limits this number.
@@ -82,9 +76,7 @@ impl Fleet {
     /// Iterates over the configurations, sorted by name and starting after the name `after`.
     pub fn configurations(&self, after: Option<&str>) -> impl Iterator<Item = &Arc<Configuration>> {
         let from = after.map_or(Unbounded, |name| Excluded(Arc::<str>::from(name)));
-        self.configurations
-            .range::<Arc<str>, _>((from, Unbounded))
-            .map(|(_, value)| value)
+        self.configurations.range::<Arc<str>, _>((from, Unbounded)).map(|(_, value)| value)
     }
 
     /// Returns the metadata of a body.
@@ -100,9 +92,7 @@ impl Fleet {
     /// Iterates over the groups, sorted by name and starting after the name `after`.
     pub fn groups(&self, after: Option<&str>) -> impl Iterator<Item = &Arc<Group>> {
         let from = after.map_or(Unbounded, |name| Excluded(Arc::<str>::from(name)));
-        self.groups
-            .range::<Arc<str>, _>((from, Unbounded))
-            .map(|(_, value)| value)
+        self.groups.range::<Arc<str>, _>((from, Unbounded)).map(|(_, value)| value)
     }
 
     /// Returns the rollout state of a group; `None` before its first assignment.
@@ -116,40 +106,27 @@ impl Fleet {
     }
 
     /// Iterates over the groups with a running rollout, sorted by the hash of the version and then by name.
-    pub fn running_rollouts(
-        &self,
-    ) -> impl Iterator<Item = (&Arc<Group>, &Arc<Rollout>, &Candidate)> {
-        (&self.derived.candidates)
-            .into_iter()
-            .filter_map(|(_, name)| {
-                let rollout = self.rollouts.get(name)?;
-                let candidate = rollout.candidate.as_ref()?;
-                let group = self.groups.get(name)?;
-                candidate
-                    .settled_at_ms
-                    .is_none()
-                    .then_some((group, rollout, candidate))
-            })
+    pub fn running_rollouts(&self) -> impl Iterator<Item = (&Arc<Group>, &Arc<Rollout>, &Candidate)> {
+        (&self.derived.candidates).into_iter().filter_map(|(_, name)| {
+            let rollout = self.rollouts.get(name)?;
+            let candidate = rollout.candidate.as_ref()?;
+            let group = self.groups.get(name)?;
+            candidate.settled_at_ms.is_none().then_some((group, rollout, candidate))
+        })
     }
 
     /// Iterates over the groups with a candidate, which is a version whose failures are being counted.
     ///
     /// A version is a candidate during its rollout, and for `confirm_timeout_ms` after it has settled.
-    pub fn candidates(
-        &self,
-        time_ms: u64,
-    ) -> impl Iterator<Item = (&Arc<Group>, &Arc<Rollout>, &Candidate)> {
+    pub fn candidates(&self, time_ms: u64) -> impl Iterator<Item = (&Arc<Group>, &Arc<Rollout>, &Candidate)> {
         let timeout_ms = self.rollout_rules().confirm_timeout_ms;
-        (&self.derived.candidates)
-            .into_iter()
-            .filter_map(move |(_, name)| {
-                let rollout = self.rollouts.get(name)?;
-                let candidate = rollout.candidate.as_ref()?;
-                let group = self.groups.get(name)?;
-                let settled_ms = candidate.settled_at_ms.unwrap_or(time_ms);
-                (time_ms <= settled_ms.saturating_add(timeout_ms))
-                    .then_some((group, rollout, candidate))
-            })
+        (&self.derived.candidates).into_iter().filter_map(move |(_, name)| {
+            let rollout = self.rollouts.get(name)?;
+            let candidate = rollout.candidate.as_ref()?;
+            let group = self.groups.get(name)?;
+            let settled_ms = candidate.settled_at_ms.unwrap_or(time_ms);
+            (time_ms <= settled_ms.saturating_add(timeout_ms)).then_some((group, rollout, candidate))
+        })
     }
 
     /// Returns `true` if the next version of the group is in quarantine.
@@ -168,8 +145,7 @@ impl Fleet {
     pub fn target_version<'a>(&self, group: &'a Group) -> Option<&'a VersionRef> {
         let assignment = group.assignment.as_ref()?;
         let next = assignment.next.as_ref();
-        next.filter(|_| !self.is_next_quarantined(group))
-            .or(assignment.settled.as_ref())
+        next.filter(|_| !self.is_next_quarantined(group)).or(assignment.settled.as_ref())
     }
 
     /// The settings for rollouts.
@@ -185,10 +161,7 @@ impl Fleet {
     /// Iterates over the dispatches, newest first. If `before` is set, only lower ids are included.
     pub fn dispatches(&self, before: Option<DispatchId>) -> impl Iterator<Item = &Arc<Dispatch>> {
         let to = before.map_or(Unbounded, Excluded);
-        self.dispatches
-            .range::<DispatchId, _>((Unbounded, to))
-            .rev()
-            .map(|(_, value)| value)
+        self.dispatches.range::<DispatchId, _>((Unbounded, to)).rev().map(|(_, value)| value)
     }
 
     /// Returns a delivery.
@@ -197,36 +170,23 @@ impl Fleet {
     }
 
     /// Iterates over the deliveries of a dispatch, sorted by uid and starting after the uid `after`.
-    pub fn deliveries(
-        &self,
-        id: DispatchId,
-        after: Option<InstanceUid>,
-    ) -> impl Iterator<Item = &Arc<Delivery>> {
-        let from = after.map_or(std::ops::Bound::Included((id, MIN_UID)), |uid| {
-            Excluded((id, uid))
-        });
+    pub fn deliveries(&self, id: DispatchId, after: Option<InstanceUid>) -> impl Iterator<Item = &Arc<Delivery>> {
+        let from = after.map_or(std::ops::Bound::Included((id, MIN_UID)), |uid| Excluded((id, uid)));
         let to = std::ops::Bound::Included((id, MAX_UID));
-        self.deliveries
-            .range::<(DispatchId, InstanceUid), _>((from, to))
-            .map(|(_, value)| value)
+        self.deliveries.range::<(DispatchId, InstanceUid), _>((from, to)).map(|(_, value)| value)
     }
 
     /// Iterates over the dispatches with a held or queued delivery for this agent, oldest first.
     pub fn queued_dispatches(&self, agent: InstanceUid) -> impl Iterator<Item = DispatchId> {
         let range = (agent, DispatchId(0))..=(agent, DispatchId(u64::MAX));
-        self.derived
-            .queued
-            .range::<(InstanceUid, DispatchId), _>(range)
-            .map(|(_, id)| *id)
+        self.derived.queued.range::<(InstanceUid, DispatchId), _>(range).map(|(_, id)| *id)
     }
 
     /// Iterates over the agents with a held or queued delivery of this dispatch, sorted by uid.
     pub fn queued_agents(&self, id: DispatchId) -> impl Iterator<Item = InstanceUid> {
         let range = (id, MIN_UID)..=(id, MAX_UID);
         let queued = &self.derived.queued_by_dispatch;
-        queued
-            .range::<(DispatchId, InstanceUid), _>(range)
-            .map(|(_, uid)| *uid)
+        queued.range::<(DispatchId, InstanceUid), _>(range).map(|(_, uid)| *uid)
     }
 
     /// All sent deliveries, oldest dispatch first.
@@ -241,19 +201,13 @@ impl Fleet {
 
     /// The earliest deadline of a queued delivery, in deadline time.
     pub fn next_expiry_ms(&self) -> Option<u64> {
-        (&self.derived.expiry)
-            .into_iter()
-            .next()
-            .map(|(deadline, _)| *deadline)
+        (&self.derived.expiry).into_iter().next().map(|(deadline, _)| *deadline)
     }
 
     /// Returns the API token whose secret has this SHA-256.
     pub fn token(&self, hash: &[u8; 32]) -> Option<&Arc<Token>> {
         let from = std::ops::Bound::Included((*hash, Arc::<str>::from("")));
-        let mut found = self
-            .derived
-            .token_hashes
-            .range::<([u8; 32], Arc<str>), _>((from, Unbounded));
+        let mut found = self.derived.token_hashes.range::<([u8; 32], Arc<str>), _>((from, Unbounded));
         let (_, id) = found.next().filter(|(found, _)| found == hash)?;
         self.tokens.get(id)
     }
@@ -266,17 +220,13 @@ impl Fleet {
     /// Iterates over the API tokens, sorted by id and starting after the id `after`.
     pub fn tokens_after(&self, after: Option<&str>) -> impl Iterator<Item = &Arc<Token>> {
         let from = after.map_or(Unbounded, |id| Excluded(Arc::<str>::from(id)));
-        self.tokens
-            .range::<Arc<str>, _>((from, Unbounded))
-            .map(|(_, token)| token)
+        self.tokens.range::<Arc<str>, _>((from, Unbounded)).map(|(_, token)| token)
     }
 
     /// Returns `true` if the node is live and has not registered again since `epoch`. Sessions and leases from that
     /// epoch are valid only as long as this returns `true`.
     pub fn is_live(&self, node: NodeId, epoch: Epoch) -> bool {
-        self.nodes
-            .get(&node)
-            .is_some_and(|node| node.live && node.epoch == epoch)
+        self.nodes.get(&node).is_some_and(|node| node.live && node.epoch == epoch)
     }
 
     /// Returns `true` if a live node owns the agent.
@@ -287,9 +237,7 @@ impl Fleet {
     /// Returns the agent's session if the owning node is live and has not registered again since it claimed the
     /// session.
     pub fn valid_session(&self, agent: &AgentRecord) -> Option<Session> {
-        agent
-            .session
-            .filter(|session| self.is_live(session.node, session.epoch))
+        agent.session.filter(|session| self.is_live(session.node, session.epoch))
     }
 
     /// Returns the row with this key; `None` if it does not exist or is only on disk.
@@ -298,42 +246,26 @@ impl Fleet {
             RowKey::Meta => Some(Row::Meta(Arc::clone(&self.meta))),
             RowKey::Node(id) => self.nodes.get(id).cloned().map(Row::Node),
             RowKey::Agent(uid) => self.agents.get(uid).cloned().map(Row::Agent),
-            RowKey::Configuration(name) => self
-                .configurations
-                .get(name)
-                .cloned()
-                .map(Row::Configuration),
+            RowKey::Configuration(name) => self.configurations.get(name).cloned().map(Row::Configuration),
             RowKey::BodyMeta(hash) => self.bodies.get(hash).cloned().map(Row::BodyMeta),
             RowKey::BodyPart(..) | RowKey::Audit(_) => None,
             RowKey::Downtime => {
                 let is_recorded = *self.downtime != Downtime::default();
                 is_recorded.then(|| Row::Downtime(Arc::clone(&self.downtime)))
             }
-            RowKey::AuditHead => {
-                (self.audit.last > 0).then(|| Row::AuditHead(Arc::clone(&self.audit)))
-            }
+            RowKey::AuditHead => (self.audit.last > 0).then(|| Row::AuditHead(Arc::clone(&self.audit))),
             RowKey::Group(name) => self.groups.get(name).cloned().map(Row::Group),
             RowKey::Dispatch(id) => self.dispatches.get(id).cloned().map(Row::Dispatch),
-            RowKey::Delivery(id, uid) => self
-                .deliveries
-                .get(&(*id, *uid))
-                .cloned()
-                .map(Row::Delivery),
+            RowKey::Delivery(id, uid) => self.deliveries.get(&(*id, *uid)).cloned().map(Row::Delivery),
             RowKey::Token(id) => self.tokens.get(id).cloned().map(Row::Token),
             RowKey::Idempotency(key) => self.idempotency.get(key).cloned().map(Row::Idempotency),
             RowKey::Rollout(name) => self.rollouts.get(name).cloned().map(Row::Rollout),
             RowKey::LastBackup => self.last_backup.map(Row::LastBackup),
             RowKey::RolloutRules => self.rollout_rules.map(Row::RolloutRules),
-            RowKey::EnrollmentToken(id) => self
-                .enrollment_tokens
-                .get(id)
-                .cloned()
-                .map(Row::EnrollmentToken),
+            RowKey::EnrollmentToken(id) => self.enrollment_tokens.get(id).cloned().map(Row::EnrollmentToken),
             RowKey::Enrollment(uid) => self.enrollments.get(uid).cloned().map(Row::Enrollment),
             RowKey::TokenNote(id) => self.token_notes.get(id).cloned().map(Row::TokenNote),
-            RowKey::BrowserSessions(id) => {
-                self.browser_sessions(id).cloned().map(Row::BrowserSessions)
-            }
+            RowKey::BrowserSessions(id) => self.browser_sessions(id).cloned().map(Row::BrowserSessions),
             RowKey::Liveness(_)
             | RowKey::Lease(_)
             | RowKey::Peer(_)
@@ -344,11 +276,7 @@ impl Fleet {
             RowKey::Regions => self.regions_row().cloned().map(Row::Regions),
             RowKey::Variables(name) => self.variables.get(name).cloned().map(Row::Variables),
             RowKey::Silence(uid) => self.silences.get(uid).cloned().map(Row::Silence),
-            RowKey::RolloutRecord(id) => self
-                .rollout_records
-                .get(id)
-                .cloned()
-                .map(Row::RolloutRecord),
+            RowKey::RolloutRecord(id) => self.rollout_records.get(id).cloned().map(Row::RolloutRecord),
         }
     }
 
@@ -356,64 +284,20 @@ impl Fleet {
     pub fn row_keys(&self) -> impl Iterator<Item = RowKey> {
         std::iter::once(RowKey::Meta)
             .chain((&self.nodes).into_iter().map(|(id, _)| RowKey::Node(*id)))
-            .chain(
-                (&self.agents)
-                    .into_iter()
-                    .map(|(uid, _)| RowKey::Agent(*uid)),
-            )
-            .chain(
-                (&self.configurations)
-                    .into_iter()
-                    .map(|(name, _)| RowKey::Configuration(Arc::clone(name))),
-            )
-            .chain(
-                (&self.bodies)
-                    .into_iter()
-                    .map(|(hash, _)| RowKey::BodyMeta(*hash)),
-            )
-            .chain(
-                (&self.groups)
-                    .into_iter()
-                    .map(|(name, _)| RowKey::Group(Arc::clone(name))),
-            )
-            .chain(
-                (&self.dispatches)
-                    .into_iter()
-                    .map(|(id, _)| RowKey::Dispatch(*id)),
-            )
-            .chain(
-                (&self.deliveries)
-                    .into_iter()
-                    .map(|(key, _)| RowKey::Delivery(key.0, key.1)),
-            )
-            .chain(
-                (&self.tokens)
-                    .into_iter()
-                    .map(|(id, _)| RowKey::Token(Arc::clone(id))),
-            )
-            .chain(
-                (&self.idempotency)
-                    .into_iter()
-                    .map(|(key, _)| RowKey::Idempotency(Arc::clone(key))),
-            )
+            .chain((&self.agents).into_iter().map(|(uid, _)| RowKey::Agent(*uid)))
+            .chain((&self.configurations).into_iter().map(|(name, _)| RowKey::Configuration(Arc::clone(name))))
+            .chain((&self.bodies).into_iter().map(|(hash, _)| RowKey::BodyMeta(*hash)))
+            .chain((&self.groups).into_iter().map(|(name, _)| RowKey::Group(Arc::clone(name))))
+            .chain((&self.dispatches).into_iter().map(|(id, _)| RowKey::Dispatch(*id)))
+            .chain((&self.deliveries).into_iter().map(|(key, _)| RowKey::Delivery(key.0, key.1)))
+            .chain((&self.tokens).into_iter().map(|(id, _)| RowKey::Token(Arc::clone(id))))
+            .chain((&self.idempotency).into_iter().map(|(key, _)| RowKey::Idempotency(Arc::clone(key))))
             .chain((self.audit.last > 0).then_some(RowKey::AuditHead))
             .chain((*self.downtime != Downtime::default()).then_some(RowKey::Downtime))
             .chain(self.rollout_keys())
-            .chain(
-                (&self.enrollment_tokens)
-                    .into_iter()
-                    .map(|(id, _)| RowKey::EnrollmentToken(Arc::clone(id))),
-            )
-            .chain(
-                (&self.enrollments)
-                    .into_iter()
-                    .map(|(uid, _)| RowKey::Enrollment(*uid)),
-            )
-            .chain(
-                (&self.token_notes)
-                    .into_iter()
-                    .map(|(id, _)| RowKey::TokenNote(Arc::clone(id))),
-            )
+            .chain((&self.enrollment_tokens).into_iter().map(|(id, _)| RowKey::EnrollmentToken(Arc::clone(id))))
+            .chain((&self.enrollments).into_iter().map(|(uid, _)| RowKey::Enrollment(*uid)))
+            .chain((&self.token_notes).into_iter().map(|(id, _)| RowKey::TokenNote(Arc::clone(id))))
             .chain(self.cluster_keys())
             .chain(self.rollout_record_keys())
             .chain(self.browser_session_keys())

@@ -5,9 +5,7 @@
 //! string is longer than 250 bytes. An option or enum tag counts as 1 byte, a hash as 33 bytes, and a uid as 17 bytes.
 
 use crate::proposal::{Entry, Origin, Rendered, SessionOp};
-use crate::records::{
-    AgentRecord, AgentUpdate, Description, Health, PackageAggregate, Peer, Token,
-};
+use crate::records::{AgentRecord, AgentUpdate, Description, Health, PackageAggregate, Peer, Token};
 
 // Upper bounds for the encoded size of one value of each type.
 pub(super) const NUMBER: usize = 9;
@@ -21,10 +19,7 @@ const SHORT_STRING_MAX: usize = 250;
 
 /// An upper bound for the size of an encoded agent record.
 pub fn record_bytes(agent: &AgentRecord) -> usize {
-    let labels = agent
-        .server_labels
-        .iter()
-        .map(|(key, value)| text_bytes(key) + text_bytes(value));
+    let labels = agent.server_labels.iter().map(|(key, value)| text_bytes(key) + text_bytes(value));
     let config = &agent.config;
     UID + description_bytes(&agent.description)
         + NUMBER
@@ -57,9 +52,7 @@ pub fn description_bytes(description: &Description) -> usize {
         + text_bytes(&description.agent_type)
         + text_bytes(&description.agent_version)
         + NUMBER
-        + labels
-            .map(|label| label_bytes(&label.key, &label.value))
-            .sum::<usize>()
+        + labels.map(|label| label_bytes(&label.key, &label.value)).sum::<usize>()
         + 1
 }
 
@@ -90,10 +83,7 @@ pub fn entry_bytes(entry: &Entry) -> usize {
 }
 
 fn origin_bytes(origin: &Origin) -> usize {
-    let key = origin
-        .idempotency
-        .as_ref()
-        .map_or(0, |idempotency| text_bytes(&idempotency.key) + HASH);
+    let key = origin.idempotency.as_ref().map_or(0, |idempotency| text_bytes(&idempotency.key) + HASH);
     text_bytes(&origin.actor) + text_bytes(&origin.request_id) + 1 + key
 }
 
@@ -117,9 +107,7 @@ fn update_bytes(update: &AgentUpdate) -> usize {
     10 + update.description.as_deref().map_or(0, description_bytes)
         + NUMBER
         + update.health.as_ref().map_or(0, health_bytes)
-        + config.map_or(0, |report| {
-            slice_bytes(&report.hash) + 1 + text_bytes(&report.error)
-        })
+        + config.map_or(0, |report| slice_bytes(&report.hash) + 1 + text_bytes(&report.error))
         + 3 * HASH
         + update.components_hash.as_deref().map_or(0, slice_bytes)
         + update.packages.as_ref().map_or(0, packages_bytes)
@@ -143,10 +131,6 @@ pub(super) fn text_bytes(value: &str) -> usize {
 }
 
 pub(super) fn slice_bytes(value: &[u8]) -> usize {
-    let prefix = if value.len() <= SHORT_STRING_MAX {
-        1
-    } else {
-        NUMBER
-    };
+    let prefix = if value.len() <= SHORT_STRING_MAX { 1 } else { NUMBER };
     prefix + value.len()
 }

@@ -8,8 +8,8 @@ use super::{Derived, Fleet, first};
 use crate::effect::Effect;
 use crate::ids::{ConfigHash, DispatchId, InstanceUid};
 use crate::records::{
-    AgentRecord, AuditHead, BodyMeta, Configuration, Counts, Delivery, DeliveryState, Dispatch,
-    DispatchState, Downtime, FleetMeta, Group, GroupVariables, Node, Rollout, RolloutRules, Token,
+    AgentRecord, AuditHead, BodyMeta, Configuration, Counts, Delivery, DeliveryState, Dispatch, DispatchState,
+    Downtime, FleetMeta, Group, GroupVariables, Node, Rollout, RolloutRules, Token,
 };
 use crate::rows::{IdempotencyRow, RowKey};
 
@@ -30,8 +30,7 @@ impl Fleet {
             self.mark_occupied(record.uid);
         }
         let old = self.agents.get(&record.uid);
-        self.derived
-            .index_agent(old.map(|old| &**old), Some(&record));
+        self.derived.index_agent(old.map(|old| &**old), Some(&record));
         self.agents.insert_cow(record.uid, Arc::new(record));
     }
 
@@ -45,18 +44,14 @@ impl Fleet {
     pub(super) fn put_configuration(&mut self, cx: &mut Context<'_>, value: Configuration) {
         let name = Arc::clone(&value.name);
         cx.dirty(RowKey::Configuration(Arc::clone(&name)));
-        cx.effect(Effect::ConfigurationChanged {
-            name: Arc::clone(&name),
-        });
+        cx.effect(Effect::ConfigurationChanged { name: Arc::clone(&name) });
         self.configurations.insert_cow(name, Arc::new(value));
     }
 
     pub(super) fn remove_configuration(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
         if self.configurations.remove_cow(name).is_some() {
             cx.dirty(RowKey::Configuration(Arc::clone(name)));
-            cx.effect(Effect::ConfigurationChanged {
-                name: Arc::clone(name),
-            });
+            cx.effect(Effect::ConfigurationChanged { name: Arc::clone(name) });
         }
     }
 
@@ -84,9 +79,7 @@ impl Fleet {
         }
         self.derived.groups.insert(&group);
         cx.dirty(RowKey::Group(Arc::clone(&name)));
-        cx.effect(Effect::GroupChanged {
-            name: Arc::clone(&name),
-        });
+        cx.effect(Effect::GroupChanged { name: Arc::clone(&name) });
         self.groups.insert_cow(name, group);
     }
 
@@ -96,9 +89,7 @@ impl Fleet {
         };
         self.derived.groups.remove(&old);
         cx.dirty(RowKey::Group(Arc::clone(name)));
-        cx.effect(Effect::GroupChanged {
-            name: Arc::clone(name),
-        });
+        cx.effect(Effect::GroupChanged { name: Arc::clone(name) });
         self.put_variables(cx, name, GroupVariables::default());
         if let Some(rollout) = self.rollouts.remove_cow(name) {
             self.derived.unindex_candidate(&rollout);
@@ -107,12 +98,7 @@ impl Fleet {
     }
 
     /// Stores the variables of a group, or removes the stored row if `row` is empty.
-    pub(super) fn put_variables(
-        &mut self,
-        cx: &mut Context<'_>,
-        group: &Arc<str>,
-        row: GroupVariables,
-    ) {
+    pub(super) fn put_variables(&mut self, cx: &mut Context<'_>, group: &Arc<str>, row: GroupVariables) {
         let row = (row != GroupVariables::default()).then(|| Arc::new(row));
         if self.variables.get(group) == row.as_ref() {
             return;
@@ -134,9 +120,7 @@ impl Fleet {
         self.derived.index_candidate(&rollout);
         cx.dirty(RowKey::Rollout(Arc::clone(&name)));
         // Wakes the tasks that follow the rollout.
-        cx.effect(Effect::GroupChanged {
-            name: Arc::clone(&name),
-        });
+        cx.effect(Effect::GroupChanged { name: Arc::clone(&name) });
         self.rollouts.insert_cow(name, Arc::new(rollout));
     }
 
@@ -159,16 +143,9 @@ impl Fleet {
         self.tokens.insert_cow(id, Arc::new(token));
     }
 
-    pub(super) fn put_idempotency_key(
-        &mut self,
-        cx: &mut Context<'_>,
-        key: Arc<str>,
-        row: IdempotencyRow,
-    ) {
+    pub(super) fn put_idempotency_key(&mut self, cx: &mut Context<'_>, key: Arc<str>, row: IdempotencyRow) {
         cx.dirty(RowKey::Idempotency(Arc::clone(&key)));
-        self.derived
-            .idempotency_order
-            .insert_cow((row.index, Arc::clone(&key)));
+        self.derived.idempotency_order.insert_cow((row.index, Arc::clone(&key)));
         self.idempotency.insert_cow(key, Arc::new(row));
     }
 
@@ -198,12 +175,7 @@ impl Fleet {
     }
 
     /// Changes a dispatch, then marks it as done if it is active and has no queued or sent deliveries left.
-    pub(super) fn change_dispatch(
-        &mut self,
-        cx: &mut Context<'_>,
-        id: DispatchId,
-        change: impl FnOnce(&mut Dispatch),
-    ) {
+    pub(super) fn change_dispatch(&mut self, cx: &mut Context<'_>, id: DispatchId, change: impl FnOnce(&mut Dispatch)) {
         let Some(shared) = self.dispatches.get_mut_cow(&id) else {
             return;
         };
@@ -211,10 +183,7 @@ impl Fleet {
         change(dispatch);
         let unfinished = dispatch.counts.queued + dispatch.counts.sent;
         if unfinished == 0 && dispatch.state == DispatchState::Active {
-            dispatch.state = DispatchState::Done {
-                finished_ms: cx.wall_ms,
-                finished_at_ms: cx.time_ms,
-            };
+            dispatch.state = DispatchState::Done { finished_ms: cx.wall_ms, finished_at_ms: cx.time_ms };
         }
         self.derived.index_dispatch(dispatch);
         cx.dispatch_changed(id);
@@ -236,10 +205,7 @@ impl Fleet {
         self.derived.index_delivery(key, &new);
         self.deliveries.insert_cow(key, Arc::new(delivery));
         cx.dirty(RowKey::Delivery(key.0, key.1));
-        cx.effect(Effect::DeliveryChanged {
-            dispatch: key.0,
-            agent: key.1,
-        });
+        cx.effect(Effect::DeliveryChanged { dispatch: key.0, agent: key.1 });
         self.change_dispatch(cx, key.0, |dispatch| {
             if let Some(old) = old {
                 let count = dispatch.counts.counter_mut(&old);
@@ -263,58 +229,42 @@ impl Fleet {
     }
 
     /// Moves a queued delivery to another uid. The counters of its dispatch do not change.
-    pub(super) fn rename_delivery(
-        &mut self,
-        cx: &mut Context<'_>,
-        key: (DispatchId, InstanceUid),
-        to: InstanceUid,
-    ) {
+    pub(super) fn rename_delivery(&mut self, cx: &mut Context<'_>, key: (DispatchId, InstanceUid), to: InstanceUid) {
         let Some(delivery) = self.take_delivery(cx, key) else {
             return;
         };
-        let moved = Delivery {
-            agent: to,
-            ..(*delivery).clone()
-        };
+        let moved = Delivery { agent: to, ..(*delivery).clone() };
         self.derived.index_delivery((key.0, to), &moved.state);
         self.deliveries.insert_cow((key.0, to), Arc::new(moved));
         cx.dirty(RowKey::Delivery(key.0, to));
-        cx.effect(Effect::DeliveryChanged {
-            dispatch: key.0,
-            agent: to,
-        });
+        cx.effect(Effect::DeliveryChanged { dispatch: key.0, agent: to });
     }
 }
 
 impl Derived {
     pub(super) fn index_candidate(&mut self, rollout: &Rollout) {
         if let Some(candidate) = &rollout.candidate {
-            self.candidates
-                .insert_cow((candidate.hash, Arc::clone(&rollout.group)));
+            self.candidates.insert_cow((candidate.hash, Arc::clone(&rollout.group)));
         }
     }
 
     fn unindex_candidate(&mut self, rollout: &Rollout) {
         if let Some(candidate) = &rollout.candidate {
-            self.candidates
-                .remove_cow(&(candidate.hash, Arc::clone(&rollout.group)));
+            self.candidates.remove_cow(&(candidate.hash, Arc::clone(&rollout.group)));
         }
     }
 
     pub(super) fn index_token(&mut self, token: &Token) {
-        self.token_hashes
-            .insert_cow((token.hash, Arc::clone(&token.id)));
+        self.token_hashes.insert_cow((token.hash, Arc::clone(&token.id)));
         if let Some(at_ms) = token.expires_at_ms {
             self.token_expiry.insert_cow((at_ms, Arc::clone(&token.id)));
         }
     }
 
     pub(super) fn unindex_token(&mut self, token: &Token) {
-        self.token_hashes
-            .remove_cow(&(token.hash, Arc::clone(&token.id)));
+        self.token_hashes.remove_cow(&(token.hash, Arc::clone(&token.id)));
         if let Some(at_ms) = token.expires_at_ms {
-            self.token_expiry
-                .remove_cow(&(at_ms, Arc::clone(&token.id)));
+            self.token_expiry.remove_cow(&(at_ms, Arc::clone(&token.id)));
         }
     }
 
@@ -333,11 +283,7 @@ impl Derived {
         update_index(&mut self.expiry, deadline, dispatch.counts.queued > 0);
         let has_selector = dispatch.target.selector().is_some();
         let is_bulk = dispatch.target.bulk().is_some();
-        update_index(
-            &mut self.expanding,
-            dispatch.id,
-            is_expanding && has_selector,
-        );
+        update_index(&mut self.expanding, dispatch.id, is_expanding && has_selector);
         update_index(&mut self.open_bulk, dispatch.id, is_bulk && !is_done);
         update_index(&mut self.finished, dispatch.id, is_done);
     }

@@ -17,9 +17,7 @@ impl Proposal {
 
     /// The proposal that this one wraps, if any.
     pub(super) fn wrapped(&self) -> Option<&Self> {
-        if let Self::ByOperator(ByOperator { proposal, .. })
-        | Self::UnderLease(UnderLease { proposal, .. }) = self
-        {
+        if let Self::ByOperator(ByOperator { proposal, .. }) | Self::UnderLease(UnderLease { proposal, .. }) = self {
             Some(proposal)
         } else {
             None
@@ -29,35 +27,24 @@ impl Proposal {
     /// Wraps the proposal to record that an operator made it from the address `from`.
     #[must_use]
     pub fn by_operator(self, from: Arc<str>) -> Self {
-        Self::ByOperator(ByOperator {
-            from,
-            proposal: Box::new(self),
-        })
+        Self::ByOperator(ByOperator { from, proposal: Box::new(self) })
     }
 
     /// Wraps the proposal so that it is rejected if the lease is no longer held.
     #[must_use]
     pub fn under_lease(self, name: Arc<str>, fence: Fence) -> Self {
-        Self::UnderLease(UnderLease {
-            name,
-            fence,
-            proposal: Box::new(self),
-        })
+        Self::UnderLease(UnderLease { name, fence, proposal: Box::new(self) })
     }
 }
 
 /// Deserializes the inner proposal. Fails if that proposal is a wrapper too, so that malicious input cannot nest
 /// without limit.
-pub(crate) fn deserialize_inner<'de, D: Deserializer<'de>>(
-    deserializer: D,
-) -> Result<Box<Proposal>, D::Error> {
+pub(crate) fn deserialize_inner<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Box<Proposal>, D::Error> {
     thread_local! {
         static IS_IN_WRAPPER: Cell<bool> = const { Cell::new(false) };
     }
     if IS_IN_WRAPPER.replace(true) {
-        return Err(D::Error::custom(
-            "a wrapped proposal must not contain another",
-        ));
+        return Err(D::Error::custom("a wrapped proposal must not contain another"));
     }
     let inner = Box::<Proposal>::deserialize(deserializer);
     IS_IN_WRAPPER.set(false);

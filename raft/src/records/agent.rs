@@ -134,11 +134,7 @@ pub struct Label {
 impl Label {
     /// Creates a label that keeps only the key of an attribute.
     pub fn cut(key: Arc<str>) -> Self {
-        Self {
-            key,
-            value: "".into(),
-            scalar: false,
-        }
+        Self { key, value: "".into(), scalar: false }
     }
 
     /// Returns `true` if the value was cut.

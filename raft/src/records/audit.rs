@@ -63,15 +63,7 @@ impl AuditRecord {
         sha.update(self.previous);
         let numbers = [self.seq, self.index, self.at_ms, self.deadline_ms];
         let numbers = numbers.map(|number| number.to_string());
-        let texts = [
-            &self.actor,
-            &self.from,
-            &self.request_id,
-            &self.action,
-            &self.target,
-            &self.before,
-            &self.after,
-        ];
+        let texts = [&self.actor, &self.from, &self.request_id, &self.action, &self.target, &self.before, &self.after];
         let fields = numbers.iter().map(|number| &**number);
         for field in fields.chain(texts.into_iter().map(|text| &**text)) {
             sha.update((field.len() as u64).to_be_bytes());

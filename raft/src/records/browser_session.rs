@@ -82,10 +82,8 @@ impl BrowserSessions {
             BrowserChange::SignIn(session) => add_new(&mut next.sessions, session, SESSIONS_MAX)?,
             BrowserChange::CreateLink(link) => add_new(&mut next.links, link, LINKS_MAX)?,
             BrowserChange::RedeemLink { link, session } => {
-                let session = BrowserSession {
-                    hash: session,
-                    expires_at_ms: self.link(&link, now_ms)?.session_expires_at_ms,
-                };
+                let session =
+                    BrowserSession { hash: session, expires_at_ms: self.link(&link, now_ms)?.session_expires_at_ms };
                 next.links.retain(|item| item.hash != link);
                 add_new(&mut next.sessions, session, SESSIONS_MAX)?;
             }

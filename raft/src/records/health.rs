@@ -36,25 +36,15 @@ impl Serialize for Health {
             (false, false) => UNHEALTHY,
             (false, true) => UNHEALTHY_BEFORE_OFFER,
         };
-        (
-            state,
-            &self.status,
-            &self.last_error,
-            self.since_ms,
-            &self.body,
-        )
-            .serialize(serializer)
+        (state, &self.status, &self.last_error, self.since_ms, &self.body).serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for Health {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (state, status, last_error, since_ms, body): (u8, _, _, _, _) =
-            Deserialize::deserialize(deserializer)?;
+        let (state, status, last_error, since_ms, body): (u8, _, _, _, _) = Deserialize::deserialize(deserializer)?;
         if state > UNHEALTHY_BEFORE_OFFER {
-            return Err(de::Error::custom(format_args!(
-                "unknown health state {state}"
-            )));
+            return Err(de::Error::custom(format_args!("unknown health state {state}")));
         }
         Ok(Self {
             healthy: state == HEALTHY,

@@ -20,9 +20,7 @@ pub struct StringInterner {
 
 impl Default for StringInterner {
     fn default() -> Self {
-        Self {
-            slots: vec![None; SLOTS],
-        }
+        Self { slots: vec![None; SLOTS] }
     }
 }
 
@@ -89,10 +87,7 @@ impl StringInterner {
             return;
         }
         let slot = hash(text) % SLOTS as u64;
-        let Some(slot) = usize::try_from(slot)
-            .ok()
-            .and_then(|slot| self.slots.get_mut(slot))
-        else {
+        let Some(slot) = usize::try_from(slot).ok().and_then(|slot| self.slots.get_mut(slot)) else {
             return;
         };
         match slot {
@@ -104,9 +99,7 @@ impl StringInterner {
 
 /// FNV-1a, 64 bits.
 fn hash(text: &str) -> u64 {
-    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-    })
+    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
 #[cfg(test)]
@@ -119,20 +112,13 @@ mod tests {
             name: name.into(),
             agent_type: "io.opentelemetry.collector".into(),
             agent_version: "0.149.0".into(),
-            labels: vec![Label {
-                key: "host.name".into(),
-                value: name.into(),
-                scalar: true,
-            }],
+            labels: vec![Label { key: "host.name".into(), value: name.into(), scalar: true }],
             truncated: false,
         })
     }
 
     fn interned_description(interner: &mut StringInterner, name: &str) -> Arc<Description> {
-        let mut update = AgentUpdate {
-            description: Some(description(name)),
-            ..AgentUpdate::default()
-        };
+        let mut update = AgentUpdate { description: Some(description(name)), ..AgentUpdate::default() };
         interner.intern_update(&mut update);
         update.description.unwrap()
     }
@@ -157,12 +143,6 @@ mod tests {
         assert_eq!(interner.slots.len(), SLOTS);
         let long = "x".repeat(BYTES_MAX + 1);
         interned_description(&mut interner, &long);
-        assert!(
-            interner
-                .slots
-                .iter()
-                .flatten()
-                .all(|text| text.len() <= BYTES_MAX)
-        );
+        assert!(interner.slots.iter().flatten().all(|text| text.len() <= BYTES_MAX));
     }
 }

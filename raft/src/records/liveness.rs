@@ -18,10 +18,5 @@ pub struct Liveness {
 
 impl Liveness {
     /// The state of a node that no `Tick` has included yet.
-    pub const UNSEEN: Self = Self {
-        ttl_ms: 0,
-        expires_ms: 0,
-        draining: false,
-        lost_ms: None,
-    };
+    pub const UNSEEN: Self = Self { ttl_ms: 0, expires_ms: 0, draining: false, lost_ms: None };
 }

@@ -31,17 +31,15 @@ mod token;
 mod variables;
 
 pub use agent::{
-    AgentRecord, AgentUpdate, ConfigReport, ConfigState, ConfigStatus, Description, Label,
-    PackageAggregate, ReleaseReason, Released, Session, Transport,
+    AgentRecord, AgentUpdate, ConfigReport, ConfigState, ConfigStatus, Description, Label, PackageAggregate,
+    ReleaseReason, Released, Session, Transport,
 };
 pub use audit::{AuditHead, AuditRecord};
 pub use browser_session::{BrowserChange, BrowserSession, BrowserSessions, LoginLink};
 pub use bulk::{Bulk, BulkProgress, Selection, StopReason};
 pub use cluster_head::ClusterHead;
 pub use configuration::{BodyMeta, Configuration, FileMeta, Version, VersionRef};
-pub use dispatch::{
-    Action, Counts, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchState, Target,
-};
+pub use dispatch::{Action, Counts, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchState, Target};
 pub use downtime::Downtime;
 pub use enrollment::{Enrollment, EnrollmentToken, TokenNote};
 pub use group::{Assignment, Group, Pace};
@@ -57,12 +55,9 @@ pub use node::{FleetMeta, Node};
 pub use peer::Peer;
 pub use region::{Grant, Invitation, Region, Regions, Roster};
 pub use rollout::{Candidate, Quarantined, Rollout, RolloutRules};
-pub use rollout_plan::{
-    ChangeWindow, Gate, GateAction, Gates, PerGate, Stage, StageScope, StagedPlan,
-};
+pub use rollout_plan::{ChangeWindow, Gate, GateAction, Gates, PerGate, Stage, StageScope, StagedPlan};
 pub use rollout_record::{
-    OpenedStage, RolloutCounts, RolloutFailure, RolloutPlan, RolloutRecord, RolloutState,
-    StageState,
+    OpenedStage, RolloutCounts, RolloutFailure, RolloutPlan, RolloutRecord, RolloutState, StageState,
 };
 pub use silence::Silence;
 pub use token::{Role, Token};

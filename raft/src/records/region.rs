@@ -46,8 +46,7 @@ impl Roster {
 
     /// Returns `true` if the roster has at least one key, stays within the limits, and has only printable addresses.
     pub fn is_valid(&self) -> bool {
-        let is_address =
-            |text: &Arc<str>| text.len() <= 255 && text.bytes().all(|byte| byte.is_ascii_graphic());
+        let is_address = |text: &Arc<str>| text.len() <= 255 && text.bytes().all(|byte| byte.is_ascii_graphic());
         (1..=Self::KEYS_MAX).contains(&self.keys.len())
             && self.addresses.len() <= Self::ADDRESSES_MAX
             && self.addresses.iter().all(is_address)
@@ -120,8 +119,6 @@ impl Invitation {
 
     /// Returns `true` if the key belongs to a node of the invited cluster.
     pub fn has_node(&self, key: &[u8; 32]) -> bool {
-        self.roster
-            .as_ref()
-            .is_some_and(|roster| roster.keys.contains(key))
+        self.roster.as_ref().is_some_and(|roster| roster.keys.contains(key))
     }
 }

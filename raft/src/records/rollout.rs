@@ -45,15 +45,7 @@ pub struct Candidate {
 impl Candidate {
     /// Creates the initial state, before the first batch.
     pub fn new(hash: ConfigHash) -> Self {
-        Self {
-            hash,
-            base: 0,
-            size: 0,
-            opened_at_ms: 0,
-            opened_ms: 0,
-            settled_at_ms: None,
-            failed: Vec::new(),
-        }
+        Self { hash, base: 0, size: 0, opened_at_ms: 0, opened_ms: 0, settled_at_ms: None, failed: Vec::new() }
     }
 
     /// Opens the next batch. `base` is the threshold of the previous batch, and `now_ms` holds the current fleet time
@@ -100,9 +92,6 @@ pub struct RolloutRules {
 
 impl Default for RolloutRules {
     fn default() -> Self {
-        Self {
-            quarantine_failures: 3,
-            confirm_timeout_ms: 60_000,
-        }
+        Self { quarantine_failures: 3, confirm_timeout_ms: 60_000 }
     }
 }

@@ -6,9 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::fleet::limits::{
-    PLAN_NAME_BYTES_MAX, PLAN_SELECTORS_BYTES_MAX, SOAK_SECONDS_MAX, STAGES_MAX,
-};
+use crate::fleet::limits::{PLAN_NAME_BYTES_MAX, PLAN_SELECTORS_BYTES_MAX, SOAK_SECONDS_MAX, STAGES_MAX};
 use crate::outcome::Rejection;
 use crate::selector::Selector;
 
@@ -125,14 +123,7 @@ pub struct Gates {
 
 impl Default for Gates {
     fn default() -> Self {
-        Self {
-            percent: PerGate {
-                failed: 5,
-                unhealthy: 5,
-                disconnected: 20,
-            },
-            min_agents: 3,
-        }
+        Self { percent: PerGate { failed: 5, unhealthy: 5, disconnected: 20 }, min_agents: 3 }
     }
 }
 
@@ -169,9 +160,11 @@ impl StagedPlan {
         let mut min_percent = 1;
         for (index, stage) in self.stages.iter().enumerate() {
             let pointer = |field| format!("/stages/{index}/{field}");
-            if stage.name.as_ref().is_some_and(|name| {
-                name.len() > PLAN_NAME_BYTES_MAX || name.contains(char::is_control)
-            }) {
+            if stage
+                .name
+                .as_ref()
+                .is_some_and(|name| name.len() > PLAN_NAME_BYTES_MAX || name.contains(char::is_control))
+            {
                 return invalid(
                     &pointer("name"),
                     &format!("a name has at most {PLAN_NAME_BYTES_MAX} bytes of printable text"),
@@ -187,9 +180,7 @@ impl StagedPlan {
             if !(min_percent..=100).contains(&percent) {
                 return invalid(
                     &pointer("percent"),
-                    &format!(
-                        "percent must be from {min_percent} to 100: it includes earlier stages"
-                    ),
+                    &format!("percent must be from {min_percent} to 100: it includes earlier stages"),
                 );
             }
             min_percent = percent;
@@ -199,25 +190,12 @@ impl StagedPlan {
         }
         let selectors = self.stages.iter().filter_map(Stage::selector);
         if selectors.map(Selector::bytes).sum::<usize>() > PLAN_SELECTORS_BYTES_MAX {
-            return invalid(
-                "/stages",
-                "the selectors are too long: give the agents a label",
-            );
+            return invalid("/stages", "the selectors are too long: give the agents a label");
         }
-        if let Some(gate) = Gate::ALL
-            .into_iter()
-            .find(|gate| self.gates.percent.get(*gate) > 100)
-        {
-            return invalid(
-                &format!("/gates/{}_percent", gate.as_str()),
-                "a percentage is at most 100",
-            );
+        if let Some(gate) = Gate::ALL.into_iter().find(|gate| self.gates.percent.get(*gate) > 100) {
+            return invalid(&format!("/gates/{}_percent", gate.as_str()), "a percentage is at most 100");
         }
-        if self
-            .window
-            .as_ref()
-            .is_some_and(|window| window.time_zone.len() > PLAN_NAME_BYTES_MAX)
-        {
+        if self.window.as_ref().is_some_and(|window| window.time_zone.len() > PLAN_NAME_BYTES_MAX) {
             return invalid("/window/time_zone", "the name is too long");
         }
         Ok(())
@@ -237,8 +215,5 @@ impl StagedPlan {
 }
 
 fn invalid(pointer: &str, detail: &str) -> Result<(), Rejection> {
-    Err(Rejection::InvalidPlan {
-        pointer: pointer.into(),
-        detail: detail.into(),
-    })
+    Err(Rejection::InvalidPlan { pointer: pointer.into(), detail: detail.into() })
 }

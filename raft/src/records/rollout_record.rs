@@ -68,10 +68,9 @@ impl RolloutRecord {
     pub fn is_open(&self) -> bool {
         match self.state {
             RolloutState::Running | RolloutState::Paused | RolloutState::RollingBack => true,
-            RolloutState::Succeeded
-            | RolloutState::RolledBack
-            | RolloutState::Cancelled
-            | RolloutState::Replaced => false,
+            RolloutState::Succeeded | RolloutState::RolledBack | RolloutState::Cancelled | RolloutState::Replaced => {
+                false
+            }
         }
     }
 }

@@ -140,9 +140,7 @@ impl Expr {
             Self::Everyone => 1,
             Self::Term(term) => 1 + term.bytes(),
             Self::Not(child) => 1 + child.bytes(),
-            Self::And(children) | Self::Or(children) => {
-                6 + children.iter().map(Self::bytes).sum::<usize>()
-            }
+            Self::And(children) | Self::Or(children) => 6 + children.iter().map(Self::bytes).sum::<usize>(),
         }
     }
 }
@@ -156,9 +154,7 @@ impl Term {
         let values = match &self.test {
             Test::Exists => 0,
             Test::Is(value) | Test::IsNot(value) | Test::Like(value) => value.len() + 3,
-            Test::In(values) | Test::NotIn(values) => {
-                values.iter().map(|value| value.len() + 3).sum()
-            }
+            Test::In(values) | Test::NotIn(values) => values.iter().map(|value| value.len() + 3).sum(),
         };
         // One tag each for the key and the test, and the count of a list.
         7 + key + values
@@ -169,27 +165,17 @@ impl TryFrom<Vec<EncodedNode>> for Expr {
     type Error = InvalidTree;
 
     fn try_from(nodes: Vec<EncodedNode>) -> Result<Self, InvalidTree> {
-        let leaves = nodes
-            .iter()
-            .filter(|node| matches!(node, EncodedNode::Term(_) | EncodedNode::Everyone))
-            .count();
+        let leaves = nodes.iter().filter(|node| matches!(node, EncodedNode::Term(_) | EncodedNode::Everyone)).count();
         if leaves > TERMS_MAX || nodes.len() > NODES_MAX {
             return Err(InvalidTree);
         }
         let mut nodes = nodes.into_iter();
         let expr = decode_tree(&mut nodes, DEPTH_MAX)?;
-        if nodes.next().is_some() {
-            Err(InvalidTree)
-        } else {
-            Ok(expr)
-        }
+        if nodes.next().is_some() { Err(InvalidTree) } else { Ok(expr) }
     }
 }
 
-fn decode_tree(
-    nodes: &mut std::vec::IntoIter<EncodedNode>,
-    depth_left: usize,
-) -> Result<Expr, InvalidTree> {
+fn decode_tree(nodes: &mut std::vec::IntoIter<EncodedNode>, depth_left: usize) -> Result<Expr, InvalidTree> {
     let depth_left = depth_left.checked_sub(1).ok_or(InvalidTree)?;
     Ok(match nodes.next().ok_or(InvalidTree)? {
         EncodedNode::Everyone => Expr::Everyone,
@@ -242,9 +228,7 @@ impl fmt::Display for Key {
             Self::Field(Field::Name) => f.write_str("name"),
             Self::Field(Field::AgentType) => f.write_str("agent_type"),
             Self::Field(Field::AgentVersion) => f.write_str("agent_version"),
-            Self::Label(key) if Self::named(key) == *self && needs_no_quotes(key) => {
-                f.write_str(key)
-            }
+            Self::Label(key) if Self::named(key) == *self && needs_no_quotes(key) => f.write_str(key),
             Self::Label(key) => Quoted(key).fmt(f),
             Self::Reported(key) if needs_no_quotes(key) => write!(f, "reported.{key}"),
             Self::Reported(key) => write!(f, "reported.{}", Quoted(key)),
@@ -270,11 +254,7 @@ impl fmt::Display for Expr {
                 // `(!key)=value`.
                 let is_unambiguous = matches!(**child, Self::Everyone | Self::Not(_));
                 let is_bare_key = matches!(&**child, Self::Term(term) if term.test == Test::Exists);
-                if is_unambiguous || is_bare_key {
-                    child.fmt(f)
-                } else {
-                    write!(f, "({child})")
-                }
+                if is_unambiguous || is_bare_key { child.fmt(f) } else { write!(f, "({child})") }
             }
             Self::And(children) => write_joined(f, children, " && "),
             Self::Or(children) => write_joined(f, children, " || "),

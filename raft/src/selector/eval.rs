@@ -43,10 +43,7 @@ pub(super) fn is_everyone(expr: &Expr) -> bool {
 
 /// Returns whether the expression matches an agent with these server labels, or `None` if that depends on what the
 /// agent reports.
-pub(super) fn evaluate_with_server_labels(
-    expr: &Expr,
-    server_labels: &[(Arc<str>, Arc<str>)],
-) -> Option<bool> {
+pub(super) fn evaluate_with_server_labels(expr: &Expr, server_labels: &[(Arc<str>, Arc<str>)]) -> Option<bool> {
     let value = |key: &str| {
         let found = server_labels.iter().find(|(name, _)| **name == *key);
         found.map(|(_, value)| &**value)
@@ -64,16 +61,10 @@ fn evaluate(expr: &Expr, term_result: &impl Fn(&Term) -> Option<bool>) -> Option
         Expr::Everyone => Some(true),
         Expr::Term(term) => term_result(term),
         Expr::Not(child) => evaluate(child, term_result).map(|result| !result),
-        Expr::And(children) => {
-            conjunction(children.iter().map(|child| evaluate(child, term_result)))
-        }
+        Expr::And(children) => conjunction(children.iter().map(|child| evaluate(child, term_result))),
         Expr::Or(children) => {
             // `a || b` equals `!(!a && !b)`.
-            let negated = conjunction(
-                children
-                    .iter()
-                    .map(|child| Some(!evaluate(child, term_result)?)),
-            );
+            let negated = conjunction(children.iter().map(|child| Some(!evaluate(child, term_result)?)));
             negated.map(|result| !result)
         }
     }
@@ -101,12 +92,8 @@ fn holds(test: &Test, value: Option<&str>) -> bool {
         Test::Exists => value.is_some(),
         Test::Is(expected) => value == Some(&**expected),
         Test::IsNot(expected) => value != Some(&**expected),
-        Test::In(expected) => {
-            value.is_some_and(|value| expected.iter().any(|item| **item == *value))
-        }
-        Test::NotIn(expected) => {
-            value.is_none_or(|value| expected.iter().all(|item| **item != *value))
-        }
+        Test::In(expected) => value.is_some_and(|value| expected.iter().any(|item| **item == *value)),
+        Test::NotIn(expected) => value.is_none_or(|value| expected.iter().all(|item| **item != *value)),
         Test::Like(pattern) => value.is_some_and(|value| matches_glob(pattern, value)),
     }
 }

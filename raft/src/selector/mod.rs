@@ -12,8 +12,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 pub use ast::{
-    DEPTH_MAX, EncodedNode, Expr, Field, InvalidTree, Key, PATTERN_BYTES_MAX, TERMS_MAX, Term,
-    Test, VALUES_MAX,
+    DEPTH_MAX, EncodedNode, Expr, Field, InvalidTree, Key, PATTERN_BYTES_MAX, TERMS_MAX, Term, Test, VALUES_MAX,
 };
 pub(crate) use eval::value;
 pub use parse::{SOURCE_BYTES_MAX, SelectorError};
@@ -42,18 +41,12 @@ impl Selector {
     /// # Errors
     /// If the text is not a selector. The error contains the byte offset and the reason.
     pub fn parse(text: &str) -> Result<Self, SelectorError> {
-        Ok(Self {
-            source: text.into(),
-            expr: parse::parse(text)?,
-        })
+        Ok(Self { source: text.into(), expr: parse::parse(text)? })
     }
 
     /// Returns the selector `*`.
     pub fn everyone() -> Self {
-        Self {
-            source: "*".into(),
-            expr: Expr::Everyone,
-        }
+        Self { source: "*".into(), expr: Expr::Everyone }
     }
 
     /// Returns `true` if the selector matches an agent. Agents without a description never match, as their labels are

@@ -48,13 +48,7 @@ pub(super) fn parse(text: &str) -> Result<Expr, SelectorError> {
     if text.len() > SOURCE_BYTES_MAX {
         return fail(SOURCE_BYTES_MAX, "a selector has at most 4096 bytes");
     }
-    let mut parser = ExprParser {
-        tokens: tokenize(text)?,
-        position: 0,
-        end: text.len(),
-        terms: 0,
-        depth: 0,
-    };
+    let mut parser = ExprParser { tokens: tokenize(text)?, position: 0, end: text.len(), terms: 0, depth: 0 };
     if parser.tokens.is_empty() {
         return fail(0, "the selector is empty; `*` is everyone");
     }
@@ -67,16 +61,12 @@ pub(super) fn parse(text: &str) -> Result<Expr, SelectorError> {
 }
 
 fn fail<T>(offset: usize, message: &str) -> Result<T, SelectorError> {
-    Err(SelectorError {
-        offset,
-        message: message.to_owned(),
-    })
+    Err(SelectorError { offset, message: message.to_owned() })
 }
 
 fn tokenize(text: &str) -> Result<Vec<(Lexeme, Range<usize>)>, SelectorError> {
     let mut input = LocatingSlice::new(text);
-    let parsed: ModalResult<Vec<_>> =
-        repeat(0.., preceded(multispace0, token.with_span())).parse_next(&mut input);
+    let parsed: ModalResult<Vec<_>> = repeat(0.., preceded(multispace0, token.with_span())).parse_next(&mut input);
     let parsed = parsed.unwrap_or_default();
     let rest: ModalResult<&str> = multispace0.parse_next(&mut input);
     let offset = rest.map_or(text.len(), |_| input.current_token_start());
@@ -91,11 +81,7 @@ fn tokenize(text: &str) -> Result<Vec<(Lexeme, Range<usize>)>, SelectorError> {
 
 fn token(input: &mut LocatingSlice<&str>) -> ModalResult<Lexeme> {
     alt((
-        alt((
-            "(".value(Lexeme::Open),
-            ")".value(Lexeme::Close),
-            ",".value(Lexeme::Comma),
-        )),
+        alt(("(".value(Lexeme::Open), ")".value(Lexeme::Close), ",".value(Lexeme::Comma))),
         alt(("&&".value(Lexeme::And), "||".value(Lexeme::Or))),
         "!=".value(Lexeme::IsNot),
         "!".value(Lexeme::Not),
@@ -107,9 +93,7 @@ fn token(input: &mut LocatingSlice<&str>) -> ModalResult<Lexeme> {
     .parse_next(input)
 }
 
-fn quoted<'a>(
-    quote: char,
-) -> impl ModalParser<LocatingSlice<&'a str>, String, winnow::error::ContextError> {
+fn quoted<'a>(quote: char) -> impl ModalParser<LocatingSlice<&'a str>, String, winnow::error::ContextError> {
     let character = alt((none_of([quote, '\\']), preceded('\\', any)));
     let characters = repeat(0.., character).fold(String::new, |mut text, character| {
         text.push(character);
@@ -124,8 +108,7 @@ fn is_word_char(character: char) -> bool {
 
 /// Returns `true` if a key can contain the character without quotes.
 pub(super) fn is_key_char(character: char) -> bool {
-    character.is_ascii_alphanumeric()
-        || matches!(character, '.' | '_' | '/' | '-' | ':' | '@' | '+')
+    character.is_ascii_alphanumeric() || matches!(character, '.' | '_' | '/' | '-' | ':' | '@' | '+')
 }
 
 struct ExprParser {
@@ -147,9 +130,7 @@ impl ExprParser {
 
     /// The offset of the next token.
     fn offset(&self) -> usize {
-        self.tokens
-            .get(self.position)
-            .map_or(self.end, |(_, span)| span.start)
+        self.tokens.get(self.position).map_or(self.end, |(_, span)| span.start)
     }
 
     /// Consumes the next token if it equals `wanted`. Returns whether it did.
@@ -170,10 +151,7 @@ impl ExprParser {
             children.push(self.conjunction(&mut comma_offset)?);
         }
         if let (Some(offset), Some(_)) = (comma_offset, or_offset) {
-            return fail(
-                offset,
-                "`,` beside `||` can be read in two ways; use parentheses",
-            );
+            return fail(offset, "`,` beside `||` can be read in two ways; use parentheses");
         }
         Ok(combine_if_several(children, Expr::Or))
     }
@@ -226,10 +204,7 @@ impl ExprParser {
             && term.test != Test::Exists
             && !is_parenthesized
         {
-            return fail(
-                offset,
-                "`!` before a comparison needs parentheses: `!(a=b)`",
-            );
+            return fail(offset, "`!` before a comparison needs parentheses: `!(a=b)`");
         }
         Ok(child)
     }
@@ -262,8 +237,7 @@ impl ExprParser {
     /// Parses `reported."KEY"` or `server."KEY"` after the first word was consumed. There is no space before the
     /// quote.
     fn prefixed_key(&self) -> Option<Key> {
-        let (Lexeme::Word(word), prefix_span) = self.tokens.get(self.position.checked_sub(1)?)?
-        else {
+        let (Lexeme::Word(word), prefix_span) = self.tokens.get(self.position.checked_sub(1)?)? else {
             return None;
         };
         let (Lexeme::Quoted(key), key_span) = self.tokens.get(self.position)? else {
@@ -298,10 +272,9 @@ impl ExprParser {
         match self.peek() {
             Some(Lexeme::Word(word)) if word == "in" => self.list().map(Test::In),
             Some(Lexeme::Word(word)) if word == "notin" => self.list().map(Test::NotIn),
-            Some(Lexeme::Word(_) | Lexeme::Quoted(_)) => fail(
-                self.offset(),
-                "expected `=`, `!=`, `=~`, `in` or `notin` after the key",
-            ),
+            Some(Lexeme::Word(_) | Lexeme::Quoted(_)) => {
+                fail(self.offset(), "expected `=`, `!=`, `=~`, `in` or `notin` after the key")
+            }
             _ => Ok(Test::Exists),
         }
     }
@@ -338,10 +311,7 @@ impl ExprParser {
 /// Parses an unquoted key.
 fn parse_key(word: &str, offset: usize) -> Result<Key, SelectorError> {
     match word.find(|character| !is_key_char(character)) {
-        Some(invalid_at) => fail(
-            offset + invalid_at,
-            "a key with this character must stand in quotes",
-        ),
+        Some(invalid_at) => fail(offset + invalid_at, "a key with this character must stand in quotes"),
         None => Ok(Key::named(word)),
     }
 }

@@ -8,11 +8,7 @@ use crate::records::{ConfigState, Description, Label};
 
 /// Returns the record of an agent with these reported labels and server labels.
 fn agent(reported: &[(&str, &str)], server: &[(&str, &str)]) -> AgentRecord {
-    let label = |(key, value): &(&str, &str)| Label {
-        key: (*key).into(),
-        value: (*value).into(),
-        scalar: true,
-    };
+    let label = |(key, value): &(&str, &str)| Label { key: (*key).into(), value: (*value).into(), scalar: true };
     let description = Description {
         name: "web-1".into(),
         agent_type: "collector".into(),
@@ -23,10 +19,7 @@ fn agent(reported: &[(&str, &str)], server: &[(&str, &str)]) -> AgentRecord {
     AgentRecord {
         uid: InstanceUid::from_u128(7),
         description: Arc::new(description),
-        server_labels: server
-            .iter()
-            .map(|(key, value)| ((*key).into(), (*value).into()))
-            .collect(),
+        server_labels: server.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect(),
         capabilities: 0,
         health: None,
         config: ConfigState::default(),
@@ -137,23 +130,14 @@ fn every_label_can_be_selected() {
     let agent = agent(&labels, &[]);
     for key in keys {
         let quoted = key.replace('\\', "\\\\").replace('"', "\\\"");
-        for text in [
-            format!("\"{quoted}\"=\"v 1\""),
-            format!("reported.\"{quoted}\" in ('v 1')"),
-        ] {
+        for text in [format!("\"{quoted}\"=\"v 1\""), format!("reported.\"{quoted}\" in ('v 1')")] {
             assert!(selects(&text, &agent), "{text}");
             let printed = Selector::parse(&text).map(|selector| selector.expr().to_string());
-            assert!(
-                selects(&printed.expect("the selector should parse"), &agent),
-                "{text}"
-            );
+            assert!(selects(&printed.expect("the selector should parse"), &agent), "{text}");
         }
     }
     assert!(selects("ec2.tag.aws:autoscaling:groupName='v 1'", &agent));
-    assert!(
-        !selects("name='v 1'", &agent),
-        "`name` is the field, not the label"
-    );
+    assert!(!selects("name='v 1'", &agent), "`name` is the field, not the label");
 }
 
 #[test]
@@ -202,28 +186,14 @@ fn a_match_depends_on_reports_unless_server_labels_decide_it() {
         let selector = Selector::parse(text).expect("the selector should parse");
         selector.depends_on_reports(server_labels)
     };
-    for text in [
-        "env=prod",
-        "env!=dev",
-        "!legacy",
-        "name=~'web*'",
-        "env=dev || zone=a",
-    ] {
+    for text in ["env=prod", "env!=dev", "!legacy", "name=~'web*'", "env=dev || zone=a"] {
         assert!(depends(text, &[]), "{text}");
     }
-    for text in [
-        "*",
-        "server.env=prod",
-        "server.env=prod, zone=a",
-        "!server.env",
-    ] {
+    for text in ["*", "server.env=prod", "server.env=prod, zone=a", "!server.env"] {
         assert!(!depends(text, &[]), "{text}");
     }
     assert!(!depends("env=prod", &server_labels) && !depends("env=dev, zone=a", &server_labels));
-    assert!(
-        depends("server.env=prod, zone=a", &server_labels)
-            && depends("reported.env=prod", &server_labels)
-    );
+    assert!(depends("server.env=prod, zone=a", &server_labels) && depends("reported.env=prod", &server_labels));
 }
 
 #[test]
@@ -243,10 +213,7 @@ fn patterns_match_whole_values() {
         assert!(selects(&format!("v=~\"{matching}\""), &agent), "{matching}");
     }
     for not_matching in ["a", "a*b", "?", "", "*d", "b*", "aXbXc?"] {
-        assert!(
-            !selects(&format!("v=~\"{not_matching}\""), &agent),
-            "{not_matching}"
-        );
+        assert!(!selects(&format!("v=~\"{not_matching}\""), &agent), "{not_matching}");
     }
     assert!(selects("u=~\"??ü\", s=\"a*b\", s=a*b", &agent));
     assert!(!selects("v=a*c", &agent), "`=` does not support patterns");
@@ -388,10 +355,7 @@ proptest! {
 #[test]
 fn the_largest_selectors_fit_into_a_log_entry() {
     let stars = vec!["*"; SOURCE_BYTES_MAX / 2].join(",");
-    assert!(
-        Selector::parse(&stars).is_err(),
-        "the selector exceeds the limits of an encoded tree"
-    );
+    assert!(Selector::parse(&stars).is_err(), "the selector exceeds the limits of an encoded tree");
     let values = vec!["b"; VALUES_MAX].join(",");
     let lists = vec![format!("a in({values})"); 7].join(",");
     let negations = vec![format!("{}a", "!".repeat(29)); TERMS_MAX].join(",");
@@ -405,12 +369,7 @@ fn the_largest_selectors_fit_into_a_log_entry() {
 
 #[test]
 fn encoded_trees_that_the_parser_cannot_produce_are_rejected() {
-    let term = |test| {
-        EncodedNode::Term(Term {
-            key: Key::Label("a".into()),
-            test,
-        })
-    };
+    let term = |test| EncodedNode::Term(Term { key: Key::Label("a".into()), test });
     let everyone = || EncodedNode::Everyone;
     let deep = std::iter::repeat_n(EncodedNode::Not, DEPTH_MAX).chain([everyone()]);
     for encoded in [
@@ -423,10 +382,7 @@ fn encoded_trees_that_the_parser_cannot_produce_are_rejected() {
         vec![term(Test::In(vec![]))],
         vec![term(Test::Like("b".repeat(PATTERN_BYTES_MAX + 1).into()))],
         deep.collect(),
-        [EncodedNode::And(100)]
-            .into_iter()
-            .chain(std::iter::repeat_n(everyone(), 100))
-            .collect(),
+        [EncodedNode::And(100)].into_iter().chain(std::iter::repeat_n(everyone(), 100)).collect(),
     ] {
         assert_eq!(Expr::try_from(encoded), Err(InvalidTree));
     }

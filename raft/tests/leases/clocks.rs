@@ -51,12 +51,7 @@ impl Clocks {
             2 => 1_000_000 + drift_ppm,
             _ => 1_000_000,
         };
-        Self {
-            rate_ppm,
-            boot_us: rng.within(1, 1_000_000_000),
-            suspended_us: 0,
-            wall_offset_ms: 1_700_000_000_000,
-        }
+        Self { rate_ppm, boot_us: rng.within(1, 1_000_000_000), suspended_us: 0, wall_offset_ms: 1_700_000_000_000 }
     }
 
     /// Advances the clocks.

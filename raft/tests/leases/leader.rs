@@ -62,55 +62,32 @@ pub(crate) struct Leader {
 
 impl Leader {
     /// Makes `node` the leader. `clock_ms` must be read after all earlier entries were applied.
-    pub(crate) fn new(
-        node: usize,
-        fleet_ms: u64,
-        clock_ms: u64,
-        disabled_rule: DisabledRule,
-    ) -> Self {
+    pub(crate) fn new(node: usize, fleet_ms: u64, clock_ms: u64, disabled_rule: DisabledRule) -> Self {
         let time_source = match disabled_rule {
-            DisabledRule::Rebase => TimeSource::Clamped {
-                base_ms: fleet_ms,
-                base_boot_ms: clock_ms,
-                last_ms: fleet_ms,
-            },
-            DisabledRule::LeaderBootTime => TimeSource::Wall {
-                base_ms: fleet_ms,
-                base_wall_ms: clock_ms,
-                last_ms: fleet_ms,
-            },
+            DisabledRule::Rebase => {
+                TimeSource::Clamped { base_ms: fleet_ms, base_boot_ms: clock_ms, last_ms: fleet_ms }
+            }
+            DisabledRule::LeaderBootTime => {
+                TimeSource::Wall { base_ms: fleet_ms, base_wall_ms: clock_ms, last_ms: fleet_ms }
+            }
             DisabledRule::Nothing
             | DisabledRule::Margin
             | DisabledRule::CountFromRequest
             | DisabledRule::HolderBootTime
             | DisabledRule::Fences => TimeSource::Production(Stamper::new(fleet_ms, clock_ms)),
         };
-        Self {
-            node,
-            time_source,
-            renewals: Vec::new(),
-            next_tick_ms: 0,
-            pending: VecDeque::new(),
-        }
+        Self { node, time_source, renewals: Vec::new(), next_tick_ms: 0, pending: VecDeque::new() }
     }
 
     fn stamp(&mut self, clock_ms: u64) -> u64 {
         match &mut self.time_source {
             TimeSource::Production(stamper) => stamper.stamp(clock_ms),
-            TimeSource::Wall {
-                base_ms,
-                base_wall_ms,
-                last_ms,
-            } => {
+            TimeSource::Wall { base_ms, base_wall_ms, last_ms } => {
                 let unclamped_ms = *base_ms + clock_ms.saturating_sub(*base_wall_ms);
                 *last_ms = unclamped_ms.max(*last_ms);
                 *last_ms
             }
-            TimeSource::Clamped {
-                base_ms,
-                base_boot_ms,
-                last_ms,
-            } => {
+            TimeSource::Clamped { base_ms, base_boot_ms, last_ms } => {
                 let unclamped_ms = *base_ms + clock_ms.saturating_sub(*base_boot_ms);
                 *last_ms = unclamped_ms.clamp(*last_ms, *last_ms + STEP_MAX_MS);
                 *last_ms
@@ -131,19 +108,12 @@ impl Leader {
         // ending the new epoch.
         let mut idempotency = None;
         if let Proposal::RegisterNode(node) = &proposal {
-            idempotency = Some(Idempotency {
-                key: format!("{}/{}", node.node, node.name).into(),
-                digest: [0; 32],
-            });
+            idempotency = Some(Idempotency { key: format!("{}/{}", node.node, node.name).into(), digest: [0; 32] });
         }
         let entry = Entry {
             time_ms: self.stamp(clock_ms),
             wall_ms: 0,
-            origin: Origin {
-                actor: "node".into(),
-                request_id: "".into(),
-                idempotency,
-            },
+            origin: Origin { actor: "node".into(), request_id: "".into(), idempotency },
             proposal,
         };
         let last_commit_at = self.pending.back().map_or(0, |last| last.commit_at);
@@ -160,10 +130,7 @@ impl Leader {
         let requests = std::mem::take(&mut self.renewals);
         let renewals = requests.iter();
         let renewals = renewals.map(|(node, epoch, _)| (node_id(*node), *epoch));
-        let tick = Proposal::Tick(Tick {
-            ttl_ms,
-            renewals: renewals.collect(),
-        });
+        let tick = Proposal::Tick(Tick { ttl_ms, renewals: renewals.collect() });
         (tick, Waiter::Renewals(requests))
     }
 }

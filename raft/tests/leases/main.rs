@@ -17,11 +17,7 @@ use world::{DisabledRule, Violation, World};
 const DRIFT_PPM: u64 = 50_000;
 
 /// Runs one simulation per seed. Returns how often each invariant was violated in total.
-fn run_seeds(
-    seeds: std::ops::Range<u64>,
-    drift_ppm: u64,
-    disabled_rule: DisabledRule,
-) -> BTreeMap<Violation, usize> {
+fn run_seeds(seeds: std::ops::Range<u64>, drift_ppm: u64, disabled_rule: DisabledRule) -> BTreeMap<Violation, usize> {
     let mut totals = BTreeMap::new();
     for seed in seeds {
         for (violation, count) in World::new(seed, drift_ppm, disabled_rule).run() {
@@ -34,10 +30,7 @@ fn run_seeds(
 /// Checks that disabling a rule causes this violation within the given number of seeds.
 fn assert_detected(violation: Violation, seed_count: u64, disabled_rule: DisabledRule) {
     for seed in 0..seed_count {
-        if World::new(seed, DRIFT_PPM, disabled_rule)
-            .run()
-            .contains_key(&violation)
-        {
+        if World::new(seed, DRIFT_PPM, disabled_rule).run().contains_key(&violation) {
             return;
         }
     }
@@ -63,11 +56,7 @@ fn writes_are_fenced_regardless_of_clocks() {
 #[test]
 fn fleet_time_from_the_wall_clock_is_detected() {
     assert_detected(Violation::DeadWhileValid, 20, DisabledRule::LeaderBootTime);
-    assert_detected(
-        Violation::InvalidFleetTime,
-        20,
-        DisabledRule::LeaderBootTime,
-    );
+    assert_detected(Violation::InvalidFleetTime, 20, DisabledRule::LeaderBootTime);
 }
 
 #[test]
@@ -83,11 +72,7 @@ fn a_lease_used_for_its_full_ttl_is_detected() {
 
 #[test]
 fn a_lease_counted_from_the_response_is_detected() {
-    assert_detected(
-        Violation::DeadWhileValid,
-        80,
-        DisabledRule::CountFromRequest,
-    );
+    assert_detected(Violation::DeadWhileValid, 80, DisabledRule::CountFromRequest);
 }
 
 #[test]

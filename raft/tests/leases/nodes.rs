@@ -63,11 +63,7 @@ impl Node {
 
     /// Reads the clock that the node uses for its lease.
     fn lease_clock_ms(&self, disabled_rule: DisabledRule) -> u64 {
-        if disabled_rule == DisabledRule::HolderBootTime {
-            self.clocks.monotonic_ms()
-        } else {
-            self.clocks.boot_ms()
-        }
+        if disabled_rule == DisabledRule::HolderBootTime { self.clocks.monotonic_ms() } else { self.clocks.boot_ms() }
     }
 
     pub(crate) fn start_renewal(&self, disabled_rule: DisabledRule) -> RenewalStart {

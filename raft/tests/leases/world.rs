@@ -184,11 +184,7 @@ impl World {
     /// Reads the clock from which `node` derives fleet time when it leads.
     fn leader_clock_ms(&self, node: usize) -> u64 {
         let clocks = &self.nodes[node].clocks;
-        if self.disabled_rule == DisabledRule::LeaderBootTime {
-            clocks.wall_ms()
-        } else {
-            clocks.boot_ms()
-        }
+        if self.disabled_rule == DisabledRule::LeaderBootTime { clocks.wall_ms() } else { clocks.boot_ms() }
     }
 
     fn reachable_nodes(&self) -> Vec<usize> {
@@ -198,11 +194,8 @@ impl World {
 
     /// Submits a proposal to the leader, which timestamps it. Without a leader, the proposal is lost.
     fn propose(&mut self, proposal: Proposal, waiter: Waiter) {
-        let commit_delay_ms = if self.rng.chance(20_000) {
-            self.rng.within(500, 4_000)
-        } else {
-            self.rng.within(5, 150)
-        };
+        let commit_delay_ms =
+            if self.rng.chance(20_000) { self.rng.within(500, 4_000) } else { self.rng.within(5, 150) };
         let Some(node) = self.leader.as_ref().map(|leader| leader.node) else {
             return;
         };
@@ -215,8 +208,7 @@ impl World {
     /// Schedules a message to arrive after `delay_ms`.
     fn schedule_message(&mut self, delay_ms: u64, message: Message) {
         self.message_count += 1;
-        self.messages
-            .insert((self.now + delay_ms, self.message_count), message);
+        self.messages.insert((self.now + delay_ms, self.message_count), message);
     }
 
     /// Sends a message from a node. The message is lost if the node is unreachable, and sometimes at random.
@@ -233,9 +225,7 @@ impl World {
         let later = self.messages.split_off(&(self.now + 1, 0));
         let due = std::mem::replace(&mut self.messages, later);
         for message in due.into_values() {
-            let to = message
-                .recipient()
-                .or(self.leader.as_ref().map(|leader| leader.node));
+            let to = message.recipient().or(self.leader.as_ref().map(|leader| leader.node));
             let Some(to) = to else {
                 continue;
             };
@@ -280,9 +270,7 @@ impl World {
 
     fn propose_batch(&mut self, from: usize, epoch: Epoch, ops: Vec<SessionOp>) {
         let uids = ops.iter().filter_map(|op| match op {
-            SessionOp::Claim { uid, .. } | SessionOp::ClaimDescribed { uid, .. } => {
-                Some(uid.as_u64_pair().1)
-            }
+            SessionOp::Claim { uid, .. } | SessionOp::ClaimDescribed { uid, .. } => Some(uid.as_u64_pair().1),
             SessionOp::Release { .. }
             | SessionOp::Report { .. }
             | SessionOp::Rename { .. }
@@ -290,13 +278,7 @@ impl World {
         });
         let waiter = Waiter::Claims(from, epoch, uids.collect());
         let last_batch = self.fleet.node(node_id(from)).map_or(0, |node| node.batch);
-        let batch = NodeBatch {
-            node: node_id(from),
-            epoch,
-            number: last_batch + 1,
-            agents_max: u32::MAX,
-            ops,
-        };
+        let batch = NodeBatch { node: node_id(from), epoch, number: last_batch + 1, agents_max: u32::MAX, ops };
         self.propose(Proposal::NodeBatch(batch), waiter);
     }
 
@@ -320,10 +302,7 @@ impl World {
             let Some(leader) = self.leader.as_mut().filter(|_| has_majority) else {
                 return;
             };
-            let is_due = leader
-                .pending
-                .front()
-                .is_some_and(|next| next.commit_at <= self.now);
+            let is_due = leader.pending.front().is_some_and(|next| next.commit_at <= self.now);
             if !is_due || !reachable.contains(&leader.node) {
                 return;
             }
@@ -334,12 +313,7 @@ impl World {
     }
 
     fn apply(&mut self, pending: Pending) {
-        let Pending {
-            stamped_at,
-            entry,
-            waiter,
-            ..
-        } = pending;
+        let Pending { stamped_at, entry, waiter, .. } = pending;
         let before = self.fleet.clone();
         self.index += 1;
         let outcome = self.fleet.apply(self.index, &entry).outcome;
@@ -381,10 +355,7 @@ impl World {
             }
             (Waiter::Write(..), Outcome::Rejected(Rejection::StaleLease(_))) => {}
             (Waiter::Write(name, fence), _) => {
-                let last_fence = self
-                    .last_write_fences
-                    .insert(name, fence)
-                    .unwrap_or_default();
+                let last_fence = self.last_write_fences.insert(name, fence).unwrap_or_default();
                 if fence < last_fence {
                     self.record_violation(Violation::StaleWrite);
                 }

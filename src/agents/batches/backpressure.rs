@@ -24,8 +24,7 @@ impl Batcher {
     /// Updates [`Self::is_congested`], which sockets read without a lock. Returns the length of the queue.
     pub(super) fn update_congestion(&self, queue: &OpQueue) -> usize {
         let backlog = queue.session_ops.len();
-        self.is_congested
-            .store(backlog >= BACKLOG_MAX, Ordering::SeqCst);
+        self.is_congested.store(backlog >= BACKLOG_MAX, Ordering::SeqCst);
         backlog
     }
 

@@ -42,11 +42,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let mut withheld = Vec::new();
     loop {
         let is_stopping = stop.is_cancelled();
-        let now_ms = if is_stopping {
-            SHUTDOWN_MS
-        } else {
-            server.clock.boot_ms()
-        };
+        let now_ms = if is_stopping { SHUTDOWN_MS } else { server.clock.boot_ms() };
         let batch = batches.next_batch(now_ms, !server.consensus.is_store_behind());
         batches.wake_gateways(batch.ops.len());
         if batch.ops.is_empty() {
@@ -77,13 +73,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             }
             BatchResult::Rejected(completed) => {
                 batches.mark_committed(&completed);
-                request_full_states(
-                    &server,
-                    completed
-                        .iter()
-                        .filter_map(Completion::reporting_agent)
-                        .collect(),
-                );
+                request_full_states(&server, completed.iter().filter_map(Completion::reporting_agent).collect());
             }
             BatchResult::Stopped => return,
         }
@@ -106,10 +96,7 @@ enum BatchResult {
 /// Supports [`Mutant::ReportsOutOfOrder`]: returns the withheld reports that newer ones have
 /// overtaken.
 fn overtaken_reports(completed: &[Completion], withheld: &mut Vec<QueuedOp>) -> Vec<QueuedOp> {
-    let newer: BTreeSet<_> = completed
-        .iter()
-        .filter_map(Completion::reporting_agent)
-        .collect();
+    let newer: BTreeSet<_> = completed.iter().filter_map(Completion::reporting_agent).collect();
     let is_due = |op: &mut QueuedOp| op.reporting_agent().is_some_and(|uid| newer.contains(&uid));
     withheld.extract_if(.., is_due).collect()
 }
@@ -141,13 +128,11 @@ async fn commit(
                 let outcome = committed.outcome;
                 let outcomes = if let Outcome::Batch(outcomes) = outcome {
                     outcomes
-                } else if matches!(outcome, Outcome::Rejected(Rejection::Gap { last }) if last >= number)
-                {
+                } else if matches!(outcome, Outcome::Rejected(Rejection::Gap { last }) if last >= number) {
                     // An earlier attempt was applied but its response was lost. Derive the outcomes
                     // from the fleet.
                     let ops = batch.ops.iter();
-                    ops.map(|queued| infer_outcome(server, batch.epoch, &queued.op))
-                        .collect()
+                    ops.map(|queued| infer_outcome(server, batch.epoch, &queued.op)).collect()
                 } else if matches!(outcome, Outcome::Rejected(Rejection::Fenced(_))) {
                     return BatchResult::Fenced(batch);
                 } else {
@@ -181,10 +166,7 @@ async fn commit(
     }
 }
 
-fn send_outcomes(
-    senders: impl Iterator<Item = Option<oneshot::Sender<OpOutcome>>>,
-    outcomes: Vec<OpOutcome>,
-) {
+fn send_outcomes(senders: impl Iterator<Item = Option<oneshot::Sender<OpOutcome>>>, outcomes: Vec<OpOutcome>) {
     for (sender, outcome) in senders.zip(outcomes) {
         if let Some(sender) = sender {
             // The caller may have timed out; the operation took effect regardless.
@@ -196,13 +178,8 @@ fn send_outcomes(
 /// Derives the outcome of an operation from the fleet, for a batch that was applied but whose response was lost.
 fn infer_outcome(server: &AgentServer, epoch: Epoch, op: &SessionOp) -> OpOutcome {
     let view = server.consensus.view();
-    let session = |uid| {
-        view.fleet
-            .agent_record(uid)
-            .and_then(|record| record.session)
-    };
-    let is_ours =
-        |recorded: &Session| recorded.node == server.proposer.node && recorded.epoch == epoch;
+    let session = |uid| view.fleet.agent_record(uid).and_then(|record| record.session);
+    let is_ours = |recorded: &Session| recorded.node == server.proposer.node && recorded.epoch == epoch;
     let uid = match op {
         SessionOp::Claim { uid, .. } | SessionOp::ClaimDescribed { uid, .. } => *uid,
         // The caller checks the fleet again on the agent's next message.
@@ -216,11 +193,9 @@ fn infer_outcome(server: &AgentServer, epoch: Epoch, op: &SessionOp) -> OpOutcom
         SessionOp::Release { .. } | SessionOp::Rename { .. } => return OpOutcome::Done,
     };
     match session(uid) {
-        Some(recorded) if is_ours(&recorded) => OpOutcome::Granted {
-            fence: recorded.fence,
-            last_sequence: None,
-            created: false,
-        },
+        Some(recorded) if is_ours(&recorded) => {
+            OpOutcome::Granted { fence: recorded.fence, last_sequence: None, created: false }
+        }
         Some(recorded) => OpOutcome::Conflict(recorded),
         None => OpOutcome::AgentLimit,
     }

@@ -116,9 +116,7 @@ impl Batcher {
     /// any.
     pub fn drop_reports(&self, uid: InstanceUid) -> bool {
         let mut queue = self.queue.lock();
-        let dropped = queue.retain_ops(|queued| {
-            queued.survives_epoch() || (queued.reporting_agent() != Some(uid))
-        });
+        let dropped = queue.retain_ops(|queued| queued.survives_epoch() || (queued.reporting_agent() != Some(uid)));
         queue.reports.reset_throttling(uid);
         queue.reports.drop_pending(uid) || dropped.contains(&uid)
     }
@@ -135,24 +133,14 @@ impl Batcher {
     ) -> oneshot::Receiver<OpOutcome> {
         let (sender, receiver) = oneshot::channel();
         let op = match first_report {
-            Some(first_report) => SessionOp::ClaimDescribed {
-                uid,
-                expect: expected_fence,
-                transport,
-                first: first_report,
-            },
-            None => SessionOp::Claim {
-                uid,
-                expect: expected_fence,
-                transport,
-            },
+            Some(first_report) => {
+                SessionOp::ClaimDescribed { uid, expect: expected_fence, transport, first: first_report }
+            }
+            None => SessionOp::Claim { uid, expect: expected_fence, transport },
         };
         let mut queue = self.queue.lock();
         queue.reports.hold(uid);
-        queue.session_ops.push_back(QueuedOp {
-            op,
-            outcome_sender: Some(sender),
-        });
+        queue.session_ops.push_back(QueuedOp { op, outcome_sender: Some(sender) });
         self.update_congestion(&queue);
         drop(queue);
         self.wake.notify_one();
@@ -161,11 +149,7 @@ impl Batcher {
 
     /// Releases the reports that were held during the agent's claim, except those that the agent's record already
     /// contains.
-    pub fn finish_claim(
-        &self,
-        uid: InstanceUid,
-        record: impl FnOnce() -> Option<Arc<AgentRecord>>,
-    ) {
+    pub fn finish_claim(&self, uid: InstanceUid, record: impl FnOnce() -> Option<Arc<AgentRecord>>) {
         let mut queue = self.queue.lock();
         // Read under the lock, so that the record includes every batch marked as committed.
         queue.reports.drop_if_recorded(uid, record().as_deref());
@@ -183,30 +167,15 @@ impl Batcher {
     }
 
     /// Queues the agent's pending reports, followed by the release of its session.
-    pub fn release(
-        &self,
-        uid: InstanceUid,
-        fence: Fence,
-        reason: ReleaseReason,
-        last_sequence: Option<u64>,
-    ) {
+    pub fn release(&self, uid: InstanceUid, fence: Fence, reason: ReleaseReason, last_sequence: Option<u64>) {
         let mut queue = self.queue.lock();
         while let Some(update) = queue.reports.take(uid) {
-            queue.session_ops.push_back(QueuedOp {
-                op: report(uid, update),
-                outcome_sender: None,
-            });
+            queue.session_ops.push_back(QueuedOp { op: report(uid, update), outcome_sender: None });
         }
         queue.reports.reset_throttling(uid);
-        queue.session_ops.push_back(QueuedOp {
-            op: SessionOp::Release {
-                uid,
-                fence,
-                reason,
-                last_sequence,
-            },
-            outcome_sender: None,
-        });
+        queue
+            .session_ops
+            .push_back(QueuedOp { op: SessionOp::Release { uid, fence, reason, last_sequence }, outcome_sender: None });
         drop(queue);
         self.wake.notify_one();
     }
@@ -219,35 +188,19 @@ impl Batcher {
         per_token_max: Option<u32>,
     ) -> oneshot::Receiver<OpOutcome> {
         let (sender, receiver) = oneshot::channel();
-        self.push(QueuedOp {
-            op: SessionOp::Enroll {
-                uid,
-                token,
-                per_token_max,
-            },
-            outcome_sender: Some(sender),
-        });
+        self.push(QueuedOp { op: SessionOp::Enroll { uid, token, per_token_max }, outcome_sender: Some(sender) });
         receiver
     }
 
     /// Queues a rename, which moves an agent's record to its newly assigned uid.
     pub fn rename(&self, from: InstanceUid, to: InstanceUid) -> oneshot::Receiver<OpOutcome> {
         let (sender, receiver) = oneshot::channel();
-        self.push(QueuedOp {
-            op: SessionOp::Rename { from, to },
-            outcome_sender: Some(sender),
-        });
+        self.push(QueuedOp { op: SessionOp::Rename { from, to }, outcome_sender: Some(sender) });
         receiver
     }
 
     /// Merges an update into the agent's pending report.
-    pub fn report(
-        &self,
-        uid: InstanceUid,
-        update: AgentUpdate,
-        consensus: &Consensus,
-        now_ms: u64,
-    ) {
+    pub fn report(&self, uid: InstanceUid, update: AgentUpdate, consensus: &Consensus, now_ms: u64) {
         let mut queue = self.queue.lock();
         // Taken under the lock, so that the view includes every batch marked as committed.
         let view = consensus.view();
@@ -321,10 +274,7 @@ impl Batcher {
         let mut queue = self.queue.lock();
         let mut batch = Vec::new();
         if queue.is_suspended {
-            return OpBatch {
-                epoch: queue.epoch,
-                ops: batch,
-            };
+            return OpBatch { epoch: queue.epoch, ops: batch };
         }
         // Record the lag here too, because a node whose log is the bottleneck never calls `wait`.
         if now_ms != SHUTDOWN_MS {
@@ -340,10 +290,7 @@ impl Batcher {
             bytes += op_bytes(&queued.op);
             batch.push(queued);
         }
-        OpBatch {
-            epoch: queue.epoch,
-            ops: batch,
-        }
+        OpBatch { epoch: queue.epoch, ops: batch }
     }
 
     /// Marks the operations of a batch as no longer in flight.
@@ -373,11 +320,7 @@ impl Batcher {
         }
         let dropped = queue.retain_ops(QueuedOp::survives_epoch);
         queue.needing_full_state.extend(dropped);
-        if queue.is_suspended {
-            BTreeSet::new()
-        } else {
-            std::mem::take(&mut queue.needing_full_state)
-        }
+        if queue.is_suspended { BTreeSet::new() } else { std::mem::take(&mut queue.needing_full_state) }
     }
 }
 
@@ -415,10 +358,7 @@ impl OpQueue {
         let (uid, update) = self.reports.take_next_due(now_ms)?;
         let op = report(uid, update);
         self.limiter.charge(op_bytes(&op), now_ms);
-        Some(QueuedOp {
-            op,
-            outcome_sender: None,
-        })
+        Some(QueuedOp { op, outcome_sender: None })
     }
 }
 
@@ -439,10 +379,7 @@ fn rows_of(op: &SessionOp) -> usize {
 }
 
 fn report(uid: InstanceUid, update: AgentUpdate) -> SessionOp {
-    SessionOp::Report {
-        uid,
-        update: Box::new(update),
-    }
+    SessionOp::Report { uid, update: Box::new(update) }
 }
 
 #[cfg(test)]

@@ -76,8 +76,6 @@ impl Completion {
 impl QueuedOp {
     pub(super) fn completion(&self) -> Option<Completion> {
         let completion = || self.request_key().map(Completion::Requested);
-        self.reporting_agent()
-            .map(Completion::Reported)
-            .or_else(completion)
+        self.reporting_agent().map(Completion::Reported).or_else(completion)
     }
 }

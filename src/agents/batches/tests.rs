@@ -15,17 +15,11 @@ fn batches_stay_within_the_entry_limits() {
             drop(batcher.claim(uid(n), None, (Transport::WebSocket, None)));
         }
     }
-    let large = || AgentUpdate {
-        components_hash: Some(vec![1; 3_000]),
-        ..AgentUpdate::default()
-    };
+    let large = || AgentUpdate { components_hash: Some(vec![1; 3_000]), ..AgentUpdate::default() };
     for n in 0..300 {
         let op = report(uid(n), large());
         let mut queue = batcher.queue.lock();
-        queue.session_ops.push_back(QueuedOp {
-            op,
-            outcome_sender: None,
-        });
+        queue.session_ops.push_back(QueuedOp { op, outcome_sender: None });
     }
     let (mut op_count, mut batch_count) = (0, 0);
     loop {
@@ -33,13 +27,7 @@ fn batches_stay_within_the_entry_limits() {
         if batch.is_empty() {
             break;
         }
-        assert!(
-            batch
-                .iter()
-                .map(|queued| rows_of(&queued.op))
-                .sum::<usize>()
-                <= OPS_PROPOSED_MAX
-        );
+        assert!(batch.iter().map(|queued| rows_of(&queued.op)).sum::<usize>() <= OPS_PROPOSED_MAX);
         let bytes: usize = batch.iter().map(|queued| op_bytes(&queued.op)).sum();
         assert!(bytes <= ENTRY_BYTES_MAX, "{bytes} bytes");
         op_count += batch.len();
@@ -62,10 +50,7 @@ fn reports_are_held_while_a_claim_is_pending() {
             since_ms: 0,
             body: None,
         };
-        let update = AgentUpdate {
-            health: Some(health),
-            ..AgentUpdate::default()
-        };
+        let update = AgentUpdate { health: Some(health), ..AgentUpdate::default() };
         let mut queue = batcher.queue.lock();
         queue.reports.add(uid, update, None, 1_000);
     };
@@ -78,29 +63,16 @@ fn reports_are_held_while_a_claim_is_pending() {
     assert_eq!(reporters, [None, Some(owned)]);
     batcher.finish_claim(claimed, || None);
     let ops = next_ops();
-    let [
-        QueuedOp {
-            op: SessionOp::Report { update, .. },
-            ..
-        },
-    ] = &ops[..]
-    else {
+    let [QueuedOp { op: SessionOp::Report { update, .. }, .. }] = &ops[..] else {
         panic!("{ops:?}");
     };
-    let health = update
-        .health
-        .as_ref()
-        .expect("the report should contain health");
+    let health = update.health.as_ref().expect("the report should contain health");
     assert_eq!(&*health.status, "after");
     assert!(!batcher.discard_pending_report(claimed));
     drop(batcher.claim(claimed, None, (Transport::WebSocket, None)));
     add_report(claimed, "gone");
     assert!(batcher.discard_pending_report(claimed));
     batcher.finish_claim(claimed, || None);
-    assert_eq!(
-        next_ops().len(),
-        1,
-        "the batch should contain only the claim"
-    );
+    assert_eq!(next_ops().len(), 1, "the batch should contain only the claim");
     assert_eq!(next_ops().len(), 0);
 }

@@ -105,11 +105,7 @@ impl BodyTracker {
         bytes: usize,
     ) -> Option<Vec<BodyHash>> {
         let agent_bodies = self.agents.entry(reporter.uid).or_default();
-        if let Some(at) = agent_bodies
-            .bodies
-            .iter()
-            .position(|tracked| *tracked == body)
-        {
+        if let Some(at) = agent_bodies.bodies.iter().position(|tracked| *tracked == body) {
             agent_bodies.bodies[at..].rotate_left(1);
             return Some(Vec::new());
         }
@@ -190,15 +186,8 @@ impl AgentBodies {
     }
 
     /// Removes and returns the superseded bodies of this kind.
-    fn take_superseded(
-        &mut self,
-        kind: BodyKind,
-        recorded: Option<BodyHash>,
-    ) -> Vec<(BodyKind, BodyHash)> {
-        let of_kind = self
-            .bodies
-            .iter()
-            .filter(|(body_kind, _)| *body_kind == kind);
+    fn take_superseded(&mut self, kind: BodyKind, recorded: Option<BodyHash>) -> Vec<(BodyKind, BodyHash)> {
+        let of_kind = self.bodies.iter().filter(|(body_kind, _)| *body_kind == kind);
         let mut older_count = of_kind.count().saturating_sub(NEWEST_KEPT);
         let replaced = self.bodies.extract_if(.., |(body_kind, hash)| {
             if *body_kind != kind || older_count == 0 {
@@ -220,10 +209,7 @@ mod tests {
     }
 
     fn agent(n: u128, recorded: Option<u8>) -> BodyReporter {
-        BodyReporter {
-            effective: recorded.map(hash),
-            ..BodyReporter::new(InstanceUid::from_u128(n), None, 0)
-        }
+        BodyReporter { effective: recorded.map(hash), ..BodyReporter::new(InstanceUid::from_u128(n), None, 0) }
     }
 
     /// Reports a new body and returns the files that may be deleted.
@@ -260,25 +246,15 @@ mod tests {
             let body = (BodyKind::Effective, hash(n));
             let replaced = tracker.add(&agent(1, None), body, 1_000);
             let replaced = replaced.expect("the body should be within the rate limit");
-            assert!(
-                replaced
-                    .iter()
-                    .all(|hash| !tracker.take_unreferenced(*hash))
-            );
+            assert!(replaced.iter().all(|hash| !tracker.take_unreferenced(*hash)));
         }
         for n in 1..=2 {
             add(&mut tracker, &agent(1, None), n);
             add(&mut tracker, &agent(2, None), n);
         }
         tracker.retain(|uid| uid == InstanceUid::from_u128(1));
-        let deletable: Vec<_> = (3..=10)
-            .flat_map(|n| add(&mut tracker, &agent(1, None), n))
-            .collect();
-        assert_eq!(
-            deletable,
-            [3, 4, 5, 6, 7, 8].map(hash),
-            "the record of agent 2 may still refer to body 1 or 2"
-        );
+        let deletable: Vec<_> = (3..=10).flat_map(|n| add(&mut tracker, &agent(1, None), n)).collect();
+        assert_eq!(deletable, [3, 4, 5, 6, 7, 8].map(hash), "the record of agent 2 may still refer to body 1 or 2");
         assert_eq!((tracker.agents.len(), tracker.bodies.len()), (1, 2));
         tracker.retain(|_| false);
         assert!(tracker.bodies.is_empty());
@@ -289,9 +265,7 @@ mod tests {
         let count_accepted = |bytes: u64, minutes: u64| {
             let mut agent_bodies = AgentBodies::default();
             let times = (0..minutes * 60).flat_map(|second| [second * 1_000; 100]);
-            times
-                .filter(|now_ms| agent_bodies.try_charge(bytes, *now_ms))
-                .count() as u64
+            times.filter(|now_ms| agent_bodies.try_charge(bytes, *now_ms)).count() as u64
         };
         // Ten minutes allow 1 200 files or 160 MiB. The initial burst adds up to one minute's allowance.
         let files = count_accepted(10, 10);

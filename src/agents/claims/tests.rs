@@ -24,10 +24,7 @@ fn new_uid(reply: &ampora_proto::wire::ServerToAgent) -> Option<Vec<u8>> {
 
 /// Returns the state that `server` keeps for `client`.
 fn agent(server: &AgentServer, client: &TestAgent) -> std::sync::Arc<Agent> {
-    server
-        .registry
-        .get(client.uid)
-        .expect("the agent should be registered")
+    server.registry.get(client.uid).expect("the agent should be registered")
 }
 
 #[test]
@@ -41,22 +38,13 @@ fn later_connection_wins_and_the_previous_owner_detaches() {
         second.connect().await;
         assert_eq!(nodes.owner(first.uid), Some(2));
         let server_side = agent(nodes.node(1), &first);
-        until(|| {
-            server_side
-                .with(|state| state.ownership.fence().is_none() && !state.ownership.is_connected())
-        })
-        .await;
+        until(|| server_side.with(|state| state.ownership.fence().is_none() && !state.ownership.is_connected())).await;
         until(|| first.was_woken(Wakeup::Ping)).await;
         // A late message on the old socket changes nothing.
         first.heartbeat().await;
         assert_eq!(nodes.owner(first.uid), Some(2));
         // Neither does closing that socket.
-        transitions::leave(
-            nodes.node(1),
-            &server_side,
-            first.source.connection(),
-            ReleaseReason::Lost,
-        );
+        transitions::leave(nodes.node(1), &server_side, first.source.connection(), ReleaseReason::Lost);
         assert!(nodes.node(1).registry.get(first.uid).is_none());
         assert_eq!(nodes.owner(first.uid), Some(2));
     });
@@ -99,12 +87,7 @@ fn agent_that_alternates_between_nodes_keeps_its_uid() {
             assert_eq!(new_uid(&client.heartbeat().await), None);
             let server = client.server.clone();
             if let Some(agent) = server.registry.get(client.uid) {
-                transitions::leave(
-                    &server,
-                    &agent,
-                    client.source.connection(),
-                    ReleaseReason::Lost,
-                );
+                transitions::leave(&server, &agent, client.source.connection(), ReleaseReason::Lost);
             }
             let next = nodes.node(if connection % 2 == 0 { 1 } else { 2 });
             client = client.reconnect_to(next, connection);
@@ -158,10 +141,7 @@ fn a_late_claim_of_a_live_connection_wins() {
 fn node_declared_dead_starts_a_new_epoch_and_reclaims_its_agents() {
     run(async {
         let nodes = TestNodes::start(2).await;
-        let (mut staying, mut moving) = (
-            TestAgent::new(nodes.node(2), 1, 10),
-            TestAgent::new(nodes.node(2), 2, 11),
-        );
+        let (mut staying, mut moving) = (TestAgent::new(nodes.node(2), 1, 10), TestAgent::new(nodes.node(2), 2, 11));
         staying.connect().await;
         moving.connect().await;
         let old_epoch = nodes.node(2).liveness.epoch();
@@ -185,10 +165,7 @@ fn node_declared_dead_starts_a_new_epoch_and_reclaims_its_agents() {
         staying.report_health("well").await;
         until(|| {
             let view = nodes.consensus.view();
-            let record = view
-                .fleet
-                .agent_record(staying.uid)
-                .expect("the record should exist");
+            let record = view.fleet.agent_record(staying.uid).expect("the record should exist");
             record.health.as_ref().is_some_and(|h| &*h.status == "well")
         })
         .await;
@@ -205,10 +182,7 @@ fn pending_reports_are_dropped_when_the_session_moves() {
         let status = || {
             let view = nodes.consensus.view();
             let record = view.fleet.agent_record(first.uid)?;
-            record
-                .health
-                .as_ref()
-                .map(|health| health.status.to_string())
+            record.health.as_ref().map(|health| health.status.to_string())
         };
         until(|| status().as_deref() == Some("one")).await;
         until(|| nodes.node(1).batches.is_idle()).await;
@@ -227,11 +201,7 @@ fn pending_reports_are_dropped_when_the_session_moves() {
         until(|| nodes.session(first.uid).is_none()).await;
         let mut third = first.reconnect_to(nodes.node(1), 11);
         let reply = third.heartbeat().await;
-        assert_eq!(
-            reply.flags & FULL_STATE,
-            FULL_STATE,
-            "the full state is requested"
-        );
+        assert_eq!(reply.flags & FULL_STATE, FULL_STATE, "the full state is requested");
         until(|| nodes.owner(first.uid) == Some(1)).await;
         nodes.advance(120_000);
         // A new agent triggers a batch, which includes all due reports.
@@ -239,18 +209,8 @@ fn pending_reports_are_dropped_when_the_session_moves() {
         other.send_description().await;
         until(|| nodes.owner(other.uid) == Some(1)).await;
         let view = nodes.consensus.view();
-        let record = view
-            .fleet
-            .agent_record(first.uid)
-            .expect("the record should exist");
-        assert_eq!(
-            record
-                .health
-                .as_ref()
-                .map(|h| h.status.to_string())
-                .as_deref(),
-            Some("one")
-        );
+        let record = view.fleet.agent_record(first.uid).expect("the record should exist");
+        assert_eq!(record.health.as_ref().map(|h| h.status.to_string()).as_deref(), Some("one"));
     });
 }
 
@@ -287,15 +247,7 @@ fn a_node_with_an_expired_lease_acknowledges_messages_but_sends_no_instructions(
         nodes.resume_renewals(2);
         until(|| nodes.node(2).may_act()).await;
         until(|| state() == Some(DeliveryState::Sent)).await;
-        assert_eq!(
-            nodes
-                .consensus
-                .view()
-                .fleet
-                .node(NodeId(2))
-                .map(|n| n.epoch),
-            Some(nodes.node(2).liveness.epoch())
-        );
+        assert_eq!(nodes.consensus.view().fleet.node(NodeId(2)).map(|n| n.epoch), Some(nodes.node(2).liveness.epoch()));
     });
 }
 
@@ -306,10 +258,7 @@ fn forgotten_agent_is_detached() {
         let mut client = TestAgent::new(nodes.node(1), 1, 10);
         client.connect().await;
         let fence = nodes.session(client.uid).map(|session| session.fence);
-        let forget = Proposal::ForgetAgent(ForgetAgent {
-            agent: client.uid,
-            fence,
-        });
+        let forget = Proposal::ForgetAgent(ForgetAgent { agent: client.uid, fence });
         nodes.propose(forget.by_operator("".into())).await;
         until(|| client.was_woken(Wakeup::Detached(client.uid))).await;
         until(|| nodes.node(1).registry.get(client.uid).is_none()).await;
@@ -331,20 +280,12 @@ fn reports_ignored_before_the_grant_are_requested_again() {
         second.send_description().await;
         until(|| server.batches.is_idle()).await;
         let reply = second.send_description().await;
-        assert_eq!(
-            reply.flags & FULL_STATE,
-            0,
-            "the agent has just sent its full state"
-        );
+        assert_eq!(reply.flags & FULL_STATE, 0, "the agent has just sent its full state");
         second.report_health("sent too early").await;
         until(|| server.batches.is_idle()).await;
         assert_eq!(nodes.owner(first.uid), Some(1));
         let reply = second.heartbeat().await;
-        assert_eq!(
-            reply.flags & FULL_STATE,
-            FULL_STATE,
-            "the fleet ignored the report"
-        );
+        assert_eq!(reply.flags & FULL_STATE, FULL_STATE, "the fleet ignored the report");
     });
 }
 
@@ -368,12 +309,7 @@ fn late_grant_drops_reports_from_a_closed_connection() {
         dead.report_health("old").await;
         until(|| slow_node.batches.backlog_len() == 1).await;
         let server_side = agent(slow_node, &dead);
-        transitions::leave(
-            slow_node,
-            &server_side,
-            dead.source.connection(),
-            ReleaseReason::Lost,
-        );
+        transitions::leave(slow_node, &server_side, dead.source.connection(), ReleaseReason::Lost);
         live.report_health("new").await;
         until(|| health_status(&nodes, &dead).as_deref() == Some("new")).await;
         slow_node.batches.set_paused(false);
@@ -402,22 +338,13 @@ fn next_owner_requests_full_state_after_reports_were_dropped() {
         let mut client = client.reconnect_to(slow_node, 20);
         client.report_health("dropped").await;
         let server_side = agent(slow_node, &client);
-        transitions::leave(
-            slow_node,
-            &server_side,
-            client.source.connection(),
-            ReleaseReason::Lost,
-        );
+        transitions::leave(slow_node, &server_side, client.source.connection(), ReleaseReason::Lost);
         slow_node.batches.set_paused(false);
         until(|| server_side.with(|state| !state.ownership.is_claiming())).await;
         until(|| nodes.session(client.uid).is_none()).await;
         let mut client = client.reconnect_to(nodes.node(3), 30);
         let reply = client.heartbeat().await;
-        assert_eq!(
-            reply.flags & FULL_STATE,
-            FULL_STATE,
-            "the full state is requested"
-        );
+        assert_eq!(reply.flags & FULL_STATE, FULL_STATE, "the full state is requested");
         assert_eq!(health_status(&nodes, &client), None);
     });
 }
@@ -446,12 +373,7 @@ fn reports_dropped_when_an_earlier_session_moves_are_requested_again() {
         client.connect().await;
         slow_node.batches.set_paused(true);
         let on_node_1 = agent(slow_node, &client);
-        transitions::leave(
-            slow_node,
-            &on_node_1,
-            client.source.connection(),
-            ReleaseReason::Lost,
-        );
+        transitions::leave(slow_node, &on_node_1, client.source.connection(), ReleaseReason::Lost);
         let mut returned = client.reconnect_to(slow_node, 11);
         returned.report_health("back").await;
         // Another node takes the session before the release is committed.
@@ -466,10 +388,6 @@ fn reports_dropped_when_an_earlier_session_moves_are_requested_again() {
         slow_node.batches.set_paused(false);
         until(|| nodes.owner(client.uid) == Some(1)).await;
         let reply = returned.heartbeat().await;
-        assert_eq!(
-            reply.flags & FULL_STATE,
-            FULL_STATE,
-            "the full state is requested"
-        );
+        assert_eq!(reply.flags & FULL_STATE, FULL_STATE, "the full state is requested");
     });
 }

@@ -62,9 +62,7 @@ impl InDoubt {
     pub(super) fn dispatches_of(&self, uid: InstanceUid) -> Vec<DispatchId> {
         let deliveries = self.0.lock();
         let first = (uid, DispatchId(0));
-        let entries = deliveries
-            .unknown
-            .range(first..=(uid, DispatchId(u64::MAX)));
+        let entries = deliveries.unknown.range(first..=(uid, DispatchId(u64::MAX)));
         entries.map(|(_, dispatch)| *dispatch).collect()
     }
 
@@ -106,12 +104,7 @@ pub(super) enum MarkStatus {
 /// since ended.
 ///
 /// `fence` identifies the session that this node currently owns for the agent, if any.
-pub(super) fn check(
-    server: &AgentServer,
-    dispatch: DispatchId,
-    uid: InstanceUid,
-    fence: Option<Fence>,
-) -> MarkStatus {
+pub(super) fn check(server: &AgentServer, dispatch: DispatchId, uid: InstanceUid, fence: Option<Fence>) -> MarkStatus {
     let view = server.consensus.view();
     let Some(delivery) = view.fleet.delivery(dispatch, uid) else {
         return MarkStatus::Finished;
@@ -128,8 +121,7 @@ pub(super) fn check(
     let Some((node, epoch, sent_fence)) = delivery.sent_by else {
         return MarkStatus::Finished;
     };
-    if (node, epoch) == (server.proposer.node, server.liveness.epoch()) && fence == Some(sent_fence)
-    {
+    if (node, epoch) == (server.proposer.node, server.liveness.epoch()) && fence == Some(sent_fence) {
         return MarkStatus::SentHere;
     }
     if node == server.proposer.node {
@@ -160,19 +152,12 @@ mod tests {
         for (agent, dispatch) in [(1, 7), (2, 1), (2, u64::MAX), (3, 0)] {
             drop(in_doubt.begin(uid(agent), DispatchId(dispatch)));
         }
-        assert_eq!(
-            in_doubt.dispatches_of(uid(2)),
-            [DispatchId(1), DispatchId(u64::MAX)]
-        );
-        let attempt = in_doubt
-            .begin(uid(2), DispatchId(1))
-            .expect("no attempt should be in progress");
+        assert_eq!(in_doubt.dispatches_of(uid(2)), [DispatchId(1), DispatchId(u64::MAX)]);
+        let attempt = in_doubt.begin(uid(2), DispatchId(1)).expect("no attempt should be in progress");
         assert!(attempt.was_in_doubt);
         assert!(in_doubt.begin(uid(2), DispatchId(1)).is_none());
         assert!(attempt.resolve());
-        let attempt = in_doubt
-            .begin(uid(2), DispatchId(1))
-            .expect("no attempt should be in progress");
+        let attempt = in_doubt.begin(uid(2), DispatchId(1)).expect("no attempt should be in progress");
         assert!(!attempt.was_in_doubt);
         assert!(!attempt.resolve());
         in_doubt.forget(uid(3), DispatchId(0));

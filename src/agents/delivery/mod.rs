@@ -52,10 +52,7 @@ pub struct PendingMarks {
 impl PendingMarks {
     /// Queues a mark for each session event that ends a delivery.
     pub fn finish_deliveries(&self, agent: InstanceUid, events: Vec<SessionEvent>) {
-        let marks: Vec<_> = events
-            .into_iter()
-            .filter_map(|event| mark_for_event(agent, event))
-            .collect();
+        let marks: Vec<_> = events.into_iter().filter_map(|event| mark_for_event(agent, event)).collect();
         if !marks.is_empty() {
             self.marks.lock().extend(marks);
             self.wake.notify_one();
@@ -75,12 +72,7 @@ impl PendingMarks {
 
 /// Turns session events into marks. If this node no longer owns the agent, the outcome of a
 /// push is read from the fleet.
-pub(super) fn finish(
-    server: &AgentServer,
-    uid: InstanceUid,
-    state: &ConnectionState,
-    events: Vec<SessionEvent>,
-) {
+pub(super) fn finish(server: &AgentServer, uid: InstanceUid, state: &ConnectionState, events: Vec<SessionEvent>) {
     let events = fail_timed_out_restarts(server, uid, events);
     if events.is_empty() {
         return;
@@ -90,24 +82,15 @@ pub(super) fn finish(
         return;
     }
     let view = server.consensus.view();
-    let (pushes, rest) = events.into_iter().partition(|event| {
-        matches!(
-            event,
-            SessionEvent::PushSucceeded(_) | SessionEvent::PushUnconfirmed(_)
-        )
-    });
+    let (pushes, rest) = events
+        .into_iter()
+        .partition(|event| matches!(event, SessionEvent::PushSucceeded(_) | SessionEvent::PushUnconfirmed(_)));
     server.pending_marks.finish_deliveries(uid, rest);
     let pushes: Vec<SessionEvent> = pushes;
-    for mark in pushes
-        .into_iter()
-        .filter_map(|event| mark_for_event(uid, event))
-    {
+    for mark in pushes.into_iter().filter_map(|event| mark_for_event(uid, event)) {
         let delivery = view.fleet.delivery(mark.dispatch, uid);
         let to = delivery.map(|delivery| infer_outcome(&view.fleet, delivery));
-        server.pending_marks.add(Mark {
-            to: to.unwrap_or(mark.to),
-            ..mark
-        });
+        server.pending_marks.add(Mark { to: to.unwrap_or(mark.to), ..mark });
     }
 }
 
@@ -117,16 +100,11 @@ fn fail_timed_out_restarts(
     agent: InstanceUid,
     mut events: Vec<SessionEvent>,
 ) -> Vec<SessionEvent> {
-    for event in events.extract_if(.., |event| {
-        matches!(event, SessionEvent::RestartTimedOut(_))
-    }) {
+    for event in events.extract_if(.., |event| matches!(event, SessionEvent::RestartTimedOut(_))) {
         let view = server.consensus.view();
         let error = restarts::timeout_error(&view.fleet, agent, server.clock.wall_ms());
         if let Some(mark) = mark_for_event(agent, event) {
-            server.pending_marks.add(Mark {
-                to: MarkTo::Failed(error),
-                ..mark
-            });
+            server.pending_marks.add(Mark { to: MarkTo::Failed(error), ..mark });
         }
     }
     events
@@ -134,9 +112,9 @@ fn fail_timed_out_restarts(
 
 fn mark_for_event(agent: InstanceUid, event: SessionEvent) -> Option<Mark> {
     let (id, to) = match event {
-        SessionEvent::RestartConfirmed(id)
-        | SessionEvent::PushSucceeded(id)
-        | SessionEvent::MessageWritten(id) => (id, MarkTo::Succeeded),
+        SessionEvent::RestartConfirmed(id) | SessionEvent::PushSucceeded(id) | SessionEvent::MessageWritten(id) => {
+            (id, MarkTo::Succeeded)
+        }
         SessionEvent::MessageLost(id) => (id, MarkTo::Failed(DeliveryError::OutcomeUnknown)),
         SessionEvent::RestartTimedOut(id)
         | SessionEvent::RestartUnconfirmed(id)
@@ -147,15 +125,9 @@ fn mark_for_event(agent: InstanceUid, event: SessionEvent) -> Option<Mark> {
         }
         SessionEvent::PushUnassigned(id) => (id, MarkTo::Failed(DeliveryError::NothingAssigned)),
         SessionEvent::Unsupported(id) => (id, MarkTo::Failed(DeliveryError::LacksCapability)),
-        SessionEvent::GapSeen
-        | SessionEvent::FullStateRequested
-        | SessionEvent::ComponentsRequested => return None,
+        SessionEvent::GapSeen | SessionEvent::FullStateRequested | SessionEvent::ComponentsRequested => return None,
     };
-    Some(Mark {
-        dispatch: DispatchId(id.0),
-        agent,
-        to,
-    })
+    Some(Mark { dispatch: DispatchId(id.0), agent, to })
 }
 
 /// Converts a session's refusal of an instruction into a delivery error.
@@ -188,9 +160,7 @@ pub async fn drive_deliveries(server: Arc<AgentServer>, stop: CancellationToken)
             AgentSet::All => server.registry.uids(),
         };
         for uid in uids {
-            if has_pending_deliveries(&server, uid)
-                && server.registry.transport(uid) == Some(Transport::WebSocket)
-            {
+            if has_pending_deliveries(&server, uid) && server.registry.transport(uid) == Some(Transport::WebSocket) {
                 hand_over(&server, uid).await;
             }
         }
@@ -227,16 +197,9 @@ pub async fn drive_marks(server: Arc<AgentServer>, stop: CancellationToken) {
 
 /// Whether deliveries wait for this agent.
 pub fn has_pending_deliveries(server: &AgentServer, uid: InstanceUid) -> bool {
-    let is_in_doubt = !server.pending_marks.in_doubt.is_empty()
-        && !server.pending_marks.in_doubt.dispatches_of(uid).is_empty();
-    is_in_doubt
-        || server
-            .consensus
-            .view()
-            .fleet
-            .sendable_to(uid)
-            .next()
-            .is_some()
+    let is_in_doubt =
+        !server.pending_marks.in_doubt.is_empty() && !server.pending_marks.in_doubt.dispatches_of(uid).is_empty();
+    is_in_doubt || server.consensus.view().fleet.sendable_to(uid).next().is_some()
 }
 
 /// Hands an agent's queued deliveries to its session.
@@ -263,8 +226,7 @@ pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
         match action {
             Action::Restart => {
                 if mutants::is_active(Mutant::RestartBeforeMark) {
-                    if at_most_once::queue(&agent, dispatch, fence, OneTimeAction::Restart).is_ok()
-                    {
+                    if at_most_once::queue(&agent, dispatch, fence, OneTimeAction::Restart).is_ok() {
                         let _ = mark_sent(server, dispatch, uid, fence, None).await;
                     }
                     continue;
@@ -272,11 +234,7 @@ pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
                 at_most_once::send(server, &agent, dispatch, fence, OneTimeAction::Restart).await;
             }
             Action::PushConfig => push_config(server, &view.fleet, dispatch, &agent, fence).await,
-            Action::CustomMessage {
-                capability,
-                message_type,
-                data,
-            } => {
+            Action::CustomMessage { capability, message_type, data } => {
                 // Later deliveries wait too, to preserve the order.
                 if !agent.can_queue_message() {
                     return;
@@ -294,12 +252,7 @@ pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
 
 /// Marks an at-most-once delivery as sent. Returns whether the caller has the exclusive right to
 /// write it.
-async fn acquire_right_to_write(
-    server: &AgentServer,
-    dispatch: DispatchId,
-    uid: InstanceUid,
-    fence: Fence,
-) -> bool {
+async fn acquire_right_to_write(server: &AgentServer, dispatch: DispatchId, uid: InstanceUid, fence: Fence) -> bool {
     let Some(attempt) = server.pending_marks.in_doubt.begin(uid, dispatch) else {
         return false;
     };
@@ -321,27 +274,17 @@ async fn acquire_right_to_write(
 }
 
 /// Tells the session to offer the desired configuration again, and then marks the delivery as sent.
-async fn push_config(
-    server: &AgentServer,
-    fleet: &Fleet,
-    dispatch: DispatchId,
-    agent: &Agent,
-    fence: Fence,
-) {
+async fn push_config(server: &AgentServer, fleet: &Fleet, dispatch: DispatchId, agent: &Agent, fence: Fence) {
     let uid = agent.uid;
     let Some(attempt) = server.pending_marks.in_doubt.begin(uid, dispatch) else {
         return;
     };
-    if attempt.was_in_doubt
-        && in_doubt::check(server, dispatch, uid, Some(fence)) != MarkStatus::Queued
-    {
+    if attempt.was_in_doubt && in_doubt::check(server, dispatch, uid, Some(fence)) != MarkStatus::Queued {
         // Already pushed and marked; the session is waiting for the agent's status.
         attempt.resolve();
         return;
     }
-    let desired = fleet
-        .agent(uid)
-        .and_then(|record| fleet.desired(record).version);
+    let desired = fleet.agent(uid).and_then(|record| fleet.desired(record).version);
     let Some(version) = desired else {
         fail(server, dispatch, uid, DeliveryError::NothingAssigned);
         attempt.resolve();
@@ -367,11 +310,7 @@ async fn push_config(
 
 /// Queues a mark that fails the delivery with `error`.
 fn fail(server: &AgentServer, dispatch: DispatchId, agent: InstanceUid, error: DeliveryError) {
-    server.pending_marks.add(Mark {
-        dispatch,
-        agent,
-        to: MarkTo::Failed(error),
-    });
+    server.pending_marks.add(Mark { dispatch, agent, to: MarkTo::Failed(error) });
 }
 
 /// Proposes a `Sent` mark. Returns whether it took effect, or `None` if that is unknown.
@@ -382,11 +321,7 @@ async fn mark_sent(
     fence: Fence,
     hash: Option<ampora_raft::ids::ConfigHash>,
 ) -> Option<bool> {
-    let mark = Mark {
-        dispatch,
-        agent,
-        to: MarkTo::Sent { fence, hash },
-    };
+    let mark = Mark { dispatch, agent, to: MarkTo::Sent { fence, hash } };
     let effective_indices = propose_marks(server, vec![mark]).await?;
     Some(!effective_indices.is_empty())
 }
@@ -394,19 +329,14 @@ async fn mark_sent(
 fn record_dispatch_age(server: &AgentServer, dispatch: DispatchId) {
     if let Some(record) = server.consensus.view().fleet.dispatch(dispatch) {
         let age_ms = server.clock.wall_ms().saturating_sub(record.created_ms);
-        metrics::histogram!(names::DISPATCH_ENVELOPE_AGE)
-            .record(Duration::from_millis(age_ms).as_secs_f64());
+        metrics::histogram!(names::DISPATCH_ENVELOPE_AGE).record(Duration::from_millis(age_ms).as_secs_f64());
     }
 }
 
 /// Proposes marks. Returns the indices of those that took effect, or `None` if the outcome is unknown.
 async fn propose_marks(server: &AgentServer, marks: Vec<Mark>) -> Option<Vec<u16>> {
     let epoch = server.liveness.epoch();
-    let proposal = Proposal::MarkDeliveries(MarkDeliveries {
-        node: server.proposer.node,
-        epoch,
-        marks,
-    });
+    let proposal = Proposal::MarkDeliveries(MarkDeliveries { node: server.proposer.node, epoch, marks });
     let origin = origin::of_node(server.proposer.node);
     match server.consensus.propose(origin, proposal).await {
         Ok(committed) => {

@@ -48,11 +48,7 @@ pub(super) fn timeout_error(fleet: &Fleet, uid: InstanceUid, wall_ms: u64) -> De
 }
 
 /// Finds an agent with the same name and type that first appeared after the restart.
-fn find_successor<'a>(
-    fleet: &'a Fleet,
-    agent: &AgentRecord,
-    wall_ms: u64,
-) -> Option<&'a AgentRecord> {
+fn find_successor<'a>(fleet: &'a Fleet, agent: &AgentRecord, wall_ms: u64) -> Option<&'a AgentRecord> {
     let since_ms = wall_ms.saturating_sub(RESTART_CONFIRM_MS + EARLY_START_TOLERANCE_MS);
     let same_name = fleet.agents_named(&agent.description.name);
     let mut recent = same_name.take(SAME_NAME_MAX).filter(|other| {
@@ -76,15 +72,8 @@ mod tests {
             let (mut old, mut new) = (TestAgent::new(server, 1, 1), TestAgent::new(server, 2, 2));
             old.connect().await;
             new.connect().await;
-            let error = timeout_error(
-                &server.consensus.view().fleet,
-                old.uid,
-                server.clock.wall_ms(),
-            );
-            assert!(
-                format!("{error:?}").contains(&new.uid.to_string()),
-                "{error:?}"
-            );
+            let error = timeout_error(&server.consensus.view().fleet, old.uid, server.clock.wall_ms());
+            assert!(format!("{error:?}").contains(&new.uid.to_string()), "{error:?}");
         });
     }
 }

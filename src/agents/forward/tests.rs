@@ -62,11 +62,7 @@ impl Poller {
     }
 
     /// Like [`Self::poll`], with the additional fields of `parts`.
-    async fn send(
-        &mut self,
-        server: &Arc<AgentServer>,
-        parts: wire::AgentToServer,
-    ) -> Option<wire::ServerToAgent> {
+    async fn send(&mut self, server: &Arc<AgentServer>, parts: wire::AgentToServer) -> Option<wire::ServerToAgent> {
         let mut message = wire::AgentToServer {
             instance_uid: Bytes::copy_from_slice(self.uid.as_bytes()),
             sequence_num: self.sequence,
@@ -76,11 +72,7 @@ impl Poller {
         if self.sequence == 0 {
             message.agent_description = Some(wire::AgentDescription::default());
         }
-        let client = ClientInfo {
-            client: IpAddr::V4(Ipv4Addr::LOCALHOST),
-            connection: 1,
-            token: None,
-        };
+        let client = ClientInfo { client: IpAddr::V4(Ipv4Addr::LOCALHOST), connection: 1, token: None };
         let endpoint = AgentEndpoint::new(server.clone());
         let polled = endpoint.poll(client, message.encode_to_vec().into());
         let reply = polled.await.ok()?;
@@ -136,10 +128,7 @@ fn polls_to_different_nodes_share_one_session() {
         for iteration in 0..20 {
             let server = nodes.node(if iteration % 2 == 0 { 2 } else { 1 });
             let reply = agent.poll(server).await.expect("the poll should be served");
-            assert!(
-                iteration == 0 || reply.flags == 0,
-                "{iteration}: the full state was requested again"
-            );
+            assert!(iteration == 0 || reply.flags == 0, "{iteration}: the full state was requested again");
             // The owner refuses forwarded polls until it has seen its own grant.
             until(|| is_owned_here(nodes.node(2), agent.uid)).await;
             assert_eq!(nodes.owner(agent.uid), Some(2));
@@ -164,8 +153,7 @@ fn poll_that_races_with_the_first_claim_joins_its_session() {
             let forwarded_before = link.forwarded_polls.load(Ordering::Relaxed);
             let replies = tokio::join!(first.poll(nodes.node(2)), second.poll(nodes.node(1)));
             // `None` means that the agent was told to retry because the claim was slow.
-            let flags =
-                [replies.0, replies.1].map(|reply| reply.map_or(u64::MAX, |reply| reply.flags));
+            let flags = [replies.0, replies.1].map(|reply| reply.map_or(u64::MAX, |reply| reply.flags));
             let forwarded = link.forwarded_polls.load(Ordering::Relaxed) - forwarded_before;
             if flags == [0, 0] && forwarded == 1 && nodes.owner(uid) == Some(2) {
                 // The losing claim may end after the reply.
@@ -197,10 +185,7 @@ fn takeover_from_an_unresponsive_owner_happens_at_most_once_a_minute() {
         until(|| nodes.owner(agent.uid) == Some(2)).await;
         let former_owner = nodes.node(1);
         until(|| former_owner.registry.get(agent.uid).is_none()).await;
-        assert!(
-            agent.poll(former_owner).await.is_none(),
-            "the agent is told to retry"
-        );
+        assert!(agent.poll(former_owner).await.is_none(), "the agent is told to retry");
         assert_eq!(nodes.owner(agent.uid), Some(2));
         nodes.advance(60_000);
         agent.take_over(former_owner).await;
@@ -225,10 +210,7 @@ fn takeover_that_outlasts_its_poll_keeps_the_session() {
         let [link, _reverse_link] = link_nodes(&nodes);
         let mut agent = prepare_slow_takeover(&nodes, &link).await;
         let server = nodes.node(1);
-        assert!(
-            agent.poll(server).await.is_none(),
-            "the agent is told to retry"
-        );
+        assert!(agent.poll(server).await.is_none(), "the agent is told to retry");
         server.batches.set_paused(false);
         until(|| is_owned_here(server, agent.uid)).await;
         assert_eq!(nodes.owner(agent.uid), Some(1));
@@ -243,10 +225,8 @@ fn goodbye_during_a_slow_takeover_disconnects_the_agent() {
         let [link, _reverse_link] = link_nodes(&nodes);
         let mut agent = prepare_slow_takeover(&nodes, &link).await;
         let server = nodes.node(1);
-        let goodbye = wire::AgentToServer {
-            agent_disconnect: Some(wire::AgentDisconnect::default()),
-            ..Default::default()
-        };
+        let goodbye =
+            wire::AgentToServer { agent_disconnect: Some(wire::AgentDisconnect::default()), ..Default::default() };
         assert!(agent.send(server, goodbye).await.is_none());
         assert_eq!(server.registry.transport(agent.uid), None);
     });
@@ -269,14 +249,8 @@ fn forwarded_poll_is_never_forwarded_again() {
         };
         let reply = serve_poll(nodes.node(1), exchange.clone()).await;
         assert_eq!(reply.status, MISDIRECTED);
-        let malformed = ForwardedPoll {
-            body: Bytes::from_static(&[0xff]),
-            ..exchange
-        };
-        assert_eq!(
-            serve_poll(nodes.node(1), malformed).await.status,
-            BAD_REQUEST
-        );
+        let malformed = ForwardedPoll { body: Bytes::from_static(&[0xff]), ..exchange };
+        assert_eq!(serve_poll(nodes.node(1), malformed).await.status, BAD_REQUEST);
         assert_eq!(nodes.owner(new_poller().uid), None);
     });
 }
@@ -297,13 +271,8 @@ fn agent_that_polls_every_ten_minutes_times_out_only_once() {
             nodes.advance(checked_after_ms);
             release_silent_polling_agents(server);
             let presence = server.presence(agent.uid);
-            let is_connected =
-                presence.is_some_and(|presence| presence.connected && presence.silent_ms < 90_000);
-            assert_eq!(
-                is_connected,
-                iteration > 0,
-                "after poll {iteration}: {presence:?}"
-            );
+            let is_connected = presence.is_some_and(|presence| presence.connected && presence.silent_ms < 90_000);
+            assert_eq!(is_connected, iteration > 0, "after poll {iteration}: {presence:?}");
             if iteration == 0 {
                 until(|| nodes.owner(agent.uid).is_none()).await;
                 drop_if_idle(server, agent.uid);

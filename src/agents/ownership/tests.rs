@@ -11,16 +11,10 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
     let connection = || select(&CONNECTIONS[..]);
     let fence = || (1..3_u64).prop_map(Fence);
     let takeover = || select(&[Takeover::Moved, Takeover::TakenBack][..]);
-    let end = prop_oneof![
-        takeover().prop_map(SessionEnd::Taken),
-        Just(SessionEnd::Vacant),
-        Just(SessionEnd::Forgotten),
-    ];
-    let grant = (fence(), any::<[bool; 2]>()).prop_map(|(fence, [created, reported])| Grant {
-        fence,
-        created,
-        reported,
-    });
+    let end =
+        prop_oneof![takeover().prop_map(SessionEnd::Taken), Just(SessionEnd::Vacant), Just(SessionEnd::Forgotten),];
+    let grant =
+        (fence(), any::<[bool; 2]>()).prop_map(|(fence, [created, reported])| Grant { fence, created, reported });
     let event = prop_oneof![
         3 => connection().prop_map(Event::Connected),
         3 => connection().prop_map(|key| Event::Disconnected(key, ReleaseReason::Goodbye)),
@@ -51,21 +45,13 @@ impl LogModel {
                 self.session = Some(grant.fence);
             }
             Event::ClaimFailed | Event::ClaimOvertaken(_) => self.has_pending_claim = false,
-            Event::SessionEnded(fence, _) => {
-                self.session = self.session.filter(|current| *current != fence)
-            }
+            Event::SessionEnded(fence, _) => self.session = self.session.filter(|current| *current != fence),
             Event::OwnedElsewhere(_) | Event::EpochEnded => self.session = None,
-            Event::Granted(_)
-            | Event::Connected(_)
-            | Event::Disconnected(..)
-            | Event::ClaimWanted => {}
+            Event::Granted(_) | Event::Connected(_) | Event::Disconnected(..) | Event::ClaimWanted => {}
         }
         for action in actions {
             if *action == Action::Claim {
-                assert!(
-                    !self.has_pending_claim && self.session.is_none(),
-                    "the agent was claimed twice"
-                );
+                assert!(!self.has_pending_claim && self.session.is_none(), "the agent was claimed twice");
                 (self.has_pending_claim, self.holds_reports) = (true, true);
             } else if *action == Action::SettleClaim {
                 self.holds_reports = false;
@@ -77,10 +63,7 @@ impl LogModel {
 }
 
 /// Runs the events. `check` gets the state before each event, the event, its actions and the state after it.
-fn replay(
-    events: &[Event],
-    mut check: impl FnMut(Ownership, Event, &[Action], Ownership),
-) -> Ownership {
+fn replay(events: &[Event], mut check: impl FnMut(Ownership, Event, &[Action], Ownership)) -> Ownership {
     let mut ownership = Ownership::new(true);
     for event in events {
         let before = ownership;
@@ -99,52 +82,23 @@ fn each_way_of_ending_a_session_returns_the_expected_actions() {
     assert_eq!(owned.handle(Event::ClaimWanted), [Claim]);
     // `{ owned }` copies the state, so handling an event on it leaves `owned` unchanged.
     let disconnect = Event::Disconnected(socket, reason);
-    assert_eq!(
-        { owned }.handle(disconnect),
-        [ConnectionLost(socket), DiscardReports]
-    );
-    let grant = Grant {
-        fence,
-        created: true,
-        reported: true,
-    };
-    assert_eq!(
-        owned.handle(Event::Granted(grant)),
-        [RecordAllReports, Begin(fence), SettleClaim]
-    );
+    assert_eq!({ owned }.handle(disconnect), [ConnectionLost(socket), DiscardReports]);
+    let grant = Grant { fence, created: true, reported: true };
+    assert_eq!(owned.handle(Event::Granted(grant)), [RecordAllReports, Begin(fence), SettleClaim]);
 
     let actions_for = |event| { owned }.handle(event);
     assert_eq!(
         actions_for(disconnect),
-        [
-            ConnectionLost(socket),
-            RecordDisconnect(fence, reason),
-            Release(fence, reason)
-        ]
+        [ConnectionLost(socket), RecordDisconnect(fence, reason), Release(fence, reason)]
     );
-    assert_eq!(
-        actions_for(Event::EpochEnded),
-        [ResetLastReported, AbandonInstructions { moved: false }]
-    );
-    let takeover_actions = |last_action| {
-        vec![
-            ResetLastReported,
-            AbandonInstructions { moved: true },
-            RequestFullState,
-            last_action,
-        ]
-    };
+    assert_eq!(actions_for(Event::EpochEnded), [ResetLastReported, AbandonInstructions { moved: false }]);
+    let takeover_actions =
+        |last_action| vec![ResetLastReported, AbandonInstructions { moved: true }, RequestFullState, last_action];
     for (end, mut expected) in [
         (SessionEnd::Vacant, vec![RequestFullState, Claim]),
         (SessionEnd::Forgotten, vec![ConnectionLost(socket), Detach]),
-        (
-            SessionEnd::Taken(Takeover::Moved),
-            takeover_actions(Displace),
-        ),
-        (
-            SessionEnd::Taken(Takeover::TakenBack),
-            takeover_actions(Dismiss(socket)),
-        ),
+        (SessionEnd::Taken(Takeover::Moved), takeover_actions(Displace)),
+        (SessionEnd::Taken(Takeover::TakenBack), takeover_actions(Dismiss(socket))),
     ] {
         expected.insert(0, RecordEnd(fence, end));
         assert_eq!(actions_for(Event::SessionEnded(fence, end)), expected);
@@ -157,15 +111,8 @@ fn session_begins_before_held_reports_can_be_committed() {
     let mut ownership = Ownership::new(true);
     assert_eq!(ownership.handle(Event::Connected(POLLS)), []);
     assert_eq!(ownership.handle(Event::ClaimWanted), [Action::Claim]);
-    let grant = Grant {
-        fence: Fence(1),
-        created: false,
-        reported: false,
-    };
-    assert_eq!(
-        ownership.handle(Event::Granted(grant)),
-        [Action::Begin(grant.fence), Action::SettleClaim]
-    );
+    let grant = Grant { fence: Fence(1), created: false, reported: false };
+    assert_eq!(ownership.handle(Event::Granted(grant)), [Action::Begin(grant.fence), Action::SettleClaim]);
 }
 
 proptest! {

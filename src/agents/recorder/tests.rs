@@ -17,22 +17,14 @@ fn take_kinds(server: &AgentServer) -> Vec<EventKind> {
 
 fn take_disconnect_reasons(server: &AgentServer) -> Vec<DisconnectReason> {
     let events = server.history.take_all().into_iter();
-    let ends = events.filter_map(|pending| {
-        if let AgentEvent::Disconnected(why) = pending.event {
-            Some(why)
-        } else {
-            None
-        }
-    });
+    let ends =
+        events.filter_map(|pending| if let AgentEvent::Disconnected(why) = pending.event { Some(why) } else { None });
     ends.collect()
 }
 
 fn health(status: &str, time_ns: u64) -> wire::AgentToServer {
-    let child = wire::ComponentHealth {
-        status: status.to_owned(),
-        status_time_unix_nano: time_ns,
-        ..Default::default()
-    };
+    let child =
+        wire::ComponentHealth { status: status.to_owned(), status_time_unix_nano: time_ns, ..Default::default() };
     wire::AgentToServer {
         health: Some(wire::ComponentHealth {
             healthy: true,
@@ -58,15 +50,10 @@ fn config_status(status: wire::RemoteConfigStatuses, error: &str) -> wire::Agent
 }
 
 fn effective_config(body: &'static str) -> wire::AgentToServer {
-    let file = wire::AgentConfigFile {
-        body: Bytes::from_static(body.as_bytes()),
-        ..Default::default()
-    };
+    let file = wire::AgentConfigFile { body: Bytes::from_static(body.as_bytes()), ..Default::default() };
     wire::AgentToServer {
         effective_config: Some(wire::EffectiveConfig {
-            config_map: Some(wire::AgentConfigMap {
-                config_map: [("a.yaml".to_owned(), file)].into(),
-            }),
+            config_map: Some(wire::AgentConfigMap { config_map: [("a.yaml".to_owned(), file)].into() }),
         }),
         ..Default::default()
     }
@@ -75,10 +62,7 @@ fn effective_config(body: &'static str) -> wire::AgentToServer {
 fn packages(version: &str, percent: f64) -> wire::AgentToServer {
     let package = wire::PackageStatus {
         agent_has_version: version.to_owned(),
-        download_details: Some(wire::PackageDownloadDetails {
-            download_percent: percent,
-            ..Default::default()
-        }),
+        download_details: Some(wire::PackageDownloadDetails { download_percent: percent, ..Default::default() }),
         ..Default::default()
     };
     wire::AgentToServer {
@@ -120,24 +104,14 @@ fn repeated_reports_are_recorded_once() {
         let mut agent = TestAgent::new(server, 1, 10);
         agent.connect().await;
         let events = server.history.take_all();
-        let fence = nodes
-            .session(agent.uid)
-            .expect("the agent should have a session")
-            .fence;
-        assert!(
-            events
-                .iter()
-                .all(|pending| pending.fence == fence && pending.agent == agent.uid)
-        );
+        let fence = nodes.session(agent.uid).expect("the agent should have a session").fence;
+        assert!(events.iter().all(|pending| pending.fence == fence && pending.agent == agent.uid));
         let recorded: Vec<_> = events.iter().map(|pending| pending.event.kind()).collect();
         assert_eq!(recorded, [EventKind::Connected, EventKind::Description]);
 
         agent.send(typical_report(1)).await;
         use EventKind::{ConfigStatus, EffectiveConfig, Health, Packages};
-        assert_eq!(
-            take_kinds(server),
-            [Health, ConfigStatus, EffectiveConfig, Packages]
-        );
+        assert_eq!(take_kinds(server), [Health, ConfigStatus, EffectiveConfig, Packages]);
         // Timestamps, progress and a repeated description are not changes.
         agent.send(typical_report(2)).await;
         agent.send_description().await;
@@ -179,22 +153,12 @@ fn capabilities_are_recorded_with_the_description() {
         agent.capabilities |= 0x800;
         agent.heartbeat().await;
         let events = server.history.take_all();
-        let [
-            AgentEvent::Description {
-                description,
-                capabilities,
-            },
-        ] = &events
-            .iter()
-            .map(|pending| pending.event.clone())
-            .collect::<Vec<_>>()[..]
+        let [AgentEvent::Description { description, capabilities }] =
+            &events.iter().map(|pending| pending.event.clone()).collect::<Vec<_>>()[..]
         else {
             panic!("{events:?}");
         };
-        assert_eq!(
-            (&*description.name, *capabilities),
-            ("host", agent.capabilities)
-        );
+        assert_eq!((&*description.name, *capabilities), ("host", agent.capabilities));
     });
 }
 
@@ -208,28 +172,13 @@ fn reconnect_with_unchanged_state_records_only_the_connection() {
         take_kinds(nodes.node(1));
         for (number, connection) in [(1, 11), (2, 12), (1, 13)] {
             let previous_node = agent.server.clone();
-            let registered_agent = previous_node
-                .registry
-                .get(agent.uid)
-                .expect("the agent should be registered");
-            transitions::leave(
-                &previous_node,
-                &registered_agent,
-                agent.source.connection(),
-                ReleaseReason::Lost,
-            );
-            assert_eq!(
-                take_disconnect_reasons(&previous_node),
-                [DisconnectReason::Lost]
-            );
+            let registered_agent = previous_node.registry.get(agent.uid).expect("the agent should be registered");
+            transitions::leave(&previous_node, &registered_agent, agent.source.connection(), ReleaseReason::Lost);
+            assert_eq!(take_disconnect_reasons(&previous_node), [DisconnectReason::Lost]);
             agent = agent.reconnect_to(nodes.node(number), connection);
             agent.connect().await;
             agent.send(typical_report(connection)).await;
-            assert_eq!(
-                take_kinds(nodes.node(number)),
-                [EventKind::Connected],
-                "{connection}"
-            );
+            assert_eq!(take_kinds(nodes.node(number)), [EventKind::Connected], "{connection}");
         }
         agent.send(effective_config("x: 2")).await;
         assert_eq!(take_kinds(nodes.node(1)), [EventKind::EffectiveConfig]);
@@ -271,50 +220,30 @@ fn disconnect_events_carry_their_reason() {
         let mut agent = TestAgent::new(server, 1, 10);
         agent.connect().await;
         agent
-            .send(wire::AgentToServer {
-                agent_disconnect: Some(wire::AgentDisconnect {}),
-                ..Default::default()
-            })
+            .send(wire::AgentToServer { agent_disconnect: Some(wire::AgentDisconnect {}), ..Default::default() })
             .await;
         assert_eq!(take_disconnect_reasons(server), [DisconnectReason::Goodbye]);
         // Closing the socket after a goodbye adds no event.
         if let Some(registered_agent) = server.registry.get(agent.uid) {
-            transitions::leave(
-                server,
-                &registered_agent,
-                agent.source.connection(),
-                ReleaseReason::Lost,
-            );
+            transitions::leave(server, &registered_agent, agent.source.connection(), ReleaseReason::Lost);
         }
         assert_eq!(take_disconnect_reasons(server), []);
-        for (connection, reason, expected_reason) in [
-            (11, ReleaseReason::Drained, DisconnectReason::Drained),
-            (12, ReleaseReason::Lost, DisconnectReason::Lost),
-        ] {
+        for (connection, reason, expected_reason) in
+            [(11, ReleaseReason::Drained, DisconnectReason::Drained), (12, ReleaseReason::Lost, DisconnectReason::Lost)]
+        {
             agent = agent.reconnect_to(server, connection);
             agent.connect().await;
-            let registered_agent = server
-                .registry
-                .get(agent.uid)
-                .expect("the agent should be registered");
+            let registered_agent = server.registry.get(agent.uid).expect("the agent should be registered");
             transitions::leave(server, &registered_agent, agent.source.connection(), reason);
             assert_eq!(take_disconnect_reasons(server), [expected_reason]);
         }
         agent = agent.reconnect_to(server, 13);
         agent.connect().await;
-        let session = nodes
-            .session(agent.uid)
-            .expect("the agent should have a session");
-        let forget = Proposal::ForgetAgent(ForgetAgent {
-            agent: agent.uid,
-            fence: Some(session.fence),
-        });
+        let session = nodes.session(agent.uid).expect("the agent should have a session");
+        let forget = Proposal::ForgetAgent(ForgetAgent { agent: agent.uid, fence: Some(session.fence) });
         nodes.propose(forget).await;
         until(|| server.history.len() > 1).await;
-        assert_eq!(
-            take_disconnect_reasons(server),
-            [DisconnectReason::Forgotten]
-        );
+        assert_eq!(take_disconnect_reasons(server), [DisconnectReason::Forgotten]);
     });
 }
 
@@ -326,21 +255,14 @@ fn reports_during_a_claim_are_recorded_after_the_grant() {
         server.batches.set_paused(true);
         let mut agent = TestAgent::new(server, 1, 10);
         agent.send_description().await;
-        for status in [
-            "StatusOK",
-            "StatusRecoverableError",
-            "StatusRecoverableError",
-        ] {
+        for status in ["StatusOK", "StatusRecoverableError", "StatusRecoverableError"] {
             agent.send(health(status, 1)).await;
         }
         assert_eq!(take_kinds(server), []);
         server.batches.set_paused(false);
         until(|| server.history.len() == 3).await;
         let events = server.history.take_all();
-        let fence = nodes
-            .session(agent.uid)
-            .expect("the agent should have a session")
-            .fence;
+        let fence = nodes.session(agent.uid).expect("the agent should have a session").fence;
         assert!(events.iter().all(|pending| pending.fence == fence));
         let recorded: Vec<_> = events.iter().map(|pending| pending.event.kind()).collect();
         use EventKind::{Connected, Description, Health};
@@ -362,16 +284,8 @@ fn held_reports_are_dropped_on_disconnect() {
         agent.send_description().await;
         agent.send(effective_config("x: 1")).await;
         assert!(server.history.reserved_bytes() > 0);
-        let registered_agent = server
-            .registry
-            .get(agent.uid)
-            .expect("the agent should be registered");
-        transitions::leave(
-            server,
-            &registered_agent,
-            agent.source.connection(),
-            ReleaseReason::Lost,
-        );
+        let registered_agent = server.registry.get(agent.uid).expect("the agent should be registered");
+        transitions::leave(server, &registered_agent, agent.source.connection(), ReleaseReason::Lost);
         assert_eq!(server.history.reserved_bytes(), 0);
         server.batches.set_paused(false);
         let is_released = || {
@@ -390,17 +304,10 @@ fn retention_records_the_end_of_sessions_whose_owner_died() {
         let nodes = TestNodes::start(2).await;
         let mut agent = TestAgent::new(nodes.node(2), 1, 10);
         agent.connect().await;
-        let fence = nodes
-            .session(agent.uid)
-            .expect("the agent should have a session")
-            .fence;
+        let fence = nodes.session(agent.uid).expect("the agent should have a session").fence;
         nodes.expire_lease(2).await;
         let before = nodes.consensus.view();
-        let removal = Retention::ForgetAgents {
-            agents: vec![agent.uid],
-            after_ms: u64::MAX,
-            bare_after_ms: u64::MAX,
-        };
+        let removal = Retention::ForgetAgents { agents: vec![agent.uid], after_ms: u64::MAX, bare_after_ms: u64::MAX };
         let server = nodes.node(1);
         super::record_dead_owners(server, &before.fleet, &removal);
         assert_eq!(

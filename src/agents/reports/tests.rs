@@ -42,30 +42,16 @@ fn health(healthy: bool, error: &str) -> Health {
 }
 
 fn health_update(health: Health) -> AgentUpdate {
-    AgentUpdate {
-        health: Some(health),
-        ..AgentUpdate::default()
-    }
+    AgentUpdate { health: Some(health), ..AgentUpdate::default() }
 }
 
 fn status_update(status: ConfigStatus) -> AgentUpdate {
-    AgentUpdate {
-        config: Some(ConfigReport {
-            hash: vec![1],
-            status,
-            error: Arc::from(""),
-        }),
-        ..AgentUpdate::default()
-    }
+    AgentUpdate { config: Some(ConfigReport { hash: vec![1], status, error: Arc::from("") }), ..AgentUpdate::default() }
 }
 
 #[test]
 fn pending_update_is_dropped_if_the_record_already_has_it() {
-    for (healthy, is_in_flight, is_kept) in [
-        (true, false, false),
-        (false, false, true),
-        (true, true, true),
-    ] {
+    for (healthy, is_in_flight, is_kept) in [(true, false, false), (false, false, true), (true, true, true)] {
         let mut reports = PendingReports::default();
         if is_in_flight {
             reports.add(UID, health_update(health(false, "")), None, 0);
@@ -86,14 +72,9 @@ fn first_change_is_immediate_and_the_next_waits_five_seconds() {
     reports.add(UID, health_update(health(false, "c")), Some(&record), 3_000);
     assert_eq!(reports.next_due_ms(), Some(6_000));
     assert!(reports.take_next_due(5_999).is_none());
-    let (_, update) = reports
-        .take_next_due(6_000)
-        .expect("an update should be due");
+    let (_, update) = reports.take_next_due(6_000).expect("an update should be due");
     assert_eq!(
-        &*update
-            .health
-            .expect("the update should include health")
-            .last_error,
+        &*update.health.expect("the update should include health").last_error,
         "c",
         "the newest report should replace earlier ones"
     );
@@ -120,11 +101,7 @@ fn turning_unhealthy_is_immediate_and_recovery_is_throttled() {
 fn cleared_failure_is_proposed_again() {
     let (mut reports, mut record) = (PendingReports::default(), record());
     let failed = || AgentUpdate {
-        config: Some(ConfigReport {
-            hash: vec![1; 32],
-            status: ConfigStatus::Failed,
-            error: Arc::from(""),
-        }),
+        config: Some(ConfigReport { hash: vec![1; 32], status: ConfigStatus::Failed, error: Arc::from("") }),
         ..AgentUpdate::default()
     };
     record.config.status = ConfigStatus::Failed;
@@ -143,12 +120,7 @@ fn text_changes_are_proposed_once_a_minute() {
     reports.add(UID, health_update(health(true, "a")), Some(&record), 0);
     assert!(reports.take_next_due(0).is_some());
     reports.mark_committed(UID);
-    reports.add(
-        UID,
-        health_update(health(true, "pid 1")),
-        Some(&record),
-        1_000,
-    );
+    reports.add(UID, health_update(health(true, "pid 1")), Some(&record), 1_000);
     assert_eq!(reports.next_due_ms(), Some(TEXT_INTERVAL_MS));
 }
 
@@ -182,19 +154,11 @@ fn status_that_reverts_an_update_in_flight_is_proposed() {
     let mut applied = record;
     applied.config.reported_hash = Some(vec![1]);
     applied.config.status = ConfigStatus::Applied;
-    reports.add(
-        UID,
-        status_update(ConfigStatus::Applying),
-        Some(&applied),
-        0,
-    );
+    reports.add(UID, status_update(ConfigStatus::Applying), Some(&applied), 0);
     assert!(reports.take_next_due(0).is_some());
     // The second status reverts the first, which is still in flight.
     reports.add(UID, status_update(ConfigStatus::Applied), Some(&applied), 1);
-    assert!(
-        reports.take_next_due(1).is_some(),
-        "the reverting status should not be dropped as unchanged"
-    );
+    assert!(reports.take_next_due(1).is_some(), "the reverting status should not be dropped as unchanged");
     reports.mark_committed(UID);
     reports.mark_committed(UID);
     reports.add(UID, status_update(ConfigStatus::Applied), Some(&applied), 2);
@@ -204,11 +168,7 @@ fn status_that_reverts_an_update_in_flight_is_proposed() {
 #[test]
 fn failure_is_not_hidden_by_the_next_status() {
     let (mut reports, record) = (PendingReports::default(), record());
-    for reported in [
-        ConfigStatus::Applying,
-        ConfigStatus::Failed,
-        ConfigStatus::Applied,
-    ] {
+    for reported in [ConfigStatus::Applying, ConfigStatus::Failed, ConfigStatus::Applied] {
         reports.add(UID, status_update(reported), Some(&record), 0);
     }
     let statuses: Vec<_> = std::iter::from_fn(|| reports.take_next_due(0))
@@ -233,19 +193,14 @@ fn component_list_is_kept_only_if_its_hash_is_unchanged() {
     assert_eq!(update.components, list);
     reports.add(UID, components(1, list), Some(&record), 9_000);
     reports.add(UID, components(2, None), Some(&record), 9_000);
-    let (_, update) = reports
-        .take_next_due(20_000)
-        .expect("an update should be due");
+    let (_, update) = reports.take_next_due(20_000).expect("an update should be due");
     assert_eq!(update.components, None);
 }
 
 #[test]
 fn bad_health_is_proposed_separately_only_if_it_preceded_the_offer() {
     let unhealthy = health_update(health(false, "disk full"));
-    let offer = AgentUpdate {
-        sent_hash: Some(ConfigHash([1; 32])),
-        ..AgentUpdate::default()
-    };
+    let offer = AgentUpdate { sent_hash: Some(ConfigHash([1; 32])), ..AgentUpdate::default() };
     let both = merge(unhealthy.clone(), offer.clone());
     let proposals_for = |updates: [&AgentUpdate; 2]| {
         let mut reports = PendingReports::default();
@@ -254,10 +209,7 @@ fn bad_health_is_proposed_separately_only_if_it_preceded_the_offer() {
         }
         Vec::from_iter(std::iter::from_fn(|| Some(reports.take_next_due(0)?.1)))
     };
-    assert_eq!(
-        proposals_for([&unhealthy, &offer]),
-        [unhealthy.clone(), both.clone()]
-    );
+    assert_eq!(proposals_for([&unhealthy, &offer]), [unhealthy.clone(), both.clone()]);
     assert_eq!(proposals_for([&offer, &unhealthy]), [both]);
 }
 
@@ -265,31 +217,15 @@ fn bad_health_is_proposed_separately_only_if_it_preceded_the_offer() {
 fn a_recovery_is_urgent_only_after_an_offer() {
     for (precedes_offer, expected) in [(true, Urgency::Immediate), (false, Urgency::State)] {
         let mut record = record();
-        record.health = Some(Health {
-            precedes_offer,
-            ..health(false, "")
-        });
-        assert_eq!(
-            urgency(&health_update(health(true, "")), Some(&record)),
-            expected
-        );
+        record.health = Some(Health { precedes_offer, ..health(false, "") });
+        assert_eq!(urgency(&health_update(health(true, "")), Some(&record)), expected);
     }
 }
 
 #[test]
 fn an_overdue_update_keeps_its_due_time_when_the_agent_reports_again() {
     let mut reports = PendingReports::default();
-    reports.add(
-        UID,
-        status_update(ConfigStatus::Applying),
-        Some(&record()),
-        1_000,
-    );
-    reports.add(
-        UID,
-        status_update(ConfigStatus::Applied),
-        Some(&record()),
-        9_000,
-    );
+    reports.add(UID, status_update(ConfigStatus::Applying), Some(&record()), 1_000);
+    reports.add(UID, status_update(ConfigStatus::Applied), Some(&record()), 9_000);
     assert_eq!(reports.next_due_ms(), Some(1_000));
 }

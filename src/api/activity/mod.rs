@@ -105,9 +105,7 @@ pub(crate) async fn list(
     reader: ReadRequest,
 ) -> Result<Json<ActivityList>, Problem> {
     let since = query.since.as_deref();
-    let since_ms = since
-        .map(|text| parse_time_parameter(text, "/query/since"))
-        .transpose()?;
+    let since_ms = since.map(|text| parse_time_parameter(text, "/query/since")).transpose()?;
     let filters = [query.actor.as_deref(), query.kind.as_deref(), since];
     let page = PageRequest::new(ListKind::Activity, query.limit.as_deref(), &filters)?;
     let after = page.after(query.r#continue.as_deref())?;
@@ -122,11 +120,7 @@ pub(crate) async fn list(
         let since_ms = since_ms.unwrap_or(0);
         if record.at_ms < since_ms {
             let is_beyond_skew = record.at_ms.saturating_add(CLOCK_SKEW_MAX_MS) < since_ms;
-            return if is_beyond_skew {
-                ScanStep::End
-            } else {
-                ScanStep::Skip
-            };
+            return if is_beyond_skew { ScanStep::End } else { ScanStep::Skip };
         }
         let activity = Activity::of(&record, is_admin);
         if !activity.matches_query(&query) {
@@ -136,11 +130,7 @@ pub(crate) async fn list(
         ScanStep::Take
     })
     .await?;
-    Ok(Json(ActivityList {
-        applied_index: view.applied_index,
-        r#continue: next_token,
-        items,
-    }))
+    Ok(Json(ActivityList { applied_index: view.applied_index, r#continue: next_token, items }))
 }
 
 impl Activity {
@@ -156,10 +146,7 @@ impl Activity {
         let message = event_names.and_then(|_| after["reason"].as_str());
         let message = message.map(str::to_owned);
         Activity {
-            action: event_names.map_or_else(
-                || Arc::clone(&record.action),
-                |(_, api_name)| (*api_name).into(),
-            ),
+            action: event_names.map_or_else(|| Arc::clone(&record.action), |(_, api_name)| (*api_name).into()),
             actor: event_names.is_none().then(|| Arc::clone(&record.actor)),
             at: rfc3339(record.at_ms),
             before: is_admin.then(|| redacted_state(&record.before)),

@@ -47,23 +47,19 @@ struct AdoptedFile {
 
 /// Returns the OpenAPI operation of this module.
 pub(super) fn operation() -> Operation {
-    Operation::get(
-        "/api/v1/agents/{uid}/adoption",
-        "show_adoption",
-        "Draft a configuration from what an agent runs",
-    )
-    .description(
-        "Stores nothing. Secrets become `${env:NAME}`. Known defaults of the collector, the \
+    Operation::get("/api/v1/agents/{uid}/adoption", "show_adoption", "Draft a configuration from what an agent runs")
+        .description(
+            "Stores nothing. Secrets become `${env:NAME}`. Known defaults of the collector, the \
              OpAMP extension and the identity of the agent are removed.",
-    )
-    .response::<Adoption>(200, "The draft")
-    .errors(&[
-        Code::AgentNotFound,
-        Code::BodyUnavailable,
-        Code::InvalidParameter,
-        Code::LimitReached,
-        Code::NotReported,
-    ])
+        )
+        .response::<Adoption>(200, "The draft")
+        .errors(&[
+            Code::AgentNotFound,
+            Code::BodyUnavailable,
+            Code::InvalidParameter,
+            Code::LimitReached,
+            Code::NotReported,
+        ])
 }
 
 /// `GET /agents/{uid}/adoption`.
@@ -75,20 +71,13 @@ pub(crate) async fn adoption(
     let no_config_error = || not_reported("an effective configuration");
     let hash = record.effective.ok_or_else(no_config_error)?;
     let files = api.backend.reported_files(body_ref(&record, hash)).await;
-    let files = files
-        .map_err(|error| read_error(&error))?
-        .ok_or_else(|| body_unavailable(hash))?;
-    let total_bytes: usize = files
-        .iter()
-        .map(|file| file.name.len() + file.body.len())
-        .sum();
+    let files = files.map_err(|error| read_error(&error))?.ok_or_else(|| body_unavailable(hash))?;
+    let total_bytes: usize = files.iter().map(|file| file.name.len() + file.body.len()).sum();
     if total_bytes == 0 {
         return Err(no_config_error());
     }
     if total_bytes > BODY_BYTES_MAX || files.len() > FILES_MAX {
-        let detail = format!(
-            "the effective configuration exceeds {BODY_BYTES_MAX} bytes or {FILES_MAX} files"
-        );
+        let detail = format!("the effective configuration exceeds {BODY_BYTES_MAX} bytes or {FILES_MAX} files");
         return Err(Problem::new(Code::LimitReached, detail));
     }
     let adoption = heavy(move || Adoption::of(&record, &files)).await;
@@ -98,19 +87,8 @@ pub(crate) async fn adoption(
 impl Adoption {
     fn of(record: &AgentRecord, reported: &[ReportedFile]) -> Adoption {
         let labels = record.description.labels.iter();
-        let labels = labels.map(|label| {
-            (
-                Arc::clone(&label.key),
-                redact::labelled(&label.key, &label.value),
-            )
-        });
-        let sources: Vec<_> = reported
-            .iter()
-            .map(|file| SourceFile {
-                name: &file.name,
-                body: &file.body,
-            })
-            .collect();
+        let labels = labels.map(|label| (Arc::clone(&label.key), redact::labelled(&label.key, &label.value)));
+        let sources: Vec<_> = reported.iter().map(|file| SourceFile { name: &file.name, body: &file.body }).collect();
         let adopted = adopt(&sources, &labels.collect());
         let files = adopted.files.into_iter().map(|(index, body)| {
             let file = &reported[index];
@@ -118,17 +96,8 @@ impl Adoption {
                 "" => collector::content_type(&file.name, true).into(),
                 _ => redact::shared(&file.content_type),
             };
-            AdoptedFile {
-                body,
-                content_type,
-                name: redact::shared(&file.name),
-            }
+            AdoptedFile { body, content_type, name: redact::shared(&file.name) }
         });
-        Adoption {
-            files: files.collect(),
-            gaps: adopted.gaps,
-            secrets: adopted.secrets,
-            warnings: adopted.warnings,
-        }
+        Adoption { files: files.collect(), gaps: adopted.gaps, secrets: adopted.secrets, warnings: adopted.warnings }
     }
 }

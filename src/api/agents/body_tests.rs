@@ -14,13 +14,7 @@ async fn effective_configuration_is_redacted_or_reported_as_missing() {
     let path = format!("/agents/{uid}/effective-config");
     app.get(&path).await.problem(404, "not_reported");
     let hash = app.store_files(&[("", "a: 1\npassword: hunter2\n")]);
-    app.report(
-        uid,
-        AgentUpdate {
-            effective: Some(hash),
-            ..AgentUpdate::default()
-        },
-    );
+    app.report(uid, AgentUpdate { effective: Some(hash), ..AgentUpdate::default() });
     let body = app.get(&path).await.ok(200);
     let expected = json!({
         "hash": hash.to_string(),
@@ -30,13 +24,7 @@ async fn effective_configuration_is_redacted_or_reported_as_missing() {
     assert_eq!(body, expected);
     let raw = app.get(&format!("{path}?raw=true")).await;
     raw.problem(403, "forbidden");
-    app.report(
-        uid,
-        AgentUpdate {
-            effective: Some(ampora_raft::ids::BodyHash([9; 32])),
-            ..AgentUpdate::default()
-        },
-    );
+    app.report(uid, AgentUpdate { effective: Some(ampora_raft::ids::BodyHash([9; 32])), ..AgentUpdate::default() });
     app.get(&path).await.problem(503, "body_unavailable");
 }
 
@@ -44,12 +32,8 @@ async fn effective_configuration_is_redacted_or_reported_as_missing() {
 async fn health_and_components_come_from_their_bodies() {
     let app = TestApp::new();
     let uid = app.add_agent(1, &[]);
-    app.get(&format!("/agents/{uid}/health"))
-        .await
-        .problem(404, "not_reported");
-    app.get(&format!("/agents/{uid}/components"))
-        .await
-        .problem(404, "not_reported");
+    app.get(&format!("/agents/{uid}/health")).await.problem(404, "not_reported");
+    app.get(&format!("/agents/{uid}/components")).await.problem(404, "not_reported");
     let child = json!({
         "healthy": true, "status": "", "last_error": "token=abc123", "start_time": null, "status_time": null,
         "components": {},
@@ -69,11 +53,7 @@ async fn health_and_components_come_from_their_bodies() {
     };
     app.report(
         uid,
-        AgentUpdate {
-            health: Some(health(None)),
-            components_hash: Some(vec![1, 2]),
-            ..AgentUpdate::default()
-        },
+        AgentUpdate { health: Some(health(None)), components_hash: Some(vec![1, 2]), ..AgentUpdate::default() },
     );
     let without_body = app.get(&format!("/agents/{uid}/health")).await.ok(200);
     assert_eq!(
@@ -92,10 +72,7 @@ async fn health_and_components_come_from_their_bodies() {
         },
     );
     let with_body = app.get(&format!("/agents/{uid}/health")).await.ok(200);
-    assert_eq!(
-        with_body["components"]["p"]["last_error"],
-        "token=[REDACTED]"
-    );
+    assert_eq!(with_body["components"]["p"]["last_error"], "token=[REDACTED]");
     let with_body = app.get(&format!("/agents/{uid}/components")).await.ok(200);
     assert_eq!(with_body["components"], components);
 }

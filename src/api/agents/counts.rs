@@ -51,16 +51,11 @@ pub(crate) async fn counts(
 ) -> Result<Json<CountsByKey>, Problem> {
     let filter = query_filter(query.filter.as_deref(), reader.caller.role)?;
     let keys = split_list(query.by.as_deref(), "by", KEYS_MAX)?.into_iter();
-    let (keys, columns): (Vec<_>, Vec<_>) =
-        keys.map(|key| (key.to_owned(), Column::named(key))).unzip();
+    let (keys, columns): (Vec<_>, Vec<_>) = keys.map(|key| (key.to_owned(), Column::named(key))).unzip();
     let api = api.for_counts();
     let scan = api.scan(move |index| {
         let (total, counts) = count(&index, filter, &columns, query.facets == Some(true));
-        CountsByKey {
-            total,
-            by: keys.into_iter().zip(counts).collect(),
-            applied_index: index.applied_index,
-        }
+        CountsByKey { total, by: keys.into_iter().zip(counts).collect(), applied_index: index.applied_index }
     });
     scan.await.map(Json)
 }
@@ -102,24 +97,14 @@ pub(crate) async fn suggestions(
 /// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
-        Operation::get(
-            "/api/v1/agents/counts",
-            "count_agents",
-            "Count agents by the values of keys",
-        )
-        .query::<CountsQuery>()
-        .response::<CountsByKey>(200, "The counts")
-        .errors(&[Code::Forbidden, Code::InvalidSelector]),
-        Operation::get(
-            "/api/v1/agents/suggestions",
-            "suggest_filters",
-            "Complete a filter",
-        )
-        .description(
-            "Keys whose value differs for each agent are suggested only if `text` names them.",
-        )
-        .query::<SuggestionsQuery>()
-        .response::<SuggestionList>(200, "Values and keys")
-        .errors(&[Code::Forbidden, Code::InvalidSelector]),
+        Operation::get("/api/v1/agents/counts", "count_agents", "Count agents by the values of keys")
+            .query::<CountsQuery>()
+            .response::<CountsByKey>(200, "The counts")
+            .errors(&[Code::Forbidden, Code::InvalidSelector]),
+        Operation::get("/api/v1/agents/suggestions", "suggest_filters", "Complete a filter")
+            .description("Keys whose value differs for each agent are suggested only if `text` names them.")
+            .query::<SuggestionsQuery>()
+            .response::<SuggestionList>(200, "Values and keys")
+            .errors(&[Code::Forbidden, Code::InvalidSelector]),
     ]
 }

@@ -35,18 +35,13 @@ pub(super) fn health_hint(uid: InstanceUid, error: &str) -> String {
 /// Returns a hint for a configuration that failed on an agent.
 fn config_hint(uid: InstanceUid, error: &str) -> String {
     let message = if error.is_empty() {
-        "the agent reports that this configuration failed, without a reason: read its log"
-            .to_owned()
+        "the agent reports that this configuration failed, without a reason: read its log".to_owned()
     } else if error.contains(CUT) {
-        format!(
-            "this configuration failed; `ampora agents history {uid} --kind config_status` shows more of the error"
-        )
+        format!("this configuration failed; `ampora agents history {uid} --kind config_status` shows more of the error")
     } else if error.contains(LOG_TAIL_MARKER) {
         "the collector exited when it started with this configuration; the end of its log is in the error".to_owned()
     } else if error.contains(EXITED_MARKER) {
-        format!(
-            "the collector exited when it started with this configuration; {COLLECTOR_LOG_HINT}"
-        )
+        format!("the collector exited when it started with this configuration; {COLLECTOR_LOG_HINT}")
     } else if error.contains(TIMEOUT_MARKER) {
         format!(
             "the collector was not healthy within `agent.config_apply_timeout` of its supervisor; {COLLECTOR_LOG_HINT}"
@@ -58,21 +53,14 @@ fn config_hint(uid: InstanceUid, error: &str) -> String {
 }
 
 /// Returns a suggested action, given the agent's reported error and the name of its group.
-pub(super) fn hint(
-    condition: ConfigCondition,
-    uid: InstanceUid,
-    error: &str,
-    group: &str,
-) -> Cow<'static, str> {
+pub(super) fn hint(condition: ConfigCondition, uid: InstanceUid, error: &str, group: &str) -> Cow<'static, str> {
     let text = match condition {
         ConfigCondition::Current | ConfigCondition::Unmanaged => "",
         ConfigCondition::NoCapability => {
             "the agent does not announce AcceptsRemoteConfig: put `capabilities: accepts_remote_config: true` \
              into its supervisor's file and restart the supervisor, or take the agent out of the group"
         }
-        ConfigCondition::Offline => {
-            "the agent is not connected: it gets the configuration when it returns"
-        }
+        ConfigCondition::Offline => "the agent is not connected: it gets the configuration when it returns",
         ConfigCondition::Applying => {
             "the agent was offered the configuration and has not confirmed it yet: wait, or read its log"
         }
@@ -102,15 +90,9 @@ mod tests {
     fn collector_exit_is_not_described_as_a_rejection() {
         let crashed = "Agent exited unexpectedly with exit code 1 while applying configuration";
         let hint = config_hint(UID, crashed);
-        assert!(
-            hint.contains("agent.log") && !hint.contains("refused"),
-            "{hint}"
-        );
+        assert!(hint.contains("agent.log") && !hint.contains("refused"), "{hint}");
         let timeout_hint = config_hint(UID, "Config apply timeout exceeded");
-        assert!(
-            timeout_hint.contains("config_apply_timeout") && !timeout_hint.contains("refused"),
-            "{timeout_hint}"
-        );
+        assert!(timeout_hint.contains("config_apply_timeout") && !timeout_hint.contains("refused"), "{timeout_hint}");
         let health = health_hint(UID, "Agent process PID=7 exited unexpectedly, exit code=1.");
         assert!(health.contains("agent.log"), "{health}");
     }
@@ -118,10 +100,7 @@ mod tests {
     #[test]
     fn rejected_configuration_hint_includes_the_error() {
         let hint = config_hint(UID, "yaml: line 3: mapping values are not allowed");
-        assert!(
-            hint.contains("refused this configuration: yaml: line 3"),
-            "{hint}"
-        );
+        assert!(hint.contains("refused this configuration: yaml: line 3"), "{hint}");
     }
 
     #[test]
@@ -135,9 +114,7 @@ mod tests {
     #[test]
     fn truncated_error_hint_names_the_command_for_details() {
         let truncated_error = format!("Agent exited unexpectedly\n{CUT}\naddress already in use");
-        assert!(
-            health_hint(UID, &truncated_error).contains(&format!("agents show {UID} --health"))
-        );
+        assert!(health_hint(UID, &truncated_error).contains(&format!("agents show {UID} --health")));
         assert!(config_hint(UID, &truncated_error).contains(&format!("agents history {UID}")));
     }
 }

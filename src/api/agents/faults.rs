@@ -40,23 +40,15 @@ impl FaultCache {
     }
 
     /// Returns the uncached health trees of the unhealthy agents in `records`.
-    pub(crate) fn missing<'a>(
-        &self,
-        records: impl Iterator<Item = &'a Arc<AgentRecord>>,
-    ) -> Vec<ReportedBodyRef> {
-        let trees = records
-            .filter_map(|record| Some(super::body_ref(record, unhealthy_tree_hash(record)?)));
-        trees
-            .filter(|tree| !self.0.lock().contains_key(&tree.hash))
-            .take(READS_MAX)
-            .collect()
+    pub(crate) fn missing<'a>(&self, records: impl Iterator<Item = &'a Arc<AgentRecord>>) -> Vec<ReportedBodyRef> {
+        let trees = records.filter_map(|record| Some(super::body_ref(record, unhealthy_tree_hash(record)?)));
+        trees.filter(|tree| !self.0.lock().contains_key(&tree.hash)).take(READS_MAX).collect()
     }
 
     /// Reads `trees` and caches their failing components. Gives up after [`READ_TIMEOUT`].
     pub(crate) async fn load(&self, api: &Api, trees: Vec<ReportedBodyRef>) {
         let reads = stream::iter(trees).for_each_concurrent(CONCURRENT_READS, |tree| async move {
-            let Ok(Some(health)) = api.backend.reported_json(ReportedKind::Health, tree).await
-            else {
+            let Ok(Some(health)) = api.backend.reported_json(ReportedKind::Health, tree).await else {
                 return;
             };
             let component = failing_component(&health);
@@ -72,11 +64,7 @@ impl FaultCache {
 }
 
 fn unhealthy_tree_hash(record: &AgentRecord) -> Option<BodyHash> {
-    record
-        .health
-        .as_ref()
-        .filter(|health| !health.healthy)?
-        .body
+    record.health.as_ref().filter(|health| !health.healthy)?.body
 }
 
 /// Names the failing component by descending into the first unhealthy child at each level. Collectors use
@@ -84,9 +72,7 @@ fn unhealthy_tree_hash(record: &AgentRecord) -> Option<BodyHash> {
 fn failing_component(mut tree: &Value) -> Option<Arc<str>> {
     let (mut pipeline, mut component) = (None, None::<&str>);
     while let Some((name, child)) = first_unhealthy_child(tree) {
-        pipeline = component
-            .and_then(|parent| parent.strip_prefix("pipeline:"))
-            .or(pipeline);
+        pipeline = component.and_then(|parent| parent.strip_prefix("pipeline:")).or(pipeline);
         (component, tree) = (Some(name.as_str()), child);
     }
     let component = redact::text(component?).replacen(':', " ", 1);

@@ -18,23 +18,16 @@ const UIDS_MAX: usize = 200;
 ///
 /// # Errors
 /// 422 if the filter is invalid, and 403 if a viewer names a label whose value is hidden from viewers.
-pub(crate) fn parse_filter(
-    text: Option<&str>,
-    pointer: &str,
-    role: Role,
-) -> Result<AgentFilter, Problem> {
+pub(crate) fn parse_filter(text: Option<&str>, pointer: &str, role: Role) -> Result<AgentFilter, Problem> {
     let all = AgentFilter::all(role);
     let Some(text) = text else { return Ok(all) };
     let selector = parse_selector(text, pointer)?;
-    let mut keys = terms(selector.expr())
-        .into_iter()
-        .map(|term| term.key.to_string());
+    let mut keys = terms(selector.expr()).into_iter().map(|term| term.key.to_string());
     if role == Role::Viewer && keys.any(|key| redact::is_sensitive_selector(&key)) {
         let detail = "only operators can filter by labels whose names suggest a secret";
         return Err(Problem::at(Code::Forbidden, pointer, detail));
     }
-    all.and(selector.expr())
-        .map_err(|detail| Problem::at(Code::InvalidSelector, pointer, detail))
+    all.and(selector.expr()).map_err(|detail| Problem::at(Code::InvalidSelector, pointer, detail))
 }
 
 /// Parses the query parameter `filter`. An empty one matches all agents, like an empty search field.
@@ -51,18 +44,13 @@ pub(crate) fn parse_group_selector(text: &str, pointer: &str) -> Result<Selector
     let Some(key) = reserved_key(&selector) else {
         return Ok(selector);
     };
-    let detail = format!(
-        "`{key}` is reserved for filters; for a label of this name write `reported.{key}` or `server.{key}`"
-    );
+    let detail =
+        format!("`{key}` is reserved for filters; for a label of this name write `reported.{key}` or `server.{key}`");
     Err(Problem::at(Code::ReservedKey, pointer, detail))
 }
 
 /// Splits a comma-separated query parameter into its distinct items.
-pub(crate) fn split_list<'a>(
-    text: Option<&'a str>,
-    name: &str,
-    max: usize,
-) -> Result<BTreeSet<&'a str>, Problem> {
+pub(crate) fn split_list<'a>(text: Option<&'a str>, name: &str, max: usize) -> Result<BTreeSet<&'a str>, Problem> {
     let items = text.unwrap_or_default().split(',').map(str::trim);
     let items: BTreeSet<_> = items.filter(|item| !item.is_empty()).collect();
     if items.len() > max {
@@ -73,18 +61,12 @@ pub(crate) fn split_list<'a>(
 
 /// Parses the query parameter `uids`.
 pub(crate) fn parse_uids(text: &str) -> Result<BTreeSet<InstanceUid>, Problem> {
-    let uids = split_list(Some(text), "uids", UIDS_MAX)?
-        .into_iter()
-        .map(InstanceUid::parse_str);
+    let uids = split_list(Some(text), "uids", UIDS_MAX)?.into_iter().map(InstanceUid::parse_str);
     let uids: Result<_, _> = uids.collect();
     uids.map_err(|_| invalid_parameter("uids", "is a comma-separated list of UUIDs"))
 }
 
 /// Returns the error for a query parameter that breaks a rule.
 pub(crate) fn invalid_parameter(name: &str, rule: &str) -> Problem {
-    Problem::at(
-        Code::InvalidParameter,
-        format!("/query/{name}"),
-        format_args!("{name} {rule}"),
-    )
+    Problem::at(Code::InvalidParameter, format!("/query/{name}"), format_args!("{name} {rule}"))
 }

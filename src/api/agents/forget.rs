@@ -57,15 +57,10 @@ fn forget_proposal(api: &Api, uid: InstanceUid) -> Result<Proposal, Problem> {
         Some((_, AgentState::Stale)) => {
             return Err(Problem::new(
                 Code::AgentConnected,
-                format_args!(
-                    "agent {uid} is stale and may reconnect; wait until it is disconnected"
-                ),
+                format_args!("agent {uid} is stale and may reconnect; wait until it is disconnected"),
             ));
         }
-        Some((record, AgentState::Disconnected)) => view
-            .fleet
-            .valid_session(record)
-            .map(|session| session.fence),
+        Some((record, AgentState::Disconnected)) => view.fleet.valid_session(record).map(|session| session.fence),
         Some((_, AgentState::Connected)) | None => None,
     };
     Ok(Proposal::ForgetAgent(ForgetAgent { agent: uid, fence }))

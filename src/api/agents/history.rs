@@ -74,8 +74,7 @@ pub(crate) struct HistoryItem {
 impl HistoryItem {
     fn of(item: Item) -> Self {
         // Return an unparsable body as text instead of dropping the event.
-        let mut body: Value =
-            serde_json::from_str(&item.body).unwrap_or_else(|_| json!({"unreadable": item.body}));
+        let mut body: Value = serde_json::from_str(&item.body).unwrap_or_else(|_| json!({"unreadable": item.body}));
         redact::json(&mut body);
         Self {
             at: rfc3339(item.position.at_ms),
@@ -98,12 +97,7 @@ pub(crate) async fn history(
     let page = PageRequest::new(
         ListKind::History,
         query.limit.as_deref(),
-        &[
-            Some(&uid),
-            query.since.as_deref(),
-            query.until.as_deref(),
-            query.kind.as_deref(),
-        ],
+        &[Some(&uid), query.since.as_deref(), query.until.as_deref(), query.kind.as_deref()],
     )?;
     let (since_ms, until_ms) = parse_time_range(&query)?;
     let below = page.after(query.r#continue.as_deref())?;
@@ -117,11 +111,7 @@ pub(crate) async fn history(
         limit: u16::try_from(page.limit).unwrap_or(u16::MAX),
     };
     let view = api.backend.view();
-    let found = api
-        .backend
-        .history(history_query)
-        .await
-        .map_err(history_error)?;
+    let found = api.backend.history(history_query).await.map_err(history_error)?;
     let items = found.page.items;
     let is_empty = items.is_empty() && found.page.next.is_none() && below.is_none();
     // An unreachable store might have events of the agent, so only a complete result justifies a 404.
@@ -132,10 +122,7 @@ pub(crate) async fn history(
     }
     let items = heavy(move || items.into_iter().map(HistoryItem::of).collect());
     Ok(Json(HistoryList {
-        r#continue: found
-            .page
-            .next
-            .map(|next| page.token(&encode_position(next))),
+        r#continue: found.page.next.map(|next| page.token(&encode_position(next))),
         items: items.await.map_err(|error| read_error(&error))?,
         applied_index: view.applied_index,
         complete: found.complete,
@@ -144,19 +131,8 @@ pub(crate) async fn history(
 
 /// Returns whether history has any event for an agent.
 async fn has_history(api: &Api, agent: InstanceUid) -> Result<bool, Problem> {
-    let any_event = Query {
-        agent,
-        since_ms: None,
-        until_ms: None,
-        kinds: Vec::new(),
-        below: None,
-        limit: 1,
-    };
-    let found = api
-        .backend
-        .history(any_event)
-        .await
-        .map_err(history_error)?;
+    let any_event = Query { agent, since_ms: None, until_ms: None, kinds: Vec::new(), below: None, limit: 1 };
+    let found = api.backend.history(any_event).await.map_err(history_error)?;
     Ok(!found.page.items.is_empty())
 }
 
@@ -164,15 +140,11 @@ async fn has_history(api: &Api, agent: InstanceUid) -> Result<bool, Problem> {
 fn parse_time_range(query: &HistoryQuery) -> Result<(Option<u64>, Option<u64>), Problem> {
     let parse_time = |text: &Option<String>, pointer| {
         let text = text.as_deref();
-        text.map(|text| parse_time_parameter(text, pointer))
-            .transpose()
+        text.map(|text| parse_time_parameter(text, pointer)).transpose()
     };
     let since = parse_time(&query.since, "/query/since")?;
     let until = parse_time(&query.until, "/query/until")?;
-    if since
-        .zip(until)
-        .is_some_and(|(since, until)| since >= until)
-    {
+    if since.zip(until).is_some_and(|(since, until)| since >= until) {
         let text = "since must be before until";
         return Err(Problem::at(Code::InvalidParameter, "/query/since", text));
     }
@@ -206,12 +178,8 @@ fn encode_position(position: Position) -> [u8; POSITION_BYTES] {
 }
 
 fn decode_position(page: &PageRequest, key: &[u8]) -> Result<Position, Problem> {
-    let (at, rest) = key
-        .split_first_chunk()
-        .ok_or_else(|| page.invalid_token())?;
-    let (stream, seq) = rest
-        .split_first_chunk()
-        .ok_or_else(|| page.invalid_token())?;
+    let (at, rest) = key.split_first_chunk().ok_or_else(|| page.invalid_token())?;
+    let (stream, seq) = rest.split_first_chunk().ok_or_else(|| page.invalid_token())?;
     let seq = seq.try_into().map_err(|_| page.invalid_token())?;
     Ok(Position {
         at_ms: u64::from_be_bytes(*at),

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_raft::fleet::limits::{
-    SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX,
-    SERVER_LABELS_MAX,
+    SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX, SERVER_LABELS_MAX,
 };
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::outcome::Outcome;
@@ -68,17 +67,13 @@ async fn set_labels(
 ) -> Result<Json<Agent>, Problem> {
     let uid = parse_uid(uid)?;
     protect_token_labels(&api.backend.view(), uid, &labels)?;
-    let proposal = Proposal::SetLabels(SetLabels {
-        agent: uid,
-        labels: labels.into_iter().collect(),
-    });
+    let proposal = Proposal::SetLabels(SetLabels { agent: uid, labels: labels.into_iter().collect() });
     let dry_run = query.dry_run == Some(true);
     if dry_run || query.max_affected.is_some() {
         let before = api.backend.view();
         let (after, _) = apply_to_copy(api, &before, write.step_origin(), &proposal)?;
         let record = after.fleet.agent(uid);
-        let is_config_changed =
-            record.is_some_and(|record| agent_would_change(&before.fleet, &after.fleet, record));
+        let is_config_changed = record.is_some_and(|record| agent_would_change(&before.fleet, &after.fleet, record));
         let is_connected = record.is_some_and(|record| after.fleet.session_valid(record));
         if is_config_changed && is_connected && query.max_affected == Some(0) {
             return Err(Problem::at(
@@ -116,20 +111,12 @@ fn agent_response(api: &Api, view: &View, uid: InstanceUid) -> Result<Agent, Pro
 fn validate(requested: BTreeMap<String, String>) -> Result<BTreeMap<Arc<str>, Arc<str>>, Problem> {
     let mut violations = Vec::new();
     if requested.len() > SERVER_LABELS_MAX {
-        violations.push((
-            String::new(),
-            format!("an agent may have at most {SERVER_LABELS_MAX} labels"),
-        ));
+        violations.push((String::new(), format!("an agent may have at most {SERVER_LABELS_MAX} labels")));
     }
-    let bytes: usize = requested
-        .iter()
-        .map(|(key, value)| key.len() + value.len())
-        .sum();
+    let bytes: usize = requested.iter().map(|(key, value)| key.len() + value.len()).sum();
     if bytes > SERVER_LABELS_BYTES_MAX {
-        violations.push((
-            String::new(),
-            format!("keys and values must not exceed {SERVER_LABELS_BYTES_MAX} bytes in total"),
-        ));
+        violations
+            .push((String::new(), format!("keys and values must not exceed {SERVER_LABELS_BYTES_MAX} bytes in total")));
     }
     for (key, value) in &requested {
         let pointer = label_pointer(key);
@@ -149,11 +136,9 @@ fn protect_token_labels(
     requested: &BTreeMap<Arc<str>, Arc<str>>,
 ) -> Result<(), Problem> {
     let token_labels = view.fleet.token_labels(uid).iter();
-    let changed =
-        token_labels.filter(|(key, value)| requested.get(key).is_some_and(|new| new != value));
+    let changed = token_labels.filter(|(key, value)| requested.get(key).is_some_and(|new| new != value));
     let violations = changed.map(|(key, value)| {
-        let detail =
-            format!("the agent's enrollment token sets {key}={value}, which cannot be changed");
+        let detail = format!("the agent's enrollment token sets {key}={value}, which cannot be changed");
         (label_pointer(key), detail)
     });
     reject_violations(violations.collect())
@@ -165,13 +150,11 @@ fn reject_violations(violations: Vec<(String, String)>) -> Result<(), Problem> {
         return Ok(());
     }
     let problem = Problem::new(Code::ValidationFailed, "the labels are not valid");
-    let details = violations
-        .into_iter()
-        .map(|(pointer, detail)| ProblemDetail {
-            pointer: Some(pointer),
-            detail,
-            ..ProblemDetail::default()
-        });
+    let details = violations.into_iter().map(|(pointer, detail)| ProblemDetail {
+        pointer: Some(pointer),
+        detail,
+        ..ProblemDetail::default()
+    });
     Err(details.fold(problem, Problem::with))
 }
 
@@ -182,12 +165,8 @@ fn label_pointer(key: &str) -> String {
 
 /// Returns an error message if selectors could not refer to a label by this key.
 fn key_error(key: &str) -> Option<String> {
-    let is_allowed =
-        |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'/' | b'-');
-    let has_valid_start = key
-        .bytes()
-        .next()
-        .is_some_and(|byte| byte.is_ascii_alphanumeric());
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'/' | b'-');
+    let has_valid_start = key.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric());
     if !has_valid_start || key.len() > SERVER_LABEL_KEY_BYTES_MAX || !key.bytes().all(is_allowed) {
         return Some(format!(
             "a key must have 1 to {SERVER_LABEL_KEY_BYTES_MAX} letters, digits, '.', '_', '/' and \
@@ -200,8 +179,7 @@ fn key_error(key: &str) -> Option<String> {
 }
 
 fn value_error(value: &str) -> Option<String> {
-    let is_invalid =
-        value.len() > SERVER_LABEL_VALUE_BYTES_MAX || value.chars().any(char::is_control);
+    let is_invalid = value.len() > SERVER_LABEL_VALUE_BYTES_MAX || value.chars().any(char::is_control);
     is_invalid.then(|| {
         format!(
             "a value must have at most {SERVER_LABEL_VALUE_BYTES_MAX} bytes and no control \

@@ -35,11 +35,7 @@ const LABELS_MAX: usize = 32;
 pub(crate) struct AgentListQuery {
     /// A selector that can also use the keys `state`, `config`, `group`, `configuration`, `rollout`, `error` and
     /// `text`.
-    #[param(
-        format = "ampora-selector",
-        max_length = 4096,
-        example = "state=unhealthy, env=prod"
-    )]
+    #[param(format = "ampora-selector", max_length = 4096, example = "state=unhealthy, env=prod")]
     filter: Option<String>,
     /// `uid` (the default), `name`, `state` or `config` (worst first), `group`, `agent_version`, `last_change` or a
     /// label.
@@ -58,12 +54,7 @@ pub(crate) struct AgentListQuery {
     #[param(example = "env,region")]
     labels: Option<String>,
     /// A selector over labels, such as `env in (prod,staging), !legacy`.
-    #[param(
-        format = "ampora-selector",
-        min_length = 1,
-        max_length = 4096,
-        example = "env=prod"
-    )]
+    #[param(format = "ampora-selector", min_length = 1, max_length = 4096, example = "env=prod")]
     selector: Option<String>,
     /// A part of the name, uid, type or version, ignoring case.
     #[param(example = "edge")]
@@ -147,28 +138,16 @@ struct Criteria {
 impl Criteria {
     fn parse(query: &AgentListQuery, role: Role) -> Result<Self, Problem> {
         let mut filter = query_filter(query.filter.as_deref(), role)?;
-        let selector = query
-            .selector
-            .as_deref()
-            .map(|text| parse_selector(text, "/query/selector"));
+        let selector = query.selector.as_deref().map(|text| parse_selector(text, "/query/selector"));
         let mut selector = selector.transpose()?;
         if let Some(mergeable) = selector.take_if(|selector| reserved_key(selector).is_none()) {
-            filter = filter
-                .and(mergeable.expr())
-                .map_err(|rule| invalid_parameter("selector", &rule))?;
+            filter = filter.and(mergeable.expr()).map_err(|rule| invalid_parameter("selector", &rule))?;
         }
         let state = query.state.as_deref().map(|name| {
-            let state = AgentState::ALL
-                .iter()
-                .copied()
-                .find(|state| state.as_str() == name);
+            let state = AgentState::ALL.iter().copied().find(|state| state.as_str() == name);
             state.ok_or_else(|| invalid_parameter("state", "is connected, stale or disconnected"))
         });
-        let text = query
-            .q
-            .as_deref()
-            .filter(|q| !q.is_empty())
-            .map(str::to_lowercase);
+        let text = query.q.as_deref().filter(|q| !q.is_empty()).map(str::to_lowercase);
         let mut trigrams = Trigrams::default();
         trigrams.add(text.as_deref().unwrap_or_default());
         Ok(Self {
@@ -197,46 +176,25 @@ impl Criteria {
         let record = agent.visible_to(self.role);
         let contains = |part: &str| {
             let description = &record.description;
-            let texts = [
-                &*description.name,
-                &description.agent_type,
-                &description.agent_version,
-                &agent.uid.to_string(),
-            ];
+            let texts =
+                [&*description.name, &description.agent_type, &description.agent_version, &agent.uid.to_string()];
             texts.iter().any(|text| contains_ignoring_case(text, part))
         };
         agent.trigrams.may_contain(&self.trigrams)
             && self.state.is_none_or(|state| agent.state == state)
-            && self
-                .group
-                .as_deref()
-                .is_none_or(|group| agent.assignment.group.as_deref() == Some(group))
-            && self
-                .selector
-                .as_ref()
-                .is_none_or(|selector| selector.matches(record))
+            && self.group.as_deref().is_none_or(|group| agent.assignment.group.as_deref() == Some(group))
+            && self.selector.as_ref().is_none_or(|selector| selector.matches(record))
             && self.text.as_deref().is_none_or(contains)
     }
 
     /// Returns the first `limit` matching agents that follow the key `after` in `order`.
-    fn find(
-        &self,
-        index: &AgentIndex,
-        order: &Order,
-        after: Option<&SortKey>,
-        limit: usize,
-    ) -> Vec<Arc<IndexedAgent>> {
-        let matches = |agent: &&Arc<IndexedAgent>| {
-            self.filter.matches(agent) && self.meets_other_conditions(agent)
-        };
+    fn find(&self, index: &AgentIndex, order: &Order, after: Option<&SortKey>, limit: usize) -> Vec<Arc<IndexedAgent>> {
+        let matches = |agent: &&Arc<IndexedAgent>| self.filter.matches(agent) && self.meets_other_conditions(agent);
         if let Some(uids) = &self.uids {
             let selected = uids.iter().filter_map(|uid| index.agent(*uid));
             order.first(index, selected.filter(matches), after, limit)
         } else if order.is_by_uid() {
-            self.filter
-                .first(index, after.map(|key| key.uid), limit, |agent| {
-                    self.meets_other_conditions(agent)
-                })
+            self.filter.first(index, after.map(|key| key.uid), limit, |agent| self.meets_other_conditions(agent))
         } else {
             order.first(index, index.agents(None).filter(matches), after, limit)
         }
@@ -252,60 +210,35 @@ pub(crate) async fn list(
     let role = reader.caller.role;
     authorize_selector(query.selector.as_deref(), role)?;
     if let Some(at) = query.at.as_deref() {
-        return Ok((
-            None,
-            Json(AgentPage::Past(past::list(&api, &query, at).await?)),
-        ));
+        return Ok((None, Json(AgentPage::Past(past::list(&api, &query, at).await?))));
     }
     let (keys, list) = list_current(&api, &query, role).await?;
     Ok((Some(Extension(keys)), Json(AgentPage::Current(list))))
 }
 
-async fn list_current(
-    api: &Api,
-    query: &AgentListQuery,
-    role: Role,
-) -> Result<(PageKeys, AgentList), Problem> {
+async fn list_current(api: &Api, query: &AgentListQuery, role: Role) -> Result<(PageKeys, AgentList), Problem> {
     let criteria = Criteria::parse(query, role)?;
     let order = Order::parse(query.sort.as_deref().unwrap_or("uid"), role);
-    let order = order
-        .ok_or_else(|| invalid_parameter("sort", "is a key such as name, state or -last_change"))?;
-    if query
-        .fields
-        .as_deref()
-        .is_some_and(|fields| fields != "row")
-    {
+    let order = order.ok_or_else(|| invalid_parameter("sort", "is a key such as name, state or -last_change"))?;
+    if query.fields.as_deref().is_some_and(|fields| fields != "row") {
         return Err(invalid_parameter("fields", "can only be `row`"));
     }
     let labels = split_list(query.labels.as_deref(), "labels", LABELS_MAX)?;
-    let page = PageRequest::new(
-        ListKind::Agents,
-        query.limit.as_deref(),
-        &query.criteria().map(|(value, _)| value),
-    )?;
+    let page = PageRequest::new(ListKind::Agents, query.limit.as_deref(), &query.criteria().map(|(value, _)| value))?;
     let after = page.after(query.r#continue.as_deref())?;
-    let after = after
-        .map(|key| SortKey::from_bytes(&key).ok_or_else(|| page.invalid_token()))
-        .transpose()?;
+    let after = after.map(|key| SortKey::from_bytes(&key).ok_or_else(|| page.invalid_token())).transpose()?;
     let is_unfiltered = criteria.is_empty() && query.selector.is_none();
     let scan = api.scan(move |index| {
         let found = criteria.find(&index, &order, after.as_ref(), page.limit + 1);
         let key_of = |agent: &Arc<IndexedAgent>| order.key(agent);
         let (agents, next_token) = take(found.into_iter(), &page, |agent| key_of(agent).to_bytes());
-        let keys = agents
-            .iter()
-            .map(key_of)
-            .map(|key| (key.to_ordered_bytes(), key.to_bytes()))
-            .collect();
+        let keys = agents.iter().map(key_of).map(|key| (key.to_ordered_bytes(), key.to_bytes())).collect();
         (agents, next_token, keys, index)
     });
     let (agents, next_token, keys, index) = scan.await?;
     let view = View::from(&*index);
     let mut presenter = AgentPresenter::new(api, &view);
-    let records: Vec<_> = agents
-        .iter()
-        .map(|agent| Arc::clone(&agent.record))
-        .collect();
+    let records: Vec<_> = agents.iter().map(|agent| Arc::clone(&agent.record)).collect();
     presenter.fetch_live_details(&records).await;
     let items = agents.iter().map(|agent| {
         if query.fields.is_none() {

@@ -29,8 +29,7 @@ async fn app_with_agents() -> TestApp {
     }
     app.add_agent(6, &[("state", "texas")]);
     let version = app.upload_version("edge", "a: 1\n").await;
-    let group =
-        json!({"selector": "env=prod", "configuration": {"name": "edge"}, "pace": "all-at-once"});
+    let group = json!({"selector": "env=prod", "configuration": {"name": "edge"}, "pace": "all-at-once"});
     app.set_group("prod", group).await;
     let hash = version["hash"].as_str().unwrap();
     app.report_config(uid(1), hash, ConfigStatus::Applied, "");
@@ -46,14 +45,7 @@ async fn app_with_agents() -> TestApp {
 #[tokio::test]
 async fn filters_select_by_reserved_keys_and_labels() {
     let app = app_with_agents().await;
-    let rollout = app
-        .memory
-        .view()
-        .fleet
-        .rollout_records(None)
-        .next()
-        .unwrap()
-        .id;
+    let rollout = app.memory.view().fleet.rollout_records(None).next().unwrap().id;
     let cases: [(&str, &[u128]); 17] = [
         ("", &[1, 2, 3, 4, 5, 6]),
         ("state=connected", &[1, 2, 3, 6]),
@@ -63,10 +55,7 @@ async fn filters_select_by_reserved_keys_and_labels() {
         ("reported.state=texas || config=offline", &[4, 6]),
         ("config notin (unmanaged, current)", &[2, 3, 4]),
         ("!group", &[5, 6]),
-        (
-            "group=prod, configuration=edge, configuration=edge@1",
-            &[1, 2, 3, 4],
-        ),
+        ("group=prod, configuration=edge, configuration=edge@1", &[1, 2, 3, 4]),
         ("configuration=edge@2", &[]),
         ("configuration!=edge", &[5, 6]),
         (&format!("rollout={rollout}"), &[1, 2, 3, 4]),
@@ -80,42 +69,21 @@ async fn filters_select_by_reserved_keys_and_labels() {
         assert_eq!(app.filter_agents(filter).await, expected, "{filter}");
     }
     assert_eq!(app.list_agents("selector=state%3Dtexas").await, [6]);
-    assert_eq!(
-        app.list_agents(&format!("uids={},{},{}", uid(4), uid(9), uid(2)))
-            .await,
-        [2, 4]
-    );
+    assert_eq!(app.list_agents(&format!("uids={},{},{}", uid(4), uid(9), uid(2))).await, [2, 4]);
 }
 
 #[tokio::test]
 async fn invalid_queries_and_reserved_keys_in_groups_are_refused() {
     let app = app_with_agents().await;
-    for filter in [
-        "state!=helthy",
-        "config=none",
-        "a=",
-        "text in (a,b,c,d,e,f,g,h,i)",
-    ] {
-        app.get(&format!("/agents?filter={}", encoded(filter)))
-            .await
-            .problem(422, "invalid_selector");
+    for filter in ["state!=helthy", "config=none", "a=", "text in (a,b,c,d,e,f,g,h,i)"] {
+        app.get(&format!("/agents?filter={}", encoded(filter))).await.problem(422, "invalid_selector");
     }
-    for query in [
-        "?sort=-",
-        "?fields=all",
-        "?uids=1",
-        "/counts?by=a,b,c,d,e,f,g,h,i",
-    ] {
-        app.get(&format!("/agents{query}"))
-            .await
-            .problem(400, "invalid_parameter");
+    for query in ["?sort=-", "?fields=all", "?uids=1", "/counts?by=a,b,c,d,e,f,g,h,i"] {
+        app.get(&format!("/agents{query}")).await.problem(400, "invalid_parameter");
     }
-    let put = app
-        .write(Method::PUT, "/groups/sick")
-        .json(&json!({"selector": "a || !(state=healthy)"}));
+    let put = app.write(Method::PUT, "/groups/sick").json(&json!({"selector": "a || !(state=healthy)"}));
     put.send().await.problem(422, "reserved_key");
-    app.set_group("south", json!({"selector": "reported.state=texas"}))
-        .await;
+    app.set_group("south", json!({"selector": "reported.state=texas"})).await;
     assert_eq!(app.filter_agents("group=south").await, [6]);
 }
 
@@ -123,18 +91,9 @@ async fn invalid_queries_and_reserved_keys_in_groups_are_refused() {
 async fn sorted_pages_list_each_agent_once() {
     let app = app_with_agents().await;
     assert_eq!(app.list_agents("sort=-last_change").await[0], 3);
-    let description = Description {
-        name: "z".repeat(250).into(),
-        agent_version: "0.99.0".into(),
-        ..Description::default()
-    };
-    app.report(
-        uid(6),
-        AgentUpdate {
-            description: Some(Arc::new(description)),
-            ..AgentUpdate::default()
-        },
-    );
+    let description =
+        Description { name: "z".repeat(250).into(), agent_version: "0.99.0".into(), ..Description::default() };
+    app.report(uid(6), AgentUpdate { description: Some(Arc::new(description)), ..AgentUpdate::default() });
     for (sort, expected) in [
         ("-uid", [6, 5, 4, 3, 2, 1]),
         ("-name", [6, 5, 4, 3, 2, 1]),
@@ -144,75 +103,38 @@ async fn sorted_pages_list_each_agent_once() {
         ("-env", [1, 2, 3, 4, 5, 6]),
         ("agent_version", [6, 1, 2, 3, 4, 5]),
     ] {
-        assert_eq!(
-            app.list_agents(&format!("sort={sort}")).await,
-            expected,
-            "{sort}"
-        );
+        assert_eq!(app.list_agents(&format!("sort={sort}")).await, expected, "{sort}");
     }
     let first = app.get("/agents?sort=-name&limit=1").await.ok(200);
     let token = first["continue"].as_str().unwrap();
-    app.get(&format!("/agents?sort=-name&continue={token}"))
-        .await
-        .ok(200);
-    app.get(&format!("/agents?sort=name&continue={token}"))
-        .await
-        .problem(400, "continue_invalid");
+    app.get(&format!("/agents?sort=-name&continue={token}")).await.ok(200);
+    app.get(&format!("/agents?sort=name&continue={token}")).await.problem(400, "continue_invalid");
 }
 
 #[tokio::test]
 async fn rows_have_the_requested_labels_and_the_failing_component() {
     let app = TestApp::new();
     let agent = app.add_agent(1, &[("env", "prod"), ("zone", "a")]);
-    let exporters =
-        json!({"exporter:debug": {"healthy": true}, "exporter:otlp/tempo": {"healthy": false}});
-    let tree =
-        json!({"components": {"pipeline:traces": {"healthy": false, "components": exporters}}});
+    let exporters = json!({"exporter:debug": {"healthy": true}, "exporter:otlp/tempo": {"healthy": false}});
+    let tree = json!({"components": {"pipeline:traces": {"healthy": false, "components": exporters}}});
     let body = Some(app.store_json(tree));
-    let health = Health {
-        healthy: false,
-        precedes_offer: false,
-        status: "".into(),
-        last_error: "".into(),
-        since_ms: 0,
-        body,
-    };
-    app.report(
-        agent,
-        AgentUpdate {
-            health: Some(health),
-            ..AgentUpdate::default()
-        },
-    );
-    let page = app
-        .get("/agents?fields=row&labels=env,region")
-        .await
-        .ok(200);
+    let health =
+        Health { healthy: false, precedes_offer: false, status: "".into(), last_error: "".into(), since_ms: 0, body };
+    app.report(agent, AgentUpdate { health: Some(health), ..AgentUpdate::default() });
+    let page = app.get("/agents?fields=row&labels=env,region").await.ok(200);
     assert_eq!(page["items"][0]["labels"], json!({"env": "prod"}));
-    assert_eq!(
-        page["items"][0]["health"]["component"],
-        "exporter otlp/tempo in traces"
-    );
+    assert_eq!(page["items"][0]["health"]["component"], "exporter otlp/tempo in traces");
 }
 
 #[tokio::test]
 async fn facets_ignore_their_own_condition_and_rare_values_are_summed() {
     let app = app_with_agents().await;
-    let path = format!(
-        "/agents/counts?by=state,env&filter={}",
-        encoded("env=prod, state in (healthy, stale)")
-    );
+    let path = format!("/agents/counts?by=state,env&filter={}", encoded("env=prod, state in (healthy, stale)"));
     let plain = app.get(&path).await.ok(200);
-    assert_eq!(
-        plain["by"],
-        json!({"state": {"healthy": 1}, "env": {"prod": 1}})
-    );
+    assert_eq!(plain["by"], json!({"state": {"healthy": 1}, "env": {"prod": 1}}));
     let facets = app.get(&format!("{path}&facets=true")).await.ok(200);
     let states = json!({"healthy": 1, "unknown": 1, "unhealthy": 1, "disconnected": 1});
-    assert_eq!(
-        facets["by"],
-        json!({"state": states, "env": {"prod": 1, "pro": 1}})
-    );
+    assert_eq!(facets["by"], json!({"state": states, "env": {"prod": 1, "pro": 1}}));
     assert_eq!(facets["total"], 1);
     for number in 10..70 {
         app.add_agent(number, &[("env", &number.to_string())]);
@@ -231,24 +153,12 @@ async fn keys_with_unique_values_are_suggested_only_when_typed() {
     }
     let value = |key, value, count| json!({"key": key, "value": value, "count": count});
     for (query, expected) in [
-        (
-            "text=PR",
-            json!([value("env", "prod", 4), value("env", "preview", 2)]),
-        ),
+        ("text=PR", json!([value("env", "prod", 4), value("env", "preview", 2)])),
         ("text=po", json!([{"key": "pod", "values": 6}])),
         ("text=pod%3D3", json!([value("pod", "pr-3", 1)])),
-        (
-            "text=env%3D&filter=name%3Dhost-6",
-            json!([value("env", "preview", 1)]),
-        ),
+        ("text=env%3D&filter=name%3Dhost-6", json!([value("env", "preview", 1)])),
     ] {
-        assert_eq!(
-            app.get(&format!("/agents/suggestions?{query}"))
-                .await
-                .ok(200)["items"],
-            expected,
-            "{query}"
-        );
+        assert_eq!(app.get(&format!("/agents/suggestions?{query}")).await.ok(200)["items"], expected, "{query}");
     }
 }
 
@@ -256,10 +166,7 @@ async fn keys_with_unique_values_are_suggested_only_when_typed() {
 async fn summary_groups_similar_errors_with_a_filter_for_their_agents() {
     let app = app_with_agents().await;
     for number in 7..10 {
-        let error = format!(
-            "dial \"10.0.0.{number}:4317\":\n{} bad token after {number}s",
-            "é ".repeat(90)
-        );
+        let error = format!("dial \"10.0.0.{number}:4317\":\n{} bad token after {number}s", "é ".repeat(90));
         app.report_health(app.add_agent(number, &[]), &error);
     }
     let summary = app.get("/summary").await.ok(200);
@@ -290,19 +197,11 @@ async fn silence_reports_from_an_earlier_session_are_ignored() {
     app.add_agent(5, &[]);
     assert_eq!(app.filter_agents("state!=connected").await, [4]);
     let new = app.report_silence(uid(5), false);
-    for (note, stale_count) in [
-        (SilenceNote::Silent(old), 1),
-        (SilenceNote::Ended(old.fence), 1),
-        (SilenceNote::Ended(new.fence), 0),
-    ] {
-        app.apply(Proposal::NoteSilence(NoteSilence {
-            notes: vec![(uid(5), note)],
-        }));
-        assert_eq!(
-            app.filter_agents("state=stale").await.len(),
-            stale_count,
-            "{note:?}"
-        );
+    for (note, stale_count) in
+        [(SilenceNote::Silent(old), 1), (SilenceNote::Ended(old.fence), 1), (SilenceNote::Ended(new.fence), 0)]
+    {
+        app.apply(Proposal::NoteSilence(NoteSilence { notes: vec![(uid(5), note)] }));
+        assert_eq!(app.filter_agents("state=stale").await.len(), stale_count, "{note:?}");
     }
 }
 
@@ -312,17 +211,10 @@ async fn agents_of_a_stopped_node_are_stale_during_the_grace_period() {
     app.release(uid(1), ReleaseReason::Drained);
     assert_eq!(app.filter_agents("state=stale").await, [1, 5]);
     app.advance_fleet_time(10_000);
-    app.apply(Proposal::LeaveNode(LeaveNode {
-        node: NodeId(1),
-        epoch: Epoch(1),
-    }));
+    app.apply(Proposal::LeaveNode(LeaveNode { node: NodeId(1), epoch: Epoch(1) }));
     for (ms, stale_count) in [(0, 5), (29_000, 5), (1_000, 4), (10_000, 0)] {
         app.advance_fleet_time(ms);
-        assert_eq!(
-            app.filter_agents("state=stale").await.len(),
-            stale_count,
-            "{ms}"
-        );
+        assert_eq!(app.filter_agents("state=stale").await.len(), stale_count, "{ms}");
     }
 }
 
@@ -331,13 +223,8 @@ async fn make_random_change(app: &TestApp, rng: &mut StdRng) {
     let fleet = app.memory.view().fleet;
     let (number, choice) = (rng.random_range(1..12), rng.random_range(0..3_usize));
     let (agent, env) = (uid(number), ["a", "b", "token=c"][choice]);
-    let (group, agent_path) = (
-        format!("/groups/g{}", number % 3),
-        format!("/agents/{agent}"),
-    );
-    let is_connected = fleet
-        .agent(agent)
-        .is_some_and(|record| record.session.is_some());
+    let (group, agent_path) = (format!("/groups/g{}", number % 3), format!("/agents/{agent}"));
+    let is_connected = fleet.agent(agent).is_some_and(|record| record.session.is_some());
     let request = match (rng.random_range(0..10), is_connected) {
         (0 | 1, _) => app.write(Method::PUT, &group).json(&json!({
             "selector": (["env=a", "env!=a", "*"][choice]), "priority": rng.random_range(0..2), "max_affected": 99,
@@ -380,41 +267,20 @@ async fn an_updated_index_equals_a_rebuilt_one() {
         let rebuilt = AgentIndex::default().advance(&updated.fleet, 0, app.api.state_context());
         let [a, b] = [&*updated, &rebuilt].map(|index| {
             let counts = (index.count_members("g1"), index.count_owned(NodeId(1)));
-            (
-                Vec::from_iter(index.agents(None)),
-                Vec::from_iter(index.problems()),
-                counts,
-            )
+            (Vec::from_iter(index.agents(None)), Vec::from_iter(index.problems()), counts)
         });
         assert_eq!(a, b, "step {step}");
     }
     let precomputed = app.get("/agents/counts?by=state,config").await.ok(200);
-    assert_eq!(
-        precomputed,
-        app.get("/agents/counts?by=state,config&filter=name")
-            .await
-            .ok(200)
-    );
+    assert_eq!(precomputed, app.get("/agents/counts?by=state,config&filter=name").await.ok(200));
 }
 
 /// Two fleets that differ only in their secrets give a viewer the same responses, including continuation tokens.
 #[tokio::test]
 async fn no_response_to_a_viewer_depends_on_a_secret() {
-    let mut paths = vec![
-        "/summary".to_owned(),
-        "/agents?fields=row&labels=db.password,url".to_owned(),
-    ];
-    for guess in [
-        "url=~*:aaa*",
-        "url=\"http://u:aaaa1111@h/\"",
-        "url!=\"http://u:aaaa1111@h/\"",
-        "error=~*aaa*",
-    ] {
-        for prefix in [
-            "/agents?filter",
-            "/agents?selector",
-            "/agents/counts?filter",
-        ] {
+    let mut paths = vec!["/summary".to_owned(), "/agents?fields=row&labels=db.password,url".to_owned()];
+    for guess in ["url=~*:aaa*", "url=\"http://u:aaaa1111@h/\"", "url!=\"http://u:aaaa1111@h/\"", "error=~*aaa*"] {
+        for prefix in ["/agents?filter", "/agents?selector", "/agents/counts?filter"] {
             paths.push(format!("{prefix}={}", encoded(guess)));
         }
     }
@@ -427,13 +293,7 @@ async fn no_response_to_a_viewer_depends_on_a_secret() {
     let apps = [["aaaa1111", "bbbb2222"], ["dddd4444", "cccc3333"]].map(|secrets| {
         let app = TestApp::new();
         for (number, secret) in (1..).zip(secrets) {
-            let agent = app.add_agent(
-                number,
-                &[
-                    ("db.password", secret),
-                    ("url", &format!("http://u:{secret}@h/")),
-                ],
-            );
+            let agent = app.add_agent(number, &[("db.password", secret), ("url", &format!("http://u:{secret}@h/"))]);
             app.report_health(agent, &format!("refused: password={secret}"));
         }
         app
@@ -445,8 +305,5 @@ async fn no_response_to_a_viewer_depends_on_a_secret() {
     }
     let guess = "/agents/counts?filter=db.password%3Daaaa1111";
     apps[0].get(guess).await.problem(403, "forbidden");
-    assert_eq!(
-        apps[0].write(Method::GET, guess).send().await.ok(200)["total"],
-        1
-    );
+    assert_eq!(apps[0].write(Method::GET, guess).send().await.ok(200)["total"], 1);
 }

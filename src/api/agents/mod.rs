@@ -89,13 +89,8 @@ pub(crate) fn authorize_selector(selector: Option<&str>, role: Role) -> Result<(
 
 /// Parses a UID path parameter.
 fn parse_uid(text: &str) -> Result<InstanceUid, Problem> {
-    InstanceUid::parse_str(text).map_err(|_| {
-        Problem::at(
-            Code::InvalidParameter,
-            "/path/uid",
-            "the agent UID must be a UUID",
-        )
-    })
+    InstanceUid::parse_str(text)
+        .map_err(|_| Problem::at(Code::InvalidParameter, "/path/uid", "the agent UID must be a UUID"))
 }
 
 fn find_agent(view: &View, uid: &str) -> Result<Arc<AgentRecord>, Problem> {
@@ -115,44 +110,28 @@ pub(crate) async fn show(
     let view = api.backend.view();
     let record = find_agent(&view, &uid)?;
     let mut presenter = AgentPresenter::new(&api, &view);
-    presenter
-        .fetch_live_details(std::slice::from_ref(&record))
-        .await;
-    Ok(Json(
-        presenter.agent(&record).redacted_for(reader.caller.role),
-    ))
+    presenter.fetch_live_details(std::slice::from_ref(&record)).await;
+    Ok(Json(presenter.agent(&record).redacted_for(reader.caller.role)))
 }
 
 /// Describes an unredacted read of `body` for its audit record.
 fn raw_read_note(record: &AgentRecord, body: RawBody, hash: Option<BodyHash>) -> NoteRead {
-    NoteRead {
-        agent: record.uid,
-        body,
-        hash,
-    }
+    NoteRead { agent: record.uid, body, hash }
 }
 
 /// Returns a reference to a body that the agent reported. It names the agent's home node, which stores the body.
 pub(crate) fn body_ref(record: &AgentRecord, hash: BodyHash) -> ReportedBodyRef {
-    ReportedBodyRef {
-        hash,
-        home: record.home,
-    }
+    ReportedBodyRef { hash, home: record.home }
 }
 
 fn not_reported(what: &str) -> Problem {
-    Problem::new(
-        Code::NotReported,
-        format_args!("the agent has not reported {what}"),
-    )
+    Problem::new(Code::NotReported, format_args!("the agent has not reported {what}"))
 }
 
 fn body_unavailable(hash: BodyHash) -> Problem {
     Problem::new(
         Code::BodyUnavailable,
-        format_args!(
-            "no reachable node holds the body {hash}; the agent sends it again when it reconnects"
-        ),
+        format_args!("no reachable node holds the body {hash}; the agent sends it again when it reconnects"),
     )
 }
 
@@ -165,16 +144,10 @@ pub(crate) async fn effective_config(
 ) -> Result<Json<EffectiveConfig>, Problem> {
     let access = query.authorize_raw(&reader)?;
     let record = find_agent(&api.backend.view(), &uid)?;
-    let hash = record
-        .effective
-        .ok_or_else(|| not_reported("an effective configuration"))?;
+    let hash = record.effective.ok_or_else(|| not_reported("an effective configuration"))?;
     let note = raw_read_note(&record, RawBody::EffectiveConfig, Some(hash));
     access.audit(&api, &reader, note).await?;
-    let files = api
-        .backend
-        .reported_files(body_ref(&record, hash))
-        .await
-        .map_err(|error| read_error(&error))?;
+    let files = api.backend.reported_files(body_ref(&record, hash)).await.map_err(|error| read_error(&error))?;
     let Some(files) = files else {
         return from_history(&api, access, hash).await.map(Json);
     };
@@ -188,11 +161,7 @@ pub(crate) async fn effective_config(
 
 /// Falls back to history if the home node cannot provide an effective configuration. History has
 /// only the redacted form.
-async fn from_history(
-    api: &Api,
-    access: RawAccess,
-    hash: BodyHash,
-) -> Result<EffectiveConfig, Problem> {
+async fn from_history(api: &Api, access: RawAccess, hash: BodyHash) -> Result<EffectiveConfig, Problem> {
     if access.is_raw() {
         return Err(body_unavailable(hash));
     }
@@ -236,17 +205,13 @@ pub(crate) async fn health(
 ) -> Result<Json<Value>, Problem> {
     let access = query.authorize_raw(&reader)?;
     let record = find_agent(&api.backend.view(), &uid)?;
-    let health = record
-        .health
-        .as_ref()
-        .ok_or_else(|| not_reported("its health"))?;
+    let health = record.health.as_ref().ok_or_else(|| not_reported("its health"))?;
     let note = raw_read_note(&record, RawBody::Health, health.body);
     access.audit(&api, &reader, note).await?;
     let value = match health.body {
         Some(hash) => {
             let body = body_ref(&record, hash);
-            let (mut tree, is_truncated) =
-                read_reported_json(&api, ReportedKind::Health, body, access).await?;
+            let (mut tree, is_truncated) = read_reported_json(&api, ReportedKind::Health, body, access).await?;
             if is_truncated {
                 tree["truncated"] = true.into();
             }
@@ -281,15 +246,7 @@ pub(crate) async fn components(
     let note = raw_read_note(&record, RawBody::Components, record.components);
     access.audit(&api, &reader, note).await?;
     let (components, is_truncated) = match record.components {
-        Some(hash) => {
-            read_reported_json(
-                &api,
-                ReportedKind::Components,
-                body_ref(&record, hash),
-                access,
-            )
-            .await?
-        }
+        Some(hash) => read_reported_json(&api, ReportedKind::Components, body_ref(&record, hash), access).await?,
         None => (Value::Null, false),
     };
     Ok(Json(Components {

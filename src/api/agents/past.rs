@@ -64,33 +64,23 @@ impl PastAgent {
         let last_change_ms = snapshot.items.iter().map(|item| item.position.at_ms).max();
         // Events are in order, so the last connect or disconnect determines the state.
         let mut kinds = snapshot.items.iter().rev().map(|item| item.kind);
-        let last_connection_event =
-            kinds.find(|kind| [EventKind::Connected, EventKind::Disconnected].contains(kind));
+        let last_connection_event = kinds.find(|kind| [EventKind::Connected, EventKind::Disconnected].contains(kind));
         let is_connected = last_connection_event == Some(EventKind::Connected);
         let mut by_kind: BTreeMap<EventKind, Item> = BTreeMap::new();
         for item in snapshot.items {
             by_kind.insert(item.kind, item);
         }
-        let connect_event = by_kind
-            .remove(&EventKind::Connected)
-            .filter(|_| is_connected);
-        let owner_node = connect_event
-            .as_ref()
-            .map(|connect_event| connect_event.node.0);
+        let connect_event = by_kind.remove(&EventKind::Connected).filter(|_| is_connected);
+        let owner_node = connect_event.as_ref().map(|connect_event| connect_event.node.0);
         let mut take_body = |kind| by_kind.remove(&kind).map(parse_body);
         let mut description = take_body(EventKind::Description).unwrap_or_default();
-        let mut take_text =
-            |field: &str| Some(description.get_mut(field)?.take().as_str()?.to_owned());
+        let mut take_text = |field: &str| Some(description.get_mut(field)?.take().as_str()?.to_owned());
         Self {
             instance_uid: snapshot.agent,
             name: take_text("name"),
             agent_type: take_text("agent_type"),
             agent_version: take_text("agent_version"),
-            state: if is_connected {
-                "connected"
-            } else {
-                "disconnected"
-            },
+            state: if is_connected { "connected" } else { "disconnected" },
             transport: connect_event
                 .map(parse_body)
                 .and_then(|connect_event| Some(connect_event["transport"].as_str()?.to_owned())),
@@ -110,18 +100,13 @@ impl PastAgent {
 
 /// Parses and redacts the JSON of a history event.
 fn parse_body(item: Item) -> Value {
-    let mut body =
-        serde_json::from_str(&item.body).unwrap_or_else(|_| json!({"unreadable": item.body}));
+    let mut body = serde_json::from_str(&item.body).unwrap_or_else(|_| json!({"unreadable": item.body}));
     redact::json(&mut body);
     body
 }
 
 /// Lists agents at a past time.
-pub(super) async fn list(
-    api: &Api,
-    query: &AgentListQuery,
-    at: &str,
-) -> Result<PastAgentList, Problem> {
+pub(super) async fn list(api: &Api, query: &AgentListQuery, at: &str) -> Result<PastAgentList, Problem> {
     let at_ms = parse_time_parameter(at, "/query/at")?;
     for (value, pointer) in query.criteria() {
         if value.is_some() {

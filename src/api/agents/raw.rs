@@ -128,21 +128,12 @@ impl RawAccess {
     /// # Errors
     ///
     /// Fails if the record cannot be committed, for example without a quorum.
-    pub(super) async fn audit(
-        self,
-        api: &Api,
-        reader: &ReadRequest,
-        note: NoteRead,
-    ) -> Result<(), Problem> {
+    pub(super) async fn audit(self, api: &Api, reader: &ReadRequest, note: NoteRead) -> Result<(), Problem> {
         if !self.is_raw() {
             return Ok(());
         }
         let committed = reader.audit(api, Proposal::NoteRead(note)).await?;
-        if committed.outcome == Outcome::Done {
-            Ok(())
-        } else {
-            Err(outcome_error(committed.outcome))
-        }
+        if committed.outcome == Outcome::Done { Ok(()) } else { Err(outcome_error(committed.outcome)) }
     }
 
     /// Converts a reported file. Invalid UTF-8 is returned as base64 in a raw read, and with
@@ -157,11 +148,7 @@ impl RawAccess {
             body,
             body_base64,
             content_type: file.content_type.clone(),
-            name: if self.is_raw() {
-                file.name.clone()
-            } else {
-                redact::shared(&file.name)
-            },
+            name: if self.is_raw() { file.name.clone() } else { redact::shared(&file.name) },
         }
     }
 

@@ -143,45 +143,30 @@ impl<'a> AgentPresenter<'a> {
         for record in records {
             let session = self.view.fleet.valid_session(record);
             if let Some(session) = session.filter(|session| session.node != self.local_node) {
-                agents_by_owner
-                    .entry(session.node)
-                    .or_default()
-                    .push(record.uid);
+                agents_by_owner.entry(session.node).or_default().push(record.uid);
             }
         }
         let faults = &self.api.live.faults;
         let load_faults = faults.load(self.api, faults.missing(records.iter()));
-        (self.remote_last_seen, ()) =
-            tokio::join!(self.api.backend.last_seen(agents_by_owner), load_faults);
+        (self.remote_last_seen, ()) = tokio::join!(self.api.backend.last_seen(agents_by_owner), load_faults);
     }
 
     /// Returns the agent's entry in the registry, if this node owns the agent.
     fn presence(&self, record: &AgentRecord) -> Option<Presence> {
-        self.view
-            .fleet
-            .valid_session(record)
-            .filter(|session| session.node == self.local_node)?;
+        self.view.fleet.valid_session(record).filter(|session| session.node == self.local_node)?;
         self.api.backend.presence(record.uid)
     }
 
     /// Returns the time of the agent's last message, and whether it is exact.
     pub(super) fn last_seen(&self, record: &AgentRecord) -> (String, bool) {
         let local_ms = self.presence(record).map(|presence| presence.last_seen_ms);
-        let remote_ms = self
-            .remote_last_seen
-            .get(&record.uid)
-            .map(|remote| remote.last_seen_ms);
+        let remote_ms = self.remote_last_seen.get(&record.uid).map(|remote| remote.last_seen_ms);
         // The time at which the session ended also counts as exact, unless it ended because the owner died.
-        let released = record.released().filter(|released| {
-            record.session.is_none() && released.reason != ReleaseReason::OwnerDied
-        });
-        let exact_ms = local_ms
-            .or(remote_ms)
-            .or(released.map(|released| released.wall_ms));
-        (
-            rfc3339(exact_ms.unwrap_or(record.last_change_ms)),
-            exact_ms.is_some(),
-        )
+        let released = record
+            .released()
+            .filter(|released| record.session.is_none() && released.reason != ReleaseReason::OwnerDied);
+        let exact_ms = local_ms.or(remote_ms).or(released.map(|released| released.wall_ms));
+        (rfc3339(exact_ms.unwrap_or(record.last_change_ms)), exact_ms.is_some())
     }
 
     /// Returns the connection state of an agent.
@@ -197,10 +182,8 @@ impl<'a> AgentPresenter<'a> {
     /// Like [`Self::agent`], but uses the state that the agent had when a list selected it.
     pub(super) fn agent_in_state(&self, record: &AgentRecord, state: AgentState) -> Agent {
         let valid_session = self.context.session(&self.view.fleet, record);
-        let transport = self
-            .presence(record)
-            .map(|presence| presence.transport)
-            .or(valid_session.map(|session| session.transport));
+        let transport =
+            self.presence(record).map(|presence| presence.transport).or(valid_session.map(|session| session.transport));
         let (last_seen, last_seen_exact) = self.last_seen(record);
         let description = &record.description;
         Agent {
@@ -212,10 +195,7 @@ impl<'a> AgentPresenter<'a> {
             transport: transport.map(transport_name),
             owner_node: valid_session.map(|session| session.node.0),
             fence: valid_session.map(|session| session.fence.0),
-            labels: description
-                .intact_labels()
-                .map(|label| (label.key.clone(), label.value.clone()))
-                .collect(),
+            labels: description.intact_labels().map(|label| (label.key.clone(), label.value.clone())).collect(),
             labels_truncated: description.truncated,
             labels_cut: description.cut_keys().cloned().collect(),
             server_labels: record.server_labels.iter().cloned().collect(),
@@ -233,12 +213,7 @@ impl<'a> AgentPresenter<'a> {
             }),
             config: self.config(record, state),
             packages: packages(record),
-            group: self
-                .view
-                .fleet
-                .desired(record)
-                .group
-                .map(|group| group.name.clone()),
+            group: self.view.fleet.desired(record).group.map(|group| group.name.clone()),
             first_seen: rfc3339(record.first_seen_ms),
             last_seen,
             last_seen_exact,
@@ -259,8 +234,7 @@ impl<'a> AgentPresenter<'a> {
         let why = ConfigCondition::of(record, &desired, &self.view.fleet, state);
         let group = desired.group.as_ref().map_or("", |group| &*group.name);
         let error = redact::shared(&record.config.error);
-        let is_error_for_desired =
-            version.is_none_or(|version| record.config.failed_hash == Some(version.hash));
+        let is_error_for_desired = version.is_none_or(|version| record.config.failed_hash == Some(version.hash));
         AgentConfig {
             desired_hash: version.map(|version| version.hash.to_string()),
             desired: version.map(DesiredVersion::of),
@@ -271,11 +245,7 @@ impl<'a> AgentPresenter<'a> {
             } else {
                 record.config.status
             }),
-            error: if is_error_for_desired {
-                Arc::clone(&error)
-            } else {
-                Arc::from("")
-            },
+            error: if is_error_for_desired { Arc::clone(&error) } else { Arc::from("") },
             effective_hash: record.effective.map(|hash| hash.to_string()),
             drifted: why.is_drifted(),
             why,
@@ -296,10 +266,7 @@ fn packages(record: &AgentRecord) -> Option<AgentPackages> {
 
 /// Returns the OpAMP names of capability bits.
 fn capability_names(bits: u64) -> Vec<String> {
-    capabilities::names(bits)
-        .into_iter()
-        .map(Cow::into_owned)
-        .collect()
+    capabilities::names(bits).into_iter().map(Cow::into_owned).collect()
 }
 
 /// Redacts labels.
@@ -325,11 +292,7 @@ impl Agent {
             labels: redact_labels(self.labels),
             server_labels: redact_labels(self.server_labels),
             token_labels: redact_labels(self.token_labels),
-            custom_capabilities: self
-                .custom_capabilities
-                .iter()
-                .map(redact::shared)
-                .collect(),
+            custom_capabilities: self.custom_capabilities.iter().map(redact::shared).collect(),
             ..self
         }
     }

@@ -19,19 +19,11 @@ const RAW_DESCRIPTION: &str = "Secrets are redacted unless an admin sets `raw`. 
 /// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
     let mut operations = vec![
-        Operation::get(
-            "/api/v1/agents",
-            "list_agents",
-            "List, filter and sort the agents of the whole cluster",
-        )
-        .query::<AgentListQuery>()
-        .description("With `at`, returns their state at that time from the history in Postgres.")
-        .response::<AgentPage>(200, "A page of results")
-        .errors(&[
-            Code::HistoryUnavailable,
-            Code::HistoryUnsupported,
-            Code::InvalidSelector,
-        ]),
+        Operation::get("/api/v1/agents", "list_agents", "List, filter and sort the agents of the whole cluster")
+            .query::<AgentListQuery>()
+            .description("With `at`, returns their state at that time from the history in Postgres.")
+            .response::<AgentPage>(200, "A page of results")
+            .errors(&[Code::HistoryUnavailable, Code::HistoryUnsupported, Code::InvalidSelector]),
         Operation::get("/api/v1/agents/{uid}", "show_agent", "Get an agent")
             .response::<Agent>(200, "The agent")
             .errors(&[Code::AgentNotFound, Code::InvalidParameter]),
@@ -80,35 +72,18 @@ pub(crate) fn operations() -> Vec<Operation> {
 /// Returns the operations that change or forget an agent.
 fn write_operations() -> Vec<Operation> {
     vec![
-        Operation::write(
-            Method::DELETE,
-            "/api/v1/agents/{uid}",
-            "forget_agent",
-            "Forget an agent",
-        )
-        .description("The agent must be disconnected. Its history is retained.")
-        .empty_response(204, "The agent was forgotten")
-        .errors(&[
-            Code::AgentConnected,
-            Code::AgentNotFound,
-            Code::InvalidParameter,
-        ]),
-        labels_operation(
-            Method::PUT,
-            "put_labels",
-            "Replace the server labels of an agent",
-        )
-        .description(
-            "Server labels override reported labels with the same key. At most 32 are allowed. \
+        Operation::write(Method::DELETE, "/api/v1/agents/{uid}", "forget_agent", "Forget an agent")
+            .description("The agent must be disconnected. Its history is retained.")
+            .empty_response(204, "The agent was forgotten")
+            .errors(&[Code::AgentConnected, Code::AgentNotFound, Code::InvalidParameter]),
+        labels_operation(Method::PUT, "put_labels", "Replace the server labels of an agent")
+            .description(
+                "Server labels override reported labels with the same key. At most 32 are allowed. \
              Keys consist of letters, digits, `.`, `_`, `/` and `-`; values must not contain \
              control characters. Labels from the enrollment token are preserved.",
-        )
-        .json_body::<BTreeMap<String, String>>(&json!({"team": "core"})),
-        labels_operation(
-            Method::DELETE,
-            "delete_labels",
-            "Remove the server labels of an agent",
-        ),
+            )
+            .json_body::<BTreeMap<String, String>>(&json!({"team": "core"})),
+        labels_operation(Method::DELETE, "delete_labels", "Remove the server labels of an agent"),
     ]
 }
 
@@ -125,11 +100,6 @@ fn body_operation(path: &'static str, id: &'static str, summary: &'static str) -
     Operation::get(path, id, summary)
         .description(RAW_DESCRIPTION)
         .query::<BodyQuery>()
-        .errors(&[
-            Code::AgentNotFound,
-            Code::BodyUnavailable,
-            Code::InvalidParameter,
-            Code::NotReported,
-        ])
+        .errors(&[Code::AgentNotFound, Code::BodyUnavailable, Code::InvalidParameter, Code::NotReported])
         .with_proposal_errors()
 }

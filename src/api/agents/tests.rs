@@ -5,8 +5,7 @@ use std::sync::Arc;
 use ampora_raft::fleet::{Desired, Fleet};
 use ampora_raft::ids::{ConfigHash, InstanceUid};
 use ampora_raft::records::{
-    self, AgentRecord, AgentUpdate, ConfigState, ConfigStatus, PackageAggregate, ReleaseReason,
-    Released, VersionRef,
+    self, AgentRecord, AgentUpdate, ConfigState, ConfigStatus, PackageAggregate, ReleaseReason, Released, VersionRef,
 };
 use http::Method;
 use serde_json::{Value, json};
@@ -16,12 +15,8 @@ use crate::api::backend::{NodeHealth, SubsystemHealth};
 use crate::api::testing::{CAPABILITIES, TestApp};
 use crate::live::state::{AgentState, ConfigCondition as Condition, StateContext};
 
-const CONTEXT: StateContext = StateContext {
-    fleet_ms: 500_000,
-    wall_ms: 1_000_000,
-    ttl_ms: 10_000,
-    starting_node: None,
-};
+const CONTEXT: StateContext =
+    StateContext { fleet_ms: 500_000, wall_ms: 1_000_000, ttl_ms: 10_000, starting_node: None };
 
 /// Returns the record of a new agent, without a session.
 fn record() -> AgentRecord {
@@ -44,12 +39,7 @@ fn released_agent_is_stale_only_after_a_drain() {
         (ReleaseReason::Drained, 460_000, AgentState::Disconnected),
         (ReleaseReason::OwnerDied, 500_000, AgentState::Disconnected),
     ] {
-        record.released = Some(Box::new(Released {
-            reason,
-            at_ms,
-            wall_ms: 0,
-            last_sequence: None,
-        }));
+        record.released = Some(Box::new(Released { reason, at_ms, wall_ms: 0, last_sequence: None }));
         let state = CONTEXT.state(&Fleet::default(), &record);
         assert_eq!(state, expected, "{reason:?} {at_ms}");
     }
@@ -62,19 +52,10 @@ fn drift_follows_the_latest_status_report() {
     let desired_hash = ConfigHash([1; 32]);
     let other = vec![2; 32];
     let desired_bytes = vec![1; 32];
-    let reported = |hash: &[u8], status| ConfigState {
-        reported_hash: Some(hash.to_vec()),
-        status,
-        ..ConfigState::default()
-    };
-    let failed = ConfigState {
-        failed_hash: Some(desired_hash),
-        ..reported(&other, ConfigStatus::Applied)
-    };
-    let sent = ConfigState {
-        sent_hash: Some(desired_hash),
-        ..ConfigState::default()
-    };
+    let reported =
+        |hash: &[u8], status| ConfigState { reported_hash: Some(hash.to_vec()), status, ..ConfigState::default() };
+    let failed = ConfigState { failed_hash: Some(desired_hash), ..reported(&other, ConfigStatus::Applied) };
+    let sent = ConfigState { sent_hash: Some(desired_hash), ..ConfigState::default() };
     let unreported = ConfigState::default;
     // Without the capability `ReportsRemoteConfig`.
     let no_status = CAPABILITIES & !0x1000;
@@ -85,21 +66,14 @@ fn drift_follows_the_latest_status_report() {
         record.config = config;
         let desired = Desired {
             group: None,
-            version: Some(VersionRef {
-                configuration: Arc::from("edge"),
-                version: 1,
-                hash: desired_hash,
-            }),
+            version: Some(VersionRef { configuration: Arc::from("edge"), version: 1, hash: desired_hash }),
         };
         let (fleet, unassigned) = (Fleet::default(), Desired::default());
         let found = Condition::of(&record, &desired, &fleet, state);
         assert_eq!((found.is_drifted(), found), (drifted, why), "{record:?}");
         let unassigned_condition = Condition::of(&record, &unassigned, &fleet, state);
         assert_eq!(unassigned_condition, Condition::Unmanaged);
-        assert_eq!(
-            found == Condition::Current,
-            hint(found, record.uid, "", "g").is_empty()
-        );
+        assert_eq!(found == Condition::Current, hint(found, record.uid, "", "g").is_empty());
     };
     let applied = |hash: &[u8]| reported(hash, ConfigStatus::Applied);
     let applying = reported(&desired_bytes, ConfigStatus::Applying);
@@ -135,12 +109,7 @@ fn unhealthy_report(app: &TestApp) -> AgentUpdate {
             since_ms: 0,
             body: None,
         }),
-        packages: Some(PackageAggregate {
-            offered_hash: vec![0xab],
-            installed: 1,
-            pending: 2,
-            failed: 3,
-        }),
+        packages: Some(PackageAggregate { offered_hash: vec![0xab], installed: 1, pending: 2, failed: 3 }),
         effective: Some(app.store_files(&[("", "a: 1\n")])),
         ..AgentUpdate::default()
     }
@@ -150,17 +119,9 @@ fn unhealthy_report(app: &TestApp) -> AgentUpdate {
 async fn agent_response_has_every_documented_field() {
     let app = TestApp::new();
     let uid = app.add_agent(1, &[("env", "prod"), ("service.name", "otelcol")]);
-    let hash = app.upload_version("edge", "a: 1\n").await["hash"]
-        .as_str()
-        .unwrap()
-        .to_owned();
-    let body =
-        json!({"selector": "env=prod", "configuration": {"name": "edge"}, "pace": "all-at-once"});
-    app.write(Method::PUT, "/groups/all")
-        .json(&body)
-        .send()
-        .await
-        .ok(201);
+    let hash = app.upload_version("edge", "a: 1\n").await["hash"].as_str().unwrap().to_owned();
+    let body = json!({"selector": "env=prod", "configuration": {"name": "edge"}, "pace": "all-at-once"});
+    app.write(Method::PUT, "/groups/all").json(&body).send().await.ok(201);
     app.report(uid, unhealthy_report(&app));
     app.report_config(uid, &hash, ConfigStatus::Failed, "no such receiver");
     let agent = app.get(&format!("/agents/{uid}")).await.ok(200);
@@ -241,14 +202,7 @@ async fn disconnected_agent_has_no_owner() {
     app.release(uid, ReleaseReason::Goodbye);
     let agent = app.get(&format!("/agents/{uid}")).await.ok(200);
     assert_eq!(agent["state"], "disconnected");
-    for field in [
-        "owner_node",
-        "fence",
-        "transport",
-        "health",
-        "packages",
-        "group",
-    ] {
+    for field in ["owner_node", "fence", "transport", "health", "packages", "group"] {
         assert_eq!(agent[field], Value::Null, "{field}");
     }
     assert_eq!(agent["config"]["why"], "unmanaged");
@@ -261,11 +215,7 @@ fn uids(list: &Value) -> Vec<u128> {
         .as_array()
         .unwrap()
         .iter()
-        .map(|item| {
-            InstanceUid::parse_str(item["instance_uid"].as_str().unwrap())
-                .unwrap()
-                .as_u128()
-        })
+        .map(|item| InstanceUid::parse_str(item["instance_uid"].as_str().unwrap()).unwrap().as_u128())
         .collect()
 }
 
@@ -277,11 +227,7 @@ async fn lists_are_filtered_by_selector_text_state_and_group() {
     let gone = app.add_agent(2, &[("env", "dev")]);
     app.release(gone, ReleaseReason::Lost);
     let body = json!({"selector": "team=core"});
-    app.write(Method::PUT, "/groups/core")
-        .json(&body)
-        .send()
-        .await
-        .ok(201);
+    app.write(Method::PUT, "/groups/core").json(&body).send().await.ok(201);
     for (query, expected) in [
         ("", vec![1, 2, 3]),
         ("?selector=env%3Dprod", vec![1, 3]),
@@ -308,21 +254,13 @@ async fn lists_are_filtered_by_selector_text_state_and_group() {
 async fn pages_return_each_agent_once_and_continue_tokens_are_bound_to_filters() {
     let app = TestApp::new();
     for number in 1..=7 {
-        app.add_agent(
-            number,
-            &[("env", if number % 2 == 0 { "even" } else { "odd" })],
-        );
+        app.add_agent(number, &[("env", if number % 2 == 0 { "even" } else { "odd" })]);
     }
     let mut seen = Vec::new();
     let mut token = None::<String>;
     loop {
-        let next = token
-            .as_ref()
-            .map_or(String::new(), |token| format!("&continue={token}"));
-        let list = app
-            .get(&format!("/agents?limit=2&selector=env=odd{next}"))
-            .await
-            .ok(200);
+        let next = token.as_ref().map_or(String::new(), |token| format!("&continue={token}"));
+        let list = app.get(&format!("/agents?limit=2&selector=env=odd{next}")).await.ok(200);
         seen.extend(uids(&list));
         match list["continue"].as_str() {
             None => break,
@@ -345,14 +283,8 @@ async fn invalid_selector_error_includes_the_position() {
         assert_eq!(error["pointer"], "/query/selector");
         assert!(error["column"].as_u64().unwrap() >= column, "{problem}");
     }
-    app.get("/agents?state=asleep")
-        .await
-        .problem(400, "invalid_parameter");
-    app.get("/agents/nobody")
-        .await
-        .problem(400, "invalid_parameter");
+    app.get("/agents?state=asleep").await.problem(400, "invalid_parameter");
+    app.get("/agents/nobody").await.problem(400, "invalid_parameter");
     let unknown = InstanceUid::from_u128(9);
-    app.get(&format!("/agents/{unknown}"))
-        .await
-        .problem(404, "agent_not_found");
+    app.get(&format!("/agents/{unknown}")).await.problem(404, "agent_not_found");
 }

@@ -67,16 +67,8 @@ mod tests {
         assert!(!truncate(&mut small) && small == tree_with(10));
         assert!(truncate(&mut large));
         let remaining = large["components"].as_object().unwrap();
-        assert!(
-            (500..1_100).contains(&remaining.len()),
-            "{}",
-            remaining.len()
-        );
-        assert!(
-            remaining
-                .values()
-                .all(|child| child["healthy"] == true && child["components"].is_object())
-        );
+        assert!((500..1_100).contains(&remaining.len()), "{}", remaining.len());
+        assert!(remaining.values().all(|child| child["healthy"] == true && child["components"].is_object()));
         let mut kinds = json!({"receivers": tree_with(5_000)});
         assert!(truncate(&mut kinds) && kinds["receivers"]["components"].is_object());
     }

@@ -30,12 +30,8 @@ impl Impact {
                 let Some(new_group) = after.group_of(record).map(|group| &group.name) else {
                     continue;
                 };
-                if let Some(old_group) = before
-                    .group_of(record)
-                    .filter(|old_group| old_group.name != *new_group)
-                {
-                    let gaining_groups =
-                        impact.moves.entry(Arc::clone(&old_group.name)).or_default();
+                if let Some(old_group) = before.group_of(record).filter(|old_group| old_group.name != *new_group) {
+                    let gaining_groups = impact.moves.entry(Arc::clone(&old_group.name)).or_default();
                     gaining_groups.insert(Arc::clone(new_group));
                 }
                 if !agent_would_change(before, after, record) {
@@ -62,11 +58,7 @@ impl Impact {
         let mut groups: Vec<_> = after.groups(None).collect();
         groups.sort_by_key(|group| precedence(group));
         // A depth-first search. A group is ready for its number once the groups that gain its agents have theirs.
-        let mut stack: Vec<_> = groups
-            .iter()
-            .rev()
-            .map(|group| (&group.name, false))
-            .collect();
+        let mut stack: Vec<_> = groups.iter().rev().map(|group| (&group.name, false)).collect();
         let (mut seen, mut order) = (BTreeSet::new(), BTreeMap::new());
         while let Some((name, is_ready)) = stack.pop() {
             if is_ready {

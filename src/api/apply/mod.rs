@@ -59,43 +59,35 @@ struct ApplyRequest {
 
 /// Returns the OpenAPI operation of this module.
 pub(super) fn operation() -> Operation {
-    Operation::write(
-        Method::POST,
-        PATH,
-        "apply",
-        "Apply a set of configurations and groups",
-    )
-    .tag("configurations")
-    .description(
-        "Checks everything before it changes anything. `max_affected` limits all changes \
+    Operation::write(Method::POST, PATH, "apply", "Apply a set of configurations and groups")
+        .tag("configurations")
+        .description(
+            "Checks everything before it changes anything. `max_affected` limits all changes \
              together. The changes are separate log entries: if the request is interrupted, it \
              fails with `outcome_unknown`, and sending it again makes the remaining ones. The body \
              is limited to 8 MiB. Locations of errors count files in the order of their names.",
-    )
-    .query::<ChangeQuery>()
-    .json_body::<ApplyRequest>(&json!({
-        "configurations": {"edge": {"files": [{"body": "receivers: {otlp: {}}\n"}]}},
-        "groups": {"prod": {"selector": "env=prod", "configuration": {"name": "edge"}}},
-    }))
-    .response::<ApplyResult>(
-        200,
-        "The changes that were made, or the plan with `dry_run`",
-    )
-    .errors(&[
-        Code::BodyIncomplete,
-        Code::ComponentsMissing,
-        Code::ConfigurationInUse,
-        Code::ConfigurationNotFound,
-        Code::EmptyConfiguration,
-        Code::GroupNotFound,
-        Code::InvalidSelector,
-        Code::InvalidYaml,
-        Code::PreconditionFailed,
-        Code::ReservedKey,
-        Code::TooManyAffected,
-        Code::VariablesMissing,
-        Code::VersionNotFound,
-    ])
+        )
+        .query::<ChangeQuery>()
+        .json_body::<ApplyRequest>(&json!({
+            "configurations": {"edge": {"files": [{"body": "receivers: {otlp: {}}\n"}]}},
+            "groups": {"prod": {"selector": "env=prod", "configuration": {"name": "edge"}}},
+        }))
+        .response::<ApplyResult>(200, "The changes that were made, or the plan with `dry_run`")
+        .errors(&[
+            Code::BodyIncomplete,
+            Code::ComponentsMissing,
+            Code::ConfigurationInUse,
+            Code::ConfigurationNotFound,
+            Code::EmptyConfiguration,
+            Code::GroupNotFound,
+            Code::InvalidSelector,
+            Code::InvalidYaml,
+            Code::PreconditionFailed,
+            Code::ReservedKey,
+            Code::TooManyAffected,
+            Code::VariablesMissing,
+            Code::VersionNotFound,
+        ])
 }
 
 /// `POST /apply`.
@@ -107,10 +99,7 @@ pub(super) async fn apply(
     let bytes_max = BODY_LIMIT_FACTOR * api.settings.limits.body_bytes;
     let write = WriteRequest::receive(request, &api, bytes_max).await?;
     let mut declared_state: ApplyRequest = write.json()?;
-    if declared_state.prune
-        && declared_state.configurations.is_empty()
-        && declared_state.groups.is_empty()
-    {
+    if declared_state.prune && declared_state.configurations.is_empty() && declared_state.groups.is_empty() {
         let detail = "nothing is listed, so pruning would delete everything";
         return Err(Problem::at(Code::ValidationFailed, "/prune", detail));
     }
@@ -118,17 +107,10 @@ pub(super) async fn apply(
     api.backend.read_barrier().await?;
     let (steps, mut result) = plan::plan(&api, write.step_origin(), declared_state).await?;
     query.check(result.affected)?;
-    let is_unplanned = |step: &&ApplyStep| {
-        planned_ids
-            .as_ref()
-            .is_some_and(|ids| !ids.contains(&step.change.id))
-    };
+    let is_unplanned = |step: &&ApplyStep| planned_ids.as_ref().is_some_and(|ids| !ids.contains(&step.change.id));
     if let Some(step) = steps.iter().find(is_unplanned) {
-        let detail = format!(
-            "the {} {} was changed after the plan was made",
-            step.change.kind.name(),
-            step.change.name
-        );
+        let detail =
+            format!("the {} {} was changed after the plan was made", step.change.kind.name(), step.change.name);
         return Err(Problem::new(Code::PreconditionFailed, detail));
     }
     result.dry_run = query.is_dry_run();
@@ -173,9 +155,6 @@ fn interruption_error(problem: Problem, done: usize, total: usize) -> Problem {
     if done == 0 {
         return problem;
     }
-    let detail = format!(
-        "stopped after {done} of {total} changes: {}",
-        problem.detail()
-    );
+    let detail = format!("stopped after {done} of {total} changes: {}", problem.detail());
     Problem::new(Code::OutcomeUnknown, detail)
 }

@@ -14,15 +14,11 @@ use ampora_raft::records::Pace;
 
 use super::ApplyRequest;
 use super::impact::{Impact, precedence};
-use super::response::{
-    ApplyResult, PlannedChange, PlannedKind, file_differences, group_differences,
-};
+use super::response::{ApplyResult, PlannedChange, PlannedKind, file_differences, group_differences};
 use crate::api::Api;
 use crate::api::backend::View;
 use crate::api::configurations::upload::{NewVersion, Upload};
-use crate::api::configurations::{
-    check, file_metadata, placeholders, read_files, staging_proposals,
-};
+use crate::api::configurations::{check, file_metadata, placeholders, read_files, staging_proposals};
 use crate::api::groups::PutGroupBody;
 use crate::api::groups::dry_run::{ChangeQuery, apply_to_copy};
 use crate::api::groups::render::GroupChange;
@@ -77,14 +73,11 @@ pub(super) async fn plan(
         checked_bytes: 0,
         warnings: Vec::new(),
     };
-    let listed_configurations: BTreeSet<_> =
-        declared_state.configurations.keys().cloned().collect();
+    let listed_configurations: BTreeSet<_> = declared_state.configurations.keys().cloned().collect();
     let listed_groups: BTreeSet<_> = declared_state.groups.keys().cloned().collect();
     let (mut steps, mut group_steps) = (Vec::new(), Vec::new());
     for (name, version) in declared_state.configurations {
-        let step = planner
-            .plan_configuration(&name, version, declared_state.allow_errors)
-            .await;
+        let step = planner.plan_configuration(&name, version, declared_state.allow_errors).await;
         steps.extend(step.map_err(locate_error(PlannedKind::Configuration, &name))?);
     }
     // This copy has the new versions but no group changes, so each group's files are rendered from the same state as
@@ -95,8 +88,7 @@ pub(super) async fn plan(
         group_steps.extend(step.map_err(locate_error(PlannedKind::Group, &name))?);
         tokio::task::yield_now().await;
     }
-    let unchanged =
-        listed_configurations.len() + listed_groups.len() - steps.len() - group_steps.len();
+    let unchanged = listed_configurations.len() + listed_groups.len() - steps.len() - group_steps.len();
     let mut deletions = Vec::new();
     if declared_state.prune {
         deletions.extend(planner.prune_groups(&listed_groups)?);
@@ -107,9 +99,7 @@ pub(super) async fn plan(
     group_steps.sort_by_key(|group| order.get(&group.step.change.name));
     for group in group_steps {
         let name = Arc::clone(&group.step.change.name);
-        let step = planner
-            .check_members(group, &fleet_with_versions, &impact)
-            .await;
+        let step = planner.check_members(group, &fleet_with_versions, &impact).await;
         steps.push(step.map_err(locate_error(PlannedKind::Group, &name))?);
     }
     steps.extend(deletions);
@@ -135,11 +125,7 @@ fn validate_object_name(name: &str) -> Result<Arc<str>, Problem> {
 
 impl Planner<'_> {
     /// Applies proposals to `after`, the copy of the fleet.
-    fn simulate_step(
-        &mut self,
-        change: PlannedChange,
-        proposals: Vec<Proposal>,
-    ) -> Result<ApplyStep, Problem> {
+    fn simulate_step(&mut self, change: PlannedChange, proposals: Vec<Proposal>) -> Result<ApplyStep, Problem> {
         for proposal in &proposals {
             if proposal.level() > self.before.meta().feature_level.max(1) {
                 let detail = "this change needs `ampora cluster finalize-upgrade`";
@@ -159,11 +145,7 @@ impl Planner<'_> {
         allow_errors: bool,
     ) -> Result<Option<ApplyStep>, Problem> {
         let name = validate_object_name(name)?;
-        let Upload {
-            files,
-            comment,
-            allow_empty,
-        } = Upload::of(form)?;
+        let Upload { files, comment, allow_empty } = Upload::of(form)?;
         let existing = self.before.configuration(&name);
         let newest = existing.map_or(0, |existing| existing.newest);
         let mut change = PlannedChange::put(PlannedKind::Configuration, &name, newest.into());
@@ -174,17 +156,10 @@ impl Planner<'_> {
                 self.files.insert(version.hash, stored);
                 return Ok(None);
             }
-            change.details.insert(
-                0,
-                format!("version: {newest} -> {}", newest.saturating_add(1)),
-            );
+            change.details.insert(0, format!("version: {newest} -> {}", newest.saturating_add(1)));
         }
         change.findings = check::validate_files(&files, allow_empty).await?;
-        let errors: Vec<_> = change
-            .findings
-            .iter()
-            .filter_map(|found| found.as_error(&files))
-            .collect();
+        let errors: Vec<_> = change.findings.iter().filter_map(|found| found.as_error(&files)).collect();
         if !errors.is_empty() && !allow_errors {
             let detail = format!("collectors would reject the configuration {name}");
             let problem = Problem::new(Code::ValidationFailed, detail);
@@ -193,26 +168,15 @@ impl Planner<'_> {
         placeholders::reject_redacted(self.api, &name, &files).await?;
         let hash = ConfigHash(config::hash(&files));
         let mut proposals = staging_proposals(hash, &files)?;
-        let version = CreateVersion {
-            configuration: name,
-            hash,
-            files: file_metadata(&files),
-            comment: comment.into(),
-        };
-        proposals.push(Proposal::CreateVersionAfter(CreateVersionAfter {
-            newest,
-            version,
-        }));
+        let version =
+            CreateVersion { configuration: name, hash, files: file_metadata(&files), comment: comment.into() };
+        proposals.push(Proposal::CreateVersionAfter(CreateVersionAfter { newest, version }));
         self.files.insert(hash, files);
         self.simulate_step(change, proposals).map(Some)
     }
 
     /// Plans the change of a group, unless the group already matches the request.
-    async fn plan_group(
-        &mut self,
-        name: &str,
-        form: PutGroupBody,
-    ) -> Result<Option<GroupStep>, Problem> {
+    async fn plan_group(&mut self, name: &str, form: PutGroupBody) -> Result<Option<GroupStep>, Problem> {
         let name = validate_object_name(name)?;
         let revision = self.before.group(&name).map_or(0, |group| group.revision);
         let limit = ChangeQuery::default().with_max_affected(form.max_affected);
@@ -220,10 +184,7 @@ impl Planner<'_> {
         let request = with_defaults(form.into_change(Arc::clone(&name), Some(revision))?)?;
         let version = self.after.fleet.version_to_assign(&request.group);
         let version = version.map_err(|unknown| Problem::from(unknown).within("/configuration"))?;
-        let prepared = request
-            .clone()
-            .prepare(self.api, &self.after.fleet, &self.files)
-            .await?;
+        let prepared = request.clone().prepare(self.api, &self.after.fleet, &self.files).await?;
         self.checked_bytes += prepared.new_bytes();
         if self.checked_bytes > CHECKED_BYTES_MAX {
             let detail = format!(
@@ -234,26 +195,16 @@ impl Planner<'_> {
         let mut change = PlannedChange::put(PlannedKind::Group, &name, revision);
         // The ID includes the version: if the request does not list the configuration, its newest version can change
         // between the dry run and the real request.
-        change
-            .id
-            .extend(version.map(|version| format!("/{}", version.version)));
+        change.id.extend(version.map(|version| format!("/{}", version.version)));
         let mut step = self.simulate_step(change, vec![prepared.proposal])?;
         let after = &self.after.fleet;
-        let group = after
-            .group(&name)
-            .ok_or_else(|| Rejection::UnknownGroup(Arc::clone(&name)))?;
+        let group = after.group(&name).ok_or_else(|| Rejection::UnknownGroup(Arc::clone(&name)))?;
         if after.is_next_quarantined(group) {
-            self.warnings.push(format!(
-                "the version of group {name} is quarantined, so its agents do not get it"
-            ));
+            self.warnings.push(format!("the version of group {name} is quarantined, so its agents do not get it"));
         }
         step.change.details = group_differences(&self.before, after, group);
         let request_to_check = (!allow_missing).then_some(request);
-        Ok((group.revision != revision).then_some(GroupStep {
-            step,
-            limit,
-            request_to_check,
-        }))
+        Ok((group.revision != revision).then_some(GroupStep { step, limit, request_to_check }))
     }
 
     /// Checks a group against the members that it has after all changes.
@@ -263,76 +214,51 @@ impl Planner<'_> {
         fleet_with_versions: &Fleet,
         impact: &Impact,
     ) -> Result<ApplyStep, Problem> {
-        let GroupStep {
-            mut step,
-            limit,
-            request_to_check,
-        } = group;
+        let GroupStep { mut step, limit, request_to_check } = group;
         let name = &step.change.name;
         step.change.affected = impact.affected.get(name).copied().unwrap_or(0);
         limit.check(step.change.affected)?;
         if let Some(request) = request_to_check {
-            let prepared = request
-                .prepare(self.api, fleet_with_versions, &self.files)
-                .await?;
-            prepared
-                .check_components(self.api, &self.after.fleet, name)
-                .await?;
+            let prepared = request.prepare(self.api, fleet_with_versions, &self.files).await?;
+            prepared.check_components(self.api, &self.after.fleet, name).await?;
         }
         Ok(step)
     }
 
     fn prune_groups(&mut self, listed: &BTreeSet<String>) -> Result<Vec<ApplyStep>, Problem> {
-        let mut groups: Vec<_> = self
-            .before
-            .groups(None)
-            .filter(|group| !listed.contains(&*group.name))
-            .cloned()
-            .collect();
+        let mut groups: Vec<_> =
+            self.before.groups(None).filter(|group| !listed.contains(&*group.name)).cloned().collect();
         // Delete groups in order of rising precedence, so that agents never move to a group that is deleted next.
         groups.sort_by_key(|group| precedence(group));
         let steps = groups.into_iter().rev().map(|group| {
             let change = PlannedChange::delete(PlannedKind::Group, &group.name, group.revision);
             let (name, revision) = (Arc::clone(&group.name), Some(group.revision));
-            self.simulate_step(
-                change,
-                vec![Proposal::DeleteGroup(DeleteGroup { name, revision })],
-            )
+            self.simulate_step(change, vec![Proposal::DeleteGroup(DeleteGroup { name, revision })])
         });
         steps.collect()
     }
 
-    fn prune_configurations(
-        &mut self,
-        listed: &BTreeSet<String>,
-    ) -> Result<Vec<ApplyStep>, Problem> {
+    fn prune_configurations(&mut self, listed: &BTreeSet<String>) -> Result<Vec<ApplyStep>, Problem> {
         let fleet = self.after.fleet.clone();
         let mut steps = Vec::new();
-        for existing in fleet
-            .configurations(None)
-            .filter(|existing| !listed.contains(&*existing.name))
-        {
+        for existing in fleet.configurations(None).filter(|existing| !listed.contains(&*existing.name)) {
             let name = &existing.name;
-            let using_group = fleet.groups(None).find(|group| {
-                group
-                    .assigned()
-                    .is_some_and(|version| version.configuration == *name)
-            });
+            let using_group =
+                fleet.groups(None).find(|group| group.assigned().is_some_and(|version| version.configuration == *name));
             if let Some(using_group) = using_group {
                 let pointer = PlannedKind::Group.pointer(&using_group.name) + "/configuration";
                 let detail = format!("the configuration {name} is not listed and would be pruned");
                 return Err(Problem::at(Code::ConfigurationInUse, pointer, detail));
             }
-            let change =
-                PlannedChange::delete(PlannedKind::Configuration, name, existing.newest.into());
+            let change = PlannedChange::delete(PlannedKind::Configuration, name, existing.newest.into());
             match self.simulate_step(
                 change,
-                vec![Proposal::DeleteConfiguration(DeleteConfiguration {
-                    name: Arc::clone(name),
-                })],
+                vec![Proposal::DeleteConfiguration(DeleteConfiguration { name: Arc::clone(name) })],
             ) {
                 Err(problem) if problem.code() == Code::ConfigurationInUse => {
-                    self.warnings.push(format!("the configuration {name} is kept until the rollout that replaces it has settled"));
+                    self.warnings.push(format!(
+                        "the configuration {name} is kept until the rollout that replaces it has settled"
+                    ));
                 }
                 step => steps.push(step?),
             }
@@ -345,11 +271,7 @@ impl Planner<'_> {
 fn with_defaults(mut change: GroupChange) -> Result<GroupChange, Problem> {
     let group = &mut change.group;
     if group.selector.is_none() {
-        return Err(Problem::at(
-            Code::ValidationFailed,
-            "/selector",
-            "a group needs a selector",
-        ));
+        return Err(Problem::at(Code::ValidationFailed, "/selector", "a group needs a selector"));
     }
     group.priority.get_or_insert(0);
     group.pace.get_or_insert(Pace::SlowStart);

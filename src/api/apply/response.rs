@@ -80,11 +80,7 @@ impl PlannedChange {
     /// Describes the creation or update of an object. `revision` is its current revision, or 0 for a new object.
     pub(super) fn put(kind: PlannedKind, name: &Arc<str>, revision: u64) -> Self {
         Self {
-            action: if revision == 0 {
-                PlannedAction::Create
-            } else {
-                PlannedAction::Update
-            },
+            action: if revision == 0 { PlannedAction::Create } else { PlannedAction::Update },
             affected: 0,
             details: Vec::new(),
             findings: Vec::new(),
@@ -95,10 +91,7 @@ impl PlannedChange {
     }
 
     pub(super) fn delete(kind: PlannedKind, name: &Arc<str>, revision: u64) -> Self {
-        Self {
-            action: PlannedAction::Delete,
-            ..Self::put(kind, name, revision)
-        }
+        Self { action: PlannedAction::Delete, ..Self::put(kind, name, revision) }
     }
 }
 
@@ -111,9 +104,7 @@ pub(super) fn file_differences(before: &Files, after: &Files) -> Vec<String> {
         });
         bodies.collect()
     });
-    differences(&before, &after)
-        .map(|(file, how)| format!("{file} {how}"))
-        .collect()
+    differences(&before, &after).map(|(file, how)| format!("{file} {how}")).collect()
 }
 
 /// Lists the settings of a group that differ between two states of the fleet.
@@ -133,19 +124,11 @@ pub(super) fn group_differences(before: &Fleet, after: &Fleet, group: &Group) ->
 }
 
 fn group_settings(group: &Group) -> [(&'static str, String); 4] {
-    let version = group
-        .assigned()
-        .map(|version_ref| format!("{}@{}", version_ref.configuration, version_ref.version));
+    let version = group.assigned().map(|version_ref| format!("{}@{}", version_ref.configuration, version_ref.version));
     [
-        (
-            "selector",
-            redact::selector(&group.selector.source).to_string(),
-        ),
+        ("selector", redact::selector(&group.selector.source).to_string()),
         ("priority", group.priority.to_string()),
-        (
-            "configuration",
-            version.unwrap_or_else(|| "none".to_owned()),
-        ),
+        ("configuration", version.unwrap_or_else(|| "none".to_owned())),
         ("pace", pace_name(group.pace).to_owned()),
     ]
 }

@@ -76,8 +76,7 @@ impl AuditFilter {
     fn parse(query: &AuditQuery) -> Result<AuditFilter, Problem> {
         let parse_time = |text: &Option<String>, pointer| {
             let text = text.as_deref();
-            text.map(|text| parse_time_parameter(text, pointer))
-                .transpose()
+            text.map(|text| parse_time_parameter(text, pointer)).transpose()
         };
         Ok(AuditFilter {
             actor: query.actor.clone(),
@@ -89,8 +88,7 @@ impl AuditFilter {
     }
 
     fn matches(&self, record: &AuditRecord) -> bool {
-        let accepts =
-            |wanted: &Option<String>, text: &str| wanted.as_deref().is_none_or(|w| w == text);
+        let accepts = |wanted: &Option<String>, text: &str| wanted.as_deref().is_none_or(|w| w == text);
         accepts(&self.actor, &record.actor)
             && accepts(&self.action, &record.action)
             && accepts(&self.target, &record.target)
@@ -103,10 +101,7 @@ impl AuditFilter {
 async fn read_rows(api: &Api, first: u64, last: u64) -> Vec<AuditRow> {
     let numbers = first..=last;
     let results = api.backend.read_audit(numbers.clone()).await;
-    numbers
-        .zip(results)
-        .map(|(seq, row)| AuditRow { seq, row })
-        .collect()
+    numbers.zip(results).map(|(seq, row)| AuditRow { seq, row }).collect()
 }
 
 /// The result of an attempt to read one audit record from the store.
@@ -125,18 +120,8 @@ pub(crate) async fn list(
     QueryParams(query): QueryParams<AuditQuery>,
 ) -> Result<Json<AuditList>, Problem> {
     let filter = AuditFilter::parse(&query)?;
-    let filters = [
-        &query.actor,
-        &query.action,
-        &query.target,
-        &query.since,
-        &query.until,
-    ];
-    let page = PageRequest::new(
-        ListKind::Audit,
-        query.limit.as_deref(),
-        &filters.map(|filter| filter.as_deref()),
-    )?;
+    let filters = [&query.actor, &query.action, &query.target, &query.since, &query.until];
+    let page = PageRequest::new(ListKind::Audit, query.limit.as_deref(), &filters.map(|filter| filter.as_deref()))?;
     let view = api.backend.view();
     let after = page.after(query.r#continue.as_deref())?;
     let mut items = Vec::new();
@@ -152,11 +137,7 @@ pub(crate) async fn list(
         ScanStep::Take
     })
     .await?;
-    Ok(Json(AuditList {
-        applied_index: view.applied_index,
-        r#continue: next_token,
-        items,
-    }))
+    Ok(Json(AuditList { applied_index: view.applied_index, r#continue: next_token, items }))
 }
 
 /// A visitor's decision about a record during a scan.
@@ -186,11 +167,7 @@ pub(super) async fn scan_page(
     let (mut taken, mut scanned) = (0, 0);
     while next_seq >= first && scanned < SCANNED_MAX && taken < page.limit {
         let batch_start = next_seq.saturating_sub(RECORDS_PER_READ - 1).max(first);
-        for row in read_rows(api, batch_start, next_seq)
-            .await
-            .into_iter()
-            .rev()
-        {
+        for row in read_rows(api, batch_start, next_seq).await.into_iter().rev() {
             if taken == page.limit {
                 break;
             }

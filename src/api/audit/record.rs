@@ -80,10 +80,7 @@ impl AuditItem {
             request_id: record.request_id.clone(),
             seq: record.seq,
             target: record.target.clone(),
-            token_id: record
-                .request_id
-                .rsplit_once(TOKEN_SEPARATOR)
-                .map(|(_, token)| token.to_owned()),
+            token_id: record.request_id.rsplit_once(TOKEN_SEPARATOR).map(|(_, token)| token.to_owned()),
         }))
     }
 

@@ -15,19 +15,14 @@ async fn get_as_admin(app: &TestApp, path: &str) -> TestResponse {
 
 async fn items(app: &TestApp, path: &str) -> Vec<Value> {
     let response = get_as_admin(app, path).await.ok(200);
-    response["items"]
-        .as_array()
-        .expect("the field should be an array")
-        .clone()
+    response["items"].as_array().expect("the field should be an array").clone()
 }
 
 async fn put_group(app: &TestApp, name: &str, priority: i32) {
     let put = app.write(Method::PUT, &format!("/groups/{name}"));
     let body = json!({"selector": "env=prod", "priority": priority});
     let key = format!("{name}-{priority}");
-    let put = put
-        .header("x-request-id", "r-1")
-        .header("idempotency-key", &key);
+    let put = put.header("x-request-id", "r-1").header("idempotency-key", &key);
     let response = put.json(&body).send().await;
     assert!(response.status.is_success(), "{response:?}");
 }
@@ -62,54 +57,26 @@ async fn filters_and_pagination_work_during_writes() {
     let app = TestApp::new();
     for name in ["a", "b", "a", "b", "a"] {
         let priority = items(&app, "/audit").await.len();
-        put_group(
-            &app,
-            name,
-            i32::try_from(priority).expect("the count should fit in `i32`"),
-        )
-        .await;
+        put_group(&app, name, i32::try_from(priority).expect("the count should fit in `i32`")).await;
     }
     let listed_numbers = |path: &'static str| async {
         let items = items(&app, path).await;
-        let numbers = items
-            .iter()
-            .map(|item| item["seq"].as_u64().expect("the value should be a number"));
+        let numbers = items.iter().map(|item| item["seq"].as_u64().expect("the value should be a number"));
         numbers.collect::<Vec<_>>()
     };
     assert_eq!(listed_numbers("/audit?target=a").await, [5, 3, 1]);
-    assert_eq!(
-        listed_numbers("/audit?action=group.put&actor=operator").await,
-        [5, 4, 3, 2, 1]
-    );
+    assert_eq!(listed_numbers("/audit?action=group.put&actor=operator").await, [5, 4, 3, 2, 1]);
     assert!(listed_numbers("/audit?actor=viewer").await.is_empty());
     assert!(listed_numbers("/audit?action=group").await.is_empty());
-    assert_eq!(
-        listed_numbers("/audit?since=2023-11-14T22:13:20Z")
-            .await
-            .len(),
-        5
-    );
-    assert!(
-        listed_numbers("/audit?until=2023-11-14T22:13:20Z")
-            .await
-            .is_empty()
-    );
-    assert!(
-        listed_numbers("/audit?since=2023-11-14T22:13:21Z")
-            .await
-            .is_empty()
-    );
+    assert_eq!(listed_numbers("/audit?since=2023-11-14T22:13:20Z").await.len(), 5);
+    assert!(listed_numbers("/audit?until=2023-11-14T22:13:20Z").await.is_empty());
+    assert!(listed_numbers("/audit?since=2023-11-14T22:13:21Z").await.is_empty());
     let first = get_as_admin(&app, "/audit?target=a&limit=2").await.ok(200);
     put_group(&app, "a", 77).await;
-    let token = first["continue"]
-        .as_str()
-        .expect("there should be a next page");
+    let token = first["continue"].as_str().expect("there should be a next page");
     let rest = get_as_admin(&app, &format!("/audit?target=a&limit=2&continue={token}")).await;
     let rest = rest.ok(200);
-    assert_eq!(
-        (&rest["items"][0]["seq"], &rest["continue"]),
-        (&json!(1), &Value::Null)
-    );
+    assert_eq!((&rest["items"][0]["seq"], &rest["continue"]), (&json!(1), &Value::Null));
     let other_filter = get_as_admin(&app, &format!("/audit?target=b&continue={token}")).await;
     other_filter.problem(400, "continue_invalid");
     for bad in ["since=yesterday", "until=2023-11-14", "limit=0", "who=me"] {
@@ -128,24 +95,11 @@ async fn chain_verifies_before_and_after_trimming() {
     }
     let untrimmed = get_as_admin(&app, "/audit/verify").await.ok(200);
     assert_eq!(untrimmed["ok"], true, "{untrimmed}");
-    assert_eq!(
-        (
-            &untrimmed["first"],
-            &untrimmed["last"],
-            &untrimmed["records"]
-        ),
-        (&json!(1), &json!(600), &json!(600))
-    );
-    app.apply(Proposal::TrimAudit(TrimAudit {
-        first: 1,
-        count: 100,
-    }));
+    assert_eq!((&untrimmed["first"], &untrimmed["last"], &untrimmed["records"]), (&json!(1), &json!(600), &json!(600)));
+    app.apply(Proposal::TrimAudit(TrimAudit { first: 1, count: 100 }));
     let trimmed = get_as_admin(&app, "/audit/verify").await.ok(200);
     assert_eq!(trimmed["ok"], true, "{trimmed}");
-    assert_eq!(
-        (&trimmed["first"], &trimmed["records"]),
-        (&json!(101), &json!(500))
-    );
+    assert_eq!((&trimmed["first"], &trimmed["records"]), (&json!(101), &json!(500)));
     let all = items(&app, "/audit?limit=1000").await;
     assert_eq!(all.len(), 500);
 }
@@ -160,13 +114,7 @@ async fn verification_locates_tampering() {
         change(&app);
         let verified = get_as_admin(&app, "/audit/verify").await.ok(200);
         assert_eq!(verified["ok"], false, "{verified}");
-        (
-            verified["broken_at"].clone(),
-            verified["why"]
-                .as_str()
-                .expect("the reason should be a string")
-                .to_owned(),
-        )
+        (verified["broken_at"].clone(), verified["why"].as_str().expect("the reason should be a string").to_owned())
     };
     // A modified record.
     let (broken_at, why) = verify_after(|app| {
@@ -176,10 +124,7 @@ async fn verification_locates_tampering() {
         });
     })
     .await;
-    assert_eq!(
-        (broken_at, &*why),
-        (json!(3), "the record's content does not match its hash")
-    );
+    assert_eq!((broken_at, &*why), (json!(3), "the record's content does not match its hash"));
     // A modified record with a recomputed hash breaks the link from the next one.
     let (broken_at, why) = verify_after(|app| {
         app.tamper(3, |mut record| {
@@ -189,10 +134,7 @@ async fn verification_locates_tampering() {
         });
     })
     .await;
-    assert_eq!(
-        (broken_at, &*why),
-        (json!(4), "the record does not link to the previous one")
-    );
+    assert_eq!((broken_at, &*why), (json!(4), "the record does not link to the previous one"));
     // The newest record is checked against the hash in the fleet.
     let (broken_at, _) = verify_after(|app| {
         app.tamper(5, |mut record| {
@@ -224,10 +166,7 @@ async fn missing_record_is_listed_as_damaged() {
     put_group(&app, "b", 1).await;
     app.tamper(1, |_| None);
     let items = items(&app, "/audit?target=b").await;
-    assert_eq!(
-        items[1],
-        json!({"seq": 1, "damaged": "the record is missing"})
-    );
+    assert_eq!(items[1], json!({"seq": 1, "damaged": "the record is missing"}));
 }
 
 #[tokio::test]
@@ -252,14 +191,7 @@ async fn raw_reads_require_an_admin_and_are_audited_first() {
         since_ms: 0,
         body: Some(app.store_json(tree.clone())),
     };
-    app.report(
-        uid,
-        AgentUpdate {
-            effective: Some(effective),
-            health: Some(health),
-            ..AgentUpdate::default()
-        },
-    );
+    app.report(uid, AgentUpdate { effective: Some(effective), health: Some(health), ..AgentUpdate::default() });
     let path = format!("/agents/{uid}/effective-config");
     for role in ["viewer", "operator"] {
         let request = app.request(Method::GET, &format!("/api/v1{path}?raw=true"));
@@ -271,25 +203,15 @@ async fn raw_reads_require_an_admin_and_are_audited_first() {
     refused.problem(503, "unavailable");
     app.set_error(None);
     assert!(items(&app, "/audit").await.is_empty());
-    let raw = get_as_admin(&app, &format!("{path}?raw=true"))
-        .await
-        .ok(200);
-    assert_eq!(
-        (&raw["files"][0]["body"], &raw["redacted"]),
-        (&json!(secret), &json!(false))
-    );
-    let raw = get_as_admin(&app, &format!("/agents/{uid}/health?raw=true"))
-        .await
-        .ok(200);
+    let raw = get_as_admin(&app, &format!("{path}?raw=true")).await.ok(200);
+    assert_eq!((&raw["files"][0]["body"], &raw["redacted"]), (&json!(secret), &json!(false)));
+    let raw = get_as_admin(&app, &format!("/agents/{uid}/health?raw=true")).await.ok(200);
     assert_eq!(raw, tree);
     let records = items(&app, "/audit?action=agent.read_raw&actor=admin").await;
     assert_eq!(records.len(), 2);
     assert_eq!(records[0]["after"]["body"], "health");
     let details = json!({"body": "effective-config", "hash": effective.to_string()});
-    assert_eq!(
-        (&records[1]["target"], &records[1]["after"]),
-        (&json!(uid), &details)
-    );
+    assert_eq!((&records[1]["target"], &records[1]["after"]), (&json!(uid), &details));
 }
 
 #[tokio::test]
@@ -300,18 +222,10 @@ async fn downtime_counts_toward_token_expiry() {
     let new_leader = || Proposal::NoteWallTime(NoteWallTime { begins: true });
     app.apply(new_leader());
     app.add_token("short", Role::Viewer, Some(5_000 + HOUR_MS));
-    let request = || {
-        app.request(Method::GET, "/api/v1/groups")
-            .role("short")
-            .send()
-    };
+    let request = || app.request(Method::GET, "/api/v1/groups").role("short").send();
     assert_eq!(request().await.status, 200);
     app.advance_wall_time(HOUR_MS);
-    assert_eq!(
-        request().await.status,
-        200,
-        "wall time alone does not expire a token"
-    );
+    assert_eq!(request().await.status, 200, "wall time alone does not expire a token");
     app.apply(new_leader());
     request().await.problem(401, "unauthenticated");
 }

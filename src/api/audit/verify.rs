@@ -71,9 +71,7 @@ pub(crate) async fn verify(
     let head = view.fleet.audit();
     let first = head.first.max(1);
     let mut progress = initial_progress(&api, first, resume_at).await;
-    let end = head
-        .last
-        .min(progress.next_seq.saturating_add(CHECKED_MAX - 1));
+    let end = head.last.min(progress.next_seq.saturating_add(CHECKED_MAX - 1));
     let mut chain_break = None;
     while progress.next_seq <= end && chain_break.is_none() {
         let batch_end = end.min(progress.next_seq + RECORDS_PER_READ - 1);
@@ -85,18 +83,14 @@ pub(crate) async fn verify(
         }
     }
     let reached_head = progress.next_seq > head.last;
-    if chain_break.is_none()
-        && reached_head
-        && head.last > 0
-        && progress.previous_hash.is_some_and(|h| h != head.hash)
+    if chain_break.is_none() && reached_head && head.last > 0 && progress.previous_hash.is_some_and(|h| h != head.hash)
     {
         chain_break = Some(ChainBreak {
             seq: head.last,
             why: "the record's hash does not match the head of the chain".to_owned(),
         });
     }
-    let next_token = (!reached_head && chain_break.is_none())
-        .then(|| page.token(&progress.next_seq.to_be_bytes()));
+    let next_token = (!reached_head && chain_break.is_none()).then(|| page.token(&progress.next_seq.to_be_bytes()));
     Ok(Json(AuditVerification {
         applied_index: view.applied_index,
         broken_at: chain_break.as_ref().map(|found| found.seq),
@@ -121,27 +115,13 @@ async fn initial_progress(api: &Api, first: u64, resume_at: u64) -> VerifyProgre
         };
     }
     let before = read_rows(api, resume_at - 1, resume_at - 1).await;
-    let predecessor = before
-        .into_iter()
-        .next()
-        .and_then(|audit_row| audit_row.row.ok());
-    VerifyProgress {
-        next_seq: resume_at,
-        previous_hash: predecessor.flatten().map(|record| record.hash),
-        records: 0,
-    }
+    let predecessor = before.into_iter().next().and_then(|audit_row| audit_row.row.ok());
+    VerifyProgress { next_seq: resume_at, previous_hash: predecessor.flatten().map(|record| record.hash), records: 0 }
 }
 
-fn verify_record(
-    api: &Api,
-    progress: &mut VerifyProgress,
-    audit_row: AuditRow,
-) -> Result<(), ChainBreak> {
+fn verify_record(api: &Api, progress: &mut VerifyProgress, audit_row: AuditRow) -> Result<(), ChainBreak> {
     let seq = audit_row.seq;
-    let chain_break = |why: &str| ChainBreak {
-        seq,
-        why: why.to_owned(),
-    };
+    let chain_break = |why: &str| ChainBreak { seq, why: why.to_owned() };
     let record = match audit_row.row {
         Ok(Some(record)) => record,
         Ok(None) if seq < api.backend.view().fleet.audit().first => {
@@ -155,10 +135,7 @@ fn verify_record(
     if record.seq != seq {
         return Err(chain_break("the record has the wrong sequence number"));
     }
-    if progress
-        .previous_hash
-        .is_some_and(|hash| hash != record.previous)
-    {
+    if progress.previous_hash.is_some_and(|hash| hash != record.previous) {
         return Err(chain_break("the record does not link to the previous one"));
     }
     if record.digest() != record.hash {

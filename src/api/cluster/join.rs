@@ -105,19 +105,14 @@ pub(crate) struct Joining {
 /// Returns the OpenAPI operations of this module.
 pub(super) fn operations() -> Vec<Operation> {
     vec![
-        Operation::write(
-            Method::POST,
-            "/api/v1/cluster/join-tokens",
-            "create_join_token",
-            "Create a join token",
-        )
-        .description(
-            "Opens the peer listener on the responding node. The secret is returned only in this \
+        Operation::write(Method::POST, "/api/v1/cluster/join-tokens", "create_join_token", "Create a join token")
+            .description(
+                "Opens the peer listener on the responding node. The secret is returned only in this \
              response.",
-        )
-        .json_body::<NewJoinToken>(&json!({"uses": 1, "ttl_seconds": 3600}))
-        .response::<CreatedJoinToken>(201, "The token and a command that starts a node with it")
-        .errors(&[Code::PeerListenerClosed]),
+            )
+            .json_body::<NewJoinToken>(&json!({"uses": 1, "ttl_seconds": 3600}))
+            .response::<CreatedJoinToken>(201, "The token and a command that starts a node with it")
+            .errors(&[Code::PeerListenerClosed]),
         Operation::write(
             Method::POST,
             "/api/v1/cluster/join",
@@ -141,16 +136,9 @@ pub(super) fn operations() -> Vec<Operation> {
 }
 
 /// `POST /cluster/join-tokens`.
-pub(crate) async fn create_token(
-    State(api): State<Api>,
-    write: WriteRequest,
-) -> Result<Response, Problem> {
+pub(crate) async fn create_token(State(api): State<Api>, write: WriteRequest) -> Result<Response, Problem> {
     let form: NewJoinToken = write.json()?;
-    let uses = check_range(
-        "/uses",
-        form.uses.unwrap_or(DEFAULT_USES).into(),
-        JOIN_USES_MAX.into(),
-    )?;
+    let uses = check_range("/uses", form.uses.unwrap_or(DEFAULT_USES).into(), JOIN_USES_MAX.into())?;
     let uses = u32::try_from(uses).unwrap_or(JOIN_USES_MAX);
     let ttl_ms = token_ttl_ms(form.ttl_seconds)?;
     api.backend.open_peer_listener().await?;
@@ -168,12 +156,7 @@ pub(crate) async fn create_token(
         created_by: Arc::from(""),
         redeemed: Vec::new(),
     };
-    let committed = write
-        .propose(
-            &api,
-            Proposal::CreateJoinToken(CreateJoinToken { token: record }),
-        )
-        .await?;
+    let committed = write.propose(&api, Proposal::CreateJoinToken(CreateJoinToken { token: record })).await?;
     let Outcome::JoinToken(stored_id) = committed.outcome else {
         return Err(outcome_error(committed.outcome));
     };
@@ -186,9 +169,7 @@ pub(crate) async fn create_token(
     // A replayed request returns the original token, whose secret is not stored.
     let secret = (stored_id == id).then(|| new_token.encode());
     let first_address = new_token.addresses.first().map_or("", |address| &**address);
-    let commands = secret
-        .as_deref()
-        .map(|token| join_commands(token, first_address, &view, uses));
+    let commands = secret.as_deref().map(|token| join_commands(token, first_address, &view, uses));
     let commands = commands.unwrap_or_default();
     let body = CreatedJoinToken {
         command: commands.first().cloned(),
@@ -203,11 +184,7 @@ pub(crate) async fn create_token(
 
 /// Validates the lifetime of a join token or an invitation, and returns it in milliseconds.
 pub(in crate::api) fn token_ttl_ms(seconds: Option<u64>) -> Result<u64, Problem> {
-    Ok(check_range(
-        "/ttl_seconds",
-        seconds.unwrap_or(DEFAULT_TTL_SECONDS),
-        TTL_SECONDS_MAX,
-    )? * 1_000)
+    Ok(check_range("/ttl_seconds", seconds.unwrap_or(DEFAULT_TTL_SECONDS), TTL_SECONDS_MAX)? * 1_000)
 }
 
 /// Returns `value` if it is in `1..=max`, and otherwise an error for the request field at `pointer`.
@@ -248,52 +225,31 @@ const TOKEN_FILE: &str = "ampora-join.token";
 fn join_commands(token: &str, peer_address: &str, view: &View, uses: u32) -> Vec<String> {
     // `printf` is a shell builtin, so the token appears in no process's arguments.
     let save_token = format!("(umask 077; printf '%s\\n' {token} > {TOKEN_FILE}) &&");
-    let join =
-        format!("--set cluster.join={peer_address} --set cluster.join_token_file={TOKEN_FILE}");
+    let join = format!("--set cluster.join={peer_address} --set cluster.join_token_file={TOKEN_FILE}");
     let address: Option<SocketAddr> = peer_address.parse().ok();
     let loopback = address.filter(|address| address.ip().is_loopback());
     let Some(loopback) = loopback else {
-        let wildcard = if address.is_some_and(|address| address.is_ipv6()) {
-            "[::]"
-        } else {
-            "0.0.0.0"
-        };
-        return vec![format!(
-            "{save_token} ampora serve --set peer.listen={wildcard}:{PEER_PORT} {join}"
-        )];
+        let wildcard = if address.is_some_and(|address| address.is_ipv6()) { "[::]" } else { "0.0.0.0" };
+        return vec![format!("{save_token} ampora serve --set peer.listen={wildcard}:{PEER_PORT} {join}")];
     };
     let next_node_id = view.fleet.peers().map(|peer| peer.id.0).max().unwrap_or(1) + 1;
     let used_ports = ports_in_use(view);
     let default_ports = [("opamp", 4320), ("admin", 4321), ("peer", PEER_PORT)];
-    let is_free = |offset: u16| {
-        default_ports
-            .iter()
-            .all(|(_, port)| !used_ports.contains(&(port + offset)))
-    };
+    let is_free = |offset: u16| default_ports.iter().all(|(_, port)| !used_ports.contains(&(port + offset)));
     // Each local node gets a slot, which determines its ports. Slot 0 has the default ports. The first slot to try
     // normally follows from the next node ID. In a restored cluster, IDs start too high for that, so the number of
     // members is used instead.
     let member_count = view.fleet.peers().count() as u64;
-    let first_slot = if next_node_id > LOCAL_NODES_MAX {
-        member_count
-    } else {
-        next_node_id - 1
-    };
+    let first_slot = if next_node_id > LOCAL_NODES_MAX { member_count } else { next_node_id - 1 };
     let candidates = (first_slot..=LOCAL_NODES_MAX).filter_map(|slot| {
         let offset = u16::try_from(PORT_OFFSET * slot).ok()?;
         is_free(offset).then_some((slot + 1, offset))
     });
     let lines = candidates.take(uses as usize).map(|(number, offset)| {
         let listeners = default_ports.map(|(listener, port)| {
-            format!(
-                "--set {listener}.listen={}",
-                SocketAddr::new(loopback.ip(), port + offset)
-            )
+            format!("--set {listener}.listen={}", SocketAddr::new(loopback.ip(), port + offset))
         });
-        format!(
-            "{save_token} ampora serve --data-dir ampora-data-{number} {} {join}",
-            listeners.join(" ")
-        )
+        format!("{save_token} ampora serve --data-dir ampora-data-{number} {} {join}", listeners.join(" "))
     });
     lines.collect()
 }
@@ -316,10 +272,7 @@ pub(crate) async fn join(State(api): State<Api>, write: WriteRequest) -> Result<
     let (view, status) = (api.backend.view(), api.backend.status());
     let is_standalone = status.voters == [status.node]
         && status.learners.is_empty()
-        && view
-            .fleet
-            .nodes()
-            .all(|node| node.id == status.node || !node.live);
+        && view.fleet.nodes().all(|node| node.id == status.node || !node.live);
     if !is_standalone {
         return Err(Problem::new(
             Code::AlreadyMember,
@@ -351,18 +304,12 @@ fn first_kind_of_user_data(view: &View) -> Option<&'static str> {
     let has_extra_tokens = fleet.tokens_after(None).nth(1).is_some();
     [
         (fleet.agent_records_len() > 0, "agents"),
-        (
-            fleet.configurations(None).next().is_some(),
-            "configurations",
-        ),
+        (fleet.configurations(None).next().is_some(), "configurations"),
         (fleet.groups(None).next().is_some(), "groups"),
         (fleet.dispatches(None).next().is_some(), "dispatches"),
         (has_extra_tokens, "tokens"),
         (*fleet.regions() != Arc::default(), "regions"),
-        (
-            fleet.enrollment_tokens(None).next().is_some(),
-            "enrollment tokens",
-        ),
+        (fleet.enrollment_tokens(None).next().is_some(), "enrollment tokens"),
     ]
     .into_iter()
     .find_map(|(is_present, kind)| is_present.then_some(kind))

@@ -48,14 +48,10 @@ pub(crate) struct JoinTokenSummary {
 /// Returns the OpenAPI operations that list and revoke join tokens.
 pub(super) fn operations() -> Vec<Operation> {
     vec![
-        Operation::get(
-            "/api/v1/cluster/join-tokens",
-            "list_join_tokens",
-            "List join tokens by ID",
-        )
-        .description("Spent and expired tokens are listed until new tokens displace them.")
-        .query::<TokenListQuery>()
-        .response::<JoinTokenList>(200, "A page of results"),
+        Operation::get("/api/v1/cluster/join-tokens", "list_join_tokens", "List join tokens by ID")
+            .description("Spent and expired tokens are listed until new tokens displace them.")
+            .query::<TokenListQuery>()
+            .response::<JoinTokenList>(200, "A page of results"),
         Operation::write(
             Method::DELETE,
             "/api/v1/cluster/join-tokens/{id}",
@@ -82,10 +78,7 @@ pub(crate) async fn list(
     Ok(Json(JoinTokenList {
         applied_index: view.applied_index,
         r#continue: next_token,
-        items: items
-            .into_iter()
-            .map(|token| summarize(&view, now, token))
-            .collect(),
+        items: items.into_iter().map(|token| summarize(&view, now, token)).collect(),
     }))
 }
 

@@ -68,24 +68,17 @@ pub(crate) struct FinalizeQuery {
 pub(super) fn operations() -> Vec<Operation> {
     let quorum_errors = [Code::NodeNotFound, Code::QuorumWouldBeLost];
     vec![
-        Operation::write(
-            Method::POST,
-            "/api/v1/cluster/leader",
-            "transfer_leader",
-            "Transfer leadership",
-        )
-        .json_body::<NewLeader>(&json!({"node_id": 2}))
-        .response::<Leader>(200, "The new leader")
-        .errors(&quorum_errors),
+        Operation::write(Method::POST, "/api/v1/cluster/leader", "transfer_leader", "Transfer leadership")
+            .json_body::<NewLeader>(&json!({"node_id": 2}))
+            .response::<Leader>(200, "The new leader")
+            .errors(&quorum_errors),
         Operation::write(
             Method::POST,
             "/api/v1/cluster/feature-level",
             "set_feature_level",
             "Raise the feature level after upgrading all nodes",
         )
-        .description(
-            "This cannot be undone: nodes that do not support the level can no longer join.",
-        )
+        .description("This cannot be undone: nodes that do not support the level can no longer join.")
         .query::<FinalizeQuery>()
         .json_body::<NewFeatureLevel>(&json!({}))
         .response::<FeatureLevel>(200, "The level")
@@ -94,10 +87,7 @@ pub(super) fn operations() -> Vec<Operation> {
 }
 
 /// `POST /cluster/leader`.
-pub(crate) async fn transfer(
-    State(api): State<Api>,
-    write: WriteRequest,
-) -> Result<Json<Leader>, Problem> {
+pub(crate) async fn transfer(State(api): State<Api>, write: WriteRequest) -> Result<Json<Leader>, Problem> {
     let form: NewLeader = write.json()?;
     let (view, status) = (api.backend.view(), api.backend.status());
     let target = form.node_id.map(NodeId);
@@ -107,11 +97,8 @@ pub(crate) async fn transfer(
     }
     let mut must_transfer = target.is_none() || target != status.leader;
     if stores_roles_in_log(&view) {
-        let proposal = Proposal::TransferLeader(TransferLeader {
-            before: status.leader,
-            to: target,
-            term: status.term,
-        });
+        let proposal =
+            Proposal::TransferLeader(TransferLeader { before: status.leader, to: target, term: status.term });
         let committed = write.propose(&api, proposal).await?;
         let Outcome::LeaderAsked { term } = committed.outcome else {
             return Err(outcome_error(committed.outcome));
@@ -121,16 +108,10 @@ pub(crate) async fn transfer(
         must_transfer &= earlier_result.is_none() || api.backend.status().term == term;
     }
     if must_transfer {
-        api.backend
-            .change_membership(MemberStep::TransferLeadership(target))
-            .await?;
+        api.backend.change_membership(MemberStep::TransferLeadership(target)).await?;
     }
-    let leader = target
-        .filter(|_| must_transfer)
-        .or(api.backend.status().leader);
-    Ok(Json(Leader {
-        leader_id: leader.map(|leader| leader.0),
-    }))
+    let leader = target.filter(|_| must_transfer).or(api.backend.status().leader);
+    Ok(Json(Leader { leader_id: leader.map(|leader| leader.0) }))
 }
 
 /// Checks that the target is a live voter and that enough voters are live to elect it.
@@ -151,9 +132,7 @@ pub(crate) async fn finalize(
     let form: NewFeatureLevel = write.json()?;
     let view = api.backend.view();
     let lowest_peer_level = view.fleet.peers().map(|peer| peer.level).min();
-    let max_level = lowest_peer_level
-        .unwrap_or(FEATURE_LEVEL)
-        .min(FEATURE_LEVEL);
+    let max_level = lowest_peer_level.unwrap_or(FEATURE_LEVEL).min(FEATURE_LEVEL);
     let level = form.level.unwrap_or(max_level);
     let (previous_level, dry_run) = (view.fleet.meta().feature_level, query.dry_run == Some(true));
     // A node that is down may restart with an older version than the one that it announced.
@@ -165,9 +144,7 @@ pub(crate) async fn finalize(
         return Err(Problem::new(Code::LevelRefused, text));
     }
     if !dry_run {
-        let committed = write
-            .propose(&api, Proposal::SetFeatureLevel(SetFeatureLevel { level }))
-            .await?;
+        let committed = write.propose(&api, Proposal::SetFeatureLevel(SetFeatureLevel { level })).await?;
         if committed.outcome != Outcome::Done {
             return Err(outcome_error(committed.outcome));
         }

@@ -42,9 +42,7 @@ pub(crate) struct NamedLease {
 
 pub(super) fn operation() -> Operation {
     Operation::get("/api/v1/cluster/leases", "list_leases", "List named leases")
-        .description(
-            "Shows which node performs each cluster-wide task, according to the responding node.",
-        )
+        .description("Shows which node performs each cluster-wide task, according to the responding node.")
         .query::<NoQuery>()
         .response::<LeaseList>(200, "All leases, by name")
 }
@@ -59,18 +57,14 @@ pub(crate) async fn list(
     let leases = view.fleet.leases();
     Ok(Json(LeaseList {
         applied_index: view.applied_index,
-        items: leases
-            .map(|lease| describe_lease(&view.fleet, lease, now_ms))
-            .collect(),
+        items: leases.map(|lease| describe_lease(&view.fleet, lease, now_ms)).collect(),
     }))
 }
 
 fn describe_lease(fleet: &Fleet, lease: &Lease, now_ms: u64) -> NamedLease {
     let held = fleet.is_lease_held(lease);
     // A named lease expires with its holder's liveness lease. While `ttl_ms` is 0, that lease has no expiry.
-    let liveness = fleet
-        .liveness(lease.node)
-        .filter(|liveness| held && liveness.ttl_ms > 0);
+    let liveness = fleet.liveness(lease.node).filter(|liveness| held && liveness.ttl_ms > 0);
     NamedLease {
         epoch: lease.epoch.0,
         expires_in_ms: liveness.map(|liveness| liveness.expires_ms.saturating_sub(now_ms)),

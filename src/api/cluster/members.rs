@@ -48,33 +48,23 @@ pub(crate) struct Membership {
 pub(super) fn operations() -> Vec<Operation> {
     let quorum_errors = [Code::NodeNotFound, Code::QuorumWouldBeLost];
     vec![
-        Operation::write(
-            Method::POST,
-            "/api/v1/cluster/members",
-            "set_member_role",
-            "Promote or demote a member",
-        )
-        .description(
-            "The role persists across leader changes. A member that cannot vote yet is promoted \
+        Operation::write(Method::POST, "/api/v1/cluster/members", "set_member_role", "Promote or demote a member")
+            .description(
+                "The role persists across leader changes. A member that cannot vote yet is promoted \
              once it has caught up and the number of voters stays odd.",
-        )
-        .json_body::<NewMemberRole>(&json!({"node_id": 3, "role": "learner"}))
-        .response::<Membership>(200, "The membership")
-        .response::<Membership>(202, "The current membership; the change is pending")
-        .errors(&quorum_errors)
-        .errors(&[Code::VotersLimit]),
-        Operation::write(
-            Method::DELETE,
-            "/api/v1/cluster/members/{id}",
-            "remove_member",
-            "Remove a node permanently",
-        )
-        .description(
-            "Its ID is never reused. If the node is still running, it stops serving and reports \
+            )
+            .json_body::<NewMemberRole>(&json!({"node_id": 3, "role": "learner"}))
+            .response::<Membership>(200, "The membership")
+            .response::<Membership>(202, "The current membership; the change is pending")
+            .errors(&quorum_errors)
+            .errors(&[Code::VotersLimit]),
+        Operation::write(Method::DELETE, "/api/v1/cluster/members/{id}", "remove_member", "Remove a node permanently")
+            .description(
+                "Its ID is never reused. If the node is still running, it stops serving and reports \
              the reason.",
-        )
-        .response::<Membership>(200, "The membership")
-        .errors(&quorum_errors),
+            )
+            .response::<Membership>(200, "The membership")
+            .errors(&quorum_errors),
     ]
 }
 
@@ -89,11 +79,7 @@ pub(crate) async fn set_role(
         "voter" => MemberRole::Voter,
         "learner" => MemberRole::Learner,
         _ => {
-            return Err(Problem::at(
-                Code::ValidationFailed,
-                "/role",
-                "role must be voter or learner",
-            ));
+            return Err(Problem::at(Code::ValidationFailed, "/role", "role must be voter or learner"));
         }
     };
     let (view, status) = (api.backend.view(), api.backend.status());
@@ -113,16 +99,10 @@ pub(crate) async fn set_role(
         return Err(outcome_error(committed.outcome));
     }
     // A replayed request may have been superseded by a newer one.
-    let is_still_requested =
-        api.backend.view().fleet.is_demoted(node) == (role == MemberRole::Learner);
-    let is_done =
-        !is_still_requested || is_immediate && api.backend.wait_for_role(node, role).await;
+    let is_still_requested = api.backend.view().fleet.is_demoted(node) == (role == MemberRole::Learner);
+    let is_done = !is_still_requested || is_immediate && api.backend.wait_for_role(node, role).await;
     let membership = membership(&api.backend.status());
-    let status_code = if is_done {
-        StatusCode::OK
-    } else {
-        StatusCode::ACCEPTED
-    };
+    let status_code = if is_done { StatusCode::OK } else { StatusCode::ACCEPTED };
     Ok((status_code, Json(membership)))
 }
 
@@ -148,11 +128,7 @@ fn check_role_change(
     let mut new_voters = voters.voters.clone();
     new_voters.insert(node);
     if let Err(problem) = check_voter_count(&voters, &new_voters, api.settings.voters_max) {
-        return if view.fleet.is_demoted(node) {
-            Ok(false)
-        } else {
-            Err(problem)
-        };
+        return if view.fleet.is_demoted(node) { Ok(false) } else { Err(problem) };
     }
     require_quorum(voters.check_new_voters(&new_voters, &format!("promoting node {node}")))?;
     Ok(voters.live.contains(&node))
@@ -160,12 +136,7 @@ fn check_role_change(
 
 /// Changes a role directly, without an audit record, while the feature level is too low to store
 /// roles in the log.
-async fn set_role_directly(
-    api: &Api,
-    status: &RaftStatus,
-    node: NodeId,
-    role: MemberRole,
-) -> Result<(), Problem> {
+async fn set_role_directly(api: &Api, status: &RaftStatus, node: NodeId, role: MemberRole) -> Result<(), Problem> {
     if role_of(status, node) == role {
         return Ok(());
     }
@@ -193,9 +164,7 @@ pub(crate) async fn remove(
             demote_before_removal(&api, &write, node).await?;
         }
     }
-    let committed = write
-        .propose(&api, Proposal::RemoveNode(RemoveNode { node }))
-        .await?;
+    let committed = write.propose(&api, Proposal::RemoveNode(RemoveNode { node })).await?;
     if committed.outcome != Outcome::Done {
         return Err(outcome_error(committed.outcome));
     }
@@ -208,11 +177,7 @@ pub(crate) async fn remove(
 /// Demotes a voter before its removal.
 ///
 /// The demotion has its own audit record, and stays in effect if the removal fails.
-async fn demote_before_removal(
-    api: &Api,
-    write: &WriteRequest,
-    node: NodeId,
-) -> Result<(), Problem> {
+async fn demote_before_removal(api: &Api, write: &WriteRequest, node: NodeId) -> Result<(), Problem> {
     let (view, status) = (api.backend.view(), api.backend.status());
     let role = MemberRole::Learner;
     if !stores_roles_in_log(&view) {
@@ -240,14 +205,9 @@ async fn change_voters(
     new_voters: BTreeSet<NodeId>,
 ) -> Result<(), Problem> {
     if status.leader == Some(node) && !new_voters.contains(&node) {
-        api.backend
-            .change_membership(MemberStep::TransferLeadership(None))
-            .await?;
+        api.backend.change_membership(MemberStep::TransferLeadership(None)).await?;
     }
-    Ok(api
-        .backend
-        .change_membership(MemberStep::SetVoters(new_voters))
-        .await?)
+    Ok(api.backend.change_membership(MemberStep::SetVoters(new_voters)).await?)
 }
 
 /// Returns whether the feature level supports recording member roles in the log.
@@ -270,19 +230,11 @@ pub(super) fn stored_result(view: &View, write: &WriteRequest) -> Option<Arc<Ide
 }
 
 fn role_of(status: &RaftStatus, node: NodeId) -> MemberRole {
-    if status.voters.contains(&node) {
-        MemberRole::Voter
-    } else {
-        MemberRole::Learner
-    }
+    if status.voters.contains(&node) { MemberRole::Voter } else { MemberRole::Learner }
 }
 
 /// Returns 404 `node_not_found` unless `node` is a member of the cluster.
-pub(super) fn require_member(
-    view: &View,
-    status: &RaftStatus,
-    node: NodeId,
-) -> Result<(), Problem> {
+pub(super) fn require_member(view: &View, status: &RaftStatus, node: NodeId) -> Result<(), Problem> {
     if member_ids(view, status).contains(&node) {
         return Ok(());
     }
@@ -318,10 +270,7 @@ fn check_voter_count(current: &Voters, after: &BTreeSet<NodeId>, max: u32) -> Re
 /// Returns the voters and the live nodes, as input for the quorum checks.
 pub(super) fn current_voters(view: &View, status: &RaftStatus) -> Voters {
     let live = view.fleet.nodes().filter(|node| node.live);
-    Voters {
-        voters: status.voters.iter().copied().collect(),
-        live: live.map(|node| node.id).collect(),
-    }
+    Voters { voters: status.voters.iter().copied().collect(), live: live.map(|node| node.id).collect() }
 }
 
 fn membership(status: &RaftStatus) -> Membership {

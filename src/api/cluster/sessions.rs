@@ -60,14 +60,10 @@ pub(crate) struct AgentSession {
 }
 
 pub(super) fn operation() -> Operation {
-    Operation::get(
-        "/api/v1/cluster/sessions",
-        "list_sessions",
-        "List agent sessions",
-    )
-    .description("Shows which node owns each agent, according to the responding node.")
-    .query::<SessionQuery>()
-    .response::<AgentSessionList>(200, "A page of sessions, in uid order")
+    Operation::get("/api/v1/cluster/sessions", "list_sessions", "List agent sessions")
+        .description("Shows which node owns each agent, according to the responding node.")
+        .query::<SessionQuery>()
+        .response::<AgentSessionList>(200, "A page of sessions, in uid order")
 }
 
 /// `GET /cluster/sessions`.
@@ -75,11 +71,7 @@ pub(crate) async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<SessionQuery>,
 ) -> Result<Json<AgentSessionList>, Problem> {
-    let page = PageRequest::new(
-        ListKind::Sessions,
-        query.limit.as_deref(),
-        &[query.node.as_deref()],
-    )?;
+    let page = PageRequest::new(ListKind::Sessions, query.limit.as_deref(), &[query.node.as_deref()])?;
     let node = query.node.as_deref().map(parse_node_id).transpose()?;
     let mut after = match page.after(query.r#continue.as_deref())? {
         None => None,
@@ -96,9 +88,7 @@ pub(crate) async fn list(
         let mut visited = 0;
         for record in view.fleet.agent_records(after).take(STRIDE) {
             visited += 1;
-            let session = record
-                .session
-                .filter(|session| node.is_none_or(|node| session.node.0 == node));
+            let session = record.session.filter(|session| node.is_none_or(|node| session.node.0 == node));
             let Some(session) = session else {
                 after = Some(record.uid);
                 continue;
@@ -137,11 +127,5 @@ fn describe_session(fleet: &Fleet, record: &AgentRecord, session: Session) -> Ag
 }
 
 fn parse_node_id(text: &str) -> Result<u64, Problem> {
-    text.parse().map_err(|_| {
-        Problem::at(
-            Code::InvalidParameter,
-            "/query/node",
-            "the node ID must be a number",
-        )
-    })
+    text.parse().map_err(|_| Problem::at(Code::InvalidParameter, "/query/node", "the node ID must be a number"))
 }

@@ -64,10 +64,7 @@ struct RetainedSnapshot {
 impl Snapshots {
     /// Creates an empty store.
     pub(crate) fn new(limits: &Limits) -> Self {
-        Self {
-            retained: Mutex::default(),
-            download_permits: Arc::new(Semaphore::new(limits.snapshot_readers)),
-        }
+        Self { retained: Mutex::default(), download_permits: Arc::new(Semaphore::new(limits.snapshot_readers)) }
     }
 
     /// Adds a snapshot, evicting the oldest if there are more than `max`.
@@ -83,10 +80,7 @@ impl Snapshots {
     fn get(&self, id: &str, boot_ms: u64) -> Option<Arc<RetainedSnapshot>> {
         let mut snapshots = self.retained.lock();
         snapshots.retain(|retained| retained.expires_boot_ms > boot_ms);
-        snapshots
-            .iter()
-            .find(|retained| retained.header.id == id)
-            .cloned()
+        snapshots.iter().find(|retained| retained.header.id == id).cloned()
     }
 }
 
@@ -130,34 +124,25 @@ const COLLECTION_PATH: &str = "/api/v1/cluster/snapshots";
 /// Returns the OpenAPI operations of this module.
 pub(super) fn operations() -> Vec<Operation> {
     vec![
-        Operation::write(
-            Method::POST,
-            COLLECTION_PATH,
-            "take_snapshot",
-            "Take a snapshot",
-        )
-        .description(
-            "The responding node retains up to two snapshots for ten minutes each. The request \
+        Operation::write(Method::POST, COLLECTION_PATH, "take_snapshot", "Take a snapshot")
+            .description(
+                "The responding node retains up to two snapshots for ten minutes each. The request \
                  is audited.",
-        )
-        .query::<NoQuery>()
-        .errors(&[Code::InvalidJson, Code::ValidationFailed])
-        .response::<Snapshot>(201, "The snapshot")
-        .response_header("Location", "The download path"),
-        Operation::get(
-            "/api/v1/cluster/snapshots/{id}",
-            "read_snapshot",
-            "Download a snapshot as a backup",
-        )
-        .description(
-            "Must be sent to the node that took the snapshot. An interrupted download lacks the \
+            )
+            .query::<NoQuery>()
+            .errors(&[Code::InvalidJson, Code::ValidationFailed])
+            .response::<Snapshot>(201, "The snapshot")
+            .response_header("Location", "The download path"),
+        Operation::get("/api/v1/cluster/snapshots/{id}", "read_snapshot", "Download a snapshot as a backup")
+            .description(
+                "Must be sent to the node that took the snapshot. An interrupted download lacks the \
              end marker. The request is audited.",
-        )
-        .query::<NoQuery>()
-        .response_as::<String>(200, "application/octet-stream", "The backup")
-        .response_header("Content-Disposition", "A suggested file name")
-        .errors(&[Code::SnapshotNotFound])
-        .with_proposal_errors(),
+            )
+            .query::<NoQuery>()
+            .response_as::<String>(200, "application/octet-stream", "The backup")
+            .response_header("Content-Disposition", "A suggested file name")
+            .errors(&[Code::SnapshotNotFound])
+            .with_proposal_errors(),
     ]
 }
 
@@ -173,10 +158,7 @@ pub(crate) async fn take(
         let EmptyBody {} = write.json()?;
     }
     let id = snapshot_id(&write);
-    let note = NoteSnapshot {
-        id: Arc::from(&*id),
-        step: SnapshotStep::Take,
-    };
+    let note = NoteSnapshot { id: Arc::from(&*id), step: SnapshotStep::Take };
     let committed = write.propose(&api, Proposal::NoteSnapshot(note)).await?;
     if committed.outcome != Outcome::Done {
         return Err(outcome_error(committed.outcome));
@@ -215,13 +197,7 @@ fn capture(api: &Api, id: String) -> RetainedSnapshot {
     let lifetime = api.settings.limits.snapshot_lifetime;
     let lifetime_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
     RetainedSnapshot {
-        header: Header::new(
-            id,
-            &view.fleet,
-            view.applied_index,
-            api.backend.status().node,
-            now.wall_ms,
-        ),
+        header: Header::new(id, &view.fleet, view.applied_index, api.backend.status().node, now.wall_ms),
         agent_count: view.fleet.agents_len(),
         fleet: view.fleet,
         expires_boot_ms: now.boot_ms.saturating_add(lifetime_ms),
@@ -250,26 +226,17 @@ pub(crate) async fn read(
     PathParams(id): PathParams<String>,
     reader: ReadRequest,
 ) -> Result<Response, Problem> {
-    let snapshot = api
-        .snapshots
-        .get(&id, api.backend.now().boot_ms)
-        .ok_or_else(|| {
-            Problem::new(
-                Code::SnapshotNotFound,
-                "the snapshot has expired or was not taken on this node: take a new one here",
-            )
-        })?;
+    let snapshot = api.snapshots.get(&id, api.backend.now().boot_ms).ok_or_else(|| {
+        Problem::new(
+            Code::SnapshotNotFound,
+            "the snapshot has expired or was not taken on this node: take a new one here",
+        )
+    })?;
     let permit = Arc::clone(&api.snapshots.download_permits).try_acquire_owned();
     let Ok(permit) = permit else {
-        return Err(Problem::new(
-            Code::Overloaded,
-            "too many snapshot downloads are in progress",
-        ));
+        return Err(Problem::new(Code::Overloaded, "too many snapshot downloads are in progress"));
     };
-    let note = NoteSnapshot {
-        id: Arc::from(&*snapshot.header.id),
-        step: SnapshotStep::Read,
-    };
+    let note = NoteSnapshot { id: Arc::from(&*snapshot.header.id), step: SnapshotStep::Read };
     let committed = reader.audit(&api, Proposal::NoteSnapshot(note)).await?;
     if committed.outcome != Outcome::Done {
         return Err(outcome_error(committed.outcome));
@@ -280,16 +247,9 @@ pub(crate) async fn read(
         snapshot.header.applied_index
     );
     let stall_timeout = api.settings.limits.snapshot_stall_timeout;
-    let body = Body::from_stream(stream_backup(
-        Arc::clone(&api.backend),
-        snapshot,
-        permit,
-        stall_timeout,
-    ));
-    let headers = [
-        (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
-        (header::CONTENT_DISPOSITION, disposition),
-    ];
+    let body = Body::from_stream(stream_backup(Arc::clone(&api.backend), snapshot, permit, stall_timeout));
+    let headers =
+        [(header::CONTENT_TYPE, "application/octet-stream".to_owned()), (header::CONTENT_DISPOSITION, disposition)];
     Ok((headers, body).into_response())
 }
 
@@ -311,24 +271,11 @@ fn stream_backup(
     let (sender, receiver) = mpsc::channel(CHUNKS_BUFFERED);
     drop(tokio::task::spawn_blocking(move || {
         let read_row = |key: &_| backend.row(key);
-        let write_chunk = |chunk| {
-            send_chunk(
-                &sender,
-                BackupChunk::Bytes(Bytes::from(chunk)),
-                stall_timeout,
-            )
-        };
-        let last_chunk = match backup::export(
-            &retained.fleet,
-            &retained.header,
-            read_row,
-            write_chunk,
-        ) {
+        let write_chunk = |chunk| send_chunk(&sender, BackupChunk::Bytes(Bytes::from(chunk)), stall_timeout);
+        let last_chunk = match backup::export(&retained.fleet, &retained.header, read_row, write_chunk) {
             Ok(()) => BackupChunk::End,
             Err(error) => {
-                let is_body_removed = error
-                    .get_ref()
-                    .is_some_and(|inner| inner.is::<BodyRemoved>());
+                let is_body_removed = error.get_ref().is_some_and(|inner| inner.is::<BodyRemoved>());
                 tracing::warn!(%error, snapshot.id = retained.header.id, moved = is_body_removed, "snapshot download failed");
                 BackupChunk::Failed(error)
             }
@@ -349,11 +296,7 @@ fn stream_backup(
 }
 
 /// Sends a chunk, blocking while the buffer is full. Fails if the client disconnects or stalls for too long.
-fn send_chunk(
-    sender: &mpsc::Sender<BackupChunk>,
-    chunk: BackupChunk,
-    stall_timeout: Duration,
-) -> io::Result<()> {
+fn send_chunk(sender: &mpsc::Sender<BackupChunk>, chunk: BackupChunk, stall_timeout: Duration) -> io::Result<()> {
     let mut chunk = chunk;
     let mut waited = Duration::ZERO;
     loop {

@@ -26,10 +26,7 @@ enum FileFormat {
 ///
 /// Returns `empty_configuration` unless `allow_empty` is set, or `invalid_yaml` or
 /// `validation_failed` with a line and column.
-pub(crate) async fn validate_files(
-    files: &Files,
-    allow_empty: bool,
-) -> Result<Vec<Finding>, Problem> {
+pub(crate) async fn validate_files(files: &Files, allow_empty: bool) -> Result<Vec<Finding>, Problem> {
     let files = files.clone();
     let task = Tasks::new().spawn_blocking(move || validate_blocking(&files, allow_empty));
     task.await.map_err(|error| {
@@ -45,8 +42,7 @@ fn validate_blocking(files: &Files, allow_empty: bool) -> Result<Vec<Finding>, P
         // A forbidden blank file is not parsed, so that it is reported as empty rather than as a syntax error.
         let is_forbidden_blank = is_blank(&file.body) && !allow_empty;
         if is_forbidden_blank
-            || !parses_with_content(file)
-                .map_err(|(code, error)| syntax_problem(code, index, file, error))?
+            || !parses_with_content(file).map_err(|(code, error)| syntax_problem(code, index, file, error))?
         {
             empty_files.push(file);
         }
@@ -62,15 +58,11 @@ fn validate_blocking(files: &Files, allow_empty: bool) -> Result<Vec<Finding>, P
 
 /// Returns the first file that is not valid in its format, with the line of the error.
 pub(crate) fn first_unreadable(files: &Files) -> Option<(&File, usize)> {
-    files
-        .iter()
-        .find_map(|file| Some((file, parses_with_content(file).err()?.1.line)))
+    files.iter().find_map(|file| Some((file, parses_with_content(file).err()?.1.line)))
 }
 
 /// Runs [`check_merged`] on a thread for CPU-heavy work.
-pub(super) async fn run_collector_checks(
-    files: Files,
-) -> Result<(CheckReport, Vec<Finding>), Problem> {
+pub(super) async fn run_collector_checks(files: Files) -> Result<(CheckReport, Vec<Finding>), Problem> {
     let result = heavy(move || check_merged(&files)).await;
     result.map_err(|error| {
         tracing::error!(%error, "the check of a configuration failed");
@@ -92,9 +84,7 @@ pub(super) fn check_merged(files: &Files) -> (CheckReport, Vec<Finding>) {
     let sources: Vec<_> = sources.collect();
     let mut report = collector::check::check(&sources, redact::is_secret);
     let findings = std::mem::take(&mut report.findings);
-    let findings = findings
-        .into_iter()
-        .map(|finding| Finding::of(files, finding));
+    let findings = findings.into_iter().map(|finding| Finding::of(files, finding));
     (report, findings.collect())
 }
 
@@ -121,9 +111,7 @@ impl FileFormat {
     fn of(content_type: &str) -> FileFormat {
         let media = content_type.split(';').next().unwrap_or_default();
         match &*media.trim().to_ascii_lowercase() {
-            "text/yaml" | "application/yaml" | "application/x-yaml" | "text/x-yaml" => {
-                FileFormat::Yaml
-            }
+            "text/yaml" | "application/yaml" | "application/x-yaml" | "text/x-yaml" => FileFormat::Yaml,
             "application/json" | "text/json" => FileFormat::Json,
             media if media.ends_with("+yaml") => FileFormat::Yaml,
             media if media.ends_with("+json") => FileFormat::Json,
@@ -151,19 +139,13 @@ fn json_error(error: &serde_json::Error) -> SyntaxError {
     let (line, column) = (error.line(), error.column());
     // The message from `serde_json` ends with the position, which is reported separately.
     let suffix = format!(" at line {line} column {column}");
-    SyntaxError {
-        line,
-        column,
-        message: error.to_string().replacen(&suffix, "", 1),
-    }
+    SyntaxError { line, column, message: error.to_string().replacen(&suffix, "", 1) }
 }
 
 fn empty_problem(empty_files: &[&File], file_count: usize) -> Problem {
     let message = match empty_files {
         [file] if file_count > 1 => format!("the file {:?} has no content", file.name),
-        _ if file_count == 0 => {
-            "there are no files: every collector would run without pipelines".to_owned()
-        }
+        _ if file_count == 0 => "there are no files: every collector would run without pipelines".to_owned(),
         _ => "there is no content: every collector would run without pipelines".to_owned(),
     };
     let detail = format!("{message}; set \"allow_empty\": true to confirm");

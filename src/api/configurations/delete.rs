@@ -23,11 +23,7 @@ pub(crate) async fn delete(
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
     let name: Arc<str> = name.into();
-    let proposal = || {
-        Proposal::DeleteConfiguration(DeleteConfiguration {
-            name: Arc::clone(&name),
-        })
-    };
+    let proposal = || Proposal::DeleteConfiguration(DeleteConfiguration { name: Arc::clone(&name) });
     let mut committed = write.propose(&api, proposal()).await?;
     for _ in 0..STEPS_MAX {
         let Outcome::Removed { more, .. } = committed.outcome else {
@@ -38,10 +34,7 @@ pub(crate) async fn delete(
         }
         // Only the first step creates an audit record.
         committed = api.backend.propose(write.step_origin(), proposal()).await?;
-        if matches!(
-            committed.outcome,
-            Outcome::Rejected(Rejection::UnknownConfiguration(_))
-        ) {
+        if matches!(committed.outcome, Outcome::Rejected(Rejection::UnknownConfiguration(_))) {
             return Ok(StatusCode::NO_CONTENT);
         }
     }

@@ -94,23 +94,14 @@ pub(crate) async fn diff(
     if is_raw {
         audit_raw_read(&api, &reader, &configuration, to, Some(from.number)).await?;
     }
-    let (old, new) = (
-        read_files(&api, from.hash).await?,
-        read_files(&api, to.hash).await?,
-    );
+    let (old, new) = (read_files(&api, from.hash).await?, read_files(&api, to.hash).await?);
     let labels = [from, to].map(|version| format!("{name}@{}", version.number));
     let task = Tasks::new().spawn_blocking(move || compare(&labels, &old, &new, is_raw));
     let files = task.await.map_err(|error| {
         tracing::error!(%error, "a comparison of versions panicked");
         Problem::new(Code::Internal, "the versions could not be compared")
     })?;
-    Ok(Json(VersionDiff {
-        files,
-        from: from.number,
-        name,
-        redacted: !is_raw,
-        to: to.number,
-    }))
+    Ok(Json(VersionDiff { files, from: from.number, name, redacted: !is_raw, to: to.number }))
 }
 
 /// Compares all files of either version, in name order. `labels` name the old and the new version in the diff headers.
@@ -169,17 +160,8 @@ fn compare_file(
         }
         [Err(_), _] | [_, Err(_)] => (None, Some("not_text")),
     };
-    let [from_content_type, to_content_type] =
-        sides.map(|side| side.map(|file| file.content_type.clone()));
-    FileDiff {
-        change,
-        diff,
-        from_content_type,
-        name: name.to_owned(),
-        omitted,
-        only_secrets,
-        to_content_type,
-    }
+    let [from_content_type, to_content_type] = sides.map(|side| side.map(|file| file.content_type.clone()));
+    FileDiff { change, diff, from_content_type, name: name.to_owned(), omitted, only_secrets, to_content_type }
 }
 
 /// A diff without secrets.
@@ -196,33 +178,21 @@ struct RedactedDiff {
 fn redacted_diff(texts: [&str; 2], paths: &[String; 2], timeout: Duration) -> RedactedDiff {
     let mut markers = redact::SecretMarkers::default();
     let marked = texts.map(|text| redact::with_markers(text, &mut markers));
-    let [old_redacted, new_redacted] = marked
-        .each_ref()
-        .map(|text| redact::replace_markers(text, |_| ""));
+    let [old_redacted, new_redacted] = marked.each_ref().map(|text| redact::replace_markers(text, |_| ""));
     let old_secret_numbers: BTreeSet<&str> = redact::marker_numbers(&marked[0]).collect();
     let diff = unified_diff(marked.each_ref().map(String::as_str), paths, timeout);
     let lines = diff.split_inclusive('\n').map(|line| {
         let is_added = line.starts_with('+');
         redact::replace_markers(line, |number| {
-            if is_added && !old_secret_numbers.contains(number) {
-                NEW_SECRET_SUFFIX
-            } else {
-                ""
-            }
+            if is_added && !old_secret_numbers.contains(number) { NEW_SECRET_SUFFIX } else { "" }
         })
     });
-    RedactedDiff {
-        text: lines.collect(),
-        only_secrets: old_redacted == new_redacted && marked[0] != marked[1],
-    }
+    RedactedDiff { text: lines.collect(), only_secrets: old_redacted == new_redacted && marked[0] != marked[1] }
 }
 
 fn unified_diff([old, new]: [&str; 2], paths: &[String; 2], timeout: Duration) -> String {
     let diff = TextDiff::configure().timeout(timeout).diff_lines(old, new);
-    diff.unified_diff()
-        .context_radius(CONTEXT_LINES)
-        .header(&paths[0], &paths[1])
-        .to_string()
+    diff.unified_diff().context_radius(CONTEXT_LINES).header(&paths[0], &paths[1]).to_string()
 }
 
 #[cfg(test)]
@@ -249,35 +219,19 @@ mod tests {
 
     #[test]
     fn all_files_of_either_version_are_listed() {
-        let old: &[(&str, &[u8])] = &[
-            ("", b"a: 1\nb: 2\n"),
-            ("gone", b"x\n"),
-            ("same", b"s"),
-            ("z", b"\xff"),
-        ];
-        let new: &[(&str, &[u8])] = &[
-            ("", b"a: 1\nb: 3\n"),
-            ("new", b"y"),
-            ("same", b"s"),
-            ("z", b"z"),
-        ];
+        let old: &[(&str, &[u8])] = &[("", b"a: 1\nb: 2\n"), ("gone", b"x\n"), ("same", b"s"), ("z", b"\xff")];
+        let new: &[(&str, &[u8])] = &[("", b"a: 1\nb: 3\n"), ("new", b"y"), ("same", b"s"), ("z", b"z")];
         let diffs = diff_files(old, new);
         let file_named = |name: &str| diffs.iter().find(|file| file["name"] == name).unwrap();
         assert_eq!(diffs.len(), 5);
         assert_eq!(file_named("")["change"], "changed");
-        assert_eq!(
-            file_named("")["diff"],
-            "--- edge@1\n+++ edge@2\n@@ -1,2 +1,2 @@\n a: 1\n-b: 2\n+b: 3\n"
-        );
+        assert_eq!(file_named("")["diff"], "--- edge@1\n+++ edge@2\n@@ -1,2 +1,2 @@\n a: 1\n-b: 2\n+b: 3\n");
         assert_eq!(file_named("gone")["change"], "removed");
         assert_eq!(
             file_named("new")["diff"],
             "--- edge@1/new\n+++ edge@2/new\n@@ -0,0 +1 @@\n+y\n\\ No newline at end of file\n"
         );
-        assert_eq!(
-            (&file_named("same")["change"], &file_named("same")["diff"]),
-            (&json!("same"), &json!(""))
-        );
+        assert_eq!((&file_named("same")["change"], &file_named("same")["diff"]), (&json!("same"), &json!("")));
         assert_eq!(file_named("z")["omitted"], "not_text");
         assert_eq!(file_named("z")["diff"], Value::Null);
     }
@@ -294,10 +248,7 @@ mod tests {
              +password: \"[REDACTED] (new)\"\n token: \"[REDACTED]\"\n"
         );
         assert_eq!(diffs[0]["only_secrets"], true);
-        let diffs = diff_files(
-            &[("", b"a: 1\npassword: x\n")],
-            &[("", b"a: 2\npassword: x\n")],
-        );
+        let diffs = diff_files(&[("", b"a: 1\npassword: x\n")], &[("", b"a: 2\npassword: x\n")]);
         assert_eq!(diffs[0]["only_secrets"], false);
     }
 
@@ -307,15 +258,10 @@ mod tests {
         let lines = |seed: u64| -> Vec<u8> {
             let mut state = seed;
             let next = move || {
-                state = state
-                    .wrapping_mul(6_364_136_223_846_793_005)
-                    .wrapping_add(1_442_695);
+                state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695);
                 [b'a' + u8::try_from((state >> 33) % 4).unwrap(), b'\n']
             };
-            std::iter::repeat_with(next)
-                .take(500_000)
-                .flatten()
-                .collect()
+            std::iter::repeat_with(next).take(500_000).flatten().collect()
         };
         let started = SystemClock.micros();
         let labels = ["a".to_owned(), "b".to_owned()];
@@ -330,15 +276,9 @@ mod tests {
     fn diffs_beyond_the_size_limit_are_omitted() {
         // Each diff has about 1 MB, so only the first two fit into `DIFF_BYTES_MAX`.
         let lines = vec![b'\n'; 500_000];
-        let diffs = diff_files(
-            &[("a", &lines), ("b", &lines)],
-            &[("c", &lines), ("d", &lines)],
-        );
+        let diffs = diff_files(&[("a", &lines), ("b", &lines)], &[("c", &lines), ("d", &lines)]);
         let omitted: Vec<&Value> = diffs.iter().map(|file| &file["omitted"]).collect();
         let too_large = json!("too_large");
-        assert_eq!(
-            omitted,
-            [&Value::Null, &Value::Null, &too_large, &too_large]
-        );
+        assert_eq!(omitted, [&Value::Null, &Value::Null, &too_large, &too_large]);
     }
 }

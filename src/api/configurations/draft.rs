@@ -104,8 +104,7 @@ pub(crate) async fn check_draft(
             // Reject a selector with which a viewer could guess redacted values from the agents that it matches.
             probing::authorize(&view.fleet, Some(&text), reader.caller.role, "/selector").await?;
             let selector = parse_selector(&text, "/selector")?;
-            missing::survey_selected(&api, &view.fleet, &selector, &report.required_components)
-                .await
+            missing::survey_selected(&api, &view.fleet, &selector, &report.required_components).await
         }
         (Some(_), Some(_)) => {
             let detail = "specify either a group or a selector";

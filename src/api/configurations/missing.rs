@@ -64,12 +64,7 @@ struct AgentsWithList {
 }
 
 /// Finds the components that the connected members of a group have, and the `required` ones that they lack.
-pub(super) async fn survey_group(
-    api: &Api,
-    fleet: &Fleet,
-    group: &Group,
-    required: &[Component],
-) -> ComponentSurvey {
+pub(super) async fn survey_group(api: &Api, fleet: &Fleet, group: &Group, required: &[Component]) -> ComponentSurvey {
     let is_member = |record: &AgentRecord| {
         let desired = fleet.desired(record);
         desired.group.is_some_and(|found| found.name == group.name)
@@ -128,36 +123,21 @@ async fn group_by_list(
 }
 
 /// Reads each component list and compares it with `required`. Stops after [`READ_TIMEOUT`].
-async fn survey_lists(
-    api: &Api,
-    by_list: Vec<AgentsWithList>,
-    required: &[Component],
-) -> ComponentSurvey {
+async fn survey_lists(api: &Api, by_list: Vec<AgentsWithList>, required: &[Component]) -> ComponentSurvey {
     let mut survey = ComponentSurvey::default();
     let required = &required[..required.len().min(REQUIRED_TYPES_MAX)];
     let deadline = tokio::time::sleep(READ_TIMEOUT);
     tokio::pin!(deadline);
     for entry in by_list {
-        let read = api
-            .backend
-            .reported_json(ReportedKind::Components, entry.list);
+        let read = api.backend.reported_json(ReportedKind::Components, entry.list);
         let list = tokio::select! {
             result = read => result.ok().flatten(),
             () = &mut deadline => break,
         };
         let Some(list) = list else { continue };
-        add_missing(
-            &mut survey.missing,
-            &entry.examples,
-            entry.count,
-            (&list, required),
-        );
+        add_missing(&mut survey.missing, &entry.examples, entry.count, (&list, required));
         for section in ComponentKind::ALL.map(ComponentKind::section) {
-            let types = list[section]["components"]
-                .as_object()
-                .into_iter()
-                .flatten()
-                .take(AVAILABLE_TYPES_MAX);
+            let types = list[section]["components"].as_object().into_iter().flatten().take(AVAILABLE_TYPES_MAX);
             let types = types.map(|(name, _)| redact::text(name).into_owned());
             survey.available.entry(section).or_default().extend(types);
         }
@@ -174,14 +154,9 @@ fn add_missing(
     agent_count: usize,
     (list, required): (&Value, &[Component]),
 ) {
-    for component in required
-        .iter()
-        .filter(|component| component.is_missing(list))
-    {
+    for component in required.iter().filter(|component| component.is_missing(list)) {
         let kind = component.kind.name();
-        let existing = missing
-            .iter_mut()
-            .find(|existing| existing.kind == kind && existing.r#type == component.name);
+        let existing = missing.iter_mut().find(|existing| existing.kind == kind && existing.r#type == component.name);
         if let Some(existing) = existing {
             existing.agents += agent_count;
             let free_slots = EXAMPLES_MAX - existing.examples.len();
@@ -210,9 +185,7 @@ pub(crate) async fn require_components(
     files: Files,
 ) -> Result<(), Problem> {
     let (report, _) = check::run_collector_checks(files).await?;
-    let missing = survey_group(api, fleet, group, &report.required_components)
-        .await
-        .missing;
+    let missing = survey_group(api, fleet, group, &report.required_components).await.missing;
     if missing.is_empty() {
         return Ok(());
     }

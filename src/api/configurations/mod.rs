@@ -23,9 +23,7 @@ use std::sync::Arc;
 use ampora_proto::config::{self, Files};
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{
-    CreateVersion, CreateVersionAfter, NoteVersionRead, Proposal, StageBody,
-};
+use ampora_raft::proposal::{CreateVersion, CreateVersionAfter, NoteVersionRead, Proposal, StageBody};
 use ampora_raft::records::{Configuration, FileMeta, Rendering, Role, Version};
 use axum::Json;
 use axum::extract::State;
@@ -42,8 +40,8 @@ pub(crate) use self::missing::require_components;
 pub(crate) use self::spec::operations;
 
 use self::response::{
-    ConfigurationHead, ConfigurationList, ConfigurationSummary, ConfigurationUser, CreatedVersion,
-    VersionBody, VersionWithFiles,
+    ConfigurationHead, ConfigurationList, ConfigurationSummary, ConfigurationUser, CreatedVersion, VersionBody,
+    VersionWithFiles,
 };
 use self::upload::Upload;
 use super::Api;
@@ -100,17 +98,11 @@ pub(crate) async fn list(
         let used_by = groups.remove(&item.name).unwrap_or_default();
         ConfigurationSummary::of(item, used_by)
     });
-    Ok(Json(ConfigurationList {
-        applied_index: index.applied_index,
-        r#continue: next_token,
-        items: items.collect(),
-    }))
+    Ok(Json(ConfigurationList { applied_index: index.applied_index, r#continue: next_token, items: items.collect() }))
 }
 
 /// Maps each configuration name to the groups that use it.
-pub(super) fn groups_by_configuration(
-    index: &AgentIndex,
-) -> BTreeMap<Arc<str>, Vec<ConfigurationUser>> {
+pub(super) fn groups_by_configuration(index: &AgentIndex) -> BTreeMap<Arc<str>, Vec<ConfigurationUser>> {
     let mut groups: BTreeMap<Arc<str>, Vec<ConfigurationUser>> = BTreeMap::new();
     for group in index.fleet.groups(None) {
         if let Some(version) = group.assigned() {
@@ -127,17 +119,12 @@ pub(super) fn groups_by_configuration(
 }
 
 /// Returns the configuration `name` and the applied log index at which it was read, or 404.
-pub(super) fn find_configuration(
-    api: &Api,
-    name: &str,
-) -> Result<(Arc<Configuration>, u64), Problem> {
+pub(super) fn find_configuration(api: &Api, name: &str) -> Result<(Arc<Configuration>, u64), Problem> {
     let view = api.backend.view();
-    let found = view.fleet.configuration(name).cloned().ok_or_else(|| {
-        Problem::new(
-            Code::ConfigurationNotFound,
-            format_args!("there is no configuration {name:?}"),
-        )
-    })?;
+    let found =
+        view.fleet.configuration(name).cloned().ok_or_else(|| {
+            Problem::new(Code::ConfigurationNotFound, format_args!("there is no configuration {name:?}"))
+        })?;
     Ok((found, view.applied_index))
 }
 
@@ -153,18 +140,10 @@ pub(crate) async fn show(
         None => u32::MAX,
         Some(key) => u32::from_be_bytes(key.try_into().map_err(|_| page.invalid_token())?),
     };
-    let older = configuration
-        .versions
-        .iter()
-        .rev()
-        .filter(|version| version.number < before || before == u32::MAX);
+    let older = configuration.versions.iter().rev().filter(|version| version.number < before || before == u32::MAX);
     let (versions, next_token) = take(older, &page, |version| version.number.to_be_bytes());
-    let versions = versions
-        .into_iter()
-        .map(|version| VersionBody::of(&configuration.name, version))
-        .collect();
-    let body =
-        ConfigurationHead::of(&configuration).with_versions(versions, next_token, applied_index);
+    let versions = versions.into_iter().map(|version| VersionBody::of(&configuration.name, version)).collect();
+    let body = ConfigurationHead::of(&configuration).with_versions(versions, next_token, applied_index);
     Ok(with_etag(StatusCode::OK, body, configuration.newest))
 }
 
@@ -234,9 +213,7 @@ impl RawQuery {
         })?;
         let view = api.backend.view();
         let mut renderings = view.fleet.renderings(ConfigHash(hash));
-        Ok(renderings
-            .find(|found| found.template == version.hash)
-            .cloned())
+        Ok(renderings.find(|found| found.template == version.hash).cloned())
     }
 
     /// Returns whether unredacted content is requested.
@@ -271,11 +248,7 @@ async fn audit_raw_read(
         compared_with,
     });
     let committed = reader.audit(api, note).await?;
-    if committed.outcome == Outcome::Done {
-        Ok(())
-    } else {
-        Err(outcome_error(committed.outcome))
-    }
+    if committed.outcome == Outcome::Done { Ok(()) } else { Err(outcome_error(committed.outcome)) }
 }
 
 /// Looks up a version by its number or as `newest`.
@@ -287,40 +260,24 @@ pub(super) fn find_version<'a>(
     let wanted = match text {
         "newest" => configuration.newest,
         text => text.parse::<u32>().map_err(|_| {
-            Problem::at(
-                Code::InvalidParameter,
-                pointer,
-                "the version must be a positive number or newest",
-            )
+            Problem::at(Code::InvalidParameter, pointer, "the version must be a positive number or newest")
         })?,
     };
     let mut versions = configuration.versions.iter();
     let found = versions.find(|version| version.number == wanted);
     found.ok_or_else(|| {
         let name = &configuration.name;
-        Problem::new(
-            Code::VersionNotFound,
-            format_args!("there is no version {wanted} of configuration {name:?}"),
-        )
+        Problem::new(Code::VersionNotFound, format_args!("there is no version {wanted} of configuration {name:?}"))
     })
 }
 
 /// Reads the unredacted files of a version.
 pub(super) async fn read_files(api: &Api, hash: ConfigHash) -> Result<Files, Problem> {
-    let stored = api
-        .backend
-        .read_body(hash)
-        .await
-        .map_err(|error| read_error(&error))?;
-    stored
-        .and_then(|bytes| config::decode_files(Bytes::from(bytes)).ok())
-        .ok_or_else(|| {
-            tracing::error!(config.hash = %hash, "the body of a version is incomplete");
-            Problem::new(
-                Code::Internal,
-                "the stored body of this version is incomplete",
-            )
-        })
+    let stored = api.backend.read_body(hash).await.map_err(|error| read_error(&error))?;
+    stored.and_then(|bytes| config::decode_files(Bytes::from(bytes)).ok()).ok_or_else(|| {
+        tracing::error!(config.hash = %hash, "the body of a version is incomplete");
+        Problem::new(Code::Internal, "the stored body of this version is incomplete")
+    })
 }
 
 /// Query parameters for uploading a version as raw YAML.
@@ -343,16 +300,10 @@ pub(crate) async fn create(
     write: WriteRequest,
 ) -> Result<Response, Problem> {
     let name = validate_name(&name)?;
-    let Upload {
-        files,
-        comment,
-        allow_empty,
-    } = Upload::parse(&write, query.comment, query.allow_empty)?;
+    let Upload { files, comment, allow_empty } = Upload::parse(&write, query.comment, query.allow_empty)?;
     let findings = check::validate_files(&files, allow_empty).await?;
     placeholders::reject_redacted(&api, &name, &files).await?;
-    let current_newest = find_configuration(&api, &name)
-        .ok()
-        .map(|(existing, _)| existing.newest.into());
+    let current_newest = find_configuration(&api, &name).ok().map(|(existing, _)| existing.newest.into());
     let expected_newest = precondition::expected_revision(&write.headers, current_newest)?;
     let hash = ConfigHash(config::hash(&files));
     let stored = api.backend.view().fleet.body(&hash).cloned();
@@ -379,23 +330,14 @@ pub(crate) async fn create(
     let Outcome::Version { version, created } = committed.outcome else {
         return Err(outcome_error(committed.outcome));
     };
-    let status = if created {
-        StatusCode::CREATED
-    } else {
-        StatusCode::OK
-    };
+    let status = if created { StatusCode::CREATED } else { StatusCode::OK };
     let (configuration, _) = find_configuration(&api, &name)?;
     let body = CreatedVersion::of(&configuration, &version, findings);
     Ok(with_etag(status, body, configuration.newest))
 }
 
 /// Writes the encoded files to the log, one part per entry.
-async fn stage(
-    api: &Api,
-    write: &WriteRequest,
-    hash: ConfigHash,
-    files: &Files,
-) -> Result<(), Problem> {
+async fn stage(api: &Api, write: &WriteRequest, hash: ConfigHash, files: &Files) -> Result<(), Problem> {
     for proposal in staging_proposals(hash, files)? {
         let committed = api.backend.propose(write.step_origin(), proposal).await?;
         if committed.outcome != Outcome::Done {
@@ -409,12 +351,7 @@ async fn stage(
 pub(super) fn staging_proposals(hash: ConfigHash, files: &Files) -> Result<Vec<Proposal>, Problem> {
     let encoded = config::encode_files(files);
     let count = encoded.len().div_ceil(PART_BYTES);
-    let too_large = || {
-        Problem::new(
-            Code::PayloadTooLarge,
-            "the total size of the files is too large",
-        )
-    };
+    let too_large = || Problem::new(Code::PayloadTooLarge, "the total size of the files is too large");
     let parts = u16::try_from(count).map_err(|_| too_large())?;
     let proposals = (0..parts).map(|part| {
         let start = usize::from(part) * PART_BYTES;

@@ -18,26 +18,18 @@ use crate::view::redact::{self, REPLACEMENT};
 ///
 /// Returns 422 with the number of the first line that has `[REDACTED]` in place of a secret.
 pub(crate) async fn reject_redacted(api: &Api, name: &str, files: &Files) -> Result<(), Problem> {
-    if !files
-        .iter()
-        .any(|file| body_text(file).contains(REPLACEMENT))
-    {
+    if !files.iter().any(|file| body_text(file).contains(REPLACEMENT)) {
         return Ok(());
     }
     let newest_files = match find_configuration(api, name) {
-        Ok((existing, _)) => {
-            Some(read_files(api, find_version(&existing, "newest", "")?.hash).await?)
-        }
+        Ok((existing, _)) => Some(read_files(api, find_version(&existing, "newest", "")?.hash).await?),
         Err(_) => None,
     };
     let files = files.clone();
     let found = heavy(move || {
         files.iter().enumerate().find_map(|(index, file)| {
             let line = redact::placeholder_line(body_text(file)).or_else(|| {
-                let original = newest_files
-                    .as_ref()?
-                    .iter()
-                    .find(|old| old.name == file.name)?;
+                let original = newest_files.as_ref()?.iter().find(|old| old.name == file.name)?;
                 redact::copied_placeholder_line(body_text(file), &original.body)
             });
             Some((index, line?))
@@ -50,14 +42,12 @@ pub(crate) async fn reject_redacted(api: &Api, name: &str, files: &Files) -> Res
         "line {line} has {REPLACEMENT} in place of a secret: read the version with ?raw=true, or \
          `ampora configs show NAME --raw`, and change that text"
     );
-    Err(
-        Problem::new(Code::ValidationFailed, &detail).with(ProblemDetail {
-            pointer: Some(format!("/files/{index}/body")),
-            line: Some(line as u64),
-            column: None,
-            detail,
-        }),
-    )
+    Err(Problem::new(Code::ValidationFailed, &detail).with(ProblemDetail {
+        pointer: Some(format!("/files/{index}/body")),
+        line: Some(line as u64),
+        column: None,
+        detail,
+    }))
 }
 
 fn body_text(file: &File) -> &str {

@@ -150,10 +150,7 @@ pub(crate) struct FileWithBody {
 }
 
 impl ConfigurationSummary {
-    pub(crate) fn of(
-        configuration: &Configuration,
-        used_by: Vec<ConfigurationUser>,
-    ) -> ConfigurationSummary {
+    pub(crate) fn of(configuration: &Configuration, used_by: Vec<ConfigurationUser>) -> ConfigurationSummary {
         let head = ConfigurationHead::of(configuration);
         ConfigurationSummary {
             comment: head.comment,
@@ -226,10 +223,7 @@ impl VersionBody {
             comment: self.comment,
             created_at: self.created_at,
             created_by: self.created_by,
-            files: files
-                .iter()
-                .map(|file| FileWithBody::of(file, is_raw))
-                .collect(),
+            files: files.iter().map(|file| FileWithBody::of(file, is_raw)).collect(),
             hash: self.hash,
             name: self.name,
             redacted: !is_raw,
@@ -239,14 +233,9 @@ impl VersionBody {
 }
 
 impl CreatedVersion {
-    pub(super) fn of(
-        configuration: &Configuration,
-        version: &Version,
-        findings: Vec<Finding>,
-    ) -> CreatedVersion {
+    pub(super) fn of(configuration: &Configuration, version: &Version, findings: Vec<Finding>) -> CreatedVersion {
         let mut newest_first = configuration.versions.iter().rev();
-        let earlier =
-            newest_first.find(|other| other.number < version.number && other.hash == version.hash);
+        let earlier = newest_first.find(|other| other.number < version.number && other.hash == version.hash);
         CreatedVersion {
             version: VersionBody::of(&configuration.name, version),
             same_bytes_as: earlier.map(|earlier| earlier.number),
@@ -257,11 +246,7 @@ impl CreatedVersion {
 
 impl FileSummary {
     fn of(file: &FileMeta) -> FileSummary {
-        FileSummary {
-            content_type: file.content_type.clone(),
-            name: file.name.clone(),
-            size: file.size,
-        }
+        FileSummary { content_type: file.content_type.clone(), name: file.name.clone(), size: file.size }
     }
 }
 

@@ -14,24 +14,17 @@ use crate::view::redact;
 pub(super) fn mask(files: &Files, values: &mut Variables) {
     // Render the files with a unique marker for each variable. A variable is secret if redaction removes its marker.
     let names = values.keys().enumerate();
-    let markers: Variables = names
-        .map(|(index, name)| (name.clone(), format!("marker{index}z").into()))
-        .collect();
+    let markers: Variables = names.map(|(index, name)| (name.clone(), format!("marker{index}z").into())).collect();
     let marked = variables::render(files, &markers);
     let bodies = marked.iter().flat_map(Files::iter).map(|file| &file.body);
-    let texts_with_redactions: Vec<_> = bodies
-        .map(|body| (String::from_utf8_lossy(body), redact::body(body)))
-        .collect();
+    let texts_with_redactions: Vec<_> =
+        bodies.map(|body| (String::from_utf8_lossy(body), redact::body(body))).collect();
     for (value, marker) in values.values_mut().zip(markers.values()) {
         let count_markers = |text: &str| text.matches(&**marker).count();
         // If the files cannot be rendered, every variable counts as a secret.
         let is_secret = marked.is_err()
-            || texts_with_redactions
-                .iter()
-                .any(|(text, redacted)| count_markers(redacted) < count_markers(text));
-        let is_plain = value
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte));
+            || texts_with_redactions.iter().any(|(text, redacted)| count_markers(redacted) < count_markers(text));
+        let is_plain = value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte));
         if is_secret && !is_plain {
             *value = "hidden".into();
         }

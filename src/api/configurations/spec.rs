@@ -19,23 +19,15 @@ const EXAMPLE: &str = "receivers:\n  otlp:\n    protocols:\n      grpc:\n";
 pub(crate) fn operations() -> Vec<Operation> {
     let mut operations = check_and_delete_operations();
     operations.extend([
-        Operation::get(
-            "/api/v1/configurations",
-            "list_configurations",
-            "List configurations by name",
-        )
-        .query::<ConfigurationListQuery>()
-        .response::<ConfigurationList>(200, "A page of results"),
-        Operation::get(
-            ITEM_PATH,
-            "show_configuration",
-            "Get a configuration and its versions",
-        )
-        .description("Versions are listed newest first.")
-        .query::<VersionListQuery>()
-        .response::<ConfigurationBody>(200, "The configuration")
-        .response_header("ETag", ETAG_DESCRIPTION)
-        .errors(&[Code::ConfigurationNotFound]),
+        Operation::get("/api/v1/configurations", "list_configurations", "List configurations by name")
+            .query::<ConfigurationListQuery>()
+            .response::<ConfigurationList>(200, "A page of results"),
+        Operation::get(ITEM_PATH, "show_configuration", "Get a configuration and its versions")
+            .description("Versions are listed newest first.")
+            .query::<VersionListQuery>()
+            .response::<ConfigurationBody>(200, "The configuration")
+            .response_header("ETag", ETAG_DESCRIPTION)
+            .errors(&[Code::ConfigurationNotFound]),
         Operation::get(
             "/api/v1/configurations/{name}/versions/{version}",
             "show_version",
@@ -48,36 +40,18 @@ pub(crate) fn operations() -> Vec<Operation> {
         .query::<RawQuery>()
         .with_proposal_errors()
         .response::<VersionWithFiles>(200, "The version")
-        .errors(&[
-            Code::ConfigurationNotFound,
-            Code::InvalidParameter,
-            Code::VersionNotFound,
-        ]),
-        Operation::get(
-            "/api/v1/configurations/{name}/diff",
-            "diff_versions",
-            "Compare two versions",
-        )
-        .description(
-            "Secrets are redacted, and a line whose secret changed is marked. Operators can set \
+        .errors(&[Code::ConfigurationNotFound, Code::InvalidParameter, Code::VersionNotFound]),
+        Operation::get("/api/v1/configurations/{name}/diff", "diff_versions", "Compare two versions")
+            .description(
+                "Secrets are redacted, and a line whose secret changed is marked. Operators can set \
              `raw` to see the secrets.",
-        )
-        .query::<DiffQuery>()
-        .with_proposal_errors()
-        .response::<VersionDiff>(200, "The differences by file")
-        .errors(&[Code::ConfigurationNotFound, Code::VersionNotFound]),
-        create_operation(
-            Method::PUT,
-            ITEM_PATH,
-            "put_configuration",
-            "Create or update a configuration",
-        ),
-        create_operation(
-            Method::POST,
-            "/api/v1/configurations/{name}/versions",
-            "create_version",
-            "Create a version",
-        ),
+            )
+            .query::<DiffQuery>()
+            .with_proposal_errors()
+            .response::<VersionDiff>(200, "The differences by file")
+            .errors(&[Code::ConfigurationNotFound, Code::VersionNotFound]),
+        create_operation(Method::PUT, ITEM_PATH, "put_configuration", "Create or update a configuration"),
+        create_operation(Method::POST, "/api/v1/configurations/{name}/versions", "create_version", "Create a version"),
     ]);
     operations
 }
@@ -104,28 +78,18 @@ fn check_and_delete_operations() -> Vec<Operation> {
         .text_body("text/yaml", EXAMPLE)
         .response::<CheckedConfiguration>(200, "The result of the check")
         .errors(&[Code::GroupNotFound, Code::InvalidSelector]),
-        Operation::write(
-            Method::DELETE,
-            ITEM_PATH,
-            "delete_configuration",
-            "Delete a configuration with its versions",
-        )
-        .description(
-            "Fails while a group uses the configuration. Agents that run it keep running it. If \
+        Operation::write(Method::DELETE, ITEM_PATH, "delete_configuration", "Delete a configuration with its versions")
+            .description(
+                "Fails while a group uses the configuration. Agents that run it keep running it. If \
              the name is reused, version numbers restart at 1.",
-        )
-        .empty_response(204, "The resource was deleted")
-        .errors(&[Code::ConfigurationInUse, Code::ConfigurationNotFound]),
+            )
+            .empty_response(204, "The resource was deleted")
+            .errors(&[Code::ConfigurationInUse, Code::ConfigurationNotFound]),
     ]
 }
 
 /// Describes one of the two equivalent operations that create a version.
-fn create_operation(
-    method: Method,
-    path: &'static str,
-    id: &'static str,
-    summary: &'static str,
-) -> Operation {
+fn create_operation(method: Method, path: &'static str, id: &'static str, summary: &'static str) -> Operation {
     Operation::write(method, path, id, summary)
         .description(
             "Stores the files unchanged as an immutable version, and creates the configuration if \
@@ -146,10 +110,5 @@ fn create_operation(
         .response_header("ETag", ETAG_DESCRIPTION)
         .header("If-Match")
         .header("If-None-Match")
-        .errors(&[
-            Code::PreconditionFailed,
-            Code::BodyIncomplete,
-            Code::EmptyConfiguration,
-            Code::InvalidYaml,
-        ])
+        .errors(&[Code::PreconditionFailed, Code::BodyIncomplete, Code::EmptyConfiguration, Code::InvalidYaml])
 }

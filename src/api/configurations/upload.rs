@@ -15,12 +15,7 @@ use crate::collector;
 const COMMENT_BYTES_MAX: usize = 512;
 
 /// Accepted media types of raw YAML. All are stored and offered to agents as `text/yaml`.
-const YAML_MEDIA_TYPES: [&str; 4] = [
-    "text/yaml",
-    "application/yaml",
-    "application/x-yaml",
-    "text/x-yaml",
-];
+const YAML_MEDIA_TYPES: [&str; 4] = ["text/yaml", "application/yaml", "application/x-yaml", "text/x-yaml"];
 
 /// A parsed upload.
 #[derive(Debug)]
@@ -75,11 +70,7 @@ impl Upload {
     ) -> Result<Upload, Problem> {
         let media = write.media_type();
         let upload = if YAML_MEDIA_TYPES.contains(&&*media) {
-            let file = File {
-                name: String::new(),
-                content_type: "text/yaml".to_owned(),
-                body: write.body.clone(),
-            };
+            let file = File { name: String::new(), content_type: "text/yaml".to_owned(), body: write.body.clone() };
             Upload {
                 files: validate_file_set(vec![file])?,
                 comment: comment.unwrap_or_default(),
@@ -103,11 +94,7 @@ impl Upload {
 
     /// Converts a version that is embedded in another JSON request.
     pub(crate) fn of(form: NewVersion) -> Result<Upload, Problem> {
-        let upload = Upload {
-            files: decode_files(form.files)?,
-            comment: form.comment,
-            allow_empty: form.allow_empty,
-        };
+        let upload = Upload { files: decode_files(form.files)?, comment: form.comment, allow_empty: form.allow_empty };
         upload.validate_comment()
     }
 
@@ -175,10 +162,7 @@ impl Draft {
         let form: ConfigurationDraft = write.json()?;
         Ok(Draft {
             files: decode_files(form.files)?,
-            scope: CheckScope {
-                group: scope.group.or(form.group),
-                selector: scope.selector.or(form.selector),
-            },
+            scope: CheckScope { group: scope.group.or(form.group), selector: scope.selector.or(form.selector) },
         })
     }
 }
@@ -196,9 +180,9 @@ impl NewFile {
         let body = match (self.body, self.body_base64) {
             (Some(text), None) => Bytes::from(text),
             (None, Some(encoded)) => {
-                let decoded = STANDARD.decode(encoded.as_bytes()).map_err(|error| {
-                    Problem::at(Code::ValidationFailed, pointer("body_base64"), error)
-                })?;
+                let decoded = STANDARD
+                    .decode(encoded.as_bytes())
+                    .map_err(|error| Problem::at(Code::ValidationFailed, pointer("body_base64"), error))?;
                 Bytes::from(decoded)
             }
             (None, None) | (Some(_), Some(_)) => {
@@ -210,11 +194,7 @@ impl NewFile {
             }
         };
         let type_from_name = || collector::content_type(&self.name, is_text).to_owned();
-        Ok(File {
-            content_type: self.content_type.unwrap_or_else(type_from_name),
-            name: self.name,
-            body,
-        })
+        Ok(File { content_type: self.content_type.unwrap_or_else(type_from_name), name: self.name, body })
     }
 }
 

@@ -13,9 +13,7 @@ fn restart(target: Value) -> Value {
 }
 
 fn add_agents(app: &TestApp, count: u128) -> Vec<InstanceUid> {
-    (1..=count)
-        .map(|n| app.add_agent(n, &[("env", "prod")]))
-        .collect()
+    (1..=count).map(|n| app.add_agent(n, &[("env", "prod")])).collect()
 }
 
 #[tokio::test]
@@ -32,17 +30,14 @@ async fn only_connected_and_capable_agents_get_a_delivery() {
             ..AgentUpdate::default()
         },
     );
-    let skipped =
-        json!([{"reason": "offline", "count": 1}, {"reason": "lacks_capability", "count": 1}]);
+    let skipped = json!([{"reason": "offline", "count": 1}, {"reason": "lacks_capability", "count": 1}]);
     for target in [
         json!({"agents": [uids[0], uids[1], uids[2], uids[0]]}),
         json!({"filter": "env=prod, config=unmanaged", "except": [uids[3]]}),
     ] {
         let mut request_body = restart(target);
         request_body["max_affected"] = json!(0);
-        post_dispatch(&app, request_body.clone())
-            .await
-            .problem(409, "too_many_affected");
+        post_dispatch(&app, request_body.clone()).await.problem(409, "too_many_affected");
         request_body["max_affected"] = json!(1);
         let dry_run = app.write(Method::POST, "/dispatches?dry_run=true");
         let dry_run = dry_run.json(&request_body).send().await.ok(200);
@@ -85,14 +80,8 @@ async fn only_restarts_of_more_than_ten_agents_have_batches() {
         (restart(all_agents.clone()), true),
         (restart(json!({"selector": "*"})), true),
         (restart(json!({"agents": uids[..10]})), false),
-        (
-            json!({"action": {"restart": {}}, "target": all_agents, "pace": "all-at-once"}),
-            false,
-        ),
-        (
-            json!({"action": {"push_config": {}}, "target": all_agents}),
-            false,
-        ),
+        (json!({"action": {"restart": {}}, "target": all_agents, "pace": "all-at-once"}), false),
+        (json!({"action": {"push_config": {}}, "target": all_agents}), false),
     ] {
         let created = post_dispatch(&app, request_body).await.ok(202);
         assert_eq!(created["progress"]["batch"] == 0, has_batches, "{created}");
@@ -106,10 +95,7 @@ async fn invalid_targets_are_refused() {
     for (target, pointer) in [
         (json!({"agents": [uid, "x"]}), "/target/agents/1"),
         (json!({"agents": vec![uid; 10_001]}), "/target/agents"),
-        (
-            json!({"filter": "*", "except": vec![uid; 1_001]}),
-            "/target/except",
-        ),
+        (json!({"filter": "*", "except": vec![uid; 1_001]}), "/target/except"),
         (json!({"selector": "*", "except": [uid]}), "/target"),
         (json!({"filter": "*", "agents": [uid]}), "/target"),
     ] {

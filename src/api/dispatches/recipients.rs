@@ -54,14 +54,11 @@ enum SkipReason {
 
 /// Returns the number of skipped agents for each reason that applies to at least one agent.
 pub(super) fn skipped_by_reason(offline: u32, incapable: u32) -> Vec<SkippedAgents> {
-    [
-        (offline, SkipReason::Offline),
-        (incapable, SkipReason::LacksCapability),
-    ]
-    .into_iter()
-    .filter(|(count, _)| *count > 0)
-    .map(|(count, reason)| SkippedAgents { count, reason })
-    .collect()
+    [(offline, SkipReason::Offline), (incapable, SkipReason::LacksCapability)]
+        .into_iter()
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, reason)| SkippedAgents { count, reason })
+        .collect()
 }
 
 impl Recipients {
@@ -80,9 +77,7 @@ impl Recipients {
                 let is_connected = agent.is_some_and(|agent| agent.state == AgentState::Connected);
                 match agent.filter(|_| is_connected || waits_for_disconnected) {
                     None => recipients.offline += 1,
-                    Some(agent)
-                        if supports_action(&agent.record, action, required_capabilities) =>
-                    {
+                    Some(agent) if supports_action(&agent.record, action, required_capabilities) => {
                         recipients.agents.push(*uid);
                         recipients.disconnected += u32::from(!is_connected);
                     }

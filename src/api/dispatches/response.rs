@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use ampora_raft::ids::InstanceUid;
-use ampora_raft::records::{
-    Action, Bulk, Delivery, Dispatch, DispatchState, Selection, StopReason, Target,
-};
+use ampora_raft::records::{Action, Bulk, Delivery, Dispatch, DispatchState, Selection, StopReason, Target};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -239,19 +237,9 @@ impl DispatchSummary {
 fn action_body(action: &Action) -> DispatchAction {
     let empty = DispatchAction::default();
     match action {
-        Action::Restart => DispatchAction {
-            restart: Some(EmptyObject {}),
-            ..empty
-        },
-        Action::PushConfig => DispatchAction {
-            push_config: Some(EmptyObject {}),
-            ..empty
-        },
-        Action::CustomMessage {
-            capability,
-            message_type,
-            ..
-        } => DispatchAction {
+        Action::Restart => DispatchAction { restart: Some(EmptyObject {}), ..empty },
+        Action::PushConfig => DispatchAction { push_config: Some(EmptyObject {}), ..empty },
+        Action::CustomMessage { capability, message_type, .. } => DispatchAction {
             custom_message: Some(CustomMessageBody {
                 capability: redact::shared(capability),
                 r#type: redact::shared(message_type),
@@ -263,9 +251,7 @@ fn action_body(action: &Action) -> DispatchAction {
 
 fn target_body(target: &Target) -> DispatchTarget {
     let mut body = DispatchTarget {
-        selector: target
-            .selector()
-            .map(|selector| redact::selector(&selector.source)),
+        selector: target.selector().map(|selector| redact::selector(&selector.source)),
         ..DispatchTarget::default()
     };
     match target {
@@ -291,8 +277,7 @@ pub(super) fn describe_dispatch(
     after: Option<InstanceUid>,
 ) -> DispatchBody {
     let deliveries = view.fleet.deliveries(dispatch.id, after);
-    let (deliveries, next_token) =
-        paging::take(deliveries, page, |delivery| *delivery.agent.as_bytes());
+    let (deliveries, next_token) = paging::take(deliveries, page, |delivery| *delivery.agent.as_bytes());
     let summary = DispatchSummary::of(dispatch);
     DispatchBody {
         action: summary.action,
@@ -301,10 +286,7 @@ pub(super) fn describe_dispatch(
         counts: summary.counts,
         created_at: summary.created_at,
         created_by: summary.created_by,
-        deliveries: deliveries
-            .into_iter()
-            .map(|item| describe_delivery(view, item))
-            .collect(),
+        deliveries: deliveries.into_iter().map(|item| describe_delivery(view, item)).collect(),
         expanding: summary.expanding,
         expires_at: summary.expires_at,
         finished_at: summary.finished_at,

@@ -77,17 +77,8 @@ impl NewTarget {
     ///
     /// Returns 422 for an invalid uid, selector or filter, for too many uids, and for an invalid combination of
     /// fields.
-    pub(super) async fn resolve(
-        self,
-        api: &Api,
-    ) -> Result<(TargetChoice, Vec<InstanceUid>), Problem> {
-        match (
-            self.agent,
-            self.selector,
-            self.agents,
-            self.filter,
-            self.except,
-        ) {
+    pub(super) async fn resolve(self, api: &Api) -> Result<(TargetChoice, Vec<InstanceUid>), Problem> {
+        match (self.agent, self.selector, self.agents, self.filter, self.except) {
             (Some(text), None, None, None, None) => {
                 let uid = parse_uid(&text, "/target/agent")?;
                 Ok((TargetChoice::One(uid), vec![uid]))
@@ -99,10 +90,7 @@ impl NewTarget {
             }
             (None, None, Some(texts), None, None) => {
                 let chosen = parse_uids(&texts, AGENTS_MAX, "/target/agents")?;
-                Ok((
-                    TargetChoice::Many(Selection::Agents),
-                    Vec::from_iter(chosen),
-                ))
+                Ok((TargetChoice::Many(Selection::Agents), Vec::from_iter(chosen)))
             }
             (None, None, None, Some(text), except) => {
                 let except = parse_uids(&except.unwrap_or_default(), EXCEPT_MAX, "/target/except")?;
@@ -114,10 +102,8 @@ impl NewTarget {
                 });
                 let mut chosen = scan.await?;
                 chosen.retain(|uid| !except.contains(uid));
-                let selection = Selection::Filter {
-                    text: text.into(),
-                    excepted: u32::try_from(except.len()).unwrap_or(u32::MAX),
-                };
+                let selection =
+                    Selection::Filter { text: text.into(), excepted: u32::try_from(except.len()).unwrap_or(u32::MAX) };
                 Ok((TargetChoice::Many(selection), chosen))
             }
             _ => Err(Problem::at(
@@ -156,28 +142,17 @@ impl TargetChoice {
 }
 
 fn parse_uid(text: &str, pointer: &str) -> Result<InstanceUid, Problem> {
-    InstanceUid::parse_str(text).map_err(|_| {
-        Problem::at(
-            Code::ValidationFailed,
-            pointer,
-            "the agent UID must be a UUID",
-        )
-    })
+    InstanceUid::parse_str(text)
+        .map_err(|_| Problem::at(Code::ValidationFailed, pointer, "the agent UID must be a UUID"))
 }
 
-fn parse_uids(
-    texts: &[UidText],
-    max: usize,
-    pointer: &str,
-) -> Result<BTreeSet<InstanceUid>, Problem> {
+fn parse_uids(texts: &[UidText], max: usize, pointer: &str) -> Result<BTreeSet<InstanceUid>, Problem> {
     if texts.len() > max {
         let detail = format_args!("the list has more than {max} uids");
         return Err(Problem::at(Code::ValidationFailed, pointer, detail));
     }
     let texts = texts.iter().enumerate();
-    texts
-        .map(|(index, text)| parse_uid(&text.0, &format!("{pointer}/{index}")))
-        .collect()
+    texts.map(|(index, text)| parse_uid(&text.0, &format!("{pointer}/{index}"))).collect()
 }
 
 /// Returns the UIDs of the agents that match `selector`. Yields to the runtime regularly during the search.
@@ -214,15 +189,7 @@ pub(super) async fn add_agents(
     if created.target.bulk().is_none() || created.target.selector().is_some() {
         return Ok(created);
     }
-    let current_dispatch = || {
-        Arc::clone(
-            api.backend
-                .view()
-                .fleet
-                .dispatch(created.id)
-                .unwrap_or(&created),
-        )
-    };
+    let current_dispatch = || Arc::clone(api.backend.view().fleet.dispatch(created.id).unwrap_or(&created));
     for chunk in agents.chunks(DELIVERIES_STEP * CONCURRENT_ADDS) {
         if !matches!(current_dispatch().state, DispatchState::Expanding { .. }) {
             break;
@@ -243,24 +210,14 @@ async fn propose_add(
     for _ in 0..ADD_ATTEMPTS {
         let to = DispatchMove::Add(agents.to_vec());
         let step = Proposal::MoveDispatch(MoveDispatch { dispatch, to });
-        let outcome = api
-            .backend
-            .propose(write.step_origin(), step)
-            .await?
-            .outcome;
+        let outcome = api.backend.propose(write.step_origin(), step).await?.outcome;
         // `CursorMoved` is not an error: the dispatch already has all its agents, or was cancelled.
-        if matches!(
-            outcome,
-            Outcome::Deliveries { more: false, .. } | Outcome::Rejected(Rejection::CursorMoved)
-        ) {
+        if matches!(outcome, Outcome::Deliveries { more: false, .. } | Outcome::Rejected(Rejection::CursorMoved)) {
             return Ok(());
         }
         if matches!(outcome, Outcome::Rejected(_)) {
             return Err(outcome_error(outcome));
         }
     }
-    Err(Problem::new(
-        Code::Overloaded,
-        "there is no room for more deliveries",
-    ))
+    Err(Problem::new(Code::Overloaded, "there is no room for more deliveries"))
 }

@@ -42,13 +42,8 @@ impl Observation {
 
     /// Returns `true` if there can be no event between the two observations.
     pub(super) fn is_same_as(&self, other: &Self) -> bool {
-        let [own_raft_state, other_raft_state] = [self, other].map(|state| {
-            (
-                state.leadership(),
-                &state.status.voters,
-                &state.status.learners,
-            )
-        });
+        let [own_raft_state, other_raft_state] =
+            [self, other].map(|state| (state.leadership(), &state.status.voters, &state.status.learners));
         Arc::ptr_eq(&self.index, &other.index)
             && own_raft_state == other_raft_state
             && !self.summary.differs_from(&other.summary)
@@ -64,35 +59,19 @@ impl Observation {
     /// they change constantly.
     fn node_properties(&self, id: NodeId) -> impl PartialEq {
         let fleet = &self.view.fleet;
-        let roles =
-            [&self.status.voters, &self.status.learners].map(|members| members.contains(&id));
-        (
-            fleet.node(id).map(|node| (node.epoch, node.live)),
-            fleet.peer(id),
-            fleet.is_demoted(id),
-            roles,
-        )
+        let roles = [&self.status.voters, &self.status.learners].map(|members| members.contains(&id));
+        (fleet.node(id).map(|node| (node.epoch, node.live)), fleet.peer(id), fleet.is_demoted(id), roles)
     }
 }
 
 /// Returns the events that describe the changes from `old` to `new`. The caller has already compared the agents, and
 /// passes the result as `agent_changes`.
-pub(super) fn between(
-    api: &Api,
-    old: &Observation,
-    new: &Observation,
-    agent_changes: Vec<AgentChange>,
-) -> EventBatch {
+pub(super) fn between(api: &Api, old: &Observation, new: &Observation, agent_changes: Vec<AgentChange>) -> EventBatch {
     let (from, id) = (old.id(), new.id());
     // The journal lists the objects that log entries have changed. It returns `None` if it lacks part of the range.
     let changed_subjects = api.journal.take(from.index, id.index);
     let is_journal_complete = changed_subjects.is_some();
-    let mut builder = BatchBuilder {
-        old,
-        new,
-        events: Vec::new(),
-        unreported: changed_subjects.unwrap_or_default(),
-    };
+    let mut builder = BatchBuilder { old, new, events: Vec::new(), unreported: changed_subjects.unwrap_or_default() };
     // Tracks whether the batch has changes that no log entry caused, such as an agent becoming stale.
     let mut has_unlogged_changes = from.index == id.index;
     builder.add_cluster_events();
@@ -114,10 +93,7 @@ pub(super) fn between(
         let Subject::Agent(uid) = subject else {
             return false;
         };
-        new.view
-            .fleet
-            .agent_record(*uid)
-            .is_some_and(|record| !record.is_described())
+        new.view.fleet.agent_record(*uid).is_some_and(|record| !record.is_described())
     };
     // The batch is kept for minutes.
     builder.events.shrink_to_fit();
@@ -142,40 +118,24 @@ struct BatchBuilder<'a> {
 
 impl BatchBuilder<'_> {
     fn add(&mut self, kind: LiveKind, object: &impl serde::Serialize) {
-        self.events
-            .push(LiveEvent::new(kind, self.new.now.wall_ms, object));
+        self.events.push(LiveEvent::new(kind, self.new.now.wall_ms, object));
     }
 
     fn add_cluster_events(&mut self) {
         let Self { old, new, .. } = *self;
-        let [before, after] =
-            [old, new].map(|state| cluster::member_ids(&state.view, &state.status));
-        for &id in before
-            .union(&after)
-            .filter(|id| old.node_properties(**id) != new.node_properties(**id))
-        {
+        let [before, after] = [old, new].map(|state| cluster::member_ids(&state.view, &state.status));
+        for &id in before.union(&after).filter(|id| old.node_properties(**id) != new.node_properties(**id)) {
             if after.contains(&id) {
                 let sessions = new.index.count_owned(id);
-                let node = cluster::describe_node(
-                    &new.view,
-                    &new.status,
-                    &Progress::default(),
-                    id,
-                    sessions,
-                );
+                let node = cluster::describe_node(&new.view, &new.status, &Progress::default(), id, sessions);
                 self.add(LiveKind::NodeChanged, &node);
             } else {
-                self.add(
-                    LiveKind::NodeChanged,
-                    &json!({"id": id.0, "live": false, "removed": true}),
-                );
+                self.add(LiveKind::NodeChanged, &json!({"id": id.0, "live": false, "removed": true}));
             }
         }
         if old.leadership() != new.leadership() {
             let id = new.leadership().map(|(id, _)| id);
-            let name = id
-                .and_then(|id| new.view.fleet.node(id))
-                .map(|node| &node.name);
+            let name = id.and_then(|id| new.view.fleet.node(id)).map(|node| &node.name);
             let leader = json!({"id": id.map(|id| id.0), "name": name, "term": new.status.term});
             self.add(LiveKind::LeaderChanged, &leader);
         }
@@ -190,13 +150,10 @@ impl BatchBuilder<'_> {
             match after {
                 None => self.add(LiveKind::ConfigurationDeleted, &json!({"name": name})),
                 // The newest version is unchanged, so only old versions were removed. This needs no event.
-                Some(after)
-                    if before
-                        .is_some_and(|before| before.versions.last() == after.versions.last()) => {}
+                Some(after) if before.is_some_and(|before| before.versions.last() == after.versions.last()) => {}
                 Some(after) => {
-                    let using_groups = using_groups.get_or_insert_with(|| {
-                        configurations::groups_by_configuration(&self.new.index)
-                    });
+                    let using_groups =
+                        using_groups.get_or_insert_with(|| configurations::groups_by_configuration(&self.new.index));
                     let item = configurations::response::ConfigurationSummary::of(
                         after,
                         using_groups.remove(&name).unwrap_or_default(),
@@ -215,27 +172,15 @@ impl BatchBuilder<'_> {
         for name in names {
             if let Some(group) = new.group(&name) {
                 let member_counts = member_counts.remove(&name).unwrap_or_default();
-                let item =
-                    |role| groups::GroupBody::of(new, group, &member_counts).redacted_for(role);
-                self.events.push(LiveEvent::by_role(
-                    LiveKind::GroupChanged,
-                    now.wall_ms,
-                    item,
-                ));
+                let item = |role| groups::GroupBody::of(new, group, &member_counts).redacted_for(role);
+                self.events.push(LiveEvent::by_role(LiveKind::GroupChanged, now.wall_ms, item));
             } else {
                 self.add(LiveKind::GroupDeleted, &json!({"name": name}));
             }
             self.unreported.remove(&Subject::Group(name));
         }
-        for record in new
-            .changed_rollouts(old)
-            .into_iter()
-            .filter_map(|id| new.rollout_record(id))
-        {
-            self.add(
-                LiveKind::RolloutChanged,
-                &rollouts::response::RolloutBody::of(new, record, now),
-            );
+        for record in new.changed_rollouts(old).into_iter().filter_map(|id| new.rollout_record(id)) {
+            self.add(LiveKind::RolloutChanged, &rollouts::response::RolloutBody::of(new, record, now));
         }
     }
 
@@ -244,16 +189,12 @@ impl BatchBuilder<'_> {
         for (id, agent) in new.changed_deliveries(old) {
             if let Some(delivery) = new.delivery(id, agent) {
                 let item = dispatches::response::describe_delivery(&self.new.view, delivery);
-                self.events
-                    .push(LiveEvent::delivery(id, self.new.now.wall_ms, &item));
+                self.events.push(LiveEvent::delivery(id, self.new.now.wall_ms, &item));
             }
         }
         for id in new.changed_dispatches(old) {
             if let Some(dispatch) = new.dispatch(id) {
-                self.add(
-                    LiveKind::DispatchChanged,
-                    &dispatches::response::DispatchSummary::of(dispatch),
-                );
+                self.add(LiveKind::DispatchChanged, &dispatches::response::DispatchSummary::of(dispatch));
             }
             self.unreported.remove(&Subject::Dispatch(id));
         }

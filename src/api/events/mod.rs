@@ -51,11 +51,7 @@ pub(crate) struct EventsQuery {
     #[param(example = "agent.*,rollout.changed")]
     kinds: Option<String>,
     /// Limits agent events to matching agents. An agent that stops matching is sent once more, with `"matches": false`.
-    #[param(
-        format = "ampora-selector",
-        max_length = 4096,
-        example = "state=unhealthy"
-    )]
+    #[param(format = "ampora-selector", max_length = 4096, example = "state=unhealthy")]
     filter: Option<String>,
     /// Limits agent events to these instance uids: at most 200, separated by commas.
     uids: Option<String>,
@@ -75,17 +71,11 @@ impl EventsQuery {
             None => kind.as_str() == pattern,
         };
         let mut kinds = LiveKind::ALL.to_vec();
-        if !patterns
-            .iter()
-            .all(|pattern| kinds.iter().any(|kind| matches_kind(pattern, kind)))
-        {
+        if !patterns.iter().all(|pattern| kinds.iter().any(|kind| matches_kind(pattern, kind))) {
             let valid_kinds: Vec<_> = kinds.iter().map(|kind| kind.as_str()).collect();
             return Err(invalid_parameter(
                 "kinds",
-                &format!(
-                    "lists prefixes such as agent.*, or {}",
-                    valid_kinds.join(", ")
-                ),
+                &format!("lists prefixes such as agent.*, or {}", valid_kinds.join(", ")),
             ));
         }
         kinds.retain(|kind| {
@@ -112,9 +102,7 @@ pub(crate) async fn subscribe(
 ) -> Result<Response, Problem> {
     let mut request = request.map(drop);
     // Release the permit for concurrent requests, because streams have their own limit.
-    request
-        .extensions_mut()
-        .remove::<super::request_layer::RequestPermit>();
+    request.extensions_mut().remove::<super::request_layer::RequestPermit>();
     let role = reader.caller.role;
     let mut selection = query.selection(role)?;
     if reader.caller.credential == auth::Credential::Region {
@@ -123,12 +111,7 @@ pub(crate) async fn subscribe(
     let bus = &api.live.bus;
     let slot = Arc::clone(&api.stream_permits)
         .try_acquire_owned()
-        .map_err(|_| {
-            Problem::new(
-                Code::Overloaded,
-                "this node has reached its limit of event streams",
-            )
-        })?;
+        .map_err(|_| Problem::new(Code::Overloaded, "this node has reached its limit of event streams"))?;
     // Event IDs contain the lineage, which identifies the cluster's log. A new node publishes its first state before
     // it knows the lineage, so publish again if the latest ID has a different one.
     let lineage = api.backend.view().fleet.meta().lineage;
@@ -137,34 +120,18 @@ pub(crate) async fn subscribe(
     }
     let header = request.headers().get("last-event-id");
     let header = header.map(|id| String::from_utf8_lossy(id.as_bytes()).into_owned());
-    let after = header
-        .into_iter()
-        .chain(query.after)
-        .find(|id| !id.is_empty());
+    let after = header.into_iter().chain(query.after).find(|id| !id.is_empty());
     // The first chunk makes proxies flush the headers. Its ID lets a client resume even if it got no event.
     let first_chunk = match bus.head().filter(|_| after.is_none()) {
         Some(id) => format!(": open\nid: {id}\n\n"),
         None => ": open\n\n".to_owned(),
     };
-    let region_watch = selection
-        .kinds
-        .contains(&LiveKind::RegionChanged)
-        .then(|| RegionWatch::new(&api, after.is_some()));
+    let region_watch =
+        selection.kinds.contains(&LiveKind::RegionChanged).then(|| RegionWatch::new(&api, after.is_some()));
     let subscription = Subscription::new(bus.ring.subscribe(), selection);
     let last_write_ms = api.backend.now().boot_ms;
-    let state = OpenStream {
-        api,
-        request,
-        role,
-        subscription,
-        region_watch,
-        after,
-        last_write_ms,
-        _slot: slot,
-    };
-    let chunks = stream::unfold(state, |mut state| async move {
-        Some((state.next().await?, state))
-    });
+    let state = OpenStream { api, request, role, subscription, region_watch, after, last_write_ms, _slot: slot };
+    let chunks = stream::unfold(state, |mut state| async move { Some((state.next().await?, state)) });
     let chunks = stream::iter([first_chunk]).chain(chunks);
     let headers = [("content-type", MEDIA_TYPE), ("x-accel-buffering", "no")];
     Ok((headers, Body::from_stream(chunks.map(Ok::<_, Infallible>))).into_response())
@@ -202,10 +169,7 @@ impl OpenStream {
             let now = self.api.backend.now();
             // The time until the next keep-alive is due.
             let wait_ms = (self.last_write_ms + KEEP_ALIVE_MS).saturating_sub(now.boot_ms);
-            let region_events = self
-                .region_watch
-                .as_mut()
-                .and_then(|watch| watch.take_changes(&self.api, now.wall_ms));
+            let region_events = self.region_watch.as_mut().and_then(|watch| watch.take_changes(&self.api, now.wall_ms));
             let chunk = match region_events.or_else(|| self.subscription.read(now.wall_ms)) {
                 Some(chunk) if !chunk.is_empty() => chunk,
                 _ if wait_ms == 0 => ": keep-alive\n\n".to_owned(),
@@ -233,19 +197,14 @@ impl OpenStream {
     /// node to catch up.
     async fn resume(&mut self, id: Option<EventId>) {
         let bus = &self.api.live.bus;
-        let is_behind =
-            |(head, id): (EventId, EventId)| head.lineage == id.lineage && head.index < id.index;
+        let is_behind = |(head, id): (EventId, EventId)| head.lineage == id.lineage && head.index < id.index;
         let catch_up = async {
             while bus.head().zip(id).is_some_and(is_behind) && !bus.closed.is_cancelled() {
                 tokio::time::sleep(CATCH_UP_PERIOD).await;
             }
         };
         // If this node has not caught up in time, the ID is unknown here, and the client receives a `resync` event.
-        let _ = tokio::time::timeout(
-            CATCH_UP_TIMEOUT + self.api.settings.event_batch_interval,
-            catch_up,
-        )
-        .await;
+        let _ = tokio::time::timeout(CATCH_UP_TIMEOUT + self.api.settings.event_batch_interval, catch_up).await;
         self.subscription.resume(id);
     }
 }

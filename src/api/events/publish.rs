@@ -26,11 +26,7 @@ pub(in crate::api) struct EventBus {
 
 impl EventBus {
     pub(in crate::api) fn new() -> Self {
-        Self {
-            ring: watch::Sender::default(),
-            closed: CancellationToken::new(),
-            last_published: Mutex::default(),
-        }
+        Self { ring: watch::Sender::default(), closed: CancellationToken::new(), last_published: Mutex::default() }
     }
 
     /// Returns the ID of the most recently published state.
@@ -86,11 +82,7 @@ impl Api {
     }
 
     /// Returns the events between two observations, or `None` if nothing has changed.
-    async fn compare(
-        &self,
-        old: &Arc<Observation>,
-        new: &Arc<Observation>,
-    ) -> Result<Option<EventBatch>, Problem> {
+    async fn compare(&self, old: &Arc<Observation>, new: &Arc<Observation>) -> Result<Option<EventBatch>, Problem> {
         if new.is_same_as(old) {
             return Ok(None);
         }
@@ -98,10 +90,7 @@ impl Api {
         let agents = blocking(move || AgentChange::between(&before, &after)).await?;
         // The event of an unhealthy agent names its failing component. Read the health reports only for open streams.
         if self.live.bus.ring.receiver_count() > 0 {
-            let health_trees = self
-                .live
-                .faults
-                .missing(agents.iter().map(|change| &change.agent.record));
+            let health_trees = self.live.faults.missing(agents.iter().map(|change| &change.agent.record));
             self.live.faults.load(self, health_trees).await;
         }
         let (api, old, new) = (self.clone(), Arc::clone(old), Arc::clone(new));

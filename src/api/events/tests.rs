@@ -37,18 +37,9 @@ impl Client {
     async fn with_header(app: &TestApp, query: &str, name: &str, value: &str) -> Self {
         let request = Request::get(format!("/api/v1/events?{query}"));
         let request = request.header(name, value).extension(ClientAddr::LOCAL);
-        let response = app
-            .router
-            .clone()
-            .oneshot(request.body(Body::empty()).unwrap())
-            .await
-            .unwrap();
+        let response = app.router.clone().oneshot(request.body(Body::empty()).unwrap()).await.unwrap();
         assert_eq!(response.status(), 200);
-        Self {
-            body: response.into_body().into_data_stream(),
-            last_id: String::new(),
-            text: String::new(),
-        }
+        Self { body: response.into_body().into_data_stream(), last_id: String::new(), text: String::new() }
     }
 
     /// Returns the events that are available now. Polls repeatedly, because the stream yields between chunks.
@@ -62,17 +53,11 @@ impl Client {
             }
             tokio::task::yield_now().await;
         }
-        let field_values = |name| {
-            self.text[start..]
-                .lines()
-                .filter_map(move |line| line.strip_prefix(name))
-        };
+        let field_values = |name| self.text[start..].lines().filter_map(move |line| line.strip_prefix(name));
         if let Some(id) = field_values("id: ").next_back() {
             id.clone_into(&mut self.last_id);
         }
-        field_values("data: ")
-            .map(|data| serde_json::from_str(data).unwrap())
-            .collect()
+        field_values("data: ").map(|data| serde_json::from_str(data).unwrap()).collect()
     }
 
     /// Returns one line per available event, with its kind, the name of its object and its reason, if any.
@@ -82,11 +67,7 @@ impl Client {
         let events = self.events().await;
         let lines = events.iter().map(|event| {
             let object = &event["object"];
-            let left = if object["matches"] == false {
-                json!("left")
-            } else {
-                Value::Null
-            };
+            let left = if object["matches"] == false { json!("left") } else { Value::Null };
             let words = [&event["kind"], &object["name"], &object["reason"], &left];
             Vec::from_iter(words.into_iter().filter_map(Value::as_str)).join(" ")
         });
@@ -96,9 +77,7 @@ impl Client {
     /// Waits for the next chunk, or for the end of the stream.
     async fn chunk(&mut self) -> Option<bytes::Bytes> {
         let chunk = tokio::time::timeout(Duration::from_secs(60), self.body.next()).await;
-        chunk
-            .expect("the stream should send a chunk or end")
-            .map(Result::unwrap)
+        chunk.expect("the stream should send a chunk or end").map(Result::unwrap)
     }
 }
 
@@ -107,11 +86,7 @@ async fn publish(app: &TestApp) {
 }
 
 async fn delete(app: &TestApp, path: &str) {
-    let response = app
-        .request(Method::DELETE, &format!("/api/v1{path}"))
-        .role("admin")
-        .send()
-        .await;
+    let response = app.request(Method::DELETE, &format!("/api/v1{path}")).role("admin").send().await;
     assert!(response.status.is_success(), "{response:?}");
 }
 
@@ -134,28 +109,12 @@ async fn changes_are_merged_and_only_the_last_event_of_a_batch_has_an_id() {
     }
     publish(&app).await;
     let events = client.events().await;
-    assert!(
-        events
-            .iter()
-            .map(|event| number_of(&event["object"]))
-            .eq(1..=600)
-    );
-    assert_eq!(
-        client.text.matches("\nid: ").count(),
-        2,
-        "there should be one ID at the start and one for the batch"
-    );
-    assert!(
-        client
-            .text
-            .ends_with(&format!("}}\nid: {}\n\n", client.last_id))
-    );
+    assert!(events.iter().map(|event| number_of(&event["object"])).eq(1..=600));
+    assert_eq!(client.text.matches("\nid: ").count(), 2, "there should be one ID at the start and one for the batch");
+    assert!(client.text.ends_with(&format!("}}\nid: {}\n\n", client.last_id)));
     let mut row = app.get("/agents?fields=row").await.ok(200)["items"][0].take();
     row.as_object_mut().unwrap().remove("last_seen");
-    assert_eq!(
-        (&events[0]["kind"], &events[0]["object"]),
-        (&json!("agent.connected"), &row)
-    );
+    assert_eq!((&events[0]["kind"], &events[0]["object"]), (&json!("agent.connected"), &row));
 }
 
 #[tokio::test]
@@ -165,54 +124,27 @@ async fn each_kind_of_resource_produces_events() {
     let mut client = Client::open(&app, "").await;
     let mut deliveries = Client::open(&app, "kinds=dispatch.*&dispatch=1").await;
     app.upload_version("edge", "a: 1\n").await;
-    app.set_group(
-        "all",
-        json!({"selector": "*", "configuration": {"name": "edge"}}),
-    )
-    .await;
+    app.set_group("all", json!({"selector": "*", "configuration": {"name": "edge"}})).await;
     let restart = json!({"action": {"restart": {}}, "target": {"agent": uid}});
-    app.write(Method::POST, "/dispatches")
-        .json(&restart)
-        .send()
-        .await
-        .ok(202);
+    app.write(Method::POST, "/dispatches").json(&restart).send().await.ok(202);
     publish(&app).await;
     let events = client.events().await;
-    assert_eq!(
-        events.len(),
-        5,
-        "there should be no event for the agent or the delivery: {events:?}"
-    );
-    for (event, list) in
-        events
-            .iter()
-            .zip(["/configurations", "/groups", "/rollouts", "/dispatches"])
-    {
+    assert_eq!(events.len(), 5, "there should be no event for the agent or the delivery: {events:?}");
+    for (event, list) in events.iter().zip(["/configurations", "/groups", "/rollouts", "/dispatches"]) {
         assert_eq!(event["object"], app.get(list).await.ok(200)["items"][0]);
     }
-    assert_eq!(
-        deliveries.summaries().await,
-        ["delivery.changed", "dispatch.changed"]
-    );
+    assert_eq!(deliveries.summaries().await, ["delivery.changed", "dispatch.changed"]);
 
     let kinds = "kinds=agent.*,group.*,configuration.*";
     let mut client = Client::open(&app, kinds).await;
     app.release(uid, ReleaseReason::Goodbye);
     publish(&app).await;
-    for path in [
-        "/groups/all",
-        "/configurations/edge",
-        &format!("/agents/{uid}"),
-    ] {
+    for path in ["/groups/all", "/configurations/edge", &format!("/agents/{uid}")] {
         delete(&app, path).await;
     }
     publish(&app).await;
-    let expected = [
-        "agent.disconnected host-1",
-        "configuration.deleted edge",
-        "group.deleted all",
-        "agent.forgotten host-1",
-    ];
+    let expected =
+        ["agent.disconnected host-1", "configuration.deleted edge", "group.deleted all", "agent.forgotten host-1"];
     assert_eq!(client.summaries().await, expected);
 }
 
@@ -226,10 +158,7 @@ async fn an_agent_that_stops_matching_is_sent_once_more() {
         app.report_health(uid, error);
         publish(&app).await;
     }
-    assert_eq!(
-        filtered.summaries().await,
-        ["agent.changed host-1", "agent.changed host-1 left"]
-    );
+    assert_eq!(filtered.summaries().await, ["agent.changed host-1", "agent.changed host-1 left"]);
     assert_eq!(by_uid.summaries().await, ["agent.changed host-2"]);
 }
 
@@ -247,10 +176,7 @@ async fn a_client_resumes_on_another_node_from_an_id_in_the_middle_of_a_batch() 
     a.add_agent(3, &[]);
     publish(&b).await;
     let mut client = Client::open(&b, &format!("{query}&after={}", client.last_id)).await;
-    assert_eq!(
-        client.summaries().await,
-        ["agent.connected host-1 left", "agent.connected host-2"]
-    );
+    assert_eq!(client.summaries().await, ["agent.connected host-1 left", "agent.connected host-2"]);
     let mut again = Client::open(&b, &format!("after={}", client.last_id)).await;
     assert_eq!(again.summaries().await, [""; 0]);
 }
@@ -312,18 +238,10 @@ async fn slow_clients_and_unusable_ids_get_a_resync() {
             client.events().await;
         }
     }
-    for (id, expected) in [
-        (&*client.last_id, "resync expired"),
-        ("17", "resync expired"),
-        ("b2-9-0-1", "resync restored"),
-    ] {
-        assert_eq!(
-            Client::open(&app, &format!("after={id}"))
-                .await
-                .summaries()
-                .await,
-            [expected]
-        );
+    for (id, expected) in
+        [(&*client.last_id, "resync expired"), ("17", "resync expired"), ("b2-9-0-1", "resync restored")]
+    {
+        assert_eq!(Client::open(&app, &format!("after={id}")).await.summaries().await, [expected]);
     }
     assert_eq!(client.summaries().await, ["resync slow"]);
     app.add_agent(10, &[]);
@@ -348,23 +266,14 @@ async fn a_stream_is_kept_alive_and_ends_when_its_token_is_revoked() {
 #[tokio::test]
 async fn a_stream_ends_when_its_user_signs_out() {
     let app = TestApp::upgraded(Settings::default());
-    let session = |method| {
-        app.request(method, "/api/v1/session")
-            .header("sec-fetch-site", "same-origin")
-    };
-    let signed_in = session(Method::POST)
-        .json(&json!({"token": "amp_viewer"}))
-        .send()
-        .await;
+    let session = |method| app.request(method, "/api/v1/session").header("sec-fetch-site", "same-origin");
+    let signed_in = session(Method::POST).json(&json!({"token": "amp_viewer"})).send().await;
     let (cookie, _) = signed_in.header("set-cookie").split_once(';').unwrap();
     let mut client = Client::with_header(&app, "kinds=agent.*", "cookie", cookie).await;
     app.add_agent(1, &[]);
     publish(&app).await;
     assert_eq!(client.summaries().await, ["agent.connected host-1"]);
-    session(Method::DELETE)
-        .header("cookie", cookie)
-        .send()
-        .await;
+    session(Method::DELETE).header("cookie", cookie).send().await;
     app.add_agent(2, &[]);
     publish(&app).await;
     assert_eq!(client.chunk().await, None);
@@ -377,9 +286,7 @@ async fn streams_have_their_own_limit() {
     let app = TestApp::with(settings);
     let clients = [Client::open(&app, "").await, Client::open(&app, "").await];
     app.get("/events").await.problem(503, "overloaded");
-    app.get("/events?kinds=agents.*")
-        .await
-        .problem(400, "invalid_parameter");
+    app.get("/events?kinds=agents.*").await.problem(400, "invalid_parameter");
     drop(clients);
     Client::open(&app, "").await;
 }
@@ -391,33 +298,14 @@ async fn viewers_cannot_read_secrets_or_probe_them_with_filters() {
     let mut viewer = Client::open(&app, "").await;
     let mut guesser = Client::open(&app, "kinds=agent.*&filter=name%3D~*S3C*").await;
     let uid = app.add_agent(1, &[]);
-    let description = Description {
-        name: "http://u:S3CRET@h/".into(),
-        ..Description::default()
-    };
-    app.report(
-        uid,
-        AgentUpdate {
-            description: Some(description.into()),
-            ..AgentUpdate::default()
-        },
-    );
+    let description = Description { name: "http://u:S3CRET@h/".into(), ..Description::default() };
+    app.report(uid, AgentUpdate { description: Some(description.into()), ..AgentUpdate::default() });
     app.report_health(uid, "password=S3CRET");
-    app.set_group("g", json!({"selector": "password=S3CRET"}))
-        .await;
+    app.set_group("g", json!({"selector": "password=S3CRET"})).await;
     publish(&app).await;
-    for (client, event_count, secret_count) in [
-        (&mut operator, 3, 2),
-        (&mut viewer, 3, 0),
-        (&mut guesser, 0, 0),
-    ] {
+    for (client, event_count, secret_count) in [(&mut operator, 3, 2), (&mut viewer, 3, 0), (&mut guesser, 0, 0)] {
         assert_eq!(client.events().await.len(), event_count);
-        assert_eq!(
-            client.text.matches("S3CRET").count(),
-            secret_count,
-            "{}",
-            client.text
-        );
+        assert_eq!(client.text.matches("S3CRET").count(), secret_count, "{}", client.text);
     }
 }
 

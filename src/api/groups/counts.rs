@@ -69,39 +69,20 @@ pub(super) fn is_outdated(fleet: &Fleet, desired: &Desired, record: &AgentRecord
 }
 
 /// Returns the member counts of the named groups. This scans all agents once, unless none of the groups has members.
-pub(crate) fn count_members_by_group(
-    index: &AgentIndex,
-    names: &[Arc<str>],
-) -> BTreeMap<Arc<str>, MemberCounts> {
+pub(crate) fn count_members_by_group(index: &AgentIndex, names: &[Arc<str>]) -> BTreeMap<Arc<str>, MemberCounts> {
     let fleet = &index.fleet;
-    let groups = names
-        .iter()
-        .filter(|name| index.count_members(name) > 0)
-        .filter_map(|name| fleet.group(name));
-    let mut groups: BTreeMap<_, _> = groups
-        .map(|group| (&group.name, (group, MemberCounts::default())))
-        .collect();
+    let groups = names.iter().filter(|name| index.count_members(name) > 0).filter_map(|name| fleet.group(name));
+    let mut groups: BTreeMap<_, _> = groups.map(|group| (&group.name, (group, MemberCounts::default()))).collect();
     if groups.is_empty() {
         return BTreeMap::new();
     }
     for agent in index.agents(None) {
-        if let Some((group, counts)) = agent
-            .assignment
-            .group
-            .as_ref()
-            .and_then(|name| groups.get_mut(name))
-        {
-            let desired = Desired {
-                group: Some(Arc::clone(group)),
-                version: agent.assignment.desired.clone(),
-            };
+        if let Some((group, counts)) = agent.assignment.group.as_ref().and_then(|name| groups.get_mut(name)) {
+            let desired = Desired { group: Some(Arc::clone(group)), version: agent.assignment.desired.clone() };
             counts.add(fleet, group, &desired, &agent.record);
         }
     }
-    groups
-        .into_iter()
-        .map(|(name, (_, counts))| (Arc::clone(name), counts))
-        .collect()
+    groups.into_iter().map(|(name, (_, counts))| (Arc::clone(name), counts)).collect()
 }
 
 /// The counts of the agents that match the selector of one group.
@@ -154,8 +135,7 @@ impl MemberCounts {
         let has_failed = has_failed(fleet, group, record);
         // A quarantine makes the settled version the target again. An agent that runs it then counts as confirmed,
         // although it failed with the quarantined version.
-        self.confirmed +=
-            usize::from(runs_target && (!has_failed || fleet.is_next_quarantined(group)));
+        self.confirmed += usize::from(runs_target && (!has_failed || fleet.is_next_quarantined(group)));
         self.failed += usize::from(has_failed);
     }
 }
@@ -166,11 +146,7 @@ const RUNNING_MAX: usize = 5;
 impl MemberCounts {
     /// Returns the most common versions among connected members, with their counts. Hashes that
     /// match no stored version are omitted.
-    pub(super) fn most_common_versions(
-        &self,
-        fleet: &Fleet,
-        group: &Group,
-    ) -> Vec<(VersionRef, usize)> {
+    pub(super) fn most_common_versions(&self, fleet: &Fleet, group: &Group) -> Vec<(VersionRef, usize)> {
         let mut running: Vec<_> = self.running_by_hash.iter().collect();
         // The sort is stable, so ties stay in hash order.
         running.sort_by_key(|(_, agents)| std::cmp::Reverse(**agents));
@@ -186,14 +162,10 @@ impl MemberCounts {
 /// version with that hash from the first configuration that contains one.
 fn version_of(fleet: &Fleet, group: &Group, hash: ConfigHash) -> Option<VersionRef> {
     let assignment = group.assignment.iter();
-    let assigned =
-        assignment.flat_map(|assignment| assignment.next.iter().chain(&assignment.settled));
+    let assigned = assignment.flat_map(|assignment| assignment.next.iter().chain(&assignment.settled));
     let rollout = fleet.rollout(&group.name);
     let earlier_versions = rollout.into_iter().flat_map(|rollout| {
-        let quarantined = rollout
-            .quarantined
-            .iter()
-            .map(|quarantine| &quarantine.version);
+        let quarantined = rollout.quarantined.iter().map(|quarantine| &quarantine.version);
         rollout.previous.iter().chain(quarantined)
     });
     let mut own_versions = assigned.chain(earlier_versions);
@@ -205,19 +177,14 @@ fn version_of(fleet: &Fleet, group: &Group, hash: ConfigHash) -> Option<VersionR
     fleet.configurations(None).find_map(|configuration| {
         let mut versions = configuration.versions.iter().rev();
         let version = versions.find(|version| version.hash == hash)?;
-        Some(VersionRef {
-            configuration: Arc::clone(&configuration.name),
-            version: version.number,
-            hash,
-        })
+        Some(VersionRef { configuration: Arc::clone(&configuration.name), version: version.number, hash })
     })
 }
 
 /// Returns whether the assigned version failed on the agent or made it unhealthy.
 fn has_failed(fleet: &Fleet, group: &Group, record: &AgentRecord) -> bool {
     let assignment = group.assignment.as_ref();
-    let assigned =
-        assignment.and_then(|assignment| assignment.next.as_ref().or(assignment.settled.as_ref()));
+    let assigned = assignment.and_then(|assignment| assignment.next.as_ref().or(assignment.settled.as_ref()));
     let rollout = fleet.rollout(&group.name);
     // The candidate is the version on trial in a rollout. It lists the agents on which it has failed.
     let candidate = rollout.and_then(|rollout| rollout.candidate.as_ref());
@@ -239,11 +206,7 @@ pub(crate) struct AffectedAgents {
 /// Compares two states of the fleet and returns the agents that would eventually change.
 ///
 /// Also returns the counts of `group` in `after`. This saves a second scan over mostly the same agents.
-pub(super) async fn of_change(
-    before: &Fleet,
-    after: &Fleet,
-    group: Option<&Group>,
-) -> (AffectedAgents, GroupCounts) {
+pub(super) async fn of_change(before: &Fleet, after: &Fleet, group: Option<&Group>) -> (AffectedAgents, GroupCounts) {
     let (mut affected, mut counts) = (AffectedAgents::default(), GroupCounts::default());
     let mut scan = AgentScan::of_change(before, after, group.map(|group| &group.name));
     while let Some(agents) = scan.next().await {
@@ -278,16 +241,14 @@ pub(crate) fn agent_would_change(before: &Fleet, after: &Fleet, record: &AgentRe
     let current = after.desired(record);
     let target_hash = |fleet: &Fleet, desired: &Desired| {
         let group = desired.group.as_deref();
-        group
-            .and_then(|group| fleet.target_version(group))
-            .map(|version| version.hash)
+        group.and_then(|group| fleet.target_version(group)).map(|version| version.hash)
     };
     let Some(target) = target_hash(after, &current) else {
         return false;
     };
     let desired_hash = |desired: &Desired| desired.version.as_ref().map(|version| version.hash);
     let is_same_target = target_hash(before, &previous) == Some(target);
-    let switches_to_target = desired_hash(&previous).is_some_and(|hash| hash != target)
-        && desired_hash(&current) == Some(target);
+    let switches_to_target =
+        desired_hash(&previous).is_some_and(|hash| hash != target) && desired_hash(&current) == Some(target);
     (!is_same_target || switches_to_target) && !is_confirmed(record, target)
 }

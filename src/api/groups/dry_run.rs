@@ -47,10 +47,7 @@ impl ChangeQuery {
 
     /// Sets the limit to `max_affected` from the request body, unless the query has a lower limit.
     pub(crate) fn with_max_affected(self, max_affected: Option<usize>) -> ChangeQuery {
-        ChangeQuery {
-            max_affected: self.max_affected.into_iter().chain(max_affected).min(),
-            ..self
-        }
+        ChangeQuery { max_affected: self.max_affected.into_iter().chain(max_affected).min(), ..self }
     }
 }
 
@@ -105,25 +102,11 @@ pub(crate) async fn run_on_view(
 /// # Errors
 ///
 /// Fails if the proposal would be rejected.
-pub(super) async fn run(
-    api: &Api,
-    view: &View,
-    origin: Origin,
-    proposal: &Proposal,
-) -> Result<DryRun, Problem> {
+pub(super) async fn run(api: &Api, view: &View, origin: Origin, proposal: &Proposal) -> Result<DryRun, Problem> {
     let (after, outcome) = apply_to_copy(api, view, origin, proposal)?;
-    let group = if let Outcome::Group { group, .. } = &outcome {
-        Some(&**group)
-    } else {
-        None
-    };
+    let group = if let Outcome::Group { group, .. } = &outcome { Some(&**group) } else { None };
     let (affected, counts) = counts::of_change(&view.fleet, &after.fleet, group).await;
-    Ok(DryRun {
-        view: after,
-        outcome,
-        affected,
-        counts,
-    })
+    Ok(DryRun { view: after, outcome, affected, counts })
 }
 
 /// Applies a proposal to a copy of `view`, and returns the copy and the outcome.
@@ -139,15 +122,8 @@ pub(crate) fn apply_to_copy(
 ) -> Result<(View, Outcome), Problem> {
     let mut copy = view.clone();
     let now = api.backend.now();
-    let entry = Entry {
-        time_ms: now.fleet_ms,
-        wall_ms: now.wall_ms,
-        origin,
-        proposal: proposal.clone(),
-    };
-    let applied = copy
-        .fleet
-        .apply(view.applied_index.saturating_add(1), &entry);
+    let entry = Entry { time_ms: now.fleet_ms, wall_ms: now.wall_ms, origin, proposal: proposal.clone() };
+    let applied = copy.fleet.apply(view.applied_index.saturating_add(1), &entry);
     if matches!(applied.outcome, Outcome::Rejected(_)) {
         return Err(outcome_error(applied.outcome));
     }

@@ -82,13 +82,8 @@ pub(crate) async fn list(
     let groups = groups.filter(|group| name_contains(&group.name, text));
     let (items, next) = take(groups, &page, |group| group.name.as_bytes());
     let names: Vec<_> = items.iter().map(|group| Arc::clone(&group.name)).collect();
-    let keys = names
-        .iter()
-        .map(|name| (name.as_bytes().to_vec(), name.as_bytes().to_vec()))
-        .collect();
-    let member_counts = api
-        .scan(move |_| count_members_by_group(&index, &names))
-        .await?;
+    let keys = names.iter().map(|name| (name.as_bytes().to_vec(), name.as_bytes().to_vec())).collect();
+    let member_counts = api.scan(move |_| count_members_by_group(&index, &names)).await?;
     let items = items
         .into_iter()
         .map(|group| {
@@ -96,11 +91,7 @@ pub(crate) async fn list(
             GroupBody::of(&view.fleet, group, &member_counts).redacted_for(reader.caller.role)
         })
         .collect();
-    let list = GroupList {
-        applied_index: view.applied_index,
-        r#continue: next,
-        items,
-    };
+    let list = GroupList { applied_index: view.applied_index, r#continue: next, items };
     Ok((Extension(PageKeys { page, keys }), Json(list)))
 }
 
@@ -116,12 +107,11 @@ pub(crate) async fn show(
     reader: ReadRequest,
 ) -> Result<Response, Problem> {
     let view = api.backend.view();
-    let group = view.fleet.group(&name).cloned().ok_or_else(|| {
-        Problem::new(
-            Code::GroupNotFound,
-            format_args!("there is no group {name:?}"),
-        )
-    })?;
+    let group = view
+        .fleet
+        .group(&name)
+        .cloned()
+        .ok_or_else(|| Problem::new(Code::GroupNotFound, format_args!("there is no group {name:?}")))?;
     let role = reader.caller.role;
     Ok(group_response(&api, StatusCode::OK, &group, role).await)
 }
@@ -187,56 +177,30 @@ pub(super) struct NewAssignment {
 }
 
 /// Distinguishes a null field from an absent one.
-fn deserialize_present<'de, D: Deserializer<'de>>(
-    deserializer: D,
-) -> Result<Option<Option<NewAssignment>>, D::Error> {
+fn deserialize_present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Option<NewAssignment>>, D::Error> {
     Option::deserialize(deserializer).map(Some)
 }
 
 impl PutGroupBody {
     /// Validates the request and converts it into a change of the group `name`.
-    pub(super) fn into_change(
-        self,
-        name: Arc<str>,
-        revision: Option<u64>,
-    ) -> Result<GroupChange, Problem> {
+    pub(super) fn into_change(self, name: Arc<str>, revision: Option<u64>) -> Result<GroupChange, Problem> {
         self.variables.as_ref().map_or(Ok(()), render::validate)?;
-        let selector = self
-            .selector
-            .map(|text| parse_group_selector(&text, "/selector"))
-            .transpose()?;
+        let selector = self.selector.map(|text| parse_group_selector(&text, "/selector")).transpose()?;
         let pace = match self.pace.as_deref() {
             None => None,
             Some("all-at-once") => Some(Pace::AllAtOnce),
             Some("slow-start") => Some(Pace::SlowStart),
             Some(_) => {
-                return Err(Problem::at(
-                    Code::ValidationFailed,
-                    "/pace",
-                    "pace must be all-at-once or slow-start",
-                ));
+                return Err(Problem::at(Code::ValidationFailed, "/pace", "pace must be all-at-once or slow-start"));
             }
         };
         let assign = match self.configuration {
             None => Assign::Keep,
             Some(None) => Assign::Nothing,
-            Some(Some(version)) => Assign::Version {
-                configuration: Arc::from(version.name),
-                version: version.version,
-            },
+            Some(Some(version)) => Assign::Version { configuration: Arc::from(version.name), version: version.version },
         };
-        let group = PutGroup {
-            name,
-            revision,
-            selector,
-            priority: self.priority,
-            assign,
-            pace,
-        };
-        Ok(GroupChange {
-            group,
-            variables: self.variables,
-        })
+        let group = PutGroup { name, revision, selector, priority: self.priority, assign, pace };
+        Ok(GroupChange { group, variables: self.variables })
     }
 }
 
@@ -258,13 +222,9 @@ pub(crate) async fn put(
     let outdated_rejection = Outcome::Rejected(Rejection::RenderingOutdated(Arc::clone(&name)));
     for _ in 0..RENDER_ATTEMPTS {
         let view = api.backend.view();
-        let prepared = change
-            .clone()
-            .prepare(&api, &view.fleet, &BTreeMap::new())
-            .await?;
+        let prepared = change.clone().prepare(&api, &view.fleet, &BTreeMap::new()).await?;
         // Ignore a rejection by the local copy, which may be outdated. Only the committed outcome counts.
-        let simulation =
-            dry_run::apply_to_copy(&api, &view, write.step_origin(), &prepared.proposal);
+        let simulation = dry_run::apply_to_copy(&api, &view, write.step_origin(), &prepared.proposal);
         if !allow_missing && let Ok((after, _)) = simulation {
             prepared.check_components(&api, &after.fleet, &name).await?;
         }
@@ -300,11 +260,7 @@ async fn committed_response(api: &Api, outcome: Outcome) -> Result<Response, Pro
     let Outcome::Group { group, created } = outcome else {
         return Err(outcome_error(outcome));
     };
-    let status = if created {
-        StatusCode::CREATED
-    } else {
-        StatusCode::OK
-    };
+    let status = if created { StatusCode::CREATED } else { StatusCode::OK };
     Ok(group_response(api, status, &group, Role::Operator).await)
 }
 
@@ -329,17 +285,10 @@ pub(crate) async fn delete(
 ) -> Result<Response, Problem> {
     let revision = precondition::expected_revision(&write.headers, current_revision(&api, &name))?;
     let name: Arc<str> = Arc::from(name);
-    let proposal = Proposal::DeleteGroup(DeleteGroup {
-        name: Arc::clone(&name),
-        revision,
-    });
+    let proposal = Proposal::DeleteGroup(DeleteGroup { name: Arc::clone(&name), revision });
     let dry_run = dry_run::run_if_requested(&api, query, &write, &proposal).await?;
     if let Some(dry_run) = dry_run.filter(|_| query.is_dry_run()) {
-        let body = DeleteDryRun {
-            dry_run: true,
-            name,
-            would_change: WouldChange::of(dry_run.affected),
-        };
+        let body = DeleteDryRun { dry_run: true, name, would_change: WouldChange::of(dry_run.affected) };
         return Ok(Json(body).into_response());
     }
     let committed = write.propose(&api, proposal).await?;

@@ -39,10 +39,7 @@ pub(crate) struct PreviewQuery {
     /// The proposed priority.
     priority: Option<i32>,
     /// The proposed assignment as `NAME` or `NAME@VERSION`; empty to remove the assignment.
-    #[param(
-        pattern = "^([a-z0-9][a-z0-9._-]{0,62}(@[1-9][0-9]{0,8})?)?$",
-        example = "edge@1"
-    )]
+    #[param(pattern = "^([a-z0-9][a-z0-9._-]{0,62}(@[1-9][0-9]{0,8})?)?$", example = "edge@1")]
     configuration: Option<String>,
     limit: Option<String>,
     r#continue: Option<String>,
@@ -52,8 +49,7 @@ impl PreviewQuery {
     /// Returns the proposed change, or `None` to preview the current group. `exists` is whether the group `name`
     /// exists already.
     fn proposed_change(&self, name: &Arc<str>, exists: bool) -> Result<Option<PutGroup>, Problem> {
-        let is_change =
-            self.selector.is_some() || self.priority.is_some() || self.configuration.is_some();
+        let is_change = self.selector.is_some() || self.priority.is_some() || self.configuration.is_some();
         if !is_change {
             return Ok(None);
         }
@@ -61,14 +57,9 @@ impl PreviewQuery {
         Ok(Some(PutGroup {
             name: Arc::clone(name),
             revision: None,
-            selector: selector
-                .map(|text| parse_group_selector(text, "/query/selector"))
-                .transpose()?,
+            selector: selector.map(|text| parse_group_selector(text, "/query/selector")).transpose()?,
             priority: self.priority,
-            assign: self
-                .configuration
-                .as_deref()
-                .map_or(Ok(Assign::Keep), parse_assignment)?,
+            assign: self.configuration.as_deref().map_or(Ok(Assign::Keep), parse_assignment)?,
             pace: (!exists).then_some(Pace::SlowStart),
         }))
     }
@@ -92,10 +83,7 @@ fn parse_assignment(text: &str) -> Result<Assign, Problem> {
             (name, Some(number))
         }
     };
-    Ok(Assign::Version {
-        configuration: Arc::from(name),
-        version,
-    })
+    Ok(Assign::Version { configuration: Arc::from(name), version })
 }
 
 /// A page of a group's members and affected agents, in UID order.
@@ -163,9 +151,7 @@ impl FleetComparison {
     fn item(&self, record: &AgentRecord, (is_member, is_affected): (bool, bool)) -> PreviewAgent {
         let (old, new) = (self.before.desired(record), self.after.desired(record));
         let version = |fleet: &Fleet, group: Option<&Group>| {
-            group
-                .and_then(|group| fleet.target_version(group))
-                .map(GroupVersion::of)
+            group.and_then(|group| fleet.target_version(group)).map(GroupVersion::of)
         };
         PreviewAgent {
             changes: is_affected,
@@ -191,12 +177,7 @@ pub(crate) async fn preview(
     let page = PageRequest::new(
         ListKind::Preview,
         query.limit.as_deref(),
-        &[
-            Some(&name),
-            query.selector.as_deref(),
-            priority.as_deref(),
-            query.configuration.as_deref(),
-        ],
+        &[Some(&name), query.selector.as_deref(), priority.as_deref(), query.configuration.as_deref()],
     )?;
     let after_uid = page
         .after(query.r#continue.as_deref())?
@@ -222,8 +203,7 @@ pub(crate) async fn preview(
             let is_connected = fleets.before.session_valid(record);
             would_change += usize::from(is_affected && is_connected);
             disconnected += usize::from(is_affected && !is_connected);
-            let is_listed =
-                (is_member || is_affected) && after_uid.is_none_or(|uid| record.uid > uid);
+            let is_listed = (is_member || is_affected) && after_uid.is_none_or(|uid| record.uid > uid);
             if !is_listed {
                 continue;
             }
@@ -241,9 +221,7 @@ pub(crate) async fn preview(
     };
     Ok(Json(Preview {
         applied_index: view.applied_index,
-        r#continue: last_uid
-            .filter(|_| has_more)
-            .map(|uid| page.token(uid.as_bytes())),
+        r#continue: last_uid.filter(|_| has_more).map(|uid| page.token(uid.as_bytes())),
         disconnected,
         items,
         matched,
@@ -264,8 +242,7 @@ async fn compare_fleets(
     let exists = view.fleet.group(name).is_some();
     let Some(group) = query.proposed_change(name, exists)? else {
         if !exists {
-            let detail =
-                format_args!("there is no group {name:?}: specify a selector to preview it");
+            let detail = format_args!("there is no group {name:?}: specify a selector to preview it");
             return Err(Problem::new(Code::GroupNotFound, detail));
         }
         return Ok(FleetComparison {
@@ -275,24 +252,12 @@ async fn compare_fleets(
             is_change: false,
         });
     };
-    let origin = Origin {
-        actor: Arc::from("preview"),
-        request_id: Arc::from(""),
-        idempotency: None,
-    };
-    let change = GroupChange {
-        group,
-        variables: None,
-    };
+    let origin = Origin { actor: Arc::from("preview"), request_id: Arc::from(""), idempotency: None };
+    let change = GroupChange { group, variables: None };
     let prepared = change.prepare(api, &view.fleet, &BTreeMap::new()).await?;
     let (after, outcome) = dry_run::apply_to_copy(api, view, origin, &prepared.proposal)?;
     if !matches!(outcome, Outcome::Group { .. }) {
         return Err(outcome_error(outcome));
     }
-    Ok(FleetComparison {
-        before: view.fleet.clone(),
-        after: after.fleet,
-        name: Arc::clone(name),
-        is_change: true,
-    })
+    Ok(FleetComparison { before: view.fleet.clone(), after: after.fleet, name: Arc::clone(name), is_change: true })
 }

@@ -43,8 +43,7 @@ pub(super) fn validate(values: &Variables) -> Result<(), Problem> {
         );
         return Err(Problem::at(Code::ValidationFailed, "/variables", detail));
     }
-    variables::validate(values)
-        .map_err(|error| Problem::at(Code::ValidationFailed, "/variables", error))
+    variables::validate(values).map_err(|error| Problem::at(Code::ValidationFailed, "/variables", error))
 }
 
 impl GroupChange {
@@ -75,9 +74,7 @@ impl GroupChange {
                 .map_err(|error| variable_problem(&group.name, &version, &error))?;
             let hash = ConfigHash(config::hash(&files));
             hashes = Some((version.hash, hash));
-            let current = fleet
-                .group(&group.name)
-                .and_then(|old| fleet.target_version(old));
+            let current = fleet.group(&group.name).and_then(|old| fleet.target_version(old));
             if current.is_none_or(|current| current.hash != hash) {
                 if hash != version.hash {
                     check_syntax(&version, files.clone()).await?;
@@ -89,22 +86,12 @@ impl GroupChange {
         // groups without variables use the older `PutGroup`.
         let supports_rendering = fleet.meta().feature_level >= SAFETY_LEVEL;
         let proposal = if needs_rendering && (supports_rendering || !values.is_empty()) {
-            let rendered = Rendered {
-                values,
-                sets_values,
-                hashes,
-            };
-            Proposal::PutRenderedGroup(PutRenderedGroup {
-                group,
-                rendered: Box::new(rendered),
-            })
+            let rendered = Rendered { values, sets_values, hashes };
+            Proposal::PutRenderedGroup(PutRenderedGroup { group, rendered: Box::new(rendered) })
         } else {
             Proposal::PutGroup(group)
         };
-        Ok(PreparedChange {
-            proposal,
-            new_files,
-        })
+        Ok(PreparedChange { proposal, new_files })
     }
 
     /// If the change names no version number, sets it to that of the newest version.
@@ -112,14 +99,8 @@ impl GroupChange {
     /// A proposal without a number is rejected if a newer version is uploaded between rendering and applying it. The
     /// caller then pins the version and tries again, so that further uploads cannot cause another rejection.
     pub(super) fn pin_version(&mut self, fleet: &Fleet) {
-        if let Assign::Version {
-            configuration,
-            version: version @ None,
-        } = &mut self.group.assign
-        {
-            *version = fleet
-                .configuration(configuration)
-                .map(|stored| stored.newest);
+        if let Assign::Version { configuration, version: version @ None } = &mut self.group.assign {
+            *version = fleet.configuration(configuration).map(|stored| stored.newest);
         }
     }
 }
@@ -133,16 +114,9 @@ impl PreparedChange {
 
     /// Rejects the change if the group's members lack components that the new files require. `after` is the fleet with
     /// the change applied.
-    pub(crate) async fn check_components(
-        &self,
-        api: &Api,
-        after: &Fleet,
-        group: &str,
-    ) -> Result<(), Problem> {
+    pub(crate) async fn check_components(&self, api: &Api, after: &Fleet, group: &str) -> Result<(), Problem> {
         match (&self.new_files, after.group(group)) {
-            (Some((version, files)), Some(group))
-                if after.target_version(group) == Some(version) =>
-            {
+            (Some((version, files)), Some(group)) if after.target_version(group) == Some(version) => {
                 require_components(api, after, group, version, files.clone()).await
             }
             _ => Ok(()),
@@ -173,18 +147,12 @@ fn variable_problem(group: &str, version: &VersionRef, error: &VariableError) ->
         return Problem::at(Code::ValidationFailed, "/variables", error);
     };
     let version = format!("{}@{}", version.configuration, version.version);
-    let detail = format!(
-        "group {group} lacks variables that {version} uses: {}",
-        names.join(", ")
-    );
-    names.iter().fold(
-        Problem::new(Code::VariablesMissing, detail),
-        |problem, name| {
-            problem.with(ProblemDetail {
-                pointer: Some("/variables".to_owned()),
-                detail: format!("{version} uses the variable {name}, which is not defined"),
-                ..ProblemDetail::default()
-            })
-        },
-    )
+    let detail = format!("group {group} lacks variables that {version} uses: {}", names.join(", "));
+    names.iter().fold(Problem::new(Code::VariablesMissing, detail), |problem, name| {
+        problem.with(ProblemDetail {
+            pointer: Some("/variables".to_owned()),
+            detail: format!("{version} uses the variable {name}, which is not defined"),
+            ..ProblemDetail::default()
+        })
+    })
 }

@@ -100,9 +100,7 @@ impl GroupAgents {
     /// Returns the groups with the largest overlap.
     pub(super) fn of(taken_by: OverlapCounts) -> Vec<GroupAgents> {
         let groups = taken_by.largest().into_iter();
-        groups
-            .map(|(name, agents)| GroupAgents { agents, name })
-            .collect()
+        groups.map(|(name, agents)| GroupAgents { agents, name }).collect()
     }
 }
 
@@ -208,14 +206,9 @@ impl GroupBody {
             previous: previous.map(GroupVersion::of),
             priority: group.priority,
             quarantined: quarantined.last().map(QuarantineBody::of),
-            quarantined_hashes: quarantined
-                .iter()
-                .map(|quarantine| quarantine.version.hash.to_string())
-                .collect(),
+            quarantined_hashes: quarantined.iter().map(|quarantine| quarantine.version.hash.to_string()).collect(),
             revision: group.revision,
-            rollout: fleet
-                .open_rollout(&group.name)
-                .map(|open| open.id.to_string()),
+            rollout: fleet.open_rollout(&group.name).map(|open| open.id.to_string()),
             running: counts
                 .most_common_versions(fleet, group)
                 .into_iter()
@@ -277,22 +270,14 @@ impl QuarantineBody {
 impl GroupVersion {
     /// Converts a version reference.
     pub(crate) fn of(version: &VersionRef) -> GroupVersion {
-        GroupVersion {
-            hash: version.hash.to_string(),
-            name: version.configuration.clone(),
-            version: version.version,
-        }
+        GroupVersion { hash: version.hash.to_string(), name: version.configuration.clone(), version: version.version }
     }
 }
 
 impl WouldChange {
     /// Converts the affected agents into their API representation.
     pub(crate) fn of(affected: AffectedAgents) -> WouldChange {
-        WouldChange {
-            agents: affected.first_uids,
-            count: affected.connected,
-            disconnected: affected.disconnected,
-        }
+        WouldChange { agents: affected.first_uids, count: affected.connected, disconnected: affected.disconnected }
     }
 }
 

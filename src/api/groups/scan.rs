@@ -23,11 +23,7 @@ pub(crate) struct AgentScan<'a> {
 
 impl<'a> AgentScan<'a> {
     pub(crate) fn new(search: Search<'a>) -> Self {
-        Self {
-            search,
-            cursor: None,
-            is_done: false,
-        }
+        Self { search, cursor: None, is_done: false }
     }
 
     /// Creates a scan for a change from `before` to `after`.
@@ -41,9 +37,7 @@ impl<'a> AgentScan<'a> {
             .chain(after.changed_groups(before))
             .chain(group.cloned())
             .collect();
-        let groups = names
-            .iter()
-            .flat_map(|name| [before.group(name), after.group(name)]);
+        let groups = names.iter().flat_map(|name| [before.group(name), after.group(name)]);
         let mut selectors: Vec<_> = groups.flatten().map(|group| &group.selector).collect();
         selectors.dedup();
         // An agent whose own record has changed may match none of these selectors, so it needs a scan of all agents.

@@ -24,60 +24,51 @@ pub(crate) fn operations() -> Vec<Operation> {
             .response::<GroupBody>(200, "The group")
             .response_header("ETag", ETAG_DESCRIPTION)
             .errors(&[Code::GroupNotFound, Code::InvalidParameter]),
-        change_operation(
-            Method::PUT,
-            ITEM_PATH,
-            "put_group",
-            "Create or update a group",
-        )
-        .description(
-            "Omitted fields are unchanged. `\"configuration\": null` removes the assignment; \
+        change_operation(Method::PUT, ITEM_PATH, "put_group", "Create or update a group")
+            .description(
+                "Omitted fields are unchanged. `\"configuration\": null` removes the assignment; \
                  an omitted `version` means the currently newest one. New groups default to slow \
                  start. An agent belongs to the matching group with the highest priority; ties go \
                  to the name that sorts first.",
-        )
-        .header("If-None-Match")
-        .json_body::<PutGroupBody>(&json!({
-            "selector": "env=prod",
-            "priority": 10,
-            "pace": "slow-start",
-        }))
-        .response::<GroupBody>(200, "The updated group, or a preview with `dry_run`")
-        .response::<GroupBody>(201, "The new group")
-        .optional_response_header("ETag", ETAG_DESCRIPTION)
-        .errors(&[
-            Code::ComponentsMissing,
-            Code::ConfigurationNotFound,
-            Code::InvalidSelector,
-            Code::ReservedKey,
-            Code::VariablesMissing,
-            Code::VersionNotFound,
-        ]),
+            )
+            .header("If-None-Match")
+            .json_body::<PutGroupBody>(&json!({
+                "selector": "env=prod",
+                "priority": 10,
+                "pace": "slow-start",
+            }))
+            .response::<GroupBody>(200, "The updated group, or a preview with `dry_run`")
+            .response::<GroupBody>(201, "The new group")
+            .optional_response_header("ETag", ETAG_DESCRIPTION)
+            .errors(&[
+                Code::ComponentsMissing,
+                Code::ConfigurationNotFound,
+                Code::InvalidSelector,
+                Code::ReservedKey,
+                Code::VariablesMissing,
+                Code::VersionNotFound,
+            ]),
         change_operation(Method::DELETE, ITEM_PATH, "delete_group", "Delete a group")
             .description("Its agents move to the next matching group.")
             .response::<DeleteDryRun>(200, "With `dry_run`, the affected agents")
             .empty_response(204, "The resource was deleted"),
-        Operation::get(
-            "/api/v1/groups/{name}/preview",
-            "preview_group",
-            "Preview members and affected agents",
-        )
-        .description(
-            "Evaluates the current group, or the change given in the query. The group need not \
+        Operation::get("/api/v1/groups/{name}/preview", "preview_group", "Preview members and affected agents")
+            .description(
+                "Evaluates the current group, or the change given in the query. The group need not \
              exist yet.",
-        )
-        .query::<PreviewQuery>()
-        .response::<Preview>(200, "A page of results")
-        .errors(&[
-            Code::ConfigurationNotFound,
-            Code::GroupNotFound,
-            Code::InvalidSelector,
-            Code::ReservedKey,
-            Code::LimitReached,
-            Code::ValidationFailed,
-            Code::VariablesMissing,
-            Code::VersionNotFound,
-        ]),
+            )
+            .query::<PreviewQuery>()
+            .response::<Preview>(200, "A page of results")
+            .errors(&[
+                Code::ConfigurationNotFound,
+                Code::GroupNotFound,
+                Code::InvalidSelector,
+                Code::ReservedKey,
+                Code::LimitReached,
+                Code::ValidationFailed,
+                Code::VariablesMissing,
+                Code::VersionNotFound,
+            ]),
     ];
     operations.extend(rollback_operations());
     operations
@@ -110,19 +101,11 @@ fn rollback_operations() -> Vec<Operation> {
 }
 
 /// Describes an operation that changes a group.
-fn change_operation(
-    method: Method,
-    path: &'static str,
-    id: &'static str,
-    summary: &'static str,
-) -> Operation {
-    Operation::write(method, path, id, summary)
-        .query::<ChangeQuery>()
-        .header("If-Match")
-        .errors(&[
-            Code::TooManyAffected,
-            Code::GroupNotFound,
-            Code::InvalidParameter,
-            Code::PreconditionFailed,
-        ])
+fn change_operation(method: Method, path: &'static str, id: &'static str, summary: &'static str) -> Operation {
+    Operation::write(method, path, id, summary).query::<ChangeQuery>().header("If-Match").errors(&[
+        Code::TooManyAffected,
+        Code::GroupNotFound,
+        Code::InvalidParameter,
+        Code::PreconditionFailed,
+    ])
 }

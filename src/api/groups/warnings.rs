@@ -12,12 +12,8 @@ const LISTED_TOKENS_MAX: usize = 3;
 /// Returns the warnings about a group, one sentence each.
 pub(super) async fn of(api: &Api, fleet: &Fleet, group: &Group) -> Vec<String> {
     let unnamed_file_warning = named_files::warning(api, fleet, group).await;
-    let labels_warning =
-        reported_labels_warning(fleet, group).filter(|_| api.settings.agents_enroll);
-    unnamed_file_warning
-        .into_iter()
-        .chain(labels_warning)
-        .collect()
+    let labels_warning = reported_labels_warning(fleet, group).filter(|_| api.settings.agents_enroll);
+    unnamed_file_warning.into_iter().chain(labels_warning).collect()
 }
 
 /// Returns a warning if agents can join the group through labels that they report themselves, instead of labels from
@@ -36,11 +32,7 @@ fn reported_labels_warning(fleet: &Fleet, group: &Group) -> Option<String> {
     let mut listed: Vec<_> = permissive.by_ref().take(LISTED_TOKENS_MAX).collect();
     listed.sort_by(|a, b| a.name.cmp(&b.name));
     let names: Vec<&str> = listed.iter().map(|token| &*token.name).collect();
-    let suffix = if permissive.next().is_some() {
-        " and others"
-    } else {
-        ""
-    };
+    let suffix = if permissive.next().is_some() { " and others" } else { "" };
     (!names.is_empty()).then(|| {
         format!(
             "agents with the enrollment token {}{suffix} decide by the labels that they report whether they are in this \

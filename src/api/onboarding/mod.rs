@@ -50,17 +50,14 @@ struct Step {
     title: &'static str,
 }
 
-const LOOPBACK_NOTE: &str = "Only agents on the same machine can reach this address. For others, set opamp.listen and opamp.advertise.";
+const LOOPBACK_NOTE: &str =
+    "Only agents on the same machine can reach this address. For others, set opamp.listen and opamp.advertise.";
 
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
-        Operation::get(
-            "/api/v1/onboarding/{kind}",
-            "show_onboarding",
-            "Instructions for connecting an agent",
-        )
-        .query::<OnboardingQuery>()
-        .response::<Onboarding>(200, "The instructions"),
+        Operation::get("/api/v1/onboarding/{kind}", "show_onboarding", "Instructions for connecting an agent")
+            .query::<OnboardingQuery>()
+            .response::<Onboarding>(200, "The instructions"),
     ]
 }
 
@@ -71,9 +68,8 @@ pub(crate) async fn show(
     QueryParams(query): QueryParams<OnboardingQuery>,
     url: RequestedUrl,
 ) -> Result<Json<Onboarding>, Problem> {
-    let labels: BTreeMap<String, String> =
-        serde_json::from_str(query.labels.as_deref().unwrap_or("{}"))
-            .map_err(|error| Problem::at(Code::InvalidParameter, "/query/labels", error))?;
+    let labels: BTreeMap<String, String> = serde_json::from_str(query.labels.as_deref().unwrap_or("{}"))
+        .map_err(|error| Problem::at(Code::InvalidParameter, "/query/labels", error))?;
     let view = api.backend.view();
     let node = view.fleet.node(api.backend.status().node);
     let node = node.ok_or_else(|| Problem::new(Code::Unavailable, "the node is starting"))?;
@@ -83,9 +79,7 @@ pub(crate) async fn show(
     let endpoint = format!("{scheme}://{address}{}", api.settings.opamp_path);
     let needs_token = api.settings.agents_enroll;
     let steps = kind.steps().iter().map(|&(title, text)| {
-        let lines = text
-            .split_inclusive('\n')
-            .filter(|line| needs_token || !line.contains("{{token}}"));
+        let lines = text.split_inclusive('\n').filter(|line| needs_token || !line.contains("{{token}}"));
         // The labels are inserted as JSON, which is valid YAML and escapes any special characters.
         let text = lines
             .collect::<String>()
@@ -95,9 +89,7 @@ pub(crate) async fn show(
             .replace("{{labels}}", &serde_json::json!(labels).to_string());
         Step { text, title }
     });
-    let is_loopback = address
-        .parse::<SocketAddr>()
-        .is_ok_and(|address| address.ip().is_loopback());
+    let is_loopback = address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
     Ok(Json(Onboarding {
         about: kind.about(),
         at: rfc3339(api.backend.now().wall_ms),
@@ -127,49 +119,29 @@ mod tests {
     #[tokio::test]
     async fn instructions_have_no_placeholder_other_than_a_required_token() {
         for agents_enroll in [false, true] {
-            let app = TestApp::with(Settings {
-                agents_enroll,
-                ..Settings::default()
-            });
+            let app = TestApp::with(Settings { agents_enroll, ..Settings::default() });
             for kind in ["supervisor", "extension", "kubernetes", "client"] {
                 let path = format!("/onboarding/{kind}?labels=%7B%22site%22:%22oslo%22%7D");
                 let steps = app.get(&path).await.ok(200)["steps"].to_string();
-                assert!(
-                    steps.contains("ws://127.0.0.1:4320/v1/opamp") && steps.contains("oslo"),
-                    "{steps}"
-                );
+                assert!(steps.contains("ws://127.0.0.1:4320/v1/opamp") && steps.contains("oslo"), "{steps}");
                 assert_eq!(steps.matches("{{").count(), usize::from(agents_enroll));
             }
-            app.get("/onboarding/other")
-                .await
-                .problem(400, "invalid_parameter");
+            app.get("/onboarding/other").await.problem(400, "invalid_parameter");
         }
     }
 
     #[test]
     fn a_wildcard_address_is_replaced_with_the_request_host() {
-        assert_eq!(
-            reachable_address("[::]:4320", "a.example"),
-            "a.example:4320"
-        );
-        assert_eq!(
-            reachable_address("b.example:443", "a.example"),
-            "b.example:443"
-        );
+        assert_eq!(reachable_address("[::]:4320", "a.example"), "a.example:4320");
+        assert_eq!(reachable_address("b.example:443", "a.example"), "b.example:443");
     }
 
     #[tokio::test]
     async fn operators_can_only_create_enrollment_tokens_that_expire_within_a_day() {
         let app = TestApp::new();
         for (ttl, status) in [(Some(86_400), 201), (Some(86_401), 403), (None, 403)] {
-            let request = app
-                .request(Method::POST, "/api/v1/enrollment-tokens")
-                .role("operator");
-            request
-                .json(&json!({"name": "a", "ttl_seconds": ttl}))
-                .send()
-                .await
-                .ok(status);
+            let request = app.request(Method::POST, "/api/v1/enrollment-tokens").role("operator");
+            request.json(&json!({"name": "a", "ttl_seconds": ttl})).send().await.ok(status);
         }
     }
 }

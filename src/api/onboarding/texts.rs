@@ -45,9 +45,7 @@ impl Kind {
             Kind::Extension => {
                 "A collector with the OpAMP extension reports its state. Ampora cannot configure or restart it."
             }
-            Kind::Kubernetes => {
-                "Each pod runs a supervisor with its collector, and keeps its identity on a volume."
-            }
+            Kind::Kubernetes => "Each pod runs a supervisor with its collector, and keeps its identity on a volume.",
             Kind::Client => {
                 "Any OpAMP client library can connect. The agent must send a description and keep its instance UID."
             }
@@ -58,28 +56,16 @@ impl Kind {
     pub(super) fn steps(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Kind::Supervisor => &[
-                (
-                    "Save as supervisor.yaml, with the path of your collector",
-                    SUPERVISOR_CONFIG,
-                ),
+                ("Save as supervisor.yaml, with the path of your collector", SUPERVISOR_CONFIG),
                 (
                     "If a collector already runs here, uncomment config_files and stop that collector",
                     "systemctl disable --now otelcol-contrib",
                 ),
-                (
-                    "Start the supervisor",
-                    "opampsupervisor --config supervisor.yaml",
-                ),
-                (
-                    "To manage its existing configuration, adopt and assign it, then remove config_files",
-                    ADOPT_COMMANDS,
-                ),
+                ("Start the supervisor", "opampsupervisor --config supervisor.yaml"),
+                ("To manage its existing configuration, adopt and assign it, then remove config_files", ADOPT_COMMANDS),
             ],
             Kind::Extension => &[
-                (
-                    "Add to the configuration of the collector",
-                    include_str!("extension.yaml"),
-                ),
+                ("Add to the configuration of the collector", include_str!("extension.yaml")),
                 ("Restart the collector", "systemctl restart otelcol-contrib"),
             ],
             Kind::Kubernetes => &[

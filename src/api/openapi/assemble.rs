@@ -24,16 +24,10 @@ const API_DESCRIPTION: &str = "The control plane for OpAMP agents. Unless it is 
      whether anything may have changed. An unsupported method returns 405 with an `Allow` header.";
 
 const TAGS: &[(&str, &str)] = &[
-    (
-        "agents",
-        "Agents, their reports and their configuration state.",
-    ),
+    ("agents", "Agents, their reports and their configuration state."),
     ("configurations", "Named containers of immutable versions."),
     ("groups", "Sets of agents and their assigned versions."),
-    (
-        "rollouts",
-        "Changes of a group from one version to another.",
-    ),
+    ("rollouts", "Changes of a group from one version to another."),
     ("dispatches", "Instructions to agents and their deliveries."),
     ("cluster", "Membership, leadership and snapshots."),
     ("regions", "Other clusters, and their invitations."),
@@ -61,20 +55,16 @@ pub fn document() -> Value {
         let operation = position.map(|at| unmatched_operations.swap_remove(at));
         let item = paths.entry(route.path).or_insert_with(|| json!({}));
         let method = route.method.as_str().to_ascii_lowercase();
-        item[method] = operation.as_ref().map_or_else(
-            || security_fields(&route),
-            |operation| describe_operation(&route, operation),
-        );
+        item[method] = operation
+            .as_ref()
+            .map_or_else(|| security_fields(&route), |operation| describe_operation(&route, operation));
         if let Some(operation) = operation {
             add_schemas(&mut schemas, operation.request_schemas, false);
             add_schemas(&mut schemas, operation.response_schemas, true);
         }
     }
     regions::describe_fields(&mut schemas);
-    let tags: Vec<_> = TAGS
-        .iter()
-        .map(|(name, text)| json!({"name": name, "description": text}))
-        .collect();
+    let tags: Vec<_> = TAGS.iter().map(|(name, text)| json!({"name": name, "description": text})).collect();
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -127,8 +117,7 @@ fn mark_nullable_as_required(schema: &mut Value) {
         let types = property["type"].as_array();
         let has_null_type = types.is_some_and(|types| types.contains(&json!("null")));
         let variants = property["oneOf"].as_array();
-        has_null_type
-            || variants.is_some_and(|variants| variants.contains(&json!({"type": "null"})))
+        has_null_type || variants.is_some_and(|variants| variants.contains(&json!({"type": "null"})))
     });
     let mut required: Vec<Value> = schema["required"].as_array().cloned().unwrap_or_default();
     required.extend(nullable.map(|(name, _)| json!(name)));
@@ -163,11 +152,8 @@ fn describe_operation(route: &Route, operation: &Operation) -> Value {
     }
     object["parameters"] = Value::from(all_parameters);
     if !operation.body.is_empty() {
-        let content: Map<String, Value> = operation
-            .body
-            .iter()
-            .map(|(media, content)| ((*media).to_owned(), content.clone()))
-            .collect();
+        let content: Map<String, Value> =
+            operation.body.iter().map(|(media, content)| ((*media).to_owned(), content.clone())).collect();
         object["requestBody"] = json!({"required": true, "content": content});
     }
     object["responses"] = describe_responses(route, operation);
@@ -189,14 +175,8 @@ fn describe_parameters(operation: &Operation) -> Vec<Value> {
         parameters::describe_paging(&mut parameter);
         parameter
     });
-    let header_parameters = operation
-        .headers
-        .iter()
-        .filter_map(|name| parameters::describe_header(name));
-    path_parameters
-        .chain(query_parameters)
-        .chain(header_parameters)
-        .collect()
+    let header_parameters = operation.headers.iter().filter_map(|name| parameters::describe_header(name));
+    path_parameters.chain(query_parameters).chain(header_parameters).collect()
 }
 
 fn describe_responses(route: &Route, operation: &Operation) -> Value {
@@ -222,19 +202,12 @@ fn describe_responses(route: &Route, operation: &Operation) -> Value {
         add(*code);
     }
     if is_authenticated_read(route) {
-        for code in [
-            Code::InvalidParameter,
-            Code::NodeStopping,
-            Code::NotLeader,
-            Code::Unavailable,
-        ] {
+        for code in [Code::InvalidParameter, Code::NodeStopping, Code::NotLeader, Code::Unavailable] {
             add(code);
         }
     }
     for (status, codes) in codes_by_status {
-        responses
-            .entry(status.as_str())
-            .or_insert_with(|| error_response(status, &codes));
+        responses.entry(status.as_str()).or_insert_with(|| error_response(status, &codes));
     }
     Value::from(responses)
 }
@@ -252,12 +225,7 @@ fn middleware_errors(route: &Route) -> &'static [Code] {
             Code::UriTooLong,
         ]
     } else if route.path.starts_with("/api/") {
-        &[
-            Code::HostNotAllowed,
-            Code::Internal,
-            Code::Overloaded,
-            Code::UriTooLong,
-        ]
+        &[Code::HostNotAllowed, Code::Internal, Code::Overloaded, Code::UriTooLong]
     } else {
         &[Code::HostNotAllowed, Code::Internal, Code::UriTooLong]
     }
@@ -279,22 +247,13 @@ fn error_response(status: StatusCode, codes: &[Code]) -> Value {
     let mut headers = common_headers();
     if status == StatusCode::UNAUTHORIZED {
         let text = "The authentication challenge.";
-        headers.insert(
-            "WWW-Authenticate".to_owned(),
-            parameters::response_header(required_header(text)),
-        );
+        headers.insert("WWW-Authenticate".to_owned(), parameters::response_header(required_header(text)));
     }
     if status == StatusCode::SERVICE_UNAVAILABLE || status == StatusCode::TOO_MANY_REQUESTS {
         let text = "Seconds to wait before retrying.";
-        headers.insert(
-            "Retry-After".to_owned(),
-            parameters::response_header(required_header(text)),
-        );
+        headers.insert("Retry-After".to_owned(), parameters::response_header(required_header(text)));
     }
-    let lines: Vec<String> = codes
-        .iter()
-        .map(|code| format!("- `{}`: {}", code.as_str(), code.title()))
-        .collect();
+    let lines: Vec<String> = codes.iter().map(|code| format!("- `{}`: {}", code.as_str(), code.title())).collect();
     let names: Vec<&str> = codes.iter().map(|code| code.as_str()).collect();
     json!({
         "description": lines.join("\n"),
@@ -316,27 +275,18 @@ fn optional_header(text: &'static str) -> HeaderSpec {
 
 /// The response headers that show how up to date the node's copy of the fleet is.
 const FRESHNESS_HEADERS: [(&str, &str); 3] = [
-    (
-        "Ampora-Applied-Index",
-        "The log index up to which the response includes all changes.",
-    ),
+    ("Ampora-Applied-Index", "The log index up to which the response includes all changes."),
     (
         "Ampora-Leader-Contact-Ms",
         "Milliseconds since the last contact with a leader that had a quorum; absent if there was \
          none.",
     ),
-    (
-        "Ampora-Stale",
-        "`true` if the node knows no leader with a quorum, so that the response may be outdated.",
-    ),
+    ("Ampora-Stale", "`true` if the node knows no leader with a quorum, so that the response may be outdated."),
 ];
 
 /// Returns the headers that all responses have.
 fn common_headers() -> Map<String, Value> {
     let text = "The client's request ID if it is valid, or a generated one. It appears in the node's log \
          output.";
-    Map::from_iter([(
-        "X-Request-Id".to_owned(),
-        parameters::response_header(required_header(text)),
-    )])
+    Map::from_iter([("X-Request-Id".to_owned(), parameters::response_header(required_header(text)))])
 }

@@ -30,9 +30,8 @@ pub use reference::reference;
 
 use super::problem::{Code, Problem};
 use super::{
-    activity, agents, apply, audit, capacity, cluster, configurations, dispatches,
-    enrollment_tokens, events, groups, onboarding, probes, regions, rollouts, session, summary,
-    tokens,
+    activity, agents, apply, audit, capacity, cluster, configurations, dispatches, enrollment_tokens, events, groups,
+    onboarding, probes, regions, rollouts, session, summary, tokens,
 };
 
 /// Collects the operation descriptions of all modules.
@@ -66,16 +65,14 @@ fn operations() -> Vec<Operation> {
 
 fn documentation_operations() -> Vec<Operation> {
     vec![
-        Operation::get(
-            "/api/v1/openapi.json",
-            "openapi",
-            "Get the OpenAPI document",
-        )
-        .tag("about")
-        .response_as::<serde_json::Value>(200, "application/json", "OpenAPI 3.1"),
-        Operation::get("/api/docs", "docs", "Browse the API documentation")
+        Operation::get("/api/v1/openapi.json", "openapi", "Get the OpenAPI document")
             .tag("about")
-            .response_as::<String>(200, "text/html", "A self-contained HTML page"),
+            .response_as::<serde_json::Value>(200, "application/json", "OpenAPI 3.1"),
+        Operation::get("/api/docs", "docs", "Browse the API documentation").tag("about").response_as::<String>(
+            200,
+            "text/html",
+            "A self-contained HTML page",
+        ),
     ]
 }
 
@@ -91,8 +88,6 @@ static DOCUMENT: LazyLock<io::Result<Vec<u8>>> = LazyLock::new(|| {
 
 /// `GET /api/v1/openapi.json`.
 pub(crate) async fn json() -> Result<Response, Problem> {
-    let bytes = DOCUMENT
-        .as_deref()
-        .map_err(|error| Problem::new(Code::Internal, error))?;
+    let bytes = DOCUMENT.as_deref().map_err(|error| Problem::new(Code::Internal, error))?;
     Ok(([(header::CONTENT_TYPE, "application/json")], bytes).into_response())
 }

@@ -53,12 +53,7 @@ pub(super) struct HeaderSpec {
 
 impl Operation {
     /// Describes a route. `id` is the operation's name in generated clients.
-    pub(crate) fn new(
-        method: Method,
-        path: &'static str,
-        id: &'static str,
-        summary: &'static str,
-    ) -> Operation {
+    pub(crate) fn new(method: Method, path: &'static str, id: &'static str, summary: &'static str) -> Operation {
         let tag = path.strip_prefix("/api/v1/").unwrap_or("health");
         Operation {
             method,
@@ -84,12 +79,7 @@ impl Operation {
 
     /// Describes an operation that changes the fleet. It accepts an idempotency key, and includes the errors that
     /// submitting a proposal can cause.
-    pub(crate) fn write(
-        method: Method,
-        path: &'static str,
-        id: &'static str,
-        summary: &'static str,
-    ) -> Operation {
+    pub(crate) fn write(method: Method, path: &'static str, id: &'static str, summary: &'static str) -> Operation {
         Operation::new(method, path, id, summary)
             .header("Idempotency-Key")
             .errors(&[
@@ -105,13 +95,7 @@ impl Operation {
 
     /// Adds the errors that submitting a proposal can cause.
     pub(crate) fn with_proposal_errors(self) -> Operation {
-        self.errors(&[
-            Code::NodeStopping,
-            Code::NotLeader,
-            Code::OutcomeUnknown,
-            Code::Overloaded,
-            Code::Unavailable,
-        ])
+        self.errors(&[Code::NodeStopping, Code::NotLeader, Code::OutcomeUnknown, Code::Overloaded, Code::Unavailable])
     }
 
     /// Overrides the tag under which the operation is listed.
@@ -129,19 +113,12 @@ impl Operation {
     /// Sets the query parameters to the fields of `T`.
     pub(crate) fn query<T: IntoParams>(mut self) -> Operation {
         let parameters = T::into_params(|| Some(ParameterIn::Query));
-        self.query = parameters
-            .iter()
-            .map(|parameter| json!(parameter))
-            .collect();
+        self.query = parameters.iter().map(|parameter| json!(parameter)).collect();
         for parameter in &mut self.query {
             remove_null_type(&mut parameter["schema"]);
             add_maximum(&mut parameter["schema"]);
         }
-        if self
-            .query
-            .iter()
-            .any(|parameter| parameter["name"] == "continue")
-        {
+        if self.query.iter().any(|parameter| parameter["name"] == "continue") {
             self.codes.insert(Code::ContinueInvalid);
         }
         self.errors(&[Code::InvalidParameter])
@@ -164,14 +141,9 @@ impl Operation {
 
     /// Adds a JSON request body of type `T`.
     pub(crate) fn json_body<T: ToSchema>(mut self, example: &Value) -> Operation {
-        let content =
-            json!({"schema": register_schema::<T>(&mut self.request_schemas), "example": example});
+        let content = json!({"schema": register_schema::<T>(&mut self.request_schemas), "example": example});
         self.body.insert("application/json", content);
-        self.errors(&[
-            Code::InvalidJson,
-            Code::UnsupportedMediaType,
-            Code::ValidationFailed,
-        ])
+        self.errors(&[Code::InvalidJson, Code::UnsupportedMediaType, Code::ValidationFailed])
     }
 
     /// Adds a text request body.
@@ -202,18 +174,9 @@ impl Operation {
         self.add_response(status, text, None)
     }
 
-    fn add_response(
-        mut self,
-        status: u16,
-        text: &'static str,
-        content: Option<(&'static str, Value)>,
-    ) -> Operation {
+    fn add_response(mut self, status: u16, text: &'static str, content: Option<(&'static str, Value)>) -> Operation {
         let headers = BTreeMap::new();
-        let response = ResponseSpec {
-            text,
-            content,
-            headers,
-        };
+        let response = ResponseSpec { text, content, headers };
         self.responses.insert(status, response);
         self
     }
@@ -225,11 +188,7 @@ impl Operation {
     }
 
     /// Adds an optional header to the responses declared so far.
-    pub(crate) fn optional_response_header(
-        self,
-        name: &'static str,
-        text: &'static str,
-    ) -> Operation {
+    pub(crate) fn optional_response_header(self, name: &'static str, text: &'static str) -> Operation {
         let required = false;
         self.add_response_header(name, HeaderSpec { text, required })
     }
@@ -251,10 +210,7 @@ impl Operation {
     pub(super) fn errors_by_status(&self) -> BTreeMap<StatusCode, Vec<Code>> {
         let mut codes_by_status: BTreeMap<StatusCode, Vec<Code>> = BTreeMap::new();
         for code in &self.codes {
-            codes_by_status
-                .entry(code.status())
-                .or_default()
-                .push(*code);
+            codes_by_status.entry(code.status()).or_default().push(*code);
         }
         codes_by_status
     }

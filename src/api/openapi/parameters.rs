@@ -38,26 +38,16 @@ pub(super) fn describe_path_parameter(path: &str, name: &str) -> Option<Value> {
             json!({"type": "string", "minLength": 1}),
             "0123456789abcdef",
         ),
-        "id" if path.contains("snapshots/") => (
-            "The id of a snapshot.",
-            json!({"type": "string", "minLength": 1}),
-            "61837aca579a60801368d3910a08c60e",
-        ),
-        "id" if path.contains("rollouts/") => (
-            "The number of a rollout.",
-            json!({"type": "string", "pattern": "^[0-9]{1,19}$"}),
-            "1042",
-        ),
-        "id" if path.contains("members/") => (
-            "The ID of a node.",
-            json!({"type": "string", "pattern": "^[0-9]{1,19}$"}),
-            "1",
-        ),
-        "id" => (
-            "The number of a dispatch.",
-            json!({"type": "string", "pattern": "^[0-9]{1,19}$"}),
-            "1",
-        ),
+        "id" if path.contains("snapshots/") => {
+            ("The id of a snapshot.", json!({"type": "string", "minLength": 1}), "61837aca579a60801368d3910a08c60e")
+        }
+        "id" if path.contains("rollouts/") => {
+            ("The number of a rollout.", json!({"type": "string", "pattern": "^[0-9]{1,19}$"}), "1042")
+        }
+        "id" if path.contains("members/") => {
+            ("The ID of a node.", json!({"type": "string", "pattern": "^[0-9]{1,19}$"}), "1")
+        }
+        "id" => ("The number of a dispatch.", json!({"type": "string", "pattern": "^[0-9]{1,19}$"}), "1"),
         _ => return None,
     };
     Some(json!({

@@ -8,22 +8,16 @@ use serde_json::{Map, Value};
 #[must_use]
 pub fn reference() -> String {
     let document = super::document();
-    let mut text =
-        String::from("\n| operation | role | parameters | responses |\n|---|---|---|---|\n");
+    let mut text = String::from("\n| operation | role | parameters | responses |\n|---|---|---|---|\n");
     for (path, item) in fields(&document["paths"]) {
         for (method, operation) in fields(item) {
             let method = method.to_ascii_uppercase();
             let role = operation["x-role"].as_str().unwrap_or("open");
             let parameters = list_parameters(operation);
-            let statuses: Vec<&str> = fields(&operation["responses"])
-                .map(|(status, _)| status.as_str())
-                .collect();
+            let statuses: Vec<&str> = fields(&operation["responses"]).map(|(status, _)| status.as_str()).collect();
             let statuses = statuses.join(" ");
             // Writing to a string cannot fail.
-            let _ = writeln!(
-                text,
-                "| {method} `{path}` | {role} | {parameters} | {statuses} |"
-            );
+            let _ = writeln!(text, "| {method} `{path}` | {role} | {parameters} | {statuses} |");
         }
     }
     text.push_str("\nA field with `?` is optional.\n\n| schema | fields |\n|---|---|\n");
@@ -41,34 +35,25 @@ fn fields(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
 /// Lists the query parameters, headers and request media types of an operation.
 fn list_parameters(operation: &Value) -> String {
     let parameters = operation["parameters"].as_array().into_iter().flatten();
-    let names = parameters
-        .filter(|parameter| parameter["in"] != "path")
-        .filter_map(|parameter| parameter["name"].as_str());
+    let names =
+        parameters.filter(|parameter| parameter["in"] != "path").filter_map(|parameter| parameter["name"].as_str());
     let media_types = fields(&operation["requestBody"]["content"]).map(|(media, _)| media.as_str());
-    let words: Vec<String> = names
-        .chain(media_types)
-        .map(|word| format!("`{word}`"))
-        .collect();
+    let words: Vec<String> = names.chain(media_types).map(|word| format!("`{word}`")).collect();
     words.join(" ")
 }
 
 /// Lists the fields of a schema with their types. Returns the name of the type if the schema has no fields.
 fn describe_schema(schema: &Value) -> String {
     let required = schema["required"].as_array();
-    let is_required = |name: &str| {
-        required.is_some_and(|required| required.iter().any(|entry| entry.as_str() == Some(name)))
-    };
+    let is_required =
+        |name: &str| required.is_some_and(|required| required.iter().any(|entry| entry.as_str() == Some(name)));
     let words: Vec<String> = fields(&schema["properties"])
         .map(|(name, field)| {
             let optional_marker = if is_required(name) { "" } else { "?" };
             format!("`{name}{optional_marker}` {}", type_name(field))
         })
         .collect();
-    if words.is_empty() {
-        type_name(schema)
-    } else {
-        words.join(", ")
-    }
+    if words.is_empty() { type_name(schema) } else { words.join(", ") }
 }
 
 /// Returns a short name for the type of a schema.

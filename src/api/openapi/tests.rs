@@ -16,20 +16,10 @@ fn route_key(path: &'static str, method: &Method) -> (&'static str, String) {
 
 #[test]
 fn operations_match_the_routes_exactly() {
-    let routes: BTreeSet<_> = routes()
-        .iter()
-        .map(|route| route_key(route.path, &route.method))
-        .collect();
-    let described: Vec<_> = operations()
-        .iter()
-        .map(|entry| route_key(entry.path, &entry.method))
-        .collect();
+    let routes: BTreeSet<_> = routes().iter().map(|route| route_key(route.path, &route.method)).collect();
+    let described: Vec<_> = operations().iter().map(|entry| route_key(entry.path, &entry.method)).collect();
     let unique: BTreeSet<_> = described.iter().cloned().collect();
-    assert_eq!(
-        unique.len(),
-        described.len(),
-        "an operation is described twice"
-    );
+    assert_eq!(unique.len(), described.len(), "an operation is described twice");
     assert_eq!(routes, unique);
 }
 
@@ -76,8 +66,7 @@ fn all_operations(document: &Value) -> Vec<(&String, &String, &Value)> {
         .iter()
         .flat_map(|(path, item)| {
             let item = item.as_object().unwrap();
-            item.iter()
-                .map(move |(method, entry)| (path, method, entry))
+            item.iter().map(move |(method, entry)| (path, method, entry))
         })
         .collect()
 }
@@ -88,22 +77,14 @@ fn every_operation_is_fully_described() {
     let mut ids = BTreeMap::new();
     for (path, method, operation) in all_operations(&document) {
         let id = operation["operationId"].as_str().expect(path);
-        assert!(
-            ids.insert(id, path).is_none(),
-            "duplicate operation ID {id}"
-        );
+        assert!(ids.insert(id, path).is_none(), "duplicate operation ID {id}");
         for parameter in operation["parameters"].as_array().expect(path) {
             let text = parameter["description"].as_str();
-            assert!(
-                text.is_some_and(|text| !text.is_empty()),
-                "{path} {parameter}"
-            );
+            assert!(text.is_some_and(|text| !text.is_empty()), "{path} {parameter}");
             assert!(parameter["schema"].is_object(), "{path} {parameter}");
         }
-        let names_in_path: Vec<&str> = path
-            .split('/')
-            .filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'))
-            .collect();
+        let names_in_path: Vec<&str> =
+            path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}')).collect();
         let parameters = operation["parameters"].as_array().unwrap();
         let documented_names: Vec<&str> = parameters
             .iter()
@@ -115,21 +96,12 @@ fn every_operation_is_fully_described() {
         let tags = document["tags"].as_array().unwrap();
         assert!(tags.iter().any(|entry| entry["name"] == *tag), "{tag}");
         let responses = operation["responses"].as_object().unwrap();
-        assert!(
-            responses.keys().any(|status| status.starts_with('2')),
-            "{path}"
-        );
+        assert!(responses.keys().any(|status| status.starts_with('2')), "{path}");
         let is_write = ["put", "post", "delete"].contains(&method.as_str());
-        let has_idempotency_key = parameters
-            .iter()
-            .any(|entry| entry["name"] == "Idempotency-Key");
+        let has_idempotency_key = parameters.iter().any(|entry| entry["name"] == "Idempotency-Key");
         // Sign-in takes no idempotency key: the session's secret is not stored, so a retry could not return it.
         let is_session = path.starts_with("/api/v1/session");
-        assert_eq!(
-            is_write && !is_session,
-            has_idempotency_key,
-            "{method} {path}"
-        );
+        assert_eq!(is_write && !is_session, has_idempotency_key, "{method} {path}");
     }
 }
 
@@ -150,9 +122,7 @@ fn collect_references(value: &Value, into: &mut BTreeSet<String>) {
                 let name = reference.strip_prefix("#/components/schemas/");
                 into.insert(name.expect(reference).to_owned());
             }
-            fields
-                .values()
-                .for_each(|field| collect_references(field, into));
+            fields.values().for_each(|field| collect_references(field, into));
         }
         Value::Array(items) => items.iter().for_each(|item| collect_references(item, into)),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
@@ -162,10 +132,7 @@ fn collect_references(value: &Value, into: &mut BTreeSet<String>) {
 #[tokio::test]
 async fn document_and_page_are_public_and_self_contained() {
     let app = TestApp::new();
-    let response = app
-        .request(Method::GET, "/api/v1/openapi.json")
-        .send()
-        .await;
+    let response = app.request(Method::GET, "/api/v1/openapi.json").send().await;
     assert_eq!(response.ok(200), document());
     let page = app.request(Method::GET, "/api/docs").send().await;
     assert_eq!(page.status, 200);
@@ -175,8 +142,5 @@ async fn document_and_page_are_public_and_self_contained() {
         assert!(!text.contains(external_reference), "{external_reference}");
     }
     let policy = page.header("content-security-policy");
-    assert!(
-        policy.starts_with("default-src 'none'; script-src 'sha256-"),
-        "{policy}"
-    );
+    assert!(policy.starts_with("default-src 'none'; script-src 'sha256-"), "{policy}");
 }

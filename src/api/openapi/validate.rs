@@ -6,11 +6,7 @@ use http::HeaderMap;
 use serde_json::Value;
 
 /// Finds the operation that matches a method and path.
-pub(crate) fn find_operation<'a>(
-    document: &'a Value,
-    method: &str,
-    path: &str,
-) -> Option<&'a Value> {
+pub(crate) fn find_operation<'a>(document: &'a Value, method: &str, path: &str) -> Option<&'a Value> {
     let segments: Vec<&str> = path.split('?').next()?.split('/').collect();
     let paths = document["paths"].as_object()?;
     let is_match = |template: &str| {
@@ -18,8 +14,7 @@ pub(crate) fn find_operation<'a>(
         let segment_matches = |(expected, segment): (&&str, &&str)| {
             expected == segment || (expected.starts_with('{') && !segment.is_empty())
         };
-        template_segments.len() == segments.len()
-            && template_segments.iter().zip(&segments).all(segment_matches)
+        template_segments.len() == segments.len() && template_segments.iter().zip(&segments).all(segment_matches)
     };
     // Like the router, prefer literal segments to parameters.
     let mut found: Vec<_> = paths.iter().filter(|(path, _)| is_match(path)).collect();
@@ -46,21 +41,11 @@ pub(crate) fn check_response(
         }
     }
     let Some(contents) = response["content"].as_object() else {
-        return if body.is_empty() {
-            Ok(())
-        } else {
-            Err("the document declares no body".to_owned())
-        };
+        return if body.is_empty() { Ok(()) } else { Err("the document declares no body".to_owned()) };
     };
-    let media = headers
-        .get("content-type")
-        .and_then(|media| media.to_str().ok());
-    let media = media
-        .and_then(|media| media.split(';').next())
-        .unwrap_or_default();
-    let content = contents
-        .get(media)
-        .ok_or_else(|| format!("{media:?} is not in the document"))?;
+    let media = headers.get("content-type").and_then(|media| media.to_str().ok());
+    let media = media.and_then(|media| media.split(';').next()).unwrap_or_default();
+    let content = contents.get(media).ok_or_else(|| format!("{media:?} is not in the document"))?;
     if !media.ends_with("json") {
         return Ok(());
     }
@@ -85,46 +70,27 @@ fn check_at(document: &Value, schema: &Value, value: &Value, location: &str) -> 
         return check_at(document, found, value, location);
     }
     if let Some(variants) = schema["oneOf"].as_array() {
-        let results: Vec<_> = variants
-            .iter()
-            .map(|variant| check_at(document, variant, value, location))
-            .collect();
+        let results: Vec<_> = variants.iter().map(|variant| check_at(document, variant, value, location)).collect();
         if results.iter().filter(|variant| variant.is_ok()).count() == 1 {
             return Ok(());
         }
         return Err(format!("{location}: {value} is not one of {results:?}"));
     }
     if !has_type(&schema["type"], value) {
-        return Err(format!(
-            "{location}: {value} is not of type {}",
-            schema["type"]
-        ));
+        return Err(format!("{location}: {value} is not of type {}", schema["type"]));
     }
-    if schema["enum"]
-        .as_array()
-        .is_some_and(|allowed| !allowed.contains(value))
-    {
+    if schema["enum"].as_array().is_some_and(|allowed| !allowed.contains(value)) {
         return Err(format!("{location}: {value} is none of {}", schema["enum"]));
     }
     if let Some(items) = value.as_array() {
         for (number, item) in items.iter().enumerate() {
-            check_at(
-                document,
-                &schema["items"],
-                item,
-                &format!("{location}[{number}]"),
-            )?;
+            check_at(document, &schema["items"], item, &format!("{location}[{number}]"))?;
         }
     }
     check_object(document, schema, value, location)
 }
 
-fn check_object(
-    document: &Value,
-    schema: &Value,
-    value: &Value,
-    location: &str,
-) -> Result<(), String> {
+fn check_object(document: &Value, schema: &Value, value: &Value, location: &str) -> Result<(), String> {
     // A schema without a type accepts any value.
     let (Some(fields), false) = (value.as_object(), schema["type"].is_null()) else {
         return Ok(());

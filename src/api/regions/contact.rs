@@ -31,19 +31,10 @@ pub(super) fn own_roster(api: &Api) -> Roster {
     let (view, status) = (api.backend.view(), api.backend.status());
     let mut peers: Vec<_> = view.fleet.peers().collect();
     peers.sort_by_key(|peer| !status.voters.contains(&peer.id));
-    let mut keys: Vec<_> = peers
-        .iter()
-        .take(Roster::KEYS_MAX)
-        .map(|peer| peer.key)
-        .collect();
+    let mut keys: Vec<_> = peers.iter().take(Roster::KEYS_MAX).map(|peer| peer.key).collect();
     if keys.is_empty() {
         // A standalone node has no peer record until its listener opens.
-        keys.extend(
-            api.regions
-                .key_and_tasks
-                .get()
-                .map(|(key, _)| key.key_hash()),
-        );
+        keys.extend(api.regions.key_and_tasks.get().map(|(key, _)| key.key_hash()));
     }
     let addresses = peers.iter().take(Roster::ADDRESSES_MAX);
     Roster {
@@ -67,11 +58,7 @@ pub(super) fn contact_periodically(api: Api, remote: Arc<Remote>) -> BoxFuture<'
             remote.record_contact(began_ms, result);
             let (name, roster) = (&remote.link.name, remote.link.roster());
             let regions = Arc::clone(api.backend.view().fleet.regions());
-            if regions
-                .added
-                .get(name)
-                .is_some_and(|stored| roster.supersedes(&stored.roster))
-            {
+            if regions.added.get(name).is_some_and(|stored| roster.supersedes(&stored.roster)) {
                 record_roster(&api, name, RegionStep::UpdateRegion(roster)).await;
             }
             sleep(CONTACT_INTERVAL).await;
@@ -82,14 +69,9 @@ pub(super) fn contact_periodically(api: Api, remote: Arc<Remote>) -> BoxFuture<'
 async fn attempt_contact(api: &Api, remote: &Remote) -> Result<Contact, CallError> {
     let roster_json = json!(WireRoster::from(own_roster(api))).to_string();
     let request = remote.request(Method::POST, CONTACT_PATH, roster_json)?;
-    let answer = remote
-        .link
-        .call(request, ATTEMPT_TIMEOUT, MESSAGE_BYTES_MAX)
-        .await?;
+    let answer = remote.link.call(request, ATTEMPT_TIMEOUT, MESSAGE_BYTES_MAX).await?;
     let contact: Contact = wire::parse(answer.body())?;
-    remote
-        .link
-        .update_roster(&contact.roster_of(remote.link.roster().lineage)?);
+    remote.link.update_roster(&contact.roster_of(remote.link.roster().lineage)?);
     if !contact.summary.cluster.quorum {
         // The node that answered has no quorum, but another node of the region may have one.
         remote.link.disconnect();
@@ -100,13 +82,8 @@ async fn attempt_contact(api: &Api, remote: &Remote) -> Result<Contact, CallErro
 /// Writes the roster of another cluster to the log, by proposing the `step` that contains it.
 pub(super) async fn record_roster(api: &Api, region: &str, step: RegionStep) {
     let origin = origin::of_node(api.backend.status().node);
-    let proposing = api
-        .backend
-        .propose(origin, region_proposal(region, None, step));
+    let proposing = api.backend.propose(origin, region_proposal(region, None, step));
     if let Ok(Ok(_)) = timeout(ROSTER_WRITE_TIMEOUT, proposing).await {
-        tracing::info!(
-            region,
-            "the keys or addresses of another cluster have changed"
-        );
+        tracing::info!(region, "the keys or addresses of another cluster have changed");
     }
 }

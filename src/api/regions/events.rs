@@ -47,15 +47,8 @@ impl RegionWatch {
     /// every region, because these events have no id and the client may have missed some.
     pub(in crate::api) fn new(api: &Api, is_resumed: bool) -> Self {
         // Treat these regions as already reported, so that they cause no initial event.
-        let reachable = api
-            .remotes()
-            .into_iter()
-            .filter(|remote| !is_resumed && remote.is_reachable() == Some(true));
-        Self(
-            reachable
-                .map(|remote| (Arc::clone(&remote.link.name), true))
-                .collect(),
-        )
+        let reachable = api.remotes().into_iter().filter(|remote| !is_resumed && remote.is_reachable() == Some(true));
+        Self(reachable.map(|remote| (Arc::clone(&remote.link.name), true)).collect())
     }
 
     /// Returns the events for the changes since the last call, if there are any.
@@ -68,14 +61,8 @@ impl RegionWatch {
                 self.0.insert(Arc::clone(&remote.link.name), is_reachable);
             }
         }
-        objects.extend(
-            previous
-                .keys()
-                .map(|name| json!({"name": name, "removed": true})),
-        );
-        let events = objects
-            .iter()
-            .map(|object| format!("{}\n", encode(LiveKind::RegionChanged, wall_ms, object)));
+        objects.extend(previous.keys().map(|name| json!({"name": name, "removed": true})));
+        let events = objects.iter().map(|object| format!("{}\n", encode(LiveKind::RegionChanged, wall_ms, object)));
         (!objects.is_empty()).then(|| events.collect())
     }
 }
@@ -96,10 +83,7 @@ struct RegionEventReader {
 impl RegionEventReader {
     async fn connect(&mut self) -> Result<(), CallError> {
         self.remote.check_reachable()?;
-        let target = self
-            .target
-            .with("after", self.last_id.as_deref())
-            .to_string();
+        let target = self.target.with("after", self.last_id.as_deref()).to_string();
         let request = self.remote.request(Method::GET, &target, String::new())?;
         let body = self.remote.link.open(request, READ_TIMEOUT).await?;
         self.connection = Some((body, FrameParser::default()));
@@ -137,11 +121,7 @@ impl RegionEventReader {
                 frame.data.take_if(|data| !is_shared(&data.kind));
                 frame.data.is_some() || frame.id.is_some()
             });
-            self.last_id = frames
-                .iter()
-                .rev()
-                .find_map(|frame| frame.id.clone())
-                .or(self.last_id.take());
+            self.last_id = frames.iter().rev().find_map(|frame| frame.id.clone()).or(self.last_id.take());
             if std::mem::take(&mut self.has_gap) {
                 frames.insert(0, self.resync_frame());
             }
@@ -160,10 +140,7 @@ impl RegionEventReader {
             kind: LiveKind::Resync.as_str().to_owned(),
             object: to_raw_value(&json!({"reason": "expired"})).unwrap_or_default(),
         };
-        Frame {
-            data: Some(data),
-            id: None,
-        }
+        Frame { data: Some(data), id: None }
     }
 }
 
@@ -171,22 +148,13 @@ impl RegionEventReader {
 type Source = BoxStream<'static, Option<(Arc<str>, Vec<Frame>)>>;
 
 /// `GET /events` with `region`.
-pub(super) async fn merged(
-    api: &Api,
-    scope: Scope,
-    mut local: LocalCall,
-) -> Result<Response, Problem> {
+pub(super) async fn merged(api: &Api, scope: Scope, mut local: LocalCall) -> Result<Response, Problem> {
     let header = local.request.headers_mut().remove("last-event-id");
     let header = header.as_ref().map(|id| id.to_str().unwrap_or("?"));
-    let after = header
-        .into_iter()
-        .chain(scope.target.get("after"))
-        .find(|id| !id.is_empty());
+    let after = header.into_iter().chain(scope.target.get("after")).find(|id| !id.is_empty());
     let mut cursor = after.and_then(Cursor::parse).unwrap_or_default();
     let permit = local.request.extensions().get::<RequestPermit>().cloned();
-    let own_response = local
-        .run(api, &own_target(&scope, after.map(|_| &cursor)))
-        .await?;
+    let own_response = local.run(api, &own_target(&scope, after.map(|_| &cursor))).await?;
     permit.inspect(RequestPermit::release);
     let mut readers = Vec::new();
     for remote in &scope.remotes {
@@ -207,10 +175,7 @@ pub(super) async fn merged(
             Err(CallError::Busy) => {
                 return Err(Problem::new(
                     Code::Overloaded,
-                    format_args!(
-                        "this node has too many event streams from {}",
-                        remote.link.name
-                    ),
+                    format_args!("this node has too many event streams from {}", remote.link.name),
                 ));
             }
             Err(error @ CallError::Refused { .. }) if !scope.is_all() => {
@@ -244,20 +209,12 @@ pub(super) async fn merged(
 fn own_target(scope: &Scope, resume_cursor: Option<&Cursor>) -> RequestTarget {
     let changed = LiveKind::RegionChanged.as_str();
     let target = match (scope.named_region(), scope.target.get("kinds")) {
-        (Some(_), _) => scope
-            .target
-            .with("kinds", Some(changed))
-            .with("dispatch", None),
+        (Some(_), _) => scope.target.with("kinds", Some(changed)).with("dispatch", None),
         (None, None | Some("")) => scope.target.clone(),
-        (None, Some(kinds)) => scope
-            .target
-            .with("kinds", Some(&format!("{kinds},{changed}"))),
+        (None, Some(kinds)) => scope.target.with("kinds", Some(&format!("{kinds},{changed}"))),
     };
     // If the cursor has no id for this cluster, the invalid id `unknown` makes the local stream send a resync.
-    target.with(
-        "after",
-        resume_cursor.map(|cursor| cursor.get(&scope.own_name).unwrap_or("unknown")),
-    )
+    target.with("after", resume_cursor.map(|cursor| cursor.get(&scope.own_name).unwrap_or("unknown")))
 }
 
 /// Reads the stream of this cluster. The stream ends when the set of regions changes, so that the client reconnects.
@@ -268,16 +225,11 @@ fn own_source(api: Api, scope: Scope, body: Body) -> Source {
         if scope.named_region().is_some() {
             // The client follows only another region, so a resync of this cluster does not concern it.
             for frame in frames.iter_mut().flatten() {
-                frame
-                    .data
-                    .take_if(|data| data.kind == LiveKind::Resync.as_str());
+                frame.data.take_if(|data| data.kind == LiveKind::Resync.as_str());
             }
         }
         let is_outdated = scope.is_all() && api.remotes().len() != scope.remotes.len()
-            || scope
-                .remotes
-                .iter()
-                .any(|remote| remote.ended.is_cancelled());
+            || scope.remotes.iter().any(|remote| remote.ended.is_cancelled());
         let frames = frames.map(|frames| (Arc::clone(&scope.own_name), frames));
         stream::iter(std::iter::once(frames).chain(is_outdated.then_some(None)))
     });

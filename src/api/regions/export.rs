@@ -32,25 +32,13 @@ use crate::regions::wire::{self, ExportedRollout, OPERATOR_HEADER, ROLLOUT_PATH}
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Adds the operator, the request id and the idempotency key of `write` to a request.
-pub(super) fn with_operator_headers(
-    mut request: http::Request<Bytes>,
-    write: &WriteRequest,
-) -> http::Request<Bytes> {
+pub(super) fn with_operator_headers(mut request: http::Request<Bytes>, write: &WriteRequest) -> http::Request<Bytes> {
     let origin = &write.origin;
     let operator: String = byte_serialize(origin.actor.as_bytes()).collect();
     let headers = [
         (OPERATOR_HEADER, Some(&*operator)),
-        (
-            "x-request-id",
-            origin.request_id.split(TOKEN_SEPARATOR).next(),
-        ),
-        (
-            idempotency::HEADER,
-            origin
-                .idempotency
-                .as_ref()
-                .map(|idempotency_key| &*idempotency_key.key),
-        ),
+        ("x-request-id", origin.request_id.split(TOKEN_SEPARATOR).next()),
+        (idempotency::HEADER, origin.idempotency.as_ref().map(|idempotency_key| &*idempotency_key.key)),
     ];
     for (name, value) in headers {
         if let Some(value) = value.and_then(|value| HeaderValue::from_str(value).ok()) {
@@ -74,23 +62,14 @@ async fn post_to_region(
     }
     let posting = async {
         let request = with_operator_headers(remote.request(Method::POST, target, json)?, write);
-        wire::parse::<Map<_, _>>(
-            remote
-                .link
-                .call(request, WRITE_TIMEOUT, OBJECT_BYTES_MAX)
-                .await?
-                .body(),
-        )
+        wire::parse::<Map<_, _>>(remote.link.call(request, WRITE_TIMEOUT, OBJECT_BYTES_MAX).await?.body())
     };
     match posting.await {
         Ok(mut object) => {
             object.insert("region".to_owned(), json!(region));
             Ok(object)
         }
-        Err(error) if error.is_in_doubt() => Err(Problem::new(
-            Code::OutcomeUnknown,
-            format_args!("{region}: {error}"),
-        )),
+        Err(error) if error.is_in_doubt() => Err(Problem::new(Code::OutcomeUnknown, format_args!("{region}: {error}"))),
         Err(error) => Err(remote.problem(api, &error)),
     }
 }
@@ -103,10 +82,7 @@ pub(super) async fn send_rollout_command(
     request: Request,
 ) -> Result<Response, Problem> {
     let write = WriteRequest::from_request(request, api).await?;
-    Ok(
-        Json(post_to_region(api, remote, &write, &target.to_string(), String::new()).await?)
-            .into_response(),
-    )
+    Ok(Json(post_to_region(api, remote, &write, &target.to_string(), String::new()).await?).into_response())
 }
 
 /// Starts or previews a rollout in another region, using a version from this cluster.
@@ -120,57 +96,34 @@ pub(in crate::api) async fn start_rollout(
     write: &WriteRequest,
 ) -> Result<Response, Problem> {
     let remote = api.remote(region)?;
-    remote
-        .check_reachable()
-        .map_err(|error| remote.to_missing_region(api, &error))?;
+    remote.check_reachable().map_err(|error| remote.to_missing_region(api, &error))?;
     let (configuration, _) = find_configuration(api, &assignment.name)?;
     let number = assignment.version.unwrap_or(configuration.newest);
-    let version = find_version(
-        &configuration,
-        &number.to_string(),
-        "/configuration/version",
-    )?;
+    let version = find_version(&configuration, &number.to_string(), "/configuration/version")?;
     let mut rollout: Value = write.json()?;
     rollout["configuration"] = json!({"name": assignment.name, "version": number});
     rollout["max_affected"] = json!(query.max_affected());
     let target = format!("{ROLLOUT_PATH}?dry_run={}", query.is_dry_run());
     let send = |files| {
-        let body = json!(ExportedRollout {
-            rollout: &rollout,
-            hash: version.hash.to_string(),
-            files
-        });
+        let body = json!(ExportedRollout { rollout: &rollout, hash: version.hash.to_string(), files });
         post_to_region(api, &remote, write, &target, body.to_string())
     };
     let answer = match send(None).await {
         Err(problem) if problem.code() == Code::VersionNotFound => {
             let files = STANDARD.encode(encode_files(&read_files(api, version.hash).await?));
-            let note = region_proposal(
-                region,
-                None,
-                RegionStep::SendVersion(configuration.name.clone(), number),
-            );
+            let note = region_proposal(region, None, RegionStep::SendVersion(configuration.name.clone(), number));
             let audited = note.by_operator(write.client.0.to_string().into());
             require_done(api.backend.propose(write.step_origin(), audited).await?)?;
             // A request with files only stores the version and previews the rollout. One without files starts it.
             let preview = send(Some(files)).await?;
-            if query.is_dry_run() {
-                preview
-            } else {
-                send(None).await?
-            }
+            if query.is_dry_run() { preview } else { send(None).await? }
         }
         answer => answer?,
     };
-    let id = answer
-        .get("id")
-        .and_then(|id| id.as_str()?.parse::<u64>().ok());
+    let id = answer.get("id").and_then(|id| id.as_str()?.parse::<u64>().ok());
     Ok(match id {
         Some(id) => {
-            let location = [(
-                header::LOCATION,
-                format!("/api/v1/rollouts/{id}?region={region}"),
-            )];
+            let location = [(header::LOCATION, format!("/api/v1/rollouts/{id}?region={region}"))];
             (StatusCode::CREATED, location, Json(answer)).into_response()
         }
         None => Json(answer).into_response(),

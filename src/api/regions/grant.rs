@@ -89,27 +89,13 @@ impl InvitedCluster {
     /// Looks up the calling cluster by its name, then checks its key.
     ///
     /// The key alone does not identify a cluster: keys are public, so another cluster could list them as its own.
-    pub(super) fn of(
-        api: &Api,
-        headers: &HeaderMap,
-        key: Option<&RegionKey>,
-    ) -> Result<Self, Problem> {
-        let name = headers
-            .get(REGION_HEADER)
-            .and_then(|name| name.to_str().ok())
-            .unwrap_or_default();
-        match (
-            api.backend.view().fleet.regions().invitations.get(name),
-            key,
-        ) {
-            (Some(invitation), Some(key)) if invitation.has_node(&key.0) => Ok(Self {
-                name: name.into(),
-                invitation: invitation.clone(),
-            }),
-            _ => Err(Problem::new(
-                Code::Unauthenticated,
-                "the key does not belong to an invited cluster",
-            )),
+    pub(super) fn of(api: &Api, headers: &HeaderMap, key: Option<&RegionKey>) -> Result<Self, Problem> {
+        let name = headers.get(REGION_HEADER).and_then(|name| name.to_str().ok()).unwrap_or_default();
+        match (api.backend.view().fleet.regions().invitations.get(name), key) {
+            (Some(invitation), Some(key)) if invitation.has_node(&key.0) => {
+                Ok(Self { name: name.into(), invitation: invitation.clone() })
+            }
+            _ => Err(Problem::new(Code::Unauthenticated, "the key does not belong to an invited cluster")),
         }
     }
 }
@@ -123,23 +109,15 @@ impl FromRequestParts<Api> for InvitedCluster {
 }
 
 /// Authenticates a request from another cluster. Read requests get the viewer role, which cannot see secrets.
-pub(in crate::api) fn identify<B>(
-    api: &Api,
-    request: &http::Request<B>,
-) -> Result<Caller, Problem> {
-    let InvitedCluster { name, invitation } =
-        InvitedCluster::of(api, request.headers(), request.extensions().get())?;
+pub(in crate::api) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Caller, Problem> {
+    let InvitedCluster { name, invitation } = InvitedCluster::of(api, request.headers(), request.extensions().get())?;
     let is_change = !request.method().is_safe();
     if is_change && invitation.grant == Grant::Read {
         return Err(read_only_error(&name));
     }
     let operator = operator_name(request.headers());
     Ok(Caller {
-        role: if is_change && operator.is_some() {
-            Role::Operator
-        } else {
-            Role::Viewer
-        },
+        role: if is_change && operator.is_some() { Role::Operator } else { Role::Viewer },
         actor: actor_name(operator, &name),
         token: format!("{TOKEN_PREFIX}{name}").into(),
         credential: Credential::Region,
@@ -155,9 +133,7 @@ pub(in crate::api) fn calling_cluster(caller: &Caller) -> Option<Arc<str>> {
 /// Returns the name of the operator for whom another cluster makes a request.
 pub(super) fn operator_name(headers: &HeaderMap) -> Option<String> {
     let (name, _) = url::form_urlencoded::parse(headers.get(OPERATOR_HEADER)?.as_bytes()).next()?;
-    Some(printable(
-        &name[..name.floor_char_boundary(OPERATOR_BYTES_MAX)],
-    ))
+    Some(printable(&name[..name.floor_char_boundary(OPERATOR_BYTES_MAX)]))
 }
 
 /// Returns the name under which another cluster's operator appears in logs and audit records.
@@ -175,11 +151,6 @@ pub(super) fn read_only_error(cluster: &str) -> Problem {
 
 /// Rejects a request for a route that other clusters may not call.
 pub(super) async fn deny(api: axum::extract::State<Api>, request: Request) -> Problem {
-    let denied = || {
-        Problem::new(
-            Code::RegionForbidden,
-            "this call is not available to other clusters",
-        )
-    };
+    let denied = || Problem::new(Code::RegionForbidden, "this call is not available to other clusters");
     identify(&api, &request).err().unwrap_or_else(denied)
 }

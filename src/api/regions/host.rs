@@ -76,16 +76,9 @@ struct RegionServer {
 impl Api {
     /// Serves the clusters that this cluster has invited, and periodically calls its regions, until `tasks` is stopped.
     pub fn connect_regions(&self, peering: &Peering, tasks: &Tasks) {
-        drop(
-            self.regions
-                .key_and_tasks
-                .set((Arc::clone(&peering.key), tasks.clone())),
-        );
+        drop(self.regions.key_and_tasks.set((Arc::clone(&peering.key), tasks.clone())));
         let server: Arc<dyn RegionHandler> = Arc::new(RegionServer {
-            api: Api {
-                scan_limiter: Some(Arc::new(Semaphore::new(1))),
-                ..self.clone()
-            },
+            api: Api { scan_limiter: Some(Arc::new(Semaphore::new(1))), ..self.clone() },
             routers: Arc::default(),
             // Use a separate task group, so that shutdown does not wait for the connections of other clusters.
             tasks: tasks.child_group(),
@@ -96,11 +89,7 @@ impl Api {
         tasks.spawn(async move {
             // Keep the handler alive for as long as this task runs.
             let _server = server;
-            while stop
-                .run_until_cancelled(sleep(CHECK_PERIOD))
-                .await
-                .is_some()
-            {
+            while stop.run_until_cancelled(sleep(CHECK_PERIOD)).await.is_some() {
                 // Starts contacting new regions and stops contacting removed ones.
                 api.remotes();
             }
@@ -118,9 +107,7 @@ impl RegionServer {
         let view = self.api.backend.view();
         let invitations = &view.fleet.regions().invitations;
         let mut routers = self.routers.lock();
-        routers.retain(|hash, _| {
-            hash.is_none_or(|hash| invitations.values().any(|stored| stored.hash == hash))
-        });
+        routers.retain(|hash, _| hash.is_none_or(|hash| invitations.values().any(|stored| stored.hash == hash)));
         let entry = routers.entry(invited.ok().map(|invited| invited.invitation.hash));
         entry.or_insert_with(|| build_router(&self.api)).clone()
     }
@@ -136,22 +123,14 @@ fn build_router(shared: &Api) -> Router {
     };
     let mut routes = router::routes();
     routes.retain(|route| CrossRegionRoute::of(&route.method, route.path).is_some());
-    routes.push(Route::new(
-        Method::POST,
-        ROLLOUT_PATH,
-        Access::Needs(Role::Operator),
-        post(rollouts::import),
-    ));
+    routes.push(Route::new(Method::POST, ROLLOUT_PATH, Access::Needs(Role::Operator), post(rollouts::import)));
     router::guarded_router(api, routes)
         .route(ACCEPT_PATH, post(accept))
         .route(CONTACT_PATH, post(exchange_rosters).delete(leave))
         .fallback(grant::deny)
         .method_not_allowed_fallback(grant::deny)
         .layer(Extension(RosterWriteLock::default()))
-        .layer(middleware::from_fn_with_state(
-            api.clone(),
-            request_layer::handle,
-        ))
+        .layer(middleware::from_fn_with_state(api.clone(), request_layer::handle))
         .with_state(api.clone())
 }
 
@@ -159,30 +138,16 @@ impl RegionHandler for RegionServer {
     fn trusts(&self, key: &KeyHash) -> bool {
         // Used and expired tokens are included, so that their holders learn why they are refused.
         let view = self.api.backend.view();
-        view.fleet
-            .regions()
-            .invitations
-            .values()
-            .any(|stored| stored.hash == *key || stored.has_node(key))
+        view.fleet.regions().invitations.values().any(|stored| stored.hash == *key || stored.has_node(key))
     }
 
-    fn serve(
-        &self,
-        stream: RegionStream,
-        key: KeyHash,
-        peer: SocketAddr,
-    ) -> BoxFuture<'static, ()> {
+    fn serve(&self, stream: RegionStream, key: KeyHash, peer: SocketAddr) -> BoxFuture<'static, ()> {
         let (server, server_for_requests) = (self.clone(), self.clone());
         let handler = move |request: http::Request<Incoming>| {
             let mut request = request.map(Body::new);
             request.extensions_mut().insert(RegionKey(key));
-            request
-                .extensions_mut()
-                .insert(ClientAddr(peer.ip().to_canonical()));
-            server_for_requests
-                .router_for(&request)
-                .oneshot(request)
-                .map(|Ok(response)| response)
+            request.extensions_mut().insert(ClientAddr(peer.ip().to_canonical()));
+            server_for_requests.router_for(&request).oneshot(request).map(|Ok(response)| response)
         };
         let _runtime = self.runtime.enter();
         let task = self.tasks.spawn(async move {
@@ -209,21 +174,10 @@ async fn accept(
     let (parts, acceptance) = read_message::<Acceptance>(request).await?;
     check_name(&acceptance.region)?;
     let view = api.backend.view();
-    let found = view
-        .fleet
-        .regions()
-        .invitations
-        .iter()
-        .find(|(_, stored)| stored.hash == key);
-    let (name, invitation) = found.ok_or_else(|| {
-        Problem::new(
-            Code::Unauthenticated,
-            "the key is not that of an invitation",
-        )
-    })?;
-    let own_name = api
-        .cluster_name(&view.fleet)
-        .unwrap_or_else(|| Arc::clone(&acceptance.region));
+    let found = view.fleet.regions().invitations.iter().find(|(_, stored)| stored.hash == key);
+    let (name, invitation) =
+        found.ok_or_else(|| Problem::new(Code::Unauthenticated, "the key is not that of an invitation"))?;
+    let own_name = api.cluster_name(&view.fleet).unwrap_or_else(|| Arc::clone(&acceptance.region));
     let proposal = region_proposal(
         name,
         Some(Arc::clone(&own_name)),
@@ -238,10 +192,7 @@ async fn accept(
         ));
     }
     if let Some(other) = acceptance.invited.filter(|invited| invited != name) {
-        return Err(Problem::new(
-            Code::RegionNameClash,
-            format_args!("the invitation is for {name}, not for {other}"),
-        ));
+        return Err(Problem::new(Code::RegionNameClash, format_args!("the invitation is for {name}, not for {other}")));
     }
     // An invitation that has a roster is already accepted.
     if invitation.roster.is_none() {
@@ -258,22 +209,12 @@ async fn exchange_rosters(
     request: Request,
 ) -> Result<Json<Contact>, Problem> {
     let roster = validate_roster(&read_message(request).await?.1)?;
-    if invitation
-        .roster
-        .as_ref()
-        .is_some_and(|stored| stored.lineage != roster.lineage)
-    {
+    if invitation.roster.as_ref().is_some_and(|stored| stored.lineage != roster.lineage) {
         // A recovered cluster keeps its trusted key but gets a new lineage. A roster of another lineage never replaces
         // the stored one, so reject the caller instead of letting its roster become outdated.
-        return Err(Problem::new(
-            Code::Unauthenticated,
-            "the cluster was restored and needs a new invitation",
-        ));
+        return Err(Problem::new(Code::Unauthenticated, "the cluster was restored and needs a new invitation"));
     }
-    if invitation
-        .roster
-        .is_some_and(|stored| roster.supersedes(&stored))
-    {
+    if invitation.roster.is_some_and(|stored| roster.supersedes(&stored)) {
         // The task outlives the request, so that a caller cannot bypass `ROSTER_WRITE_INTERVAL` by disconnecting.
         let (api, name) = (api.clone(), Arc::clone(&name));
         Tasks::new().spawn(async move {
@@ -292,13 +233,7 @@ async fn leave(
     InvitedCluster { name, .. }: InvitedCluster,
     parts: Parts,
 ) -> Result<StatusCode, Problem> {
-    propose(
-        &api,
-        &parts,
-        &name,
-        region_proposal(&name, None, RegionStep::Revoke),
-    )
-    .await?;
+    propose(&api, &parts, &name, region_proposal(&name, None, RegionStep::Revoke)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -310,54 +245,34 @@ async fn read_message<T: DeserializeOwned>(request: Request) -> Result<(Parts, T
 }
 
 fn validate_roster(roster: &WireRoster) -> Result<Roster, Problem> {
-    roster.to_roster().ok_or_else(|| {
-        Problem::new(
-            Code::ValidationFailed,
-            "the keys or addresses are malformed or too many",
-        )
-    })
+    roster
+        .to_roster()
+        .ok_or_else(|| Problem::new(Code::ValidationFailed, "the keys or addresses are malformed or too many"))
 }
 
 fn origin(parts: &Parts, cluster: &str) -> Origin {
     Origin {
         actor: grant::actor_name(grant::operator_name(&parts.headers), cluster),
-        request_id: parts
-            .extensions
-            .get()
-            .map(|RequestId(id)| Arc::clone(id))
-            .unwrap_or_default(),
+        request_id: parts.extensions.get().map(|RequestId(id)| Arc::clone(id)).unwrap_or_default(),
         idempotency: None,
     }
 }
 
 /// Proposes a change on behalf of the invited `cluster`, with an audit record.
-async fn propose(
-    api: &Api,
-    parts: &Parts,
-    cluster: &str,
-    proposal: Proposal,
-) -> Result<(), Problem> {
-    let client_address = parts
-        .extensions
-        .get()
-        .map(|ClientAddr(address)| address.to_string());
+async fn propose(api: &Api, parts: &Parts, cluster: &str, proposal: Proposal) -> Result<(), Problem> {
+    let client_address = parts.extensions.get().map(|ClientAddr(address)| address.to_string());
     let audited = proposal.by_operator(client_address.unwrap_or_default().into());
     require_done(api.backend.propose(origin(parts, cluster), audited).await?)
 }
 
 /// Builds the answer to the cluster called `invited`: its grant, and this cluster's roster and summary.
-async fn contact_response(
-    api: &Api,
-    invited: Arc<str>,
-    grant: Grant,
-) -> Result<Json<Contact>, Problem> {
+async fn contact_response(api: &Api, invited: Arc<str>, grant: Grant) -> Result<Json<Contact>, Problem> {
     let summary = FleetSummary::of(api, &*api.index().await?, &api.backend.status());
     Ok(Json(Contact {
         invited,
         grant,
         roster: contact::own_roster(api).into(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        summary: serde_json::from_value(json!(summary))
-            .map_err(|error| Problem::new(Code::Internal, error))?,
+        summary: serde_json::from_value(json!(summary)).map_err(|error| Problem::new(Code::Internal, error))?,
     }))
 }

@@ -84,18 +84,14 @@ pub(super) async fn create(
         parse_group_selector(selector, "/selector")?;
     }
     if grant == Grant::Read && (form.selector.is_some() || form.max_affected.is_some()) {
-        let detail =
-            "selector and max_affected limit only rollouts, so they need the grant `rollouts`";
+        let detail = "selector and max_affected limit only rollouts, so they need the grant `rollouts`";
         return Err(Problem::at(Code::ValidationFailed, "/grant", detail));
     }
     let ttl_ms = token_ttl_ms(form.ttl_seconds)?;
     api.backend.open_peer_listener().await?;
     let (view, now) = (api.backend.view(), api.backend.now());
     let token = generate_token(&api, &view);
-    let hash = token
-        .key()
-        .map_err(|error| Problem::new(Code::Internal, error))?
-        .key_hash();
+    let hash = token.key().map_err(|error| Problem::new(Code::Internal, error))?.key_hash();
     let step = RegionStep::Invite(Invitation {
         hash,
         expires_ms: view.fleet.deadline_ms(now.fleet_ms) + ttl_ms,
@@ -106,22 +102,12 @@ pub(super) async fn create(
         rollouts: [].into(),
     });
     let own_name = api.cluster_name(&view.fleet);
-    require_done(
-        write
-            .propose(&api, region_proposal(&form.name, own_name.clone(), step))
-            .await?,
-    )?;
+    require_done(write.propose(&api, region_proposal(&form.name, own_name.clone(), step)).await?)?;
     // On a replay, the stored invitation is the original one. Only its hash is stored, so no token can be returned.
     let fleet = api.backend.view().fleet;
     let stored = fleet.regions().invitations.get(&*form.name);
-    let token_text = stored
-        .filter(|stored| stored.hash == hash)
-        .map(|_| token.encode_invitation());
-    let remaining_ms = stored.map_or(0, |stored| {
-        stored
-            .expires_ms
-            .saturating_sub(fleet.deadline_ms(now.fleet_ms))
-    });
+    let token_text = stored.filter(|stored| stored.hash == hash).map(|_| token.encode_invitation());
+    let remaining_ms = stored.map_or(0, |stored| stored.expires_ms.saturating_sub(fleet.deadline_ms(now.fleet_ms)));
     let own_name = own_name.as_deref().unwrap_or("NAME");
     let body = CreatedInvitation {
         // `printf` is a shell builtin, so the token appears in no process's arguments.
@@ -139,30 +125,19 @@ pub(super) async fn create(
 pub(super) async fn list(State(api): State<Api>, _: QueryParams<NoQuery>) -> Json<InvitationList> {
     let view = api.backend.view();
     let now_ms = view.fleet.deadline_ms(api.backend.now().fleet_ms);
-    let items = view
-        .fleet
-        .regions()
-        .invitations
-        .iter()
-        .map(|(name, invitation)| InvitationBody {
-            name: Arc::clone(name),
-            state: match invitation.roster {
-                Some(_) => "accepted",
-                None if invitation.expires_ms <= now_ms => "expired",
-                None => "pending",
-            },
-            grant: invitation.grant.as_str(),
-            selector: invitation.selector.clone(),
-            max_affected: invitation.max_affected,
-            nodes: invitation
-                .roster
-                .as_ref()
-                .map_or(0, |roster| roster.keys.len()),
-        });
-    Json(InvitationList {
-        items: items.collect(),
-        applied_index: view.applied_index,
-    })
+    let items = view.fleet.regions().invitations.iter().map(|(name, invitation)| InvitationBody {
+        name: Arc::clone(name),
+        state: match invitation.roster {
+            Some(_) => "accepted",
+            None if invitation.expires_ms <= now_ms => "expired",
+            None => "pending",
+        },
+        grant: invitation.grant.as_str(),
+        selector: invitation.selector.clone(),
+        max_affected: invitation.max_affected,
+        nodes: invitation.roster.as_ref().map_or(0, |roster| roster.keys.len()),
+    });
+    Json(InvitationList { items: items.collect(), applied_index: view.applied_index })
 }
 
 /// `DELETE /regions/invitations/{name}`.
@@ -171,10 +146,6 @@ pub(super) async fn revoke(
     PathParams(name): PathParams<String>,
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
-    require_done(
-        write
-            .propose(&api, region_proposal(&name, None, RegionStep::Revoke))
-            .await?,
-    )?;
+    require_done(write.propose(&api, region_proposal(&name, None, RegionStep::Revoke)).await?)?;
     Ok(StatusCode::NO_CONTENT)
 }

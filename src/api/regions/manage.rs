@@ -23,9 +23,7 @@ use crate::api::groups::dry_run::apply_to_copy;
 use crate::api::problem::{Code, Problem};
 use crate::cluster::token::DecodedJoinToken;
 use crate::config::check_cluster_name;
-use crate::regions::wire::{
-    self, ACCEPT_PATH, Acceptance, CONTACT_PATH, Contact, MESSAGE_BYTES_MAX,
-};
+use crate::regions::wire::{self, ACCEPT_PATH, Acceptance, CONTACT_PATH, Contact, MESSAGE_BYTES_MAX};
 use crate::regions::{CallError, Link};
 
 /// The time limit for accepting an invitation, which includes the time that the other cluster needs to write to its
@@ -71,15 +69,8 @@ pub(super) async fn add(
     check_name(&name)?;
     let token = DecodedJoinToken::decode_invitation(&token)
         .map_err(|why| Problem::at(Code::ValidationFailed, "/token", why))?;
-    let key = token
-        .key()
-        .map_err(|error| Problem::new(Code::Internal, error))?;
-    let roster = Roster {
-        lineage: token.cluster,
-        index: 0,
-        keys: token.keys,
-        addresses: token.addresses,
-    };
+    let key = token.key().map_err(|error| Problem::new(Code::Internal, error))?;
+    let roster = Roster { lineage: token.cluster, index: 0, keys: token.keys, addresses: token.addresses };
     // The token works only once, so run all local checks before using it.
     api.backend.read_barrier().await?;
     let view = api.backend.view();
@@ -88,35 +79,20 @@ pub(super) async fn add(
         if view.fleet.meta().feature_level < SCALE_LEVEL {
             return Err(Problem::new(
                 Code::LevelRefused,
-                format_args!(
-                    "regions need feature level {SCALE_LEVEL}: finish the upgrade of this cluster"
-                ),
+                format_args!("regions need feature level {SCALE_LEVEL}: finish the upgrade of this cluster"),
             ));
         }
         let own_name = api.cluster_name(&view.fleet);
-        let add_region = |own_name, grant, roster| {
-            region_proposal(&name, own_name, RegionStep::Add(Region { grant, roster }))
-        };
-        apply_to_copy(
-            &api,
-            &view,
-            write.step_origin(),
-            &add_region(own_name.clone(), Grant::Read, roster.clone()),
-        )?;
+        let add_region =
+            |own_name, grant, roster| region_proposal(&name, own_name, RegionStep::Add(Region { grant, roster }));
+        apply_to_copy(&api, &view, write.step_origin(), &add_region(own_name.clone(), Grant::Read, roster.clone()))?;
         let link = Link::new(Arc::clone(&name), Arc::new(key), roster);
-        let (contact, roster) = accept(&api, &write, &link, own_name)
-            .await
-            .map_err(|error| acceptance_error(&name, &error))?;
+        let (contact, roster) =
+            accept(&api, &write, &link, own_name).await.map_err(|error| acceptance_error(&name, &error))?;
         require_done(
-            write
-                .propose(
-                    &api,
-                    add_region(Some(Arc::clone(&contact.invited)), contact.grant, roster),
-                )
-                .await?,
+            write.propose(&api, add_region(Some(Arc::clone(&contact.invited)), contact.grant, roster)).await?,
         )?;
-        api.remote(&name)?
-            .record_contact(api.backend.now().wall_ms, Ok(contact));
+        api.remote(&name)?.record_contact(api.backend.now().wall_ms, Ok(contact));
     }
     Ok((StatusCode::CREATED, Json(api.remote(&name)?.body())))
 }
@@ -128,25 +104,13 @@ async fn accept(
     link: &Link,
     own_name: Option<Arc<str>>,
 ) -> Result<(Contact, Roster), CallError> {
-    let acceptance = Acceptance {
-        region: Arc::clone(&link.name),
-        invited: own_name,
-        roster: contact::own_roster(api).into(),
-    };
+    let acceptance =
+        Acceptance { region: Arc::clone(&link.name), invited: own_name, roster: contact::own_roster(api).into() };
     let request = remote::request("", Method::POST, ACCEPT_PATH, json!(acceptance).to_string())?;
-    let answer = link
-        .call(
-            with_operator_headers(request, write),
-            ACCEPT_TIMEOUT,
-            MESSAGE_BYTES_MAX,
-        )
-        .await?;
+    let answer = link.call(with_operator_headers(request, write), ACCEPT_TIMEOUT, MESSAGE_BYTES_MAX).await?;
     let contact: Contact = wire::parse(answer.body())?;
     check_cluster_name(&contact.invited).map_err(CallError::invalid)?;
-    if acceptance
-        .invited
-        .is_some_and(|own_name| own_name != contact.invited)
-    {
+    if acceptance.invited.is_some_and(|own_name| own_name != contact.invited) {
         return Err(CallError::invalid("it gives this cluster another name"));
     }
     let roster = contact.roster_of(link.roster().lineage)?;
@@ -171,31 +135,17 @@ pub(super) async fn remove(
     write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
     let remote = api.remote(&name);
-    require_done(
-        write
-            .propose(&api, region_proposal(&name, None, RegionStep::Remove))
-            .await?,
-    )?;
+    require_done(write.propose(&api, region_proposal(&name, None, RegionStep::Remove)).await?)?;
     // Notify the region only if it is no longer listed here. If this request is a replay, the region may have been
     // added again since the original request.
     if let (Ok(remote), Err(_)) = (remote, api.remote(&name)) {
         let notify_region = async {
             remote.check_reachable()?;
             let request = remote.request(Method::DELETE, CONTACT_PATH, String::new())?;
-            remote
-                .link
-                .call(
-                    with_operator_headers(request, &write),
-                    READ_TIMEOUT,
-                    MESSAGE_BYTES_MAX,
-                )
-                .await
+            remote.link.call(with_operator_headers(request, &write), READ_TIMEOUT, MESSAGE_BYTES_MAX).await
         };
         if let Err(error) = notify_region.await {
-            tracing::warn!(
-                region = name,
-                "a removed region may still have an invitation for this cluster: {error}"
-            );
+            tracing::warn!(region = name, "a removed region may still have an invitation for this cluster: {error}");
         }
     }
     Ok(StatusCode::NO_CONTENT)

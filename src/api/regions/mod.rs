@@ -41,78 +41,38 @@ use crate::config::{UNNAMED_CLUSTER, check_cluster_name};
 
 /// Returns the routes that manage regions and invitations.
 pub(super) fn routes() -> [Route; 6] {
-    let admin =
-        |method, path, handler| Route::new(method, path, Access::Needs(Role::Admin), handler);
+    let admin = |method, path, handler| Route::new(method, path, Access::Needs(Role::Admin), handler);
     [
-        Route::new(
-            Method::GET,
-            "/api/v1/regions",
-            Access::Needs(Role::Viewer),
-            get(manage::list),
-        ),
+        Route::new(Method::GET, "/api/v1/regions", Access::Needs(Role::Viewer), get(manage::list)),
         admin(Method::POST, "/api/v1/regions", post(manage::add)),
-        admin(
-            Method::DELETE,
-            "/api/v1/regions/{name}",
-            delete(manage::remove),
-        ),
-        admin(
-            Method::GET,
-            "/api/v1/regions/invitations",
-            get(invitations::list),
-        ),
-        admin(
-            Method::POST,
-            "/api/v1/regions/invitations",
-            post(invitations::create),
-        ),
-        admin(
-            Method::DELETE,
-            "/api/v1/regions/invitations/{name}",
-            delete(invitations::revoke),
-        ),
+        admin(Method::DELETE, "/api/v1/regions/{name}", delete(manage::remove)),
+        admin(Method::GET, "/api/v1/regions/invitations", get(invitations::list)),
+        admin(Method::POST, "/api/v1/regions/invitations", post(invitations::create)),
+        admin(Method::DELETE, "/api/v1/regions/invitations/{name}", delete(invitations::revoke)),
     ]
 }
 
 impl Api {
     /// Returns this cluster's name. Until an invitation stores a name in the log, the setting `cluster.name` is used.
     pub(super) fn cluster_name(&self, fleet: &Fleet) -> Option<Arc<str>> {
-        fleet
-            .regions()
-            .name
-            .as_ref()
-            .or(self.settings.cluster_name.as_ref())
-            .cloned()
+        fleet.regions().name.as_ref().or(self.settings.cluster_name.as_ref()).cloned()
     }
 
     /// Returns the value of `region` that selects this cluster.
     pub(super) fn own_region(&self) -> Arc<str> {
-        self.cluster_name(&self.backend.view().fleet)
-            .unwrap_or_else(|| UNNAMED_CLUSTER.into())
+        self.cluster_name(&self.backend.view().fleet).unwrap_or_else(|| UNNAMED_CLUSTER.into())
     }
 }
 
 /// Builds the Raft proposal that applies `step` to the region or invitation called `name`. `own_name` is the
 /// name of this cluster.
-pub(super) fn region_proposal(
-    name: &str,
-    own_name: Option<Arc<str>>,
-    step: RegionStep,
-) -> Proposal {
-    Proposal::ChangeRegion(Box::new(ChangeRegion {
-        name: name.into(),
-        own_name,
-        step,
-    }))
+pub(super) fn region_proposal(name: &str, own_name: Option<Arc<str>>, step: RegionStep) -> Proposal {
+    Proposal::ChangeRegion(Box::new(ChangeRegion { name: name.into(), own_name, step }))
 }
 
 /// Converts any outcome other than `Done` to an error.
 fn require_done(committed: Committed) -> Result<(), Problem> {
-    if committed.outcome == Outcome::Done {
-        Ok(())
-    } else {
-        Err(outcome_error(committed.outcome))
-    }
+    if committed.outcome == Outcome::Done { Ok(()) } else { Err(outcome_error(committed.outcome)) }
 }
 
 fn check_name(name: &str) -> Result<(), Problem> {

@@ -44,18 +44,12 @@ pub(super) async fn with_positions(mut response: Response) -> Result<Response, P
     let Some(PageKeys { page, keys }) = response.extensions_mut().remove() else {
         return Ok(response);
     };
-    let positions: Vec<_> = keys
-        .iter()
-        .map(|(sort_key, token_key)| Position(hex::encode(sort_key), page.token(token_key)))
-        .collect();
+    let positions: Vec<_> =
+        keys.iter().map(|(sort_key, token_key)| Position(hex::encode(sort_key), page.token(token_key))).collect();
     let mut response = read_whole_answer(response).await?;
     response.headers_mut().remove(header::CONTENT_LENGTH);
     Ok(response.map(|body| {
-        Body::from(pages::with_field(
-            &String::from_utf8_lossy(&body),
-            "positions",
-            &json!(positions).to_string(),
-        ))
+        Body::from(pages::with_field(&String::from_utf8_lossy(&body), "positions", &json!(positions).to_string()))
     }))
 }
 
@@ -64,9 +58,7 @@ type Answer = Response<Bytes>;
 
 async fn read_whole_answer(response: Response) -> Result<Answer, Problem> {
     let (head, body) = response.into_parts();
-    let body = to_bytes(body, usize::MAX)
-        .await
-        .map_err(|error| Problem::new(Code::Internal, error))?;
+    let body = to_bytes(body, usize::MAX).await.map_err(|error| Problem::new(Code::Internal, error))?;
     Ok(http::Response::from_parts(head, body))
 }
 
@@ -114,18 +106,11 @@ impl ClusterAnswers {
         {
             return Err(problem);
         }
-        Ok(Self {
-            api: api.clone(),
-            own,
-            others,
-        })
+        Ok(Self { api: api.clone(), own, others })
     }
 
     async fn gather_totals(api: &Api, scope: &Scope, local: LocalCall) -> Result<Self, Problem> {
-        Self::gather(api, scope, local, TOTALS_BYTES_MAX, &|_| {
-            scope.target.clone()
-        })
-        .await
+        Self::gather(api, scope, local, TOTALS_BYTES_MAX, &|_| scope.target.clone()).await
     }
 
     fn parse<'a, T>(
@@ -134,16 +119,11 @@ impl ClusterAnswers {
     ) -> Result<ParsedAnswers<T>, Problem> {
         let (mut parsed, mut missing) = (Vec::new(), Vec::new());
         if let Some((name, answer)) = &self.own {
-            let own =
-                parse_body(answer.body()).map_err(|error| Problem::new(Code::Internal, error))?;
+            let own = parse_body(answer.body()).map_err(|error| Problem::new(Code::Internal, error))?;
             parsed.push((Arc::clone(name), own));
         }
         for (remote, answer) in &self.others {
-            match answer
-                .as_ref()
-                .map_err(CallError::clone)
-                .and_then(|answer| parse_body(answer.body()))
-            {
+            match answer.as_ref().map_err(CallError::clone).and_then(|answer| parse_body(answer.body())) {
                 Ok(value) => parsed.push((Arc::clone(&remote.link.name), value)),
                 Err(error) => missing.push(remote.to_missing_region(&self.api, &error)),
             }
@@ -165,10 +145,7 @@ impl ClusterAnswers {
         merge: impl FnOnce(&Self) -> Result<String, Problem> + Send + 'static,
     ) -> Result<Response, Problem> {
         let mut headers = HeaderMap::new();
-        headers.insert(
-            header::CONTENT_TYPE,
-            HeaderValue::from_static("application/json"),
-        );
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         if self.is_stale() {
             headers.insert(STALE, HeaderValue::from_static("true"));
         }
@@ -181,90 +158,53 @@ impl ClusterAnswers {
     }
 
     fn is_stale(&self) -> bool {
-        let others = self
-            .others
-            .iter()
-            .filter_map(|(_, answer)| answer.as_ref().ok());
-        others
-            .chain(self.own.iter().map(|(_, answer)| answer))
-            .any(|answer| answer.headers().contains_key(STALE))
+        let others = self.others.iter().filter_map(|(_, answer)| answer.as_ref().ok());
+        others.chain(self.own.iter().map(|(_, answer)| answer)).any(|answer| answer.headers().contains_key(STALE))
     }
 }
 
 /// Merges the clusters' pages of agents, groups or rollouts into one page.
 pub(super) async fn list(api: &Api, scope: &Scope, local: LocalCall) -> Result<Response, Problem> {
     let target = &scope.target;
-    let filters = target
-        .with("limit", None)
-        .with("continue", None)
-        .with("labels", None)
-        .with(CONSISTENT, None);
-    let page = PageRequest::new(
-        ListKind::Regions,
-        target.get("limit"),
-        &[Some(&scope.region), Some(&filters.to_string())],
-    )?;
+    let filters = target.with("limit", None).with("continue", None).with("labels", None).with(CONSISTENT, None);
+    let page =
+        PageRequest::new(ListKind::Regions, target.get("limit"), &[Some(&scope.region), Some(&filters.to_string())])?;
     let mut cursor = match target.get("continue") {
         None => Cursor::default(),
         Some(token) => {
             // The first part ties the token to these filters. The second holds each region's own `continue` token.
-            let (filter_token, cursor) = token
-                .split_once(SEPARATOR)
-                .ok_or_else(|| page.invalid_token())?;
+            let (filter_token, cursor) = token.split_once(SEPARATOR).ok_or_else(|| page.invalid_token())?;
             page.after(Some(filter_token))?;
             Cursor::parse(cursor).ok_or_else(|| page.invalid_token())?
         }
     };
     let target = target.with("limit", Some(&page.limit.to_string()));
-    let answers = ClusterAnswers::gather(api, scope, local, PAGE_BYTES_MAX, &|name| {
-        target.with("continue", cursor.get(name))
-    })
-    .await?;
+    let answers =
+        ClusterAnswers::gather(api, scope, local, PAGE_BYTES_MAX, &|name| target.with("continue", cursor.get(name)))
+            .await?;
     let merge = move |answers: &ClusterAnswers| {
         let (parsed, missing) = answers.parse(|body| RegionPage::parse(body, page.limit))?;
         let (items, has_more) = pages::merge(&parsed, page.limit, &mut cursor);
         let mut body = json!({"continue": has_more.then(|| format!("{}{SEPARATOR}{cursor}", page.token(&[])))});
-        if let Some(total) = parsed
-            .iter()
-            .filter_map(|(_, part)| part.total)
-            .reduce(u64::saturating_add)
-        {
+        if let Some(total) = parsed.iter().filter_map(|(_, part)| part.total).reduce(u64::saturating_add) {
             body["total"] = total.into();
         }
-        Ok(pages::with_field(
-            &answers.render(body, &missing),
-            "items",
-            &items,
-        ))
+        Ok(pages::with_field(&answers.render(body, &missing), "items", &items))
     };
     answers.respond(merge).await
 }
 
 /// Adds up the counts of agents.
-pub(super) async fn counts(
-    api: &Api,
-    scope: &Scope,
-    local: LocalCall,
-) -> Result<Response, Problem> {
+pub(super) async fn counts(api: &Api, scope: &Scope, local: LocalCall) -> Result<Response, Problem> {
     let merge = |answers: &ClusterAnswers| {
         let (parsed, missing) = answers.parse(wire::parse)?;
-        Ok(answers.render(
-            CountTotals::sum(parsed.into_iter().map(|(_, part)| part)),
-            &missing,
-        ))
+        Ok(answers.render(CountTotals::sum(parsed.into_iter().map(|(_, part)| part)), &missing))
     };
-    ClusterAnswers::gather_totals(api, scope, local)
-        .await?
-        .respond(merge)
-        .await
+    ClusterAnswers::gather_totals(api, scope, local).await?.respond(merge).await
 }
 
 /// Adds up summaries. Fails if no cluster has answered, because zeros would look like a healthy fleet.
-pub(super) async fn summary(
-    api: &Api,
-    scope: &Scope,
-    local: LocalCall,
-) -> Result<Response, Problem> {
+pub(super) async fn summary(api: &Api, scope: &Scope, local: LocalCall) -> Result<Response, Problem> {
     let merge = |answers: &ClusterAnswers| {
         let (parsed, mut missing) = answers.parse(wire::parse)?;
         match missing.pop_if(|_| parsed.is_empty()) {
@@ -272,34 +212,24 @@ pub(super) async fn summary(
             None => Ok(answers.render(SummaryTotals::sum(parsed.into_iter()), &missing)),
         }
     };
-    ClusterAnswers::gather_totals(api, scope, local)
-        .await?
-        .respond(merge)
-        .await
+    ClusterAnswers::gather_totals(api, scope, local).await?.respond(merge).await
 }
 
 /// Returns an object from one region. If several regions have a record of an agent, prefers a region where it is
 /// connected.
-pub(super) async fn object(
-    api: &Api,
-    scope: &Scope,
-    local: LocalCall,
-) -> Result<Response, Problem> {
-    let mut answers = ClusterAnswers::gather(api, scope, local, OBJECT_BYTES_MAX, &|_| {
-        scope.target.clone()
-    })
-    .await?;
-    answers.others.retain(|(_, answer)| !matches!(answer, Err(CallError::Refused { code, .. }) if code == Code::AgentNotFound.as_str()));
+pub(super) async fn object(api: &Api, scope: &Scope, local: LocalCall) -> Result<Response, Problem> {
+    let mut answers = ClusterAnswers::gather(api, scope, local, OBJECT_BYTES_MAX, &|_| scope.target.clone()).await?;
+    answers.others.retain(
+        |(_, answer)| !matches!(answer, Err(CallError::Refused { code, .. }) if code == Code::AgentNotFound.as_str()),
+    );
     let choose = |answers: &ClusterAnswers| {
         let (found, mut missing) = answers.parse(wire::parse::<Map<String, Value>>)?;
-        let best = found
-            .into_iter()
-            .min_by_key(|(_, object)| object.get("state").is_none_or(|state| state != "connected"));
+        let best =
+            found.into_iter().min_by_key(|(_, object)| object.get("state").is_none_or(|state| state != "connected"));
         let Some((region, mut object)) = best else {
-            return Err(missing.pop().map_or_else(
-                || Problem::new(Code::AgentNotFound, "no region has this agent"),
-                Problem::from,
-            ));
+            return Err(missing
+                .pop()
+                .map_or_else(|| Problem::new(Code::AgentNotFound, "no region has this agent"), Problem::from));
         };
         object.insert("region".to_owned(), json!(region));
         if !missing.is_empty() {

@@ -107,11 +107,9 @@ impl Api {
         let mut remotes = self.regions.remotes.lock();
         let regions = Arc::clone(self.backend.view().fleet.regions());
         remotes.retain(|name, remote| {
-            let is_same = |region: &Region| {
-                (region.roster.lineage, region.grant) == (remote.lineage, remote.grant)
-            };
-            let is_current = regions.added.get(name).is_some_and(is_same)
-                && regions.name.as_ref() == Some(&remote.own_name);
+            let is_same = |region: &Region| (region.roster.lineage, region.grant) == (remote.lineage, remote.grant);
+            let is_current =
+                regions.added.get(name).is_some_and(is_same) && regions.name.as_ref() == Some(&remote.own_name);
             if !is_current {
                 // Hold the lock, so that a contact that finishes concurrently cannot set the metric again.
                 let _health_guard = remote.health.lock();
@@ -145,21 +143,13 @@ impl Api {
 
     /// Returns the region with this name.
     pub(super) fn remote(&self, name: &str) -> Result<Arc<Remote>, Problem> {
-        let found = self
-            .remotes()
-            .into_iter()
-            .find(|remote| *remote.link.name == *name);
+        let found = self.remotes().into_iter().find(|remote| *remote.link.name == *name);
         found.ok_or_else(|| Rejection::from(RegionRejection::UnknownRegion(name.into())).into())
     }
 }
 
 /// Builds a request to a region. The host is a placeholder, because the server is identified by its TLS key.
-pub(super) fn request(
-    own_name: &str,
-    method: Method,
-    target: &str,
-    json: String,
-) -> Result<Request<Bytes>, CallError> {
+pub(super) fn request(own_name: &str, method: Method, target: &str, json: String) -> Result<Request<Bytes>, CallError> {
     Request::builder()
         .method(method)
         .uri(format!("https://localhost{target}"))
@@ -170,12 +160,7 @@ pub(super) fn request(
 }
 
 impl Remote {
-    pub(super) fn request(
-        &self,
-        method: Method,
-        target: &str,
-        json: String,
-    ) -> Result<Request<Bytes>, CallError> {
+    pub(super) fn request(&self, method: Method, target: &str, json: String) -> Result<Request<Bytes>, CallError> {
         request(&self.own_name, method, target, json)
     }
 
@@ -185,15 +170,9 @@ impl Remote {
     }
 
     /// Reads from the region. The answer counts against the limit on concurrent reads until it is dropped.
-    pub(super) async fn get(
-        &self,
-        target: &str,
-        bytes_max: usize,
-    ) -> Result<Response<Bytes>, CallError> {
+    pub(super) async fn get(&self, target: &str, bytes_max: usize) -> Result<Response<Bytes>, CallError> {
         self.check_reachable()?;
-        let permit = Arc::clone(&self.read_permits)
-            .try_acquire_owned()
-            .map_err(|_| CallError::Busy)?;
+        let permit = Arc::clone(&self.read_permits).try_acquire_owned().map_err(|_| CallError::Busy)?;
         let request = self.request(Method::GET, target, String::new())?;
         let mut answer = self.link.call(request, READ_TIMEOUT, bytes_max).await?;
         answer.extensions_mut().insert(Arc::new(permit));
@@ -214,16 +193,13 @@ impl Remote {
                 Err(error) => tracing::warn!(%region, "a region is unreachable: {error}"),
             }
         }
-        health.failure = result
-            .map(|contact| health.last_success = Some((wall_ms, contact)))
-            .err();
+        health.failure = result.map(|contact| health.last_success = Some((wall_ms, contact))).err();
     }
 
     /// Returns whether the last contact succeeded, or `None` until the first contact has ended.
     pub(super) fn is_reachable(&self) -> Option<bool> {
         let health = self.health.lock();
-        (health.last_success.is_some() || health.failure.is_some())
-            .then_some(health.failure.is_none())
+        (health.last_success.is_some() || health.failure.is_some()).then_some(health.failure.is_none())
     }
 
     /// Returns the API representation of this region.
@@ -231,18 +207,10 @@ impl Remote {
         let health = self.health.lock();
         let last_success = health.last_success.as_ref();
         let reason = health.failure.as_ref().map(CallError::to_string);
-        let reason = reason.or_else(|| {
-            last_success
-                .is_none()
-                .then(|| "the first contact is in progress".to_owned())
-        });
+        let reason = reason.or_else(|| last_success.is_none().then(|| "the first contact is in progress".to_owned()));
         RegionBody {
             name: Arc::clone(&self.link.name),
-            state: if reason.is_none() {
-                "reachable"
-            } else {
-                "unreachable"
-            },
+            state: if reason.is_none() { "reachable" } else { "unreachable" },
             since: rfc3339(health.since_ms),
             reason,
             last_contact: last_success.map(|(wall_ms, _)| rfc3339(*wall_ms)),
@@ -265,8 +233,7 @@ impl Remote {
 
     /// Converts a failed call to the problem that is returned to the operator.
     pub(super) fn problem(&self, api: &Api, error: &CallError) -> Problem {
-        refusal_problem(&self.link.name, error)
-            .unwrap_or_else(|| self.to_missing_region(api, error).into())
+        refusal_problem(&self.link.name, error).unwrap_or_else(|| self.to_missing_region(api, error).into())
     }
 }
 
@@ -276,23 +243,12 @@ pub(super) fn refusal_problem(region: &str, error: &CallError) -> Option<Problem
         return None;
     };
     // Never forward a 401, because it would sign the operator out of this cluster.
-    let code = Code::ALL
-        .iter()
-        .find(|candidate| candidate.as_str() == code && **candidate != Code::Unauthenticated)?;
+    let code = Code::ALL.iter().find(|candidate| candidate.as_str() == code && **candidate != Code::Unauthenticated)?;
     Some(Problem::new(*code, format_args!("{region}: {detail}")))
 }
 
 impl From<MissingRegion> for Problem {
-    fn from(
-        MissingRegion {
-            region,
-            reason,
-            since,
-        }: MissingRegion,
-    ) -> Self {
-        Problem::new(
-            Code::RegionUnreachable,
-            format_args!("{region} has been unreachable since {since}: {reason}"),
-        )
+    fn from(MissingRegion { region, reason, since }: MissingRegion) -> Self {
+        Problem::new(Code::RegionUnreachable, format_args!("{region} has been unreachable since {since}: {reason}"))
     }
 }

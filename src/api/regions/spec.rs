@@ -29,14 +29,8 @@ const SCHEMAS_WITH_REGION: [&str; 10] = [
     "SuggestionList",
 ];
 /// The schemas that get the field `incomplete`.
-const SCHEMAS_WITH_INCOMPLETE: [&str; 6] = [
-    "Agent",
-    "AgentList",
-    "CountsByKey",
-    "FleetSummary",
-    "GroupList",
-    "RolloutList",
-];
+const SCHEMAS_WITH_INCOMPLETE: [&str; 6] =
+    ["Agent", "AgentList", "CountsByKey", "FleetSummary", "GroupList", "RolloutList"];
 
 pub(in crate::api) fn operations() -> Vec<Operation> {
     let (regions, invitations) = ("/api/v1/regions", "/api/v1/regions/invitations");
@@ -45,10 +39,18 @@ pub(in crate::api) fn operations() -> Vec<Operation> {
             .query::<NoQuery>()
             .response::<RegionList>(200, "At most 16 regions"),
         Operation::write(Method::POST, regions, "add_region", "Accept the invitation of another cluster")
-            .description("Connects to an address in the token. A cluster without a name takes the one in the invitation.")
+            .description(
+                "Connects to an address in the token. A cluster without a name takes the one in the invitation.",
+            )
             .json_body::<NewRegion>(&json!({"name": "eu-1", "token": "ampr_…"}))
             .response::<RegionBody>(201, "The region")
-            .errors(&[Code::InvitationRefused, Code::LevelRefused, Code::RegionNameClash, Code::RegionNotFound, Code::RegionUnreachable]),
+            .errors(&[
+                Code::InvitationRefused,
+                Code::LevelRefused,
+                Code::RegionNameClash,
+                Code::RegionNotFound,
+                Code::RegionUnreachable,
+            ]),
         Operation::write(Method::DELETE, "/api/v1/regions/{name}", "remove_region", "Remove a region")
             .description("If the region is reachable, it also removes its invitation.")
             .empty_response(204, "The region was removed")
@@ -61,18 +63,20 @@ pub(in crate::api) fn operations() -> Vec<Operation> {
             .json_body::<NewInvitation>(&json!({"name": "us-1", "grant": "read"}))
             .response::<CreatedInvitation>(201, "The token, which is shown only once")
             .errors(&[Code::InvalidSelector, Code::PeerListenerClosed, Code::RegionNameClash, Code::ReservedKey]),
-        Operation::write(Method::DELETE, "/api/v1/regions/invitations/{name}", "remove_invitation", "End the access of another cluster")
-            .description("Its requests and streams end at once. Its rollouts continue if they have made offers.")
-            .empty_response(204, "The invitation was removed")
-            .errors(&[Code::RegionNotFound]),
+        Operation::write(
+            Method::DELETE,
+            "/api/v1/regions/invitations/{name}",
+            "remove_invitation",
+            "End the access of another cluster",
+        )
+        .description("Its requests and streams end at once. Its rollouts continue if they have made offers.")
+        .empty_response(204, "The invitation was removed")
+        .errors(&[Code::RegionNotFound]),
     ]
 }
 
 /// Returns the parameter `region` and its errors, if the route can be addressed to other clusters.
-pub(in crate::api) fn describe_parameter(
-    method: &Method,
-    path: &str,
-) -> Option<(Value, Vec<Code>)> {
+pub(in crate::api) fn describe_parameter(method: &Method, path: &str) -> Option<(Value, Vec<Code>)> {
     let route_kind = CrossRegionRoute::of(method, path)?;
     let name_pattern = "[a-z0-9][a-z0-9-]{0,30}";
     let (description, pattern) = if route_kind.allows_all_regions() {
@@ -81,16 +85,9 @@ pub(in crate::api) fn describe_parameter(
             format!("^(\\*|{name_pattern})$"),
         )
     } else {
-        (
-            "The name of the cluster. Defaults to this one.",
-            format!("^{name_pattern}$"),
-        )
+        ("The name of the cluster. Defaults to this one.", format!("^{name_pattern}$"))
     };
-    let mut codes = vec![
-        Code::InvalidParameter,
-        Code::RegionNotFound,
-        Code::RegionUnreachable,
-    ];
+    let mut codes = vec![Code::InvalidParameter, Code::RegionNotFound, Code::RegionUnreachable];
     if route_kind == CrossRegionRoute::RolloutCommand {
         codes.extend([Code::RegionForbidden, Code::RegionReadOnly]);
     }
@@ -104,24 +101,19 @@ pub(in crate::api) fn describe_parameter(
 /// Adds the response fields that are present only if the request has the parameter `region`.
 pub(in crate::api) fn describe_fields(schemas: &mut BTreeMap<String, Value>) {
     let missing_region_schema_name = MissingRegion::name();
-    let region =
-        json!({"type": "string", "description": "With `region`: the name of the cluster."});
+    let region = json!({"type": "string", "description": "With `region`: the name of the cluster."});
     let incomplete = json!({
         "type": "array",
         "items": {"$ref": format!("#/components/schemas/{missing_region_schema_name}")},
         "description": "With `region`: the regions whose data is missing.",
     });
-    for (names, field, schema) in [
-        (&SCHEMAS_WITH_REGION[..], "region", region),
-        (&SCHEMAS_WITH_INCOMPLETE[..], "incomplete", incomplete),
-    ] {
+    for (names, field, schema) in
+        [(&SCHEMAS_WITH_REGION[..], "region", region), (&SCHEMAS_WITH_INCOMPLETE[..], "incomplete", incomplete)]
+    {
         for name in names {
             // A misspelled name creates an unused schema, which a test of the OpenAPI document detects.
             schemas.entry((*name).to_owned()).or_default()["properties"][field] = schema.clone();
         }
     }
-    schemas.insert(
-        missing_region_schema_name.into_owned(),
-        json!(MissingRegion::schema()),
-    );
+    schemas.insert(missing_region_schema_name.into_owned(), json!(MissingRegion::schema()));
 }

@@ -26,29 +26,19 @@ pub(super) struct RequestTarget {
 
 impl RequestTarget {
     pub(super) fn new(path: &str, query: &str) -> Self {
-        Self {
-            path: path.to_owned(),
-            query: form_urlencoded::parse(query.as_bytes())
-                .into_owned()
-                .collect(),
-        }
+        Self { path: path.to_owned(), query: form_urlencoded::parse(query.as_bytes()).into_owned().collect() }
     }
 
     /// Returns the first value of a query parameter.
     pub(super) fn get(&self, name: &str) -> Option<&str> {
-        self.query
-            .iter()
-            .find(|(key, _)| key == name)
-            .map(|(_, value)| value.as_str())
+        self.query.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
     /// Returns a copy in which a parameter is replaced or removed. The parameters are sorted.
     pub(super) fn with(&self, name: &str, value: Option<&str>) -> Self {
         let mut changed = self.clone();
         changed.query.retain(|(key, _)| key != name);
-        changed
-            .query
-            .extend(value.map(|value| (name.to_owned(), value.to_owned())));
+        changed.query.extend(value.map(|value| (name.to_owned(), value.to_owned())));
         changed.query.sort();
         changed
     }
@@ -56,9 +46,7 @@ impl RequestTarget {
 
 impl fmt::Display for RequestTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let query = form_urlencoded::Serializer::new(String::new())
-            .extend_pairs(&self.query)
-            .finish();
+        let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(&self.query).finish();
         // Leave commas unescaped, because lists of UIDs could otherwise exceed the maximum URI length.
         write!(f, "{}?{}", self.path, query.replace("%2C", ","))
     }
@@ -72,18 +60,11 @@ pub(super) struct LocalCall {
 
 impl LocalCall {
     /// Runs the local handler, with the path and query replaced by `target`.
-    pub(super) async fn run(
-        mut self,
-        api: &Api,
-        target: &RequestTarget,
-    ) -> Result<Response, Problem> {
-        *self.request.uri_mut() = Uri::try_from(target.to_string())
-            .map_err(|error| Problem::new(Code::UriTooLong, error))?;
+    pub(super) async fn run(mut self, api: &Api, target: &RequestTarget) -> Result<Response, Problem> {
+        *self.request.uri_mut() =
+            Uri::try_from(target.to_string()).map_err(|error| Problem::new(Code::UriTooLong, error))?;
         let mut response = freshness::serve_read(api, self.request, self.next).await;
-        response
-            .extensions_mut()
-            .remove::<Problem>()
-            .map_or(Ok(response), Err)
+        response.extensions_mut().remove::<Problem>().map_or(Ok(response), Err)
     }
 }
 
@@ -111,17 +92,9 @@ impl Scope {
 }
 
 /// Routes an authorized request according to its parameter `region`.
-pub(in crate::api) async fn route_by_region(
-    api: &Api,
-    request: Request,
-    next: Next,
-) -> Result<Response, Problem> {
-    let target = RequestTarget::new(
-        request.uri().path(),
-        request.uri().query().unwrap_or_default(),
-    );
-    let route_kind =
-        matched_path(&request).and_then(|path| CrossRegionRoute::of(request.method(), path));
+pub(in crate::api) async fn route_by_region(api: &Api, request: Request, next: Next) -> Result<Response, Problem> {
+    let target = RequestTarget::new(request.uri().path(), request.uri().query().unwrap_or_default());
+    let route_kind = matched_path(&request).and_then(|path| CrossRegionRoute::of(request.method(), path));
     // Only requests from other clusters have a `RegionKey`.
     if request.extensions().get::<RegionKey>().is_some() {
         return serve_other_cluster(api, LocalCall { request, next }, &target).await;
@@ -131,67 +104,40 @@ pub(in crate::api) async fn route_by_region(
     };
     // Reject `region` on routes that do not support it. Some handlers ignore their query, and would otherwise act on
     // this cluster instead of the named one.
-    let route_kind =
-        route_kind.ok_or_else(|| invalid_parameter("region", "is not a parameter of this call"))?;
-    if target
-        .query
-        .iter()
-        .filter(|(key, _)| key == "region")
-        .count()
-        > 1
-    {
+    let route_kind = route_kind.ok_or_else(|| invalid_parameter("region", "is not a parameter of this call"))?;
+    if target.query.iter().filter(|(key, _)| key == "region").count() > 1 {
         return Err(invalid_parameter("region", "can be given only once"));
     }
     if target.get("at").is_some() {
         let detail = "region cannot be combined with `at`";
-        return Err(Problem::at(
-            Code::HistoryUnsupported,
-            "/query/region",
-            detail,
-        ));
+        return Err(Problem::at(Code::HistoryUnsupported, "/query/region", detail));
     }
     let own_name = api.own_region();
     let remotes = match &*region {
         "*" if route_kind.allows_all_regions() => api.remotes(),
         "*" => {
-            return Err(invalid_parameter(
-                "region",
-                "must name one region in this call",
-            ));
+            return Err(invalid_parameter("region", "must name one region in this call"));
         }
         name if *name == *own_name => Vec::new(),
         name => vec![api.remote(name)?],
     };
-    let scope = Scope {
-        region,
-        target: target.with("region", None),
-        own_name,
-        remotes,
-    };
+    let scope = Scope { region, target: target.with("region", None), own_name, remotes };
     let local = LocalCall { request, next };
     match route_kind {
         CrossRegionRoute::List => read::list(api, &scope, local).await,
         CrossRegionRoute::Counts => read::counts(api, &scope, local).await,
         CrossRegionRoute::Summary => read::summary(api, &scope, local).await,
-        CrossRegionRoute::Agent | CrossRegionRoute::Object => {
-            read::object(api, &scope, local).await
-        }
+        CrossRegionRoute::Agent | CrossRegionRoute::Object => read::object(api, &scope, local).await,
         CrossRegionRoute::Events => events::merged(api, scope, local).await,
         CrossRegionRoute::RolloutCommand => match scope.named_region() {
-            Some(remote) => {
-                export::send_rollout_command(api, remote, &scope.target, local.request).await
-            }
+            Some(remote) => export::send_rollout_command(api, remote, &scope.target, local.request).await,
             None => local.run(api, &scope.target).await,
         },
     }
 }
 
 /// Answers a request from another cluster, using only the data of this cluster.
-async fn serve_other_cluster(
-    api: &Api,
-    local: LocalCall,
-    target: &RequestTarget,
-) -> Result<Response, Problem> {
+async fn serve_other_cluster(api: &Api, local: LocalCall, target: &RequestTarget) -> Result<Response, Problem> {
     if target.get("region").or(target.get("at")).is_some() {
         return Err(Problem::new(
             Code::RegionForbidden,

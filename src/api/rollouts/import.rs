@@ -44,17 +44,10 @@ pub(in crate::api) async fn import(
     QueryParams(query): QueryParams<ChangeQuery>,
     write: WriteRequest,
 ) -> Result<Response, Problem> {
-    let ExportedRollout::<NewRollout> {
-        rollout,
-        hash,
-        files,
-    } = write.json()?;
+    let ExportedRollout::<NewRollout> { rollout, hash, files } = write.json()?;
     let query = query.with_max_affected(rollout.max_affected);
     if query.max_affected().is_none() && !query.is_dry_run() {
-        return Err(invalid(
-            "/max_affected",
-            "a rollout in another region needs max_affected",
-        ));
+        return Err(invalid("/max_affected", "a rollout in another region needs max_affected"));
     }
     api.backend.read_barrier().await?;
     let fleet = api.backend.view().fleet;
@@ -64,47 +57,23 @@ pub(in crate::api) async fn import(
     let mut start = rollout.to_proposal(api.backend.now().wall_ms)?;
     check_plan(&start, rollout.allow_missing)?;
     check_members(&fleet, &invited, &start).await?;
-    let comment = format!(
-        "{}@{} of {}",
-        start.configuration,
-        start.version.take().unwrap_or_default(),
-        invited.name
-    );
+    let comment = format!("{}@{} of {}", start.configuration, start.version.take().unwrap_or_default(), invited.name);
     let name = format!("{}.{}", invited.name, start.configuration);
-    start.configuration = validate_name(&name).map_err(|_| {
-        invalid(
-            "/configuration/name",
-            &format!("the name {name} is too long"),
-        )
-    })?;
-    let starter = RolloutStarter {
-        api: &api,
-        write: &write,
-        query,
-        allow_missing: false,
-    };
+    start.configuration =
+        validate_name(&name).map_err(|_| invalid("/configuration/name", &format!("the name {name} is too long")))?;
+    let starter = RolloutStarter { api: &api, write: &write, query, allow_missing: false };
     if let Some(encoded) = files {
         check_destination(&fleet, &invited.name, &name)?;
-        let files = STANDARD
-            .decode(encoded)
-            .ok()
-            .and_then(|bytes| config::decode_files(bytes.into()).ok());
+        let files = STANDARD.decode(encoded).ok().and_then(|bytes| config::decode_files(bytes.into()).ok());
         let files = files.filter(|files| hex::encode(config::hash(files)) == hash);
         let files = files.ok_or_else(|| invalid("/files", "the files do not have this hash"))?;
         return store_version(&starter, start, files, &comment).await;
     }
-    let version = fleet.configuration(&name).and_then(|stored| {
-        stored
-            .versions
-            .iter()
-            .rfind(|version| version.hash.to_string() == hash)
-    });
-    let version = version.ok_or_else(|| {
-        Problem::new(
-            Code::VersionNotFound,
-            format_args!("{name} has no version with this hash"),
-        )
-    })?;
+    let version = fleet
+        .configuration(&name)
+        .and_then(|stored| stored.versions.iter().rfind(|version| version.hash.to_string() == hash));
+    let version = version
+        .ok_or_else(|| Problem::new(Code::VersionNotFound, format_args!("{name} has no version with this hash")))?;
     start.version = Some(version.number);
     starter.run(start).await
 }
@@ -130,9 +99,7 @@ fn check_plan(start: &StartRollout, allow_missing: bool) -> Result<(), Problem> 
     }
     let (gates, defaults) = (plan.gates, Gates::default());
     if gates.min_agents < defaults.min_agents
-        || Gate::ALL
-            .iter()
-            .any(|gate| gates.percent.get(*gate) > defaults.percent.get(*gate))
+        || Gate::ALL.iter().any(|gate| gates.percent.get(*gate) > defaults.percent.get(*gate))
     {
         return Err(Problem::at(
             Code::RegionForbidden,
@@ -162,22 +129,12 @@ async fn check_members(
     start: &StartRollout,
 ) -> Result<(), Problem> {
     let group = &start.group;
-    fleet
-        .group(group)
-        .ok_or_else(|| Rejection::UnknownGroup(group.clone()))?;
-    let selector = invitation
-        .selector
-        .as_deref()
-        .map(|text| parse_selector(text, "/selector"))
-        .transpose()?;
+    fleet.group(group).ok_or_else(|| Rejection::UnknownGroup(group.clone()))?;
+    let selector = invitation.selector.as_deref().map(|text| parse_selector(text, "/selector")).transpose()?;
     let (mut members, mut matching) = (0_u32, 0_u32);
     visit_members(fleet, group, |agent| {
         members += 1;
-        matching += u32::from(
-            selector
-                .as_ref()
-                .is_some_and(|selector| selector.matches(agent)),
-        );
+        matching += u32::from(selector.as_ref().is_some_and(|selector| selector.matches(agent)));
     })
     .await;
     // `max(1)` also rejects an empty group, because its future members might not match the selector.
@@ -189,11 +146,9 @@ async fn check_members(
         return Err(Problem::at(Code::RegionForbidden, "/group", detail));
     }
     match invitation.max_affected {
-        Some(_) if members == 0 => Err(Problem::at(
-            Code::RegionForbidden,
-            "/group",
-            "the group is empty, so its size cannot be checked",
-        )),
+        Some(_) if members == 0 => {
+            Err(Problem::at(Code::RegionForbidden, "/group", "the group is empty, so its size cannot be checked"))
+        }
         Some(max) if members > max => Err(Problem::new(
             Code::TooManyAffected,
             format_args!("group {group} has {members} agents, and {name} may change {max}"),
@@ -208,17 +163,10 @@ async fn check_members(
 /// than [`CONFIGURATIONS_MAX`] configurations.
 fn check_destination(fleet: &Fleet, cluster: &str, name: &str) -> Result<(), Problem> {
     let (prefix, author_suffix) = (format!("{cluster}."), format!("@{cluster}"));
-    let stored_count = fleet
-        .configurations(Some(&prefix))
-        .take_while(|existing| existing.name.starts_with(&prefix))
-        .count();
+    let stored_count =
+        fleet.configurations(Some(&prefix)).take_while(|existing| existing.name.starts_with(&prefix)).count();
     let detail = match fleet.configuration(name) {
-        Some(existing)
-            if !existing
-                .versions
-                .iter()
-                .all(|version| version.created_by.ends_with(&author_suffix)) =>
-        {
+        Some(existing) if !existing.versions.iter().all(|version| version.created_by.ends_with(&author_suffix)) => {
             format!("{name} has versions of local operators")
         }
         None if stored_count >= CONFIGURATIONS_MAX => {
@@ -226,11 +174,7 @@ fn check_destination(fleet: &Fleet, cluster: &str, name: &str) -> Result<(), Pro
         }
         Some(_) | None => return Ok(()),
     };
-    Err(Problem::at(
-        Code::RegionForbidden,
-        "/configuration/name",
-        detail,
-    ))
+    Err(Problem::at(Code::RegionForbidden, "/configuration/name", detail))
 }
 
 /// Stores a version if its rollout passes all checks, and responds with a rollout preview. A dry run stores nothing.
@@ -240,21 +184,12 @@ async fn store_version(
     files: Files,
     comment: &str,
 ) -> Result<Response, Problem> {
-    let RolloutStarter {
-        api, write, query, ..
-    } = *starter;
+    let RolloutStarter { api, write, query, .. } = *starter;
     check::validate_files(&files, false).await?;
     let hash = ConfigHash(config::hash(&files));
     let mut view = api.backend.view();
-    let is_stored = view
-        .fleet
-        .body(&hash)
-        .is_some_and(|body| body.references > 0);
-    let mut proposals = if is_stored {
-        Vec::new()
-    } else {
-        staging_proposals(hash, &files)?
-    };
+    let is_stored = view.fleet.body(&hash).is_some_and(|body| body.references > 0);
+    let mut proposals = if is_stored { Vec::new() } else { staging_proposals(hash, &files)? };
     proposals.push(Proposal::CreateVersion(CreateVersion {
         configuration: start.configuration.clone(),
         hash,
@@ -264,20 +199,12 @@ async fn store_version(
     for proposal in &proposals {
         (view, _) = apply_to_copy(api, &view, write.step_origin(), proposal)?;
     }
-    let (_, dry_run) = starter
-        .prepare(&view, &mut start, &BTreeMap::from([(hash, files)]))
-        .await?;
-    let dry_run =
-        dry_run.ok_or_else(|| Problem::new(Code::Internal, "the rollout was not tried"))?;
+    let (_, dry_run) = starter.prepare(&view, &mut start, &BTreeMap::from([(hash, files)])).await?;
+    let dry_run = dry_run.ok_or_else(|| Problem::new(Code::Internal, "the rollout was not tried"))?;
     if !query.is_dry_run() {
         for proposal in proposals {
             let audited = proposal.by_operator(write.client.0.to_string().into());
-            if let rejected @ Outcome::Rejected(_) = api
-                .backend
-                .propose(write.step_origin(), audited)
-                .await?
-                .outcome
-            {
+            if let rejected @ Outcome::Rejected(_) = api.backend.propose(write.step_origin(), audited).await?.outcome {
                 return Err(outcome_error(rejected));
             }
         }

@@ -70,36 +70,25 @@ pub(crate) async fn list(
     let view = api.backend.view();
     let now = api.backend.now();
     let rollouts = view.fleet.rollout_records(before_id);
-    let rollouts = rollouts
-        .filter(|record| {
-            query
-                .group
-                .as_ref()
-                .is_none_or(|name| **name == *record.group)
-        })
-        .filter(|record| match state_filter {
-            None => true,
-            Some("open") => record.is_open(),
-            Some(state) => state == phase::state(&view.fleet, record),
+    let rollouts =
+        rollouts.filter(|record| query.group.as_ref().is_none_or(|name| **name == *record.group)).filter(|record| {
+            match state_filter {
+                None => true,
+                Some("open") => record.is_open(),
+                Some(state) => state == phase::state(&view.fleet, record),
+            }
         });
     let (items, continue_token) = take(rollouts, &page, |record| record.id.0.to_be_bytes());
     // Ids of different regions are unrelated, so their lists are merged by start time. Inverting the bits of the
     // time makes the newest rollout sort first.
     let keys = items
         .iter()
-        .map(|record| {
-            [!record.started_ms, record.id.0]
-                .map(|number| number.to_be_bytes().to_vec())
-                .into()
-        })
+        .map(|record| [!record.started_ms, record.id.0].map(|number| number.to_be_bytes().to_vec()).into())
         .collect();
     let list = RolloutList {
         applied_index: view.applied_index,
         r#continue: continue_token,
-        items: items
-            .into_iter()
-            .map(|record| RolloutBody::of(&view.fleet, record, now))
-            .collect(),
+        items: items.into_iter().map(|record| RolloutBody::of(&view.fleet, record, now)).collect(),
     };
     Ok((Extension(PageKeys { page, keys }), Json(list)))
 }
@@ -182,13 +171,8 @@ async fn propose_command(
 ) -> Result<Json<RolloutBody>, Problem> {
     let rollout = parse_id(id)?;
     let proposal = match &write.calling_cluster {
-        Some(cluster) => {
-            regions::region_proposal(cluster, None, RegionStep::SteerRollout(rollout, command))
-        }
-        None => Proposal::SteerRollout(SteerRollout {
-            rollout,
-            to: command,
-        }),
+        Some(cluster) => regions::region_proposal(cluster, None, RegionStep::SteerRollout(rollout, command)),
+        None => Proposal::SteerRollout(SteerRollout { rollout, to: command }),
     };
     let committed = write.propose(api, proposal).await?;
     rollout_response(api, committed.outcome)

@@ -44,34 +44,24 @@ pub(super) enum StageAdvance {
 
 impl StageAdvance {
     pub(super) fn of(stage: &Stage) -> Self {
-        if stage.is_manual {
-            Self::Manual
-        } else {
-            Self::Auto
-        }
+        if stage.is_manual { Self::Manual } else { Self::Auto }
     }
 }
 
 /// Returns the selector of a stage, with secrets redacted.
 pub(super) fn selector_text(stage: &Stage) -> Option<Arc<str>> {
-    stage
-        .selector()
-        .map(|selector| redact::selector(&selector.source))
+    stage.selector().map(|selector| redact::selector(&selector.source))
 }
 
 impl NewStage {
     pub(super) fn to_stage(&self, index: usize) -> Result<Stage, Problem> {
         let scope = match (&self.selector, self.percent) {
-            (Some(text), None) => StageScope::Selector(parse_group_selector(
-                text,
-                &format!("/stages/{index}/selector"),
-            )?),
+            (Some(text), None) => {
+                StageScope::Selector(parse_group_selector(text, &format!("/stages/{index}/selector"))?)
+            }
             (None, Some(percent)) => StageScope::Percent(percent),
             _ => {
-                return Err(invalid(
-                    &format!("/stages/{index}"),
-                    "a stage needs either a selector or a percent",
-                ));
+                return Err(invalid(&format!("/stages/{index}"), "a stage needs either a selector or a percent"));
             }
         };
         Ok(Stage {
@@ -108,12 +98,7 @@ impl Default for RolloutGates {
 }
 
 impl RolloutGates {
-    pub(super) fn of(
-        Gates {
-            percent,
-            min_agents,
-        }: Gates,
-    ) -> Self {
+    pub(super) fn of(Gates { percent, min_agents }: Gates) -> Self {
         Self {
             disconnected_percent: percent.disconnected,
             failed_percent: percent.failed,
@@ -185,9 +170,7 @@ impl RolloutWindow {
         let days = all_days().into_iter().zip(window.days);
         let format_time = |minute: u16| format!("{:02}:{:02}", minute / 60, minute % 60);
         Self {
-            days: days
-                .filter_map(|(day, opens)| opens.then_some(day))
-                .collect(),
+            days: days.filter_map(|(day, opens)| opens.then_some(day)).collect(),
             from: format_time(window.from_minute),
             time_zone: Arc::clone(&window.time_zone),
             to: format_time(window.to_minute),
@@ -196,29 +179,17 @@ impl RolloutWindow {
 
     pub(super) fn to_window(&self) -> Result<ChangeWindow, Problem> {
         if self.days.is_empty() || self.days.iter().any(|day| !DAYS.contains(&day.as_str())) {
-            return Err(invalid(
-                "/window/days",
-                &format!("days must be one or more of {}", DAYS.join(", ")),
-            ));
+            return Err(invalid("/window/days", &format!("days must be one or more of {}", DAYS.join(", "))));
         }
-        let from_minute =
-            parse_minute_of_day(&self.from).filter(|minute| *minute < MINUTES_PER_DAY);
-        let from_minute = from_minute
-            .ok_or_else(|| invalid("/window/from", "expected a time from 00:00 to 23:59"))?;
+        let from_minute = parse_minute_of_day(&self.from).filter(|minute| *minute < MINUTES_PER_DAY);
+        let from_minute = from_minute.ok_or_else(|| invalid("/window/from", "expected a time from 00:00 to 23:59"))?;
         let to_minute = parse_minute_of_day(&self.to).filter(|minute| *minute <= MINUTES_PER_DAY);
-        let to_minute = to_minute
-            .ok_or_else(|| invalid("/window/to", "expected a time from 00:00 to 24:00"))?;
+        let to_minute = to_minute.ok_or_else(|| invalid("/window/to", "expected a time from 00:00 to 24:00"))?;
         if from_minute == to_minute {
-            return Err(invalid(
-                "/window/to",
-                "the window never opens; a whole day is 00:00 to 24:00",
-            ));
+            return Err(invalid("/window/to", "the window never opens; a whole day is 00:00 to 24:00"));
         }
         if !is_time_zone(&self.time_zone) {
-            return Err(invalid(
-                "/window/time_zone",
-                "unknown time zone: expected a name such as Europe/Berlin",
-            ));
+            return Err(invalid("/window/time_zone", "unknown time zone: expected a name such as Europe/Berlin"));
         }
         Ok(ChangeWindow {
             days: DAYS.map(|day| self.days.iter().any(|listed| listed == day)),
@@ -231,9 +202,7 @@ impl RolloutWindow {
 
 /// Parses `HH:MM` to minutes after midnight.
 fn parse_minute_of_day(text: &str) -> Option<u16> {
-    let (hour, minute) = text
-        .split_once(':')
-        .filter(|(_, minute)| minute.len() == 2)?;
+    let (hour, minute) = text.split_once(':').filter(|(_, minute)| minute.len() == 2)?;
     let (hour, minute): (u8, u8) = (hour.parse().ok()?, minute.parse().ok()?);
     (minute < 60).then(|| u16::from(hour) * 60 + u16::from(minute))
 }

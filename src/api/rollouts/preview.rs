@@ -96,10 +96,7 @@ impl StagePreview {
     fn of(fleet: &Fleet, stage: &Stage, mut added_agents: Vec<UncoveredAgent>) -> Self {
         added_agents.sort_unstable_by_key(|agent| (!agent.is_connected, agent.uid));
         let connected_count = added_agents.partition_point(|agent| agent.is_connected);
-        let examples = added_agents
-            .iter()
-            .take(EXAMPLES_MAX)
-            .filter_map(|agent| fleet.agent(agent.uid));
+        let examples = added_agents.iter().take(EXAMPLES_MAX).filter_map(|agent| fleet.agent(agent.uid));
         Self {
             advance: StageAdvance::of(stage),
             name: stage.name.clone(),
@@ -109,44 +106,24 @@ impl StagePreview {
             agents: connected_count,
             disconnected: added_agents.len() - connected_count,
             examples: examples
-                .map(|agent| StageExample {
-                    name: redact::shared(&agent.description.name),
-                    uid: agent.uid,
-                })
+                .map(|agent| StageExample { name: redact::shared(&agent.description.name), uid: agent.uid })
                 .collect(),
-            uids: added_agents
-                .iter()
-                .take(UIDS_MAX)
-                .map(|agent| agent.uid)
-                .collect(),
+            uids: added_agents.iter().take(UIDS_MAX).map(|agent| agent.uid).collect(),
         }
     }
 }
 
 /// Returns 422 `stage_empty` if the group exists and a stage's selector matches none of its members.
-pub(super) async fn check_stages_have_members(
-    fleet: &Fleet,
-    group: &str,
-    plan: &StagedPlan,
-) -> Result<(), Problem> {
+pub(super) async fn check_stages_have_members(fleet: &Fleet, group: &str, plan: &StagedPlan) -> Result<(), Problem> {
     let stages = plan.stages.iter().enumerate();
-    let mut unmatched: Vec<_> = stages
-        .filter_map(|(index, stage)| Some((index, stage.selector()?)))
-        .collect();
+    let mut unmatched: Vec<_> = stages.filter_map(|(index, stage)| Some((index, stage.selector()?))).collect();
     if unmatched.is_empty() || fleet.group(group).is_none() {
         return Ok(());
     }
-    visit_members(fleet, group, |agent| {
-        unmatched.retain(|(_, selector)| !selector.matches(agent))
-    })
-    .await;
+    visit_members(fleet, group, |agent| unmatched.retain(|(_, selector)| !selector.matches(agent))).await;
     unmatched.first().map_or(Ok(()), |(index, _)| {
         let detail = format!("stage {} matches no agent of group {group}", index + 1);
-        Err(Problem::at(
-            Code::StageEmpty,
-            format!("/stages/{index}/selector"),
-            detail,
-        ))
+        Err(Problem::at(Code::StageEmpty, format!("/stages/{index}/selector"), detail))
     })
 }
 
@@ -156,8 +133,7 @@ pub(super) async fn visit_members(fleet: &Fleet, group: &str, mut visit: impl Fn
     let mut scan = AgentScan::new(fleet.search(selector));
     while let Some(agents) = scan.next().await {
         for agent in agents {
-            if accepts_config(agent) && fleet.group_of(agent).is_some_and(|own| *own.name == *group)
-            {
+            if accepts_config(agent) && fleet.group_of(agent).is_some_and(|own| *own.name == *group) {
                 visit(agent);
             }
         }

@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
-use ampora_raft::records::{
-    Gate, RolloutFailure, RolloutPlan, RolloutRecord, RolloutState, StageState,
-};
+use ampora_raft::records::{Gate, RolloutFailure, RolloutPlan, RolloutRecord, RolloutState, StageState};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -131,18 +129,12 @@ impl RolloutBody {
                 RolloutPlan::Staged(_) => "staged",
             },
             reason: Some(reason).filter(|reason| !reason.is_empty()),
-            stages: stages::of(
-                record,
-                fleet.rollout_rules(),
-                future_wall_ms(phase::soaks_until_ms(record), now),
-            ),
+            stages: stages::of(record, fleet.rollout_rules(), future_wall_ms(phase::soaks_until_ms(record), now)),
             stage: record.stages.len().checked_sub(1),
             gates: plan.map(|plan| RolloutGates::of(plan.gates)),
             on_gate: plan.map(|plan| OnGate::of(plan.on_gate)),
             gate: record.gate.map(Gate::as_str),
-            window: plan
-                .and_then(|plan| plan.window.as_ref())
-                .map(RolloutWindow::of),
+            window: plan.and_then(|plan| plan.window.as_ref()).map(RolloutWindow::of),
             start_at: plan.and_then(|plan| plan.start_ms).map(rfc3339),
             started_at: rfc3339(record.started_ms),
             started_by: Arc::clone(&record.started_by),
@@ -169,10 +161,7 @@ impl RolloutFailureBody {
 
 /// Converts a time on the cluster's replicated clock to wall time. Returns `None` if the time has passed.
 fn future_wall_ms(fleet_ms: Option<u64>, now: Now) -> Option<u64> {
-    Some(
-        now.wall_ms
-            .saturating_add(fleet_ms?.checked_sub(now.fleet_ms)?),
-    )
+    Some(now.wall_ms.saturating_add(fleet_ms?.checked_sub(now.fleet_ms)?))
 }
 
 /// Returns the reason for the state of a rollout, and the wall time at which that state ends. An empty reason means
@@ -191,10 +180,7 @@ fn explain_state(fleet: &Fleet, record: &RolloutRecord, now: Now) -> (String, Op
         }
         return (reason.into_owned(), None);
     }
-    let current_stage = record
-        .stages
-        .last()
-        .map(|stage| (stage.state, stage.counts));
+    let current_stage = record.stages.last().map(|stage| (stage.state, stage.counts));
     let (reason, until_ms) = match (current_stage, record.held_until_ms) {
         (Some((StageState::Waiting, _)), _) => ("the stage waits for an operator to advance", None),
         (Some(_), Some(until_ms)) => ("the change window is closed", Some(until_ms)),
@@ -203,8 +189,7 @@ fn explain_state(fleet: &Fleet, record: &RolloutRecord, now: Now) -> (String, Op
             ("no agent of the stage is connected", None)
         }
         (_, None) => {
-            let until_ms =
-                phase::soaks_until_ms(record).or_else(|| phase::watched_until_ms(fleet, record));
+            let until_ms = phase::soaks_until_ms(record).or_else(|| phase::watched_until_ms(fleet, record));
             ("", future_wall_ms(until_ms, now))
         }
     };

@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use ampora_raft::fleet::GateReading;
-use ampora_raft::records::{
-    Gate, Gates, OpenedStage, RolloutRecord, RolloutRules, RolloutState, StageState,
-};
+use ampora_raft::records::{Gate, Gates, OpenedStage, RolloutRecord, RolloutRules, RolloutState, StageState};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -66,11 +64,7 @@ impl StageGates {
 }
 
 /// Returns all planned stages. `soaks_until_ms` is the wall time at which the current stage's soak time ends.
-pub(super) fn of(
-    record: &RolloutRecord,
-    rules: RolloutRules,
-    soaks_until_ms: Option<u64>,
-) -> Vec<RolloutStage> {
+pub(super) fn of(record: &RolloutRecord, rules: RolloutRules, soaks_until_ms: Option<u64>) -> Vec<RolloutStage> {
     let Some(plan) = record.staged_plan() else {
         return Vec::new();
     };
@@ -101,10 +95,7 @@ pub(super) fn of(
             failed: counts.failed,
             unhealthy: counts.unhealthy,
             silent: counts.silent,
-            gates: record
-                .stages
-                .get(..=index)
-                .map(|stages| StageGates::of(plan.gates, stages, rules)),
+            gates: record.stages.get(..=index).map(|stages| StageGates::of(plan.gates, stages, rules)),
         }
     });
     stages.collect()

@@ -61,21 +61,16 @@ pub(super) struct NewRollout {
 impl NewRollout {
     /// Validates the request and builds the proposal. The group's variables are substituted into the version later.
     pub(super) fn to_proposal(&self, wall_ms: u64) -> Result<StartRollout, Problem> {
-        let checked_name = |text, pointer| {
-            validate_name(text).map_err(|problem| invalid(pointer, problem.detail()))
-        };
+        let checked_name = |text, pointer| validate_name(text).map_err(|problem| invalid(pointer, problem.detail()));
         let replaces = self.replaces.as_deref().map(str::parse).transpose();
-        let replaces =
-            replaces.map_err(|_| invalid("/replaces", "the rollout ID must be a number"))?;
+        let replaces = replaces.map_err(|_| invalid("/replaces", "the rollout ID must be a number"))?;
         let plan = self.to_plan(wall_ms)?;
         Ok(StartRollout {
             group: checked_name(&self.group, "/group")?,
             configuration: checked_name(&self.configuration.name, "/configuration/name")?,
             version: self.configuration.version,
             rendered: Rendered::default(),
-            held_until_ms: plan
-                .as_ref()
-                .and_then(|plan| Schedule::of(plan, wall_ms).held_until_ms()),
+            held_until_ms: plan.as_ref().and_then(|plan| Schedule::of(plan, wall_ms).held_until_ms()),
             plan: plan.map(Arc::new),
             replaces: replaces.map(RolloutId),
         })
@@ -83,40 +78,23 @@ impl NewRollout {
 
     fn to_plan(&self, wall_ms: u64) -> Result<Option<StagedPlan>, Problem> {
         let Some(stages) = &self.stages else {
-            if self.gates.is_some()
-                || self.on_gate.is_some()
-                || self.start_at.is_some()
-                || self.window.is_some()
-            {
+            if self.gates.is_some() || self.on_gate.is_some() || self.start_at.is_some() || self.window.is_some() {
                 return Err(invalid("/stages", "gates and schedules need stages"));
             }
             return Ok(None);
         };
         StagedPlan::check_stage_count(stages.len())?;
-        let stages = stages
-            .iter()
-            .enumerate()
-            .map(|(index, stage)| stage.to_stage(index));
+        let stages = stages.iter().enumerate().map(|(index, stage)| stage.to_stage(index));
         let start_ms = self.start_at.as_deref().map(|text| {
-            let start_ms =
-                parse_rfc3339(text).filter(|ms| ms.saturating_sub(wall_ms) <= START_AHEAD_MS_MAX);
-            start_ms.ok_or_else(|| {
-                invalid(
-                    "/start_at",
-                    "expected an RFC 3339 time, at most a year ahead",
-                )
-            })
+            let start_ms = parse_rfc3339(text).filter(|ms| ms.saturating_sub(wall_ms) <= START_AHEAD_MS_MAX);
+            start_ms.ok_or_else(|| invalid("/start_at", "expected an RFC 3339 time, at most a year ahead"))
         });
         Ok(Some(StagedPlan {
             stages: stages.collect::<Result<_, _>>()?,
             gates: self.gates.unwrap_or_default().to_gates(),
             on_gate: self.on_gate.map(OnGate::to_action).unwrap_or_default(),
             start_ms: start_ms.transpose()?,
-            window: self
-                .window
-                .as_ref()
-                .map(RolloutWindow::to_window)
-                .transpose()?,
+            window: self.window.as_ref().map(RolloutWindow::to_window).transpose()?,
         }))
     }
 }
@@ -130,18 +108,10 @@ pub(crate) async fn start(
     let request: NewRollout = write.json()?;
     let query = query.with_max_affected(request.max_affected);
     let start = request.to_proposal(api.backend.now().wall_ms)?;
-    if let Some(region) = request
-        .region
-        .filter(|region| **region != *api.own_region())
-    {
+    if let Some(region) = request.region.filter(|region| **region != *api.own_region()) {
         return regions::start_rollout(&api, &region, &request.configuration, query, &write).await;
     }
-    let starter = RolloutStarter {
-        api: &api,
-        write: &write,
-        query,
-        allow_missing: request.allow_missing,
-    };
+    let starter = RolloutStarter { api: &api, write: &write, query, allow_missing: request.allow_missing };
     starter.run(start).await
 }
 
@@ -188,19 +158,14 @@ impl RolloutStarter<'_> {
             check_stages_have_members(&view.fleet, &start.group, plan).await?;
             plan.check()?;
         }
-        let change = GroupChange {
-            group: start.group_change(),
-            variables: None,
-        };
+        let change = GroupChange { group: start.group_change(), variables: None };
         let prepared = change.prepare(api, &view.fleet, new_files).await?;
         if let Proposal::PutRenderedGroup(PutRenderedGroup { rendered, .. }) = &prepared.proposal {
             start.rendered.clone_from(rendered);
         }
         let boxed_start = Box::new(start.clone());
         let proposal = match &write.calling_cluster {
-            Some(cluster) => {
-                regions::region_proposal(cluster, None, RegionStep::StartRollout(boxed_start))
-            }
+            Some(cluster) => regions::region_proposal(cluster, None, RegionStep::StartRollout(boxed_start)),
             None => Proposal::StartRollout(boxed_start),
         };
         // Ignore a rejection here, because this node's state may be outdated. The log entry is checked when applied.
@@ -208,9 +173,7 @@ impl RolloutStarter<'_> {
         if !self.allow_missing
             && let Ok((after, _)) = simulated
         {
-            prepared
-                .check_components(api, &after.fleet, &start.group)
-                .await?;
+            prepared.check_components(api, &after.fleet, &start.group).await?;
         }
         let dry_run = dry_run::run_on_view(api, view, self.query, write, &proposal).await?;
         Ok((proposal, dry_run))

@@ -14,9 +14,7 @@ use crate::api::testing::{TestApp, TestResponse};
 /// Creates three agents and two configuration versions.
 async fn app() -> (TestApp, Vec<Value>) {
     let app = TestApp::new();
-    app.apply(Proposal::SetFeatureLevel(SetFeatureLevel {
-        level: FEATURE_LEVEL,
-    }));
+    app.apply(Proposal::SetFeatureLevel(SetFeatureLevel { level: FEATURE_LEVEL }));
     for number in 1..=3 {
         app.add_agent(number, &[("env", "prod")]);
     }
@@ -59,9 +57,7 @@ async fn group_change_creates_a_rollout_that_is_shown_and_listed() {
     let (app, versions) = app().await;
     let first = assign_version(&app, 1, "all-at-once").await;
     let second = assign_version(&app, 2, "slow-start").await;
-    let id = second["rollout"]
-        .as_str()
-        .expect("the ID should be a string");
+    let id = second["rollout"].as_str().expect("the ID should be a string");
     assert_ne!(first["rollout"], second["rollout"]);
     assert_eq!(assign_version(&app, 2, "slow-start").await["rollout"], id);
     let body = app.get(&format!("/rollouts/{id}")).await.ok(200);
@@ -69,25 +65,16 @@ async fn group_change_creates_a_rollout_that_is_shown_and_listed() {
     assert_eq!((&body["from"], &body["to"]), (&version(1), &version(2)));
     let fields = ["state", "plan", "group", "started_by"].map(|key| body[key].clone());
     assert_eq!(fields, ["running", "slow-start", "prod", "operator"]);
-    assert_eq!(
-        (&body["until"], &body["stages"]),
-        (&Value::Null, &json!([]))
-    );
+    assert_eq!((&body["until"], &body["stages"]), (&Value::Null, &json!([])));
     let list_ids = async |query: &str| {
         let list = app.get(&format!("/rollouts{query}")).await.ok(200);
-        let items = list["items"]
-            .as_array()
-            .expect("the field should be an array")
-            .iter();
+        let items = list["items"].as_array().expect("the field should be an array").iter();
         let ids: Vec<_> = items.map(|item| item["id"].clone()).collect();
         (ids, list["continue"].as_str().map(str::to_owned))
     };
     let (old, new) = (first["rollout"].clone(), second["rollout"].clone());
     assert_eq!(list_ids("").await.0, [new.clone(), old.clone()]);
-    assert_eq!(
-        list_ids("?state=replaced").await.0,
-        std::slice::from_ref(&old)
-    );
+    assert_eq!(list_ids("?state=replaced").await.0, std::slice::from_ref(&old));
     assert_eq!(list_ids("?state=open").await.0, std::slice::from_ref(&new));
     assert!(list_ids("?group=other").await.0.is_empty());
     let (page, next) = list_ids("?group=prod&limit=1").await;
@@ -97,12 +84,8 @@ async fn group_change_creates_a_rollout_that_is_shown_and_listed() {
     assert_eq!(rest, (vec![old], None));
     let invalid_state = app.get("/rollouts?state=done").await;
     invalid_state.problem(400, "invalid_parameter");
-    app.get("/rollouts/1")
-        .await
-        .problem(404, "rollout_not_found");
-    app.get("/rollouts/x")
-        .await
-        .problem(400, "invalid_parameter");
+    app.get("/rollouts/1").await.problem(404, "rollout_not_found");
+    app.get("/rollouts/x").await.problem(400, "invalid_parameter");
 }
 
 #[tokio::test]
@@ -110,9 +93,7 @@ async fn failures_are_redacted_and_sorted_by_frequency() {
     let (app, versions) = app().await;
     assign_version(&app, 1, "all-at-once").await;
     let group = assign_version(&app, 2, "all-at-once").await;
-    let hash = versions[1]["hash"]
-        .as_str()
-        .expect("`hash` should be a string");
+    let hash = versions[1]["hash"].as_str().expect("`hash` should be a string");
     let texts = [
         "no such exporter",
         "login at https://ada:hunter22@10.0.0.1 failed",
@@ -122,18 +103,11 @@ async fn failures_are_redacted_and_sorted_by_frequency() {
         let uid = ampora_raft::ids::InstanceUid::from_u128(number);
         app.report_config(uid, hash, ConfigStatus::Failed, text);
     }
-    let id = group["rollout"]
-        .as_str()
-        .expect("the ID should be a string");
+    let id = group["rollout"].as_str().expect("the ID should be a string");
     let body = app.get(&format!("/rollouts/{id}")).await.ok(200);
     assert_eq!(body["counts"]["failed"], 3);
-    let failures = body["failures"]
-        .as_array()
-        .expect("the field should be an array");
-    let agent_counts: Vec<_> = failures
-        .iter()
-        .map(|failure| failure["agents"].clone())
-        .collect();
+    let failures = body["failures"].as_array().expect("the field should be an array");
+    let agent_counts: Vec<_> = failures.iter().map(|failure| failure["agents"].clone()).collect();
     // The two login errors differ only in the address, so they are counted as one message.
     assert_eq!(agent_counts, [2, 1]);
     assert!(!body.to_string().contains("hunter22"), "{body}");
@@ -143,20 +117,14 @@ async fn failures_are_redacted_and_sorted_by_frequency() {
 async fn a_rollout_is_soaking_once_all_agents_have_confirmed() {
     let (app, _) = app().await;
     let group = assign_version(&app, 1, "all-at-once").await;
-    let id = group["rollout"]
-        .as_str()
-        .expect("the ID should be a string");
+    let id = group["rollout"].as_str().expect("the ID should be a string");
     let state = async || {
         let body = app.get(&format!("/rollouts/{id}")).await.ok(200);
         assert_eq!(body["until"], "2023-11-14T22:14:20.000Z");
         body["state"].clone()
     };
     assert_eq!(state().await, "running");
-    let mut counts = RolloutCounts {
-        agents: 3,
-        confirmed: 2,
-        ..RolloutCounts::default()
-    };
+    let mut counts = RolloutCounts { agents: 3, confirmed: 2, ..RolloutCounts::default() };
     record_counts(&app, id, counts);
     assert_eq!(state().await, "running");
     counts.confirmed = 3;
@@ -169,35 +137,18 @@ async fn a_rollout_is_paused_resumed_and_rolled_back() {
     let (app, _) = app().await;
     assign_version(&app, 1, "all-at-once").await;
     let group = assign_version(&app, 2, "slow-start").await;
-    let id = group["rollout"]
-        .as_str()
-        .expect("the ID should be a string")
-        .to_owned();
+    let id = group["rollout"].as_str().expect("the ID should be a string").to_owned();
     let paused = send_command(&app, &id, "pause").await.ok(200);
-    assert_eq!(
-        (&paused["state"], &paused["reason"]),
-        (&json!("paused"), &json!("paused by operator"))
-    );
-    assert_eq!(
-        send_command(&app, &id, "resume").await.ok(200)["state"],
-        "running"
-    );
+    assert_eq!((&paused["state"], &paused["reason"]), (&json!("paused"), &json!("paused by operator")));
+    assert_eq!(send_command(&app, &id, "resume").await.ok(200)["state"], "running");
     let rolled_back = send_command(&app, &id, "rollback").await.ok(200);
     assert_eq!(rolled_back["state"], "rolling_back");
     let group = app.get("/groups/prod").await.ok(200);
     assert_eq!(group["configuration"]["version"], 1);
-    assert_eq!(
-        group["rollout"],
-        json!(id),
-        "the rollback is still in progress"
-    );
-    send_command(&app, &id, "pause")
-        .await
-        .problem(409, "rollout_over");
+    assert_eq!(group["rollout"], json!(id), "the rollback is still in progress");
+    send_command(&app, &id, "pause").await.problem(409, "rollout_over");
     let settled = assign_version(&app, 2, "all-at-once").await;
-    let settled = settled["rollout"]
-        .as_str()
-        .expect("the ID should be a string");
+    let settled = settled["rollout"].as_str().expect("the ID should be a string");
     let refused = send_command(&app, settled, "pause").await;
     refused.problem(409, "rollout_settled");
     let viewer = app.request(Method::POST, &format!("/api/v1/rollouts/{id}/pause"));

@@ -88,7 +88,14 @@ pub(crate) fn operations() -> Vec<Operation> {
             .response::<Session>(200, "The user")
             .response_header("Set-Cookie", "The session cookie.")
             .with_proposal_errors()
-            .errors(&[Code::Forbidden, Code::InvalidParameter, Code::PayloadTooLarge, Code::RequestTimeout, Code::TooManyAttempts, Code::Unauthenticated]),
+            .errors(&[
+                Code::Forbidden,
+                Code::InvalidParameter,
+                Code::PayloadTooLarge,
+                Code::RequestTimeout,
+                Code::TooManyAttempts,
+                Code::Unauthenticated,
+            ]),
         Operation::new(Method::DELETE, PATH, "sign_out", "Sign a browser out")
             .description("Ends the session on every node. The cookie is removed even if that fails.")
             .empty_response(204, "The session has ended")
@@ -103,10 +110,7 @@ pub(crate) fn operations() -> Vec<Operation> {
 }
 
 /// `GET /session`.
-pub(crate) async fn show(
-    State(api): State<Api>,
-    Extension(caller): Extension<Caller>,
-) -> Json<Session> {
+pub(crate) async fn show(State(api): State<Api>, Extension(caller): Extension<Caller>) -> Json<Session> {
     Json(Session::of(&api, &caller))
 }
 
@@ -124,23 +128,15 @@ pub(crate) async fn sign_in(
     }
     let _slot = reserve_anonymous_slot(&api, client)?;
     let body = extract::read_body(&parts.headers, body, BODY_BYTES_MAX, BODY_TIMEOUT).await?;
-    let make_author = |token| Author {
-        token,
-        request_id,
-        client,
-    };
+    let make_author = |token| Author { token, request_id, client };
     let (ticket, failure_detail) = match extract::json(&parts.headers, &body)? {
-        SignIn::Token(text) => (
-            sign_in_with_token(&api, text.trim(), make_author).await?,
-            auth::INVALID_TOKEN,
-        ),
+        SignIn::Token(text) => (sign_in_with_token(&api, text.trim(), make_author).await?, auth::INVALID_TOKEN),
         SignIn::Code(code) => (
             sign_in_with_code(&api, &code, client, make_author).await?,
             "the link was already used or has expired; `ampora dashboard` creates a new one",
         ),
     };
-    let Some((caller, ticket)) = ticket.and_then(|ticket| Some((ticket.caller(&api)?, ticket)))
-    else {
+    let Some((caller, ticket)) = ticket.and_then(|ticket| Some((ticket.caller(&api)?, ticket))) else {
         auth::count_failure(&api, client)?;
         return Err(unauthenticated(failure_detail));
     };
@@ -158,15 +154,9 @@ async fn sign_in_with_token(
         return Ok(None);
     };
     let lifetime_ms = session_lifetime_ms(api, &token);
-    let make_change = |hash, now_ms| {
-        BrowserChange::SignIn(BrowserSession {
-            hash,
-            expires_at_ms: now_ms + lifetime_ms,
-        })
-    };
-    issue_ticket(api, &make_author(token), SessionScope::Cluster, make_change)
-        .await
-        .map(Some)
+    let make_change =
+        |hash, now_ms| BrowserChange::SignIn(BrowserSession { hash, expires_at_ms: now_ms + lifetime_ms });
+    issue_ticket(api, &make_author(token), SessionScope::Cluster, make_change).await.map(Some)
 }
 
 /// Redeems a login link. If another request redeems it first, a ticket is still returned, but refers to no session.
@@ -190,10 +180,7 @@ async fn sign_in_with_code(
         return Ok(None);
     };
     let mut ticket = Ticket::new(api, &token);
-    let change = BrowserChange::RedeemLink {
-        link: link_hash,
-        session: ticket.hash(),
-    };
+    let change = BrowserChange::RedeemLink { link: link_hash, session: ticket.hash() };
     ticket.log_index = scope.store_change(api, &make_author(token), change).await?;
     Ok(Some(ticket))
 }
@@ -210,14 +197,8 @@ pub(crate) async fn sign_out(
     if let Credential::Session { scope, hash, .. } = caller.credential
         && let Some(token) = auth::token_with_id(&api, &caller.token)
     {
-        let author = Author {
-            token,
-            request_id,
-            client,
-        };
-        let result = scope
-            .store_change(&api, &author, BrowserChange::SignOut(hash))
-            .await;
+        let author = Author { token, request_id, client };
+        let result = scope.store_change(&api, &author, BrowserChange::SignOut(hash)).await;
         result.map_err(|error| Problem::from(error).header(SET_COOKIE, clearing_cookie.clone()))?;
     }
     Ok((StatusCode::NO_CONTENT, [(SET_COOKIE, clearing_cookie)]).into_response())
@@ -235,14 +216,10 @@ pub(crate) async fn create_link(
         Credential::Token => (SessionScope::Cluster, SESSION_LIFETIME_MS),
         Credential::Session { scope, left_ms, .. } => (scope, left_ms),
         Credential::Proxy | Credential::Region => {
-            return Err(Problem::new(
-                Code::Forbidden,
-                "users of a proxy sign in at the proxy",
-            ));
+            return Err(Problem::new(Code::Forbidden, "users of a proxy sign in at the proxy"));
         }
     };
-    let token = auth::token_with_id(&api, &caller.token)
-        .ok_or_else(|| unauthenticated(auth::INVALID_TOKEN))?;
+    let token = auth::token_with_id(&api, &caller.token).ok_or_else(|| unauthenticated(auth::INVALID_TOKEN))?;
     let left_ms = left_ms.min(session_lifetime_ms(&api, &token));
     let make_change = |hash, now_ms| {
         BrowserChange::CreateLink(LoginLink {
@@ -252,23 +229,9 @@ pub(crate) async fn create_link(
         })
     };
     let expires_at = rfc3339(api.backend.now().wall_ms + LINK_LIFETIME_MS);
-    let code = issue_ticket(
-        &api,
-        &Author {
-            token,
-            request_id,
-            client,
-        },
-        scope,
-        make_change,
-    )
-    .await?;
+    let code = issue_ticket(&api, &Author { token, request_id, client }, scope, make_change).await?;
     // The public URL may route to another node, so do not use it for a link that is stored only on this node.
-    let public_url = api
-        .settings
-        .public_url
-        .as_ref()
-        .filter(|_| code.scope() == SessionScope::Cluster);
+    let public_url = api.settings.public_url.as_ref().filter(|_| code.scope() == SessionScope::Cluster);
     let url = match public_url {
         Some(base) => format!("{base}/#{code}"),
         None if url.is_https => format!("https://{}/#{code}", url.authority),
@@ -295,11 +258,9 @@ async fn issue_ticket(
         }
     };
     let stored = match store(scope).await {
-        Err(
-            ProposeError::NotLeader { .. }
-            | ProposeError::Unavailable(_)
-            | ProposeError::OutcomeUnknown,
-        ) => store(SessionScope::Node).await,
+        Err(ProposeError::NotLeader { .. } | ProposeError::Unavailable(_) | ProposeError::OutcomeUnknown) => {
+            store(SessionScope::Node).await
+        }
         stored => stored,
     };
     Ok(stored?)

@@ -15,24 +15,15 @@ const USER_BYTES_MAX: usize = 128;
 ///
 /// # Errors
 /// 401 if a header is invalid or repeated. A repeated header could contain a value forged by the client.
-pub(crate) fn proxy_user<B>(
-    api: &Api,
-    request: &http::Request<B>,
-) -> Result<Option<Caller>, Problem> {
+pub(crate) fn proxy_user<B>(api: &Api, request: &http::Request<B>) -> Result<Option<Caller>, Problem> {
     if !api.settings.proxy_auth || !has_user_header(request) {
         return Ok(None);
     }
     let headers = request.headers();
-    let is_valid = |user: &&str| {
-        (1..=USER_BYTES_MAX).contains(&user.len()) && !user.contains(char::is_control)
-    };
+    let is_valid = |user: &&str| (1..=USER_BYTES_MAX).contains(&user.len()) && !user.contains(char::is_control);
     let user = single_header(headers, USER_HEADER)
         .filter(is_valid)
-        .ok_or_else(|| {
-            unauthenticated(&format!(
-                "X-Forwarded-User must be one name of 1 to {USER_BYTES_MAX} bytes"
-            ))
-        })?;
+        .ok_or_else(|| unauthenticated(&format!("X-Forwarded-User must be one name of 1 to {USER_BYTES_MAX} bytes")))?;
     let role = if headers.contains_key(ROLE_HEADER) {
         tokens::parse_role(single_header(headers, ROLE_HEADER).unwrap_or_default())
             .map_err(|_| unauthenticated("X-Forwarded-Role must be viewer, operator or admin"))?
@@ -41,11 +32,7 @@ pub(crate) fn proxy_user<B>(
     };
     Ok(Some(Caller {
         actor: user.into(),
-        token: format!(
-            "proxy-{}",
-            hex::encode(&crate::access::secrets::hash(user)[..8])
-        )
-        .into(),
+        token: format!("proxy-{}", hex::encode(&crate::access::secrets::hash(user)[..8])).into(),
         role,
         credential: Credential::Proxy,
     }))
@@ -53,6 +40,5 @@ pub(crate) fn proxy_user<B>(
 
 /// Returns whether a request comes from a trusted proxy and names a user.
 pub(crate) fn has_user_header<B>(request: &http::Request<B>) -> bool {
-    Ingress::of(request.extensions()).is_trusted_proxy
-        && request.headers().contains_key(USER_HEADER)
+    Ingress::of(request.extensions()).is_trusted_proxy && request.headers().contains_key(USER_HEADER)
 }

@@ -46,12 +46,7 @@ impl SessionScope {
     /// Returns the sessions and login links of `token` in this scope.
     pub(super) fn sessions(self, api: &Api, token: &Token) -> Option<Arc<BrowserSessions>> {
         match self {
-            SessionScope::Cluster => api
-                .backend
-                .view()
-                .fleet
-                .browser_sessions(&token.id)
-                .cloned(),
+            SessionScope::Cluster => api.backend.view().fleet.browser_sessions(&token.id).cloned(),
             SessionScope::Node => api.local_sessions.lock().get(&token.hash).cloned(),
         }
     }
@@ -77,25 +72,17 @@ impl SessionScope {
             return Ok(0);
         }
         if !api.backend.status().quorum {
-            return Err(ProposeError::Unavailable(
-                "the cluster has no quorum".to_owned(),
-            ));
+            return Err(ProposeError::Unavailable("the cluster has no quorum".to_owned()));
         }
         let origin = Origin {
             actor: token.name.clone(),
             request_id: format!("{}{TOKEN_SEPARATOR}{}", author.request_id.0, token.id).into(),
             idempotency: None,
         };
-        let proposal = Proposal::ChangeBrowserSessions(ChangeBrowserSessions {
-            token: token.id.clone(),
-            change,
-        });
+        let proposal = Proposal::ChangeBrowserSessions(ChangeBrowserSessions { token: token.id.clone(), change });
         // Do not audit a viewer's sessions: repeated sign-ins could evict other records from the bounded audit log.
-        let proposal = if token.role > Role::Viewer {
-            proposal.by_operator(author.client.0.to_string().into())
-        } else {
-            proposal
-        };
+        let proposal =
+            if token.role > Role::Viewer { proposal.by_operator(author.client.0.to_string().into()) } else { proposal };
         Ok(api.backend.propose(origin, proposal).await?.index)
     }
 }

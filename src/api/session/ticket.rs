@@ -40,11 +40,7 @@ impl Ticket {
     pub(super) fn parse(text: &str) -> Option<Ticket> {
         let (index, rest) = text.split_once('_')?;
         let (token_id, secret) = rest.rsplit_once('_')?;
-        Some(Ticket {
-            log_index: index.parse().ok()?,
-            token_id: token_id.into(),
-            secret: secret.to_owned(),
-        })
+        Some(Ticket { log_index: index.parse().ok()?, token_id: token_id.into(), secret: secret.to_owned() })
     }
 
     /// Reads the session cookie of this cluster.
@@ -63,11 +59,7 @@ impl Ticket {
     }
 
     pub(super) fn scope(&self) -> SessionScope {
-        if self.log_index == 0 {
-            SessionScope::Node
-        } else {
-            SessionScope::Cluster
-        }
+        if self.log_index == 0 { SessionScope::Node } else { SessionScope::Cluster }
     }
 
     /// Returns the API token of the ticket, unless it was revoked or has expired.
@@ -79,21 +71,13 @@ impl Ticket {
     pub(crate) fn caller(&self, api: &Api) -> Option<Caller> {
         let (token, scope, hash) = (self.token(api)?, self.scope(), self.hash());
         let now_ms = scope.now_ms(api);
-        let left_ms = scope
-            .sessions(api, &token)?
-            .session(&hash, now_ms)?
-            .expires_at_ms
-            - now_ms;
+        let left_ms = scope.sessions(api, &token)?.session(&hash, now_ms)?.expires_at_ms - now_ms;
         Some(Caller {
             role: match scope {
                 SessionScope::Cluster => token.role,
                 SessionScope::Node => Role::Viewer,
             },
-            credential: Credential::Session {
-                scope,
-                hash,
-                left_ms,
-            },
+            credential: Credential::Session { scope, hash, left_ms },
             ..Caller::from(&*token)
         })
     }
@@ -123,22 +107,13 @@ impl fmt::Display for Ticket {
 /// Returns the name of the session cookie. Browsers share cookies between the ports of a host, so the name includes a
 /// prefix of the cluster id.
 fn cookie_name(api: &Api) -> String {
-    format!(
-        "ampora_session_{:08x}",
-        api.backend.view().fleet.meta().lineage >> 96
-    )
+    format!("ampora_session_{:08x}", api.backend.view().fleet.meta().lineage >> 96)
 }
 
 /// Returns the value of `Set-Cookie`. A lifetime of 0 removes the cookie.
-pub(super) fn cookie(
-    api: &Api,
-    url: &RequestedUrl,
-    value: &str,
-    lifetime_ms: u64,
-) -> Result<HeaderValue, Problem> {
+pub(super) fn cookie(api: &Api, url: &RequestedUrl, value: &str, lifetime_ms: u64) -> Result<HeaderValue, Problem> {
     let (name, seconds) = (cookie_name(api), lifetime_ms.div_ceil(1_000));
     let secure = if url.is_https { "; Secure" } else { "" };
-    let text =
-        format!("{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}");
+    let text = format!("{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}");
     HeaderValue::try_from(text).map_err(|error| Problem::new(Code::Internal, error))
 }

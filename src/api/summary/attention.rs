@@ -56,9 +56,7 @@ pub(super) fn concerns(
     now: Now,
 ) -> Vec<Concern> {
     let fleet = &index.fleet;
-    let last_leader_contact_wall_ms = now
-        .wall_ms
-        .saturating_sub(status.leader_contact_ms.unwrap_or(0));
+    let last_leader_contact_wall_ms = now.wall_ms.saturating_sub(status.leader_contact_ms.unwrap_or(0));
     let no_quorum = (!status.quorum).then(|| Concern {
         severity: ConcernSeverity::Error,
         ..Concern::warning(
@@ -70,30 +68,15 @@ pub(super) fn concerns(
     let node_concerns = down_nodes.iter().filter_map(|id| {
         let text = format!("Node {} is down", fleet.node(*id)?.name);
         let lost_ms = fleet.liveness(*id).and_then(|liveness| liveness.lost_ms);
-        let since_ms = lost_ms.map(|lost_ms| {
-            now.wall_ms
-                .saturating_sub(now.fleet_ms.saturating_sub(lost_ms))
-        });
-        Some(Concern::warning(
-            "node_down",
-            text,
-            since_ms.unwrap_or(last_leader_contact_wall_ms),
-        ))
+        let since_ms = lost_ms.map(|lost_ms| now.wall_ms.saturating_sub(now.fleet_ms.saturating_sub(lost_ms)));
+        Some(Concern::warning("node_down", text, since_ms.unwrap_or(last_leader_contact_wall_ms)))
     });
     let backup = backup_overdue.map(|overdue| {
         let since_ms = now.wall_ms.saturating_sub(overdue.as_secs() * 1000);
-        Concern::warning(
-            "backup_overdue",
-            "The scheduled backup is overdue".to_owned(),
-            since_ms,
-        )
+        Concern::warning("backup_overdue", "The scheduled backup is overdue".to_owned(), since_ms)
     });
-    let quarantines = fleet
-        .rollouts()
-        .filter_map(|rollout| Concern::of_quarantine(fleet, rollout));
-    let pauses = fleet
-        .open_rollouts()
-        .filter_map(|rollout| Concern::of_paused_rollout(rollout));
+    let quarantines = fleet.rollouts().filter_map(|rollout| Concern::of_quarantine(fleet, rollout));
+    let pauses = fleet.open_rollouts().filter_map(|rollout| Concern::of_paused_rollout(rollout));
     let group_concerns = quarantines.chain(pauses).take(GROUP_CONCERNS_MAX);
     let candidates = no_quorum
         .into_iter()
@@ -127,20 +110,9 @@ impl Concern {
 
     /// Returns a concern if the next version of the rollout's group is quarantined.
     fn of_quarantine(fleet: &Fleet, rollout: &Rollout) -> Option<Self> {
-        let next = fleet
-            .group(&rollout.group)?
-            .assignment
-            .as_ref()?
-            .next
-            .as_ref()?;
-        let quarantine = rollout
-            .quarantined
-            .iter()
-            .find(|quarantine| quarantine.version.hash == next.hash)?;
-        let text = format!(
-            "{}@{} is quarantined in {}",
-            next.configuration, next.version, rollout.group
-        );
+        let next = fleet.group(&rollout.group)?.assignment.as_ref()?.next.as_ref()?;
+        let quarantine = rollout.quarantined.iter().find(|quarantine| quarantine.version.hash == next.hash)?;
+        let text = format!("{}@{} is quarantined in {}", next.configuration, next.version, rollout.group);
         Some(Self {
             message: Some(redact::text(quarantine.message()).into()),
             agents: quarantine.failures as usize,
@@ -152,46 +124,28 @@ impl Concern {
     fn of_paused_rollout(rollout: &RolloutRecord) -> Option<Self> {
         let RolloutRecord { to, group, .. } = rollout;
         (rollout.state == RolloutState::Paused).then(|| {
-            let text = format!(
-                "The rollout of {}@{} to {group} is paused",
-                to.configuration, to.version
-            );
-            Self {
-                groups: vec![Arc::clone(group)],
-                ..Self::warning("rollout_paused", text, rollout.changed_ms)
-            }
+            let text = format!("The rollout of {}@{} to {group} is paused", to.configuration, to.version);
+            Self { groups: vec![Arc::clone(group)], ..Self::warning("rollout_paused", text, rollout.changed_ms) }
         })
     }
 
     fn of_agents(problem: SharedProblem) -> Self {
         let (code, singular, plural) = match problem.kind {
-            ProblemKind::ConfigFailed => (
-                "config_failed",
-                "failed to apply its configuration",
-                "failed to apply their configuration",
-            ),
+            ProblemKind::ConfigFailed => {
+                ("config_failed", "failed to apply its configuration", "failed to apply their configuration")
+            }
             ProblemKind::Unhealthy => ("unhealthy", "is unhealthy", "are unhealthy"),
-            ProblemKind::Silent => (
-                "silent",
-                "has stopped sending heartbeats",
-                "have stopped sending heartbeats",
-            ),
-            ProblemKind::NoCapability => (
-                "no_capability",
-                "does not accept remote configuration",
-                "do not accept remote configuration",
-            ),
+            ProblemKind::Silent => ("silent", "has stopped sending heartbeats", "have stopped sending heartbeats"),
+            ProblemKind::NoCapability => {
+                ("no_capability", "does not accept remote configuration", "do not accept remote configuration")
+            }
         };
         let text = match problem.agents {
             1 => format!("1 agent {singular}"),
             agents => format!("{agents} agents {plural}"),
         };
         Self {
-            severity: if problem.kind.is_error() {
-                ConcernSeverity::Error
-            } else {
-                ConcernSeverity::Warning
-            },
+            severity: if problem.kind.is_error() { ConcernSeverity::Error } else { ConcernSeverity::Warning },
             message: problem.message,
             agents: problem.agents,
             groups: problem.groups,

@@ -76,20 +76,12 @@ impl FleetSummary {
         let nodes = cluster::member_ids(&View::from(index), status);
         let unreachable = api.backend.unreachable();
         // Without a quorum, the log cannot record that a node is down, so also treat unreachable nodes as down.
-        let is_down = |id: &_| {
-            fleet.node(*id).is_none_or(|node| !node.live)
-                || !status.quorum && unreachable.contains(id)
-        };
+        let is_down =
+            |id: &_| fleet.node(*id).is_none_or(|node| !node.live) || !status.quorum && unreachable.contains(id);
         let down_nodes: Vec<_> = nodes.iter().copied().filter(is_down).collect();
         let backup_overdue = BackupAge::of(api).and_then(BackupAge::overdue);
-        let paused_count = fleet
-            .open_rollouts()
-            .filter(|rollout| rollout.state == RolloutState::Paused)
-            .count();
-        let leader = status
-            .leader
-            .filter(|_| status.quorum)
-            .and_then(|id| fleet.node(id));
+        let paused_count = fleet.open_rollouts().filter(|rollout| rollout.state == RolloutState::Paused).count();
+        let leader = status.leader.filter(|_| status.quorum).and_then(|id| fleet.node(id));
         Self {
             agents: AgentTotals {
                 total: index.total(),
@@ -103,10 +95,7 @@ impl FleetSummary {
                 .iter()
                 .map(|condition| (condition.as_str(), index.count_config(*condition)))
                 .collect(),
-            rollouts: RolloutTotals {
-                running: fleet.open_rollouts().count() - paused_count,
-                paused: paused_count,
-            },
+            rollouts: RolloutTotals { running: fleet.open_rollouts().count() - paused_count, paused: paused_count },
             cluster: ClusterSummary {
                 name: api.cluster_name(fleet),
                 quorum: status.quorum,
@@ -114,13 +103,7 @@ impl FleetSummary {
                 live: nodes.len() - down_nodes.len(),
                 leader: leader.map(|node| Arc::clone(&node.name)),
             },
-            attention: attention::concerns(
-                index,
-                status,
-                &down_nodes,
-                backup_overdue,
-                api.backend.now(),
-            ),
+            attention: attention::concerns(index, status, &down_nodes, backup_overdue, api.backend.now()),
             trend: Vec::new(),
             applied_index: index.applied_index,
         }
@@ -128,14 +111,8 @@ impl FleetSummary {
 
     /// Returns `true` if the summaries differ in anything other than timestamps, the trend and the log index.
     pub(super) fn differs_from(&self, other: &Self) -> bool {
-        let [own_totals, other_totals] = [self, other].map(|summary| {
-            (
-                &summary.agents,
-                &summary.config,
-                &summary.rollouts,
-                &summary.cluster,
-            )
-        });
+        let [own_totals, other_totals] =
+            [self, other].map(|summary| (&summary.agents, &summary.config, &summary.rollouts, &summary.cluster));
         let [own_concerns, other_concerns] =
             [self, other].map(|summary| summary.attention.iter().map(Concern::compared_fields));
         own_totals != other_totals || own_concerns.ne(other_concerns)
@@ -155,15 +132,9 @@ pub(crate) async fn show(
 
 /// Returns the OpenAPI operation of this module.
 pub(crate) fn operation() -> Operation {
-    Operation::get(
-        "/api/v1/summary",
-        "show_summary",
-        "Show counts, problems and the trend of the fleet",
-    )
-    .tag("agents")
-    .description(
-        "The cost does not depend on the number of agents. The call works without a leader.",
-    )
-    .query::<NoQuery>()
-    .response::<FleetSummary>(200, "The summary")
+    Operation::get("/api/v1/summary", "show_summary", "Show counts, problems and the trend of the fleet")
+        .tag("agents")
+        .description("The cost does not depend on the number of agents. The call works without a leader.")
+        .query::<NoQuery>()
+        .response::<FleetSummary>(200, "The summary")
 }

@@ -44,11 +44,7 @@ impl MemoryBackend {
         if let Some(peer_error) = state.cluster.peer_error.clone() {
             return Err(peer_error);
         }
-        let origin = Origin {
-            actor: Arc::from("node:1"),
-            request_id: Arc::from("test"),
-            idempotency: None,
-        };
+        let origin = Origin { actor: Arc::from("node:1"), request_id: Arc::from("test"), idempotency: None };
         state.apply(origin, Proposal::PutPeer(PutPeer { peer: peer(1) }));
         Ok(())
     }
@@ -72,13 +68,7 @@ impl MemoryBackend {
     /// Carries out a role change as the leader would. Returns `false` for a promotion that would leave an even number
     /// of voters.
     pub(super) fn apply_role(&self, node: NodeId, role: MemberRole) -> bool {
-        let (voters, _) = self
-            .state
-            .lock()
-            .cluster
-            .members
-            .clone()
-            .unwrap_or_default();
+        let (voters, _) = self.state.lock().cluster.members.clone().unwrap_or_default();
         let mut new_voters: BTreeSet<NodeId> = voters.into_iter().collect();
         match role {
             MemberRole::Voter => new_voters.insert(node),

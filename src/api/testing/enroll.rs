@@ -18,20 +18,12 @@ impl TestApp {
             uses: None,
             expires_at_ms: None,
             expires_wall_ms: None,
-            labels: labels
-                .map(|(key, value)| ((*key).into(), (*value).into()))
-                .collect(),
+            labels: labels.map(|(key, value)| ((*key).into(), (*value).into())).collect(),
             created_ms: WALL_MS,
             created_by: "".into(),
         };
-        self.apply(Proposal::CreateEnrollmentToken(CreateEnrollmentToken {
-            token,
-        }));
-        let enrolled = self.batch(SessionOp::Enroll {
-            uid,
-            token: "edge".into(),
-            per_token_max: None,
-        });
+        self.apply(Proposal::CreateEnrollmentToken(CreateEnrollmentToken { token }));
+        let enrolled = self.batch(SessionOp::Enroll { uid, token: "edge".into(), per_token_max: None });
         assert_eq!(enrolled, OpOutcome::Done);
     }
 }

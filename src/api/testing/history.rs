@@ -24,10 +24,7 @@ impl FakeHistory {
         let mut items = self.items.get(&query.agent).cloned().unwrap_or_default();
         items.retain(|item| query.matches(item));
         items.sort_by_key(|item| std::cmp::Reverse(item.position));
-        Ok(HistorySlice {
-            page: PartialPage::new(items, query.limit.into()),
-            complete: true,
-        })
+        Ok(HistorySlice { page: PartialPage::new(items, query.limit.into()), complete: true })
     }
 
     pub(super) fn fleet_at(
@@ -44,9 +41,9 @@ impl FakeHistory {
         let agents = remaining.map(|(uid, items)| {
             let mut newest: BTreeMap<EventKind, Item> = BTreeMap::new();
             for item in items.iter().filter(|item| item.position.at_ms <= at_ms) {
-                let is_newer = newest.get(&item.kind).is_none_or(|current| {
-                    (current.fence, current.position) < (item.fence, item.position)
-                });
+                let is_newer = newest
+                    .get(&item.kind)
+                    .is_none_or(|current| (current.fence, current.position) < (item.fence, item.position));
                 if is_newer {
                     newest.insert(item.kind, item.clone());
                 }
@@ -65,11 +62,7 @@ impl FakeHistory {
         let has_more = agents.len() > limit.into();
         agents.truncate(limit.into());
         let last = agents.last().filter(|_| has_more);
-        Ok(FleetSnapshot {
-            next: last.map(|snapshot| snapshot.agent),
-            agents,
-            complete: true,
-        })
+        Ok(FleetSnapshot { next: last.map(|snapshot| snapshot.agent), agents, complete: true })
     }
 }
 

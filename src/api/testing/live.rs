@@ -23,9 +23,7 @@ impl TestApp {
     /// Returns a node at the newest feature level.
     pub(crate) fn upgraded(settings: Settings) -> Self {
         let app = Self::with(settings);
-        app.apply(Proposal::SetFeatureLevel(SetFeatureLevel {
-            level: FEATURE_LEVEL,
-        }));
+        app.apply(Proposal::SetFeatureLevel(SetFeatureLevel { level: FEATURE_LEVEL }));
         app
     }
 
@@ -34,11 +32,7 @@ impl TestApp {
         let journal = Arc::default();
         memory.state.lock().journals.push(Arc::clone(&journal));
         let api = Api::new(Arc::clone(memory) as Arc<dyn Backend>, settings, journal);
-        Self {
-            memory: Arc::clone(memory),
-            router: admin(api.clone()),
-            api,
-        }
+        Self { memory: Arc::clone(memory), router: admin(api.clone()), api }
     }
 
     /// Reports an agent's health. It is healthy if the error is empty.
@@ -51,46 +45,22 @@ impl TestApp {
             since_ms: WALL_MS,
             body: None,
         };
-        self.report(
-            uid,
-            AgentUpdate {
-                health: Some(health),
-                ..AgentUpdate::default()
-            },
-        );
+        self.report(uid, AgentUpdate { health: Some(health), ..AgentUpdate::default() });
     }
 
     /// Reports that an agent is silent in its current session. The agent then counts as disconnected if `is_long` is
     /// set, and as stale otherwise.
     pub(crate) fn report_silence(&self, uid: InstanceUid, is_long: bool) -> Silence {
-        let fence = self
-            .memory
-            .view()
-            .fleet
-            .agent(uid)
-            .unwrap()
-            .session
-            .unwrap()
-            .fence;
-        let silence = Silence {
-            fence,
-            since_ms: WALL_MS,
-            is_long,
-        };
-        self.apply(Proposal::NoteSilence(NoteSilence {
-            notes: vec![(uid, SilenceNote::Silent(silence))],
-        }));
+        let fence = self.memory.view().fleet.agent(uid).unwrap().session.unwrap().fence;
+        let silence = Silence { fence, since_ms: WALL_MS, is_long };
+        self.apply(Proposal::NoteSilence(NoteSilence { notes: vec![(uid, SilenceNote::Silent(silence))] }));
         silence
     }
 
     /// Creates or changes a group.
     pub(crate) async fn set_group(&self, name: &str, mut body: Value) -> Value {
         body["max_affected"] = 1000.into();
-        let response = self
-            .write(Method::PUT, &format!("/groups/{name}"))
-            .json(&body)
-            .send()
-            .await;
+        let response = self.write(Method::PUT, &format!("/groups/{name}")).json(&body).send().await;
         assert!(response.status.is_success(), "{response:?}");
         response.json()
     }
@@ -99,10 +69,7 @@ impl TestApp {
     pub(crate) async fn list_agents(&self, query: &str) -> Vec<u128> {
         let (mut numbers, mut next) = (Vec::new(), String::new());
         loop {
-            let page = self
-                .get(&format!("/agents?fields=row&limit=2&{query}{next}"))
-                .await
-                .ok(200);
+            let page = self.get(&format!("/agents?fields=row&limit=2&{query}{next}")).await.ok(200);
             numbers.extend(page["items"].as_array().unwrap().iter().map(number_of));
             match page["continue"].as_str() {
                 Some(token) => next = format!("&continue={token}"),
@@ -113,14 +80,11 @@ impl TestApp {
 
     /// Lists the agents that match a filter as a viewer, and returns their UIDs as numbers.
     pub(crate) async fn filter_agents(&self, filter: &str) -> Vec<u128> {
-        self.list_agents(&format!("filter={}", encoded(filter)))
-            .await
+        self.list_agents(&format!("filter={}", encoded(filter))).await
     }
 }
 
 /// Returns the number from which an agent's UID was created.
 pub(crate) fn number_of(agent: &Value) -> u128 {
-    InstanceUid::parse_str(agent["instance_uid"].as_str().unwrap())
-        .unwrap()
-        .as_u128()
+    InstanceUid::parse_str(agent["instance_uid"].as_str().unwrap()).unwrap().as_u128()
 }

@@ -26,8 +26,7 @@ pub(crate) struct TestResponse {
 impl TestResponse {
     #[track_caller]
     pub(crate) fn json(&self) -> Value {
-        serde_json::from_slice(&self.body)
-            .unwrap_or_else(|error| panic!("{error}: {:?}", self.body))
+        serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {:?}", self.body))
     }
 
     /// Asserts the status and returns the JSON body.
@@ -45,18 +44,9 @@ impl TestResponse {
         assert_eq!(body["code"], code, "{body}");
         assert_eq!(body["status"], status);
         assert_eq!(body["type"], format!("urn:ampora:problem:{code}"));
-        assert_eq!(
-            body["request_id"],
-            self.headers["x-request-id"].to_str().unwrap()
-        );
-        assert!(
-            body["retryable"].is_boolean() && body["errors"].is_array(),
-            "{body}"
-        );
-        assert!(
-            ["no", "yes", "unknown"].contains(&body["may_have_taken_effect"].as_str().unwrap()),
-            "{body}"
-        );
+        assert_eq!(body["request_id"], self.headers["x-request-id"].to_str().unwrap());
+        assert!(body["retryable"].is_boolean() && body["errors"].is_array(), "{body}");
+        assert!(["no", "yes", "unknown"].contains(&body["may_have_taken_effect"].as_str().unwrap()), "{body}");
         body
     }
 
@@ -68,10 +58,7 @@ impl TestResponse {
         let (status, headers) = (self.status.as_u16(), &self.headers);
         let checked = validate::check_response(&DOCUMENT, operation, status, headers, &self.body);
         if let Err(why) = checked {
-            panic!(
-                "{method} {path} returned {status}, but {why}: {:?}",
-                self.body
-            );
+            panic!("{method} {path} returned {status}, but {why}: {:?}", self.body);
         }
     }
 
@@ -92,11 +79,7 @@ pub(crate) struct TestRequest<'a> {
 
 impl<'a> TestRequest<'a> {
     pub(super) fn new(app: &'a TestApp, method: Method, path: &str) -> Self {
-        Self {
-            app,
-            request: Request::builder().method(method).uri(path),
-            body: Body::empty(),
-        }
+        Self { app, request: Request::builder().method(method).uri(path), body: Body::empty() }
     }
 
     pub(crate) fn header(mut self, name: &str, value: &str) -> Self {
@@ -137,19 +120,12 @@ impl<'a> TestRequest<'a> {
         let (method, path) = (request.method().clone(), request.uri().path().to_owned());
         let response: Response = self.app.router.clone().oneshot(request).await.unwrap();
         let (parts, mut body) = response.into_parts();
-        if parts
-            .headers
-            .get("content-type")
-            .is_some_and(|media| media == crate::api::events::MEDIA_TYPE)
-        {
+        if parts.headers.get("content-type").is_some_and(|media| media == crate::api::events::MEDIA_TYPE) {
             // An event stream never ends, so read only its first chunk.
             body = Body::from_stream(futures_util::StreamExt::take(body.into_data_stream(), 1));
         }
-        let buffered = TestResponse {
-            status: parts.status,
-            headers: parts.headers,
-            body: body.collect().await?.to_bytes(),
-        };
+        let buffered =
+            TestResponse { status: parts.status, headers: parts.headers, body: body.collect().await?.to_bytes() };
         buffered.assert_matches_openapi(&method, &path);
         Ok(buffered)
     }

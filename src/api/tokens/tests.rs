@@ -8,22 +8,15 @@ use crate::api::testing::{TestApp, TestRequest, TestResponse};
 
 impl TestApp {
     fn as_admin(&self, method: Method, path: &str) -> TestRequest<'_> {
-        self.request(method, &format!("/api/v1{path}"))
-            .role("admin")
+        self.request(method, &format!("/api/v1{path}")).role("admin")
     }
 
     async fn create_token(&self, path: &str, request_body: Value) -> TestResponse {
-        self.as_admin(Method::POST, path)
-            .json(&request_body)
-            .send()
-            .await
+        self.as_admin(Method::POST, path).json(&request_body).send().await
     }
 
     async fn get_with_token(&self, token: &Value) -> TestResponse {
-        let header = format!(
-            "Bearer {}",
-            token.as_str().expect("the field should be a string")
-        );
+        let header = format!("Bearer {}", token.as_str().expect("the field should be a string"));
         let request = self.request(Method::GET, "/api/v1/agents");
         request.header("authorization", &header).send().await
     }
@@ -34,32 +27,20 @@ async fn a_token_is_shown_once_and_works_until_it_is_revoked() {
     let app = TestApp::new();
     let request_body = json!({"name": "ci bot", "role": "viewer", "ttl_seconds": 60});
     let created = app.create_token("/tokens", request_body).await.ok(201);
-    assert!(
-        created["token"]
-            .as_str()
-            .is_some_and(|text| text.starts_with("amp_") && text.len() == 47)
-    );
+    assert!(created["token"].as_str().is_some_and(|text| text.starts_with("amp_") && text.len() == 47));
     assert_eq!(created["expires_at"], "2023-11-14T22:14:20.000Z");
     assert_eq!(created["created_by"], "admin");
     app.get_with_token(&created["token"]).await.ok(200);
     let listed = app.as_admin(Method::GET, "/tokens").send().await;
     let text = String::from_utf8(listed.body.to_vec()).expect("the body should be UTF-8");
     assert!(!text.contains("amp_") && !text.contains("hash"), "{text}");
-    let items = listed.ok(200)["items"]
-        .as_array()
-        .cloned()
-        .expect("`items` should be an array");
+    let items = listed.ok(200)["items"].as_array().cloned().expect("`items` should be an array");
     let found = items.iter().find(|item| item["id"] == created["id"]);
     assert_eq!(found.expect("the token should be listed")["role"], "viewer");
-    let path = format!(
-        "/tokens/{}",
-        created["id"].as_str().expect("the ID should be a string")
-    );
+    let path = format!("/tokens/{}", created["id"].as_str().expect("the ID should be a string"));
     let revoked = app.as_admin(Method::DELETE, &path).send().await;
     assert_eq!(revoked.status, 204);
-    app.get_with_token(&created["token"])
-        .await
-        .problem(401, "unauthenticated");
+    app.get_with_token(&created["token"]).await.problem(401, "unauthenticated");
     let again = app.as_admin(Method::DELETE, &path).send().await;
     again.problem(404, "token_not_found");
 }
@@ -69,27 +50,18 @@ async fn replay_omits_the_secret() {
     let app = TestApp::new();
     for (path, request_body) in [
         ("/tokens", json!({"name": "a", "role": "operator"})),
-        (
-            "/enrollment-tokens",
-            json!({"name": "a", "uses": 2, "labels": {"env": "x"}}),
-        ),
+        ("/enrollment-tokens", json!({"name": "a", "uses": 2, "labels": {"env": "x"}})),
     ] {
         let create = || {
             let request = app.as_admin(Method::POST, path).json(&request_body);
             request.header("idempotency-key", path).send()
         };
         let (mut first, second) = (create().await.ok(201), create().await.ok(201));
-        let secret = first
-            .as_object_mut()
-            .expect("the body should be an object")
-            .remove("token");
+        let secret = first.as_object_mut().expect("the body should be an object").remove("token");
         assert!(secret.is_some_and(|text| text.is_string()));
         assert_eq!(first, second);
         let listed = app.as_admin(Method::GET, path).send().await.ok(200);
-        let items = listed["items"]
-            .as_array()
-            .expect("`items` should be an array")
-            .iter();
+        let items = listed["items"].as_array().expect("`items` should be an array").iter();
         assert_eq!(items.filter(|item| item["name"] == "a").count(), 1);
     }
 }
@@ -97,10 +69,7 @@ async fn replay_omits_the_secret() {
 #[tokio::test]
 async fn last_admin_token_cannot_be_revoked() {
     let app = TestApp::new();
-    let delete = |id: &str| {
-        app.as_admin(Method::DELETE, &format!("/tokens/{id}"))
-            .send()
-    };
+    let delete = |id: &str| app.as_admin(Method::DELETE, &format!("/tokens/{id}")).send();
     delete("admin").await.problem(409, "last_admin_token");
     // This admin token has already expired, because the test clock starts at 5000 ms.
     app.add_token("short", Role::Admin, Some(5_000));
@@ -125,28 +94,16 @@ async fn validation_errors_point_to_the_invalid_field() {
     }
     assert_rejected(json!({"name": "a", "role": "root"}), "/role").await;
     for ttl in [0, 315_360_001] {
-        assert_rejected(
-            json!({"name": "a", "role": "viewer", "ttl_seconds": ttl}),
-            "/ttl_seconds",
-        )
-        .await;
+        assert_rejected(json!({"name": "a", "role": "viewer", "ttl_seconds": ttl}), "/ttl_seconds").await;
     }
-    for request_body in [
-        json!({"name": "a"}),
-        json!({"name": "a", "role": "viewer", "more": 1}),
-    ] {
-        app.create_token("/tokens", request_body)
-            .await
-            .problem(422, "validation_failed");
+    for request_body in [json!({"name": "a"}), json!({"name": "a", "role": "viewer", "more": 1})] {
+        app.create_token("/tokens", request_body).await.problem(422, "validation_failed");
     }
     for (request_body, pointer) in [
         (json!({"name": "a", "uses": 0}), "/uses"),
         (json!({"name": "a", "labels": {"": "x"}}), "/labels"),
         (json!({"name": "a", "labels": {"k": "a\u{7}"}}), "/labels"),
-        (
-            json!({"name": "a", "labels": {"k": "x".repeat(600)}}),
-            "/labels",
-        ),
+        (json!({"name": "a", "labels": {"k": "x".repeat(600)}}), "/labels"),
     ] {
         let body = app.create_token("/enrollment-tokens", request_body).await;
         let body = body.problem(422, "validation_failed");
@@ -157,39 +114,23 @@ async fn validation_errors_point_to_the_invalid_field() {
 #[tokio::test]
 async fn enrollment_token_is_not_an_api_token() {
     let app = TestApp::new();
-    let created = app
-        .create_token("/enrollment-tokens", json!({"name": "edge"}))
-        .await
-        .ok(201);
-    assert_eq!(
-        (&created["state"], &created["used"], &created["uses"]),
-        (&json!("active"), &json!(0), &Value::Null)
-    );
-    app.get_with_token(&created["token"])
-        .await
-        .problem(401, "unauthenticated");
+    let created = app.create_token("/enrollment-tokens", json!({"name": "edge"})).await.ok(201);
+    assert_eq!((&created["state"], &created["used"], &created["uses"]), (&json!("active"), &json!(0), &Value::Null));
+    app.get_with_token(&created["token"]).await.problem(401, "unauthenticated");
 }
 
 #[tokio::test]
 async fn lists_are_paged_by_id() {
     let app = TestApp::new();
     for n in 0..5 {
-        app.create_token("/enrollment-tokens", json!({"name": format!("t{n}")}))
-            .await
-            .ok(201);
+        app.create_token("/enrollment-tokens", json!({"name": format!("t{n}")})).await.ok(201);
     }
     let mut ids = Vec::new();
     let mut query = "?limit=2".to_owned();
     loop {
         let path = format!("/enrollment-tokens{query}");
         let page = app.as_admin(Method::GET, &path).send().await.ok(200);
-        ids.extend(
-            page["items"]
-                .as_array()
-                .expect("`items` should be an array")
-                .iter()
-                .map(|item| item["id"].clone()),
-        );
+        ids.extend(page["items"].as_array().expect("`items` should be an array").iter().map(|item| item["id"].clone()));
         let Some(next) = page["continue"].as_str() else {
             break;
         };

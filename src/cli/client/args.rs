@@ -4,10 +4,9 @@ use clap::{Args, Subcommand};
 
 use super::{
     agents::AgentsCommand, audit::AuditCommand, backup::BackupCommand, cluster::ClusterCommand,
-    configs::ConfigsCommand, dashboard::DashboardArgs, directory::apply::ApplyArgs,
-    directory::export::ExportArgs, dispatch::DispatchCommand, enrollment::EnrollmentCommand,
-    groups::GroupsCommand, http::Call, regions::RegionsCommand, rollouts::RolloutsCommand,
-    times::parse_time, tokens::TokensCommand,
+    configs::ConfigsCommand, dashboard::DashboardArgs, directory::apply::ApplyArgs, directory::export::ExportArgs,
+    dispatch::DispatchCommand, enrollment::EnrollmentCommand, groups::GroupsCommand, http::Call,
+    regions::RegionsCommand, rollouts::RolloutsCommand, times::parse_time, tokens::TokensCommand,
 };
 use crate::cli::args::ConnectionArgs;
 
@@ -65,24 +64,17 @@ impl ConnectionArgs {
 impl ClientCommand {
     /// Returns `true` if the command takes `--region`.
     pub(super) fn accepts_region(&self) -> bool {
-        matches!(
-            self,
-            Self::Status(_) | Self::Agents(_) | Self::Groups(_) | Self::Rollouts(_)
-        )
+        matches!(self, Self::Status(_) | Self::Agents(_) | Self::Groups(_) | Self::Rollouts(_))
     }
 
     /// Takes the connection options out of the command.
     pub(super) fn take_connection(&mut self) -> ConnectionArgs {
         // Each subcommand of `groups` and `rollouts` parses `--config` itself, because its meaning differs among them.
         if let Self::Groups(resource) = self {
-            resource
-                .connection
-                .override_config_file(resource.command.take_config_file());
+            resource.connection.override_config_file(resource.command.take_config_file());
         }
         if let Self::Rollouts(resource) = self {
-            resource
-                .connection
-                .override_config_file(resource.command.take_config_file());
+            resource.connection.override_config_file(resource.command.take_config_file());
         }
         std::mem::take(match self {
             Self::Status(args) => &mut args.connection,
@@ -156,8 +148,7 @@ pub struct TimeRangeArgs {
 impl TimeRangeArgs {
     /// Adds the time range to the query of `call`.
     pub(super) fn add_to_query<'a>(&self, call: Call<'a>) -> Call<'a> {
-        call.with("since", self.since.as_ref())
-            .with("until", self.until.as_ref())
+        call.with("since", self.since.as_ref()).with("until", self.until.as_ref())
     }
 }
 
@@ -165,9 +156,7 @@ impl TimeRangeArgs {
 pub(super) fn parse_name(text: &str) -> Result<String, String> {
     let is_lowercase_or_digit = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let bytes = text.as_bytes();
-    let has_valid_start = bytes
-        .first()
-        .is_some_and(|first| is_lowercase_or_digit(*first));
+    let has_valid_start = bytes.first().is_some_and(|first| is_lowercase_or_digit(*first));
     let is_allowed = |byte: &u8| is_lowercase_or_digit(*byte) || b"._-".contains(byte);
     if has_valid_start && bytes.len() <= NAME_BYTES_MAX && bytes.iter().all(is_allowed) {
         return Ok(text.to_owned());
@@ -202,15 +191,10 @@ pub(super) fn parse_version_name(text: &str) -> Result<VersionName, String> {
                 .parse::<u32>()
                 .ok()
                 .filter(|version| *version > 0)
-                .ok_or_else(|| {
-                    format!("`{digits}` is not a version number; versions start at 1")
-                })?,
+                .ok_or_else(|| format!("`{digits}` is not a version number; versions start at 1"))?,
         ),
     };
-    Ok(VersionName {
-        name: parse_name(configuration)?,
-        version,
-    })
+    Ok(VersionName { name: parse_name(configuration)?, version })
 }
 
 #[cfg(test)]
@@ -229,21 +213,10 @@ mod tests {
 
     #[test]
     fn version_number_is_parsed_after_an_at_sign() {
-        let versioned = |name: &str, version| VersionName {
-            name: name.to_owned(),
-            version,
-        };
+        let versioned = |name: &str, version| VersionName { name: name.to_owned(), version };
         assert_eq!(parse_version_name("edge"), Ok(versioned("edge", None)));
         assert_eq!(parse_version_name("edge@3"), Ok(versioned("edge", Some(3))));
-        for invalid in [
-            "edge@",
-            "edge@0",
-            "edge@x",
-            "edge@-1",
-            "edge@1@2",
-            "@1",
-            "edge@4294967296",
-        ] {
+        for invalid in ["edge@", "edge@0", "edge@x", "edge@-1", "edge@1@2", "@1", "edge@4294967296"] {
             assert!(parse_version_name(invalid).is_err(), "{invalid}");
         }
     }

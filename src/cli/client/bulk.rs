@@ -46,10 +46,7 @@ pub(super) fn confirm(
     }
     let what = format!("{} {effect}", counted(agent_count, "agent", "agents"));
     if !context.output.can_prompt {
-        return Err(ClientError::Unconfirmed {
-            what,
-            options: skip_options.to_owned(),
-        });
+        return Err(ClientError::Unconfirmed { what, options: skip_options.to_owned() });
     }
     let mut out = std::io::stderr().lock();
     // A write error can be ignored: a user who sees no prompt does not confirm, so the command fails.

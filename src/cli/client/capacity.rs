@@ -15,21 +15,14 @@ const SHARE_MAX: f64 = 0.8;
 
 const VIEW: Renderers = Renderers {
     text: capacity_text,
-    names: |response| {
-        resources_near_limit(response)
-            .map(|item| cell(item, "/name"))
-            .collect()
-    },
+    names: |response| resources_near_limit(response).map(|item| cell(item, "/name")).collect(),
 };
 
 /// Prints the usage of each resource.
 ///
 /// # Errors
 /// Fails if the request fails, a member's usage is missing, or a resource is close to its limit.
-pub(in crate::cli) fn check_capacity(
-    connection: ConnectionArgs,
-    process: &ProcessContext,
-) -> Result<(), CliError> {
+pub(in crate::cli) fn check_capacity(connection: ConnectionArgs, process: &ProcessContext) -> Result<(), CliError> {
     with_node(connection, process, async |context| {
         let response = context.client.get(Call::get(&["capacity"])).await?;
         context.show(&response, VIEW)?;
@@ -40,18 +33,13 @@ pub(in crate::cli) fn check_capacity(
                 _ => Err(CliError::Failed("not every node was measured".to_owned())),
             };
         }
-        Err(CliError::Failed(format!(
-            "above {} of the limit: {names_near_limit}",
-            format_percent(SHARE_MAX)
-        )))
+        Err(CliError::Failed(format!("above {} of the limit: {names_near_limit}", format_percent(SHARE_MAX))))
     })
 }
 
 /// Returns the resources that are close to their limits.
 fn resources_near_limit(response: &Value) -> impl Iterator<Item = &Value> {
-    items(response, "items")
-        .iter()
-        .filter(|item| item["share"].as_f64() > Some(SHARE_MAX))
+    items(response, "items").iter().filter(|item| item["share"].as_f64() > Some(SHARE_MAX))
 }
 
 fn format_percent(share: f64) -> String {
@@ -66,9 +54,7 @@ fn capacity_text(response: &Value, _: &RenderOptions) -> String {
             (Some(seconds), Some("seconds")) => format!("{seconds} s"),
             (Some(count), _) => count.to_string(),
         };
-        let share = item["share"]
-            .as_f64()
-            .map_or_else(|| "-".to_owned(), format_percent);
+        let share = item["share"].as_f64().map_or_else(|| "-".to_owned(), format_percent);
         vec![
             cell(item, "/name"),
             format_amount("used"),

@@ -68,9 +68,7 @@ pub(in crate::cli) fn check_collector(
     };
     print_report(&report, &files, output)?;
     let findings = items(&report, "findings").iter();
-    let error_count = findings
-        .filter(|finding| finding["severity"] == "error")
-        .count();
+    let error_count = findings.filter(|finding| finding["severity"] == "error").count();
     match error_count + items(&report, "missing_components").len() {
         0 => Ok(()),
         count => Err(CliError::Failed(counted(count as u64, "error", "errors"))),
@@ -108,14 +106,8 @@ fn check_locally(files: &[InputFile]) -> Result<Value, ClientError> {
     serde_json::to_value(check_files(&files)).map_err(|error| ClientError::Usage(error.to_string()))
 }
 
-async fn check_on_node(
-    client: &Client,
-    group: &str,
-    files: &[InputFile],
-) -> Result<Value, ClientError> {
-    let files = files
-        .iter()
-        .map(|file| json!({"name": file.name, "content_type": "text/yaml", "body": file.text}));
+async fn check_on_node(client: &Client, group: &str, files: &[InputFile]) -> Result<Value, ClientError> {
+    let files = files.iter().map(|file| json!({"name": file.name, "content_type": "text/yaml", "body": file.text}));
     let files: Vec<Value> = files.collect();
     let call = Call::new(Method::POST, &["configurations", "check"])
         .with("group", Some(group))
@@ -141,18 +133,12 @@ fn print_report(report: &Value, files: &[InputFile], output: Output) -> Result<(
 
 fn report_text(report: &Value, files: &[InputFile]) -> String {
     let findings = items(report, "findings").iter();
-    let mut text: String = findings
-        .map(|finding| finding_text(finding, files))
-        .collect();
+    let mut text: String = findings.map(|finding| finding_text(finding, files)).collect();
     for missing in items(report, "missing_components") {
         text.push_str(&format!(
             "error: {} {} the {} {}, such as {}\n\n",
             counted(number(missing, "/agents"), "agent", "agents"),
-            if number(missing, "/agents") == 1 {
-                "lacks"
-            } else {
-                "lack"
-            },
+            if number(missing, "/agents") == 1 { "lacks" } else { "lack" },
             cell(missing, "/kind"),
             cell(missing, "/type"),
             cell(missing, "/examples/0"),
@@ -168,20 +154,12 @@ fn report_text(report: &Value, files: &[InputFile]) -> String {
 
 /// Formats a finding with its source line underlined.
 fn finding_text(finding: &Value, files: &[InputFile]) -> String {
-    let headline = format!(
-        "{}: {}\n",
-        cell(finding, "/severity"),
-        cell(finding, "/message")
-    );
+    let headline = format!("{}: {}\n", cell(finding, "/severity"), cell(finding, "/message"));
     let name = finding["file"].as_str().unwrap_or_default();
     let file = files.iter().find(|file| file.name == name);
     let (line, column) = (number(finding, "/line"), number(finding, "/column"));
-    let line_index = usize::try_from(line)
-        .unwrap_or(usize::MAX)
-        .saturating_sub(1);
-    let Some((file, source)) =
-        file.and_then(|file| Some((file, file.text.lines().nth(line_index)?)))
-    else {
+    let line_index = usize::try_from(line).unwrap_or(usize::MAX).saturating_sub(1);
+    let Some((file, source)) = file.and_then(|file| Some((file, file.text.lines().nth(line_index)?))) else {
         return format!("{headline}\n");
     };
     let margin = " ".repeat(line.to_string().len());
@@ -189,17 +167,11 @@ fn finding_text(finding: &Value, files: &[InputFile]) -> String {
     let line_width = source.chars().count();
     let is_one_line = number(finding, "/end_line") == line;
     let caret_end = usize::try_from(number(finding, "/end_column")).unwrap_or(0);
-    let caret_end = if is_one_line {
-        caret_end.saturating_sub(1)
-    } else {
-        line_width
-    };
+    let caret_end = if is_one_line { caret_end.saturating_sub(1) } else { line_width };
     let caret_count = caret_end.min(line_width).saturating_sub(caret_start).max(1);
     // Keep tabs, so that the carets line up with the text.
     let padding = source.chars().take(caret_start);
-    let padding: String = padding
-        .map(|c| if c == '\t' { '\t' } else { ' ' })
-        .collect();
+    let padding: String = padding.map(|c| if c == '\t' { '\t' } else { ' ' }).collect();
     let source = super::text::escape_lines(source);
     format!(
         "{headline}{margin}--> {}:{line}:{column}\n{margin} |\n{line} | {source}\n{margin} | {padding}{}\n\n",
@@ -215,17 +187,10 @@ fn pipeline_text(pipeline: &Value) -> String {
         let names: Vec<String> = names.filter_map(|name| text_at(name, "")).collect();
         (part, names.join(", "))
     });
-    let parts: Vec<_> = parts
-        .into_iter()
-        .filter(|(_, names)| !names.is_empty())
-        .collect();
+    let parts: Vec<_> = parts.into_iter().filter(|(_, names)| !names.is_empty()).collect();
     let mut text = format!("{}\n", cell(pipeline, "/name"));
     for (index, (part, names)) in parts.iter().enumerate() {
-        let branch = if index + 1 == parts.len() {
-            "└─"
-        } else {
-            "├─"
-        };
+        let branch = if index + 1 == parts.len() { "└─" } else { "├─" };
         text.push_str(&format!("{branch} {part}: {names}\n"));
     }
     text
@@ -236,15 +201,9 @@ mod tests {
     use super::*;
 
     fn output_for(source: &str) -> String {
-        let files = [InputFile {
-            path: "conf/collector.yaml".to_owned(),
-            name: String::new(),
-            text: source.to_owned(),
-        }];
-        report_text(
-            &check_locally(&files).expect("the file should be within the size limit"),
-            &files,
-        )
+        let files =
+            [InputFile { path: "conf/collector.yaml".to_owned(), name: String::new(), text: source.to_owned() }];
+        report_text(&check_locally(&files).expect("the file should be within the size limit"), &files)
     }
 
     #[test]
@@ -278,9 +237,6 @@ logs
         let missing = json!({"agents": 2, "kind": "exporter", "type": "kafka", "examples": ["u1"]});
         let report = json!({"missing_components": [missing]});
         let text = report_text(&report, &[]);
-        assert_eq!(
-            text,
-            "error: 2 agents lack the exporter kafka, such as u1\n\n"
-        );
+        assert_eq!(text, "error: 2 agents lack the exporter kafka, such as u1\n\n");
     }
 }

@@ -76,12 +76,7 @@ Examples:
 /// The renderers of `ampora cluster status`.
 pub(super) const VIEW: Renderers = Renderers {
     text: status_text,
-    names: |response| {
-        items(response, "nodes")
-            .iter()
-            .map(|node| cell(node, "/id"))
-            .collect()
-    },
+    names: |response| items(response, "nodes").iter().map(|node| cell(node, "/id")).collect(),
 };
 
 pub(super) async fn run(context: &CommandContext, command: ClusterCommand) -> Result<(), CliError> {
@@ -108,18 +103,13 @@ pub(super) async fn run(context: &CommandContext, command: ClusterCommand) -> Re
             let fetch = async || context.client.get(Call::get(&["cluster", "leases"])).await;
             watch::show(context, args, LEASES, fetch).await
         }
-        ClusterCommand::FinalizeUpgrade { dry_run } => {
-            change::finalize_upgrade(context, dry_run).await
-        }
+        ClusterCommand::FinalizeUpgrade { dry_run } => change::finalize_upgrade(context, dry_run).await,
         // Recovery needs no running node, so `client::run` handles it before it connects.
         ClusterCommand::Recover(_) => Ok(()),
     }
 }
 
-const JOIN_TOKENS: Renderers = Renderers {
-    text: join_tokens_text,
-    names: tokens::ids,
-};
+const JOIN_TOKENS: Renderers = Renderers { text: join_tokens_text, names: tokens::ids };
 
 fn join_tokens_text(response: &Value, options: &RenderOptions) -> String {
     let headers = ["ID", "STATE", "USES", "NODES", "CREATED", "BY", "EXPIRES"];
@@ -130,11 +120,7 @@ fn join_tokens_text(response: &Value, options: &RenderOptions) -> String {
             cell(token, "/id"),
             cell(token, "/state"),
             format!("{} of {}", nodes.len(), cell(token, "/uses")),
-            if nodes.is_empty() {
-                "-".to_owned()
-            } else {
-                nodes.join(", ")
-            },
+            if nodes.is_empty() { "-".to_owned() } else { nodes.join(", ") },
             age(token, "/created_at", options.now_ms),
             cell(token, "/created_by"),
             cell(token, "/expires_at"),
@@ -183,9 +169,7 @@ fn status_text(response: &Value, options: &RenderOptions) -> String {
 fn feature_level_text(response: &Value) -> String {
     let current = cell(response, "/feature_level");
     let members = items(response, "nodes").iter();
-    let supported_by_all = members
-        .filter_map(|node| node.get("feature_level")?.as_u64())
-        .min();
+    let supported_by_all = members.filter_map(|node| node.get("feature_level")?.as_u64()).min();
     let can_finalize = response.get("feature_level").and_then(Value::as_u64) < supported_by_all;
     match supported_by_all.filter(|_| can_finalize) {
         Some(level) => {
@@ -207,10 +191,7 @@ pub(super) fn leader_text(response: &Value) -> String {
     let quorum_size = voters.len() / 2 + 1;
     if live_count < quorum_size {
         let verb = if live_count == 1 { "answers" } else { "answer" };
-        format!(
-            "none: {live_count} of {} voters {verb}, changes need {quorum_size}",
-            voters.len()
-        )
+        format!("none: {live_count} of {} voters {verb}, changes need {quorum_size}", voters.len())
     } else {
         "none: the voters are electing one, changes wait".to_owned()
     }
@@ -258,13 +239,9 @@ mod tests {
 
     #[test]
     fn unfinalized_upgrade_gets_a_hint() {
-        let mut response =
-            json!({"feature_level": 1, "nodes": [{"feature_level": 2}, {"feature_level": 3}]});
+        let mut response = json!({"feature_level": 1, "nodes": [{"feature_level": 2}, {"feature_level": 3}]});
         let text = feature_level_text(&response);
-        assert_eq!(
-            text,
-            "1; every node supports 2: `ampora cluster finalize-upgrade`"
-        );
+        assert_eq!(text, "1; every node supports 2: `ampora cluster finalize-upgrade`");
         response["feature_level"] = json!(2);
         assert_eq!(feature_level_text(&response), "2");
         assert_eq!(feature_level_text(&json!({})), "-");
@@ -280,20 +257,14 @@ mod tests {
         let options = |is_wide| RenderOptions { is_wide, now_ms: 0 };
         let narrow = status_text(&response, &options(false));
         assert!(narrow.contains("leader   node 1\n"), "{narrow}");
-        assert!(
-            narrow.contains("1     a     voter, leader  yes   0.1.0    3         0\n"),
-            "{narrow}"
-        );
+        assert!(narrow.contains("1     a     voter, leader  yes   0.1.0    3         0\n"), "{narrow}");
         assert!(status_text(&response, &options(true)).contains("0    o      m      -\n"));
         response["quorum"] = Value::Bool(false);
         response["nodes"] = json!([
             {"id": 1, "role": "voter", "live": true}, {"id": 2, "role": "voter", "live": false},
             {"id": 3, "role": "voter", "live": false}, {"id": 4, "role": "learner", "live": true},
         ]);
-        assert_eq!(
-            leader_text(&response),
-            "none: 1 of 3 voters answers, changes need 2"
-        );
+        assert_eq!(leader_text(&response), "none: 1 of 3 voters answers, changes need 2");
         response["nodes"][1]["live"] = json!(true);
         response["leader_id"] = Value::Null;
         let leaderless = status_text(&response, &options(false));

@@ -17,8 +17,7 @@ use super::error::ClientError;
 use super::http::Call;
 use super::output::Renderers;
 use super::text::{
-    RenderOptions, age, card, cell, counted, escape_lines, items, number, short_hash, table,
-    text_at, version, warning,
+    RenderOptions, age, card, cell, counted, escape_lines, items, number, short_hash, table, text_at, version, warning,
 };
 use super::watch;
 use crate::cli::args::Format;
@@ -111,38 +110,21 @@ pub struct VersionsArgs {
 
 const LIST: Renderers = Renderers {
     text: list_text,
-    names: |response| {
-        items(response, "items")
-            .iter()
-            .map(|item| cell(item, "/name"))
-            .collect()
-    },
+    names: |response| items(response, "items").iter().map(|item| cell(item, "/name")).collect(),
 };
 
 const VERSIONS: Renderers = Renderers {
     text: versions_text,
-    names: |response| {
-        items(response, "versions")
-            .iter()
-            .map(|item| version(item, ""))
-            .collect()
-    },
+    names: |response| items(response, "versions").iter().map(|item| version(item, "")).collect(),
 };
 
-const DETAILS: Renderers = Renderers {
-    text: details_text,
-    names: |response| vec![version(response, "")],
-};
+const DETAILS: Renderers = Renderers { text: details_text, names: |response| vec![version(response, "")] };
 
-const CREATED: Renderers = Renderers {
-    text: |response, _| put_text(response, true),
-    names: |response| vec![version(response, "")],
-};
+const CREATED: Renderers =
+    Renderers { text: |response, _| put_text(response, true), names: |response| vec![version(response, "")] };
 
-const UNCHANGED: Renderers = Renderers {
-    text: |response, _| put_text(response, false),
-    names: |response| vec![version(response, "")],
-};
+const UNCHANGED: Renderers =
+    Renderers { text: |response, _| put_text(response, false), names: |response| vec![version(response, "")] };
 
 const DELETED: Renderers = Renderers {
     text: |response, _| format!("{} deleted\n", cell(response, "/name")),
@@ -163,10 +145,7 @@ pub(super) async fn run(context: &CommandContext, command: ConfigsCommand) -> Re
         ConfigsCommand::Show(args) => show(context, args).await,
         ConfigsCommand::Versions(args) => {
             let call = Call::get(&["configurations", &args.name]);
-            let response = context
-                .client
-                .pages(call, "versions", args.limit.limit)
-                .await?;
+            let response = context.client.pages(call, "versions", args.limit.limit).await?;
             context.show_list(&response, VERSIONS)
         }
         ConfigsCommand::Diff(args) => diff::run(context, args).await,
@@ -195,19 +174,17 @@ async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
 async fn show(context: &CommandContext, args: ShowArgs) -> Result<(), CliError> {
     let VersionName { name, version } = args.version;
     let number = version.map_or("newest".to_owned(), |version| version.to_string());
-    let call = Call::get(&["configurations", &name, "versions", &number])
-        .with("raw", args.raw.then_some("true"));
+    let call = Call::get(&["configurations", &name, "versions", &number]).with("raw", args.raw.then_some("true"));
     let response = context.client.get(call).await?;
     if !args.raw || !context.output.is_human_readable() {
         return context.show(&response, DETAILS);
     }
     match items(&response, "files") {
         [file] => print_bytes(&file_bytes(file)),
-        files => Err(ClientError::Usage(format!(
-            "--raw prints one file and this version has {}: add -o json",
-            files.len()
-        ))
-        .into()),
+        files => {
+            Err(ClientError::Usage(format!("--raw prints one file and this version has {}: add -o json", files.len()))
+                .into())
+        }
     }
 }
 
@@ -242,10 +219,7 @@ fn list_text(response: &Value, options: &RenderOptions) -> String {
 
 fn versions_text(response: &Value, options: &RenderOptions) -> String {
     let rows = items(response, "versions").iter().map(|item| {
-        let size: u64 = items(item, "files")
-            .iter()
-            .map(|file| number(file, "/size"))
-            .sum();
+        let size: u64 = items(item, "files").iter().map(|file| number(file, "/size")).sum();
         vec![
             version(item, ""),
             hash_cell(item, options),
@@ -260,11 +234,7 @@ fn versions_text(response: &Value, options: &RenderOptions) -> String {
 }
 
 fn hash_cell(item: &Value, options: &RenderOptions) -> String {
-    if options.is_wide {
-        cell(item, "/hash")
-    } else {
-        short_hash(item, "/hash")
-    }
+    if options.is_wide { cell(item, "/hash") } else { short_hash(item, "/hash") }
 }
 
 /// Formats the result of `configs put`. `is_created` is false if the newest version already had the same content.
@@ -289,14 +259,7 @@ fn details_text(response: &Value, options: &RenderOptions) -> String {
     let mut lines = vec![
         ("version", version(response, "")),
         ("hash", cell(response, "/hash")),
-        (
-            "created",
-            format!(
-                "{} by {}",
-                age(response, "/created_at", options.now_ms),
-                cell(response, "/created_by")
-            ),
-        ),
+        ("created", format!("{} by {}", age(response, "/created_at", options.now_ms), cell(response, "/created_by"))),
     ];
     lines.extend(text_at(response, "/comment").map(|comment| ("comment", comment)));
     card(&lines) + &files_text(response)
@@ -305,17 +268,13 @@ fn details_text(response: &Value, options: &RenderOptions) -> String {
 /// Formats the files of a response, each below a header line.
 pub(super) fn files_text(response: &Value) -> String {
     let files = items(response, "files").iter().map(|file| {
-        let name =
-            text_at(file, "/name").map_or("unnamed file".to_owned(), |name| format!("file {name}"));
-        let content_type = text_at(file, "/content_type")
-            .map_or(String::new(), |content_type| format!(", {content_type}"));
+        let name = text_at(file, "/name").map_or("unnamed file".to_owned(), |name| format!("file {name}"));
+        let content_type =
+            text_at(file, "/content_type").map_or(String::new(), |content_type| format!(", {content_type}"));
         let bytes = file_bytes(file);
         let mut body = match std::str::from_utf8(&bytes) {
             Ok(text) => escape_lines(text),
-            Err(_) => format!(
-                "# {} that are not text",
-                counted(bytes.len() as u64, "byte", "bytes")
-            ),
+            Err(_) => format!("# {} that are not text", counted(bytes.len() as u64, "byte", "bytes")),
         };
         if !body.is_empty() && !body.ends_with('\n') {
             body.push('\n');
@@ -329,10 +288,7 @@ pub(super) fn files_text(response: &Value) -> String {
 mod tests {
     use super::*;
 
-    const OPTIONS: RenderOptions = RenderOptions {
-        is_wide: false,
-        now_ms: 60_000,
-    };
+    const OPTIONS: RenderOptions = RenderOptions { is_wide: false, now_ms: 60_000 };
 
     fn version_json(files: &Value) -> Value {
         json!({
@@ -345,10 +301,7 @@ mod tests {
     fn put_reports_whether_the_version_is_new() {
         let response = version_json(&json!([]));
         let hint = "\nassign it with: ampora groups put GROUP --config edge@3\n";
-        assert_eq!(
-            put_text(&response, true),
-            format!("edge@3 created, hash 0123456789abcdef{hint}")
-        );
+        assert_eq!(put_text(&response, true), format!("edge@3 created, hash 0123456789abcdef{hint}"));
         let unchanged = "edge@3 is the newest version and has these bytes already";
         assert!(put_text(&response, false).starts_with(unchanged));
         let mut response = response;

@@ -52,10 +52,7 @@ pub(super) enum TokenLookup {
 /// Determines the node's URL, the API token and the TLS settings.
 ///
 /// The local configuration is loaded only if necessary, so that an error in it does not block access to a remote node.
-pub(super) fn find(
-    connection: ConnectionArgs,
-    process: &ProcessContext,
-) -> Result<ClientSettings, CliError> {
+pub(super) fn find(connection: ConnectionArgs, process: &ProcessContext) -> Result<ClientSettings, CliError> {
     reject_region(&connection)?;
     let env_var = |name: &str| {
         let value = process.environment.get(name);
@@ -71,8 +68,7 @@ pub(super) fn find(
         (None, Some(text)) => Some(parse_token(&text, "AMPORA_TOKEN")?),
         (None, None) => None,
     };
-    let path_or_env =
-        |path: Option<PathBuf>, name| path.or_else(|| env_var(name).map(PathBuf::from));
+    let path_or_env = |path: Option<PathBuf>, name| path.or_else(|| env_var(name).map(PathBuf::from));
     let ca_file = path_or_env(connection.client.ca_file, "AMPORA_CA_FILE");
     let identity = path_or_env(connection.client.client_cert, "AMPORA_CLIENT_CERT");
     // For a loopback https URL without a CA file, the local configuration may name the certificate to trust.
@@ -100,11 +96,7 @@ pub(super) fn find(
         }
         config
     };
-    let TargetNode {
-        url,
-        token_file,
-        certificate_file,
-    } = config::locate_admin(&config, url_text);
+    let TargetNode { url, token_file, certificate_file } = config::locate_admin(&config, url_text);
     let url = parse_url(&url, "admin.listen")?;
     if url.port() == Some(0) {
         return Err(ClientError::Unreachable {
@@ -121,20 +113,13 @@ pub(super) fn find(
         (None, Some(certificate)) => ServerTrust::Pinned(certificate),
         (None, None) => ServerTrust::System,
     };
-    Ok(ClientSettings {
-        url,
-        token: token.unwrap_or_else(|| read_token_file(token_file.as_deref())),
-        trust,
-        identity,
-    })
+    Ok(ClientSettings { url, token: token.unwrap_or_else(|| read_token_file(token_file.as_deref())), trust, identity })
 }
 
 /// Fails if `--region` is still set. Commands that support the option remove it before they connect.
 fn reject_region(connection: &ConnectionArgs) -> Result<(), CliError> {
     if connection.client.region.is_some() {
-        return Err(CliError::Usage(
-            "--region applies only to status, agents, groups and rollouts",
-        ));
+        return Err(CliError::Usage("--region applies only to status, agents, groups and rollouts"));
     }
     Ok(())
 }
@@ -175,8 +160,7 @@ fn is_remote(url: &Url) -> bool {
 
 /// Parses and validates the URL of a node. `from` names the source of the text, for error messages.
 fn parse_url(text: &str, from: &str) -> Result<Url, ClientError> {
-    let usage_error =
-        |reason: &str| ClientError::Usage(format!("{from}: {reason}, found `{text}`"));
+    let usage_error = |reason: &str| ClientError::Usage(format!("{from}: {reason}, found `{text}`"));
     let expected = "expected an address such as http://127.0.0.1:4321";
     let url = Url::parse(text).map_err(|_| usage_error(expected))?;
     if !matches!(url.scheme(), "http" | "https") {
@@ -200,22 +184,14 @@ fn parse_url(text: &str, from: &str) -> Result<Url, ClientError> {
 fn parse_token(text: &str, from: &str) -> Result<TokenLookup, ClientError> {
     let is_valid = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
     if !is_valid {
-        return Err(ClientError::Usage(format!(
-            "{from}: a token must be printable ASCII without spaces"
-        )));
+        return Err(ClientError::Usage(format!("{from}: a token must be printable ASCII without spaces")));
     }
-    Ok(TokenLookup::Found {
-        text: Secret::new(text.to_owned()),
-        from: from.to_owned(),
-    })
+    Ok(TokenLookup::Found { text: Secret::new(text.to_owned()), from: from.to_owned() })
 }
 
 /// Reads the local node's admin token, as the last source to try. `path` is `None` for a remote node.
 fn read_token_file(path: Option<&Path>) -> TokenLookup {
-    let mut searched = vec![
-        "--token was not given".to_owned(),
-        "AMPORA_TOKEN is not set".to_owned(),
-    ];
+    let mut searched = vec!["--token was not given".to_owned(), "AMPORA_TOKEN is not set".to_owned()];
     let Some(path) = path else {
         searched.push("the token of this machine is only sent to loopback addresses".to_owned());
         return TokenLookup::Missing { searched };
@@ -223,15 +199,11 @@ fn read_token_file(path: Option<&Path>) -> TokenLookup {
     let read = || -> Result<String, String> {
         let file = std::fs::File::open(path).map_err(|error| error.to_string())?;
         let mut text = String::new();
-        file.take(TOKEN_FILE_BYTES_MAX)
-            .read_to_string(&mut text)
-            .map_err(|error| error.to_string())?;
+        file.take(TOKEN_FILE_BYTES_MAX).read_to_string(&mut text).map_err(|error| error.to_string())?;
         Ok(text.trim_end().to_owned())
     };
     let from = path.display().to_string();
-    match read().and_then(|text| {
-        parse_token(&text, &from).map_err(|_| "it does not hold a token".to_owned())
-    }) {
+    match read().and_then(|text| parse_token(&text, &from).map_err(|_| "it does not hold a token".to_owned())) {
         Ok(token) => token,
         Err(reason) => {
             searched.push(format!("{from}: {reason}"));

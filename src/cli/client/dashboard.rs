@@ -29,10 +29,8 @@ pub struct OpenArgs {
     no_open: bool,
 }
 
-const LINK: Renderers = Renderers {
-    text: |link, _| format!("{}\n", cell(link, "/url")),
-    names: |link| vec![cell(link, "/url")],
-};
+const LINK: Renderers =
+    Renderers { text: |link, _| format!("{}\n", cell(link, "/url")), names: |link| vec![cell(link, "/url")] };
 
 pub(super) async fn run(context: &CommandContext, args: OpenArgs) -> Result<(), CliError> {
     let call = Call::new(Method::POST, &["session", "links"]);

@@ -50,19 +50,11 @@ pub struct ShowArgs {
 
 const LIST: Renderers = Renderers {
     text: list_text,
-    names: |response| {
-        items(response, "items")
-            .iter()
-            .map(|item| cell(item, "/id"))
-            .collect()
-    },
+    names: |response| items(response, "items").iter().map(|item| cell(item, "/id")).collect(),
 };
 
 /// The renderers for a single dispatch.
-pub(super) const DETAILS: Renderers = Renderers {
-    text: details_text,
-    names: |response| vec![cell(response, "/id")],
-};
+pub(super) const DETAILS: Renderers = Renderers { text: details_text, names: |response| vec![cell(response, "/id")] };
 
 /// The number of deliveries in each state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -110,14 +102,8 @@ impl DeliveryCounts {
             (self.cancelled, "cancelled"),
         ];
         let non_zero = counts.iter().filter(|(count, _)| *count > 0);
-        let words: Vec<String> = non_zero
-            .map(|(count, name)| format!("{count} {name}"))
-            .collect();
-        if words.is_empty() {
-            "no agent matched".to_owned()
-        } else {
-            words.join(", ")
-        }
+        let words: Vec<String> = non_zero.map(|(count, name)| format!("{count} {name}")).collect();
+        if words.is_empty() { "no agent matched".to_owned() } else { words.join(", ") }
     }
 }
 
@@ -126,10 +112,7 @@ pub(super) fn is_done(dispatch: &Value) -> bool {
     dispatch.get("state").and_then(Value::as_str) == Some("done")
 }
 
-pub(super) async fn run(
-    context: &CommandContext,
-    command: DispatchCommand,
-) -> Result<(), CliError> {
+pub(super) async fn run(context: &CommandContext, command: DispatchCommand) -> Result<(), CliError> {
     match command {
         DispatchCommand::List(args) => {
             let call = Call::get(&["dispatches"]);
@@ -144,10 +127,7 @@ pub(super) async fn run(
             let call = Call::get(&["dispatches", &id]);
             let fetch = async || {
                 let call = call.clone();
-                context
-                    .client
-                    .pages(call, "deliveries", args.limit.limit)
-                    .await
+                context.client.pages(call, "deliveries", args.limit.limit).await
             };
             watch::show(context, args.watch, DETAILS, fetch).await
         }
@@ -183,11 +163,7 @@ fn list_text(response: &Value, options: &RenderOptions) -> String {
         }
         row
     });
-    table(
-        &head,
-        rows.collect(),
-        "no dispatches: `ampora agents restart` and `ampora agents push` create them",
-    )
+    table(&head, rows.collect(), "no dispatches: `ampora agents restart` and `ampora agents push` create them")
 }
 
 fn details_text(dispatch: &Value, options: &RenderOptions) -> String {
@@ -197,14 +173,7 @@ fn details_text(dispatch: &Value, options: &RenderOptions) -> String {
         ("target", target_text(dispatch)),
         ("state", cell(dispatch, "/state")),
         ("deliveries", deliveries_text(dispatch)),
-        (
-            "created",
-            format!(
-                "{} by {}",
-                age(dispatch, "/created_at", options.now_ms),
-                cell(dispatch, "/created_by")
-            ),
-        ),
+        ("created", format!("{} by {}", age(dispatch, "/created_at", options.now_ms), cell(dispatch, "/created_by"))),
     ];
     lines.extend(skipped_text(dispatch).map(|text| ("skipped", text)));
     lines.extend(text_at(dispatch, "/progress/batch").map(|batch| ("batch", batch)));
@@ -228,9 +197,7 @@ fn details_text(dispatch: &Value, options: &RenderOptions) -> String {
             cell(delivery, "/error"),
         ]
     });
-    let head = [
-        "AGENT", "STATE", "NODE", "QUEUED", "SENT", "FINISHED", "ERROR",
-    ];
+    let head = ["AGENT", "STATE", "NODE", "QUEUED", "SENT", "FINISHED", "ERROR"];
     format!("{}\n{}", card(&lines), table(&head, rows.collect(), ""))
 }
 
@@ -246,10 +213,7 @@ fn action_text(dispatch: &Value) -> String {
 fn target_text(dispatch: &Value) -> String {
     let mut pointers = ["/target/agent", "/target/selector", "/target/filter"].into_iter();
     let agents_text = |count| counted(count, "agent", "agents");
-    match (
-        pointers.find_map(|pointer| text_at(dispatch, pointer)),
-        number(dispatch, "/target/excepted"),
-    ) {
+    match (pointers.find_map(|pointer| text_at(dispatch, pointer)), number(dispatch, "/target/excepted")) {
         (None, _) => agents_text(number(dispatch, "/target/listed")),
         (Some(text), 0) => text,
         (Some(text), excepted) => format!("{text} except {}", agents_text(excepted)),
@@ -277,10 +241,7 @@ pub(super) fn stop_reason(dispatch: &Value) -> Option<String> {
             let unhealthy = items(&dispatch["progress"], "unhealthy");
             let examples: Vec<_> = unhealthy.iter().take(3).filter_map(Value::as_str).collect();
             let agents = counted(unhealthy.len() as u64, "agent was", "agents were");
-            format!(
-                "{agents} not healthy after the restart, such as {}",
-                examples.join(", ")
-            )
+            format!("{agents} not healthy after the restart, such as {}", examples.join(", "))
         }
         "incomplete" => "the request was interrupted, and nothing was sent".to_owned(),
         _ => reason,
@@ -305,10 +266,7 @@ mod tests {
 
     use super::*;
 
-    const OPTIONS: RenderOptions = RenderOptions {
-        is_wide: false,
-        now_ms: 60_000,
-    };
+    const OPTIONS: RenderOptions = RenderOptions { is_wide: false, now_ms: 60_000 };
 
     fn restart_dispatch() -> Value {
         json!({

@@ -67,10 +67,7 @@ pub(super) fn parse_label(text: &str) -> Result<(String, String), String> {
     }
 }
 
-const LIST: Renderers = Renderers {
-    text: list_text,
-    names: ids,
-};
+const LIST: Renderers = Renderers { text: list_text, names: ids };
 
 const CREATED: Renderers = Renderers {
     text: |response, _| {
@@ -86,10 +83,7 @@ const CREATED: Renderers = Renderers {
     names: |response| vec![cell(response, "/id")],
 };
 
-pub(super) async fn run(
-    context: &CommandContext,
-    command: EnrollmentCommand,
-) -> Result<(), CliError> {
+pub(super) async fn run(context: &CommandContext, command: EnrollmentCommand) -> Result<(), CliError> {
     match command {
         EnrollmentCommand::List(limit) => {
             let call = Call::get(&["enrollment-tokens"]);
@@ -103,16 +97,14 @@ pub(super) async fn run(
             body.extend(args.ttl.map(|ttl| ("ttl_seconds".to_owned(), json!(ttl))));
             let labels: BTreeMap<_, _> = args.labels.into_iter().collect();
             body.insert("labels".to_owned(), json!(labels));
-            let call = Call::new(Method::POST, &["enrollment-tokens"])
-                .body(Body::Json(Value::Object(body)));
+            let call = Call::new(Method::POST, &["enrollment-tokens"]).body(Body::Json(Value::Object(body)));
             let response = context.client.call(call).await?.body;
             context.show(&response, CREATED)
         }
         EnrollmentCommand::Revoke { which, yes } => {
             let call = Call::get(&["enrollment-tokens"]);
             let list = context.client.pages(call, "items", None).await?;
-            let listed_token =
-                find_by_id_or_name("enrollment token", &which, items(&list, "items"))?;
+            let listed_token = find_by_id_or_name("enrollment token", &which, items(&list, "items"))?;
             // If the token is not listed, send the request anyway, so that the node reports the error.
             let unlisted_token = json!({"id": which});
             let token = listed_token.unwrap_or(&unlisted_token);
@@ -126,9 +118,7 @@ pub(super) async fn run(
 }
 
 fn list_text(response: &Value, options: &RenderOptions) -> String {
-    let mut head = vec![
-        "ID", "NAME", "STATE", "USED", "LABELS", "CREATED", "EXPIRES",
-    ];
+    let mut head = vec!["ID", "NAME", "STATE", "USED", "LABELS", "CREATED", "EXPIRES"];
     if options.is_wide {
         head.push("BY");
     }
@@ -163,9 +153,8 @@ fn uses_text(token: &Value) -> String {
 fn labels_text(token: &Value) -> String {
     let labels = token.get("labels").and_then(Value::as_object);
     let labels = labels.into_iter().flatten();
-    let texts: Vec<String> = labels
-        .map(|(key, value)| format!("{key}={}", value.as_str().unwrap_or_default()))
-        .collect();
+    let texts: Vec<String> =
+        labels.map(|(key, value)| format!("{key}={}", value.as_str().unwrap_or_default())).collect();
     if texts.is_empty() {
         return "-".to_owned();
     }
@@ -185,10 +174,7 @@ mod tests {
                 "labels": {"env": "lab", "site": "b"}, "created_at": "1970-01-01T00:00:00.000Z",
                 "expires_at": "1970-01-02T00:00:00.000Z"},
         ]});
-        let options = RenderOptions {
-            is_wide: false,
-            now_ms: 60_000,
-        };
+        let options = RenderOptions { is_wide: false, now_ms: 60_000 };
         assert_eq!(
             list_text(&response, &options),
             "ID  NAME  STATE   USED    LABELS          CREATED  EXPIRES\n\

@@ -144,10 +144,7 @@ pub enum ClientError {
 
 /// Returns the hint for a missing token.
 fn token_hint(searched: &[String]) -> &'static str {
-    if searched
-        .iter()
-        .any(|message| message.ends_with(PERMISSION_DENIED_SUFFIX))
-    {
+    if searched.iter().any(|message| message.ends_with(PERMISSION_DENIED_SUFFIX)) {
         "run this as root or as the user of the node, or give a token with --token or AMPORA_TOKEN"
     } else {
         "name the data directory of the node, such as --data-dir /var/lib/ampora, or give a token with --token or \
@@ -159,11 +156,7 @@ fn token_hint(searched: &[String]) -> &'static str {
 const PERMISSION_DENIED_SUFFIX: &str = "Permission denied (os error 13)";
 
 fn no_response_hint(is_change: bool) -> &'static str {
-    if is_change {
-        "\nhint: the change may have been made: check before you retry"
-    } else {
-        ""
-    }
+    if is_change { "\nhint: the change may have been made: check before you retry" } else { "" }
 }
 
 impl ClientError {
@@ -173,11 +166,7 @@ impl ClientError {
         path: &Path,
         error: impl std::error::Error + Send + Sync + 'static,
     ) -> Self {
-        Self::Backup {
-            operation,
-            path: path.to_owned(),
-            source: Box::new(error),
-        }
+        Self::Backup { operation, path: path.to_owned(), source: Box::new(error) }
     }
 
     /// Returns whether this is a usage error.

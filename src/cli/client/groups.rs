@@ -157,38 +157,19 @@ pub struct ShowArgs {
 
 const LIST: Renderers = Renderers {
     text: list_text,
-    names: |response| {
-        items(response, "items")
-            .iter()
-            .map(|item| cell(item, "/name"))
-            .collect()
-    },
+    names: |response| items(response, "items").iter().map(|item| cell(item, "/name")).collect(),
 };
 
-const DETAILS: Renderers = Renderers {
-    text: details_text,
-    names: |response| vec![cell(response, "/name")],
-};
+const DETAILS: Renderers = Renderers { text: details_text, names: |response| vec![cell(response, "/name")] };
 
-const CREATED: Renderers = Renderers {
-    text: |response, _| put_text(response, "created"),
-    names: DETAILS.names,
-};
+const CREATED: Renderers = Renderers { text: |response, _| put_text(response, "created"), names: DETAILS.names };
 
-const CHANGED: Renderers = Renderers {
-    text: |response, _| put_text(response, "changed"),
-    names: DETAILS.names,
-};
+const CHANGED: Renderers = Renderers { text: |response, _| put_text(response, "changed"), names: DETAILS.names };
 
-const DRY_RUN: Renderers = Renderers {
-    text: |response, _| dry_run_text(response),
-    names: |response| affected_uids(response),
-};
+const DRY_RUN: Renderers =
+    Renderers { text: |response, _| dry_run_text(response), names: |response| affected_uids(response) };
 
-const UNCHANGED: Renderers = Renderers {
-    text: |response, _| put_text(response, "unchanged"),
-    names: DETAILS.names,
-};
+const UNCHANGED: Renderers = Renderers { text: |response, _| put_text(response, "unchanged"), names: DETAILS.names };
 
 pub(super) async fn run(context: &CommandContext, command: GroupsCommand) -> Result<(), CliError> {
     match command {
@@ -202,9 +183,7 @@ pub(super) async fn run(context: &CommandContext, command: GroupsCommand) -> Res
             watch::show(context, args.watch, LIST, fetch).await
         }
         GroupsCommand::Preview(args) => actions::preview(context, args).await,
-        GroupsCommand::Lift(args) => {
-            actions::post_action(context, args, &["quarantine", "lift"]).await
-        }
+        GroupsCommand::Lift(args) => actions::post_action(context, args, &["quarantine", "lift"]).await,
         GroupsCommand::Revert(args) => actions::post_action(context, args, &["revert"]).await,
         GroupsCommand::Show(args) => {
             let fetch = async || context.client.get(Call::get(&["groups", &args.name])).await;
@@ -244,9 +223,7 @@ async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
 /// Returns whether the group's settings are unchanged.
 fn has_same_settings(before: &Value, after: &Value) -> bool {
     let fields = ["selector", "priority", "configuration", "pace", "variables"];
-    fields
-        .iter()
-        .all(|field| before.get(field) == after.get(field))
+    fields.iter().all(|field| before.get(field) == after.get(field))
 }
 
 /// Builds the request body from the options that were given.
@@ -257,17 +234,11 @@ fn request_body(args: &PutArgs) -> Result<Value, ClientError> {
     };
     set("selector", args.selector.as_deref().map(Value::from));
     set("priority", args.priority.map(Value::from));
-    let assign = args
-        .assign
-        .as_ref()
-        .map(|VersionName { name, version }| match version {
-            Some(version) => json!({"name": name, "version": version}),
-            None => json!({"name": name}),
-        });
-    set(
-        "configuration",
-        assign.or(args.no_config.then_some(Value::Null)),
-    );
+    let assign = args.assign.as_ref().map(|VersionName { name, version }| match version {
+        Some(version) => json!({"name": name, "version": version}),
+        None => json!({"name": name}),
+    });
+    set("configuration", assign.or(args.no_config.then_some(Value::Null)));
     set(
         "pace",
         args.pace.map(|pace| {
@@ -282,10 +253,7 @@ fn request_body(args: &PutArgs) -> Result<Value, ClientError> {
             "nothing to change: name at least one of --selector, --priority, --config, --no-config, --var, --unset-var and --pace".to_owned(),
         ));
     }
-    body.extend(
-        args.max_affected
-            .map(|max| ("max_affected".to_owned(), Value::from(max))),
-    );
+    body.extend(args.max_affected.map(|max| ("max_affected".to_owned(), Value::from(max))));
     if args.allow_missing {
         body.insert("allow_missing".to_owned(), Value::from(true));
     }
@@ -293,16 +261,7 @@ fn request_body(args: &PutArgs) -> Result<Value, ClientError> {
 }
 
 fn list_text(response: &Value, options: &RenderOptions) -> String {
-    let mut head = vec![
-        "NAME",
-        "PRIORITY",
-        "SELECTOR",
-        "CONFIG",
-        "AGENTS",
-        "CONFIRMED",
-        "TO CHANGE",
-        "FAILED",
-    ];
+    let mut head = vec!["NAME", "PRIORITY", "SELECTOR", "CONFIG", "AGENTS", "CONFIRMED", "TO CHANGE", "FAILED"];
     if options.is_wide {
         head.extend(["PACE", "SETTLED", "NEXT", "CHANGED", "BY"]);
     }
@@ -341,14 +300,7 @@ fn details_text(group: &Value, options: &RenderOptions) -> String {
         ("configuration", assigned_text(group)),
         ("pace", cell(group, "/pace")),
         ("agents", progress_text(group)),
-        (
-            "changed",
-            format!(
-                "{} by {}",
-                age(group, "/changed_at", options.now_ms),
-                cell(group, "/changed_by")
-            ),
-        ),
+        ("changed", format!("{} by {}", age(group, "/changed_at", options.now_ms), cell(group, "/changed_by"))),
     ];
     if let Some(window) = group.get("window").filter(|value| !value.is_null()) {
         let text = format!(
@@ -359,11 +311,7 @@ fn details_text(group: &Value, options: &RenderOptions) -> String {
         lines.insert(6, ("window", text));
     }
     if let Some(quarantined) = group.get("quarantined").filter(|value| !value.is_null()) {
-        let text = format!(
-            "{}: {}",
-            version(quarantined, ""),
-            cell(quarantined, "/reason")
-        );
+        let text = format!("{}: {}", version(quarantined, ""), cell(quarantined, "/reason"));
         lines.insert(6, ("quarantined", text));
     }
     lines.extend(variables::lines(group));
@@ -379,11 +327,7 @@ fn assigned_text(group: &Value) -> String {
     if group.pointer("/next/version").is_none() {
         return version(group, "/settled");
     }
-    let state = if is_quarantined(group) {
-        "quarantined"
-    } else {
-        "rolling out"
-    };
+    let state = if is_quarantined(group) { "quarantined" } else { "rolling out" };
     let next = version(group, "/next");
     if group.get("settled").is_none_or(Value::is_null) {
         return format!("{next}, {state}");
@@ -415,18 +359,14 @@ fn connected_text(group: &Value) -> String {
 /// Suggests how to recover from a quarantine, or from failures that did not trigger one, as in a small group.
 fn recovery_hint(group: &Value) -> Option<String> {
     let name = cell(group, "/name");
-    let can_revert = ["/next/version", "/previous/version"]
-        .iter()
-        .any(|pointer| group.pointer(pointer).is_some());
+    let can_revert = ["/next/version", "/previous/version"].iter().any(|pointer| group.pointer(pointer).is_some());
     if is_quarantined(group) {
         Some(format!(
             "assign a corrected version, abandon it with `ampora groups revert {name}`, or offer \
              it again with `ampora groups lift {name}`"
         ))
     } else if can_revert && number(group, "/failed") > 0 {
-        Some(format!(
-            "`ampora groups revert {name}` returns to the previous version"
-        ))
+        Some(format!("`ampora groups revert {name}` returns to the previous version"))
     } else {
         None
     }
@@ -436,11 +376,7 @@ fn recovery_hint(group: &Value) -> Option<String> {
 fn progress_text(group: &Value) -> String {
     let mut text = format!(
         "{}, {} confirmed, {} to change",
-        counted(
-            number(group, "/matched").saturating_sub(number(group, "/disconnected")),
-            "agent",
-            "agents"
-        ),
+        counted(number(group, "/matched").saturating_sub(number(group, "/disconnected")), "agent", "agents"),
         number(group, "/confirmed"),
         number(group, "/affected"),
     );
@@ -469,9 +405,8 @@ fn put_text(group: &Value, verb: &str) -> String {
         cell(group, "/selector"),
         assigned_text(group),
         progress_text(group),
-        text_at(group, "/rollout").map_or_else(String::new, |id| format!(
-            "follow it with: ampora rollouts show {id} --watch\n"
-        )),
+        text_at(group, "/rollout")
+            .map_or_else(String::new, |id| format!("follow it with: ampora rollouts show {id} --watch\n")),
         empty_group_hint(group),
         warnings_text(group)
     )

@@ -55,13 +55,7 @@ pub(super) struct Call<'a> {
 impl<'a> Call<'a> {
     /// Creates a request. The path segments are percent-encoded when it is sent.
     pub(super) fn new(method: Method, path: &[&'a str]) -> Self {
-        Self {
-            method,
-            path: path.to_vec(),
-            query: Vec::new(),
-            body: Body::Empty,
-            revision: None,
-        }
+        Self { method, path: path.to_vec(), query: Vec::new(), body: Body::Empty, revision: None }
     }
 
     /// Creates a GET request.
@@ -71,8 +65,7 @@ impl<'a> Call<'a> {
 
     /// Adds a query parameter if `value` is `Some`.
     pub(super) fn with(mut self, name: &'static str, value: Option<impl ToString>) -> Self {
-        self.query
-            .extend(value.map(|value| (name, value.to_string())));
+        self.query.extend(value.map(|value| (name, value.to_string())));
         self
     }
 
@@ -118,8 +111,7 @@ impl Client {
         let mut headers = HeaderMap::new();
         if let TokenLookup::Found { text, .. } = &settings.token {
             let value = HeaderValue::from_str(&format!("Bearer {}", text.expose()));
-            let mut value =
-                value.map_err(|_| ClientError::Usage("the token cannot be sent".to_owned()))?;
+            let mut value = value.map_err(|_| ClientError::Usage("the token cannot be sent".to_owned()))?;
             value.set_sensitive(true);
             headers.insert(header::AUTHORIZATION, value);
         }
@@ -138,11 +130,7 @@ impl Client {
             .timeout(CALL_TIMEOUT)
             .build()
             .map_err(|error| connect_error(&settings.url, &error))?;
-        Ok(Self {
-            http,
-            settings,
-            region: None,
-        })
+        Ok(Self { http, settings, region: None })
     }
 
     /// Returns the base URL, without a trailing slash.
@@ -154,8 +142,8 @@ impl Client {
     /// effect only once.
     pub(super) async fn call(&self, call: Call<'_>) -> Result<RestResponse, ClientError> {
         let path = [&["api", "v1"], call.path.as_slice()].concat();
-        let idempotency_key = (call.method != Method::GET)
-            .then(|| format!("cli-{}", hex::encode(entropy::bytes::<16>())));
+        let idempotency_key =
+            (call.method != Method::GET).then(|| format!("cli-{}", hex::encode(entropy::bytes::<16>())));
         let mut retries = 0;
         loop {
             let attempt = self.attempt(&call, &path, idempotency_key.as_deref()).await;
@@ -187,41 +175,24 @@ impl Client {
         let body = self.read_body(response, false).await?;
         let body = serde_json::from_slice::<Value>(&body).ok();
         let is_health_report = |body: &Value| body.get("parts").is_some();
-        Ok(body
-            .filter(is_health_report)
-            .map(|body| RestResponse { status, body }))
+        Ok(body.filter(is_health_report).map(|body| RestResponse { status, body }))
     }
 
     /// Sends a request once and parses the response.
-    async fn attempt(
-        &self,
-        call: &Call<'_>,
-        path: &[&str],
-        idempotency_key: Option<&str>,
-    ) -> Attempt {
+    async fn attempt(&self, call: &Call<'_>, path: &[&str], idempotency_key: Option<&str>) -> Attempt {
         let result = async {
             let response = self.send(call, path, idempotency_key).await?;
             let retry_after = retry_after(response.headers());
             let (status, url) = (response.status(), response.url().to_string());
             let content_type = response.headers().get(header::CONTENT_TYPE);
-            let is_json =
-                content_type.is_some_and(|content_type| content_type.as_bytes().ends_with(b"json"));
+            let is_json = content_type.is_some_and(|content_type| content_type.as_bytes().ends_with(b"json"));
             let is_change = idempotency_key.is_some();
             let body = self.read_body(response, is_change).await?;
-            Ok((
-                retry_after,
-                self.parse_response(status, url, is_json, &body),
-            ))
+            Ok((retry_after, self.parse_response(status, url, is_json, &body)))
         };
         match result.await {
-            Ok((retry_after, result)) => Attempt {
-                result,
-                retry_after,
-            },
-            Err(error) => Attempt {
-                result: Err(error),
-                retry_after: None,
-            },
+            Ok((retry_after, result)) => Attempt { result, retry_after },
+            Err(error) => Attempt { result: Err(error), retry_after: None },
         }
     }
 
@@ -233,15 +204,12 @@ impl Client {
         mut on_chunk: impl FnMut(&[u8]) -> Result<(), ClientError>,
     ) -> Result<(), ClientError> {
         let path = [&["api", "v1"], call.path.as_slice()].concat();
-        let request = self
-            .build_request(&call, &path, None)
-            .timeout(DOWNLOAD_TIMEOUT);
+        let request = self.build_request(&call, &path, None).timeout(DOWNLOAD_TIMEOUT);
         let mut response = self.execute(request, false).await?;
         let (status, url) = (response.status(), response.url().to_string());
         if !status.is_success() {
             let content_type = response.headers().get(header::CONTENT_TYPE);
-            let is_json =
-                content_type.is_some_and(|content_type| content_type.as_bytes().ends_with(b"json"));
+            let is_json = content_type.is_some_and(|content_type| content_type.as_bytes().ends_with(b"json"));
             let body = self.read_body(response, false).await?;
             self.parse_response(status, url, is_json, &body)?;
             return Ok(());
@@ -267,19 +235,10 @@ impl Client {
         path: &[&str],
         idempotency_key: Option<&str>,
     ) -> Result<reqwest::Response, ClientError> {
-        self.execute(
-            self.build_request(call, path, idempotency_key),
-            idempotency_key.is_some(),
-        )
-        .await
+        self.execute(self.build_request(call, path, idempotency_key), idempotency_key.is_some()).await
     }
 
-    fn build_request(
-        &self,
-        call: &Call<'_>,
-        path: &[&str],
-        idempotency_key: Option<&str>,
-    ) -> reqwest::RequestBuilder {
+    fn build_request(&self, call: &Call<'_>, path: &[&str], idempotency_key: Option<&str>) -> reqwest::RequestBuilder {
         let mut request = self.http.request(call.method.clone(), self.url_for(path));
         if !call.query.is_empty() {
             request = request.query(&call.query);
@@ -300,9 +259,7 @@ impl Client {
         match &call.body {
             Body::Empty => request,
             Body::Json(value) => request.json(value),
-            Body::Yaml(bytes) => request
-                .header(header::CONTENT_TYPE, "text/yaml")
-                .body(bytes.clone()),
+            Body::Yaml(bytes) => request.header(header::CONTENT_TYPE, "text/yaml").body(bytes.clone()),
         }
     }
 
@@ -322,17 +279,9 @@ impl Client {
     }
 
     /// Reads a response body of at most [`RESPONSE_BYTES_MAX`] bytes.
-    async fn read_body(
-        &self,
-        mut response: reqwest::Response,
-        is_change: bool,
-    ) -> Result<Bytes, ClientError> {
+    async fn read_body(&self, mut response: reqwest::Response, is_change: bool) -> Result<Bytes, ClientError> {
         let mut body = BytesMut::new();
-        while let Some(chunk) = response
-            .chunk()
-            .await
-            .map_err(|error| self.no_response_error(&error, is_change))?
-        {
+        while let Some(chunk) = response.chunk().await.map_err(|error| self.no_response_error(&error, is_change))? {
             if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
                 return Err(ClientError::UnexpectedResponse {
                     url: response.url().to_string(),
@@ -369,17 +318,14 @@ impl Client {
         if !is_json {
             return Err(unexpected("it is not a JSON problem document"));
         }
-        let mut problem: Problem = serde_json::from_slice(body)
-            .map_err(|_| unexpected("it is not a JSON problem document"))?;
+        let mut problem: Problem =
+            serde_json::from_slice(body).map_err(|_| unexpected("it is not a JSON problem document"))?;
         if problem.code.is_empty() {
             return Err(unexpected("it has no error code"));
         }
         match &self.settings.token {
             TokenLookup::Missing { searched } if problem.code == "unauthenticated" => {
-                Err(ClientError::NoToken {
-                    url: self.base_url().to_owned(),
-                    searched: searched.clone(),
-                })
+                Err(ClientError::NoToken { url: self.base_url().to_owned(), searched: searched.clone() })
             }
             TokenLookup::Missing { .. } => Err(ClientError::Refused(Box::new(problem))),
             TokenLookup::Found { from, .. } => {
@@ -403,11 +349,7 @@ impl Client {
         } else {
             root_cause(error)
         };
-        ClientError::NoResponse {
-            url: self.base_url().to_owned(),
-            reason,
-            is_change,
-        }
+        ClientError::NoResponse { url: self.base_url().to_owned(), reason, is_change }
     }
 }
 

@@ -89,9 +89,7 @@ struct TargetArgs {
 /// of a label. Syntax errors are left for the node to report.
 fn parse_label_selector(text: &str) -> Result<String, String> {
     match Selector::parse(text).ok().as_ref().and_then(reserved_key) {
-        Some(key) => Err(format!(
-            "use --filter for `{key}`, or write `reported.{key}` or `server.{key}` for a label"
-        )),
+        Some(key) => Err(format!("use --filter for `{key}`, or write `reported.{key}` or `server.{key}` for a label")),
         None => Ok(text.to_owned()),
     }
 }
@@ -100,9 +98,7 @@ fn parse_label_selector(text: &str) -> Result<String, String> {
 fn parse_expiry(text: &str) -> Result<u64, String> {
     let seconds = parse_seconds(text)?;
     let is_valid = seconds <= EXPIRY_MAX_S;
-    is_valid
-        .then_some(seconds)
-        .ok_or_else(|| "at most 7d".to_owned())
+    is_valid.then_some(seconds).ok_or_else(|| "at most 7d".to_owned())
 }
 
 /// An instruction to agents.
@@ -113,11 +109,7 @@ pub(super) enum RequestedAction {
     /// Offer the desired configuration again.
     PushConfig,
     /// Send a custom message.
-    Message {
-        capability: String,
-        message_type: String,
-        data: Vec<u8>,
-    },
+    Message { capability: String, message_type: String, data: Vec<u8> },
 }
 
 impl RequestedAction {
@@ -134,11 +126,7 @@ impl RequestedAction {
         match self {
             Self::Restart { .. } => json!({"restart": {}}),
             Self::PushConfig => json!({"push_config": {}}),
-            Self::Message {
-                capability,
-                message_type,
-                data,
-            } => json!({"custom_message": {
+            Self::Message { capability, message_type, data } => json!({"custom_message": {
                 "capability": capability,
                 "type": message_type,
                 "data_base64": BASE64_STANDARD.encode(data),
@@ -148,11 +136,7 @@ impl RequestedAction {
 }
 
 /// Creates a dispatch and waits for its outcome, unless `--no-wait` is given.
-pub(super) async fn run(
-    context: &CommandContext,
-    action: RequestedAction,
-    args: InstructArgs,
-) -> Result<(), CliError> {
+pub(super) async fn run(context: &CommandContext, action: RequestedAction, args: InstructArgs) -> Result<(), CliError> {
     let effect = action.effect();
     let target = target_json(context, &args).await?;
     let mut body = json!({"action": action.to_json(), "target": target});
@@ -167,9 +151,7 @@ pub(super) async fn run(
     }
     let is_bulk = args.target.agents.len() != 1;
     if args.bulk.dry_run || (is_bulk && args.bulk.needs_count()) {
-        let call = Call::new(Method::POST, &["dispatches"])
-            .with("dry_run", Some(true))
-            .body(Body::Json(body.clone()));
+        let call = Call::new(Method::POST, &["dispatches"]).with("dry_run", Some(true)).body(Body::Json(body.clone()));
         let mut dry_run = context.client.call(call).await?.body;
         if args.bulk.dry_run {
             dry_run["effect"] = json!(effect);
@@ -212,11 +194,7 @@ async fn target_json(context: &CommandContext, args: &InstructArgs) -> Result<Va
     for agent in args.target.agents.iter().chain(&args.except) {
         uids.push(agent.uid(context).await?);
     }
-    let condition = args
-        .target
-        .selector
-        .as_ref()
-        .or(args.target.filter.as_ref());
+    let condition = args.target.selector.as_ref().or(args.target.filter.as_ref());
     Ok(match (condition, &uids[..]) {
         (Some(selector), _) if args.include_offline => json!({"selector": selector}),
         (Some(filter), except) => json!({"filter": filter, "except": except}),
@@ -225,22 +203,15 @@ async fn target_json(context: &CommandContext, args: &InstructArgs) -> Result<Va
     })
 }
 
-const DRY_RUN: Renderers = Renderers {
-    text: |dry_run, _| dry_run_text(dry_run),
-    names: |dry_run| vec![cell(dry_run, "/eligible")],
-};
+const DRY_RUN: Renderers =
+    Renderers { text: |dry_run, _| dry_run_text(dry_run), names: |dry_run| vec![cell(dry_run, "/eligible")] };
 
 fn dry_run_text(dry_run: &Value) -> String {
     let eligible = counted(number(dry_run, "/eligible"), "agent", "agents");
-    let mut text = format!(
-        "nothing was done: {eligible} {}\n",
-        cell(dry_run, "/effect")
-    );
+    let mut text = format!("nothing was done: {eligible} {}\n", cell(dry_run, "/effect"));
     let disconnected = number(dry_run, "/disconnected");
     if disconnected > 0 {
-        text.push_str(&format!(
-            "{disconnected} of them only after connecting again\n"
-        ));
+        text.push_str(&format!("{disconnected} of them only after connecting again\n"));
     }
     if let Some(skipped) = dispatch::skipped_text(dry_run) {
         text.push_str(&format!("skipped: {skipped}\n"));
@@ -294,14 +265,10 @@ fn progress_text(id: &str, dispatch: &Value) -> String {
 fn ensure_succeeded(id: &str, dispatch: &Value) -> Result<(), ClientError> {
     let counts = DeliveryCounts::from_dispatch(dispatch);
     if let Some(reason) = dispatch::stop_reason(dispatch) {
-        return Err(ClientError::Undelivered(format!(
-            "dispatch {id} was stopped: {reason}"
-        )));
+        return Err(ClientError::Undelivered(format!("dispatch {id} was stopped: {reason}")));
     }
     if let Some(skipped) = dispatch::skipped_text(dispatch).filter(|_| counts.total() == 0) {
-        return Err(ClientError::Undelivered(format!(
-            "dispatch {id} reached no agent: {skipped}"
-        )));
+        return Err(ClientError::Undelivered(format!("dispatch {id} reached no agent: {skipped}")));
     }
     let unsuccessful = counts.total() - counts.succeeded;
     if unsuccessful == 0 {
@@ -368,25 +335,15 @@ mod tests {
 
     #[test]
     fn dispatch_succeeds_if_it_is_empty_or_all_deliveries_succeed() {
-        let dispatch_with =
-            |succeeded, failed| json!({"counts": {"succeeded": succeeded, "failed": failed}});
+        let dispatch_with = |succeeded, failed| json!({"counts": {"succeeded": succeeded, "failed": failed}});
         assert!(ensure_succeeded("7", &dispatch_with(2, 0)).is_ok());
         assert!(ensure_succeeded("7", &dispatch_with(0, 0)).is_ok());
         let error = ensure_succeeded("7", &dispatch_with(2, 1)).unwrap_err();
-        assert_eq!(
-            error.to_string(),
-            "dispatch 7: 1 of 3 deliveries did not succeed"
-        );
+        assert_eq!(error.to_string(), "dispatch 7: 1 of 3 deliveries did not succeed");
         let error = ensure_succeeded("7", &dispatch_with(0, 1)).unwrap_err();
-        assert_eq!(
-            error.to_string(),
-            "dispatch 7: 1 of 1 delivery did not succeed"
-        );
+        assert_eq!(error.to_string(), "dispatch 7: 1 of 1 delivery did not succeed");
         for other in ["expired", "cancelled"] {
-            assert!(
-                ensure_succeeded("7", &json!({"counts": {other: 1}})).is_err(),
-                "{other}"
-            );
+            assert!(ensure_succeeded("7", &json!({"counts": {other: 1}})).is_err(), "{other}");
         }
     }
 }

@@ -75,8 +75,7 @@ impl CommandContext {
         if !missing_regions.is_empty() && !self.output.is_human_readable() {
             print_note(missing_regions.trim_end());
         }
-        if self.output.is_human_readable() && response.get("continue").is_some_and(Value::is_string)
-        {
+        if self.output.is_human_readable() && response.get("continue").is_some_and(Value::is_string) {
             print_note("there are more: raise --limit");
         }
         Ok(())
@@ -94,10 +93,7 @@ pub(super) fn run(
     process: &ProcessContext,
 ) -> Result<(), CliError> {
     let mut connection = command.take_connection().or(leading_args);
-    let region = connection
-        .client
-        .region
-        .take_if(|_| command.accepts_region());
+    let region = connection.client.region.take_if(|_| command.accepts_region());
     let output = output_settings(&connection, process);
     if connection.client.url.is_some()
         && matches!(&command, ClientCommand::Backup(resource) if resource.command.reads_data_dir())
@@ -105,8 +101,7 @@ pub(super) fn run(
         return Err(CliError::Usage("--offline excludes --url"));
     }
     if let ClientCommand::Backup(resource) = &command
-        && let Some(result) =
-            backup::run_offline(&resource.command, &connection.source, output, process)
+        && let Some(result) = backup::run_offline(&resource.command, &connection.source, output, process)
     {
         return result;
     }

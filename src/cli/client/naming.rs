@@ -50,15 +50,9 @@ impl AgentName {
         if agents.is_empty() && is_uid_prefix(text) {
             let prefix = text.to_ascii_lowercase();
             let search = Call::get(&["agents"]).with("q", Some(&prefix));
-            let candidates = context
-                .client
-                .pages(search, "items", Some(SEARCH_RESULTS_MAX))
-                .await?;
+            let candidates = context.client.pages(search, "items", Some(SEARCH_RESULTS_MAX)).await?;
             let candidates = items(&candidates, "items").iter();
-            agents = candidates
-                .filter(|agent| cell(agent, "/instance_uid").starts_with(&prefix))
-                .cloned()
-                .collect();
+            agents = candidates.filter(|agent| cell(agent, "/instance_uid").starts_with(&prefix)).cloned().collect();
         }
         let missing = missing_regions_text(&matching);
         // The agent may be in a region that did not respond, so do not claim that it does not exist.
@@ -79,15 +73,10 @@ fn single_uid(text: &str, agents: &[Value]) -> Result<String, ClientError> {
         ))),
         several => {
             let lines = several.iter().take(CANDIDATES_LISTED_MAX).map(|agent| {
-                let [uid, name, state] =
-                    ["/instance_uid", "/name", "/state"].map(|field| cell(agent, field));
+                let [uid, name, state] = ["/instance_uid", "/name", "/state"].map(|field| cell(agent, field));
                 format!("\n  {uid}  {name}  {state}")
             });
-            let ellipsis = if several.len() > CANDIDATES_LISTED_MAX {
-                "\n  …"
-            } else {
-                ""
-            };
+            let ellipsis = if several.len() > CANDIDATES_LISTED_MAX { "\n  …" } else { "" };
             let lines: String = lines.collect();
             Err(ClientError::UnresolvedName(format!(
                 "`{text}` names more than one agent:{lines}{ellipsis}\nhint: name one by its uid"
@@ -103,10 +92,7 @@ fn name_selector(name: &str) -> String {
 }
 
 fn is_uid_prefix(text: &str) -> bool {
-    text.len() >= UID_CHARS_MIN
-        && text
-            .bytes()
-            .all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
+    text.len() >= UID_CHARS_MIN && text.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
 }
 
 /// Finds the item with the id `text`, falling back to a search by name. Fails if the name is ambiguous. `kind` is the
@@ -157,10 +143,7 @@ mod tests {
     #[test]
     fn agent_argument_is_parsed_as_uid_or_text() {
         let uid = "01890a5d-ac96-774b-bcce-b302099a8057";
-        assert_eq!(
-            parse_agent_name(uid),
-            Ok(AgentName::Uid(uid.parse().unwrap()))
-        );
+        assert_eq!(parse_agent_name(uid), Ok(AgentName::Uid(uid.parse().unwrap())));
         assert_eq!(parse_agent_name("vm"), Ok(AgentName::Text("vm".to_owned())));
         assert!(parse_agent_name("").is_err());
         assert!(is_uid_prefix("0189-") && !is_uid_prefix("018") && !is_uid_prefix("web1"));

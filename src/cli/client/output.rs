@@ -31,12 +31,7 @@ pub(super) struct Output {
 
 impl Output {
     /// Renders a response.
-    pub(super) fn render(
-        &self,
-        response: &Value,
-        renderers: Renderers,
-        now_ms: u64,
-    ) -> Result<String, ClientError> {
+    pub(super) fn render(&self, response: &Value, renderers: Renderers, now_ms: u64) -> Result<String, ClientError> {
         let options = self.options(now_ms);
         Ok(match self.format {
             Format::Table | Format::Wide => (renderers.text)(response, &options),
@@ -51,20 +46,12 @@ impl Output {
                     format!("{}\n", escape_json(response))
                 }
             }
-            Format::Name => (renderers.names)(response)
-                .iter()
-                .flat_map(|name| [name.as_str(), "\n"])
-                .collect(),
+            Format::Name => (renderers.names)(response).iter().flat_map(|name| [name.as_str(), "\n"]).collect(),
         })
     }
 
     /// Prints a response.
-    pub(super) fn show(
-        &self,
-        response: &Value,
-        renderers: Renderers,
-        now_ms: u64,
-    ) -> Result<(), CliError> {
+    pub(super) fn show(&self, response: &Value, renderers: Renderers, now_ms: u64) -> Result<(), CliError> {
         print(&self.render(response, renderers, now_ms)?)
     }
 
@@ -75,10 +62,7 @@ impl Output {
 
     /// Returns the options for rendering text.
     pub(super) fn options(&self, now_ms: u64) -> RenderOptions {
-        RenderOptions {
-            is_wide: self.format == Format::Wide,
-            now_ms,
-        }
+        RenderOptions { is_wide: self.format == Format::Wide, now_ms }
     }
 }
 
@@ -95,9 +79,7 @@ pub(super) struct ProgressLine {
 impl ProgressLine {
     /// Creates an empty progress line.
     pub(super) fn new(output: &Output) -> Self {
-        Self {
-            is_shown: output.shows_progress,
-        }
+        Self { is_shown: output.shows_progress }
     }
 
     /// Replaces the text of the line.
@@ -131,12 +113,7 @@ mod tests {
             text: |_, options| format!("{}\n", if options.is_wide { "wide" } else { "table" }),
             names: |response| vec![response["a"].to_string(), "b".to_owned()],
         };
-        let output = Output {
-            format,
-            is_terminal: false,
-            shows_progress: false,
-            can_prompt: false,
-        };
+        let output = Output { format, is_terminal: false, shows_progress: false, can_prompt: false };
         output.render(response, renderers, 0).unwrap()
     }
 

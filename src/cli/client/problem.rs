@@ -74,9 +74,7 @@ impl Problem {
         let advice = match self.code.as_str() {
             "unauthenticated" => {
                 let from = self.token_from.as_deref().unwrap_or("the command line");
-                return Some(format!(
-                    "the token from {from} is not known to this node, or has expired"
-                ));
+                return Some(format!("the token from {from} is not known to this node, or has expired"));
             }
             "forbidden" => "use a token of a higher role",
             "agent_connected" => "stop the agent first: only a disconnected agent can be forgotten",
@@ -85,29 +83,19 @@ impl Problem {
             "version_not_found" => "`ampora configs versions NAME` shows all versions",
             "variables_missing" => "set them with `ampora groups put GROUP --var NAME=VALUE`",
             "components_missing" => "use --allow-missing to assign it anyway",
-            "configuration_in_use" => {
-                "assign something else first: `ampora groups put GROUP --config NAME`"
-            }
+            "configuration_in_use" => "assign something else first: `ampora groups put GROUP --config NAME`",
             "rollout_open" => "wait for it, roll it back, or end it with --replaces ID",
-            "version_quarantined" => {
-                "`ampora groups revert GROUP`, then `ampora groups lift GROUP` release it"
-            }
+            "version_quarantined" => "`ampora groups revert GROUP`, then `ampora groups lift GROUP` release it",
             "region_not_found" | "region_unreachable" => "`ampora regions list` shows all regions",
             "region_read_only" => "the other cluster must invite this one with `--grant rollouts`",
             "rollout_not_found" => "`ampora rollouts list` shows all rollouts",
             "group_not_found" => "`ampora groups list` shows all groups",
             "dispatch_not_found" => "`ampora dispatch list` shows the dispatches of the last days",
-            "token_not_found" => {
-                "`ampora tokens list` and `ampora enrollment list` show all tokens"
-            }
+            "token_not_found" => "`ampora tokens list` and `ampora enrollment list` show all tokens",
             "last_admin_token" => "`ampora tokens create NAME --role admin` creates another one",
             "empty_configuration" => "use --allow-empty to run collectors without pipelines",
-            "invalid_selector" => {
-                "a selector looks like 'env in (prod,staging), !legacy', or '*' for every agent"
-            }
-            "too_many_affected" => {
-                "--dry-run shows which agents would change; --max-affected allows more"
-            }
+            "invalid_selector" => "a selector looks like 'env in (prod,staging), !legacy', or '*' for every agent",
+            "too_many_affected" => "--dry-run shows which agents would change; --max-affected allows more",
             "lacks_capability" => "`ampora agents show AGENT` lists the capabilities of the agent",
             "not_leader" | "unavailable" | "overloaded" | "node_stopping" => {
                 "try again later; `ampora status` shows what is wrong"
@@ -125,11 +113,7 @@ impl Problem {
 
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let title = if self.title.is_empty() {
-            "the node rejected the request"
-        } else {
-            &self.title
-        };
+        let title = if self.title.is_empty() { "the node rejected the request" } else { &self.title };
         if self.detail.is_empty() {
             f.write_str(&escape(title))?;
         } else if self.is_title_redundant() {
@@ -162,9 +146,7 @@ impl fmt::Display for Problem {
 impl fmt::Display for FieldError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let parts = [
-            self.pointer
-                .as_deref()
-                .map(|pointer| escape(pointer).into_owned()),
+            self.pointer.as_deref().map(|pointer| escape(pointer).into_owned()),
             self.line.map(|line| format!("line {line}")),
             self.column.map(|column| format!("column {column}")),
         ];
@@ -211,10 +193,7 @@ mod tests {
             "code": "nothing_to_revert", "status": 409,
         }))
         .to_string();
-        assert_eq!(
-            text,
-            "group g has nothing to go back to\ncode: nothing_to_revert (HTTP 409)"
-        );
+        assert_eq!(text, "group g has nothing to go back to\ncode: nothing_to_revert (HTTP 409)");
     }
 
     #[test]
@@ -225,34 +204,18 @@ mod tests {
                 "retryable": retryable, "may_have_taken_effect": effect,
             }))
         };
-        assert!(
-            problem_with(true, "no")
-                .to_string()
-                .ends_with("hint: try again later")
-        );
-        assert!(
-            problem_with(false, "unknown")
-                .to_string()
-                .ends_with("check before you retry")
-        );
-        assert_eq!(
-            problem_with(false, "no").to_string(),
-            "t\ncode: later (HTTP 500)"
-        );
+        assert!(problem_with(true, "no").to_string().ends_with("hint: try again later"));
+        assert!(problem_with(false, "unknown").to_string().ends_with("check before you retry"));
+        assert_eq!(problem_with(false, "no").to_string(), "t\ncode: later (HTTP 500)");
         assert!(problem_with(true, "no").may_retry() && problem_with(true, "unknown").may_retry());
         assert!(!problem_with(true, "yes").may_retry() && !problem_with(false, "no").may_retry());
     }
 
     #[test]
     fn rejected_token_is_identified_by_its_source() {
-        let mut problem =
-            problem(json!({"title": "a valid token is needed", "code": "unauthenticated"}));
+        let mut problem = problem(json!({"title": "a valid token is needed", "code": "unauthenticated"}));
         problem.token_from = Some("AMPORA_TOKEN".to_owned());
-        assert!(
-            problem
-                .to_string()
-                .contains("the token from AMPORA_TOKEN is not known")
-        );
+        assert!(problem.to_string().contains("the token from AMPORA_TOKEN is not known"));
     }
 
     #[test]

@@ -131,15 +131,9 @@ const LIST: Renderers = Renderers {
     },
 };
 
-const DETAILS: Renderers = Renderers {
-    text: details_text,
-    names: |response| vec![cell(response, "/id")],
-};
+const DETAILS: Renderers = Renderers { text: details_text, names: |response| vec![cell(response, "/id")] };
 
-pub(super) async fn run(
-    context: &CommandContext,
-    command: RolloutsCommand,
-) -> Result<(), CliError> {
+pub(super) async fn run(context: &CommandContext, command: RolloutsCommand) -> Result<(), CliError> {
     match command {
         RolloutsCommand::List(args) => {
             let state = args.state.and_then(|state| state.to_possible_value());
@@ -153,9 +147,7 @@ pub(super) async fn run(
             watch::show(context, args.watch, LIST, fetch).await
         }
         RolloutsCommand::Start(args) => start::run(context, args).await,
-        RolloutsCommand::Show(args) => {
-            show(context, &args.rollout.id.to_string(), args.watch).await
-        }
+        RolloutsCommand::Show(args) => show(context, &args.rollout.id.to_string(), args.watch).await,
         RolloutsCommand::Advance(args) => post_action(context, args.id, "advance").await,
         RolloutsCommand::Cancel(args) => post_action(context, args.id, "cancel").await,
         RolloutsCommand::Pause(args) => post_action(context, args.id, "pause").await,
@@ -182,10 +174,7 @@ fn state_text(rollout: &Value) -> String {
 }
 
 fn confirmed_text(rollout: &Value) -> String {
-    let (confirmed, agents) = (
-        number(rollout, "/counts/confirmed"),
-        number(rollout, "/counts/agents"),
-    );
+    let (confirmed, agents) = (number(rollout, "/counts/confirmed"), number(rollout, "/counts/agents"));
     format!("{confirmed} of {agents}")
 }
 
@@ -195,15 +184,7 @@ fn failed_count(rollout: &Value) -> u64 {
 }
 
 fn list_text(response: &Value, options: &RenderOptions) -> String {
-    let mut head = vec![
-        "ID",
-        "GROUP",
-        "VERSION",
-        "STATE",
-        "CONFIRMED",
-        "FAILED",
-        "STARTED",
-    ];
+    let mut head = vec!["ID", "GROUP", "VERSION", "STATE", "CONFIRMED", "FAILED", "STARTED"];
     if options.is_wide {
         head.extend(["BY", "FROM", "PLAN", "ENDED"]);
     }
@@ -251,11 +232,7 @@ fn details_text(rollout: &Value, options: &RenderOptions) -> String {
         lines.push(("ended", age(rollout, "/ended_at", options.now_ms)));
     }
     lines.push(("confirmed", format!("{} agents", confirmed_text(rollout))));
-    let problems = [
-        ("failed", "/counts/failed"),
-        ("unhealthy", "/counts/unhealthy"),
-        ("silent", "/counts/silent"),
-    ];
+    let problems = [("failed", "/counts/failed"), ("unhealthy", "/counts/unhealthy"), ("silent", "/counts/silent")];
     let problems = problems.map(|(label, pointer)| (label, number(rollout, pointer)));
     let problems = problems.into_iter().filter(|(_, count)| *count > 0);
     lines.extend(problems.map(|(label, count)| (label, count.to_string())));
@@ -264,13 +241,9 @@ fn details_text(rollout: &Value, options: &RenderOptions) -> String {
     if failures.is_empty() {
         return text;
     }
-    let rows = failures.iter().map(|failure| {
-        vec![
-            cell(failure, "/agents"),
-            cell(failure, "/examples/0"),
-            cell(failure, "/message"),
-        ]
-    });
+    let rows = failures
+        .iter()
+        .map(|failure| vec![cell(failure, "/agents"), cell(failure, "/examples/0"), cell(failure, "/message")]);
     let head = ["AGENTS", "EXAMPLE", "MESSAGE"];
     format!("{text}\n{}", table(&head, rows.collect(), ""))
 }
@@ -281,10 +254,7 @@ mod tests {
 
     use super::*;
 
-    const OPTIONS: RenderOptions = RenderOptions {
-        is_wide: false,
-        now_ms: 60_000,
-    };
+    const OPTIONS: RenderOptions = RenderOptions { is_wide: false, now_ms: 60_000 };
 
     fn rollout() -> Value {
         json!({

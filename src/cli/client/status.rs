@@ -13,10 +13,7 @@ use super::text::{RenderOptions, card, cell, counted, items, number, text_at};
 use super::watch;
 use crate::cli::CliError;
 
-const STATUS: Renderers = Renderers {
-    text: status_text,
-    names: |response| vec![cell(response, "/url")],
-};
+const STATUS: Renderers = Renderers { text: status_text, names: |response| vec![cell(response, "/url")] };
 
 pub(super) async fn run(context: &CommandContext, args: StatusArgs) -> Result<(), CliError> {
     if context.client.region.is_some() {
@@ -30,11 +27,7 @@ pub(super) async fn run(context: &CommandContext, args: StatusArgs) -> Result<()
         Ok(response)
     };
     watch::show(context, args.watch, STATUS, fetch).await?;
-    if is_ready.get() {
-        Ok(())
-    } else {
-        Err(ClientError::NotReady.into())
-    }
+    if is_ready.get() { Ok(()) } else { Err(ClientError::NotReady.into()) }
 }
 
 /// Fetches `/health/ready` and `/cluster`. Returns the combined response and whether the node is ready. Without a
@@ -43,15 +36,11 @@ async fn fetch_status(context: &CommandContext) -> Result<(Value, bool), ClientE
     let client = &context.client;
     let health = client.probe(&["health", "ready"]).await?;
     // A response that is not a health report may come from a proxy, so it does not count against the node.
-    let is_ready = health
-        .as_ref()
-        .is_none_or(|health| health.status.is_success());
+    let is_ready = health.as_ref().is_none_or(|health| health.status.is_success());
     let cluster = client.get(Call::get(&["cluster"])).await;
     let (cluster, error) = match cluster {
         Ok(cluster) => (cluster, Value::Null),
-        Err(error @ (ClientError::NoToken { .. } | ClientError::Refused(_)))
-            if health.is_some() =>
-        {
+        Err(error @ (ClientError::NoToken { .. } | ClientError::Refused(_))) if health.is_some() => {
             (Value::Null, json!(error.to_string()))
         }
         Err(error) => return Err(error),
@@ -69,10 +58,7 @@ fn status_text(response: &Value, _: &RenderOptions) -> String {
     let mut lines = vec![("node", cell(response, "/url"))];
     match response.pointer("/ready/status") {
         Some(_) => lines.push(("status", health_text(response))),
-        None => lines.push((
-            "status",
-            "unknown: `/health/ready` returned no report".to_owned(),
-        )),
+        None => lines.push(("status", "unknown: `/health/ready` returned no report".to_owned())),
     }
     if let Some(error) = response.pointer("/cluster_error").and_then(Value::as_str) {
         lines.push(("cluster", format!("not known: {error}")));
@@ -86,21 +72,13 @@ fn status_text(response: &Value, _: &RenderOptions) -> String {
     let nodes = items(cluster, "nodes").iter();
     let live_count = nodes.filter(|node| cluster::is_live(node)).count();
     let node_id = cell(cluster, "/node_id");
-    let version = items(cluster, "nodes")
-        .iter()
-        .find(|node| cell(node, "/id") == node_id)
-        .map(|node| cell(node, "/version"));
+    let version =
+        items(cluster, "nodes").iter().find(|node| cell(node, "/id") == node_id).map(|node| cell(node, "/version"));
     lines.extend([
         ("version", version.unwrap_or_else(|| "-".to_owned())),
-        (
-            "cluster",
-            format!("{}, this is node {node_id}", cell(cluster, "/cluster_id")),
-        ),
+        ("cluster", format!("{}, this is node {node_id}", cell(cluster, "/cluster_id"))),
         ("leader", cluster::leader_text(cluster)),
-        (
-            "nodes",
-            format!("{live_count} of {} live", items(cluster, "nodes").len()),
-        ),
+        ("nodes", format!("{live_count} of {} live", items(cluster, "nodes").len())),
         ("agents", agents_text(cluster)),
     ]);
     card(&lines)
@@ -112,46 +90,30 @@ fn agents_text(cluster: &Value) -> String {
     let states = ["healthy", "unhealthy", "unknown", "stale", "disconnected"];
     let states = states.into_iter().filter_map(|state| {
         let count = number(cluster, &format!("/agents_by_state/{state}"));
-        let label = if state == "unknown" {
-            "without health"
-        } else {
-            state
-        };
+        let label = if state == "unknown" { "without health" } else { state };
         (count > 0).then(|| format!("{count} {label}"))
     });
     let states: Vec<String> = states.collect();
-    if states.is_empty() {
-        total
-    } else {
-        format!("{total}: {}", states.join(", "))
-    }
+    if states.is_empty() { total } else { format!("{total}: {}", states.join(", ")) }
 }
 
 /// Returns one line for each problem that needs an operator's attention.
 fn attention_lines(cluster: &Value) -> Vec<String> {
     let mut lines = Vec::new();
     let nodes = items(cluster, "nodes").iter();
-    for node in nodes
-        .filter(|node| !cluster::is_live(node))
-        .take(UNREACHABLE_LISTED_MAX)
-    {
+    for node in nodes.filter(|node| !cluster::is_live(node)).take(UNREACHABLE_LISTED_MAX) {
         let (id, name) = (cell(node, "/id"), cell(node, "/name"));
         lines.push(format!("node {id} ({name}) does not answer"));
     }
     let count = |field: &str| number(cluster, &format!("/agents_by_state/{field}"));
     let connected = count("healthy") + count("unhealthy") + count("unknown");
-    if number(cluster, "/agents") > 0 && connected == 0 && cluster.get("agents_by_state").is_some()
-    {
+    if number(cluster, "/agents") > 0 && connected == 0 && cluster.get("agents_by_state").is_some() {
         lines.push("no agent is connected".to_owned());
     }
     for (field, singular, plural) in [
         ("unhealthy", "agent is unhealthy", "agents are unhealthy"),
         ("stale", "agent is silent", "agents are silent"),
-        (
-            "config_failed",
-            "agent failed to apply its configuration",
-            "agents failed to apply their configuration",
-        ),
+        ("config_failed", "agent failed to apply its configuration", "agents failed to apply their configuration"),
     ] {
         if let agents @ 1.. = count(field) {
             lines.push(counted(agents, singular, plural));
@@ -170,8 +132,7 @@ fn health_text(response: &Value) -> String {
     for (name, part) in parts.into_iter().flatten() {
         let status = cell(part, "/status");
         if status != "ok" || part["reason"].as_str().is_some_and(|text| !text.is_empty()) {
-            let reason =
-                text_at(part, "/reason").map_or(String::new(), |reason| format!(": {reason}"));
+            let reason = text_at(part, "/reason").map_or(String::new(), |reason| format!(": {reason}"));
             text.push_str(&format!("\n{name} {status}{reason}"));
         }
     }
@@ -182,10 +143,7 @@ fn health_text(response: &Value) -> String {
 mod tests {
     use super::*;
 
-    const OPTIONS: RenderOptions = RenderOptions {
-        is_wide: false,
-        now_ms: 0,
-    };
+    const OPTIONS: RenderOptions = RenderOptions { is_wide: false, now_ms: 0 };
 
     #[test]
     fn degraded_parts_are_listed_with_their_reason() {
@@ -219,8 +177,7 @@ mod tests {
 
     #[test]
     fn healthy_fleet_needs_no_attention() {
-        let mut cluster =
-            json!({"agents": 1, "nodes": [{"live": true}], "agents_by_state": {"healthy": 1}});
+        let mut cluster = json!({"agents": 1, "nodes": [{"live": true}], "agents_by_state": {"healthy": 1}});
         assert!(attention_lines(&cluster).is_empty());
         cluster["agents_by_state"] = json!({"disconnected": 1});
         assert_eq!(attention_lines(&cluster), ["no agent is connected"]);
@@ -232,10 +189,7 @@ mod tests {
             "url": "http://h", "ready": {"status": "ok", "parts": {}},
             "cluster": null, "cluster_error": "no token",
         });
-        assert_eq!(
-            status_text(&response, &OPTIONS),
-            "node     http://h\nstatus   ok\ncluster  not known: no token\n"
-        );
+        assert_eq!(status_text(&response, &OPTIONS), "node     http://h\nstatus   ok\ncluster  not known: no token\n");
     }
 
     #[test]
@@ -244,9 +198,6 @@ mod tests {
             "url": "http://h", "ready": null, "cluster": {}, "cluster_error": null,
         });
         let text = status_text(&response, &OPTIONS);
-        assert!(
-            text.contains("unknown: `/health/ready` returned no report\n"),
-            "{text}"
-        );
+        assert!(text.contains("unknown: `/health/ready` returned no report\n"), "{text}");
     }
 }

@@ -25,13 +25,8 @@ pub(super) struct RenderOptions {
 /// Escapes terminal control characters in untrusted text.
 pub(super) fn escape(text: &str) -> Cow<'_, str> {
     if text.contains(is_terminal_control) {
-        let escaped = text.chars().map(|c| {
-            if is_terminal_control(c) {
-                c.escape_default().to_string()
-            } else {
-                c.to_string()
-            }
-        });
+        let escaped =
+            text.chars().map(|c| if is_terminal_control(c) { c.escape_default().to_string() } else { c.to_string() });
         Cow::Owned(escaped.collect())
     } else {
         Cow::Borrowed(text)
@@ -69,8 +64,7 @@ pub(super) fn escape_json(value: &Value) -> String {
 
 /// Returns whether `c` is a control character, a bidirectional override or a line separator.
 fn is_terminal_control(c: char) -> bool {
-    c.is_control()
-        || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{2028}' | '\u{2029}')
+    c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{2028}' | '\u{2029}')
 }
 
 /// Returns the escaped text of the scalar at a JSON pointer, or `None` if it is missing, empty or not a scalar.
@@ -87,9 +81,8 @@ pub(super) fn text_at(value: &Value, pointer: &str) -> Option<String> {
 /// Formats a warning with its location.
 pub(super) fn warning(warning: &Value) -> String {
     let location = [("/file", ""), ("/line", "line "), ("/column", "column ")];
-    let location = location.iter().filter_map(|(pointer, name)| {
-        text_at(warning, pointer).map(|value| format!("{name}{value}"))
-    });
+    let location =
+        location.iter().filter_map(|(pointer, name)| text_at(warning, pointer).map(|value| format!("{name}{value}")));
     let location = location.collect::<Vec<_>>().join(", ");
     let message = cell(warning, "/message");
     if location.is_empty() {
@@ -105,18 +98,12 @@ pub(super) fn cell(value: &Value, pointer: &str) -> String {
 
 /// Returns the number at a JSON pointer, or 0.
 pub(super) fn number(value: &Value, pointer: &str) -> u64 {
-    value
-        .pointer(pointer)
-        .and_then(Value::as_u64)
-        .unwrap_or_default()
+    value.pointer(pointer).and_then(Value::as_u64).unwrap_or_default()
 }
 
 /// Returns the items of the array in `field`, or an empty slice.
 pub(super) fn items<'a>(value: &'a Value, field: &str) -> &'a [Value] {
-    value
-        .get(field)
-        .and_then(Value::as_array)
-        .map_or(&[], Vec::as_slice)
+    value.get(field).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
 /// Returns the abbreviated hash at a JSON pointer, or a dash.
@@ -186,10 +173,7 @@ pub(super) fn table(head: &[&str], rows: Vec<Vec<String>>, empty_text: &str) -> 
         column.set_padding((0, 2));
     }
     let lines = table.to_string();
-    let mut text: String = lines
-        .lines()
-        .flat_map(|line| [line.trim_end(), "\n"])
-        .collect();
+    let mut text: String = lines.lines().flat_map(|line| [line.trim_end(), "\n"]).collect();
     text.truncate(text.trim_end().len());
     text.push('\n');
     text
@@ -217,10 +201,7 @@ mod tests {
 
     #[test]
     fn control_characters_are_escaped() {
-        assert_eq!(
-            escape("a\u{1b}[2Jb\n\u{9b}c\u{202e}d"),
-            "a\\u{1b}[2Jb\\n\\u{9b}c\\u{202e}d"
-        );
+        assert_eq!(escape("a\u{1b}[2Jb\n\u{9b}c\u{202e}d"), "a\\u{1b}[2Jb\\n\\u{9b}c\\u{202e}d");
         assert!(matches!(escape("grün"), Cow::Borrowed("grün")));
         assert_eq!(escape_lines("a\n\tb\r\n\u{7}c\rd"), "a\n\tb\n\\u{7}c\\rd");
         assert_eq!(escape_lines(""), "");
@@ -267,27 +248,14 @@ mod tests {
 
     #[test]
     fn table_is_aligned_without_trailing_blanks() {
-        let rows = vec![
-            vec!["1".to_owned(), "-".to_owned()],
-            vec!["long name".to_owned(), "x".to_owned()],
-        ];
-        assert_eq!(
-            table(&["NAME", "B"], rows, "none"),
-            "NAME       B\n1          -\nlong name  x\n"
-        );
-        assert_eq!(
-            table(&["NAME"], vec![], "there are none"),
-            "there are none\n"
-        );
+        let rows = vec![vec!["1".to_owned(), "-".to_owned()], vec!["long name".to_owned(), "x".to_owned()]];
+        assert_eq!(table(&["NAME", "B"], rows, "none"), "NAME       B\n1          -\nlong name  x\n");
+        assert_eq!(table(&["NAME"], vec![], "there are none"), "there are none\n");
     }
 
     #[test]
     fn card_aligns_multi_line_values() {
-        let lines = [
-            ("a", "1".to_owned()),
-            ("long", "x\ny".to_owned()),
-            ("z", String::new()),
-        ];
+        let lines = [("a", "1".to_owned()), ("long", "x\ny".to_owned()), ("z", String::new())];
         assert_eq!(card(&lines), "a     1\nlong  x\n      y\nz\n");
     }
 }

@@ -6,20 +6,12 @@ use crate::clock::SystemClock;
 use crate::view::timestamp::{parse_rfc3339, rfc3339};
 
 /// The duration units, in seconds.
-const UNITS: [(char, u64); 5] = [
-    ('s', 1),
-    ('m', 60),
-    ('h', 3_600),
-    ('d', 86_400),
-    ('w', 604_800),
-];
+const UNITS: [(char, u64); 5] = [('s', 1), ('m', 60), ('h', 3_600), ('d', 86_400), ('w', 604_800)];
 
 /// Parses a non-zero duration into seconds. Accepts a bare number, or numbers with units such as `90s` and `1h30m`.
 pub(super) fn parse_seconds(text: &str) -> Result<u64, String> {
     let invalid = || "expected seconds, or a duration such as 90s, 15m, 24h or 7d".to_owned();
-    parse_duration(text)
-        .filter(|seconds| *seconds > 0)
-        .ok_or_else(invalid)
+    parse_duration(text).filter(|seconds| *seconds > 0).ok_or_else(invalid)
 }
 
 /// Like [`parse_seconds`], but accepts 0.
@@ -72,9 +64,7 @@ fn time_relative_to(text: &str, now_ms: u64) -> Result<String, String> {
         19 => format!("{text}Z"),
         _ => return Err(invalid()),
     };
-    parse_rfc3339(&timestamp)
-        .map(|_| timestamp)
-        .ok_or_else(invalid)
+    parse_rfc3339(&timestamp).map(|_| timestamp).ok_or_else(invalid)
 }
 
 #[cfg(test)]
@@ -125,23 +115,9 @@ mod tests {
             ("2026-12-17 10:00:30", "2026-12-17T10:00:30Z"),
             ("2026-12-17T10:00:00+01:00", "2026-12-17T10:00:00+01:00"),
         ] {
-            assert_eq!(
-                time_relative_to(text, now_ms).as_deref(),
-                Ok(expected),
-                "{text}"
-            );
+            assert_eq!(time_relative_to(text, now_ms).as_deref(), Ok(expected), "{text}");
         }
-        for bad in [
-            "",
-            "today",
-            "24",
-            "2026",
-            "2026-13-01",
-            "2026-12-17T25:00",
-            "17.12.2026",
-            "-24h",
-            "2026-12-1é",
-        ] {
+        for bad in ["", "today", "24", "2026", "2026-13-01", "2026-12-17T25:00", "17.12.2026", "-24h", "2026-12-1é"] {
             assert!(time_relative_to(bad, now_ms).is_err(), "{bad}");
         }
     }

@@ -57,18 +57,12 @@ pub(super) enum Role {
     Admin,
 }
 
-const LIST: Renderers = Renderers {
-    text: list_text,
-    names: ids,
-};
+const LIST: Renderers = Renderers { text: list_text, names: ids };
 
 const CREATED: Renderers = Renderers {
     text: |response, _| {
-        let mut lines = vec![
-            ("id", cell(response, "/id")),
-            ("name", cell(response, "/name")),
-            ("role", cell(response, "/role")),
-        ];
+        let mut lines =
+            vec![("id", cell(response, "/id")), ("name", cell(response, "/name")), ("role", cell(response, "/role"))];
         lines.extend(secret_lines(response));
         card(&lines)
     },
@@ -78,11 +72,7 @@ const CREATED: Renderers = Renderers {
 const REVOKED: Renderers = Renderers {
     text: |response, _| {
         let name = text_at(response, "/name").map(|name| format!(" ({name})"));
-        format!(
-            "{}{} revoked\n",
-            cell(response, "/id"),
-            name.unwrap_or_default()
-        )
+        format!("{}{} revoked\n", cell(response, "/id"), name.unwrap_or_default())
     },
     names: |response| vec![cell(response, "/id")],
 };
@@ -90,9 +80,8 @@ const REVOKED: Renderers = Renderers {
 /// Returns the lines for the expiry and the secret of a new token.
 pub(super) fn secret_lines(response: &Value) -> [(&'static str, String); 2] {
     let expires = text_at(response, "/expires_at").unwrap_or_else(|| "never".to_owned());
-    let text = text_at(response, "/token").unwrap_or_else(|| {
-        "only shown in the first response; revoke this one and create another".to_owned()
-    });
+    let text = text_at(response, "/token")
+        .unwrap_or_else(|| "only shown in the first response; revoke this one and create another".to_owned());
     [("expires", expires), ("token", text)]
 }
 
@@ -145,12 +134,9 @@ fn remaining_tokens_warning(list: &Value, id: &str) -> Option<String> {
     let tokens = items(list, "items");
     let revoked = tokens.iter().find(|item| cell(item, "/id") == id)?;
     let creator = text_at(revoked, "/name").filter(|_| cell(revoked, "/role") == "admin")?;
-    let created = tokens.iter().filter(|item| {
-        cell(item, "/id") != id && text_at(item, "/created_by").as_ref() == Some(&creator)
-    });
-    let created: Vec<String> = created
-        .map(|item| format!("{} ({})", cell(item, "/id"), cell(item, "/name")))
-        .collect();
+    let created =
+        tokens.iter().filter(|item| cell(item, "/id") != id && text_at(item, "/created_by").as_ref() == Some(&creator));
+    let created: Vec<String> = created.map(|item| format!("{} ({})", cell(item, "/id"), cell(item, "/name"))).collect();
     (!created.is_empty()).then(|| {
         format!(
             "tokens that {creator} created still work: {}. Revoke them too if {creator} is no longer \
@@ -161,11 +147,7 @@ fn remaining_tokens_warning(list: &Value, id: &str) -> Option<String> {
 }
 
 /// Revokes an API, enrollment or join token. `collection` is the REST path of the list that holds the token.
-pub(super) async fn revoke(
-    context: &CommandContext,
-    collection: &[&str],
-    token: &Value,
-) -> Result<(), CliError> {
+pub(super) async fn revoke(context: &CommandContext, collection: &[&str], token: &Value) -> Result<(), CliError> {
     let id = cell(token, "/id");
     let path = [collection, &[&*id]].concat();
     let call = Call::new(Method::DELETE, &path);
@@ -209,10 +191,7 @@ mod tests {
             token("1", "ann", "admin", "admin"), token("2", "ci", "operator", "ann"), token("3", "x", "viewer", "bob"),
         ]});
         let text = remaining_tokens_warning(&list, "1").expect("there should be a warning");
-        assert!(
-            text.starts_with("tokens that ann created still work: 2 (ci). "),
-            "{text}"
-        );
+        assert!(text.starts_with("tokens that ann created still work: 2 (ci). "), "{text}");
         assert_eq!(remaining_tokens_warning(&list, "2"), None);
         assert_eq!(remaining_tokens_warning(&list, "3"), None);
     }
@@ -220,19 +199,10 @@ mod tests {
     #[test]
     fn output_shows_the_secret_or_explains_why_it_is_missing() {
         let mut created = json!({"id": "1", "name": "ci", "role": "viewer", "token": "amp_x"});
-        let options = RenderOptions {
-            is_wide: false,
-            now_ms: 0,
-        };
+        let options = RenderOptions { is_wide: false, now_ms: 0 };
         let text = (CREATED.text)(&created, &options);
-        assert_eq!(
-            text,
-            "id       1\nname     ci\nrole     viewer\nexpires  never\ntoken    amp_x\n"
-        );
-        created
-            .as_object_mut()
-            .expect("the token should be an object")
-            .remove("token");
+        assert_eq!(text, "id       1\nname     ci\nrole     viewer\nexpires  never\ntoken    amp_x\n");
+        created.as_object_mut().expect("the token should be an object").remove("token");
         assert!((CREATED.text)(&created, &options).contains("revoke this one"));
     }
 }

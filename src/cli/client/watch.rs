@@ -26,8 +26,7 @@ const PAUSE_MIN_MS: u64 = 250;
 /// The pause after a request, as a multiple of the request's duration. Limits the cost of watching a large fleet.
 const PAUSE_FACTOR: u64 = 4;
 /// The event kinds that do not concern a single agent.
-const NON_AGENT_EVENT_KINDS: &str =
-    "configuration.*,group.*,rollout.*,dispatch.*,node.*,leader.*,summary.*";
+const NON_AGENT_EVENT_KINDS: &str = "configuration.*,group.*,rollout.*,dispatch.*,node.*,leader.*,summary.*";
 /// The escape sequence that clears a terminal.
 const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[2J";
 
@@ -70,11 +69,7 @@ pub(super) async fn show_on_events(
 
 /// Notifies `changed` whenever the event stream sends data or ends. Keep-alive comments count as data, so displayed
 /// ages such as `5m ago` are refreshed even without events.
-async fn notify_on_events(
-    context: &CommandContext,
-    events: Call<'_>,
-    changed: &Notify,
-) -> Infallible {
+async fn notify_on_events(context: &CommandContext, events: Call<'_>, changed: &Notify) -> Infallible {
     loop {
         let download = context.client.download(events.clone(), |_| {
             changed.notify_one();
@@ -104,12 +99,8 @@ const VOLATILE_FIELDS: [&str; 9] = [
 fn strip_volatile(response: &Value) -> Value {
     match response {
         Value::Object(fields) => {
-            let stable = fields
-                .iter()
-                .filter(|(name, _)| !VOLATILE_FIELDS.contains(&name.as_str()));
-            stable
-                .map(|(name, value)| (name.clone(), strip_volatile(value)))
-                .collect()
+            let stable = fields.iter().filter(|(name, _)| !VOLATILE_FIELDS.contains(&name.as_str()));
+            stable.map(|(name, value)| (name.clone(), strip_volatile(value))).collect()
         }
         Value::Array(items) => items.iter().map(strip_volatile).collect(),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => response.clone(),
@@ -143,18 +134,11 @@ async fn watch_loop(
             }
         }
         loop {
-            tokio::time::sleep(Duration::from_millis(
-                PAUSE_MIN_MS.max(fetch_duration_ms * PAUSE_FACTOR),
-            ))
-            .await;
+            tokio::time::sleep(Duration::from_millis(PAUSE_MIN_MS.max(fetch_duration_ms * PAUSE_FACTOR))).await;
             changed.notified().await;
             let started_ms = SystemClock.boot_ms();
             let result = fetch().await;
-            fetch_duration_ms = if result.is_ok() {
-                SystemClock.boot_ms().saturating_sub(started_ms)
-            } else {
-                0
-            };
+            fetch_duration_ms = if result.is_ok() { SystemClock.boot_ms().saturating_sub(started_ms) } else { 0 };
             match result {
                 Ok(fresh) => {
                     response = fresh;
@@ -185,14 +169,9 @@ mod tests {
 
     #[test]
     fn volatile_fields_are_ignored() {
-        let response_at = |index: u64, state: &str| json!({"applied_index": index, "items": [{"last_seen": index, "state": state}]});
-        assert_eq!(
-            strip_volatile(&response_at(1, "stale")),
-            strip_volatile(&response_at(2, "stale"))
-        );
-        assert_ne!(
-            strip_volatile(&response_at(1, "stale")),
-            strip_volatile(&response_at(1, "connected"))
-        );
+        let response_at =
+            |index: u64, state: &str| json!({"applied_index": index, "items": [{"last_seen": index, "state": state}]});
+        assert_eq!(strip_volatile(&response_at(1, "stale")), strip_volatile(&response_at(2, "stale")));
+        assert_ne!(strip_volatile(&response_at(1, "stale")), strip_volatile(&response_at(1, "connected")));
     }
 }

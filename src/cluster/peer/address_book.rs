@@ -83,14 +83,11 @@ impl AddressBook {
     pub fn load(data_dir: &Path) -> Result<Self, AddressBookError> {
         let mut bytes = Vec::new();
         match std::fs::File::open(data_dir.join(BOOK_FILE)) {
-            Ok(file) => {
-                io::Read::read_to_end(&mut io::Read::take(file, FILE_BYTES_MAX), &mut bytes)?
-            }
+            Ok(file) => io::Read::read_to_end(&mut io::Read::take(file, FILE_BYTES_MAX), &mut bytes)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::new()),
             Err(error) => return Err(error.into()),
         };
-        let stored_peers: Vec<StoredPeer> =
-            serde_json::from_slice(&bytes).map_err(AddressBookError::Damaged)?;
+        let stored_peers: Vec<StoredPeer> = serde_json::from_slice(&bytes).map_err(AddressBookError::Damaged)?;
         let mut endpoints = BTreeMap::new();
         for peer in stored_peers {
             let mut key = KeyHash::default();
@@ -133,17 +130,9 @@ mod tests {
     #[test]
     fn a_saved_book_loads_again() {
         let dir = tempfile::tempdir().expect("a temporary directory should be created");
-        assert!(
-            AddressBook::load(dir.path())
-                .expect("a missing file should not be an error")
-                .all()
-                .is_empty()
-        );
+        assert!(AddressBook::load(dir.path()).expect("a missing file should not be an error").all().is_empty());
         let book = AddressBook::new();
-        let endpoint = |port: u16, key| PeerEndpoint {
-            address: format!("node.example:{port}").into(),
-            key: [key; 32],
-        };
+        let endpoint = |port: u16, key| PeerEndpoint { address: format!("node.example:{port}").into(), key: [key; 32] };
         book.set([(NodeId(1), endpoint(1, 7)), (NodeId(9), endpoint(2, 8))].into());
         book.save(dir.path()).expect("the book should be saved");
         book.set([(NodeId(9), endpoint(3, 8))].into());

@@ -256,13 +256,11 @@ impl PeerCall {
         match self {
             Self::Exchange(poll) => are_headers_within_limits(&poll.headers),
             Self::LastSeen(uids) => uids.len() <= UIDS_MAX,
-            Self::History(query) => {
-                usize::from(query.limit) <= PAGE_MAX && query.kinds.len() <= EventKind::ALL.len()
-            }
+            Self::History(query) => usize::from(query.limit) <= PAGE_MAX && query.kinds.len() <= EventKind::ALL.len(),
             Self::Hello(hello) => is_text_within_limit(&hello.version),
-            Self::Join(join) => [&join.peer_address, &join.name, &join.version]
-                .into_iter()
-                .all(|text| is_text_within_limit(text)),
+            Self::Join(join) => {
+                [&join.peer_address, &join.name, &join.version].into_iter().all(|text| is_text_within_limit(text))
+            }
             Self::AnnounceAddress(address) => is_text_within_limit(address),
             Self::Raft(_) | Self::Redeem(_) | Self::Body(_) | Self::Usage => true,
         }
@@ -309,21 +307,13 @@ pub trait PeerHandler: Send + Sync + 'static {
     fn exchange(&self, from: NodeId, poll: ForwardedPoll) -> BoxFuture<'_, ForwardedReply>;
 
     /// Returns the last-seen times of agents, in the order of `uids`.
-    fn last_seen(
-        &self,
-        from: NodeId,
-        uids: Vec<InstanceUid>,
-    ) -> BoxFuture<'_, Vec<Option<AgentActivity>>>;
+    fn last_seen(&self, from: NodeId, uids: Vec<InstanceUid>) -> BoxFuture<'_, Vec<Option<AgentActivity>>>;
 
     /// Returns content that an agent reported, such as its effective configuration, if this node stores it.
     fn body(&self, from: NodeId, hash: BodyHash) -> BoxFuture<'_, Option<Bytes>>;
 
     /// Records a member's address and returns all announced addresses.
-    fn record_address(
-        &self,
-        _from: NodeId,
-        _address: Arc<str>,
-    ) -> BoxFuture<'_, Vec<MemberAddress>> {
+    fn record_address(&self, _from: NodeId, _address: Arc<str>) -> BoxFuture<'_, Vec<MemberAddress>> {
         Box::pin(std::future::ready(Vec::new()))
     }
 

@@ -23,8 +23,8 @@ use tokio::time::timeout;
 
 use super::address_book::{AddressBook, PeerEndpoint};
 use super::calls::{
-    AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinRequest, JoinResponse, MemberAddress,
-    PeerAnswer, PeerCall, RemovalNotice,
+    AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinRequest, JoinResponse, MemberAddress, PeerAnswer,
+    PeerCall, RemovalNotice,
 };
 use super::frames::{self, FrameKind};
 use super::join_proof::{ChannelBinding, channel_binding};
@@ -61,21 +61,10 @@ impl fmt::Debug for Peers {
 impl Peers {
     /// Creates a client for the nodes in `book` that authenticates with `key`. Each connection runs
     /// in `tasks`, on `runtime`.
-    pub fn new(
-        key: Arc<NodeKey>,
-        book: AddressBook,
-        tasks: &Tasks,
-        runtime: Handle,
-        entropy: Entropy,
-    ) -> Self {
+    pub fn new(key: Arc<NodeKey>, book: AddressBook, tasks: &Tasks, runtime: Handle, entropy: Entropy) -> Self {
         Self {
             shared: Arc::new(PeersInner {
-                context: LinkContext {
-                    key,
-                    book,
-                    entropy,
-                    outages: Outages::default(),
-                },
+                context: LinkContext { key, book, entropy, outages: Outages::default() },
                 tasks: tasks.clone(),
                 runtime,
                 links: Mutex::default(),
@@ -89,12 +78,7 @@ impl Peers {
     /// Fails if the node is unknown, unreachable or does not respond, and fails immediately while
     /// it is known to be down. [`io::ErrorKind::NotConnected`] means that the call was not sent.
     /// After any other error, it may have been processed.
-    pub async fn request(
-        &self,
-        node: NodeId,
-        call: &PeerCall,
-        time_limit: Duration,
-    ) -> io::Result<PeerAnswer> {
+    pub async fn request(&self, node: NodeId, call: &PeerCall, time_limit: Duration) -> io::Result<PeerAnswer> {
         let body = encode_message(EnvelopeKind::PeerCall, call)?;
         let lane = choose_lane(call, body.len());
         let answer = self.link(node, lane)?.request(body, time_limit).await?;
@@ -105,15 +89,8 @@ impl Peers {
     ///
     /// # Errors
     /// Fails like [`Peers::request`], or if the node refuses.
-    pub async fn raft(
-        &self,
-        node: NodeId,
-        request: RaftRequest,
-        time_limit: Duration,
-    ) -> io::Result<RaftResponse> {
-        let answer = self
-            .request(node, &PeerCall::Raft(request), time_limit)
-            .await?;
+    pub async fn raft(&self, node: NodeId, request: RaftRequest, time_limit: Duration) -> io::Result<RaftResponse> {
+        let answer = self.request(node, &PeerCall::Raft(request), time_limit).await?;
         if let PeerAnswer::Raft(response) = answer {
             return Ok(response);
         }
@@ -124,15 +101,8 @@ impl Peers {
     ///
     /// # Errors
     /// Fails like [`Peers::request`], or if the node refuses.
-    pub async fn hello(
-        &self,
-        node: NodeId,
-        hello: Hello,
-        time_limit: Duration,
-    ) -> io::Result<Hello> {
-        let answer = self
-            .request(node, &PeerCall::Hello(hello), time_limit)
-            .await?;
+    pub async fn hello(&self, node: NodeId, hello: Hello, time_limit: Duration) -> io::Result<Hello> {
+        let answer = self.request(node, &PeerCall::Hello(hello), time_limit).await?;
         if let PeerAnswer::Hello(hello) = answer {
             return Ok(hello);
         }
@@ -149,9 +119,7 @@ impl Peers {
         poll: ForwardedPoll,
         time_limit: Duration,
     ) -> io::Result<ForwardedReply> {
-        let answer = self
-            .request(node, &PeerCall::Exchange(poll), time_limit)
-            .await?;
+        let answer = self.request(node, &PeerCall::Exchange(poll), time_limit).await?;
         if let PeerAnswer::Exchanged(reply) = answer {
             return Ok(reply);
         }
@@ -169,9 +137,7 @@ impl Peers {
         time_limit: Duration,
     ) -> io::Result<Vec<Option<AgentActivity>>> {
         let uid_count = uids.len();
-        let answer = self
-            .request(node, &PeerCall::LastSeen(uids), time_limit)
-            .await?;
+        let answer = self.request(node, &PeerCall::LastSeen(uids), time_limit).await?;
         if let PeerAnswer::LastSeen(activities) = &answer
             && activities.len() == uid_count
         {
@@ -184,15 +150,8 @@ impl Peers {
     ///
     /// # Errors
     /// Fails like [`Peers::request`], or if the node refuses.
-    pub async fn body(
-        &self,
-        node: NodeId,
-        hash: BodyHash,
-        time_limit: Duration,
-    ) -> io::Result<Option<Bytes>> {
-        let answer = self
-            .request(node, &PeerCall::Body(hash), time_limit)
-            .await?;
+    pub async fn body(&self, node: NodeId, hash: BodyHash, time_limit: Duration) -> io::Result<Option<Bytes>> {
+        let answer = self.request(node, &PeerCall::Body(hash), time_limit).await?;
         if let PeerAnswer::Body(body) = answer {
             return Ok(body);
         }
@@ -203,15 +162,8 @@ impl Peers {
     ///
     /// # Errors
     /// Fails like [`Peers::request`], or if the node refuses, as older versions do.
-    pub async fn history(
-        &self,
-        node: NodeId,
-        query: Query,
-        time_limit: Duration,
-    ) -> io::Result<PartialPage> {
-        let answer = self
-            .request(node, &PeerCall::History(query), time_limit)
-            .await?;
+    pub async fn history(&self, node: NodeId, query: Query, time_limit: Duration) -> io::Result<PartialPage> {
+        let answer = self.request(node, &PeerCall::History(query), time_limit).await?;
         if let PeerAnswer::History(page) = answer {
             return Ok(page);
         }
@@ -236,9 +188,7 @@ impl Peers {
         own_address: Arc<str>,
         time_limit: Duration,
     ) -> io::Result<Vec<MemberAddress>> {
-        let answer = self
-            .request(node, &PeerCall::AnnounceAddress(own_address), time_limit)
-            .await?;
+        let answer = self.request(node, &PeerCall::AnnounceAddress(own_address), time_limit).await?;
         if let PeerAnswer::Members(members) = answer {
             return Ok(members);
         }
@@ -253,23 +203,18 @@ impl Peers {
             return Ok(link.clone());
         }
         links.retain(|(node, _), _| endpoints.contains_key(node));
-        self.shared
-            .context
-            .outages
-            .retain(|node| endpoints.contains_key(node));
+        self.shared.context.outages.retain(|node| endpoints.contains_key(node));
         if !endpoints.contains_key(&node) {
             return Err(unknown_peer());
         }
         let (link, driver) = PeerLink::new(node, lane, self.shared.context.clone());
         let stopping = self.shared.tasks.stopping();
-        self.shared
-            .tasks
-            .spawn_on(&self.shared.runtime, async move {
-                tokio::select! {
-                    () = driver => {}
-                    () = stopping.cancelled() => {}
-                }
-            });
+        self.shared.tasks.spawn_on(&self.shared.runtime, async move {
+            tokio::select! {
+                () = driver => {}
+                () = stopping.cancelled() => {}
+            }
+        });
         links.insert((node, lane), link.clone());
         Ok(link)
     }
@@ -426,25 +371,21 @@ async fn call_at(
         }
         frames::read_body(&mut stream, header.payload_bytes, || {}).await
     };
-    let answer = timeout(time_limit, round_trip)
-        .await?
-        .map_err(explain_tls_error)?;
+    let answer = timeout(time_limit, round_trip).await?.map_err(explain_tls_error)?;
     decode_answer(&answer)
 }
 
 fn decode_answer(answer: &[u8]) -> io::Result<PeerAnswer> {
-    decode_message(EnvelopeKind::PeerAnswer, answer)
-        .inspect_err(|_| PeerRejection::Malformed.count())
+    decode_message(EnvelopeKind::PeerAnswer, answer).inspect_err(|_| PeerRejection::Malformed.count())
 }
 
 /// Converts a refusal, a removal notice or a response of the wrong kind into an error.
 fn unexpected_answer(answer: &PeerAnswer) -> io::Error {
     match answer {
         PeerAnswer::Refused(refusal) => io::Error::other(*refusal),
-        PeerAnswer::Removed(_) => io::Error::new(
-            io::ErrorKind::PermissionDenied,
-            "this node was removed from the peer's cluster",
-        ),
+        PeerAnswer::Removed(_) => {
+            io::Error::new(io::ErrorKind::PermissionDenied, "this node was removed from the peer's cluster")
+        }
         PeerAnswer::Raft(_)
         | PeerAnswer::Hello(_)
         | PeerAnswer::Redeemed(_)
@@ -453,9 +394,8 @@ fn unexpected_answer(answer: &PeerAnswer) -> io::Error {
         | PeerAnswer::Body(_)
         | PeerAnswer::History(_)
         | PeerAnswer::Usage(_)
-        | PeerAnswer::Members(_) => io::Error::new(
-            io::ErrorKind::InvalidData,
-            "the peer's response does not match the call",
-        ),
+        | PeerAnswer::Members(_) => {
+            io::Error::new(io::ErrorKind::InvalidData, "the peer's response does not match the call")
+        }
     }
 }

@@ -111,12 +111,7 @@ pub(super) async fn read_header(
     if bytes > bytes_max {
         return Err(FrameError::Oversize(bytes));
     }
-    Ok(Some(FrameHeader {
-        payload_bytes: bytes,
-        number,
-        time_limit,
-        kind,
-    }))
+    Ok(Some(FrameHeader { payload_bytes: bytes, number, time_limit, kind }))
 }
 
 /// Reads a payload of `bytes` bytes, calling `on_progress` whenever bytes arrive.
@@ -144,12 +139,7 @@ pub(super) async fn write(
     kind: FrameKind,
     body: &[u8],
 ) -> io::Result<()> {
-    let header = FrameHeader {
-        payload_bytes: body.len(),
-        number,
-        time_limit,
-        kind,
-    };
+    let header = FrameHeader { payload_bytes: body.len(), number, time_limit, kind };
     stream.write_all(&header.encode()?).await?;
     stream.write_all(body).await?;
     stream.flush().await
@@ -162,41 +152,25 @@ mod tests {
     async fn encode_frame(body: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();
         let time_limit = Duration::from_millis(250);
-        write(&mut out, 7, time_limit, FrameKind::Call, body)
-            .await
-            .expect("the frame should be written");
+        write(&mut out, 7, time_limit, FrameKind::Call, body).await.expect("the frame should be written");
         out
     }
 
     #[tokio::test]
     async fn frames_round_trip_and_their_encoding_is_stable() {
         let bytes = encode_frame(b"body").await;
-        assert_eq!(
-            hex::encode(&bytes),
-            "000000040000000000000007000000fa01626f6479"
-        );
+        assert_eq!(hex::encode(&bytes), "000000040000000000000007000000fa01626f6479");
         let mut stream = bytes.as_slice();
         let header = read_header(&mut stream, 4)
             .await
             .expect("the header should be valid")
             .expect("the stream should contain a frame");
-        let expected = FrameHeader {
-            payload_bytes: 4,
-            number: 7,
-            time_limit: Duration::from_millis(250),
-            kind: FrameKind::Call,
-        };
+        let expected =
+            FrameHeader { payload_bytes: 4, number: 7, time_limit: Duration::from_millis(250), kind: FrameKind::Call };
         assert_eq!(header, expected);
-        let body = read_body(&mut stream, 4, || {})
-            .await
-            .expect("the body should be complete");
+        let body = read_body(&mut stream, 4, || {}).await.expect("the body should be complete");
         assert_eq!(body, &b"body"[..]);
-        assert!(
-            read_header(&mut stream, 4)
-                .await
-                .expect("the stream should end cleanly")
-                .is_none()
-        );
+        assert!(read_header(&mut stream, 4).await.expect("the stream should end cleanly").is_none());
     }
 
     #[tokio::test]
@@ -205,9 +179,7 @@ mod tests {
         for end in 1..bytes.len() {
             let mut stream = &bytes[..end];
             let read = async {
-                let header = read_header(&mut stream, 4)
-                    .await?
-                    .ok_or(FrameError::Malformed)?;
+                let header = read_header(&mut stream, 4).await?.ok_or(FrameError::Malformed)?;
                 Ok::<_, FrameError>(read_body(&mut stream, header.payload_bytes, || {}).await?)
             };
             assert!(matches!(read.await, Err(FrameError::Io(_))), "{end}");
@@ -219,17 +191,7 @@ mod tests {
         let read = read_header(&mut unknown_kind.as_slice(), 4).await;
         assert!(matches!(read, Err(FrameError::Malformed)));
         let large = vec![0; FRAME_BYTES_MAX + 1];
-        let result = write(
-            &mut Vec::new(),
-            1,
-            Duration::ZERO,
-            FrameKind::Answer,
-            &large,
-        )
-        .await;
-        assert_eq!(
-            result.expect_err("the frame should be too large").kind(),
-            io::ErrorKind::InvalidInput
-        );
+        let result = write(&mut Vec::new(), 1, Duration::ZERO, FrameKind::Answer, &large).await;
+        assert_eq!(result.expect_err("the frame should be too large").kind(), io::ErrorKind::InvalidInput);
     }
 }

@@ -27,15 +27,14 @@ const PROOF_DOMAIN: &[u8] = b"ampora join: proof of a newcomer's key, 1\0";
 const EXPORT_LABEL: &[u8] = b"EXPORTER-ampora-join-1";
 
 /// The PKCS#8 prefix of an Ed25519 key (RFC 8410). The 32 bytes of the private key follow.
-const ED25519_PKCS8_PREFIX: [u8; 16] = [
-    0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20,
-];
+const ED25519_PKCS8_PREFIX: [u8; 16] =
+    [0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
 
 /// The `SubjectPublicKeyInfo` prefix of a P-256 key (RFC 5480). The uncompressed point follows.
 /// Node keys must have exactly this encoding.
 const P256_SPKI_PREFIX: [u8; 26] = [
-    0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a,
-    0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
+    0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a, 0x86, 0x48, 0xce,
+    0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
 ];
 
 /// The position of the algorithm identifier in `P256_SPKI_PREFIX`.
@@ -53,9 +52,7 @@ impl NodeKey {
     /// # Errors
     /// Fails only if the cryptographic library fails.
     pub fn from_join_secret(secret: &[u8; 32]) -> Result<Self, KeyError> {
-        let seed = Sha256::new()
-            .chain_update(JOIN_TOKEN_DOMAIN)
-            .chain_update(secret);
+        let seed = Sha256::new().chain_update(JOIN_TOKEN_DOMAIN).chain_update(secret);
         let der = [&ED25519_PKCS8_PREFIX[..], &seed.finalize()].concat();
         let der = PrivatePkcs8KeyDer::from(der);
         let pair = KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519);
@@ -67,9 +64,7 @@ impl NodeKey {
     /// # Errors
     /// Fails only if the cryptographic library fails.
     pub fn from_cluster_secret(secret: &str) -> Result<Self, KeyError> {
-        let digest = Sha256::new()
-            .chain_update(CLUSTER_SECRET_DOMAIN)
-            .chain_update(secret);
+        let digest = Sha256::new().chain_update(CLUSTER_SECRET_DOMAIN).chain_update(secret);
         let mut key = Self::from_join_secret(&digest.finalize().into())?;
         key.is_shared = true;
         Ok(key)
@@ -79,27 +74,17 @@ impl NodeKey {
     /// the TLS session that `channel` identifies.
     pub(super) fn prove(&self, channel: &ChannelBinding) -> io::Result<(Bytes, Bytes)> {
         let certified = self.certified();
-        let wrong_type_error =
-            || io::Error::other("the key of this node is not an ECDSA P-256 key");
+        let wrong_type_error = || io::Error::other("the key of this node is not an ECDSA P-256 key");
         let public_key = certified.key.public_key().ok_or_else(wrong_type_error)?;
         let schemes = [SignatureScheme::ECDSA_NISTP256_SHA256];
-        let signer = certified
-            .key
-            .choose_scheme(&schemes)
-            .ok_or_else(wrong_type_error)?;
-        let signature = signer
-            .sign(&proof_message(channel))
-            .map_err(io::Error::other)?;
+        let signer = certified.key.choose_scheme(&schemes).ok_or_else(wrong_type_error)?;
+        let signature = signer.sign(&proof_message(channel)).map_err(io::Error::other)?;
         Ok((Bytes::copy_from_slice(&public_key), signature.into()))
     }
 }
 
 /// Verifies a proof of key possession. Returns the key's hash if the proof is valid.
-pub(super) fn verify_proof(
-    public_key: &[u8],
-    signature: &[u8],
-    channel: &ChannelBinding,
-) -> Option<KeyHash> {
+pub(super) fn verify_proof(public_key: &[u8], signature: &[u8], channel: &ChannelBinding) -> Option<KeyHash> {
     let point = public_key.strip_prefix(&P256_SPKI_PREFIX)?;
     if point.len() != P256_POINT_BYTES {
         return None;
@@ -107,15 +92,10 @@ pub(super) fn verify_proof(
     let provider = rustls::crypto::aws_lc_rs::default_provider();
     let mapping = provider.signature_verification_algorithms.mapping;
     let expected_scheme = SignatureScheme::ECDSA_NISTP256_SHA256;
-    let (_, algorithms) = mapping
-        .iter()
-        .find(|(scheme, _)| *scheme == expected_scheme)?;
-    let algorithm = algorithms
-        .iter()
-        .find(|candidate| *candidate.public_key_alg_id() == P256_SPKI_PREFIX[ALGORITHM_ID_RANGE])?;
-    algorithm
-        .verify_signature(point, &proof_message(channel), signature)
-        .ok()?;
+    let (_, algorithms) = mapping.iter().find(|(scheme, _)| *scheme == expected_scheme)?;
+    let algorithm =
+        algorithms.iter().find(|candidate| *candidate.public_key_alg_id() == P256_SPKI_PREFIX[ALGORITHM_ID_RANGE])?;
+    algorithm.verify_signature(point, &proof_message(channel), signature).ok()?;
     Some(Sha256::digest(public_key).into())
 }
 
@@ -124,9 +104,7 @@ fn proof_message(channel: &ChannelBinding) -> Vec<u8> {
 }
 
 /// Exports the channel binding of a session after its handshake.
-pub(super) fn channel_binding<Data>(
-    session: &rustls::ConnectionCommon<Data>,
-) -> io::Result<ChannelBinding> {
+pub(super) fn channel_binding<Data>(session: &rustls::ConnectionCommon<Data>) -> io::Result<ChannelBinding> {
     let exported = session.export_keying_material([0; 32], EXPORT_LABEL, None);
     exported.map_err(io::Error::other)
 }
@@ -145,16 +123,9 @@ mod tests {
     /// Stored tokens and nodes of other versions depend on this derivation.
     #[test]
     fn key_derivation_is_stable() {
-        let hash = NodeKey::from_join_secret(&[7; 32])
-            .expect("the key should be created")
-            .key_hash();
-        assert_eq!(
-            hex::encode(hash),
-            "02930ac8c3aa6af8a92facd07d6927dd5ece440bff263e0f42960edfc1633811"
-        );
-        let other = NodeKey::from_join_secret(&[8; 32])
-            .expect("the key should be created")
-            .key_hash();
+        let hash = NodeKey::from_join_secret(&[7; 32]).expect("the key should be created").key_hash();
+        assert_eq!(hex::encode(hash), "02930ac8c3aa6af8a92facd07d6927dd5ece440bff263e0f42960edfc1633811");
+        let other = NodeKey::from_join_secret(&[8; 32]).expect("the key should be created").key_hash();
         assert_ne!(hash, other);
     }
 
@@ -162,10 +133,7 @@ mod tests {
     fn a_proof_is_valid_only_for_its_key_and_session() {
         let (one, two) = (new_node_key(), new_node_key());
         let (public_key, signature) = one.prove(&CHANNEL).expect("signing should succeed");
-        assert_eq!(
-            verify_proof(&public_key, &signature, &CHANNEL),
-            Some(one.key_hash())
-        );
+        assert_eq!(verify_proof(&public_key, &signature, &CHANNEL), Some(one.key_hash()));
         assert_eq!(verify_proof(&public_key, &signature, &[6; 32]), None);
         let (other, _) = two.prove(&CHANNEL).expect("signing should succeed");
         assert_eq!(verify_proof(&other, &signature, &CHANNEL), None);
@@ -173,24 +141,14 @@ mod tests {
 
     #[test]
     fn truncated_altered_and_foreign_proofs_are_rejected() {
-        let (public_key, signature) = new_node_key()
-            .prove(&CHANNEL)
-            .expect("signing should succeed");
+        let (public_key, signature) = new_node_key().prove(&CHANNEL).expect("signing should succeed");
         for end in 0..public_key.len() {
-            assert_eq!(
-                verify_proof(&public_key[..end], &signature, &CHANNEL),
-                None,
-                "{end}"
-            );
+            assert_eq!(verify_proof(&public_key[..end], &signature, &CHANNEL), None, "{end}");
         }
         for index in 0..public_key.len() {
             let mut changed = public_key.to_vec();
             changed[index] ^= 1;
-            assert_eq!(
-                verify_proof(&changed, &signature, &CHANNEL),
-                None,
-                "{index}"
-            );
+            assert_eq!(verify_proof(&changed, &signature, &CHANNEL), None, "{index}");
         }
         let longer = [&public_key[..], &[0]].concat();
         assert_eq!(verify_proof(&longer, &signature, &CHANNEL), None);

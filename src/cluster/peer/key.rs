@@ -39,9 +39,7 @@ pub enum KeyError {
     #[error("cannot read or write the node's key in {KEY_FILE}")]
     Io(#[from] io::Error),
     /// The file does not contain a valid key.
-    #[error(
-        "{KEY_FILE} is damaged: restore it, or join with an empty data directory as another node"
-    )]
+    #[error("{KEY_FILE} is damaged: restore it, or join with an empty data directory as another node")]
     Damaged(#[source] rcgen::Error),
     /// Generating the key or its certificate failed.
     #[error("cannot generate a key for this node")]
@@ -79,11 +77,7 @@ impl NodeKey {
         let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(pair.serialize_der()));
         let provider = rustls::crypto::aws_lc_rs::default_provider();
         let certified = CertifiedKey::from_der(vec![certificate], key, &provider)?;
-        Ok(Self {
-            certified: Arc::new(certified),
-            hash,
-            is_shared: false,
-        })
+        Ok(Self { certified: Arc::new(certified), hash, is_shared: false })
     }
 
     /// Returns the hash by which peers identify this node.
@@ -119,11 +113,7 @@ pub(super) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
     }
-    let mut file = std::fs::OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&temporary)?;
+    let mut file = std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
     file.write_all(bytes)?;
     file.sync_all()?;
     std::fs::rename(&temporary, path)?;
@@ -148,17 +138,12 @@ mod tests {
         let reloaded = NodeKey::load_or_generate(dir.path()).expect("the stored key should load");
         assert_eq!(generated.key_hash(), reloaded.key_hash());
         let path = dir.path().join(KEY_FILE);
-        let mode = std::fs::metadata(&path)
-            .expect("the key file should exist")
-            .permissions()
-            .mode();
+        let mode = std::fs::metadata(&path).expect("the key file should exist").permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
-        let names: Vec<_> = std::fs::read_dir(dir.path())
-            .expect("the directory should be readable")
-            .collect();
+        let names: Vec<_> = std::fs::read_dir(dir.path()).expect("the directory should be readable").collect();
         assert_eq!(names.len(), 1, "{names:?}");
-        let pair = KeyPair::from_pem(&read_key_file(&path).expect("the key file should exist"))
-            .expect("the key should parse");
+        let pair =
+            KeyPair::from_pem(&read_key_file(&path).expect("the key file should exist")).expect("the key should parse");
         let expected: KeyHash = Sha256::digest(pair.subject_public_key_info()).into();
         assert_eq!(generated.key_hash(), expected);
     }
@@ -171,10 +156,7 @@ mod tests {
             std::fs::write(&path, damaged).expect("the file should be writable");
             let error = NodeKey::load_or_generate(dir.path()).expect_err("loading should fail");
             assert!(error.to_string().contains(KEY_FILE), "{error}");
-            assert_eq!(
-                std::fs::read_to_string(&path).expect("the key file should exist"),
-                damaged
-            );
+            assert_eq!(std::fs::read_to_string(&path).expect("the key file should exist"), damaged);
         }
     }
 }

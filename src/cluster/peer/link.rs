@@ -120,11 +120,7 @@ struct PendingCall {
 
 impl PeerLink {
     /// Creates a link and the future that drives it. The future ends when all clones are dropped.
-    pub(super) fn new(
-        node: NodeId,
-        lane: Lane,
-        context: LinkContext,
-    ) -> (Self, impl Future<Output = ()> + Send) {
+    pub(super) fn new(node: NodeId, lane: Lane, context: LinkContext) -> (Self, impl Future<Output = ()> + Send) {
         let (calls, queued) = mpsc::channel(QUEUED_CALLS_MAX);
         let timed_out = Arc::new(Notify::new());
         let link = Self {
@@ -135,15 +131,7 @@ impl PeerLink {
         // Outages are tracked on the Raft lane, the only one that a leader or candidate uses constantly.
         let is_watched = lane == Lane::Raft;
         let watch = is_watched.then(|| OutageWatch::new(node, context.outages.clone()));
-        let driver = LinkDriver {
-            node,
-            lane,
-            context,
-            timed_out,
-            failures: 0,
-            next_call: None,
-            watch,
-        };
+        let driver = LinkDriver { node, lane, context, timed_out, failures: 0, next_call: None, watch };
         (link, driver.run(queued))
     }
 
@@ -161,22 +149,14 @@ impl PeerLink {
         let round_trip = async {
             let budget = self.byte_budget.clone();
             let permit = budget.acquire_many_owned(permits_for(body.len())).await;
-            let outgoing = QueuedCall {
-                body,
-                time_limit,
-                answer,
-                _budget: permit.map_err(io::Error::other)?,
-            };
+            let outgoing = QueuedCall { body, time_limit, answer, _budget: permit.map_err(io::Error::other)? };
             let sent = self.calls.send(outgoing).await;
             sent.map_err(|_| io::Error::from(UNSENT))?;
             answer_rx.await.map_err(io::Error::other)?
         };
         timeout(time_limit, round_trip).await.unwrap_or_else(|_| {
             self.timed_out.notify_one();
-            Err(io::Error::new(
-                io::ErrorKind::TimedOut,
-                "the other node did not answer in time",
-            ))
+            Err(io::Error::new(io::ErrorKind::TimedOut, "the other node did not answer in time"))
         })
     }
 }
@@ -329,12 +309,7 @@ impl LinkConnection {
         answer: oneshot::Sender<io::Result<Bytes>>,
         slot: OwnedSemaphorePermit,
     ) {
-        let pending = PendingCall {
-            sent_ms: SystemClock.boot_ms(),
-            time_limit,
-            answer,
-            _slot: slot,
-        };
+        let pending = PendingCall { sent_ms: SystemClock.boot_ms(), time_limit, answer, _slot: slot };
         self.pending.lock().insert(number, pending);
     }
 
@@ -399,10 +374,7 @@ impl LinkConnection {
         let aborted = io::ErrorKind::ConnectionAborted;
         let kind = reason.map_or(aborted, io::Error::kind);
         let kind = if kind == UNSENT { aborted } else { kind };
-        let text = reason.map_or_else(
-            || "the connection was closed".to_owned(),
-            ToString::to_string,
-        );
+        let text = reason.map_or_else(|| "the connection was closed".to_owned(), ToString::to_string);
         let pending = std::mem::take(&mut *self.pending.lock());
         for pending in pending.into_values() {
             drop(pending.answer.send(Err(io::Error::new(kind, text.clone()))));
@@ -413,10 +385,7 @@ impl LinkConnection {
 impl QueuedCall {
     /// Fails the call as not sent.
     fn fail(self, reason: &io::Error) {
-        drop(
-            self.answer
-                .send(Err(io::Error::new(UNSENT, reason.to_string()))),
-        );
+        drop(self.answer.send(Err(io::Error::new(UNSENT, reason.to_string()))));
     }
 }
 
@@ -440,9 +409,7 @@ pub(super) async fn connect(
         stream.set_nodelay(true)?;
         let stream = WriteTimeout::new(stream, WRITE_TIMEOUT, "peer");
         let name = ServerName::try_from(server_name(address)).map_err(io::Error::other)?;
-        let stream = TlsConnector::from(Arc::new(settings))
-            .connect(name, stream)
-            .await?;
+        let stream = TlsConnector::from(Arc::new(settings)).connect(name, stream).await?;
         let server_key = peer_key(stream.get_ref().1);
         let server_key = server_key.ok_or(io::ErrorKind::InvalidData)?;
         Ok((stream, server_key))
@@ -489,10 +456,7 @@ mod tests {
         assert_eq!(bounds(1), (25, 50));
         assert_eq!(backoff(2, 50), Duration::from_millis(100));
         assert_eq!(backoff(3, 100), Duration::from_millis(200));
-        assert_eq!(
-            (backoff(6, 0), backoff(6, 500)),
-            (BACKOFF_MAX / 2, BACKOFF_MAX)
-        );
+        assert_eq!((backoff(6, 0), backoff(6, 500)), (BACKOFF_MAX / 2, BACKOFF_MAX));
         assert_eq!(backoff(u32::MAX, 500), BACKOFF_MAX);
     }
 }

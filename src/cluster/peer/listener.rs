@@ -206,19 +206,14 @@ async fn handshake(
 /// Returns the metric label and log text for a failed handshake.
 fn classify_error(error: Option<&rustls::Error>) -> (PeerRejection, &'static str) {
     match error {
-        Some(rustls::Error::InvalidCertificate(_)) => (
-            PeerRejection::Key,
-            "its key belongs to neither a member nor a join token",
-        ),
+        Some(rustls::Error::InvalidCertificate(_)) => {
+            (PeerRejection::Key, "its key belongs to neither a member nor a join token")
+        }
         Some(rustls::Error::NoCertificatesPresented) => (PeerRejection::Key, "it presented no key"),
-        Some(rustls::Error::AlertReceived(_)) => (
-            PeerRejection::Handshake,
-            "the client aborted the handshake because it expects a different node here",
-        ),
-        Some(_) | None => (
-            PeerRejection::Handshake,
-            "it does not use the peer protocol",
-        ),
+        Some(rustls::Error::AlertReceived(_)) => {
+            (PeerRejection::Handshake, "the client aborted the handshake because it expects a different node here")
+        }
+        Some(_) | None => (PeerRejection::Handshake, "it does not use the peer protocol"),
     }
 }
 
@@ -343,10 +338,7 @@ impl AddressPermit {
             return None;
         }
         *count += 1;
-        Some(Self {
-            state: state.clone(),
-            address,
-        })
+        Some(Self { state: state.clone(), address })
     }
 }
 
@@ -384,11 +376,7 @@ impl KeyPermit {
             }
         }
         connections.push_back(ended.clone());
-        Self {
-            state: state.clone(),
-            key,
-            ended,
-        }
+        Self { state: state.clone(), key, ended }
     }
 }
 

@@ -40,10 +40,7 @@ impl OutageWatch {
         let endpoint = book.get(node);
         let address = endpoint.map_or_else(|| "no address".into(), |endpoint| endpoint.address);
         let seconds = duration.as_secs();
-        tracing::warn!(
-            peer.id = node.0,
-            "node {node} ({address}) has not answered for {seconds} s: {why}"
-        );
+        tracing::warn!(peer.id = node.0, "node {node} ({address}) has not answered for {seconds} s: {why}");
     }
 
     /// Records a response from the node.
@@ -51,10 +48,7 @@ impl OutageWatch {
         let node = self.node;
         if let Some(duration) = self.outages.record_answer(node, SystemClock.boot_ms()) {
             let seconds = duration.as_secs();
-            tracing::info!(
-                peer.id = node.0,
-                "node {node} ({address}) answers again after {seconds} s"
-            );
+            tracing::info!(peer.id = node.0, "node {node} ({address}) answers again after {seconds} s");
         }
     }
 }
@@ -78,11 +72,7 @@ impl Outages {
     /// once per outage.
     fn record_failure(&self, node: NodeId, now_ms: u64) -> Option<Duration> {
         let mut nodes = self.nodes.lock();
-        let new_outage = Outage {
-            since_ms: now_ms,
-            last_attempt_ms: now_ms,
-            is_logged: false,
-        };
+        let new_outage = Outage { since_ms: now_ms, last_attempt_ms: now_ms, is_logged: false };
         let outage = nodes.entry(node).or_insert(new_outage);
         if elapsed(outage.last_attempt_ms, now_ms) > ATTEMPT_GAP_MAX {
             *outage = new_outage;
@@ -105,9 +95,7 @@ impl Outages {
     /// Returns the nodes that are currently unreachable.
     pub(super) fn unreachable(&self, now_ms: u64) -> BTreeSet<NodeId> {
         let nodes = self.nodes.lock();
-        let recent = nodes
-            .iter()
-            .filter(|(_, outage)| elapsed(outage.last_attempt_ms, now_ms) <= ATTEMPT_GAP_MAX);
+        let recent = nodes.iter().filter(|(_, outage)| elapsed(outage.last_attempt_ms, now_ms) <= ATTEMPT_GAP_MAX);
         recent.map(|(node, _)| *node).collect()
     }
 
@@ -131,15 +119,11 @@ mod tests {
     fn an_outage_is_logged_once_and_so_is_its_end() {
         let outages = Outages::default();
         // An attempt fails every 100 ms for one minute.
-        let logged_durations: Vec<_> = (0..600)
-            .filter_map(|attempt| outages.record_failure(NODE, 1_000 + attempt * 100))
-            .collect();
+        let logged_durations: Vec<_> =
+            (0..600).filter_map(|attempt| outages.record_failure(NODE, 1_000 + attempt * 100)).collect();
         assert_eq!(logged_durations, [LOG_THRESHOLD]);
         assert_eq!(outages.unreachable(61_000), [NODE].into());
-        assert_eq!(
-            outages.record_answer(NODE, 61_000),
-            Some(Duration::from_secs(60))
-        );
+        assert_eq!(outages.record_answer(NODE, 61_000), Some(Duration::from_secs(60)));
         assert_eq!(outages.record_answer(NODE, 61_000), None);
         assert!(outages.unreachable(61_000).is_empty());
     }

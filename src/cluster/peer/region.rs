@@ -24,8 +24,7 @@ pub trait RegionHandler: Send + Sync + 'static {
     fn trusts(&self, key: &KeyHash) -> bool;
 
     /// Serves a connection. Dropping the future closes it.
-    fn serve(&self, stream: RegionStream, key: KeyHash, peer: SocketAddr)
-    -> BoxFuture<'static, ()>;
+    fn serve(&self, stream: RegionStream, key: KeyHash, peer: SocketAddr) -> BoxFuture<'static, ()>;
 }
 
 /// Connects to a node of another cluster that has one of the `expected` keys. The caller must apply a timeout.
@@ -42,9 +41,7 @@ pub async fn connect_region(
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
     let name = ServerName::from(stream.peer_addr()?.ip());
-    let mut stream = TlsConnector::from(Arc::new(settings))
-        .connect(name, stream)
-        .await?;
+    let mut stream = TlsConnector::from(Arc::new(settings)).connect(name, stream).await?;
     // In TLS 1.3, a server rejects a key only after the client has finished the handshake. Wait for the server's
     // first bytes, which prove that it accepted the key.
     if stream.fill_buf().await?.is_empty() {

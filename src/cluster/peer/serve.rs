@@ -71,10 +71,7 @@ pub(super) struct CallMemory {
 impl CallMemory {
     pub(super) fn new() -> Self {
         let budget = |bytes| Arc::new(Semaphore::new(bytes / BUDGET_UNIT_BYTES));
-        Self {
-            calls: budget(BUFFERED_BYTES_MAX),
-            urgent: budget(BUFFERED_URGENT_BYTES_MAX),
-        }
+        Self { calls: budget(BUFFERED_BYTES_MAX), urgent: budget(BUFFERED_URGENT_BYTES_MAX) }
     }
 
     /// Waits until `bytes` are available in the budget for `kind`, and reserves them.
@@ -117,10 +114,7 @@ pub(super) fn permits_for(bytes: usize) -> u32 {
 }
 
 /// Serves calls until the connection closes or the peer violates the protocol.
-pub(super) async fn serve<S: AsyncRead + AsyncWrite>(
-    stream: S,
-    context: &ServeContext,
-) -> io::Result<()> {
+pub(super) async fn serve<S: AsyncRead + AsyncWrite>(stream: S, context: &ServeContext) -> io::Result<()> {
     let (mut incoming, mut outgoing) = split(stream);
     let (jobs_tx, jobs) = mpsc::channel(IN_FLIGHT_MAX);
     let (done_tx, mut done_rx) = mpsc::channel::<CompletedCall>(IN_FLIGHT_MAX);
@@ -214,23 +208,16 @@ async fn read_call(
     let authorized = authorize(caller, &body);
     // These calls can have large responses, so reserve memory for the largest possible frame.
     let answer_permit = match &authorized {
-        Ok((_, PeerCall::Body(_) | PeerCall::History(_))) => Some(
-            context
-                .memory
-                .reserve(FrameKind::Call, FRAME_BYTES_MAX)
-                .await?,
-        ),
+        Ok((_, PeerCall::Body(_) | PeerCall::History(_))) => {
+            Some(context.memory.reserve(FrameKind::Call, FRAME_BYTES_MAX).await?)
+        }
         Ok(_) | Err(_) => None,
     };
     Ok(IncomingCall {
         number: header.number,
         time_limit: header.time_limit.min(CALL_TIMEOUT_MAX),
         authorized: authorized.map(|(_, call)| (caller, call)),
-        permits: CallPermits {
-            _slot: slot,
-            _call_memory: call_permit,
-            _answer_memory: answer_permit,
-        },
+        permits: CallPermits { _slot: slot, _call_memory: call_permit, _answer_memory: answer_permit },
     })
 }
 
@@ -251,18 +238,12 @@ fn authorize(caller: PeerIdentity, body: &Bytes) -> Result<(PeerIdentity, PeerCa
             PeerRejection::Oversize.count();
             Err(CallRefusal::TooLarge)
         }
-        PeerIdentity::TokenHolder(_) | PeerIdentity::Member(_) | PeerIdentity::Removed(_) => {
-            Ok((caller, call))
-        }
+        PeerIdentity::TokenHolder(_) | PeerIdentity::Member(_) | PeerIdentity::Removed(_) => Ok((caller, call)),
     }
 }
 
 /// Runs calls concurrently until `jobs` is closed and all are answered.
-async fn run_calls(
-    context: &ServeContext,
-    mut jobs: mpsc::Receiver<IncomingCall>,
-    done: mpsc::Sender<CompletedCall>,
-) {
+async fn run_calls(context: &ServeContext, mut jobs: mpsc::Receiver<IncomingCall>, done: mpsc::Sender<CompletedCall>) {
     let mut running = FuturesUnordered::new();
     loop {
         tokio::select! {
@@ -291,17 +272,10 @@ async fn answer_call(context: &ServeContext, job: IncomingCall) -> CompletedCall
         .or_else(|error| {
             PeerRejection::Oversize.count();
             tracing::warn!(%error, "an answer to another node is too large");
-            encode_message(
-                EnvelopeKind::PeerAnswer,
-                &PeerAnswer::Refused(CallRefusal::TooLarge),
-            )
+            encode_message(EnvelopeKind::PeerAnswer, &PeerAnswer::Refused(CallRefusal::TooLarge))
         })
         .unwrap_or_default();
-    CompletedCall {
-        number: job.number,
-        answer,
-        _permits: job.permits,
-    }
+    CompletedCall { number: job.number, answer, _permits: job.permits }
 }
 
 async fn route(context: &ServeContext, caller: PeerIdentity, call: PeerCall) -> PeerAnswer {
@@ -310,15 +284,11 @@ async fn route(context: &ServeContext, caller: PeerIdentity, call: PeerCall) -> 
         // A removed node gets this response to every call.
         (PeerIdentity::Removed(notice), _) => PeerAnswer::Removed(notice),
         (caller, PeerCall::Hello(hello)) => PeerAnswer::Hello(handler.hello(caller, hello).await),
-        (PeerIdentity::TokenHolder(token), PeerCall::Join(join)) => {
-            handle_join(context, token, join).await
-        }
+        (PeerIdentity::TokenHolder(token), PeerCall::Join(join)) => handle_join(context, token, join).await,
         (PeerIdentity::Member(_), PeerCall::Join(_)) => PeerAnswer::Refused(CallRefusal::NoToken),
         (_, PeerCall::Redeem(_)) => PeerAnswer::Refused(CallRefusal::Obsolete),
         (PeerIdentity::TokenHolder(_), _) => PeerAnswer::Refused(CallRefusal::NotAMember),
-        (PeerIdentity::Member(from), PeerCall::Raft(request)) => {
-            PeerAnswer::Raft(handler.raft(from, request).await)
-        }
+        (PeerIdentity::Member(from), PeerCall::Raft(request)) => PeerAnswer::Raft(handler.raft(from, request).await),
         (PeerIdentity::Member(from), PeerCall::AnnounceAddress(address)) => {
             PeerAnswer::Members(handler.record_address(from, address).await)
         }
@@ -329,9 +299,7 @@ async fn route(context: &ServeContext, caller: PeerIdentity, call: PeerCall) -> 
             PeerAnswer::LastSeen(handler.last_seen(from, uids).await)
         }
         (PeerIdentity::Member(_), PeerCall::Usage) => PeerAnswer::Usage(handler.usage().await),
-        (PeerIdentity::Member(from), PeerCall::Body(hash)) => {
-            PeerAnswer::Body(handler.body(from, hash).await)
-        }
+        (PeerIdentity::Member(from), PeerCall::Body(hash)) => PeerAnswer::Body(handler.body(from, hash).await),
         (PeerIdentity::Member(from), PeerCall::History(query)) => {
             PeerAnswer::History(handler.history(from, query).await)
         }

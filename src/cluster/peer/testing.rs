@@ -27,9 +27,7 @@ pub(super) const LONG: Duration = Duration::from_secs(25);
 pub(super) async fn wait_until<T>(watched: &watch::Sender<T>, predicate: impl FnMut(&T) -> bool) {
     let mut values = watched.subscribe();
     let result = tokio::time::timeout(LONG * 2, values.wait_for(predicate)).await;
-    result
-        .expect("the condition should hold in time")
-        .expect("the sender should exist");
+    result.expect("the condition should hold in time").expect("the sender should exist");
 }
 
 /// A handler that records the calls of other nodes and returns canned responses.
@@ -104,11 +102,7 @@ impl PeerHandler for FakeHandler {
     fn join(&self, token: KeyHash, key: KeyHash, join: JoinRequest) -> BoxFuture<'_, JoinResponse> {
         self.joined.send_modify(|joined| joined.push((token, key)));
         let node = join.wanted.unwrap_or(NodeId(2));
-        let joined = JoinAccepted {
-            node,
-            cluster_id: 7,
-            members: vec![],
-        };
+        let joined = JoinAccepted { node, cluster_id: 7, members: vec![] };
         std::future::ready(JoinResponse::Joined(joined)).boxed()
     }
 
@@ -117,33 +111,17 @@ impl PeerHandler for FakeHandler {
         async move {
             self.polls.send_modify(|polls| *polls += 1);
             if exchange.body == b"wait"[..] {
-                self.gate
-                    .acquire()
-                    .await
-                    .expect("the gate should be open")
-                    .forget();
+                self.gate.acquire().await.expect("the gate should be open").forget();
             }
-            ForwardedReply {
-                status: 200,
-                headers: exchange.headers,
-                body: exchange.body,
-            }
+            ForwardedReply { status: 200, headers: exchange.headers, body: exchange.body }
         }
         .boxed()
     }
 
-    fn last_seen(
-        &self,
-        from: NodeId,
-        uids: Vec<InstanceUid>,
-    ) -> BoxFuture<'_, Vec<Option<AgentActivity>>> {
+    fn last_seen(&self, from: NodeId, uids: Vec<InstanceUid>) -> BoxFuture<'_, Vec<Option<AgentActivity>>> {
         self.record_caller(from);
-        let activities = uids.iter().map(|uid| {
-            (!uid.is_nil()).then_some(AgentActivity {
-                seen_wall_ms: 5,
-                silent_ms: 6,
-            })
-        });
+        let activities =
+            uids.iter().map(|uid| (!uid.is_nil()).then_some(AgentActivity { seen_wall_ms: 5, silent_ms: 6 }));
         std::future::ready(activities.collect()).boxed()
     }
 
@@ -201,17 +179,7 @@ pub(super) async fn node(id: u64) -> TestPeer {
         tokio::runtime::Handle::current(),
         crate::entropy::Entropy::from_fn(|| u64::MAX / 2),
     );
-    TestPeer {
-        id,
-        key,
-        trust,
-        book,
-        peers,
-        handler,
-        address,
-        tasks,
-        listening,
-    }
+    TestPeer { id, key, trust, book, peers, handler, address, tasks, listening }
 }
 
 impl TestPeer {
@@ -219,18 +187,13 @@ impl TestPeer {
     pub(super) fn add_peers(&self, others: &[&TestPeer]) {
         let keys = others.iter().map(|node| (node.key.key_hash(), node.id));
         self.trust.set_members(&keys.collect());
-        let endpoints = others
-            .iter()
-            .map(|node| (node.id, node.endpoint_at(node.address)));
+        let endpoints = others.iter().map(|node| (node.id, node.endpoint_at(node.address)));
         self.book.set(endpoints.collect());
     }
 
     /// Returns an address book entry for this node at `address`.
     pub(super) fn endpoint_at(&self, address: SocketAddr) -> PeerEndpoint {
-        PeerEndpoint {
-            address: address.to_string().into(),
-            key: self.key.key_hash(),
-        }
+        PeerEndpoint { address: address.to_string().into(), key: self.key.key_hash() }
     }
 
     /// Forwards a poll to another node.
@@ -296,15 +259,12 @@ impl Drop for StallingProxy {
 impl StallingProxy {
     /// Starts a proxy that forwards to `node`.
     pub(super) async fn to(node: &TestPeer) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0")
-            .await
-            .expect("a port should be free");
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port should be free");
         let address = listener.local_addr().expect("the socket should be bound");
         let tasks = Tasks::new();
         let flow = watch::Sender::new(Flow::Open);
         let relayed = Arc::new(watch::Sender::new(Vec::new()));
-        let (to, flow_control, counts, spawner) =
-            (node.address, flow.clone(), relayed.clone(), tasks.clone());
+        let (to, flow_control, counts, spawner) = (node.address, flow.clone(), relayed.clone(), tasks.clone());
         net::accept(
             listener,
             &tasks,
@@ -335,12 +295,7 @@ impl StallingProxy {
                 });
             },
         );
-        Self {
-            address,
-            flow,
-            relayed,
-            tasks,
-        }
+        Self { address, flow, relayed, tasks }
     }
 }
 
@@ -373,9 +328,7 @@ async fn relay_responses(
 }
 
 /// Collects address book entries.
-pub(super) fn address_map<const N: usize>(
-    entries: [(NodeId, PeerEndpoint); N],
-) -> BTreeMap<NodeId, PeerEndpoint> {
+pub(super) fn address_map<const N: usize>(entries: [(NodeId, PeerEndpoint); N]) -> BTreeMap<NodeId, PeerEndpoint> {
     entries.into()
 }
 
@@ -383,8 +336,6 @@ pub(super) fn address_map<const N: usize>(
 /// and the sender would never stall.
 async fn connect_with_small_buffer(to: SocketAddr) -> TcpStream {
     let socket = TcpSocket::new_v4().expect("a socket should be created");
-    socket
-        .set_recv_buffer_size(128 << 10)
-        .expect("the buffer size should be set");
+    socket.set_recv_buffer_size(128 << 10).expect("the buffer size should be set");
     socket.connect(to).await.expect("the node should listen")
 }

@@ -12,8 +12,8 @@ use futures_util::future::join_all;
 use tokio::net::TcpListener;
 
 use super::testing::{
-    Flow, LARGE_BYTES, LONG, OVERSIZE_HASH, StallingProxy, address_map, connected_pair,
-    forwarded_poll, join_request, node, read_index, response, vote, wait_until,
+    Flow, LARGE_BYTES, LONG, OVERSIZE_HASH, StallingProxy, address_map, connected_pair, forwarded_poll, join_request,
+    node, read_index, response, vote, wait_until,
 };
 use super::*;
 use crate::clock::SystemClock;
@@ -35,12 +35,7 @@ fn kind<T: std::fmt::Debug>(answer: io::Result<T>) -> io::ErrorKind {
 }
 
 fn hello() -> Hello {
-    Hello {
-        version: "1".into(),
-        level: 2,
-        cluster_id: Some(u128::MAX),
-        node: None,
-    }
+    Hello { version: "1".into(), level: 2, cluster_id: Some(u128::MAX), node: None }
 }
 
 #[tokio::test]
@@ -49,21 +44,12 @@ async fn nodes_call_each_other_both_ways() {
     for (from, to) in [(&one, &two), (&two, &one)] {
         let (peers, id) = (&from.peers, to.id);
         for request in [vote(), read_index()] {
-            let answer = peers
-                .call(id, request, LONG)
-                .await
-                .expect("call should succeed");
+            let answer = peers.call(id, request, LONG).await.expect("call should succeed");
             assert_eq!(format!("{answer:?}"), format!("{:?}", response(1)));
         }
         let handler = &to.handler;
-        assert_eq!(
-            *handler.caller.borrow(),
-            Some(PeerIdentity::Member(from.id))
-        );
-        let reply = peers
-            .hello(id, hello(), LONG)
-            .await
-            .expect("call should succeed");
+        assert_eq!(*handler.caller.borrow(), Some(PeerIdentity::Member(from.id)));
+        let reply = peers.hello(id, hello(), LONG).await.expect("call should succeed");
         assert_eq!(reply.node, Some(id));
         let poll = forwarded_poll("poll");
         let reply = peers.exchange(id, poll.clone(), LONG).await;
@@ -71,23 +57,11 @@ async fn nodes_call_each_other_both_ways() {
         assert_eq!((reply.status, reply.body), (200, poll.body));
         assert_eq!(reply.headers, poll.headers);
         let uids = vec![InstanceUid::from_u128(1), InstanceUid::nil()];
-        let activities = peers
-            .last_seen(id, uids, LONG)
-            .await
-            .expect("call should succeed");
-        assert_eq!(
-            activities.iter().map(Option::is_some).collect::<Vec<_>>(),
-            [true, false]
-        );
-        let body = peers
-            .body(id, BodyHash([1; 32]), LONG)
-            .await
-            .expect("call should succeed");
+        let activities = peers.last_seen(id, uids, LONG).await.expect("call should succeed");
+        assert_eq!(activities.iter().map(Option::is_some).collect::<Vec<_>>(), [true, false]);
+        let body = peers.body(id, BodyHash([1; 32]), LONG).await.expect("call should succeed");
         assert_eq!(body.expect("the body should exist").len(), LARGE_BYTES);
-        let body = peers
-            .body(id, BodyHash([0; 32]), LONG)
-            .await
-            .expect("call should succeed");
+        let body = peers.body(id, BodyHash([0; 32]), LONG).await.expect("call should succeed");
         assert_eq!(body, None);
     }
 }
@@ -105,10 +79,7 @@ async fn an_unknown_key_is_refused_in_the_handshake() {
     for key in [&*two.key, &unknown] {
         let reply = hello_at(&address, &keys, key, hello(), LONG).await;
         let refused = reply.expect_err("the key should be rejected");
-        assert!(
-            refused.get_ref().is_some_and(|why| why.is::<KeyRejected>()),
-            "{refused}"
-        );
+        assert!(refused.get_ref().is_some_and(|why| why.is::<KeyRejected>()), "{refused}");
         let joining = join(&address, &keys, key, &two.key, join_request(), LONG).await;
         assert_eq!(kind(joining), io::ErrorKind::PermissionDenied);
     }
@@ -138,22 +109,12 @@ async fn a_join_token_only_allows_hello_and_join() {
         tokio::runtime::Handle::current(),
         entropy,
     );
-    let polled = client
-        .exchange(member.id, forwarded_poll("poll"), LONG)
-        .await;
+    let polled = client.exchange(member.id, forwarded_poll("poll"), LONG).await;
     let refused = polled.expect_err("call should fail");
     assert!(refused.to_string().contains("members"), "{refused}");
     assert_eq!(*member.handler.polls.borrow(), 0);
 
-    let joined = join(
-        address,
-        keys,
-        &token_key,
-        &newcomer.key,
-        join_request(),
-        LONG,
-    )
-    .await;
+    let joined = join(address, keys, &token_key, &newcomer.key, join_request(), LONG).await;
     let JoinResponse::Joined(joined) = joined.expect("join should succeed") else {
         panic!("refused");
     };
@@ -162,27 +123,11 @@ async fn a_join_token_only_allows_hello_and_join() {
     assert_eq!(*member.handler.joined.borrow(), [(token, node_key)]);
     // The joining node accepts only the keys listed in the token.
     let other = [[8; 32]];
-    let refused = join(
-        address,
-        &other,
-        &token_key,
-        &newcomer.key,
-        join_request(),
-        LONG,
-    )
-    .await;
+    let refused = join(address, &other, &token_key, &newcomer.key, join_request(), LONG).await;
     assert_eq!(kind(refused), io::ErrorKind::InvalidData);
     // A deleted token is rejected.
     member.trust.set_join_tokens(&[].into());
-    let refused = join(
-        address,
-        keys,
-        &token_key,
-        &newcomer.key,
-        join_request(),
-        LONG,
-    )
-    .await;
+    let refused = join(address, keys, &token_key, &newcomer.key, join_request(), LONG).await;
     assert_eq!(kind(refused), io::ErrorKind::PermissionDenied);
     assert_eq!(member.handler.joined.borrow().len(), 1);
 }
@@ -190,13 +135,9 @@ async fn a_join_token_only_allows_hello_and_join() {
 #[tokio::test]
 async fn a_removed_node_gets_only_the_removal_notice() {
     let (one, two) = connected_pair().await;
-    let removed = RemovalNotice {
-        cluster_id: 7,
-        node: two.id,
-    };
+    let removed = RemovalNotice { cluster_id: 7, node: two.id };
     one.trust.set_members(&[].into());
-    one.trust
-        .set_removed(&[(two.key.key_hash(), removed)].into());
+    one.trust.set_removed(&[(two.key.key_hash(), removed)].into());
     for call in [
         PeerCall::Hello(hello()),
         PeerCall::Raft(vote()),
@@ -206,18 +147,14 @@ async fn a_removed_node_gets_only_the_removal_notice() {
     ] {
         let answer = two.peers.request(one.id, &call, LONG).await;
         let answer = answer.expect("call should succeed");
-        assert!(
-            matches!(answer, PeerAnswer::Removed(notice) if notice == removed),
-            "{answer:?}"
-        );
+        assert!(matches!(answer, PeerAnswer::Removed(notice) if notice == removed), "{answer:?}");
     }
     let refused = two.poll(&one, "poll").await.expect_err("call should fail");
     assert!(refused.to_string().contains("was removed"), "{refused}");
     assert_eq!(*one.handler.caller.borrow(), None);
     assert_eq!(*one.handler.polls.borrow(), 0);
     // A node that joins again with the same key is a member.
-    one.trust
-        .set_members(&[(two.key.key_hash(), NodeId(9))].into());
+    one.trust.set_members(&[(two.key.key_hash(), NodeId(9))].into());
     // Retry until the node's previous connection has closed.
     let retrying = async { while two.poll(&one, "poll").await.is_err() {} };
     let answered = tokio::time::timeout(LONG, retrying).await;
@@ -230,15 +167,9 @@ async fn no_call_is_sent_to_a_different_node_at_a_known_address() {
     let three = node(3).await;
     three.add_peers(&[&one]);
     // Node 3 listens at the address recorded for node 2.
-    let moved = PeerEndpoint {
-        address: three.address.to_string().into(),
-        key: two.key.key_hash(),
-    };
+    let moved = PeerEndpoint { address: three.address.to_string().into(), key: two.key.key_hash() };
     one.book.set(address_map([(two.id, moved)]));
-    let refused = one
-        .poll(&two, "poll")
-        .await
-        .expect_err("the key should not match");
+    let refused = one.poll(&two, "poll").await.expect_err("the key should not match");
     let text = refused.to_string();
     assert!(text.contains("a different node answers"), "{text}");
     assert_eq!(refused.kind(), io::ErrorKind::NotConnected);
@@ -261,15 +192,11 @@ async fn the_next_call_uses_a_changed_address() {
     one.poll(&two, "poll").await.expect("call should succeed");
     let moved = node(3).await;
     moved.add_peers(&[&one]);
-    one.book
-        .set(address_map([(two.id, moved.endpoint_at(moved.address))]));
+    one.book.set(address_map([(two.id, moved.endpoint_at(moved.address))]));
     one.poll(&two, "poll").await.expect("call should succeed");
     assert_eq!(*moved.handler.polls.borrow(), 1);
     one.book.set(address_map([]));
-    assert_eq!(
-        kind(one.poll(&two, "poll").await),
-        io::ErrorKind::NotConnected
-    );
+    assert_eq!(kind(one.poll(&two, "poll").await), io::ErrorKind::NotConnected);
 }
 
 #[tokio::test]
@@ -279,10 +206,7 @@ async fn concurrent_calls_are_limited() {
     let unblock = async {
         wait_until(&two.handler.polls, |polls| *polls == serve::IN_FLIGHT_MAX).await;
         // A Raft call uses a separate connection, so the blocked polls do not delay it.
-        one.peers
-            .raft(two.id, vote(), LONG)
-            .await
-            .expect("call should succeed");
+        one.peers.raft(two.id, vote(), LONG).await.expect("call should succeed");
         assert_eq!(*two.handler.polls.borrow(), serve::IN_FLIGHT_MAX);
         two.handler.gate.add_permits(MANY_CALLS);
     };
@@ -297,18 +221,12 @@ async fn concurrent_calls_are_limited() {
 async fn a_timed_out_call_is_cancelled_on_both_sides() {
     let (one, two) = connected_pair().await;
     let short_timeout = Duration::from_millis(20);
-    let calls = join_all((0..MANY_CALLS).map(|_| {
-        one.peers
-            .exchange(two.id, forwarded_poll("wait"), short_timeout)
-    }));
+    let calls = join_all((0..MANY_CALLS).map(|_| one.peers.exchange(two.id, forwarded_poll("wait"), short_timeout)));
     for result in calls.await {
         assert_eq!(kind(result), io::ErrorKind::TimedOut);
     }
     // Cancellation has freed the slots, although the handler never finished.
-    assert_eq!(
-        one.poll(&two, "poll").await.expect("call should succeed"),
-        &b"poll"[..]
-    );
+    assert_eq!(one.poll(&two, "poll").await.expect("call should succeed"), &b"poll"[..]);
 }
 
 #[tokio::test]
@@ -332,9 +250,7 @@ async fn pending_calls_fail_when_the_peer_stops() {
 #[tokio::test]
 async fn an_unreachable_node_is_retried_with_backoff() {
     let (one, two) = connected_pair().await;
-    let listener = TcpListener::bind("127.0.0.1:0")
-        .await
-        .expect("a port should be free");
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port should be free");
     let address = listener.local_addr().expect("the socket should be bound");
     let (tasks, attempts) = (Tasks::new(), Arc::new(AtomicUsize::new(0)));
     let attempt_counter = attempts.clone();
@@ -347,8 +263,7 @@ async fn an_unreachable_node_is_retried_with_backoff() {
             drop(stream);
         },
     );
-    one.book
-        .set(address_map([(two.id, two.endpoint_at(address))]));
+    one.book.set(address_map([(two.id, two.endpoint_at(address))]));
     let start_micros = SystemClock.micros();
     while attempts.load(Ordering::Relaxed) < 6 {
         assert_ne!(kind(one.poll(&two, "poll").await), io::ErrorKind::TimedOut);
@@ -363,17 +278,13 @@ async fn an_unreachable_node_is_retried_with_backoff() {
 async fn a_stalled_connection_is_reopened() {
     let (one, two) = connected_pair().await;
     let proxy = StallingProxy::to(&two).await;
-    one.book
-        .set(address_map([(two.id, two.endpoint_at(proxy.address))]));
+    one.book.set(address_map([(two.id, two.endpoint_at(proxy.address))]));
     one.poll(&two, "poll").await.expect("call should succeed");
     proxy.flow.send_replace(Flow::Bytes(0));
     let short_timeout = Duration::from_millis(50);
     let until_reconnected = async {
         while proxy.relayed.borrow().len() < 2 {
-            let failed = one
-                .peers
-                .exchange(two.id, forwarded_poll("poll"), short_timeout)
-                .await;
+            let failed = one.peers.exchange(two.id, forwarded_poll("poll"), short_timeout).await;
             failed.expect_err("the proxy should block the response");
         }
     };
@@ -390,23 +301,16 @@ async fn a_stalled_connection_is_reopened() {
 async fn a_large_body_does_not_delay_other_calls() {
     let (one, two) = connected_pair().await;
     let proxy = StallingProxy::to(&two).await;
-    one.book
-        .set(address_map([(two.id, two.endpoint_at(proxy.address))]));
+    one.book.set(address_map([(two.id, two.endpoint_at(proxy.address))]));
     proxy.flow.send_replace(Flow::Bytes(LARGE_BYTES / 4));
     let hash = BodyHash([1; 32]);
     let body_call = one.peers.body(two.id, hash, LONG);
     let small_calls = async {
         // Wait until the body stalls in the proxy.
-        wait_until(&proxy.relayed, |relayed| {
-            relayed.iter().any(|bytes| *bytes >= LARGE_BYTES / 4)
-        })
-        .await;
+        wait_until(&proxy.relayed, |relayed| relayed.iter().any(|bytes| *bytes >= LARGE_BYTES / 4)).await;
         for _ in 0..FEW_CALLS {
             one.poll(&two, "poll").await.expect("call should succeed");
-            one.peers
-                .raft(two.id, vote(), LONG)
-                .await
-                .expect("call should succeed");
+            one.peers.raft(two.id, vote(), LONG).await.expect("call should succeed");
         }
         proxy.flow.send_replace(Flow::Open);
     };
@@ -416,10 +320,7 @@ async fn a_large_body_does_not_delay_other_calls() {
         body = &mut body_call => panic!("the body call should stall: {body:?}"),
         () = small_calls => {}
     }
-    let body = body_call
-        .await
-        .expect("call should succeed")
-        .expect("the body should exist");
+    let body = body_call.await.expect("call should succeed").expect("the body should exist");
     assert_eq!(body.len(), LARGE_BYTES);
 }
 
@@ -427,35 +328,20 @@ async fn a_large_body_does_not_delay_other_calls() {
 async fn oversize_calls_are_refused_and_the_connection_stays_open() {
     let (one, two) = connected_pair().await;
     let (peers, id) = (&one.peers, two.id);
-    let error = peers
-        .body(id, OVERSIZE_HASH, LONG)
-        .await
-        .expect_err("the size should be refused");
+    let error = peers.body(id, OVERSIZE_HASH, LONG).await.expect_err("the size should be refused");
     assert!(error.to_string().contains("too large"), "{error}");
     let uids = vec![InstanceUid::nil(); calls::UIDS_MAX + 1];
-    let error = peers
-        .last_seen(id, uids, LONG)
-        .await
-        .expect_err("the count should be refused");
+    let error = peers.last_seen(id, uids, LONG).await.expect_err("the count should be refused");
     assert!(error.to_string().contains("too large"), "{error}");
     let mut many_headers = forwarded_poll("poll");
     many_headers.headers = vec![("a".into(), Bytes::new()); calls::HEADERS_MAX + 1];
-    let error = peers
-        .exchange(id, many_headers, LONG)
-        .await
-        .expect_err("the count should be refused");
+    let error = peers.exchange(id, many_headers, LONG).await.expect_err("the count should be refused");
     assert!(error.to_string().contains("too large"), "{error}");
     let mut oversize_poll = forwarded_poll("poll");
     oversize_poll.body = Bytes::from(vec![0; LARGE_BYTES + 64 * 1024]);
-    peers
-        .exchange(id, oversize_poll, LONG)
-        .await
-        .expect_err("the size should be refused");
+    peers.exchange(id, oversize_poll, LONG).await.expect_err("the size should be refused");
     let uids = vec![InstanceUid::nil(); calls::UIDS_MAX];
-    peers
-        .last_seen(id, uids, LONG)
-        .await
-        .expect("the limit itself should be accepted");
+    peers.last_seen(id, uids, LONG).await.expect("the limit itself should be accepted");
     one.poll(&two, "poll").await.expect("call should succeed");
 }
 
@@ -463,8 +349,7 @@ async fn oversize_calls_are_refused_and_the_connection_stays_open() {
 async fn a_listener_holds_no_more_bodies_than_its_budget() {
     let (one, two) = connected_pair().await;
     let proxy = StallingProxy::to(&two).await;
-    one.book
-        .set(address_map([(two.id, two.endpoint_at(proxy.address))]));
+    one.book.set(address_map([(two.id, two.endpoint_at(proxy.address))]));
     proxy.flow.send_replace(Flow::Bytes(LARGE_BYTES / 4));
     let bodies = (0..24).map(|_| one.peers.body(two.id, BodyHash([1; 32]), LONG));
     let unblock = async {
@@ -478,11 +363,6 @@ async fn a_listener_holds_no_more_bodies_than_its_budget() {
     };
     let (bodies, ()) = tokio::join!(join_all(bodies), unblock);
     for body in bodies {
-        assert_eq!(
-            body.expect("call should succeed")
-                .expect("the body should exist")
-                .len(),
-            LARGE_BYTES
-        );
+        assert_eq!(body.expect("call should succeed").expect("the body should exist").len(), LARGE_BYTES);
     }
 }

@@ -16,8 +16,8 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, OtherError,
-    ServerConfig, SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, OtherError, ServerConfig,
+    SignatureScheme,
 };
 use sha2::{Digest, Sha256};
 
@@ -71,10 +71,7 @@ impl TrustedKeys {
     /// and `address` is this node's entry in `cluster.seeds`.
     #[must_use]
     pub fn with_shared_key(key: NodeKey, address: &str) -> Self {
-        Self {
-            shared: Some(Arc::new((key, server_name(address)))),
-            ..Self::default()
-        }
+        Self { shared: Some(Arc::new((key, server_name(address)))), ..Self::default() }
     }
 
     /// Returns the key derived from `cluster.secret`.
@@ -85,10 +82,7 @@ impl TrustedKeys {
 
     /// Sets the keys of the members. The change also applies to open connections, starting with their next call.
     pub fn set_members(&self, members: &BTreeMap<KeyHash, NodeId>) {
-        self.sets.rcu(|sets| KeySets {
-            members: members.clone(),
-            ..KeySets::clone(sets)
-        });
+        self.sets.rcu(|sets| KeySets { members: members.clone(), ..KeySets::clone(sets) });
     }
 
     /// Sets the keys of the join tokens. Include spent and expired tokens, so that their holders
@@ -98,10 +92,7 @@ impl TrustedKeys {
         if self.sets.load().join_tokens == *join_tokens {
             return;
         }
-        self.sets.rcu(|sets| KeySets {
-            join_tokens: join_tokens.clone(),
-            ..KeySets::clone(sets)
-        });
+        self.sets.rcu(|sets| KeySets { join_tokens: join_tokens.clone(), ..KeySets::clone(sets) });
     }
 
     /// Sets the keys of removed nodes, so that those nodes can be notified of their removal.
@@ -109,10 +100,7 @@ impl TrustedKeys {
         if self.sets.load().removed == *removed {
             return;
         }
-        self.sets.rcu(|sets| KeySets {
-            removed: removed.clone(),
-            ..KeySets::clone(sets)
-        });
+        self.sets.rcu(|sets| KeySets { removed: removed.clone(), ..KeySets::clone(sets) });
     }
 
     /// Accepts the keys of other clusters that `handler` trusts, until the handler is dropped. Only the first call has
@@ -123,10 +111,7 @@ impl TrustedKeys {
 
     /// Returns the handler for other clusters if it trusts `key`.
     pub(super) fn region_handler(&self, key: &KeyHash) -> Option<Arc<dyn RegionHandler>> {
-        self.region_handler
-            .get()?
-            .upgrade()
-            .filter(|handler| handler.trusts(key))
+        self.region_handler.get()?.upgrade().filter(|handler| handler.trusts(key))
     }
 
     /// Returns the identity for `key`, or `None` if it is not trusted.
@@ -134,9 +119,7 @@ impl TrustedKeys {
         let sets = self.sets.load();
         let member = sets.members.get(key).copied().map(PeerIdentity::Member);
         let token_holder = || {
-            let is_shared = self
-                .shared_key()
-                .is_some_and(|shared| shared.key_hash() == *key);
+            let is_shared = self.shared_key().is_some_and(|shared| shared.key_hash() == *key);
             (is_shared || sets.join_tokens.contains(key)).then_some(PeerIdentity::TokenHolder(*key))
         };
         // Checked last, because a removed node may have joined again.
@@ -177,14 +160,8 @@ impl ResolvesServerCert for ServerKeys {
 /// Builds the TLS configuration of the peer listener.
 pub(super) fn server_settings(key: &NodeKey, trust: TrustedKeys) -> Result<ServerConfig, Error> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let keys = ServerKeys {
-        own: key.certified(),
-        shared: trust.shared.clone(),
-    };
-    let verifier = ClientKeyVerifier {
-        trust,
-        provider: provider.clone(),
-    };
+    let keys = ServerKeys { own: key.certified(), shared: trust.shared.clone() };
+    let verifier = ClientKeyVerifier { trust, provider: provider.clone() };
     let mut settings = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_client_cert_verifier(Arc::new(verifier))
@@ -197,15 +174,9 @@ pub(super) fn server_settings(key: &NodeKey, trust: TrustedKeys) -> Result<Serve
 }
 
 /// Builds the TLS configuration for connecting to a node with one of the `expected` keys.
-pub(super) fn client_settings(
-    key: &NodeKey,
-    expected: Vec<KeyHash>,
-) -> Result<ClientConfig, Error> {
+pub(super) fn client_settings(key: &NodeKey, expected: Vec<KeyHash>) -> Result<ClientConfig, Error> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let verifier = ServerKeyVerifier {
-        expected,
-        provider: provider.clone(),
-    };
+    let verifier = ServerKeyVerifier { expected, provider: provider.clone() };
     let mut settings = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
@@ -293,16 +264,12 @@ impl ClientCertVerifier for ClientKeyVerifier {
     ) -> Result<ClientCertVerified, Error> {
         let key = public_key_hash(end_entity)?;
         match self.trust.identify(&key) {
-            Some(
-                PeerIdentity::Member(_) | PeerIdentity::TokenHolder(_) | PeerIdentity::Removed(_),
-            ) => Ok(ClientCertVerified::assertion()),
-            None if self.trust.region_handler(&key).is_some() => {
+            Some(PeerIdentity::Member(_) | PeerIdentity::TokenHolder(_) | PeerIdentity::Removed(_)) => {
                 Ok(ClientCertVerified::assertion())
             }
+            None if self.trust.region_handler(&key).is_some() => Ok(ClientCertVerified::assertion()),
             // The client receives an `access_denied` alert.
-            None => Err(Error::InvalidCertificate(
-                CertificateError::ApplicationVerificationFailure,
-            )),
+            None => Err(Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure)),
         }
     }
 

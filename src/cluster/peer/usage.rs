@@ -26,10 +26,6 @@ impl Reading {
     /// Creates a reading.
     #[must_use]
     pub fn new(name: &str, used: u64, limit: u64) -> Self {
-        Self {
-            name: name.to_owned(),
-            used,
-            limit,
-        }
+        Self { name: name.to_owned(), used, limit }
     }
 }

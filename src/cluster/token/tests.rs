@@ -31,10 +31,7 @@ fn payload(token: &DecodedJoinToken) -> Vec<u8> {
 fn a_token_round_trips_and_surrounding_whitespace_is_ignored() {
     let text = token().encode();
     assert_eq!(DecodedJoinToken::decode(&text), Ok(token()));
-    assert_eq!(
-        DecodedJoinToken::decode(&format!("  {text}\n")),
-        Ok(token())
-    );
+    assert_eq!(DecodedJoinToken::decode(&format!("  {text}\n")), Ok(token()));
     // The `Debug` output must not contain the bytes of the secret.
     assert!(!format!("{:?}", token()).contains("9, 9"));
 }
@@ -47,43 +44,26 @@ fn excess_addresses_and_keys_are_omitted() {
     let text = large.encode();
     assert!(text.len() <= TEXT_BYTES_MAX, "{}", text.len());
     let decoded = DecodedJoinToken::decode(&text).unwrap();
-    assert_eq!(
-        (decoded.addresses.len(), decoded.keys.len()),
-        (ADDRESSES_MAX, KEYS_MAX)
-    );
+    assert_eq!((decoded.addresses.len(), decoded.keys.len()), (ADDRESSES_MAX, KEYS_MAX));
 }
 
 #[test]
 fn invalid_text_is_rejected() {
     for text in ["", "amp_x", "127.0.0.1:4322", "ampj", " "] {
-        assert_eq!(
-            DecodedJoinToken::decode(text),
-            Err(JoinTokenError::MissingPrefix),
-            "{text}"
-        );
+        assert_eq!(DecodedJoinToken::decode(text), Err(JoinTokenError::MissingPrefix), "{text}");
     }
     for text in ["ampj_", "ampj_!!", "ampj_AQ", "ampj_AQIDBAUGBwg"] {
-        assert_eq!(
-            DecodedJoinToken::decode(text),
-            Err(JoinTokenError::Damaged),
-            "{text}"
-        );
+        assert_eq!(DecodedJoinToken::decode(text), Err(JoinTokenError::Damaged), "{text}");
     }
     let long = format!("{PREFIX}{}", "A".repeat(TEXT_BYTES_MAX));
-    assert_eq!(
-        DecodedJoinToken::decode(&long),
-        Err(JoinTokenError::Damaged)
-    );
+    assert_eq!(DecodedJoinToken::decode(&long), Err(JoinTokenError::Damaged));
 }
 
 #[test]
 fn every_truncation_and_changed_character_is_detected() {
     let text = token().encode();
     for end in PREFIX.len()..text.len() {
-        assert_eq!(
-            DecodedJoinToken::decode(&text[..end]),
-            Err(JoinTokenError::Damaged)
-        );
+        assert_eq!(DecodedJoinToken::decode(&text[..end]), Err(JoinTokenError::Damaged));
     }
     for index in PREFIX.len()..text.len() {
         let mut changed = text.clone().into_bytes();
@@ -103,10 +83,7 @@ fn other_format_versions_are_reported() {
         (255, JoinTokenError::Newer(255)),
     ] {
         bytes[0] = version;
-        assert_eq!(
-            DecodedJoinToken::decode(&with_checksum(&bytes)),
-            Err(expected)
-        );
+        assert_eq!(DecodedJoinToken::decode(&with_checksum(&bytes)), Err(expected));
     }
 }
 
@@ -126,23 +103,13 @@ fn fields_are_validated_even_if_the_checksum_matches() {
     ] {
         let mut bytes = valid_bytes.clone();
         bytes[index] = value;
-        assert_eq!(
-            DecodedJoinToken::decode(&with_checksum(&bytes)),
-            Err(JoinTokenError::Damaged),
-            "{index} {value}"
-        );
+        assert_eq!(DecodedJoinToken::decode(&with_checksum(&bytes)), Err(JoinTokenError::Damaged), "{index} {value}");
     }
     let longer = [valid_bytes.as_slice(), &[0]].concat();
-    assert_eq!(
-        DecodedJoinToken::decode(&with_checksum(&longer)),
-        Err(JoinTokenError::Damaged)
-    );
+    assert_eq!(DecodedJoinToken::decode(&with_checksum(&longer)), Err(JoinTokenError::Damaged));
     let mut without_cluster = token();
     without_cluster.cluster = 0;
-    assert_eq!(
-        DecodedJoinToken::decode(&without_cluster.encode()),
-        Err(JoinTokenError::Damaged)
-    );
+    assert_eq!(DecodedJoinToken::decode(&without_cluster.encode()), Err(JoinTokenError::Damaged));
 }
 
 proptest! {

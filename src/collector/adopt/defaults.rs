@@ -11,49 +11,39 @@ use super::setting::SettingValue;
 use crate::collector::components::{Component, ComponentKind, normalize_type};
 
 /// The known defaults, structured like a collector configuration.
-pub(super) static DEFAULTS: LazyLock<SettingValue> = LazyLock::new(|| {
-    SettingValue::parse(include_str!("defaults.yaml")).expect("the table is valid YAML")
-});
+pub(super) static DEFAULTS: LazyLock<SettingValue> =
+    LazyLock::new(|| SettingValue::parse(include_str!("defaults.yaml")).expect("the table is valid YAML"));
 
 /// Turns a reported configuration back into its written form, mainly by removing defaults. Settings that cannot be
 /// restored are recorded in `adoption`.
 pub(super) fn undo_report_changes(root: &mut SettingValue, adoption: &mut Adoption) {
     for kind in ComponentKind::ALL {
         for (id, settings) in root.map_mut(&[kind.section()]).into_iter().flatten() {
-            let type_name = Component::from_id(kind, id)
-                .map_or_else(String::new, |it| normalize_type(&it.name));
+            let type_name = Component::from_id(kind, id).map_or_else(String::new, |it| normalize_type(&it.name));
             let component = format!("{} {id}", kind.name());
             // The sizer is the unit in which a queue is measured, such as requests or bytes.
-            let is_sizer_unreported = settings
-                .get(&["sending_queue", "sizer"])
-                .is_some_and(SettingValue::is_empty);
+            let is_sizer_unreported = settings.get(&["sending_queue", "sizer"]).is_some_and(SettingValue::is_empty);
             rewrite_for_file(settings);
             let defaults = DEFAULTS.get(&[kind.section(), &type_name]);
             match defaults {
                 Some(defaults) => remove_matching(settings, defaults),
                 None if settings.is_empty() => {}
-                None => adoption.warnings.push(format!(
-                    "the defaults of {component} are not known, so it is copied as reported"
-                )),
+                None => adoption
+                    .warnings
+                    .push(format!("the defaults of {component} are not known, so it is copied as reported")),
             }
             let has_queue_field = |field| settings.get(&["sending_queue", field]).is_some();
             if is_sizer_unreported && (has_queue_field("queue_size") || has_queue_field("batch")) {
-                adoption.warnings.push(format!(
-                    "{component} does not report the sizer of its queue: add it if it has one"
-                ));
+                adoption
+                    .warnings
+                    .push(format!("{component} does not report the sizer of its queue: add it if it has one"));
             }
             if let Some(field) = lost_field(&type_name, settings) {
-                adoption.gaps.push(format!(
-                    "{component} does not report its {field} in a form that can be used"
-                ));
+                adoption.gaps.push(format!("{component} does not report its {field} in a form that can be used"));
             }
         }
     }
-    for (_, pipeline) in root
-        .map_mut(&["service", "pipelines"])
-        .into_iter()
-        .flatten()
-    {
+    for (_, pipeline) in root.map_mut(&["service", "pipelines"]).into_iter().flatten() {
         if let Some(lists) = pipeline.map_mut(&[]) {
             lists.retain(|_, list| !list.is_empty());
         }
@@ -70,9 +60,7 @@ pub(super) fn undo_report_changes(root: &mut SettingValue, adoption: &mut Adopti
 fn lost_field(type_name: &str, settings: &SettingValue) -> Option<&'static str> {
     // An operator with a `builder` key is reported in the collector's internal form, which a file cannot use.
     if let Some(SettingValue::List(operators)) = settings.get(&["operators"])
-        && operators
-            .iter()
-            .any(|operator| operator.get(&["builder"]).is_some())
+        && operators.iter().any(|operator| operator.get(&["builder"]).is_some())
     {
         return Some("operators");
     }
@@ -102,9 +90,7 @@ fn rewrite_for_file(setting: &mut SettingValue) {
 /// In `defaults`, the key `*` stands for each item of a list.
 pub(super) fn remove_matching(setting: &mut SettingValue, defaults: &SettingValue) {
     if let (SettingValue::List(items), Some(defaults)) = (&mut *setting, defaults.get(&["*"])) {
-        items
-            .iter_mut()
-            .for_each(|item| remove_matching(item, defaults));
+        items.iter_mut().for_each(|item| remove_matching(item, defaults));
     }
     let Some(entries) = setting.map_mut(&[]) else {
         return;

@@ -56,26 +56,20 @@ pub fn adopt(files: &[SourceFile<'_>], labels: &RedactedLabels) -> Adoption {
         if std::str::from_utf8(source.body).is_err() {
             adoption.gaps.push(format!("the file {name:?} is not text"));
         }
-        let root = yaml::read(text.as_bytes())
-            .ok()
-            .and_then(|_| SettingValue::parse(&text));
+        let root = yaml::read(text.as_bytes()).ok().and_then(|_| SettingValue::parse(&text));
         let text = match root.filter(|root| root.get(&["service"]).is_some()) {
-            Some(root) => {
-                adoption.convert_collector_config(root, source.name == RAW_FILE_NAME, labels)
-            }
+            Some(root) => adoption.convert_collector_config(root, source.name == RAW_FILE_NAME, labels),
             None => {
-                adoption.warnings.push(format!(
-                    "the file {name:?} is not in the form that collectors report, so it is copied"
-                ));
+                adoption
+                    .warnings
+                    .push(format!("the file {name:?} is not in the form that collectors report, so it is copied"));
                 adoption.replace_secrets(&text, &[&format!("file {}", index + 1)])
             }
         };
         adoption.files.push((index, text));
     }
     if adoption.secrets.len() == LIST_LEN_MAX {
-        adoption.gaps.push(format!(
-            "only the first {LIST_LEN_MAX} secrets are replaced"
-        ));
+        adoption.gaps.push(format!("only the first {LIST_LEN_MAX} secrets are replaced"));
     }
     adoption.warnings.truncate(LIST_LEN_MAX);
     adoption.gaps.truncate(LIST_LEN_MAX);
@@ -83,29 +77,20 @@ pub fn adopt(files: &[SourceFile<'_>], labels: &RedactedLabels) -> Adoption {
 }
 
 impl Adoption {
-    fn convert_collector_config(
-        &mut self,
-        mut root: SettingValue,
-        is_raw: bool,
-        labels: &RedactedLabels,
-    ) -> String {
+    fn convert_collector_config(&mut self, mut root: SettingValue, is_raw: bool, labels: &RedactedLabels) -> String {
         let sections = ComponentKind::ALL.map(ComponentKind::section);
         let extension = supervisor::take_extension(&mut root);
         let extension_has = |path| extension.as_ref().is_some_and(|it| it.get(path).is_some());
         // A supervisor sets `ppid`, the ID of the parent process, in the OpAMP extension.
         if extension.is_some() && !extension_has(&["ppid"]) {
-            self.warnings.push(
-                "the collector runs without a supervisor, which it needs to receive configurations"
-                    .to_owned(),
-            );
+            self.warnings
+                .push("the collector runs without a supervisor, which it needs to receive configurations".to_owned());
         }
         // Only a running collector fills in defaults. Other agents, and supervisors whose collector has not started,
         // report files as they were written.
         let are_defaults_filled_in = !is_raw
             && extension_has(&["capabilities", "reports_effective_config"])
-            && sections
-                .iter()
-                .all(|section| root.get(&[section]).is_some());
+            && sections.iter().all(|section| root.get(&[section]).is_some());
         if let Some(extension) = &extension {
             supervisor::remove_telemetry(&mut root, extension, labels);
         }
@@ -118,17 +103,11 @@ impl Adoption {
             }
         }
         if root.get(&["service", "pipelines"]).is_none() {
-            self.gaps
-                .push("the collector reports no pipelines".to_owned());
+            self.gaps.push("the collector reports no pipelines".to_owned());
         }
         self.replace_nested_secrets(&mut root, &[]);
         let mut entries: Vec<_> = root.map_mut(&[]).into_iter().flatten().collect();
-        entries.sort_by_key(|(key, _)| {
-            sections
-                .iter()
-                .position(|section| section == key)
-                .unwrap_or(sections.len())
-        });
+        entries.sort_by_key(|(key, _)| sections.iter().position(|section| section == key).unwrap_or(sections.len()));
         let mut text = String::new();
         for (key, value) in entries {
             value.write_entry(key, 0, &mut text);
@@ -139,9 +118,7 @@ impl Adoption {
     fn replace_nested_secrets(&mut self, setting: &mut SettingValue, path: &[&str]) {
         match setting {
             SettingValue::Null => {}
-            SettingValue::Plain(text) | SettingValue::Quoted(text) => {
-                *text = self.replace_secrets(text, path)
-            }
+            SettingValue::Plain(text) | SettingValue::Quoted(text) => *text = self.replace_secrets(text, path),
             SettingValue::List(items) => {
                 for item in items {
                     // Headers are reported as a list of names and values. Add the name to the path, so that the
@@ -187,10 +164,7 @@ fn variable_name(path: &[&str]) -> String {
     let path = path.strip_suffix(&["value"]).unwrap_or(path).iter().skip(1);
     let words = path.flat_map(|part| part.split(|c: char| !c.is_ascii_alphanumeric()));
     let mut words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
-    if !words
-        .first()
-        .is_some_and(|word| word.starts_with(char::is_alphabetic))
-    {
+    if !words.first().is_some_and(|word| word.starts_with(char::is_alphabetic)) {
         words.insert(0, "secret");
     }
     words.join("_").to_ascii_uppercase()

@@ -37,18 +37,12 @@ impl SettingValue {
         let convert_child = |node| SettingValue::from_node(node, depth_left.checked_sub(1)?);
         Some(match &node.value {
             YamlValue::Text(_) if node.is_plain && node.is_null() => SettingValue::Null,
-            YamlValue::Text(text) if node.is_plain && !text.contains('\n') => {
-                SettingValue::Plain(text.clone())
-            }
+            YamlValue::Text(text) if node.is_plain && !text.contains('\n') => SettingValue::Plain(text.clone()),
             YamlValue::Text(text) => SettingValue::Quoted(text.clone()),
-            YamlValue::List(items) => {
-                SettingValue::List(items.iter().map(convert_child).collect::<Option<_>>()?)
-            }
+            YamlValue::List(items) => SettingValue::List(items.iter().map(convert_child).collect::<Option<_>>()?),
             YamlValue::Map(entries) => {
                 let entries = entries.iter().map(|(key, value)| {
-                    let key = key
-                        .text()
-                        .filter(|key| *key != "<<" && key.len() <= KEY_BYTES_MAX)?;
+                    let key = key.text().filter(|key| *key != "<<" && key.len() <= KEY_BYTES_MAX)?;
                     Some((key.to_owned(), convert_child(value)?))
                 });
                 SettingValue::Map(entries.collect::<Option<_>>()?)
@@ -107,15 +101,9 @@ impl SettingValue {
     /// Appends this value with its key. The line must already be indented by `depth` levels.
     pub(super) fn write_entry(&self, key: &str, depth: usize, out: &mut String) {
         let is_plain_key = key.starts_with(|c: char| c.is_ascii_alphabetic())
-            && key
-                .chars()
-                .all(|c| c.is_ascii_alphanumeric() || "_./-".contains(c))
+            && key.chars().all(|c| c.is_ascii_alphanumeric() || "_./-".contains(c))
             && !["true", "false", "null"].contains(&&*key.to_ascii_lowercase());
-        out.push_str(&if is_plain_key {
-            key.to_owned()
-        } else {
-            quoted(key)
-        });
+        out.push_str(&if is_plain_key { key.to_owned() } else { quoted(key) });
         out.push(':');
         if self.is_empty() || self.text().is_some() {
             out.push(' ');

@@ -5,15 +5,8 @@ use super::defaults::{self, DEFAULTS};
 use super::setting::{SettingEntries, SettingValue};
 
 /// The attributes that the OpAMP extension detects automatically.
-const DETECTED_ATTRIBUTES: [&str; 7] = [
-    "host.arch",
-    "host.name",
-    "os.description",
-    "os.type",
-    INSTANCE_ID,
-    "service.name",
-    "service.version",
-];
+const DETECTED_ATTRIBUTES: [&str; 7] =
+    ["host.arch", "host.name", "os.description", "os.type", INSTANCE_ID, "service.name", "service.version"];
 const INSTANCE_ID: &str = "service.instance.id";
 
 fn is_opamp(id: &str) -> bool {
@@ -25,8 +18,7 @@ fn is_opamp(id: &str) -> bool {
 /// In an assigned configuration, these settings would override the supervisor's and disconnect the collector from it.
 /// Only `reports_raw_config` is kept.
 pub(super) fn take_extension(root: &mut SettingValue) -> Option<SettingValue> {
-    if let Some(SettingValue::List(enabled_ids)) = root.map_mut(&["service"])?.get_mut("extensions")
-    {
+    if let Some(SettingValue::List(enabled_ids)) = root.map_mut(&["service"])?.get_mut("extensions") {
         enabled_ids.retain(|id| !id.text().is_some_and(is_opamp));
     }
     let extensions = root.map_mut(&["extensions"])?;
@@ -34,28 +26,18 @@ pub(super) fn take_extension(root: &mut SettingValue) -> Option<SettingValue> {
     let extension = extension.clone();
     extensions.retain(|id, _| !is_opamp(id));
     if extension.is_true(&["reports_raw_config"]) {
-        extensions.insert(
-            "opamp".to_owned(),
-            SettingValue::map_with_flag("reports_raw_config", true),
-        );
+        extensions.insert("opamp".to_owned(), SettingValue::map_with_flag("reports_raw_config", true));
     }
     Some(extension)
 }
 
 /// Removes the telemetry settings that a supervisor adds to every configuration.
-pub(super) fn remove_telemetry(
-    root: &mut SettingValue,
-    extension: &SettingValue,
-    labels: &RedactedLabels,
-) {
+pub(super) fn remove_telemetry(root: &mut SettingValue, extension: &SettingValue, labels: &RedactedLabels) {
     // An attribute that equals a label normally comes from the supervisor. With this option, however, the labels also
     // contain the attributes that the configuration sets, so only the detected attributes count.
-    let labels_include_resource =
-        extension.is_true(&["agent_description", "include_resource_attributes"]);
+    let labels_include_resource = extension.is_true(&["agent_description", "include_resource_attributes"]);
     let is_added_by_supervisor = |name: &str, value: &SettingValue| {
-        let equals_label = labels
-            .get(name)
-            .is_some_and(|label| value.text() == Some(label));
+        let equals_label = labels.get(name).is_some_and(|label| value.text() == Some(label));
         let is_custom_service_name =
             name == "service.name" && !value.text().is_some_and(|it| it.starts_with("otelcol"));
         name == INSTANCE_ID
@@ -66,16 +48,12 @@ pub(super) fn remove_telemetry(
     if let Some(resource) = root.map_mut(&["service", "telemetry", "resource"]) {
         flatten_attributes(resource);
         resource.retain(|name, value| {
-            let is_standard_schema = name == "schema_url"
-                && value
-                    .text()
-                    .is_some_and(|url| url.starts_with("https://opentelemetry.io/"));
+            let is_standard_schema =
+                name == "schema_url" && value.text().is_some_and(|url| url.starts_with("https://opentelemetry.io/"));
             !is_standard_schema && !is_added_by_supervisor(name, value)
         });
         if let Some(SettingValue::List(attributes)) = resource.get_mut("attributes") {
-            attributes.retain(|attribute| {
-                attribute.get(&["name"]).and_then(SettingValue::text) != Some(INSTANCE_ID)
-            });
+            attributes.retain(|attribute| attribute.get(&["name"]).and_then(SettingValue::text) != Some(INSTANCE_ID));
         }
     }
     if let Some(supervisor_settings) = DEFAULTS.get(&["supervisor"]) {
@@ -91,17 +69,11 @@ fn flatten_attributes(resource: &mut SettingEntries) {
     let Some(SettingValue::List(attributes)) = resource.get("attributes") else {
         return;
     };
-    let pairs = attributes.iter().map(|attribute| {
-        Some((
-            attribute.get(&["name"])?.text()?.to_owned(),
-            attribute.get(&["value"])?.clone(),
-        ))
-    });
+    let pairs = attributes
+        .iter()
+        .map(|attribute| Some((attribute.get(&["name"])?.text()?.to_owned(), attribute.get(&["value"])?.clone())));
     // `os.type` is one of the supervisor's attributes.
-    if let Some(pairs) = pairs
-        .collect::<Option<SettingEntries>>()
-        .filter(|pairs| pairs.contains_key("os.type"))
-    {
+    if let Some(pairs) = pairs.collect::<Option<SettingEntries>>().filter(|pairs| pairs.contains_key("os.type")) {
         resource.remove("attributes");
         resource.extend(pairs);
     }

@@ -64,13 +64,7 @@ service:
 "#;
 
 fn adopt_files(files: &[(&str, &str)]) -> Adoption {
-    let files: Vec<_> = files
-        .iter()
-        .map(|(name, text)| SourceFile {
-            name,
-            body: text.as_bytes(),
-        })
-        .collect();
+    let files: Vec<_> = files.iter().map(|(name, text)| SourceFile { name, body: text.as_bytes() }).collect();
     adopt(&files, &[("os.type".into(), "linux".into())].into())
 }
 
@@ -78,10 +72,7 @@ fn adopt_files(files: &[(&str, &str)]) -> Adoption {
 fn defaults_secrets_and_identity_are_removed_from_a_report() {
     let adoption = adopt_files(&[("", REPORT)]);
     assert_eq!(adoption.files[0].1, ADOPTED);
-    assert_eq!(
-        adoption.secrets["OTLP_GRPC_EU_ENDPOINT"],
-        "exporters::otlp_grpc/eu::endpoint"
-    );
+    assert_eq!(adoption.secrets["OTLP_GRPC_EU_ENDPOINT"], "exporters::otlp_grpc/eu::endpoint");
     assert!(matches!(&adoption.warnings[..], [only] if only.contains("processor other")));
     assert!(adoption.gaps.is_empty());
 }
@@ -89,9 +80,7 @@ fn defaults_secrets_and_identity_are_removed_from_a_report() {
 #[test]
 fn the_raw_file_is_preferred_and_taken_literally() {
     let adoption = adopt_files(&[("", "a: 1"), (RAW_FILE_NAME, REPORT)]);
-    let [(0, text)] = &adoption.files[..] else {
-        panic!("{adoption:?}")
-    };
+    let [(0, text)] = &adoption.files[..] else { panic!("{adoption:?}") };
     for expected in ["grpc: null", "compression: gzip", "\"${x}"] {
         assert!(text.contains(expected), "{text}");
     }
@@ -100,25 +89,15 @@ fn the_raw_file_is_preferred_and_taken_literally() {
 
 #[test]
 fn lost_settings_are_reported_as_gaps() {
-    let lossy =
-        "\nreceivers:\n  host_metrics: {timeout: 0s}\n  filelog: {operators: [{builder: {}}]}";
+    let lossy = "\nreceivers:\n  host_metrics: {timeout: 0s}\n  filelog: {operators: [{builder: {}}]}";
     let gaps = adopt_files(&[("", &REPORT.replace("\nreceivers:", lossy))]).gaps;
     assert!(gaps[0].contains("operators") && gaps[1].contains("scrapers"));
     let many_secrets = adopt_files(&[("", &"- password: hunter22\n".repeat(LIST_LEN_MAX + 1))]);
-    assert_eq!(
-        (many_secrets.secrets.len(), many_secrets.gaps.len()),
-        (LIST_LEN_MAX, 1)
-    );
+    assert_eq!((many_secrets.secrets.len(), many_secrets.gaps.len()), (LIST_LEN_MAX, 1));
 }
 
 #[test]
 fn other_files_are_copied_without_their_secrets() {
-    let adoption = adopt_files(&[(
-        "sdk.json",
-        r#"{"token": "hunter22", "password": "hunter23"}"#,
-    )]);
-    assert_eq!(
-        adoption.files[0].1,
-        r#"{"token": "${env:SECRET}", "password": "${env:SECRET_2}"}"#
-    );
+    let adoption = adopt_files(&[("sdk.json", r#"{"token": "hunter22", "password": "hunter23"}"#)]);
+    assert_eq!(adoption.files[0].1, r#"{"token": "${env:SECRET}", "password": "${env:SECRET_2}"}"#);
 }

@@ -26,13 +26,7 @@ fn errors(text: &str) -> Vec<(String, usize, usize)> {
     let findings = check_text(text).findings.into_iter();
     findings
         .filter(|finding| finding.severity == Severity::Error)
-        .map(|finding| {
-            (
-                finding.message,
-                finding.location.line,
-                finding.location.column,
-            )
-        })
+        .map(|finding| (finding.message, finding.location.line, finding.location.column))
         .collect()
 }
 
@@ -43,18 +37,8 @@ fn violated_rules(text: &str) -> Vec<&'static str> {
 
 #[test]
 fn complete_configurations_and_other_files_have_no_findings() {
-    for text in [
-        COMPLETE,
-        "",
-        "a: 1\n",
-        "service:\n",
-        "service: {pipelines: }",
-    ] {
-        assert!(
-            violated_rules(text).is_empty(),
-            "{text}: {:?}",
-            check_text(text)
-        );
+    for text in [COMPLETE, "", "a: 1\n", "service:\n", "service: {pipelines: }"] {
+        assert!(violated_rules(text).is_empty(), "{text}: {:?}", check_text(text));
     }
     let complete = check_text(COMPLETE);
     let second = &complete.pipelines[1];
@@ -67,26 +51,10 @@ fn complete_configurations_and_other_files_have_no_findings() {
 #[test]
 fn undefined_components_are_reported_with_their_position() {
     for (from, to, message) in [
-        (
-            "[otlp, ",
-            "[otpl, ",
-            "pipeline traces names the receiver \"otpl\"",
-        ),
-        (
-            "[batch]",
-            "[bacth]",
-            "pipeline traces names the processor \"bacth\"",
-        ),
-        (
-            "[otlp/x]",
-            "[otlp/y]",
-            "pipeline traces/2 names the exporter \"otlp/y\"",
-        ),
-        (
-            "[health_check,",
-            "[health,",
-            "service names the extension \"health\"",
-        ),
+        ("[otlp, ", "[otpl, ", "pipeline traces names the receiver \"otpl\""),
+        ("[batch]", "[bacth]", "pipeline traces names the processor \"bacth\""),
+        ("[otlp/x]", "[otlp/y]", "pipeline traces/2 names the exporter \"otlp/y\""),
+        ("[health_check,", "[health,", "service names the extension \"health\""),
     ] {
         let text = COMPLETE.replace(from, to);
         let offset = text.find(to).unwrap() + 1;
@@ -94,42 +62,20 @@ fn undefined_components_are_reported_with_their_position() {
         let column = offset - text[..offset].rfind('\n').unwrap();
         let message = format!("{message}, which is not defined");
         assert_eq!(errors(&text), [(message, line, column)], "{text}");
-        assert!(
-            violated_rules(&text).contains(&"unused_component"),
-            "{text}"
-        );
+        assert!(violated_rules(&text).contains(&"unused_component"), "{text}");
     }
 }
 
 #[test]
 fn incomplete_pipelines_and_one_sided_connectors_are_errors() {
     for (from, to, message) in [
-        (
-            "receivers: [otlp, hostmetrics / a], ",
-            "",
-            "pipeline traces has no receiver",
-        ),
-        (
-            "exporters: [otlp/x]",
-            "exporters: []",
-            "pipeline traces/2 has no exporter",
-        ),
-        (
-            "[forward, debug]",
-            "[debug]",
-            "connector \"forward\" is the exporter of no pipeline",
-        ),
-        (
-            "receivers: [forward]",
-            "receivers: [otlp]",
-            "connector \"forward\" is the receiver of no pipeline",
-        ),
+        ("receivers: [otlp, hostmetrics / a], ", "", "pipeline traces has no receiver"),
+        ("exporters: [otlp/x]", "exporters: []", "pipeline traces/2 has no exporter"),
+        ("[forward, debug]", "[debug]", "connector \"forward\" is the exporter of no pipeline"),
+        ("receivers: [forward]", "receivers: [otlp]", "connector \"forward\" is the receiver of no pipeline"),
     ] {
         let text = COMPLETE.replace(from, to);
-        let messages: Vec<String> = errors(&text)
-            .into_iter()
-            .map(|(message, ..)| message)
-            .collect();
+        let messages: Vec<String> = errors(&text).into_iter().map(|(message, ..)| message).collect();
         assert_eq!(messages, [message], "{text}");
     }
 }
@@ -167,23 +113,14 @@ fn configurations_without_pipelines_are_reported() {
 #[test]
 fn unresolvable_components_are_accepted() {
     for (from, to) in [
-        (
-            "receivers: {otlp: , hostmetrics/a: }",
-            "receivers: ${file:receivers.yaml}",
-        ),
-        (
-            "receivers: {otlp: , hostmetrics/a: }",
-            "<<: {receivers: {otlp: , hostmetrics/a: }}",
-        ),
+        ("receivers: {otlp: , hostmetrics/a: }", "receivers: ${file:receivers.yaml}"),
+        ("receivers: {otlp: , hostmetrics/a: }", "<<: {receivers: {otlp: , hostmetrics/a: }}"),
         ("{forward: }", "{<<: {forward: }}"),
         ("[otlp, ", "[\"${env:RECEIVER}\", "),
         ("[batch]", "'${file:processors.yaml}'"),
         ("[batch]", "&none []"),
         ("exporters: [otlp/x]", "exporters: '${file:exporters.yaml}'"),
-        (
-            "{receivers: [forward], exporters: [otlp/x]}",
-            "${file:pipeline.yaml}",
-        ),
+        ("{receivers: [forward], exporters: [otlp/x]}", "${file:pipeline.yaml}"),
         ("{receivers: [forward],", "{<<: {receivers: [forward]},"),
     ] {
         let text = COMPLETE.replace(from, to);
@@ -204,8 +141,6 @@ fn a_long_pipeline_is_not_checked_in_quadratic_time() {
     // With a linear search for each name, this takes many minutes.
     let names: Vec<_> = (0..20_000).map(|n| format!("r{n}")).collect();
     let (defined, used) = (names.join(":\n  "), names.join(", "));
-    let text = format!(
-        "receivers:\n  {defined}:\nservice:\n  pipelines:\n    logs:\n      receivers: [{used}]"
-    );
+    let text = format!("receivers:\n  {defined}:\nservice:\n  pipelines:\n    logs:\n      receivers: [{used}]");
     assert_eq!(violated_rules(&text), ["incomplete_pipeline"]);
 }

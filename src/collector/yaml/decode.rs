@@ -8,8 +8,7 @@ use std::collections::HashSet;
 use std::fmt;
 
 use serde::de::{
-    DeserializeSeed, Deserializer, EnumAccess, Error, IgnoredAny, MapAccess, SeqAccess,
-    VariantAccess, Visitor,
+    DeserializeSeed, Deserializer, EnumAccess, Error, IgnoredAny, MapAccess, SeqAccess, VariantAccess, Visitor,
 };
 
 /// Maximum number of nodes after alias expansion. A 1 MiB file without aliases has fewer.
@@ -68,19 +67,13 @@ impl<'a> NodeDecoder<'a> {
         is_root: bool,
     ) -> Result<NodeSummary, (yaml_serde::Error, usize)> {
         let node_count = Cell::new(0);
-        let node = NodeDecoder {
-            node_count: &node_count,
-            is_root,
-        };
+        let node = NodeDecoder { node_count: &node_count, is_root };
         let summary = node.deserialize(document);
         summary.map_err(|error| (error, node_count.get()))
     }
 
     fn for_child(self) -> NodeDecoder<'a> {
-        NodeDecoder {
-            is_root: false,
-            ..self
-        }
+        NodeDecoder { is_root: false, ..self }
     }
 
     fn count_node<E: Error>(self) -> Result<(), E> {
@@ -94,9 +87,7 @@ impl<'a> NodeDecoder<'a> {
     /// Rejects a scalar or a list at the root, and accepts it elsewhere.
     fn reject_at_root<E: Error>(self, summary: NodeSummary) -> Result<NodeSummary, E> {
         if self.is_root {
-            return Err(E::custom(
-                "a collector's configuration is a map, such as `receivers:`",
-            ));
+            return Err(E::custom("a collector's configuration is a map, such as `receivers:`"));
         }
         Ok(summary)
     }
@@ -167,10 +158,7 @@ impl<'de> Visitor<'de> for NodeDecoder<'_> {
             is_empty = false;
             has_only_maps &= matches!(item, NodeSummary::Map { .. });
         }
-        self.reject_at_root(NodeSummary::Sequence {
-            is_empty,
-            has_only_maps,
-        })
+        self.reject_at_root(NodeSummary::Sequence { is_empty, has_only_maps })
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<NodeSummary, A::Error> {
@@ -178,10 +166,7 @@ impl<'de> Visitor<'de> for NodeDecoder<'_> {
         let mut has_values = false;
         loop {
             let seen_keys = &keys;
-            let key = KeyDecoder {
-                seen_keys,
-                map: self,
-            };
+            let key = KeyDecoder { seen_keys, map: self };
             let Some(key) = entries.next_key_seed(key)? else {
                 break;
             };
@@ -192,10 +177,7 @@ impl<'de> Visitor<'de> for NodeDecoder<'_> {
             has_values |= value.has_content();
             keys.insert(key);
         }
-        Ok(NodeSummary::Map {
-            is_empty: keys.is_empty(),
-            has_values,
-        })
+        Ok(NodeSummary::Map { is_empty: keys.is_empty(), has_values })
     }
 }
 
@@ -219,9 +201,7 @@ impl KeyDecoder<'_> {
     /// Rejects a non-string key in the root map, and accepts it elsewhere.
     fn reject_at_root<E: Error>(&self, key: impl fmt::Display) -> Result<String, E> {
         if self.map.is_root {
-            return Err(E::custom(
-                "a top-level key is not a string: put it in quotes",
-            ));
+            return Err(E::custom("a top-level key is not a string: put it in quotes"));
         }
         self.accept_key(key.to_string())
     }

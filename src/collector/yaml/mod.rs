@@ -55,26 +55,14 @@ pub fn read(file: &[u8]) -> Result<YamlSummary, SyntaxError> {
     if let Some(next) = next {
         check_start_of_next_document(next, &text)?;
     }
-    Ok(YamlSummary {
-        has_content: matches!(
-            root,
-            NodeSummary::Map {
-                has_values: true,
-                ..
-            }
-        ),
-        has_more_documents,
-    })
+    Ok(YamlSummary { has_content: matches!(root, NodeSummary::Map { has_values: true, .. }), has_more_documents })
 }
 
 /// Fails if there is a syntax error at the very start of the second document.
 ///
 /// This emulates go-yaml, which scans two tokens past the first document and fails on errors there. However, go-yaml
 /// ignores less-indented text that follows the first document without a `---` marker.
-fn check_start_of_next_document(
-    next: yaml_serde::Deserializer<'_>,
-    text: &str,
-) -> Result<(), SyntaxError> {
+fn check_start_of_next_document(next: yaml_serde::Deserializer<'_>, text: &str) -> Result<(), SyntaxError> {
     let Err((error, decoded_nodes)) = NodeDecoder::read(next, false) else {
         return Ok(());
     };
@@ -99,9 +87,5 @@ pub(crate) fn syntax_error(error: &yaml_serde::Error) -> SyntaxError {
     let (line, column) = location.map_or((1, 1), |location| (location.line(), location.column()));
     // The library's message repeats the position.
     let position_text = format!(" at line {line} column {column}");
-    SyntaxError {
-        line,
-        column,
-        message: error.to_string().replacen(&position_text, "", 1),
-    }
+    SyntaxError { line, column, message: error.to_string().replacen(&position_text, "", 1) }
 }

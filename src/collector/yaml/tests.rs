@@ -26,14 +26,7 @@ fn empty_files_are_detected() {
     ] {
         assert!(!has_content(empty), "{empty:?}");
     }
-    for file in [
-        "a: 1",
-        "receivers: {otlp: }",
-        "\u{feff}a: b",
-        "a: ''",
-        "a: false",
-        "a: 1\n---\n",
-    ] {
+    for file in ["a: 1", "receivers: {otlp: }", "\u{feff}a: b", "a: ''", "a: false", "a: 1\n---\n"] {
         assert!(has_content(file), "{file:?}");
     }
     for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
@@ -58,74 +51,33 @@ fn accepts_files_that_collectors_accept() {
         "a: b ? c\nd: [e]\nf:\n- ? g\n  : 1",
         "a: 1\n...\n",
     ] {
-        assert_eq!(
-            read(file.as_bytes()).map(|parsed| parsed.has_content),
-            Ok(true),
-            "{file:?}"
-        );
+        assert_eq!(read(file.as_bytes()).map(|parsed| parsed.has_content), Ok(true), "{file:?}");
     }
-    assert!(
-        read(b"a: 1\n---\nb: 2\n")
-            .expect("two documents should parse")
-            .has_more_documents
-    );
-    assert!(
-        !read(b"---\na: 1\n...\n")
-            .expect("one document should parse")
-            .has_more_documents
-    );
+    assert!(read(b"a: 1\n---\nb: 2\n").expect("two documents should parse").has_more_documents);
+    assert!(!read(b"---\na: 1\n...\n").expect("one document should parse").has_more_documents);
 }
 
 #[test]
 fn invalid_files_are_rejected_with_a_position() {
     for (file, line, column, message) in [
-        (
-            "a: 1\nb:\n  c: 1\n  d: 2\n  c: 3\n",
-            5,
-            3,
-            "the key \"c\" is defined twice",
-        ),
+        ("a: 1\nb:\n  c: 1\n  d: 2\n  c: 3\n", 5, 3, "the key \"c\" is defined twice"),
         ("a: 1\n\"a\": 2\n", 2, 1, "the key \"a\" is defined twice"),
-        (
-            "a:\n\t- b\n",
-            2,
-            1,
-            "found character that cannot start any token",
-        ),
+        ("a:\n\t- b\n", 2, 1, "found character that cannot start any token"),
         ("a: {<<: 1}\n", 1, 4, "`<<` needs a map"),
         ("a: *b\n", 1, 4, "unknown anchor"),
         ("1: a\n", 1, 1, "not a string"),
         ("hello\n", 1, 1, "a collector's configuration is a map"),
         ("- a\n", 1, 1, "a collector's configuration is a map"),
-        (
-            "a: 1\nb: 2\nc: d: e\n",
-            3,
-            5,
-            "mapping values are not allowed",
-        ),
+        ("a: 1\nb: 2\nc: d: e\n", 3, 5, "mapping values are not allowed"),
         ("%YAML 1.2\n---\na: 1\n", 1, 1, "YAML 1.1"),
-        (
-            "a: 1\n---\nb\nc: 1\n",
-            4,
-            2,
-            "mapping values are not allowed",
-        ),
-        (
-            "a: [http://host/?x=1]\n",
-            1,
-            17,
-            "did not find expected ',' or ']'",
-        ),
+        ("a: 1\n---\nb\nc: 1\n", 4, 2, "mapping values are not allowed"),
+        ("a: [http://host/?x=1]\n", 1, 17, "did not find expected ',' or ']'"),
         ("a: [\n", 2, 1, "did not find expected node content"),
         ("a: [b ? ]\n", 1, 7, "did not find expected ',' or ']'"),
         ("a: {[b]: 1}\n", 1, 5, "expected text as a key"),
     ] {
         let error = read(file.as_bytes()).expect_err(file);
-        assert_eq!(
-            (error.line, error.column),
-            (line, column),
-            "{file:?}: {error}"
-        );
+        assert_eq!((error.line, error.column), (line, column), "{file:?}: {error}");
         assert!(error.message.contains(message), "{file:?}: {error}");
     }
     let error = read(b"a: 1\nb: \xff").expect_err("invalid UTF-8 should be rejected");
@@ -146,11 +98,7 @@ fn hostile_files_are_refused_early() {
         bomb += &format!("a{n}: &a{n} [{aliases}]\n");
     }
     assert!(read(bomb.as_bytes()).is_err());
-    let many_aliases = format!(
-        "a: &a [{}]\nb: [{}]\n",
-        "x,".repeat(9_000),
-        "*a,".repeat(9_000)
-    );
+    let many_aliases = format!("a: &a [{}]\nb: [{}]\n", "x,".repeat(9_000), "*a,".repeat(9_000));
     let error = read(many_aliases.as_bytes()).expect_err("81 million nodes should be rejected");
     assert!(error.message.contains("too large"), "{error}");
 }

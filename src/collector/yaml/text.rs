@@ -89,11 +89,7 @@ pub(super) fn check_depth(text: &str) -> Result<(), SyntaxError> {
                 (error.marker().line(), error.marker().col(), error.info())
             }
         };
-        return Err(SyntaxError {
-            line,
-            column: column + 1,
-            message,
-        });
+        return Err(SyntaxError { line, column: column + 1, message });
     }
     Ok(())
 }
@@ -115,8 +111,7 @@ pub(super) fn translate(text: &str) -> Cow<'_, str> {
     while let Some((at, character)) = characters.next() {
         let is_inside_word = !previous.is_whitespace() && !",[]{}\"'".contains(previous);
         let next = characters.peek().map(|(_, next)| *next);
-        let continues_scalar =
-            !last_non_blank.is_whitespace() && !",[]{}\"'-:?".contains(last_non_blank);
+        let continues_scalar = !last_non_blank.is_whitespace() && !",[]{}\"'-:?".contains(last_non_blank);
         previous = character;
         if character == '\n' || !character.is_whitespace() {
             last_non_blank = character;

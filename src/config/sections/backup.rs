@@ -51,10 +51,7 @@ impl Default for BackupSection {
             interval: Duration::from_hours(6),
             keep: 28,
             directory: None,
-            s3: S3Section {
-                region: "us-east-1".to_owned(),
-                ..S3Section::default()
-            },
+            s3: S3Section { region: "us-east-1".to_owned(), ..S3Section::default() },
         }
     }
 }
@@ -68,12 +65,8 @@ impl BackupSection {
     /// Returns an error message if the destination is incomplete or ambiguous.
     pub(in crate::config) fn problem(&self) -> Option<&'static str> {
         let s3 = &self.s3;
-        let required_keys_set = [
-            s3.endpoint.is_some(),
-            s3.bucket.is_some(),
-            s3.access_key_id.is_some(),
-            s3.secret_access_key.is_some(),
-        ];
+        let required_keys_set =
+            [s3.endpoint.is_some(), s3.bucket.is_some(), s3.access_key_id.is_some(), s3.secret_access_key.is_some()];
         if !required_keys_set.contains(&true) {
             None
         } else if self.directory.is_some() {
@@ -91,8 +84,7 @@ impl BackupSection {
 /// Parses the URL of a service. The error omits the text, which may contain a password.
 fn parse_endpoint(raw: &RawValue) -> Result<Url, String> {
     let is_origin = |url: &Url| {
-        matches!(url.scheme(), "http" | "https")
-            && url.as_str() == url.origin().ascii_serialization() + "/"
+        matches!(url.scheme(), "http" | "https") && url.as_str() == url.origin().ascii_serialization() + "/"
     };
     let url = Url::parse(raw.text()?).ok().filter(is_origin);
     url.ok_or_else(|| "expected a URL without a path, such as https://s3.example:9000".to_owned())
@@ -105,10 +97,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         default: "21600",
         description: "Time between scheduled backups. A backup counts as old after twice this time.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.seconds(1..=604_800)
-                .map(|interval| config.backup.interval = interval)
-        },
+        set: |config, raw| raw.seconds(1..=604_800).map(|interval| config.backup.interval = interval),
         get: |config| DisplayValue::seconds(config.backup.interval),
     },
     ConfigKey {
@@ -127,9 +116,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         description: "Existing directory for scheduled backups, shared by all nodes.",
         status: KeyStatus::Implemented,
         set: |config, raw| raw.path().map(|path| config.backup.directory = Some(path)),
-        get: |config| {
-            DisplayValue::optional(config.backup.directory.as_deref(), DisplayValue::path)
-        },
+        get: |config| DisplayValue::optional(config.backup.directory.as_deref(), DisplayValue::path),
     },
     ConfigKey {
         name: "backup.s3.endpoint",
@@ -138,9 +125,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         description: "S3-compatible service for scheduled backups, such as `https://s3.example`.",
         status: KeyStatus::Implemented,
         set: |config, raw| parse_endpoint(raw).map(|url| config.backup.s3.endpoint = Some(url)),
-        get: |config| {
-            DisplayValue::optional(config.backup.s3.endpoint.as_ref(), DisplayValue::text)
-        },
+        get: |config| DisplayValue::optional(config.backup.s3.endpoint.as_ref(), DisplayValue::text),
     },
     ConfigKey {
         name: "backup.s3.bucket",
@@ -148,10 +133,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         default: "none",
         description: "Existing bucket at that service.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.text()
-                .map(|text| config.backup.s3.bucket = Some(text.to_owned()))
-        },
+        set: |config, raw| raw.text().map(|text| config.backup.s3.bucket = Some(text.to_owned())),
         get: |config| DisplayValue::optional(config.backup.s3.bucket.as_ref(), DisplayValue::text),
     },
     ConfigKey {
@@ -160,10 +142,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         default: "none",
         description: "Start of all object keys, such as `ampora/prod/`.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.text()
-                .map(|text| config.backup.s3.prefix = Some(text.to_owned()))
-        },
+        set: |config, raw| raw.text().map(|text| config.backup.s3.prefix = Some(text.to_owned())),
         get: |config| DisplayValue::optional(config.backup.s3.prefix.as_ref(), DisplayValue::text),
     },
     ConfigKey {
@@ -172,10 +151,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         default: "us-east-1",
         description: "Region of the bucket.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.text()
-                .map(|text| text.clone_into(&mut config.backup.s3.region))
-        },
+        set: |config, raw| raw.text().map(|text| text.clone_into(&mut config.backup.s3.region)),
         get: |config| DisplayValue::text(&config.backup.s3.region),
     },
     ConfigKey {
@@ -184,10 +160,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         default: "false",
         description: "Whether the bucket is part of the host name instead of the path.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.flag()
-                .map(|flag| config.backup.s3.virtual_hosted = flag)
-        },
+        set: |config, raw| raw.flag().map(|flag| config.backup.s3.virtual_hosted = flag),
         get: |config| DisplayValue::Flag(config.backup.s3.virtual_hosted),
     },
     ConfigKey {
@@ -196,13 +169,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         default: "none",
         description: "Access key that may put, list and delete objects below the prefix.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.text()
-                .map(|text| config.backup.s3.access_key_id = Some(text.to_owned()))
-        },
-        get: |config| {
-            DisplayValue::optional(config.backup.s3.access_key_id.as_ref(), DisplayValue::text)
-        },
+        set: |config, raw| raw.text().map(|text| config.backup.s3.access_key_id = Some(text.to_owned())),
+        get: |config| DisplayValue::optional(config.backup.s3.access_key_id.as_ref(), DisplayValue::text),
     },
     ConfigKey {
         name: "backup.s3.secret_access_key",
@@ -210,16 +178,10 @@ pub(super) const KEYS: &[ConfigKey] = &[
         default: "none",
         description: "Secret of that access key.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.secret()
-                .map(|key| config.backup.s3.secret_access_key = Some(key))
-        },
+        set: |config, raw| raw.secret().map(|key| config.backup.s3.secret_access_key = Some(key)),
         get: |config| {
             let s3 = &config.backup.s3;
-            display_secret(
-                s3.secret_access_key.as_ref(),
-                s3.secret_access_key_file.as_ref(),
-            )
+            display_secret(s3.secret_access_key.as_ref(), s3.secret_access_key_file.as_ref())
         },
     },
     ConfigKey {
@@ -234,11 +196,6 @@ pub(super) const KEYS: &[ConfigKey] = &[
             config.backup.s3.secret_access_key = Some(key);
             Ok(())
         },
-        get: |config| {
-            DisplayValue::optional(
-                config.backup.s3.secret_access_key_file.as_deref(),
-                DisplayValue::path,
-            )
-        },
+        get: |config| DisplayValue::optional(config.backup.s3.secret_access_key_file.as_deref(), DisplayValue::path),
     },
 ];

@@ -34,11 +34,7 @@ pub struct AgentsSection {
 
 impl Default for AgentsSection {
     fn default() -> Self {
-        Self {
-            max: 250_000,
-            max_per_token: Some(200_000),
-            forget_after: None,
-        }
+        Self { max: 250_000, max_per_token: Some(200_000), forget_after: None }
     }
 }
 
@@ -126,10 +122,7 @@ pub struct DispatchSection {
 
 impl Default for DispatchSection {
     fn default() -> Self {
-        Self {
-            ownership_ttl: Duration::from_secs(10),
-            leader_lease: Duration::from_secs(10),
-        }
+        Self { ownership_ttl: Duration::from_secs(10), leader_lease: Duration::from_secs(10) }
     }
 }
 
@@ -145,14 +138,8 @@ fn parse_seeds(raw: &RawValue) -> Result<Vec<String>, String> {
     if seeds.len() > SEEDS_MAX {
         return Err(format!("expected at most {SEEDS_MAX} addresses"));
     }
-    let to_raw_value = |seed| RawValue {
-        value: Value::Text(seed),
-        base_dir: PathBuf::new(),
-    };
-    seeds
-        .into_iter()
-        .map(|seed| to_raw_value(seed).host_and_port())
-        .collect()
+    let to_raw_value = |seed| RawValue { value: Value::Text(seed), base_dir: PathBuf::new() };
+    seeds.into_iter().map(|seed| to_raw_value(seed).host_and_port()).collect()
 }
 
 fn validate_cluster_secret(secret: Secret<String>) -> Result<Secret<String>, String> {
@@ -190,10 +177,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         description: "Maximum number of agents per enrollment token, so that one token cannot exhaust \
              `agents.max`. Further agents replace disconnected ones, or receive UNAVAILABLE and are counted.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.count(1..=10_000_000)
-                .map(|max| config.agents.max_per_token = Some(max))
-        },
+        set: |config, raw| raw.count(1..=10_000_000).map(|max| config.agents.max_per_token = Some(max)),
         get: |config| DisplayValue::optional(config.agents.max_per_token, DisplayValue::number),
     },
     ConfigKey {
@@ -203,10 +187,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         description: "Time after which a disconnected agent is removed; at most a day if it never had a \
              configuration or a label. 0 disables removal.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.seconds(0..=FORGET_SECONDS_MAX)
-                .map(|after| config.agents.forget_after = Some(after))
-        },
+        set: |config, raw| raw.seconds(0..=FORGET_SECONDS_MAX).map(|after| config.agents.forget_after = Some(after)),
         get: |config| DisplayValue::optional(config.agents.forget_after, DisplayValue::seconds),
     },
     ConfigKey {
@@ -217,10 +198,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
              lifts the quarantine. A settled version must also fail on 5 % of the connected \
              agents.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.count(1..=1_000)
-                .map(|failures| config.rollout.quarantine_failures = failures)
-        },
+        set: |config, raw| raw.count(1..=1_000).map(|failures| config.rollout.quarantine_failures = failures),
         get: |config| DisplayValue::number(config.rollout.quarantine_failures),
     },
     ConfigKey {
@@ -230,10 +208,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         description: "Time that slow start waits for an agent to confirm. After it, the agent leaves the \
              batch without enlarging the next one.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.seconds(1..=86_400)
-                .map(|timeout| config.rollout.confirm_timeout = timeout)
-        },
+        set: |config, raw| raw.seconds(1..=86_400).map(|timeout| config.rollout.confirm_timeout = timeout),
         get: |config| DisplayValue::seconds(config.rollout.confirm_timeout),
     },
     ConfigKey {
@@ -246,12 +221,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
             config.rollout.webhook_url = Some(validate_webhook_url(raw.secret()?)?);
             Ok(())
         },
-        get: |config| {
-            display_secret(
-                config.rollout.webhook_url.as_ref(),
-                config.rollout.webhook_url_file.as_ref(),
-            )
-        },
+        get: |config| display_secret(config.rollout.webhook_url.as_ref(), config.rollout.webhook_url_file.as_ref()),
     },
     ConfigKey {
         name: "rollout.webhook_url_file",
@@ -265,12 +235,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
             config.rollout.webhook_url_file = Some(path);
             Ok(())
         },
-        get: |config| {
-            DisplayValue::optional(
-                config.rollout.webhook_url_file.as_deref(),
-                DisplayValue::path,
-            )
-        },
+        get: |config| DisplayValue::optional(config.rollout.webhook_url_file.as_deref(), DisplayValue::path),
     },
     ConfigKey {
         name: "cluster.name",
@@ -296,9 +261,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         set: |config, raw| {
             let voters = raw.count(1..=7)?;
             if voters % 2 == 0 {
-                return Err(format!(
-                    "expected an odd number from 1 to 7, found `{voters}`"
-                ));
+                return Err(format!("expected an odd number from 1 to 7, found `{voters}`"));
             }
             config.cluster.voters = voters;
             Ok(())
@@ -335,15 +298,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         default: "none",
         description: "File with the join token; read when the node joins.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.path()
-                .map(|path| config.cluster.join_token_file = Some(path))
-        },
-        get: |config| {
-            DisplayValue::optional(config.cluster.join_token_file.as_ref(), |path| {
-                DisplayValue::path(path)
-            })
-        },
+        set: |config, raw| raw.path().map(|path| config.cluster.join_token_file = Some(path)),
+        get: |config| DisplayValue::optional(config.cluster.join_token_file.as_ref(), |path| DisplayValue::path(path)),
     },
     ConfigKey {
         name: "cluster.seeds",
@@ -368,12 +324,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
             config.cluster.secret = Some(validate_cluster_secret(raw.secret()?)?);
             Ok(())
         },
-        get: |config| {
-            display_secret(
-                config.cluster.secret.as_ref(),
-                config.cluster.secret_file.as_ref(),
-            )
-        },
+        get: |config| display_secret(config.cluster.secret.as_ref(), config.cluster.secret_file.as_ref()),
     },
     ConfigKey {
         name: "cluster.secret_file",
@@ -387,9 +338,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
             config.cluster.secret_file = Some(path);
             Ok(())
         },
-        get: |config| {
-            DisplayValue::optional(config.cluster.secret_file.as_deref(), DisplayValue::path)
-        },
+        get: |config| DisplayValue::optional(config.cluster.secret_file.as_deref(), DisplayValue::path),
     },
     ConfigKey {
         name: "cluster.log_max_bytes",
@@ -398,10 +347,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         description: "Size of the log retained for lagging members. A member that is further behind \
              receives a snapshot.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.integer(LOG_BYTES_MIN..=LOG_BYTES_MAX)
-                .map(|bytes| config.cluster.log.bytes = bytes)
-        },
+        set: |config, raw| raw.integer(LOG_BYTES_MIN..=LOG_BYTES_MAX).map(|bytes| config.cluster.log.bytes = bytes),
         get: |config| DisplayValue::number(config.cluster.log.bytes),
     },
     ConfigKey {
@@ -411,10 +357,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         description: "Number of log entries retained for lagging members, unless `cluster.log_max_bytes` \
              is reached first.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.integer(1_000..=10_000_000)
-                .map(|entries| config.cluster.log.entries = entries)
-        },
+        set: |config, raw| raw.integer(1_000..=10_000_000).map(|entries| config.cluster.log.entries = entries),
         get: |config| DisplayValue::number(config.cluster.log.entries),
     },
     ConfigKey {
@@ -424,10 +367,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         description: "Duration of the liveness lease: the time after which a failed node loses ownership \
              of its agents.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.seconds(1..=3_600)
-                .map(|ttl| config.dispatch.ownership_ttl = ttl)
-        },
+        set: |config, raw| raw.seconds(1..=3_600).map(|ttl| config.dispatch.ownership_ttl = ttl),
         get: |config| DisplayValue::seconds(config.dispatch.ownership_ttl),
     },
     ConfigKey {
@@ -436,10 +376,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         default: "10",
         description: "Time after a node fails before another node takes over its background tasks.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.seconds(1..=3_600)
-                .map(|lease| config.dispatch.leader_lease = lease)
-        },
+        set: |config, raw| raw.seconds(1..=3_600).map(|lease| config.dispatch.leader_lease = lease),
         get: |config| DisplayValue::seconds(config.dispatch.leader_lease),
     },
 ];

@@ -57,14 +57,7 @@ pub struct PostgresSection {
 
 impl Default for PostgresSection {
     fn default() -> Self {
-        Self {
-            url: None,
-            url_file: None,
-            read_url: None,
-            read_url_file: None,
-            max_pool_size: 20,
-            tls: None,
-        }
+        Self { url: None, url_file: None, read_url: None, read_url_file: None, max_pool_size: 20, tls: None }
     }
 }
 
@@ -79,10 +72,7 @@ pub struct HistorySection {
 
 impl Default for HistorySection {
     fn default() -> Self {
-        Self {
-            spool_max_bytes: 1024 * 1024 * 1024,
-            retention_days: 30,
-        }
+        Self { spool_max_bytes: 1024 * 1024 * 1024, retention_days: 30 }
     }
 }
 
@@ -95,9 +85,7 @@ pub struct AuditSection {
 
 impl Default for AuditSection {
     fn default() -> Self {
-        Self {
-            retention_days: 365,
-        }
+        Self { retention_days: 365 }
     }
 }
 
@@ -110,9 +98,7 @@ pub struct LiveSection {
 
 impl Default for LiveSection {
     fn default() -> Self {
-        Self {
-            coalesce: Duration::from_millis(250),
-        }
+        Self { coalesce: Duration::from_millis(250) }
     }
 }
 
@@ -120,9 +106,7 @@ impl Default for LiveSection {
 fn validate_url(secret: Secret<String>) -> Result<Secret<String>, String> {
     match check_url(secret.expose()) {
         Ok(()) => Ok(secret),
-        Err(error) => Err(format!(
-            "expected a URL such as postgres://user@host/database; {error}"
-        )),
+        Err(error) => Err(format!("expected a URL such as postgres://user@host/database; {error}")),
     }
 }
 
@@ -137,10 +121,7 @@ fn load_url_file(raw: &RawValue) -> Result<(PathBuf, Secret<String>), String> {
 
 /// Displays a secret as redacted, or as unset if it came from a `…_file` key. A printed configuration must not set
 /// both keys, because it could not be loaded again.
-pub(super) fn display_secret(
-    value: Option<&Secret<String>>,
-    file: Option<&PathBuf>,
-) -> DisplayValue {
+pub(super) fn display_secret(value: Option<&Secret<String>>, file: Option<&PathBuf>) -> DisplayValue {
     match (value, file) {
         (Some(_), None) => DisplayValue::Redacted,
         (_, Some(_)) | (None, None) => DisplayValue::Unset,
@@ -156,12 +137,7 @@ pub(super) const POSTGRES_KEYS: &[ConfigKey] = &[
                   history is embedded.",
         status: KeyStatus::Implemented,
         set: |config, raw| parse_url(raw).map(|url| config.postgres.url = Some(url)),
-        get: |config| {
-            display_secret(
-                config.postgres.url.as_ref(),
-                config.postgres.url_file.as_ref(),
-            )
-        },
+        get: |config| display_secret(config.postgres.url.as_ref(), config.postgres.url_file.as_ref()),
     },
     ConfigKey {
         name: "postgres.url_file",
@@ -175,11 +151,7 @@ pub(super) const POSTGRES_KEYS: &[ConfigKey] = &[
             config.postgres.url = Some(url);
             Ok(())
         },
-        get: |config| {
-            DisplayValue::optional(config.postgres.url_file.as_ref(), |path| {
-                DisplayValue::path(path)
-            })
-        },
+        get: |config| DisplayValue::optional(config.postgres.url_file.as_ref(), |path| DisplayValue::path(path)),
     },
     ConfigKey {
         name: "postgres.read_url",
@@ -189,12 +161,7 @@ pub(super) const POSTGRES_KEYS: &[ConfigKey] = &[
              10 s.",
         status: KeyStatus::Implemented,
         set: |config, raw| parse_url(raw).map(|url| config.postgres.read_url = Some(url)),
-        get: |config| {
-            display_secret(
-                config.postgres.read_url.as_ref(),
-                config.postgres.read_url_file.as_ref(),
-            )
-        },
+        get: |config| display_secret(config.postgres.read_url.as_ref(), config.postgres.read_url_file.as_ref()),
     },
     ConfigKey {
         name: "postgres.read_url_file",
@@ -208,11 +175,7 @@ pub(super) const POSTGRES_KEYS: &[ConfigKey] = &[
             config.postgres.read_url = Some(url);
             Ok(())
         },
-        get: |config| {
-            DisplayValue::optional(config.postgres.read_url_file.as_ref(), |path| {
-                DisplayValue::path(path)
-            })
-        },
+        get: |config| DisplayValue::optional(config.postgres.read_url_file.as_ref(), |path| DisplayValue::path(path)),
     },
     ConfigKey {
         name: "postgres.max_pool_size",
@@ -220,10 +183,7 @@ pub(super) const POSTGRES_KEYS: &[ConfigKey] = &[
         default: "20",
         description: "Maximum number of connections from this node to the primary, and to the replica.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.count(1..=1_000)
-                .map(|size| config.postgres.max_pool_size = size)
-        },
+        set: |config, raw| raw.count(1..=1_000).map(|size| config.postgres.max_pool_size = size),
         get: |config| DisplayValue::number(config.postgres.max_pool_size),
     },
     ConfigKey {
@@ -233,10 +193,7 @@ pub(super) const POSTGRES_KEYS: &[ConfigKey] = &[
         description: "TLS mode. If unset, `sslmode` of the URL applies; loopback and Unix sockets default \
              to no TLS.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.one_of(&POSTGRES_TLS)
-                .map(|tls| config.postgres.tls = Some(tls))
-        },
+        set: |config, raw| raw.one_of(&POSTGRES_TLS).map(|tls| config.postgres.tls = Some(tls)),
         get: |config| {
             DisplayValue::optional(config.postgres.tls, |tls| {
                 let name = POSTGRES_TLS.iter().find(|(_, value)| *value == tls);
@@ -253,10 +210,7 @@ pub(super) const HISTORY_AUDIT_AND_LIVE_KEYS: &[ConfigKey] = &[
         default: "1073741824",
         description: "Maximum disk usage of this node's spool. Usage may briefly exceed it by about 10 MiB, or by a few percent under heavy load.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.integer(SPOOL_BYTES_MIN..=u64::MAX)
-                .map(|bytes| config.history.spool_max_bytes = bytes)
-        },
+        set: |config, raw| raw.integer(SPOOL_BYTES_MIN..=u64::MAX).map(|bytes| config.history.spool_max_bytes = bytes),
         get: |config| DisplayValue::Number(config.history.spool_max_bytes),
     },
     ConfigKey {
@@ -265,10 +219,7 @@ pub(super) const HISTORY_AUDIT_AND_LIVE_KEYS: &[ConfigKey] = &[
         default: "30",
         description: "Days after which status history is deleted.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.count(1..=RETENTION_DAYS_MAX)
-                .map(|days| config.history.retention_days = days)
-        },
+        set: |config, raw| raw.count(1..=RETENTION_DAYS_MAX).map(|days| config.history.retention_days = days),
         get: |config| DisplayValue::number(config.history.retention_days),
     },
     ConfigKey {
@@ -277,10 +228,7 @@ pub(super) const HISTORY_AUDIT_AND_LIVE_KEYS: &[ConfigKey] = &[
         default: "365",
         description: "Days after which audit records are deleted.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.count(1..=RETENTION_DAYS_MAX)
-                .map(|days| config.audit.retention_days = days)
-        },
+        set: |config, raw| raw.count(1..=RETENTION_DAYS_MAX).map(|days| config.audit.retention_days = days),
         get: |config| DisplayValue::number(config.audit.retention_days),
     },
     ConfigKey {
@@ -289,10 +237,7 @@ pub(super) const HISTORY_AUDIT_AND_LIVE_KEYS: &[ConfigKey] = &[
         default: "250",
         description: "Window in which changes of the live stream are coalesced.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.millis(10..=10_000)
-                .map(|window| config.live.coalesce = window)
-        },
+        set: |config, raw| raw.millis(10..=10_000).map(|window| config.live.coalesce = window),
         get: |config| {
             let millis = config.live.coalesce.as_millis();
             DisplayValue::Number(u64::try_from(millis).unwrap_or(u64::MAX))

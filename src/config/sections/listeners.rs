@@ -79,10 +79,7 @@ pub struct PeerSection {
 
 impl Default for PeerSection {
     fn default() -> Self {
-        Self {
-            listen: loopback(4322),
-            advertise: None,
-        }
+        Self { listen: loopback(4322), advertise: None }
     }
 }
 
@@ -99,11 +96,7 @@ pub struct MetricsSection {
 
 impl Default for MetricsSection {
     fn default() -> Self {
-        Self {
-            auth: Auth::Open,
-            listen: None,
-            insecure: false,
-        }
+        Self { auth: Auth::Open, listen: None, insecure: false }
     }
 }
 
@@ -116,10 +109,7 @@ pub(super) fn parse_networks(raw: &RawValue) -> Result<Vec<IpNetwork>, String> {
     if items.len() > TRUSTED_PROXIES_MAX {
         return Err(format!("expected at most {TRUSTED_PROXIES_MAX} networks"));
     }
-    items
-        .iter()
-        .map(|item| item.parse().map_err(|error| format!("{error}")))
-        .collect()
+    items.iter().map(|item| item.parse().map_err(|error| format!("{error}"))).collect()
 }
 
 fn parse_hosts(raw: &RawValue) -> Result<Vec<String>, String> {
@@ -128,14 +118,13 @@ fn parse_hosts(raw: &RawValue) -> Result<Vec<String>, String> {
         return Err(format!("expected at most {HOSTS_MAX} names"));
     }
     let is_name = |name: &String| {
-        let is_allowed =
-            |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
         (1..=253).contains(&name.len()) && name.bytes().all(is_allowed)
     };
     match names.iter().find(|name| !is_name(name)) {
-        Some(name) => Err(format!(
-            "expected names such as ampora.example.com, without scheme and port, found `{name}`"
-        )),
+        Some(name) => {
+            Err(format!("expected names such as ampora.example.com, without scheme and port, found `{name}`"))
+        }
         None => Ok(names),
     }
 }
@@ -147,9 +136,7 @@ fn parse_public_url(raw: &RawValue) -> Result<String, String> {
         let is_origin_only = url.as_str().strip_suffix('/') == Some(&origin);
         (is_origin_only && matches!(url.scheme(), "http" | "https")).then_some(origin)
     });
-    origin.ok_or_else(|| {
-        "expected a URL without a path, such as https://ampora.example.com".to_owned()
-    })
+    origin.ok_or_else(|| "expected a URL without a path, such as https://ampora.example.com".to_owned())
 }
 
 pub(super) fn display_networks(networks: &[IpNetwork]) -> DisplayValue {
@@ -171,10 +158,7 @@ pub(super) const ADMIN_KEYS: &[ConfigKey] = &[
         description: "Address of the REST API, `/health/*` and `/metrics`. A non-loopback address \
              requires TLS or `admin.insecure: true`.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.socket_address()
-                .map(|listen| config.admin.listen = listen)
-        },
+        set: |config, raw| raw.socket_address().map(|listen| config.admin.listen = listen),
         get: |config| DisplayValue::text(config.admin.listen),
     },
     ConfigKey {
@@ -192,10 +176,7 @@ pub(super) const ADMIN_KEYS: &[ConfigKey] = &[
         default: "none",
         description: "Certificate chain of this listener, PEM.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.path()
-                .map(|path| config.admin.tls.cert_file = Some(path))
-        },
+        set: |config, raw| raw.path().map(|path| config.admin.tls.cert_file = Some(path)),
         get: |config| display_path(config.admin.tls.cert_file.as_ref()),
     },
     ConfigKey {
@@ -204,10 +185,7 @@ pub(super) const ADMIN_KEYS: &[ConfigKey] = &[
         default: "none",
         description: "Private key of this listener, PEM.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.path()
-                .map(|path| config.admin.tls.key_file = Some(path))
-        },
+        set: |config, raw| raw.path().map(|path| config.admin.tls.key_file = Some(path)),
         get: |config| display_path(config.admin.tls.key_file.as_ref()),
     },
     ConfigKey {
@@ -216,10 +194,7 @@ pub(super) const ADMIN_KEYS: &[ConfigKey] = &[
         default: "none",
         description: "CA certificates, PEM. If set, operators must present a client certificate.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.path()
-                .map(|path| config.admin.tls.client_ca_file = Some(path))
-        },
+        set: |config, raw| raw.path().map(|path| config.admin.tls.client_ca_file = Some(path)),
         get: |config| display_path(config.admin.tls.client_ca_file.as_ref()),
     },
     ConfigKey {
@@ -273,10 +248,7 @@ pub(super) const PEER_AND_METRICS_KEYS: &[ConfigKey] = &[
         description: "Address for connections from other nodes. The listener stays closed until a join \
              token is issued or used.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.socket_address()
-                .map(|listen| config.peer.listen = listen)
-        },
+        set: |config, raw| raw.socket_address().map(|listen| config.peer.listen = listen),
         get: |config| DisplayValue::text(config.peer.listen),
     },
     ConfigKey {
@@ -286,10 +258,7 @@ pub(super) const PEER_AND_METRICS_KEYS: &[ConfigKey] = &[
         description: "Address that other nodes connect to. With a wildcard listen address, the default is \
              the local address from which this node reaches the cluster.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.host_and_port()
-                .map(|address| config.peer.advertise = Some(address))
-        },
+        set: |config, raw| raw.host_and_port().map(|address| config.peer.advertise = Some(address)),
         get: |config| DisplayValue::optional(config.peer.advertise.as_ref(), DisplayValue::text),
     },
     ConfigKey {
@@ -317,10 +286,7 @@ pub(super) const PEER_AND_METRICS_KEYS: &[ConfigKey] = &[
         description: "Moves `/metrics` and `/health/*` to a listener of their own. A non-loopback address \
              requires `metrics.insecure: true`.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.socket_address()
-                .map(|listen| config.metrics.listen = Some(listen))
-        },
+        set: |config, raw| raw.socket_address().map(|listen| config.metrics.listen = Some(listen)),
         get: |config| DisplayValue::optional(config.metrics.listen, DisplayValue::text),
     },
     ConfigKey {
@@ -329,10 +295,7 @@ pub(super) const PEER_AND_METRICS_KEYS: &[ConfigKey] = &[
         default: "false",
         description: "Allows the metrics listener on a network, although it requires no token.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.flag()
-                .map(|insecure| config.metrics.insecure = insecure)
-        },
+        set: |config, raw| raw.flag().map(|insecure| config.metrics.insecure = insecure),
         get: |config| DisplayValue::Flag(config.metrics.insecure),
     },
 ];

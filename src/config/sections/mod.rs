@@ -10,9 +10,7 @@ mod opamp;
 
 pub use self::{
     backup::{BackupSection, S3Section},
-    fleet::{
-        AgentsSection, ClusterSection, DispatchSection, JOIN_TOKEN_PREFIX, JoinBy, RolloutSection,
-    },
+    fleet::{AgentsSection, ClusterSection, DispatchSection, JOIN_TOKEN_PREFIX, JoinBy, RolloutSection},
     history::{AuditSection, HistorySection, LiveSection, PostgresSection, PostgresTls},
     listeners::{AdminSection, MetricsSection, PeerSection, TlsSection},
     network::IpNetwork,

@@ -20,16 +20,11 @@ impl IpNetwork {
         match (self.address, address.to_canonical()) {
             (IpAddr::V4(network), IpAddr::V4(address)) => {
                 let host_bits = 32 - u32::from(self.prefix_bits);
-                let host_mask = u32::MAX
-                    .checked_shr(u32::from(self.prefix_bits))
-                    .unwrap_or(0);
-                host_bits == 32
-                    || (network.to_bits() & !host_mask) == (address.to_bits() & !host_mask)
+                let host_mask = u32::MAX.checked_shr(u32::from(self.prefix_bits)).unwrap_or(0);
+                host_bits == 32 || (network.to_bits() & !host_mask) == (address.to_bits() & !host_mask)
             }
             (IpAddr::V6(network), IpAddr::V6(address)) => {
-                let host_mask = u128::MAX
-                    .checked_shr(u32::from(self.prefix_bits))
-                    .unwrap_or(0);
+                let host_mask = u128::MAX.checked_shr(u32::from(self.prefix_bits)).unwrap_or(0);
                 (network.to_bits() & !host_mask) == (address.to_bits() & !host_mask)
             }
             (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => false,
@@ -49,17 +44,10 @@ impl FromStr for IpNetwork {
         let address: IpAddr = address.parse().map_err(|_| invalid())?;
         let bits_max: u8 = if address.is_ipv4() { 32 } else { 128 };
         let prefix_bits = match bits {
-            Some(bits) => bits
-                .parse()
-                .ok()
-                .filter(|bits| *bits <= bits_max)
-                .ok_or_else(invalid)?,
+            Some(bits) => bits.parse().ok().filter(|bits| *bits <= bits_max).ok_or_else(invalid)?,
             None => bits_max,
         };
-        Ok(Self {
-            address,
-            prefix_bits,
-        })
+        Ok(Self { address, prefix_bits })
     }
 }
 
@@ -92,14 +80,7 @@ mod tests {
 
     #[test]
     fn invalid_networks_are_rejected() {
-        for bad in [
-            "",
-            "10.0.0.0/33",
-            "10.0.0/8",
-            "2001:db8::/129",
-            "example.com",
-            "10.0.0.0/-1",
-        ] {
+        for bad in ["", "10.0.0.0/33", "10.0.0/8", "2001:db8::/129", "example.com", "10.0.0.0/-1"] {
             assert!(bad.parse::<IpNetwork>().is_err(), "{bad}");
         }
     }

@@ -66,10 +66,7 @@ pub struct LogSection {
 
 impl Default for LogSection {
     fn default() -> Self {
-        Self {
-            format: None,
-            level: "info".to_owned(),
-        }
+        Self { format: None, level: "info".to_owned() }
     }
 }
 
@@ -80,10 +77,7 @@ pub(super) const NODE_KEYS: &[ConfigKey] = &[
         default: "chosen at the first start, then kept",
         description: "Raft node id.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.integer(1..=u64::MAX)
-                .map(|id| config.node.id = Some(id))
-        },
+        set: |config, raw| raw.integer(1..=u64::MAX).map(|id| config.node.id = Some(id)),
         get: |config| DisplayValue::optional(config.node.id, DisplayValue::Number),
     },
     ConfigKey {
@@ -131,10 +125,7 @@ pub(super) const NODE_KEYS: &[ConfigKey] = &[
         default: "30",
         description: "After SIGTERM the process ends within this time.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.seconds(0..=DRAIN_SECONDS_MAX)
-                .map(|drain| config.node.drain = drain)
-        },
+        set: |config, raw| raw.seconds(0..=DRAIN_SECONDS_MAX).map(|drain| config.node.drain = drain),
         get: |config| DisplayValue::seconds(config.node.drain),
     },
 ];
@@ -148,8 +139,7 @@ pub(super) const LOG_KEYS: &[ConfigKey] = &[
         status: KeyStatus::Implemented,
         set: |config, raw| {
             let choices = [("text", LogFormat::Text), ("json", LogFormat::Json)];
-            raw.one_of(&choices)
-                .map(|format| config.log.format = Some(format))
+            raw.one_of(&choices).map(|format| config.log.format = Some(format))
         },
         get: |config| {
             DisplayValue::optional(config.log.format, |format| match format {
@@ -220,22 +210,9 @@ mod tests {
             ("off", "off"),
             ("[request{path=a}]=debug", "[request{path=a}]=debug"),
         ] {
-            assert_eq!(
-                normalize_log_filter(text).as_deref(),
-                Ok(expected),
-                "{text}"
-            );
+            assert_eq!(normalize_log_filter(text).as_deref(), Ok(expected), "{text}");
         }
-        for bad in [
-            "wran",
-            "verbose",
-            "ampora::api",
-            "info,ampora=loud",
-            "=info",
-            "info,",
-            "info debug",
-            "[",
-        ] {
+        for bad in ["wran", "verbose", "ampora::api", "info,ampora=loud", "=info", "info,", "info debug", "["] {
             assert!(normalize_log_filter(bad).is_err(), "{bad}");
         }
     }

@@ -93,9 +93,7 @@ impl Default for OpampSection {
 
 fn set_path(config: &mut Config, raw: &RawValue) -> Result<(), String> {
     let path = raw.text()?;
-    let is_plain = path
-        .bytes()
-        .all(|b| b.is_ascii_graphic() && !b"?#{}*".contains(&b));
+    let is_plain = path.bytes().all(|b| b.is_ascii_graphic() && !b"?#{}*".contains(&b));
     if !path.starts_with('/') || !is_plain {
         return Err(format!("expected a path such as /v1/opamp, found `{path}`"));
     }
@@ -111,10 +109,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         description: "Address for agents, for both WebSocket and plain HTTP. A non-loopback address \
              requires `opamp.auth`.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.socket_address()
-                .map(|listen| config.opamp.listen = listen)
-        },
+        set: |config, raw| raw.socket_address().map(|listen| config.opamp.listen = listen),
         get: |config| DisplayValue::text(config.opamp.listen),
     },
     ConfigKey {
@@ -123,10 +118,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         default: "the listener's address",
         description: "The address that instructions for new agents use; port 443 implies TLS.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.host_and_port()
-                .map(|address| config.opamp.advertise = Some(address))
-        },
+        set: |config, raw| raw.host_and_port().map(|address| config.opamp.advertise = Some(address)),
         get: |config| DisplayValue::optional(config.opamp.advertise.as_ref(), DisplayValue::text),
     },
     ConfigKey {
@@ -158,10 +150,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         default: "90",
         description: "Silence after which an agent is shown as stale.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.seconds(1..=86_400)
-                .map(|window| config.opamp.heartbeat_window = window)
-        },
+        set: |config, raw| raw.seconds(1..=86_400).map(|window| config.opamp.heartbeat_window = window),
         get: |config| DisplayValue::seconds(config.opamp.heartbeat_window),
     },
     ConfigKey {
@@ -171,10 +160,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         description: "Heartbeat interval offered to agents that support it. It grows with the fleet and \
              is never 0.",
         status: KeyStatus::Planned,
-        set: |config, raw| {
-            raw.seconds(1..=3_600)
-                .map(|interval| config.opamp.heartbeat_interval = interval)
-        },
+        set: |config, raw| raw.seconds(1..=3_600).map(|interval| config.opamp.heartbeat_interval = interval),
         get: |config| DisplayValue::seconds(config.opamp.heartbeat_interval),
     },
     ConfigKey {
@@ -200,8 +186,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         status: KeyStatus::Implemented,
         set: |config, raw| {
             let choices = [("open", Auth::Open), ("token", Auth::Token)];
-            raw.one_of(&choices)
-                .map(|auth| config.opamp.auth = Some(auth))
+            raw.one_of(&choices).map(|auth| config.opamp.auth = Some(auth))
         },
         get: |config| {
             DisplayValue::optional(config.opamp.auth, |auth| match auth {
@@ -216,10 +201,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         default: "none",
         description: "Certificate chain of this listener, PEM.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.path()
-                .map(|path| config.opamp.tls.cert_file = Some(path))
-        },
+        set: |config, raw| raw.path().map(|path| config.opamp.tls.cert_file = Some(path)),
         get: |config| display_path(config.opamp.tls.cert_file.as_ref()),
     },
     ConfigKey {
@@ -228,10 +210,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         default: "none",
         description: "Private key of this listener, PEM.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.path()
-                .map(|path| config.opamp.tls.key_file = Some(path))
-        },
+        set: |config, raw| raw.path().map(|path| config.opamp.tls.key_file = Some(path)),
         get: |config| display_path(config.opamp.tls.key_file.as_ref()),
     },
     ConfigKey {
@@ -240,10 +219,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         default: "none",
         description: "CA certificates, PEM. If set, agents must present a client certificate.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.path()
-                .map(|path| config.opamp.tls.client_ca_file = Some(path))
-        },
+        set: |config, raw| raw.path().map(|path| config.opamp.tls.client_ca_file = Some(path)),
         get: |config| display_path(config.opamp.tls.client_ca_file.as_ref()),
     },
     ConfigKey {
@@ -261,10 +237,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         default: "100000",
         description: "Maximum number of agent connections to this node.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.count(1..=1_000_000)
-                .map(|limit| config.opamp.max_connections = limit)
-        },
+        set: |config, raw| raw.count(1..=1_000_000).map(|limit| config.opamp.max_connections = limit),
         get: |config| DisplayValue::number(config.opamp.max_connections),
     },
     ConfigKey {
@@ -273,10 +246,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         default: "2000",
         description: "New connections above this rate get 503 and a jittered Retry-After.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.count(1..=1_000_000)
-                .map(|rate| config.opamp.accept_rate_per_second = rate)
-        },
+        set: |config, raw| raw.count(1..=1_000_000).map(|rate| config.opamp.accept_rate_per_second = rate),
         get: |config| DisplayValue::number(config.opamp.accept_rate_per_second),
     },
     ConfigKey {
@@ -285,10 +255,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         default: "30",
         description: "Time between pings to a silent WebSocket.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.seconds(1..=3_600)
-                .map(|interval| config.opamp.ping_interval = interval)
-        },
+        set: |config, raw| raw.seconds(1..=3_600).map(|interval| config.opamp.ping_interval = interval),
         get: |config| DisplayValue::seconds(config.opamp.ping_interval),
     },
     ConfigKey {
@@ -298,10 +265,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         description: "An agent that does not read for this long is disconnected. Large messages must be \
              read at 32 KiB/s or more.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.seconds(1..=3_600)
-                .map(|timeout| config.opamp.write_timeout = timeout)
-        },
+        set: |config, raw| raw.seconds(1..=3_600).map(|timeout| config.opamp.write_timeout = timeout),
         get: |config| DisplayValue::seconds(config.opamp.write_timeout),
     },
     ConfigKey {
@@ -339,10 +303,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         description: "Time limit for the first request of a new connection. It drops to 1 s while many \
              connections are silent.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.seconds(1..=3_600)
-                .map(|timeout| config.opamp.request_timeout = timeout)
-        },
+        set: |config, raw| raw.seconds(1..=3_600).map(|timeout| config.opamp.request_timeout = timeout),
         get: |config| DisplayValue::seconds(config.opamp.request_timeout),
     },
     ConfigKey {
@@ -352,10 +313,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         description: "Time limit for receiving the body of a plain HTTP request. A slower request gets \
              status 408.",
         status: KeyStatus::Implemented,
-        set: |config, raw| {
-            raw.seconds(1..=3_600)
-                .map(|timeout| config.opamp.body_timeout = timeout)
-        },
+        set: |config, raw| raw.seconds(1..=3_600).map(|timeout| config.opamp.body_timeout = timeout),
         get: |config| DisplayValue::seconds(config.opamp.body_timeout),
     },
 ];

@@ -5,8 +5,7 @@ use super::*;
 #[test]
 fn seeds_need_a_long_secret_and_the_address_of_this_node() {
     let secret = "x".repeat(32);
-    let file =
-        format!("cluster: {{seeds: ['a:1', 'b:1'], secret: {secret}}}\npeer: {{advertise: 'b:1'}}");
+    let file = format!("cluster: {{seeds: ['a:1', 'b:1'], secret: {secret}}}\npeer: {{advertise: 'b:1'}}");
     assert_eq!(loaded(&file, &[], &[]).cluster.seeds, ["a:1", "b:1"]);
     for (set, expected) in [
         ("cluster.secret=", "needs `cluster.secret`"),

@@ -58,15 +58,8 @@ impl<'a> Bucket<'a> {
         else {
             bail!("`backup.s3` is incomplete");
         };
-        let style = if settings.virtual_hosted {
-            UrlStyle::VirtualHost
-        } else {
-            UrlStyle::Path
-        };
-        let client = Client::builder()
-            .redirect(redirect::Policy::none())
-            .connect_timeout(TIMEOUT)
-            .timeout(TIMEOUT);
+        let style = if settings.virtual_hosted { UrlStyle::VirtualHost } else { UrlStyle::Path };
+        let client = Client::builder().redirect(redirect::Policy::none()).connect_timeout(TIMEOUT).timeout(TIMEOUT);
         Ok(Self {
             bucket: rusty_s3::Bucket::new(endpoint, style, name, region)?,
             credentials: Credentials::new(id, secret.expose()),
@@ -92,8 +85,7 @@ impl Destination for Bucket<'_> {
         let (key, checksum) = (self.key(name), BASE64_STANDARD.encode(backup.sha256));
         let mut action = self.bucket.put_object(Some(&self.credentials), &key);
         action.headers_mut().insert(CHECKSUM_HEADER, &checksum);
-        let chunks =
-            ReaderStream::with_capacity(tokio::fs::File::from_std(backup.file), CHUNK_BYTES);
+        let chunks = ReaderStream::with_capacity(tokio::fs::File::from_std(backup.file), CHUNK_BYTES);
         let request = self
             .client
             .put(self.sign(&action)?)
@@ -111,21 +103,14 @@ impl Destination for Bucket<'_> {
         action.with_prefix(self.key(prefix));
         let page = send(self.client.get(self.sign(&action)?)).await?;
         let objects = ListObjectsV2::parse_response(&page)?.contents;
-        let names = objects
-            .iter()
-            .filter_map(|object| object.key.strip_prefix(self.prefix));
-        Ok(names
-            .filter(|name| name.starts_with(prefix))
-            .map(str::to_owned)
-            .collect())
+        let names = objects.iter().filter_map(|object| object.key.strip_prefix(self.prefix));
+        Ok(names.filter(|name| name.starts_with(prefix)).map(str::to_owned).collect())
     }
 
     async fn delete(&self, name: &str) -> anyhow::Result<()> {
         let key = self.key(name);
         let action = self.bucket.delete_object(Some(&self.credentials), &key);
-        send(self.client.delete(self.sign(&action)?))
-            .await
-            .map(drop)
+        send(self.client.delete(self.sign(&action)?)).await.map(drop)
     }
 }
 
@@ -133,20 +118,11 @@ impl Destination for Bucket<'_> {
 async fn send(request: RequestBuilder) -> anyhow::Result<String> {
     let response = request.send().await.map_err(reqwest::Error::without_url)?;
     let status = response.status();
-    let body = Limited::new(Body::from(response), RESPONSE_BYTES_MAX)
-        .collect()
-        .await;
-    let body =
-        body.map_err(|_| anyhow!("the response with {status} is incomplete or too large"))?;
+    let body = Limited::new(Body::from(response), RESPONSE_BYTES_MAX).collect().await;
+    let body = body.map_err(|_| anyhow!("the response with {status} is incomplete or too large"))?;
     let text = String::from_utf8_lossy(&body.to_bytes()).into_owned();
     // Report only the error code, because the rest of an error document can contain the signature.
-    let code = text
-        .split_once("<Code>")
-        .and_then(|(_, rest)| rest.split('<').next());
-    ensure!(
-        status.is_success(),
-        "{status} {:.64}",
-        code.unwrap_or_default()
-    );
+    let code = text.split_once("<Code>").and_then(|(_, rest)| rest.split('<').next());
+    ensure!(status.is_success(), "{status} {:.64}", code.unwrap_or_default());
     Ok(text)
 }

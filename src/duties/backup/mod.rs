@@ -76,12 +76,8 @@ impl BackupDuty {
         let (mut pause, mut failed_backup) = (PERIOD, None);
         loop {
             tokio::time::sleep(pause).await;
-            let age_ms = consensus
-                .view()
-                .fleet
-                .backup_age_ms(consensus.fleet_time_ms());
-            let is_due =
-                age_ms.is_none_or(|ms| Duration::from_millis(ms) >= self.settings.interval);
+            let age_ms = consensus.view().fleet.backup_age_ms(consensus.fleet_time_ms());
+            let is_due = age_ms.is_none_or(|ms| Duration::from_millis(ms) >= self.settings.interval);
             if is_due
                 && lease.is_held()
                 && let Err(error) = self.attempt(&lease, &mut failed_backup).await
@@ -97,11 +93,7 @@ impl BackupDuty {
 
     /// Makes one backup attempt. `failed_backup` is the name used by the last failed attempt, whose backup may have
     /// been stored despite the error.
-    async fn attempt(
-        self: &Arc<Self>,
-        lease: &LeaseGuard,
-        failed_backup: &mut Option<String>,
-    ) -> anyhow::Result<()> {
+    async fn attempt(self: &Arc<Self>, lease: &LeaseGuard, failed_backup: &mut Option<String>) -> anyhow::Result<()> {
         if let Some(path) = &self.settings.directory {
             return self.save(lease, &Directory(path), failed_backup).await;
         }
@@ -132,13 +124,7 @@ impl BackupDuty {
             index: view.applied_index,
             taken_ms: view.fleet.deadline_ms(server.consensus.fleet_time_ms()),
         };
-        let header = Header::new(
-            name.clone(),
-            &view.fleet,
-            record.index,
-            server.proposer.node,
-            wall_ms,
-        );
+        let header = Header::new(name.clone(), &view.fleet, record.index, server.proposer.node, wall_ms);
         let duty = self.clone();
         let prepared = heavy(move || duty.prepare(&view.fleet, &header)).await?;
         let prepared = prepared.context("cannot prepare it in the data directory")?;
@@ -150,26 +136,19 @@ impl BackupDuty {
         }
         destination.put(&name, prepared).await?;
         let outcome = lease
-            .propose(Proposal::NoteBackup(NoteBackup {
-                name: name.as_str().into(),
-                backup: record,
-            }))
+            .propose(Proposal::NoteBackup(NoteBackup { name: name.as_str().into(), backup: record }))
             .await?
             .outcome;
         ensure!(outcome == Outcome::Done, "it was {outcome}");
         *failed_backup = None;
         tracing::info!(backup.name = name, bytes, "stored a backup");
         let delete_old = async {
-            for old in
-                backups_to_delete(destination.list(&prefix).await?, &name, self.settings.keep)
-            {
+            for old in backups_to_delete(destination.list(&prefix).await?, &name, self.settings.keep) {
                 destination.delete(&old).await?;
             }
             anyhow::Ok(())
         };
-        delete_old
-            .await
-            .context("it is stored, but older ones were not deleted")
+        delete_old.await.context("it is stored, but older ones were not deleted")
     }
 
     /// Writes a backup and verifies it by reading it back. Fails rather than use up the space that the log needs.
@@ -187,11 +166,7 @@ impl BackupDuty {
         file.rewind()?;
         let bytes = Reader::open(BufReader::new(&file))?.summary()?.bytes;
         file.rewind()?;
-        Ok(PreparedBackup {
-            file,
-            bytes,
-            sha256: sha256.finalize().into(),
-        })
+        Ok(PreparedBackup { file, bytes, sha256: sha256.finalize().into() })
     }
 }
 
@@ -199,9 +174,7 @@ impl BackupDuty {
 ///
 /// Names sort by log index. Backups that sort after `newest` were made by the next lease holder and are not deleted.
 fn backups_to_delete(mut names: Vec<String>, newest: &str, keep: u32) -> Vec<String> {
-    names.retain(|name| {
-        name.len() == newest.len() && name.ends_with(SUFFIX) && name.as_str() < newest
-    });
+    names.retain(|name| name.len() == newest.len() && name.ends_with(SUFFIX) && name.as_str() < newest);
     names.sort();
     names.truncate((names.len() + 1).saturating_sub(keep as usize));
     names
@@ -213,16 +186,8 @@ mod tests {
 
     #[test]
     fn only_older_scheduled_backups_are_deleted() {
-        let names = [
-            "3.backup",
-            "9.backup",
-            "1.backup",
-            "1-mine.backup",
-            "1.sha256",
-            "4.backup",
-        ];
-        let backups_to_delete =
-            |keep| backups_to_delete(names.map(str::to_owned).into(), "4.backup", keep);
+        let names = ["3.backup", "9.backup", "1.backup", "1-mine.backup", "1.sha256", "4.backup"];
+        let backups_to_delete = |keep| backups_to_delete(names.map(str::to_owned).into(), "4.backup", keep);
         assert_eq!(backups_to_delete(1), ["1.backup", "3.backup"]);
         assert_eq!(backups_to_delete(2), ["1.backup"]);
         assert!(backups_to_delete(3).is_empty() && backups_to_delete(900).is_empty());

@@ -54,12 +54,7 @@ impl BulkActions {
 impl StepTimer {
     /// Returns the planned step once its delay has passed. The delay restarts if the kind of step changes or
     /// deliveries are added.
-    fn take_if_due(
-        &mut self,
-        plan: Option<BulkStep>,
-        delivery_count: u32,
-        now_ms: u64,
-    ) -> Option<BulkStep> {
+    fn take_if_due(&mut self, plan: Option<BulkStep>, delivery_count: u32, now_ms: u64) -> Option<BulkStep> {
         let first = plan.as_ref().and_then(|plan| plan.moves.first());
         let planned = first.map(|step| (discriminant(step), delivery_count));
         if planned != self.planned {
@@ -88,9 +83,7 @@ async fn propose(lease: &LeaseGuard, record: &Dispatch, plan: BulkStep) {
         }
     }
     for to in plan.moves {
-        let committed = lease
-            .propose(Proposal::MoveDispatch(MoveDispatch { dispatch, to }))
-            .await;
+        let committed = lease.propose(Proposal::MoveDispatch(MoveDispatch { dispatch, to })).await;
         let result = committed.map(|committed| committed.outcome);
         if !matches!(result, Ok(Outcome::Deliveries { .. })) {
             tracing::debug!(?result, %dispatch, "a step of a bulk action was not applied");
@@ -105,21 +98,12 @@ mod tests {
 
     #[test]
     fn a_step_is_due_once_the_plan_has_been_unchanged_for_its_delay() {
-        let step = || {
-            Some(BulkStep {
-                after_ms: 10,
-                moves: vec![DispatchMove::Skip(Vec::new())],
-            })
-        };
+        let step = || Some(BulkStep { after_ms: 10, moves: vec![DispatchMove::Skip(Vec::new())] });
         let mut timer = StepTimer::default();
         assert_eq!(timer.take_if_due(step(), 1, 100), None);
         assert_eq!(timer.take_if_due(None, 1, 105), None);
         assert_eq!(timer.take_if_due(step(), 1, 110), None);
-        assert_eq!(
-            timer.take_if_due(step(), 2, 120),
-            None,
-            "a delivery was added"
-        );
+        assert_eq!(timer.take_if_due(step(), 2, 120), None, "a delivery was added");
         assert_eq!(timer.take_if_due(step(), 2, 130), step());
         assert_eq!(timer.take_if_due(step(), 2, 131), None);
     }

@@ -33,11 +33,7 @@ async fn create_restart(nodes: &TestNodes, target: Target) -> DispatchId {
     dispatch.id
 }
 
-fn delivery_state(
-    nodes: &TestNodes,
-    dispatch: DispatchId,
-    agent: InstanceUid,
-) -> Option<DeliveryState> {
+fn delivery_state(nodes: &TestNodes, dispatch: DispatchId, agent: InstanceUid) -> Option<DeliveryState> {
     let view = nodes.consensus.view();
     let delivery = view.fleet.delivery(dispatch, agent)?;
     Some(delivery.state.clone())
@@ -53,13 +49,7 @@ async fn wait_until_instructed(client: &TestAgent) {
 }
 
 fn spawn_duty(server: &Arc<AgentServer>, tasks: &Tasks) {
-    tasks.spawn(leases::hold(
-        server.clone(),
-        leases::DELIVERIES,
-        Duration::ZERO,
-        tasks.stopping(),
-        super::perform,
-    ));
+    tasks.spawn(leases::hold(server.clone(), leases::DELIVERIES, Duration::ZERO, tasks.stopping(), super::perform));
 }
 
 #[test]
@@ -81,11 +71,7 @@ fn lease_holder_fails_deliveries_of_a_dead_node_without_resending() {
         until(|| current_state() == Some(unknown.clone())).await;
         nodes.resume_renewals(2);
         until(|| nodes.owner(client.uid) == Some(2)).await;
-        let agent = nodes
-            .node(2)
-            .registry
-            .get(client.uid)
-            .expect("the agent should be registered");
+        let agent = nodes.node(2).registry.get(client.uid).expect("the agent should be registered");
         until(|| agent.fence().is_some()).await;
         let unsolicited = agent.next_unsolicited(client.source.connection(), 0);
         assert!(unsolicited.is_none_or(|outgoing| outgoing.message.command.is_none()));
@@ -103,25 +89,18 @@ fn restart_succeeds_if_the_agent_reconnects_to_another_node() {
         client.send_description().await;
         until(|| nodes.owner(client.uid) == Some(2)).await;
         let dispatch = create_restart(&nodes, Target::Agent(client.uid)).await;
-        let agent = nodes
-            .node(2)
-            .registry
-            .get(client.uid)
-            .expect("the agent should be registered");
+        let agent = nodes.node(2).registry.get(client.uid).expect("the agent should be registered");
         let mut outgoing = None;
         until(|| {
             outgoing = agent.next_unsolicited(client.source.connection(), 0);
             outgoing.is_some()
         })
         .await;
-        let ids = outgoing
-            .map(|outgoing| outgoing.instruction_ids)
-            .unwrap_or_default();
+        let ids = outgoing.map(|outgoing| outgoing.instruction_ids).unwrap_or_default();
         agent.with(|state| state.session.record_written(None, &ids, 0));
         let mut moved_client = client.reconnect_to(nodes.node(1), 20);
         moved_client.send_description().await;
-        until(|| delivery_state(&nodes, dispatch, client.uid) == Some(DeliveryState::Succeeded))
-            .await;
+        until(|| delivery_state(&nodes, dispatch, client.uid) == Some(DeliveryState::Succeeded)).await;
     });
 }
 
@@ -138,17 +117,8 @@ fn unwritten_delivery_fails_when_the_agent_moves_to_another_node() {
         let current_state = || delivery_state(&nodes, dispatch, client.uid);
         until(|| current_state() == Some(DeliveryState::Sent)).await;
         wait_until_instructed(&client).await;
-        let agent = nodes
-            .node(2)
-            .registry
-            .get(client.uid)
-            .expect("the agent should be registered");
-        transitions::leave(
-            nodes.node(2),
-            &agent,
-            client.source.connection(),
-            ReleaseReason::Lost,
-        );
+        let agent = nodes.node(2).registry.get(client.uid).expect("the agent should be registered");
+        transitions::leave(nodes.node(2), &agent, client.source.connection(), ReleaseReason::Lost);
         until(|| nodes.owner(client.uid).is_none()).await;
         let mut moved_client = client.reconnect_to(nodes.node(1), 20);
         moved_client.send_description().await;
@@ -162,24 +132,15 @@ fn unwritten_delivery_fails_when_the_agent_moves_to_another_node() {
 /// Dispatches a restart to an agent on node 1 and waits until the delivery is marked as sent.
 async fn send_restart(nodes: &TestNodes, client: &TestAgent) -> DispatchId {
     let dispatch = create_restart(nodes, Target::Agent(client.uid)).await;
-    let agent = nodes
-        .node(1)
-        .registry
-        .get(client.uid)
-        .expect("the agent should be registered");
+    let agent = nodes.node(1).registry.get(client.uid).expect("the agent should be registered");
     let mut outgoing = None;
     until(|| {
-        outgoing =
-            agent.next_unsolicited(client.source.connection(), nodes.node(1).clock.boot_ms());
+        outgoing = agent.next_unsolicited(client.source.connection(), nodes.node(1).clock.boot_ms());
         outgoing.is_some()
     })
     .await;
-    let (ids, now_ms) = (
-        outgoing
-            .map(|outgoing| outgoing.instruction_ids)
-            .unwrap_or_default(),
-        nodes.node(1).clock.boot_ms(),
-    );
+    let (ids, now_ms) =
+        (outgoing.map(|outgoing| outgoing.instruction_ids).unwrap_or_default(), nodes.node(1).clock.boot_ms());
     agent.with(|state| state.session.record_written(None, &ids, now_ms));
     until(|| delivery_state(nodes, dispatch, client.uid) == Some(DeliveryState::Sent)).await;
     dispatch
@@ -197,39 +158,20 @@ fn error_of_an_unconfirmed_restart_names_the_cause() {
             (2, "came back as another agent"),
             (3, "no restart was seen"),
         ] {
-            let mut client = TestAgent::new(
-                server,
-                number,
-                10 * u64::try_from(number).expect("the number should fit"),
-            );
+            let mut client = TestAgent::new(server, number, 10 * u64::try_from(number).expect("the number should fit"));
             client.connect().await;
             let dispatch = send_restart(&nodes, &client).await;
             match number {
                 1 => {
                     client.report_unhealthy("out of disk").await;
-                    let is_unhealthy = |record: &AgentRecord| {
-                        record.health.as_ref().is_some_and(|health| !health.healthy)
-                    };
+                    let is_unhealthy =
+                        |record: &AgentRecord| record.health.as_ref().is_some_and(|health| !health.healthy);
                     let view = || nodes.consensus.view();
-                    until(|| {
-                        view()
-                            .fleet
-                            .agent(client.uid)
-                            .is_some_and(|record| is_unhealthy(record))
-                    })
-                    .await;
+                    until(|| view().fleet.agent(client.uid).is_some_and(|record| is_unhealthy(record))).await;
                 }
                 2 => {
-                    let agent = server
-                        .registry
-                        .get(client.uid)
-                        .expect("the agent should be registered");
-                    transitions::leave(
-                        server,
-                        &agent,
-                        client.source.connection(),
-                        ReleaseReason::Lost,
-                    );
+                    let agent = server.registry.get(client.uid).expect("the agent should be registered");
+                    transitions::leave(server, &agent, client.source.connection(), ReleaseReason::Lost);
                     TestAgent::new(server, 99, 99).connect().await;
                     until(|| nodes.owner(client.uid).is_none()).await;
                 }
@@ -269,27 +211,14 @@ fn a_selector_is_expanded_by_the_holder_and_delivered_by_the_owners() {
         nodes.node(2).accepted.add(dispatch);
         until(|| {
             let clients = clients.iter();
-            clients
-                .filter(|client| {
-                    delivery_state(&nodes, dispatch, client.uid) == Some(DeliveryState::Sent)
-                })
-                .count()
+            clients.filter(|client| delivery_state(&nodes, dispatch, client.uid) == Some(DeliveryState::Sent)).count()
                 == 3
         })
         .await;
         let view = nodes.consensus.view();
-        let record = view
-            .fleet
-            .dispatch(dispatch)
-            .expect("the dispatch should exist");
+        let record = view.fleet.dispatch(dispatch).expect("the dispatch should exist");
         assert_eq!(record.state, DispatchState::Active);
-        assert_eq!(
-            record.counts,
-            Counts {
-                sent: 3,
-                ..Counts::default()
-            }
-        );
+        assert_eq!(record.counts, Counts { sent: 3, ..Counts::default() });
         tasks.stop();
         assert!(tasks.finished(TTL).await);
     });

@@ -26,32 +26,21 @@ impl Holders {
     }
 
     fn last(&self) -> LeaseGuard {
-        self.guards
-            .lock()
-            .last()
-            .expect("a node should hold the lease")
-            .1
-            .clone()
+        self.guards.lock().last().expect("a node should hold the lease").1.clone()
     }
 }
 
 fn spawn_holder(server: &Arc<AgentServer>, holders: &Arc<Holders>, tasks: &Tasks) {
     let node = server.proposer.node.0;
     let holders = holders.clone();
-    tasks.spawn(hold(
-        server.clone(),
-        "test",
-        LOCK_DELAY,
-        tasks.stopping(),
-        move |lease| {
-            holders.guards.lock().push((node, lease));
-            let holders = holders.clone();
-            async move {
-                let _count_on_drop = CountOnDrop(&holders.ended_duties);
-                std::future::pending::<()>().await;
-            }
-        },
-    ));
+    tasks.spawn(hold(server.clone(), "test", LOCK_DELAY, tasks.stopping(), move |lease| {
+        holders.guards.lock().push((node, lease));
+        let holders = holders.clone();
+        async move {
+            let _count_on_drop = CountOnDrop(&holders.ended_duties);
+            std::future::pending::<()>().await;
+        }
+    }));
 }
 
 struct CountOnDrop<'a>(&'a AtomicU64);
@@ -64,11 +53,7 @@ impl Drop for CountOnDrop<'_> {
 
 /// Returns a proposal that has no effect and is allowed under any lease.
 fn no_op(node: u64, epoch: Epoch) -> Proposal {
-    Proposal::MarkDeliveries(MarkDeliveries {
-        node: NodeId(node),
-        epoch,
-        marks: Vec::new(),
-    })
+    Proposal::MarkDeliveries(MarkDeliveries { node: NodeId(node), epoch, marks: Vec::new() })
 }
 
 #[test]
@@ -85,15 +70,9 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
         let epoch = nodes.node(2).liveness.epoch();
         assert!(old_lease.propose(no_op(2, epoch)).await.is_ok());
         nodes.expire_lease(2).await;
-        assert!(
-            !old_lease.is_held(),
-            "the holder should see the expiry locally"
-        );
+        assert!(!old_lease.is_held(), "the holder should see the expiry locally");
         let view = nodes.consensus.view();
-        let liveness = view
-            .fleet
-            .liveness(NodeId(2))
-            .expect("node 2 should have a liveness lease");
+        let liveness = view.fleet.liveness(NodeId(2)).expect("node 2 should have a liveness lease");
         let died_ms = liveness.lost_ms.expect("node 2 should be dead");
         let delay_ms = u64::try_from(LOCK_DELAY.as_millis()).expect("the delay should fit in u64");
         let waited_ms = || nodes.consensus.fleet_time_ms() - died_ms;
@@ -108,13 +87,9 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
         until(|| holders.nodes() == [2, 1]).await;
         // The previous holder is fenced regardless of its clock.
         let fence = old_lease.fence.expect("the lease should have a fence");
-        let stale_proposal =
-            no_op(1, nodes.node(1).liveness.epoch()).under_lease("test".into(), fence);
+        let stale_proposal = no_op(1, nodes.node(1).liveness.epoch()).under_lease("test".into(), fence);
         let outcome = nodes.propose(stale_proposal).await;
-        assert_eq!(
-            outcome,
-            Outcome::Rejected(Rejection::StaleLease("test".into()))
-        );
+        assert_eq!(outcome, Outcome::Rejected(Rejection::StaleLease("test".into())));
         nodes.resume_renewals(2);
         until(|| holders.ended_duties.load(Ordering::Relaxed) == 1).await;
         let epoch = nodes.node(2).liveness.epoch();
@@ -152,10 +127,7 @@ fn a_draining_node_releases_its_lease() {
         spawn_holder(nodes.node(2), &holders, &tasks);
         until(|| holders.nodes() == [2]).await;
         spawn_holder(nodes.node(1), &holders, &tasks);
-        let drain = Proposal::DrainNode(DrainNode {
-            node: NodeId(2),
-            epoch: nodes.node(2).liveness.epoch(),
-        });
+        let drain = Proposal::DrainNode(DrainNode { node: NodeId(2), epoch: nodes.node(2).liveness.epoch() });
         nodes.propose(drain).await;
         until(|| holders.nodes() == [2, 1]).await;
         tasks.stop();

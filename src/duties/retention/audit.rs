@@ -18,19 +18,13 @@ const PERIOD: Duration = Duration::from_secs(600);
 const DAY_MS: u64 = 86_400_000;
 
 /// Performs the duty while the lease is held.
-pub(crate) async fn perform(
-    lease: LeaseGuard,
-    retention_days: u32,
-    export_progress: ExportProgress,
-) {
+pub(crate) async fn perform(lease: LeaseGuard, retention_days: u32, export_progress: ExportProgress) {
     let retention_ms = u64::from(retention_days).saturating_mul(DAY_MS);
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        while let Some((first, count)) =
-            next_expired(&lease.server().consensus, retention_ms, &export_progress).await
-        {
+        while let Some((first, count)) = next_expired(&lease.server().consensus, retention_ms, &export_progress).await {
             let step = Proposal::TrimAudit(TrimAudit { first, count });
             if let Err(error) = lease.propose(step).await {
                 tracing::debug!(%error, "old audit records were not dropped");

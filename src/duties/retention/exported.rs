@@ -35,26 +35,17 @@ impl ExportProgress {
 
     /// Returns whether an audit record may be deleted.
     pub fn may_delete_audit(&self, seq: u64) -> bool {
-        self.0
-            .as_ref()
-            .is_none_or(|cursors| seq <= cursors.audit.load(Ordering::Relaxed))
+        self.0.as_ref().is_none_or(|cursors| seq <= cursors.audit.load(Ordering::Relaxed))
     }
 
     /// Returns whether the deliveries of a finished dispatch may be deleted.
     pub fn may_delete_dispatch(&self, id: DispatchId) -> bool {
-        self.0
-            .as_ref()
-            .is_none_or(|cursors| id.0 <= cursors.dispatches.load(Ordering::Relaxed))
+        self.0.as_ref().is_none_or(|cursors| id.0 <= cursors.dispatches.load(Ordering::Relaxed))
     }
 
     /// Polls the cursors until `stop` is cancelled. Runs on every node, because any of them may
     /// take over retention.
-    pub async fn poll_cursors(
-        self,
-        server: Arc<AgentServer>,
-        postgres: PostgresHandle,
-        stop: CancellationToken,
-    ) {
+    pub async fn poll_cursors(self, server: Arc<AgentServer>, postgres: PostgresHandle, stop: CancellationToken) {
         let polling = async {
             loop {
                 let lineage = server.consensus.view().fleet.meta().lineage;
@@ -77,10 +68,9 @@ impl ExportProgress {
         };
         let mut connection = postgres.servers.primary().await?;
         let lineage = lineage::current(&mut connection, lineage).await?;
-        for (cached_cursor, key) in [
-            (&cursors.audit, cursor::audit_key(lineage)),
-            (&cursors.dispatches, cursor::dispatch_key(lineage)),
-        ] {
+        for (cached_cursor, key) in
+            [(&cursors.audit, cursor::audit_key(lineage)), (&cursors.dispatches, cursor::dispatch_key(lineage))]
+        {
             let seq = cursor::read_committed(&mut connection, &key).await?;
             cached_cursor.store(seq, Ordering::Relaxed);
         }
@@ -95,19 +85,13 @@ mod tests {
     #[test]
     fn retention_waits_for_the_export_only_with_postgres() {
         let without_postgres = ExportProgress::default();
-        assert!(
-            without_postgres.may_delete_audit(9)
-                && without_postgres.may_delete_dispatch(DispatchId(9))
-        );
+        assert!(without_postgres.may_delete_audit(9) && without_postgres.may_delete_dispatch(DispatchId(9)));
         let cursors = Arc::new(ExportCursors::default());
         let exported = ExportProgress(Some(cursors.clone()));
         assert!(!exported.may_delete_audit(1) && !exported.may_delete_dispatch(DispatchId(1)));
         cursors.audit.store(4, Ordering::Relaxed);
         cursors.dispatches.store(2, Ordering::Relaxed);
         assert!(exported.may_delete_audit(4) && !exported.may_delete_audit(5));
-        assert!(
-            exported.may_delete_dispatch(DispatchId(2))
-                && !exported.may_delete_dispatch(DispatchId(3))
-        );
+        assert!(exported.may_delete_dispatch(DispatchId(2)) && !exported.may_delete_dispatch(DispatchId(3)));
     }
 }

@@ -50,11 +50,7 @@ pub async fn perform(lease: LeaseGuard, postgres: PostgresHandle, days: Retentio
     }
 }
 
-async fn run_pass(
-    lease: &LeaseGuard,
-    postgres: &PostgresHandle,
-    days: RetentionDays,
-) -> Result<(), Error> {
+async fn run_pass(lease: &LeaseGuard, postgres: &PostgresHandle, days: RetentionDays) -> Result<(), Error> {
     let fence = lease.for_postgres();
     let mut connection = postgres.servers.primary().await?;
     let mut busy_partitions = 0;

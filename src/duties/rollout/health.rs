@@ -44,8 +44,7 @@ impl HealthWatch {
             if now_ms >= deadline_ms {
                 past_limit.push(*uid);
             } else {
-                next_deadline_ms =
-                    Some(next_deadline_ms.map_or(deadline_ms, |next: u64| next.min(deadline_ms)));
+                next_deadline_ms = Some(next_deadline_ms.map_or(deadline_ms, |next: u64| next.min(deadline_ms)));
             }
         }
         (past_limit, next_deadline_ms)
@@ -59,23 +58,12 @@ mod tests {
     #[test]
     fn only_an_uninterrupted_unhealthy_period_reaches_the_limit() {
         let uid = InstanceUid::from_u128;
-        let period = |since_ms, fence| UnhealthyPeriod {
-            since_ms,
-            fence: Fence(fence),
-        };
+        let period = |since_ms, fence| UnhealthyPeriod { since_ms, fence: Fence(fence) };
         let mut watch = HealthWatch::default();
-        let initial = [
-            (uid(1), period(5, 1)),
-            (uid(2), period(5, 2)),
-            (uid(3), period(5, 3)),
-        ];
+        let initial = [(uid(1), period(5, 1)), (uid(2), period(5, 2)), (uid(3), period(5, 3))];
         assert_eq!(watch.observe(&initial, 30, 100), (vec![], Some(130)));
         // The second agent reconnected, and the third was briefly healthy.
-        let later = [
-            (uid(1), period(5, 1)),
-            (uid(2), period(5, 9)),
-            (uid(3), period(8, 3)),
-        ];
+        let later = [(uid(1), period(5, 1)), (uid(2), period(5, 9)), (uid(3), period(8, 3))];
         assert_eq!(watch.observe(&later, 30, 129), (vec![], Some(130)));
         assert_eq!(watch.observe(&later, 30, 130), (vec![uid(1)], Some(159)));
         assert_eq!(watch.observe(&[], 30, 159), (vec![], None));

@@ -66,23 +66,11 @@ struct GroupWatch {
 impl GroupWatch {
     /// Plans a step of slow start, and records the time at which the batch of this revision became complete.
     fn plan_slow_start(&mut self, revision: u64, input: PlannerInput<'_>) -> Decision {
-        let batch_completed = self
-            .batch_completed
-            .filter(|(seen_revision, _)| *seen_revision == revision);
+        let batch_completed = self.batch_completed.filter(|(seen_revision, _)| *seen_revision == revision);
         let complete_since_ms = batch_completed.map(|(_, since_ms)| since_ms);
-        let decision = plan(&PlannerInput {
-            complete_since_ms,
-            ..input
-        });
-        let is_complete = matches!(
-            decision,
-            Decision::Wait {
-                is_complete: true,
-                ..
-            }
-        );
-        self.batch_completed =
-            is_complete.then(|| batch_completed.unwrap_or((revision, input.now_ms)));
+        let decision = plan(&PlannerInput { complete_since_ms, ..input });
+        let is_complete = matches!(decision, Decision::Wait { is_complete: true, .. });
+        self.batch_completed = is_complete.then(|| batch_completed.unwrap_or((revision, input.now_ms)));
         decision
     }
 
@@ -111,8 +99,7 @@ pub async fn perform(lease: LeaseGuard) {
         let pause = ROUND_PAUSE.max(census_time.saturating_mul(PAUSE_FACTOR));
         tokio::time::sleep(pause).await;
         let now_ms = server.consensus.fleet_time_ms();
-        let remaining =
-            until_ms.map(|until_ms| Duration::from_millis(until_ms.saturating_sub(now_ms)));
+        let remaining = until_ms.map(|until_ms| Duration::from_millis(until_ms.saturating_sub(now_ms)));
         tokio::select! {
             () = server.changes.next_rollout() => {}
             () = tokio::time::sleep(remaining.unwrap_or(Duration::MAX)), if remaining.is_some() => {}
@@ -125,11 +112,7 @@ pub async fn perform(lease: LeaseGuard) {
 ///
 /// The duration excludes the time spent waiting for commits, because the pause after a round is a multiple of it:
 /// a commit delayed by a leader failure would otherwise pause the duty for minutes.
-async fn run_round(
-    lease: &LeaseGuard,
-    state: &mut RoundState,
-    duty_started_ms: u64,
-) -> (Option<u64>, Duration) {
+async fn run_round(lease: &LeaseGuard, state: &mut RoundState, duty_started_ms: u64) -> (Option<u64>, Duration) {
     let server = lease.server();
     let view = server.consensus.view();
     let fleet = &view.fleet;
@@ -146,18 +129,10 @@ async fn run_round(
     let mut wake_ms: Option<u64> = None;
     for (name, census) in &groups {
         let watch = state.groups.entry(Arc::clone(name)).or_default();
-        let until_ms =
-            advance_group(lease, fleet, (name, census), watch, duty_started_ms, now_ms).await;
+        let until_ms = advance_group(lease, fleet, (name, census), watch, duty_started_ms, now_ms).await;
         wake_ms = [wake_ms, until_ms].into_iter().flatten().min();
     }
-    let until_ms = progress::propose_progress(
-        lease,
-        fleet,
-        &groups,
-        &mut state.progress_proposed_ms,
-        now_ms,
-    )
-    .await;
+    let until_ms = progress::propose_progress(lease, fleet, &groups, &mut state.progress_proposed_ms, now_ms).await;
     wake_ms = [wake_ms, until_ms].into_iter().flatten().min();
     (wake_ms, census_time)
 }
@@ -175,14 +150,11 @@ async fn advance_group(
     let rollout = fleet.rollout(name)?;
     let candidate = rollout.candidate.as_ref()?;
     let timeout_ms = fleet.rollout_rules().confirm_timeout_ms;
-    let open = fleet
-        .open_rollout_to(name, candidate.hash)
-        .map(|open| &**open);
+    let open = fleet.open_rollout_to(name, candidate.hash).map(|open| &**open);
     let since_ms = candidate.opened_at_ms.max(duty_started_ms);
     let deadline_ms = since_ms.saturating_add(timeout_ms);
-    let counts_failures = candidate
-        .settled_at_ms
-        .is_none_or(|settled_ms| now_ms <= settled_ms.saturating_add(timeout_ms));
+    let counts_failures =
+        candidate.settled_at_ms.is_none_or(|settled_ms| now_ms <= settled_ms.saturating_add(timeout_ms));
     let limit_ms = UNHEALTHY_MS.min(timeout_ms);
     let (still_unhealthy, next_ms) = watch.health.observe(&census.unhealthy, limit_ms, now_ms);
     let members = watch.peak_size(candidate.hash, census.connected);
@@ -190,42 +162,41 @@ async fn advance_group(
     let all_failed = open.is_some_and(|open| have_all_failed(open, census, candidate, members))
         && fleet.has_non_guest_failure(group, candidate);
     let is_paused = open.is_some_and(|open| open.state == RolloutState::Paused);
-    let decision = if counts_failures
-        && let Some(count) = failures_to_count(fleet, group, candidate, members, still_unhealthy)
-    {
-        Decision::Move(count)
-    } else if all_failed && now_ms >= deadline_ms {
-        Decision::Move(RolloutMove::Fail)
-    } else if candidate.settled_at_ms.is_some() {
-        planner::wait(None, false)
-    } else if let Some(record) = open
-        && let Some(plan) = record.staged_plan()
-    {
-        stages::plan(&StagedInput {
-            record,
-            plan,
-            census: &census.staged,
-            rules: fleet.rollout_rules(),
-            since_ms,
-            now_ms,
-            wall_ms: lease.server().clock.wall_ms(),
-            offering_since_ms: candidate.opened_ms,
-        })
-    } else if is_paused {
-        planner::wait(None, false)
-    } else {
-        let input = PlannerInput {
-            members: &census.members,
-            threshold: group.assignment.as_ref()?.threshold,
-            has_record: open.is_some(),
-            candidate,
-            timeout_ms,
-            since_ms,
-            complete_since_ms: None,
-            now_ms,
+    let decision =
+        if counts_failures && let Some(count) = failures_to_count(fleet, group, candidate, members, still_unhealthy) {
+            Decision::Move(count)
+        } else if all_failed && now_ms >= deadline_ms {
+            Decision::Move(RolloutMove::Fail)
+        } else if candidate.settled_at_ms.is_some() {
+            planner::wait(None, false)
+        } else if let Some(record) = open
+            && let Some(plan) = record.staged_plan()
+        {
+            stages::plan(&StagedInput {
+                record,
+                plan,
+                census: &census.staged,
+                rules: fleet.rollout_rules(),
+                since_ms,
+                now_ms,
+                wall_ms: lease.server().clock.wall_ms(),
+                offering_since_ms: candidate.opened_ms,
+            })
+        } else if is_paused {
+            planner::wait(None, false)
+        } else {
+            let input = PlannerInput {
+                members: &census.members,
+                threshold: group.assignment.as_ref()?.threshold,
+                has_record: open.is_some(),
+                candidate,
+                timeout_ms,
+                since_ms,
+                complete_since_ms: None,
+                now_ms,
+            };
+            watch.plan_slow_start(rollout.revision, input)
         };
-        watch.plan_slow_start(rollout.revision, input)
-    };
     let until_ms = match decision {
         Decision::Wait { until_ms, .. } => until_ms,
         Decision::Move(to) => {
@@ -241,24 +212,15 @@ async fn advance_group(
 }
 
 /// Returns whether all agents of a running rollout have failed. In a staged rollout, only the current stage counts.
-fn have_all_failed(
-    open: &RolloutRecord,
-    census: &Census,
-    candidate: &Candidate,
-    members: u32,
-) -> bool {
+fn have_all_failed(open: &RolloutRecord, census: &Census, candidate: &Candidate, members: u32) -> bool {
     let all_failed = match open.stages.last().zip(census.staged.stages.last()) {
         Some((stage, observed)) => {
             let failures = stage.counted.failed.saturating_add(stage.counted.unhealthy);
-            stage.state == StageState::Running
-                && observed.outstanding == 0
-                && failures >= observed.tally.agents.max(1)
+            stage.state == StageState::Running && observed.outstanding == 0 && failures >= observed.tally.agents.max(1)
         }
         None => {
             let agents = census.tally.agents.max(members).max(1);
-            open.staged_plan().is_none()
-                && census.tally.failed >= agents
-                && candidate.failed.len() >= agents as usize
+            open.staged_plan().is_none() && census.tally.failed >= agents && candidate.failed.len() >= agents as usize
         }
     };
     all_failed && open.state == RolloutState::Running
@@ -283,34 +245,21 @@ fn failures_to_count(
 }
 
 /// Returns the agents that a step covers and that failed with the same version in an earlier rollout.
-fn retried_agents(
-    open: Option<&RolloutRecord>,
-    census: &Census,
-    to: &RolloutMove,
-) -> Vec<InstanceUid> {
+fn retried_agents(open: Option<&RolloutRecord>, census: &Census, to: &RolloutMove) -> Vec<InstanceUid> {
     let mut added = BTreeSet::new();
     if let (Some(open), RolloutMove::Stage(StageMove::Open { .. })) = (open, to)
-        && let Some(stage) = open
-            .staged_plan()
-            .and_then(|plan| plan.stages.get(open.stages.len()))
+        && let Some(stage) = open.staged_plan().and_then(|plan| plan.stages.get(open.stages.len()))
         && !census.earlier_failures.is_empty()
     {
-        let (_, agents) = census
-            .staged
-            .coverage
-            .clone()
-            .open(open.stages.len(), stage);
+        let (_, agents) = census.staged.coverage.clone().open(open.stages.len(), stage);
         added.extend(agents.iter().map(|agent| agent.uid));
     }
-    let covered = census
-        .earlier_failures
-        .iter()
-        .filter(|(placement, uid)| match to {
-            RolloutMove::Window { threshold, .. } => placement < threshold,
-            RolloutMove::FirstBatch(agents) => agents.contains(uid),
-            RolloutMove::Stage(_) => added.contains(uid),
-            RolloutMove::Settle | RolloutMove::Count { .. } | RolloutMove::Fail => false,
-        });
+    let covered = census.earlier_failures.iter().filter(|(placement, uid)| match to {
+        RolloutMove::Window { threshold, .. } => placement < threshold,
+        RolloutMove::FirstBatch(agents) => agents.contains(uid),
+        RolloutMove::Stage(_) => added.contains(uid),
+        RolloutMove::Settle | RolloutMove::Count { .. } | RolloutMove::Fail => false,
+    });
     covered.map(|(_, uid)| *uid).collect()
 }
 
@@ -330,11 +279,7 @@ async fn execute_step(
             return false;
         }
     }
-    let step = MoveRollout {
-        group: Arc::clone(name),
-        seen: rollout.revision,
-        to,
-    };
+    let step = MoveRollout { group: Arc::clone(name), seen: rollout.revision, to };
     propose(lease, name, Proposal::MoveRollout(step)).await
 }
 

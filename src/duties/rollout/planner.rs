@@ -112,15 +112,11 @@ struct BatchCounts {
 /// Decides the next step of a rollout.
 pub fn plan(input: &PlannerInput<'_>) -> Decision {
     let decision = plan_by_threshold(input);
-    let covered = input
-        .members
-        .partition_point(|member| member.placement < input.threshold);
+    let covered = input.members.partition_point(|member| member.placement < input.threshold);
     let batch = &input.members[..covered];
     // A rollout only grows beyond its first batch after an agent has confirmed the version.
-    let is_confirmed_by_any = input.threshold > FIRST_BATCH_THRESHOLD
-        || batch
-            .iter()
-            .any(|member| member.status == MemberStatus::Confirmed);
+    let is_confirmed_by_any =
+        input.threshold > FIRST_BATCH_THRESHOLD || batch.iter().any(|member| member.status == MemberStatus::Confirmed);
     if is_confirmed_by_any || !input.has_record {
         return decision;
     }
@@ -129,17 +125,14 @@ pub fn plan(input: &PlannerInput<'_>) -> Decision {
         Decision::Move(RolloutMove::FirstBatch(agents))
     };
     // The batch grows while none of its agents has polled. Shrink it again as soon as one has.
-    let (polled, not_polled): (Vec<RolloutMember>, Vec<_>) = batch
-        .iter()
-        .partition(|member| member.status != MemberStatus::NotPolled);
+    let (polled, not_polled): (Vec<RolloutMember>, Vec<_>) =
+        batch.iter().partition(|member| member.status != MemberStatus::NotPolled);
     let batch_size = polled.len().max(FIRST_BATCH);
     if !polled.is_empty() && covered > batch_size {
         return first_batch_of(&[polled, not_polled].concat()[..batch_size]);
     }
     match decision {
-        Decision::Move(RolloutMove::Window { .. }) if covered >= FIRST_BATCH_MAX => {
-            wait(None, true)
-        }
+        Decision::Move(RolloutMove::Window { .. }) if covered >= FIRST_BATCH_MAX => wait(None, true),
         Decision::Move(RolloutMove::Window { size, .. }) => {
             first_batch_of(&input.members[..FIRST_BATCH_MAX.min(size as usize)])
         }
@@ -195,18 +188,11 @@ fn plan_by_threshold(input: &PlannerInput<'_>) -> Decision {
 }
 
 pub(super) fn wait(until_ms: Option<u64>, is_complete: bool) -> Decision {
-    Decision::Wait {
-        until_ms,
-        is_complete,
-    }
+    Decision::Wait { until_ms, is_complete }
 }
 
 fn count_batch(input: &PlannerInput<'_>) -> BatchCounts {
-    let count_below = |limit: u64| {
-        input
-            .members
-            .partition_point(|member| member.placement < limit)
-    };
+    let count_below = |limit: u64| input.members.partition_point(|member| member.placement < limit);
     let covered = count_below(input.threshold);
     let base = count_below(input.candidate.base).min(covered);
     // A batch of fewer than ten agents is too small a sample, so include the agents that precede it.
@@ -231,11 +217,7 @@ fn count_batch(input: &PlannerInput<'_>) -> BatchCounts {
 /// that received it and then stopped responding are not replaced. In a small group, one agent at a time is added until
 /// one confirms.
 fn next_coverage(batch: &BatchCounts, total: usize, is_opened: bool, is_timed_out: bool) -> usize {
-    let first_size = if total < SMALL_GROUP_LIMIT {
-        1
-    } else {
-        FIRST_BATCH
-    };
+    let first_size = if total < SMALL_GROUP_LIMIT { 1 } else { FIRST_BATCH };
     if !is_opened || batch.covered == 0 {
         return first_size;
     }

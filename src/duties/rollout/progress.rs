@@ -60,8 +60,7 @@ impl ProgressCounts {
     /// Counts a member.
     pub fn add(&mut self, member: MemberProgress) {
         let has_answered = member.is_confirmed || member.has_failed;
-        let is_silent =
-            member.has_seen && !has_answered && (member.is_late || !member.is_connected);
+        let is_silent = member.has_seen && !has_answered && (member.is_late || !member.is_connected);
         self.agents += u32::from(member.is_connected || member.has_seen);
         self.connected += u32::from(member.is_connected);
         self.confirmed += u32::from(member.is_confirmed);
@@ -73,11 +72,7 @@ impl ProgressCounts {
     /// Returns the `stored` counts of a rollout or a stage, updated with these counts.
     fn merged_into(self, stored: RolloutCounts, state: RolloutState) -> RolloutCounts {
         // During a rollback, agents return to the old version, so the counts must not drop below the stored ones.
-        let minimum = if state == RolloutState::RollingBack {
-            stored
-        } else {
-            RolloutCounts::default()
-        };
+        let minimum = if state == RolloutState::RollingBack { stored } else { RolloutCounts::default() };
         RolloutCounts {
             agents: self.agents.max(minimum.agents),
             confirmed: self.confirmed.max(minimum.confirmed),
@@ -89,26 +84,18 @@ impl ProgressCounts {
 
 /// Returns the progress of the opened stages, or nothing if it has not changed.
 fn stage_notes(open: &RolloutRecord, census: &Census) -> Vec<StageNote> {
-    let stored = open.stages.iter().map(|stage| StageNote {
-        counts: stage.counts,
-        disconnected: stage.counted.disconnected,
-    });
+    let stored =
+        open.stages.iter().map(|stage| StageNote { counts: stage.counts, disconnected: stage.counted.disconnected });
     let notes: Vec<_> = stored
         .clone()
         .zip(&census.staged.stages)
         .map(|(stored, observed)| StageNote {
             counts: observed.tally.merged_into(stored.counts, open.state),
             // Once a gate (a failure limit) has been reached, keep the count that was recorded.
-            disconnected: open
-                .gate
-                .map_or(observed.disconnected, |_| stored.disconnected),
+            disconnected: open.gate.map_or(observed.disconnected, |_| stored.disconnected),
         })
         .collect();
-    if stored.eq(notes.iter().copied()) {
-        Vec::new()
-    } else {
-        notes
-    }
+    if stored.eq(notes.iter().copied()) { Vec::new() } else { notes }
 }
 
 /// The condition that an open rollout is waiting for.
@@ -183,13 +170,7 @@ pub async fn propose_progress(
         let stages = stage_notes(open, census);
         let is_over = waiting_for == WaitingFor::Nothing;
         if is_over || counts != open.counts || !stages.is_empty() {
-            notes.push(RolloutNote {
-                rollout: open.id,
-                seen: open.state,
-                counts,
-                is_over,
-                stages,
-            });
+            notes.push(RolloutNote { rollout: open.id, seen: open.state, counts, is_over, stages });
         }
     }
     if notes.is_empty() {
@@ -220,11 +201,7 @@ pub(super) mod tests {
             id: RolloutId(1),
             group: "g".into(),
             from: None,
-            to: VersionRef {
-                configuration: "edge".into(),
-                version: 1,
-                hash: ConfigHash([1; 32]),
-            },
+            to: VersionRef { configuration: "edge".into(), version: 1, hash: ConfigHash([1; 32]) },
             plan: RolloutPlan::AllAtOnce,
             started_by: "ada".into(),
             started_ms: 0,
@@ -232,10 +209,7 @@ pub(super) mod tests {
             reason: "".into(),
             changed_ms: 0,
             changed_at_ms: 100,
-            counts: RolloutCounts {
-                confirmed: 5,
-                ..RolloutCounts::default()
-            },
+            counts: RolloutCounts { confirmed: 5, ..RolloutCounts::default() },
             failures: Vec::new(),
             first_batch: Vec::new(),
             stages: Vec::new(),
@@ -247,49 +221,22 @@ pub(super) mod tests {
 
     #[test]
     fn members_are_counted_by_progress() {
-        let connected = MemberProgress {
-            is_connected: true,
-            ..MemberProgress::default()
-        };
-        let sent = MemberProgress {
-            has_seen: true,
-            reports_version: true,
-            ..connected
-        };
+        let connected = MemberProgress { is_connected: true, ..MemberProgress::default() };
+        let sent = MemberProgress { has_seen: true, reports_version: true, ..connected };
         let mut tally = ProgressCounts::default();
         for member in [
             MemberProgress::default(),
             connected,
             sent,
-            MemberProgress {
-                is_late: true,
-                ..sent
-            },
-            MemberProgress {
-                is_connected: false,
-                ..sent
-            },
-            MemberProgress {
-                is_confirmed: true,
-                is_late: true,
-                ..sent
-            },
-            MemberProgress {
-                has_failed: true,
-                is_late: true,
-                ..sent
-            },
+            MemberProgress { is_late: true, ..sent },
+            MemberProgress { is_connected: false, ..sent },
+            MemberProgress { is_confirmed: true, is_late: true, ..sent },
+            MemberProgress { has_failed: true, is_late: true, ..sent },
         ] {
             tally.add(member);
         }
-        let expected = ProgressCounts {
-            agents: 6,
-            connected: 5,
-            confirmed: 1,
-            failed: 1,
-            silent: 2,
-            still_reporting: 4,
-        };
+        let expected =
+            ProgressCounts { agents: 6, connected: 5, confirmed: 1, failed: 1, silent: 2, still_reporting: 4 };
         assert_eq!(tally, expected);
     }
 
@@ -299,50 +246,28 @@ pub(super) mod tests {
         let at = |tally, settled_ms, now_ms| waiting_for(&running, tally, settled_ms, (60, now_ms));
         let (empty, mut populated) = (ProgressCounts::default(), ProgressCounts::default());
         populated.connected = 2;
-        assert_eq!(
-            at(empty, None, 900),
-            WaitingFor::AgentsOrOperator,
-            "the version has not settled"
-        );
+        assert_eq!(at(empty, None, 900), WaitingFor::AgentsOrOperator, "the version has not settled");
         assert_eq!(at(populated, Some(100), 160), WaitingFor::Time(161));
-        assert_eq!(
-            at(populated, Some(100), 161),
-            WaitingFor::AgentsOrOperator,
-            "no agent runs the version"
-        );
+        assert_eq!(at(populated, Some(100), 161), WaitingFor::AgentsOrOperator, "no agent runs the version");
         assert_eq!(at(empty, Some(100), 161), WaitingFor::Nothing);
         populated.confirmed = 1;
         assert_eq!(at(populated, Some(100), 161), WaitingFor::Nothing);
         let paused = record(RolloutState::Paused);
-        assert_eq!(
-            waiting_for(&paused, populated, Some(100), (60, 900)),
-            WaitingFor::AgentsOrOperator
-        );
+        assert_eq!(waiting_for(&paused, populated, Some(100), (60, 900)), WaitingFor::AgentsOrOperator);
     }
 
     #[test]
     fn rollback_finishes_when_no_connected_agent_has_the_version() {
         let rolling_back = record(RolloutState::RollingBack);
-        let mut tally = ProgressCounts {
-            agents: 9,
-            confirmed: 2,
-            still_reporting: 1,
-            ..ProgressCounts::default()
-        };
-        assert_eq!(
-            waiting_for(&rolling_back, tally, None, (60, 160)),
-            WaitingFor::Time(161)
-        );
+        let mut tally = ProgressCounts { agents: 9, confirmed: 2, still_reporting: 1, ..ProgressCounts::default() };
+        assert_eq!(waiting_for(&rolling_back, tally, None, (60, 160)), WaitingFor::Time(161));
         assert_eq!(
             waiting_for(&rolling_back, tally, None, (60, 161)),
             WaitingFor::Nothing,
             "a stuck agent should not delay the end beyond the timeout"
         );
         tally.still_reporting = 0;
-        assert_eq!(
-            waiting_for(&rolling_back, tally, None, (60, 101)),
-            WaitingFor::Nothing
-        );
+        assert_eq!(waiting_for(&rolling_back, tally, None, (60, 101)), WaitingFor::Nothing);
         let counts = tally.merged_into(rolling_back.counts, rolling_back.state);
         assert_eq!((counts.agents, counts.confirmed), (9, 5));
     }

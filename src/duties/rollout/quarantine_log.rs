@@ -31,11 +31,7 @@ impl QuarantineTracker {
         let (mut seen, mut new) = (BTreeSet::new(), Vec::new());
         for rollout in fleet.rollouts() {
             for quarantine in &rollout.quarantined {
-                let key = (
-                    rollout.group.clone(),
-                    quarantine.version.hash,
-                    quarantine.since_ms,
-                );
+                let key = (rollout.group.clone(), quarantine.version.hash, quarantine.since_ms);
                 let is_new = match &previously_seen {
                     Some(previously_seen) => !previously_seen.contains(&key),
                     None => quarantine.since_ms.saturating_add(RECENT_MS) > wall_ms,

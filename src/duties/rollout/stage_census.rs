@@ -43,10 +43,7 @@ pub(super) struct StageTally {
 impl StageCensus {
     /// Creates the census of a rollout, without members.
     pub(super) fn new(open: &RolloutRecord) -> Self {
-        Self {
-            stages: vec![StageTally::default(); open.stages.len()],
-            ..Self::default()
-        }
+        Self { stages: vec![StageTally::default(); open.stages.len()], ..Self::default() }
     }
 
     /// Counts a member. If it has the version but is not in any opened stage, it counts toward the current stage's
@@ -64,10 +61,7 @@ impl StageCensus {
         };
         match member.stage {
             Some(_) => self.coverage.add_covered(),
-            None => {
-                self.coverage
-                    .add_uncovered(&plan.stages, open.to.hash, record, member.is_connected)
-            }
+            None => self.coverage.add_uncovered(&plan.stages, open.to.hash, record, member.is_connected),
         }
         let current = open.stages.len().checked_sub(1).filter(|_| member.has_seen);
         let index = member.stage.or(current);
@@ -77,46 +71,36 @@ impl StageCensus {
             return;
         };
         let left_before_stage = record.session.is_none()
-            && record
-                .released()
-                .is_none_or(|release| release.wall_ms < stored_stage.opened_ms);
+            && record.released().is_none_or(|release| release.wall_ms < stored_stage.opened_ms);
         stage.members += u32::from(member.stage.is_some());
         if member.stage.is_some() && !left_before_stage {
             stage.tally.add(member);
             stage.running += u32::from(member.is_connected && member.is_confirmed);
-            stage.unsent +=
-                u32::from(member.is_connected && !member.has_seen && !member.has_failed);
+            stage.unsent += u32::from(member.is_connected && !member.has_seen && !member.has_failed);
         }
-        stage.newly_unhealthy += u32::from(
-            member.is_unhealthy && !member.has_failed && !fleet.is_guest(group, record.uid),
-        );
+        stage.newly_unhealthy +=
+            u32::from(member.is_unhealthy && !member.has_failed && !fleet.is_guest(group, record.uid));
 
         // The agents of a node that has died or shut down are about to connect to another one.
-        let release = record.released().filter(|release| {
-            record.session.is_none() && release.at_ms >= stored_stage.counted_since_at_ms
-        });
+        let release = record
+            .released()
+            .filter(|release| record.session.is_none() && release.at_ms >= stored_stage.counted_since_at_ms);
         let reason = release.map(|release| release.reason);
-        let is_result_expected = record.session.is_some()
-            || reason.is_some_and(|reason| reason != ReleaseReason::Goodbye);
-        stage.outstanding +=
-            u32::from(is_result_expected && !member.is_confirmed && !member.has_failed);
+        let is_result_expected =
+            record.session.is_some() || reason.is_some_and(|reason| reason != ReleaseReason::Goodbye);
+        stage.outstanding += u32::from(is_result_expected && !member.is_confirmed && !member.has_failed);
 
-        let is_displaced =
-            is_result_expected && !member.is_connected && reason != Some(ReleaseReason::Lost);
+        let is_displaced = is_result_expected && !member.is_connected && reason != Some(ReleaseReason::Lost);
         stage.displaced += u32::from(is_displaced);
 
         let lost_session = release.filter(|release| {
-            release.reason == ReleaseReason::Lost
-                && member.has_seen
-                && !fleet.is_guest(group, record.uid)
+            release.reason == ReleaseReason::Lost && member.has_seen && !fleet.is_guest(group, record.uid)
         });
         let Some(lost_session) = lost_session else {
             return;
         };
         stage.lost += 1;
-        let deadline_ms = lost_session
-            .at_ms
-            .saturating_add(UNHEALTHY_MS.min(fleet.rollout_rules().confirm_timeout_ms));
+        let deadline_ms = lost_session.at_ms.saturating_add(UNHEALTHY_MS.min(fleet.rollout_rules().confirm_timeout_ms));
         if now_ms >= deadline_ms {
             stage.disconnected += 1;
         } else {

@@ -32,19 +32,10 @@ impl Transitions {
     /// Adds the changes since the last observation to the metrics.
     pub(super) fn update_metrics(&mut self, fleet: &Fleet) {
         let before = std::mem::replace(self, Self::new(fleet));
-        let started = fleet
-            .rollout_records(None)
-            .take_while(|record| Some(record.id) > before.newest);
-        let previously_open = before
-            .open
-            .keys()
-            .filter_map(|id| fleet.rollout_record(*id));
+        let started = fleet.rollout_records(None).take_while(|record| Some(record.id) > before.newest);
+        let previously_open = before.open.keys().filter_map(|id| fleet.rollout_record(*id));
         for record in started.chain(previously_open) {
-            let (from, previous_gate) = before
-                .open
-                .get(&record.id)
-                .copied()
-                .unwrap_or(("none", None));
+            let (from, previous_gate) = before.open.get(&record.id).copied().unwrap_or(("none", None));
             let to = phase::state(fleet, record);
             if from != to {
                 counter!(names::ROLLOUT_TRANSITIONS, "from" => from, "to" => to).increment(1);

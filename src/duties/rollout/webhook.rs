@@ -42,10 +42,7 @@ pub async fn perform(lease: LeaseGuard, url: Option<Secret<String>>) {
 }
 
 fn notification(lineage: u128, group: &str, quarantine: &Quarantined) -> Value {
-    let (configuration, version) = (
-        &quarantine.version.configuration,
-        quarantine.version.version,
-    );
+    let (configuration, version) = (&quarantine.version.configuration, quarantine.version.version);
     json!({
         "type": "version.quarantined",
         "id": format!("{group}/{configuration}@{version}/{}", quarantine.since_ms),
@@ -72,11 +69,7 @@ async fn post_with_retries(url: &str, body: &Value) {
         };
         metrics::counter!(names::WEBHOOK_FAILURES).increment(1);
         let attempts_left = ATTEMPTS - attempt;
-        tracing::warn!(
-            error,
-            attempts_left,
-            "the webhook did not accept a notification"
-        );
+        tracing::warn!(error, attempts_left, "the webhook did not accept a notification");
         if attempts_left > 0 {
             tokio::time::sleep(pause).await;
             pause *= 2;

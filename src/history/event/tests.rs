@@ -10,22 +10,12 @@ use crate::view::reported::encoded;
 
 /// Returns the stored JSON of an event and of its document, and asserts the properties that all events share.
 fn event_json(event: AgentEvent) -> (Value, Option<Value>) {
-    let pending = PendingEvent {
-        at_ms: 7,
-        agent: InstanceUid::from_u128(1),
-        fence: Fence(3),
-        event,
-    };
+    let pending = PendingEvent { at_ms: 7, agent: InstanceUid::from_u128(1), fence: Fence(3), event };
     let (event, document) = to_stored(&pending, &BTreeSet::new());
     // A document whose hash is already known is not returned again.
-    let (second_event, second_document) =
-        to_stored(&pending, &event.document.into_iter().collect());
+    let (second_event, second_document) = to_stored(&pending, &event.document.into_iter().collect());
     assert_eq!((&second_event, second_document), (&event, None));
-    assert!(
-        event.body.len() <= EVENT_BYTES_MAX,
-        "{} bytes",
-        event.body.len()
-    );
+    assert!(event.body.len() <= EVENT_BYTES_MAX, "{} bytes", event.body.len());
     assert_eq!((event.at_ms, event.fence), (7, Fence(3)));
     assert_eq!(event.kind, pending.event.kind());
     let document_hash = document.as_ref().map(|document| document.hash);
@@ -45,44 +35,25 @@ fn effective_config(files: &[(&str, &[u8])]) -> AgentEvent {
         content_type: "text/yaml".to_owned(),
         ..Default::default()
     };
-    let files = files
-        .iter()
-        .map(|(name, body)| ((*name).to_owned(), file(body)));
-    let body = encoded(&wire::EffectiveConfig {
-        config_map: Some(wire::AgentConfigMap {
-            config_map: files.collect(),
-        }),
-    });
-    AgentEvent::EffectiveConfig {
-        hash: BodyHash([0xab; 32]),
-        body,
-    }
+    let files = files.iter().map(|(name, body)| ((*name).to_owned(), file(body)));
+    let body =
+        encoded(&wire::EffectiveConfig { config_map: Some(wire::AgentConfigMap { config_map: files.collect() }) });
+    AgentEvent::EffectiveConfig { hash: BodyHash([0xab; 32]), body }
 }
 
 #[test]
 fn connection_events_include_transport_reason_and_fence() {
-    let (body, _) = event_json(AgentEvent::Connected {
-        transport: Transport::WebSocket,
-    });
+    let (body, _) = event_json(AgentEvent::Connected { transport: Transport::WebSocket });
     assert_eq!(body, json!({"transport": "websocket", "fence": 3}));
     let (body, _) = event_json(AgentEvent::Disconnected(DisconnectReason::Lost));
     assert_eq!(body, json!({"reason": "lost", "fence": 3}));
-    let (body, _) = event_json(AgentEvent::Disconnected(DisconnectReason::OwnerDied(
-        NodeId(9),
-    )));
-    assert_eq!(
-        body,
-        json!({"reason": "owner_died", "owner_node": 9, "fence": 3})
-    );
+    let (body, _) = event_json(AgentEvent::Disconnected(DisconnectReason::OwnerDied(NodeId(9))));
+    assert_eq!(body, json!({"reason": "owner_died", "owner_node": 9, "fence": 3}));
 }
 
 #[test]
 fn health_event_includes_times_and_components_and_is_redacted() {
-    let component = wire::ComponentHealth {
-        status: "StatusOK".to_owned(),
-        healthy: true,
-        ..Default::default()
-    };
+    let component = wire::ComponentHealth { status: "StatusOK".to_owned(), healthy: true, ..Default::default() };
     let tree = wire::ComponentHealth {
         last_error: "cannot reach https://me:hunter2@example.com/".to_owned(),
         start_time_unix_nano: 1_700_000_000_123_000_000,
@@ -101,15 +72,9 @@ fn health_event_includes_times_and_components_and_is_redacted() {
 fn a_long_error_is_shortened_in_the_middle() {
     let log = "info\t\u{1b}[0m nothing to see\n".repeat(40_000);
     let error = format!("collector exited\n{log}address already in use\n");
-    let health = AgentEvent::Health(encoded(&wire::ComponentHealth {
-        last_error: error.clone(),
-        ..Default::default()
-    }));
-    let failed = AgentEvent::ConfigStatus {
-        hash: [7; 32].into(),
-        status: ConfigStatus::Failed,
-        error: error.into(),
-    };
+    let health =
+        AgentEvent::Health(encoded(&wire::ComponentHealth { last_error: error.clone(), ..Default::default() }));
+    let failed = AgentEvent::ConfigStatus { hash: [7; 32].into(), status: ConfigStatus::Failed, error: error.into() };
     for (event, field) in [(health, "last_error"), (failed, "error")] {
         let (body, _) = event_json(event);
         let text = body[field].as_str().expect("the field should be a string");
@@ -122,34 +87,22 @@ fn a_long_error_is_shortened_in_the_middle() {
 
 #[test]
 fn oversized_health_tree_drops_components_and_is_marked_truncated() {
-    let component = wire::ComponentHealth {
-        status: "x".repeat(1_000),
-        ..Default::default()
-    };
+    let component = wire::ComponentHealth { status: "x".repeat(1_000), ..Default::default() };
     let tree = wire::ComponentHealth {
         healthy: true,
         status: "StatusOK".to_owned(),
-        component_health_map: (0..100)
-            .map(|n| (n.to_string(), component.clone()))
-            .collect(),
+        component_health_map: (0..100).map(|n| (n.to_string(), component.clone())).collect(),
         ..Default::default()
     };
     let (body, _) = event_json(AgentEvent::Health(encoded(&tree)));
     assert_eq!(body["truncated"], true);
-    assert_eq!(
-        (&body["healthy"], &body["status"]),
-        (&true.into(), &"StatusOK".into())
-    );
+    assert_eq!((&body["healthy"], &body["status"]), (&true.into(), &"StatusOK".into()));
     assert!(body.get("components").is_none());
 }
 
 #[test]
 fn events_use_the_field_names_of_the_rest_api() {
-    let label = |key: &str, value: &str| Label {
-        key: key.into(),
-        value: value.into(),
-        scalar: true,
-    };
+    let label = |key: &str, value: &str| Label { key: key.into(), value: value.into(), scalar: true };
     let (body, _) = event_json(AgentEvent::Description {
         description: Arc::new(Description {
             name: "web-1".into(),
@@ -160,15 +113,9 @@ fn events_use_the_field_names_of_the_rest_api() {
         }),
         capabilities: 0x3,
     });
-    assert_eq!(
-        (&body["name"], &body["agent_type"]),
-        (&"web-1".into(), &"otelcol".into())
-    );
+    assert_eq!((&body["name"], &body["agent_type"]), (&"web-1".into(), &"otelcol".into()));
     assert_eq!(body["labels"]["env"], "prod");
-    assert_eq!(
-        body["capabilities"],
-        json!(["ReportsStatus", "AcceptsRemoteConfig"])
-    );
+    assert_eq!(body["capabilities"], json!(["ReportsStatus", "AcceptsRemoteConfig"]));
     assert!(!body.to_string().contains("hunter2"), "{body}");
 
     let (body, _) = event_json(AgentEvent::ConfigStatus {
@@ -176,10 +123,7 @@ fn events_use_the_field_names_of_the_rest_api() {
         status: ConfigStatus::Failed,
         error: "password=hunter2 was refused".into(),
     });
-    assert_eq!(
-        (&body["hash"], &body["status"]),
-        (&"fe01".into(), &"failed".into())
-    );
+    assert_eq!((&body["hash"], &body["status"]), (&"fe01".into(), &"failed".into()));
     assert!(!body["error"].to_string().contains("hunter2"), "{body}");
 
     let package = wire::PackageStatus {
@@ -193,10 +137,7 @@ fn events_use_the_field_names_of_the_rest_api() {
         ..Default::default()
     })));
     let stored = &body["packages"][0];
-    assert_eq!(
-        (&stored["name"], &stored["version"]),
-        (&"collector".into(), &"2".into())
-    );
+    assert_eq!((&stored["name"], &stored["version"]), (&"collector".into(), &"2".into()));
     assert_eq!(stored["status"], "install_failed");
     assert!(!body.to_string().contains("abcdef"), "{body}");
 }
@@ -204,10 +145,7 @@ fn events_use_the_field_names_of_the_rest_api() {
 #[test]
 fn effective_configuration_is_stored_as_a_redacted_document() {
     let (body, document) = event_json(effective_config(&[
-        (
-            "collector.yaml",
-            b"exporters:\n  otlp:\n    api_key: hunter2\n",
-        ),
+        ("collector.yaml", b"exporters:\n  otlp:\n    api_key: hunter2\n"),
         ("other", b"\xff\xfe"),
     ]));
     let hash = "ab".repeat(32);
@@ -219,21 +157,13 @@ fn effective_configuration_is_stored_as_a_redacted_document() {
         ]})
     );
     let document = document.expect("the event should have a document");
-    assert_eq!(
-        (&document["hash"], &document["redacted"]),
-        (&hash.into(), &true.into())
-    );
-    let text = document["files"][0]["body"]
-        .as_str()
-        .expect("the field should be a string");
+    assert_eq!((&document["hash"], &document["redacted"]), (&hash.into(), &true.into()));
+    let text = document["files"][0]["body"].as_str().expect("the field should be a string");
     assert!(text.contains("otlp") && !text.contains("hunter2"), "{text}");
 
     // The first body is too large as it is. The second becomes too large in the conversion to UTF-8, which replaces
     // each invalid byte with a three-byte character.
-    for large in [
-        vec![b'x'; DOCUMENT_BYTES_MAX + 1],
-        vec![0xff; DOCUMENT_BYTES_MAX / 2],
-    ] {
+    for large in [vec![b'x'; DOCUMENT_BYTES_MAX + 1], vec![0xff; DOCUMENT_BYTES_MAX / 2]] {
         let (body, document) = event_json(effective_config(&[("a", &large)]));
         assert_eq!(body["document"], "too_large");
         assert_eq!(body["files"][0]["bytes"], large.len());
@@ -273,36 +203,26 @@ fn any_tree() -> impl Strategy<Value = wire::ComponentHealth> {
 fn any_event() -> impl Strategy<Value = AgentEvent> {
     let random_bytes = || proptest::collection::vec(any::<u8>(), 0..400).prop_map(Bytes::from);
     let files = proptest::collection::vec((any_text(), random_bytes()), 0..6);
-    let package = (any_text(), any::<i32>(), any_text()).prop_map(|(version, status, error)| {
-        wire::PackageStatus {
-            agent_has_version: version,
-            status,
-            error_message: error,
-            ..Default::default()
-        }
+    let package = (any_text(), any::<i32>(), any_text()).prop_map(|(version, status, error)| wire::PackageStatus {
+        agent_has_version: version,
+        status,
+        error_message: error,
+        ..Default::default()
     });
     let packages = proptest::collection::btree_map(any_text(), package, 0..6);
     prop_oneof![
         any_tree().prop_map(|tree| AgentEvent::Health(encoded(&tree))),
         random_bytes().prop_map(AgentEvent::Health),
         random_bytes().prop_map(AgentEvent::Packages),
-        random_bytes().prop_map(|body| AgentEvent::EffectiveConfig {
-            hash: BodyHash([1; 32]),
-            body
-        }),
+        random_bytes().prop_map(|body| AgentEvent::EffectiveConfig { hash: BodyHash([1; 32]), body }),
         files.prop_map(|files| {
-            let files: Vec<_> = files
-                .iter()
-                .map(|(name, body)| (&**name, &**body))
-                .collect();
+            let files: Vec<_> = files.iter().map(|(name, body)| (&**name, &**body)).collect();
             effective_config(&files)
         }),
-        packages.prop_map(
-            |packages| AgentEvent::Packages(encoded(&wire::PackageStatuses {
-                packages,
-                ..Default::default()
-            }))
-        ),
+        packages.prop_map(|packages| AgentEvent::Packages(encoded(&wire::PackageStatuses {
+            packages,
+            ..Default::default()
+        }))),
         (random_bytes(), any_text()).prop_map(|(hash, error)| AgentEvent::ConfigStatus {
             hash: hash.to_vec().into(),
             status: ConfigStatus::Failed,

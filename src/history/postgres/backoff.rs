@@ -19,10 +19,7 @@ pub(crate) struct Backoff {
 
 impl Backoff {
     pub(crate) fn new() -> Self {
-        Self {
-            next: FIRST_DELAY,
-            entropy: Entropy::system(),
-        }
+        Self { next: FIRST_DELAY, entropy: Entropy::system() }
     }
 
     /// Resets the delay after a success.
@@ -49,10 +46,7 @@ mod tests {
         let mut bound = FIRST_DELAY;
         for _ in 0..20 {
             let delay = backoff.next_delay();
-            assert!(
-                delay >= bound / 2 && delay <= bound,
-                "{delay:?} of {bound:?}"
-            );
+            assert!(delay >= bound / 2 && delay <= bound, "{delay:?} of {bound:?}");
             bound = (bound * 2).min(DELAY_MAX);
         }
         assert_eq!(bound, DELAY_MAX);

@@ -47,9 +47,7 @@ pub struct ExportContext {
 
 impl std::fmt::Debug for ExportContext {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ExportContext")
-            .field("postgres", &self.postgres)
-            .finish_non_exhaustive()
+        f.debug_struct("ExportContext").field("postgres", &self.postgres).finish_non_exhaustive()
     }
 }
 
@@ -131,16 +129,11 @@ async fn export_loop(mut context: ExportContext) {
                 }
             }
             Err(error) => {
-                context
-                    .postgres
-                    .report_failure(PostgresTask::Export, error_reason(&*error));
+                context.postgres.report_failure(PostgresTask::Export, error_reason(&*error));
                 checks = PostgresChecks::default();
                 update_lag(&context);
                 let writer_stopped = async { while context.flushed.changed().await {} };
-                if tokio::time::timeout(backoff.next_delay(), writer_stopped)
-                    .await
-                    .is_ok()
-                {
+                if tokio::time::timeout(backoff.next_delay(), writer_stopped).await.is_ok() {
                     break;
                 }
             }
@@ -149,10 +142,7 @@ async fn export_loop(mut context: ExportContext) {
     // Export the rest now, because a node that is being replaced never starts again.
     exporter.settle();
     if let Err(error) = export_flushed(&context, &mut exporter, &mut checks).await {
-        tracing::warn!(
-            reason = error_reason(&*error),
-            "the last history events stay in the spool"
-        );
+        tracing::warn!(reason = error_reason(&*error), "the last history events stay in the spool");
     }
 }
 
@@ -167,17 +157,10 @@ async fn export_flushed(
         let servers = context.postgres.servers.clone();
         let sink = PostgresSink::new(servers, context.retention_days, lineage_number);
         let progress = exporter.step(&context.spool, &sink).await?;
-        let ExportStep {
-            exported,
-            lost_events,
-            more,
-        } = progress;
+        let ExportStep { exported, lost_events, more } = progress;
         history_metrics::count_written(exported);
         if lost_events > 0 {
-            tracing::warn!(
-                events = lost_events,
-                "Postgres lost events that are no longer in the spool"
-            );
+            tracing::warn!(events = lost_events, "Postgres lost events that are no longer in the spool");
             DropReason::SetBack.count(lost_events);
         }
         if exported > 0 {

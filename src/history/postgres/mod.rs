@@ -73,24 +73,14 @@ impl PostgresHandle {
     /// Returns the error of the first failing task, if any.
     pub fn last_error(&self) -> Option<String> {
         let errors = self.errors.lock();
-        let task_errors = [
-            &errors.export,
-            &errors.partitions,
-            &errors.audit_export,
-            &errors.retention,
-        ];
+        let task_errors = [&errors.export, &errors.partitions, &errors.audit_export, &errors.retention];
         task_errors.into_iter().flatten().next().cloned()
     }
 
     /// Waits until the schema is known to be current.
     pub(crate) async fn wait_for_schema(&self) {
         // Cannot fail, because `self` owns the sender.
-        drop(
-            self.is_schema_current
-                .subscribe()
-                .wait_for(|ready| *ready)
-                .await,
-        );
+        drop(self.is_schema_current.subscribe().wait_for(|ready| *ready).await);
     }
 
     /// Clears a task's error and logs the recovery.
@@ -164,11 +154,7 @@ async fn prepare_schema(handle: &PostgresHandle) -> Result<(), Error> {
         }
         Err(Error::SchemaOlder { .. }) => {
             let migrated = servers.migrate().await?;
-            tracing::info!(
-                from = migrated.from,
-                to = migrated.to,
-                "migrated the history schema"
-            );
+            tracing::info!(from = migrated.from, to = migrated.to, "migrated the history schema");
         }
         Err(error) => return Err(error),
     }

@@ -16,7 +16,6 @@ impl Observer for QueryMetrics {
     }
 
     fn query(&self, name: &'static str, target: ServerRole, seconds: f64) {
-        metrics::histogram!(names::DB_QUERY_DURATION, "query" => name, "target" => target.as_str())
-            .record(seconds);
+        metrics::histogram!(names::DB_QUERY_DURATION, "query" => name, "target" => target.as_str()).record(seconds);
     }
 }

@@ -12,11 +12,7 @@ pub async fn drive(postgres: PostgresHandle, stop: CancellationToken) {
     let watching = async {
         loop {
             postgres.servers.check_replica().await;
-            let PoolStatus {
-                idle,
-                used,
-                waiting,
-            } = postgres.servers.status();
+            let PoolStatus { idle, used, waiting } = postgres.servers.status();
             for (state, count) in [("idle", idle), ("used", used), ("waiting", waiting)] {
                 let count = u32::try_from(count).unwrap_or(u32::MAX);
                 metrics::gauge!(names::DB_POOL, "state" => state).set(f64::from(count));

@@ -42,9 +42,7 @@ impl EventSink for MemorySink {
         if self.is_disk_full.load(Ordering::Relaxed) {
             return Err(io::Error::from(io::ErrorKind::StorageFull));
         }
-        let remaining = self
-            .fails_after
-            .map(|fails_after| fails_after - self.appended.lock().len());
+        let remaining = self.fails_after.map(|fails_after| fails_after - self.appended.lock().len());
         let accepted = events.len().min(remaining.unwrap_or(usize::MAX));
         self.appended.lock().extend_from_slice(&events[..accepted]);
         self.documents.lock().extend_from_slice(documents);
@@ -65,22 +63,15 @@ impl EventSink for MemorySink {
     }
 
     fn is_full(&self) -> bool {
-        self.capacity
-            .is_some_and(|capacity| self.stored_counts.lock().0 > capacity)
+        self.capacity.is_some_and(|capacity| self.stored_counts.lock().0 > capacity)
     }
 
     fn trim(&self, _wall_ms: u64) -> io::Result<TrimResult> {
         let mut stored_counts = self.stored_counts.lock();
-        let excess = self
-            .capacity
-            .map_or(0, |capacity| stored_counts.0.saturating_sub(capacity));
+        let excess = self.capacity.map_or(0, |capacity| stored_counts.0.saturating_sub(capacity));
         stored_counts.0 -= excess;
         *self.trim_steps.lock() += 1;
-        Ok(TrimResult {
-            dropped: excess as u64,
-            more: self.is_trim_endless,
-            ..TrimResult::default()
-        })
+        Ok(TrimResult { dropped: excess as u64, more: self.is_trim_endless, ..TrimResult::default() })
     }
 
     fn bytes(&self) -> u64 {
@@ -97,16 +88,13 @@ fn pending(number: u64) -> PendingEvent {
         at_ms: number,
         agent: InstanceUid::from_u128(1),
         fence: Fence(1),
-        event: AgentEvent::Connected {
-            transport: Transport::Http,
-        },
+        event: AgentEvent::Connected { transport: Transport::Http },
     }
 }
 
 fn start_writer() -> (HistoryQueue, Arc<MemorySink>, FlushWatch) {
     let (queue, sink) = (HistoryQueue::new(), Arc::new(MemorySink::default()));
-    let flush_watch =
-        start(queue.clone(), sink.clone(), Arc::new(SystemClock)).expect("the writer should start");
+    let flush_watch = start(queue.clone(), sink.clone(), Arc::new(SystemClock)).expect("the writer should start");
     (queue, sink, flush_watch)
 }
 
@@ -121,15 +109,8 @@ async fn wait_for_flush(flush_watch: &mut FlushWatch, number: u64) {
 
 #[tokio::test]
 async fn full_spool_is_trimmed_before_the_next_append() {
-    let (queue, sink) = (
-        HistoryQueue::new(),
-        Arc::new(MemorySink {
-            capacity: Some(10),
-            ..MemorySink::default()
-        }),
-    );
-    let mut flush_watch =
-        start(queue.clone(), sink.clone(), Arc::new(SystemClock)).expect("the writer should start");
+    let (queue, sink) = (HistoryQueue::new(), Arc::new(MemorySink { capacity: Some(10), ..MemorySink::default() }));
+    let mut flush_watch = start(queue.clone(), sink.clone(), Arc::new(SystemClock)).expect("the writer should start");
     let flush_guard = sink.flush_lock.lock();
     for number in 1..=5_000 {
         queue.push(pending(number));
@@ -137,10 +118,7 @@ async fn full_spool_is_trimmed_before_the_next_append() {
     drop(flush_guard);
     wait_for_flush(&mut flush_watch, 5_000).await;
     let peak = sink.stored_counts.lock().1;
-    assert!(
-        peak <= 10 + BATCH_EVENTS_MAX,
-        "the spool held {peak} events"
-    );
+    assert!(peak <= 10 + BATCH_EVENTS_MAX, "the spool held {peak} events");
 }
 
 #[tokio::test]
@@ -152,12 +130,7 @@ async fn events_are_written_in_order_and_share_flushes() {
     }
     drop(flush_guard);
     wait_for_flush(&mut flush_watch, 5_000).await;
-    let times: Vec<_> = sink
-        .appended
-        .lock()
-        .iter()
-        .map(|event| event.at_ms)
-        .collect();
+    let times: Vec<_> = sink.appended.lock().iter().map(|event| event.at_ms).collect();
     assert_eq!(times, (1..=5_000).collect::<Vec<_>>());
     let flush_count = sink.flushes.lock().len();
     assert!(flush_count <= 6, "{flush_count} flushes");
@@ -181,22 +154,9 @@ async fn writer_recovers_after_a_full_disk() {
     queue.push(pending(4));
     wait_for_flush(&mut flush_watch, 2).await;
     queue.close();
-    tokio::time::timeout(TIMEOUT, queue.wait_for_writer())
-        .await
-        .expect("the writer should stop");
-    let times: Vec<_> = sink
-        .appended
-        .lock()
-        .iter()
-        .map(|event| event.at_ms)
-        .collect();
-    assert_eq!(
-        (
-            times[0],
-            *times.last().expect("an event should have been written")
-        ),
-        (1, 4)
-    );
+    tokio::time::timeout(TIMEOUT, queue.wait_for_writer()).await.expect("the writer should stop");
+    let times: Vec<_> = sink.appended.lock().iter().map(|event| event.at_ms).collect();
+    assert_eq!((times[0], *times.last().expect("an event should have been written")), (1, 4));
 }
 
 #[tokio::test]
@@ -206,20 +166,14 @@ async fn queued_events_are_flushed_on_shutdown() {
         queue.push(pending(number));
     }
     queue.close();
-    tokio::time::timeout(TIMEOUT, queue.wait_for_writer())
-        .await
-        .expect("the writer should stop");
+    tokio::time::timeout(TIMEOUT, queue.wait_for_writer()).await.expect("the writer should stop");
     assert_eq!(sink.flushes.lock().last(), Some(&2_500));
 }
 
 #[test]
 fn each_event_is_counted_as_written_or_as_dropped() {
-    let sink = Arc::new(MemorySink {
-        fails_after: Some(7),
-        ..MemorySink::default()
-    });
-    let (mut writer, flush_watch) =
-        HistoryWriter::new(HistoryQueue::new(), sink, Arc::new(SystemClock));
+    let sink = Arc::new(MemorySink { fails_after: Some(7), ..MemorySink::default() });
+    let (mut writer, flush_watch) = HistoryWriter::new(HistoryQueue::new(), sink, Arc::new(SystemClock));
     let recorder = PrometheusBuilder::new().build_recorder();
     let metrics_handle = recorder.handle();
     metrics::with_local_recorder(&recorder, || {
@@ -230,10 +184,7 @@ fn each_event_is_counted_as_written_or_as_dropped() {
     });
     // Of the 15 events, the sink accepted 7 and rejected 8.
     let rendered = metrics_handle.render();
-    assert!(
-        rendered.contains("ampora_history_written_total 7\n"),
-        "{rendered}"
-    );
+    assert!(rendered.contains("ampora_history_written_total 7\n"), "{rendered}");
     let dropped = "ampora_history_dropped_total{reason=\"spool_failed\"} 8\n";
     assert!(rendered.contains(dropped), "{rendered}");
     assert_eq!(flush_watch.number(), 7);
@@ -241,51 +192,30 @@ fn each_event_is_counted_as_written_or_as_dropped() {
 
 #[test]
 fn a_long_trim_pauses_before_the_queue_overflows() {
-    let sink = Arc::new(MemorySink {
-        is_trim_endless: true,
-        ..MemorySink::default()
-    });
+    let sink = Arc::new(MemorySink { is_trim_endless: true, ..MemorySink::default() });
     let queue = HistoryQueue::new();
-    let (mut writer, _flush_watch) =
-        HistoryWriter::new(queue.clone(), sink.clone(), Arc::new(SystemClock));
+    let (mut writer, _flush_watch) = HistoryWriter::new(queue.clone(), sink.clone(), Arc::new(SystemClock));
     writer.trim();
     assert_eq!(*sink.trim_steps.lock(), TRIM_STEPS_MAX);
     for number in 1..=10_000 {
         queue.push(pending(number));
     }
     writer.trim();
-    assert_eq!(
-        *sink.trim_steps.lock(),
-        TRIM_STEPS_MAX + TRIM_STEPS_WHEN_BUSY
-    );
+    assert_eq!(*sink.trim_steps.lock(), TRIM_STEPS_MAX + TRIM_STEPS_WHEN_BUSY);
 }
 
 #[test]
 fn shared_document_is_appended_once() {
     let sink = Arc::new(MemorySink::default());
-    let (mut writer, _flush_watch) =
-        HistoryWriter::new(HistoryQueue::new(), sink.clone(), Arc::new(SystemClock));
+    let (mut writer, _flush_watch) = HistoryWriter::new(HistoryQueue::new(), sink.clone(), Arc::new(SystemClock));
     let body = encoded(&ampora_proto::wire::EffectiveConfig::default());
     writer.write(&[(1, 1), (2, 2), (3, 1)].map(|(at_ms, hash)| PendingEvent {
-        event: AgentEvent::EffectiveConfig {
-            hash: BodyHash([hash; 32]),
-            body: Bytes::clone(&body),
-        },
+        event: AgentEvent::EffectiveConfig { hash: BodyHash([hash; 32]), body: Bytes::clone(&body) },
         ..pending(at_ms)
     }));
-    let references: Vec<_> = sink
-        .appended
-        .lock()
-        .iter()
-        .map(|event| event.document)
-        .collect();
+    let references: Vec<_> = sink.appended.lock().iter().map(|event| event.document).collect();
     let [one, two] = [1, 2].map(|byte| BodyHash([byte; 32]));
     assert_eq!(references, [Some(one), Some(two), Some(one)]);
-    let documents: Vec<_> = sink
-        .documents
-        .lock()
-        .iter()
-        .map(|document| document.hash)
-        .collect();
+    let documents: Vec<_> = sink.documents.lock().iter().map(|document| document.hash).collect();
     assert_eq!(documents, [one, two]);
 }

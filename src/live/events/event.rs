@@ -73,13 +73,8 @@ impl LiveEvent {
     }
 
     /// Creates an event whose object depends on the role of the subscriber.
-    pub(crate) fn by_role<T: Serialize>(
-        kind: LiveKind,
-        at_ms: u64,
-        object: impl Fn(Role) -> T,
-    ) -> Self {
-        let encodings =
-            [Role::Operator, Role::Viewer].map(|role| encode(kind, at_ms, &object(role)));
+    pub(crate) fn by_role<T: Serialize>(kind: LiveKind, at_ms: u64, object: impl Fn(Role) -> T) -> Self {
+        let encodings = [Role::Operator, Role::Viewer].map(|role| encode(kind, at_ms, &object(role)));
         Self::encoded(kind, encodings, None)
     }
 
@@ -90,19 +85,8 @@ impl LiveEvent {
         Self::encoded(kind, [Arc::clone(&text), text], Some(dispatch))
     }
 
-    fn encoded(
-        kind: LiveKind,
-        [text, redacted]: [Arc<str>; 2],
-        dispatch: Option<DispatchId>,
-    ) -> Self {
-        Self {
-            kind,
-            payload: Payload::Encoded {
-                text,
-                redacted,
-                dispatch,
-            },
-        }
+    fn encoded(kind: LiveKind, [text, redacted]: [Arc<str>; 2], dispatch: Option<DispatchId>) -> Self {
+        Self { kind, payload: Payload::Encoded { text, redacted, dispatch } }
     }
 
     /// Estimates the memory that the event holds.
@@ -164,10 +148,7 @@ impl AgentChange {
 
 impl From<AgentChange> for LiveEvent {
     fn from(change: AgentChange) -> Self {
-        Self {
-            kind: change.kind,
-            payload: Payload::Agent(change),
-        }
+        Self { kind: change.kind, payload: Payload::Agent(change) }
     }
 }
 
@@ -177,14 +158,11 @@ fn kind_of_change(before: Option<&IndexedAgent>, after: &IndexedAgent) -> Option
     if before_if_same_state.is_some_and(|before| Arc::ptr_eq(&before.record, &after.record)) {
         return None;
     }
-    let is_same_session =
-        before_if_same_state.is_some_and(|before| before.record.session == after.record.session);
+    let is_same_session = before_if_same_state.is_some_and(|before| before.record.session == after.record.session);
     Some(match after.state {
         AgentState::Connected if !is_same_session => LiveKind::AgentConnected,
         AgentState::Disconnected if before_if_same_state.is_none() => LiveKind::AgentDisconnected,
-        AgentState::Connected | AgentState::Stale | AgentState::Disconnected => {
-            LiveKind::AgentChanged
-        }
+        AgentState::Connected | AgentState::Stale | AgentState::Disconnected => LiveKind::AgentChanged,
     })
 }
 
@@ -194,6 +172,5 @@ pub(crate) fn encode(kind: LiveKind, at_ms: u64, object: &impl Serialize) -> Arc
     // Serialization fails only for maps whose keys are not strings.
     let object = serde_json::to_string(object).unwrap_or_else(|_| "{}".to_owned());
     let (kind, at) = (kind.as_str(), rfc3339(at_ms));
-    format!("event: {kind}\ndata: {{\"at\":\"{at}\",\"kind\":\"{kind}\",\"object\":{object}}}\n")
-        .into()
+    format!("event: {kind}\ndata: {{\"at\":\"{at}\",\"kind\":\"{kind}\",\"object\":{object}}}\n").into()
 }

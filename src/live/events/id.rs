@@ -21,12 +21,7 @@ pub(crate) struct EventId {
 impl EventId {
     /// Returns the ID of the state from which the agent index was derived.
     pub(crate) fn of(index: &AgentIndex, term: u64) -> Self {
-        Self {
-            lineage: index.fleet.meta().lineage,
-            index: index.applied_index,
-            time_ms: index.checked_ms,
-            term,
-        }
+        Self { lineage: index.fleet.meta().lineage, index: index.applied_index, time_ms: index.checked_ms, term }
     }
 
     pub(crate) fn parse(text: &str) -> Option<Self> {
@@ -44,10 +39,6 @@ impl EventId {
 
 impl fmt::Display for EventId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{:032x}-{}-{}-{}",
-            self.lineage, self.index, self.time_ms, self.term
-        )
+        write!(f, "{:032x}-{}-{}-{}", self.lineage, self.index, self.time_ms, self.term)
     }
 }

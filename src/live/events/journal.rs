@@ -43,11 +43,7 @@ impl Journal {
             entries.complete_from = Some(index + 1);
             return;
         }
-        entries.changed.extend(
-            effects
-                .iter()
-                .filter_map(|effect| Some((index, subject(effect)?))),
-        );
+        entries.changed.extend(effects.iter().filter_map(|effect| Some((index, subject(effect)?))));
     }
 
     /// Removes the changes up to the log index `to`. Returns, for each object, the index of its first change after
@@ -57,10 +53,7 @@ impl Journal {
             let mut entries = self.0.lock();
             let end = entries.changed.partition_point(|(index, _)| *index <= to);
             let later = entries.changed.split_off(end);
-            (
-                std::mem::replace(&mut entries.changed, later),
-                entries.complete_from,
-            )
+            (std::mem::replace(&mut entries.changed, later), entries.complete_from)
         };
         let (mut first_indexes, mut change_count) = (BTreeMap::new(), 0);
         for (index, subject) in taken.into_iter().filter(|(index, _)| *index > from) {
@@ -72,10 +65,7 @@ impl Journal {
     }
 }
 
-#[expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "other objects have no events, or exist longer than a batch"
-)]
+#[expect(clippy::wildcard_enum_match_arm, reason = "other objects have no events, or exist longer than a batch")]
 fn subject(effect: &Effect) -> Option<Subject> {
     match effect {
         Effect::AgentChanged { uid, .. } => Some(Subject::Agent(*uid)),

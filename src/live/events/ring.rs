@@ -28,14 +28,7 @@ pub(crate) struct EventBatch {
 impl EventBatch {
     /// Returns the log index and fleet time that a client must have reached in order to skip this batch.
     fn skippable_from(&self) -> (u64, u64) {
-        (
-            self.id.index,
-            if self.has_unlogged_changes {
-                self.id.time_ms
-            } else {
-                0
-            },
-        )
+        (self.id.index, if self.has_unlogged_changes { self.id.time_ms } else { 0 })
     }
 }
 
@@ -76,8 +69,7 @@ impl Ring {
     /// Appends a batch. Returns `true` if it has events.
     pub(crate) fn push(&mut self, mut batch: EventBatch) -> bool {
         // Changes without a log entry do not advance the index, so advance the time to keep the event ID unique.
-        let earliest_ms =
-            self.head.map_or(0, |head| head.time_ms) + u64::from(batch.has_unlogged_changes);
+        let earliest_ms = self.head.map_or(0, |head| head.time_ms) + u64::from(batch.has_unlogged_changes);
         batch.id.time_ms = batch.id.time_ms.max(earliest_ms);
         self.head = Some(batch.id);
         let has_events = !batch.events.is_empty();
@@ -85,8 +77,7 @@ impl Ring {
             live::count_published(run[0].kind.as_str(), run.len());
         }
         if has_events || batch.may_omit_changes {
-            let bytes =
-                size_of::<EventBatch>() + batch.events.iter().map(LiveEvent::bytes).sum::<usize>();
+            let bytes = size_of::<EventBatch>() + batch.events.iter().map(LiveEvent::bytes).sum::<usize>();
             self.bytes += bytes;
             self.batches.push_back((Arc::new(batch), bytes));
         }
@@ -128,17 +119,13 @@ impl Ring {
             return Err(ResyncReason::Restored);
         }
         let mut batches = self.batches.iter().map(|(batch, _)| batch);
-        let is_inside_lossy_batch = batches.clone().any(|batch| {
-            batch.may_omit_changes && batch.from.index < id.index && id.index < batch.id.index
-        });
-        if is_inside_lossy_batch || id.index > head.index || is_behind(id, self.earliest_resumable)
-        {
+        let is_inside_lossy_batch = batches
+            .clone()
+            .any(|batch| batch.may_omit_changes && batch.from.index < id.index && id.index < batch.id.index);
+        if is_inside_lossy_batch || id.index > head.index || is_behind(id, self.earliest_resumable) {
             return Err(ResyncReason::Expired);
         }
-        let mut skipped = batches
-            .clone()
-            .take_while(|batch| !is_behind(id, batch.skippable_from()))
-            .count();
+        let mut skipped = batches.clone().take_while(|batch| !is_behind(id, batch.skippable_from())).count();
         // A client that knows another leader needs the latest batch in which the leader changed.
         if id.term != head.term {
             let leader_change = batches.rposition(|batch| batch.from.term != batch.id.term);

@@ -88,11 +88,7 @@ impl Subscription {
     pub(crate) fn read(&mut self, wall_ms: u64) -> Option<String> {
         let (batch, end, head) = {
             let ring = self.ring.borrow_and_update();
-            (
-                ring.get(self.batch_number).cloned(),
-                ring.end(),
-                ring.head()?,
-            )
+            (ring.get(self.batch_number).cloned(), ring.end(), ring.head()?)
         };
         let reason = match (self.resync.take(), batch) {
             (Some(reason), _) => reason,
@@ -103,17 +99,8 @@ impl Subscription {
         };
         live::count_resync(reason);
         self.deferred_event = None;
-        (
-            self.batch_number,
-            self.offset,
-            self.lineage,
-            self.resumed_index,
-        ) = (end, 0, head.lineage, 0);
-        let text = encode(
-            LiveKind::Resync,
-            wall_ms,
-            &json!({"reason": reason.as_str()}),
-        );
+        (self.batch_number, self.offset, self.lineage, self.resumed_index) = (end, 0, head.lineage, 0);
+        let text = encode(LiveKind::Resync, wall_ms, &json!({"reason": reason.as_str()}));
         Some(format!("{text}id: {head}\n\n"))
     }
 
@@ -141,11 +128,7 @@ impl Subscription {
             (self.batch_number, self.offset) = (self.batch_number + 1, 0);
             chunk.extend(latest.map(|text| format!("{text}id: {}\n\n", batch.id)));
         }
-        for (kind, count) in LiveKind::ALL
-            .iter()
-            .zip(delivered)
-            .filter(|(_, count)| *count > 0)
-        {
+        for (kind, count) in LiveKind::ALL.iter().zip(delivered).filter(|(_, count)| *count > 0) {
             live::count_delivered(kind.as_str(), count);
         }
         chunk
@@ -153,43 +136,25 @@ impl Subscription {
 
     /// Returns the text of an event if the subscriber has selected it.
     fn select<'a>(&self, batch: &EventBatch, event: &'a LiveEvent) -> Option<&'a Arc<str>> {
-        let EventSelection {
-            role,
-            kinds,
-            filter,
-            uids,
-            ..
-        } = &self.selection;
+        let EventSelection { role, kinds, filter, uids, .. } = &self.selection;
         if !kinds.contains(&event.kind) {
             return None;
         }
         match &event.payload {
-            Payload::Encoded {
-                text,
-                redacted,
-                dispatch,
-            } => {
+            Payload::Encoded { text, redacted, dispatch } => {
                 let is_subscribed = dispatch.is_none() || *dispatch == self.selection.dispatch;
                 is_subscribed.then_some(if *role > Role::Viewer { text } else { redacted })
             }
             Payload::Agent(change) => {
-                if uids
-                    .as_ref()
-                    .is_some_and(|uids| !uids.contains(&change.agent.uid))
-                {
+                if uids.as_ref().is_some_and(|uids| !uids.contains(&change.agent.uid)) {
                     return None;
                 }
                 let matches = filter.matches(&change.agent);
                 // A client that resumed from another node may have seen a state in the middle of this batch, in which
                 // the agent matched the filter.
                 let may_have_matched = || {
-                    change
-                        .before
-                        .as_ref()
-                        .is_some_and(|before| filter.matches(before))
-                        || change
-                            .first_index
-                            .is_some_and(|index| index <= self.resumed_index)
+                    change.before.as_ref().is_some_and(|before| filter.matches(before))
+                        || change.first_index.is_some_and(|index| index <= self.resumed_index)
                 };
                 (matches || may_have_matched()).then(|| change.text(batch.wall_ms, *role, matches))
             }

@@ -87,9 +87,7 @@ impl IndexedAgent {
             assignment: assignments.intern(Assignment {
                 group: group.map(|group| Arc::clone(&group.name)),
                 desired: desired.version,
-                rollout: group
-                    .and_then(|group| index.rollouts.get(&group.name))
-                    .copied(),
+                rollout: group.and_then(|group| index.rollouts.get(&group.name)).copied(),
             }),
             owner: context.session(fleet, record).map(|session| session.node),
             silent_since_ms: fleet.silence(record).map(|silence| silence.since_ms),
@@ -100,21 +98,13 @@ impl IndexedAgent {
     ///
     /// Queries read only this record, so no filter, order or count depends on a secret that the caller cannot read.
     pub(crate) fn visible_to(&self, role: Role) -> &AgentRecord {
-        if role > Role::Viewer {
-            &self.record
-        } else {
-            &self.redacted
-        }
+        if role > Role::Viewer { &self.record } else { &self.redacted }
     }
 
     /// Returns the name that a role may see.
     pub(crate) fn name(&self, role: Role) -> &str {
         let visible = self.visible_to(role);
-        if std::ptr::eq(visible, &*self.record) {
-            &self.name
-        } else {
-            &visible.description.name
-        }
+        if std::ptr::eq(visible, &*self.record) { &self.name } else { &visible.description.name }
     }
 
     /// Returns the agent's redacted configuration error, or else its health error.
@@ -122,9 +112,7 @@ impl IndexedAgent {
         let record = &self.redacted;
         let config = (self.config == ConfigCondition::Failed).then_some(&record.config.error);
         let unhealthy = record.health.iter().filter(|health| !health.healthy);
-        let mut errors = config
-            .into_iter()
-            .chain(unhealthy.map(|health| &health.last_error));
+        let mut errors = config.into_iter().chain(unhealthy.map(|health| &health.last_error));
         errors.find(|error| !error.is_empty())
     }
 
@@ -136,9 +124,7 @@ impl IndexedAgent {
 
     /// Returns `true` if the agent's state or owner has changed although its record has not.
     pub(super) fn is_outdated(&self, fleet: &Fleet, context: StateContext) -> bool {
-        let owner = context
-            .session(fleet, &self.record)
-            .map(|session| session.node);
+        let owner = context.session(fleet, &self.record).map(|session| session.node);
         owner != self.owner || context.state(fleet, &self.record) != self.state
     }
 }

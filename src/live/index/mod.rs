@@ -68,20 +68,12 @@ impl GroupChanges {
     /// Returns `true` if the agent may now belong to a different group.
     fn may_change_group(&self, agent: &IndexedAgent) -> bool {
         let mut changed = self.memberships.values().flatten();
-        agent
-            .assignment
-            .group
-            .as_ref()
-            .is_some_and(|name| self.memberships.contains_key(name))
+        agent.assignment.group.as_ref().is_some_and(|name| self.memberships.contains_key(name))
             || changed.any(|group| group.selector.matches(&agent.record))
     }
 
     fn may_affect(&self, agent: &IndexedAgent) -> bool {
-        agent
-            .assignment
-            .group
-            .as_ref()
-            .is_some_and(|name| self.assignments.contains(name))
+        agent.assignment.group.as_ref().is_some_and(|name| self.assignments.contains(name))
             || self.may_change_group(agent)
     }
 }
@@ -95,8 +87,7 @@ impl AgentIndex {
     }
 
     fn is_check_due(&self, context: StateContext) -> bool {
-        self.awaiting_reconnect > 0
-            && context.fleet_ms.abs_diff(self.checked_ms) >= DEADLINE_CHECK_INTERVAL_MS
+        self.awaiting_reconnect > 0 && context.fleet_ms.abs_diff(self.checked_ms) >= DEADLINE_CHECK_INTERVAL_MS
     }
 
     /// Returns a copy of this index, updated to the later state `fleet`.
@@ -104,25 +95,19 @@ impl AgentIndex {
     /// The cost is proportional to the number of changed agents. If a group or a node has changed, the update also
     /// takes one pass over all agents.
     pub(crate) fn advance(&self, fleet: &Fleet, applied_index: u64, context: StateContext) -> Self {
-        let mut next = Self {
-            fleet: fleet.clone(),
-            applied_index,
-            starting_node: context.starting_node,
-            ..self.clone()
-        };
+        let mut next =
+            Self { fleet: fleet.clone(), applied_index, starting_node: context.starting_node, ..self.clone() };
         let group_changes = next.compare_groups(&self.fleet);
         let is_check_due = self.is_check_due(context);
         if is_check_due || self.awaiting_reconnect == 0 {
             next.checked_ms = context.fleet_ms;
         }
-        let nodes_changed =
-            self.starting_node != context.starting_node || !have_same_nodes(&self.fleet, fleet);
+        let nodes_changed = self.starting_node != context.starting_node || !have_same_nodes(&self.fleet, fleet);
         let mut uids = fleet.changed_agents(&self.fleet);
         if is_check_due || nodes_changed || !group_changes.assignments.is_empty() {
             let affected = self.agents(None).filter(|agent| {
                 group_changes.may_affect(agent)
-                    || (nodes_changed || agent.is_awaiting_reconnect())
-                        && agent.is_outdated(fleet, context)
+                    || (nodes_changed || agent.is_awaiting_reconnect()) && agent.is_outdated(fleet, context)
             });
             uids.extend(affected.map(|agent| agent.uid));
             uids.sort();
@@ -131,9 +116,7 @@ impl AgentIndex {
         let (mut redactor, mut assignments) = (Redactor::default(), Assignments::default());
         for uid in uids {
             let new = fleet.agent(uid).map(|record| {
-                let previous = self
-                    .agent(uid)
-                    .filter(|old| have_same_labels(&old.record, record));
+                let previous = self.agent(uid).filter(|old| have_same_labels(&old.record, record));
                 let group = match previous.filter(|old| !group_changes.may_change_group(old)) {
                     Some(old) => {
                         let name = old.assignment.group.as_ref();
@@ -154,12 +137,9 @@ impl AgentIndex {
         let mut changes = GroupChanges::default();
         for name in self.fleet.changed_groups(old) {
             let records = [old.group(&name), self.fleet.group(&name)];
-            let [before, after] =
-                records.map(|group| group.map(|group| (&group.selector, group.priority)));
+            let [before, after] = records.map(|group| group.map(|group| (&group.selector, group.priority)));
             if before != after {
-                changes
-                    .memberships
-                    .insert(Arc::clone(&name), records[1].cloned());
+                changes.memberships.insert(Arc::clone(&name), records[1].cloned());
             }
             changes.assignments.insert(name);
         }
@@ -167,9 +147,7 @@ impl AgentIndex {
             match (old.rollout_record(id), self.fleet.rollout_record(id)) {
                 (Some(before), Some(after)) if before.state == after.state => {}
                 (_, Some(rollout)) => {
-                    let latest = self
-                        .rollouts
-                        .get_or_insert_cow(Arc::clone(&rollout.group), || id);
+                    let latest = self.rollouts.get_or_insert_cow(Arc::clone(&rollout.group), || id);
                     *latest = id.max(*latest);
                     changes.assignments.insert(Arc::clone(&rollout.group));
                 }
@@ -212,14 +190,9 @@ impl AgentIndex {
     }
 
     /// Iterates over the agents after `after`, sorted by uid.
-    pub(crate) fn agents(
-        &self,
-        after: Option<InstanceUid>,
-    ) -> impl Iterator<Item = &Arc<IndexedAgent>> {
+    pub(crate) fn agents(&self, after: Option<InstanceUid>) -> impl Iterator<Item = &Arc<IndexedAgent>> {
         let range = (after.map_or(Unbounded, Excluded), Unbounded);
-        self.agents
-            .range::<InstanceUid, _>(range)
-            .map(|(_, agent)| agent)
+        self.agents.range::<InstanceUid, _>(range).map(|(_, agent)| agent)
     }
 
     /// Returns the agents that were recomputed since `old`, sorted.

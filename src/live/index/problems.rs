@@ -72,8 +72,7 @@ impl Problems {
         };
         let rank = |size| (Reverse((cause.kind.is_error(), size)), cause.clone());
         let size = adjust_count(&mut self.agent_counts, cause.clone(), delta);
-        self.ranking
-            .remove_cow(&rank(size.saturating_add_signed(-delta)));
+        self.ranking.remove_cow(&rank(size.saturating_add_signed(-delta)));
         if size > 0 {
             self.ranking.insert_cow(rank(size));
         }
@@ -89,36 +88,27 @@ impl Problems {
     }
 
     pub(super) fn ranked(&self, index: &AgentIndex) -> impl Iterator<Item = SharedProblem> {
-        (&self.ranking)
-            .into_iter()
-            .filter_map(move |(Reverse((_, agents)), cause)| {
-                let mut agents_by_age = self
-                    .agents_by_cause
-                    .range((cause.clone(), 0, InstanceUid::nil())..);
-                let (_, since_ms, first) = agents_by_age.next()?;
-                let groups = self.groups.range((cause.clone(), Arc::<str>::from(""))..);
-                let groups = groups.map_while(|((group_cause, group), _)| {
-                    (group_cause == cause).then(|| Arc::clone(group))
-                });
-                let message = index.agent(*first)?.error();
-                Some(SharedProblem {
-                    kind: cause.kind,
-                    message: message.filter(|_| cause.kind.is_error()).cloned(),
-                    since_ms: *since_ms,
-                    agents: *agents,
-                    groups: groups.take(GROUPS_MAX).collect(),
-                    filter: cause.filter(),
-                })
+        (&self.ranking).into_iter().filter_map(move |(Reverse((_, agents)), cause)| {
+            let mut agents_by_age = self.agents_by_cause.range((cause.clone(), 0, InstanceUid::nil())..);
+            let (_, since_ms, first) = agents_by_age.next()?;
+            let groups = self.groups.range((cause.clone(), Arc::<str>::from(""))..);
+            let groups =
+                groups.map_while(|((group_cause, group), _)| (group_cause == cause).then(|| Arc::clone(group)));
+            let message = index.agent(*first)?.error();
+            Some(SharedProblem {
+                kind: cause.kind,
+                message: message.filter(|_| cause.kind.is_error()).cloned(),
+                since_ms: *since_ms,
+                agents: *agents,
+                groups: groups.take(GROUPS_MAX).collect(),
+                filter: cause.filter(),
             })
+        })
     }
 }
 
 /// Adds `delta` to a count and returns the result. A count that reaches 0 is removed.
-pub(super) fn adjust_count<K: Ord + Clone>(
-    counts: &mut Map<K, usize, LEAF_SIZE>,
-    key: K,
-    delta: isize,
-) -> usize {
+pub(super) fn adjust_count<K: Ord + Clone>(counts: &mut Map<K, usize, LEAF_SIZE>, key: K, delta: isize) -> usize {
     let count = counts.get(&key).unwrap_or(&0).saturating_add_signed(delta);
     match count {
         0 => counts.remove_cow(&key),
@@ -136,9 +126,7 @@ impl Cause {
             (_, ConfigCondition::Failed) => (ProblemKind::ConfigFailed, record.last_change_ms),
             (Condition::Unhealthy, _) => (ProblemKind::Unhealthy, record.health.as_ref()?.since_ms),
             (Condition::Stale, _) => (ProblemKind::Silent, agent.silent_since_ms?),
-            (_, ConfigCondition::NoCapability) => {
-                (ProblemKind::NoCapability, record.last_change_ms)
-            }
+            (_, ConfigCondition::NoCapability) => (ProblemKind::NoCapability, record.last_change_ms),
             (_, _) => return None,
         };
         let message = agent.error().filter(|_| kind.is_error());

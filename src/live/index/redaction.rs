@@ -34,9 +34,7 @@ impl Redactor {
         let mut redacted = AgentRecord::clone(record);
         if let Some(previous) = previous {
             redacted.description = Arc::clone(&previous.redacted.description);
-            redacted
-                .server_labels
-                .clone_from(&previous.redacted.server_labels);
+            redacted.server_labels.clone_from(&previous.redacted.server_labels);
         } else {
             redacted.description = Arc::new(self.redact_description(&record.description));
             for label in &mut redacted.server_labels {
@@ -48,21 +46,13 @@ impl Redactor {
             health.status = self.redact_text(&health.status);
             health.last_error = self.redact_text(&health.last_error);
         }
-        if redacted == **record {
-            Arc::clone(record)
-        } else {
-            Arc::new(redacted)
-        }
+        if redacted == **record { Arc::clone(record) } else { Arc::new(redacted) }
     }
 
     fn redact_description(&mut self, description: &Description) -> Description {
         let labels = description.labels.iter().map(|label| {
             let (key, value) = redact_label(&label.key, &label.value);
-            Label {
-                key,
-                value,
-                scalar: label.scalar,
-            }
+            Label { key, value, scalar: label.scalar }
         });
         Description {
             labels: labels.collect(),

@@ -28,10 +28,7 @@ pub(crate) fn count(
     is_faceted: bool,
 ) -> (usize, Vec<BTreeMap<String, usize>>) {
     if filter.is_all()
-        && let Some(counts) = columns
-            .iter()
-            .map(|column| precomputed_counts(index, column))
-            .collect()
+        && let Some(counts) = columns.iter().map(|column| precomputed_counts(index, column)).collect()
     {
         return (index.total(), counts);
     }
@@ -40,8 +37,7 @@ pub(crate) fn count(
     let mut histograms = vec![Histogram::new(); columns.len()];
     let mut total = 0;
     for agent in index.agents(None).filter(|agent| filter.matches(agent)) {
-        let mut unmatched_facets =
-            (0..facet_filters.len()).filter(|at| !facet_filters[*at].matches(agent));
+        let mut unmatched_facets = (0..facet_filters.len()).filter(|at| !facet_filters[*at].matches(agent));
         // An agent that fails the filter of exactly one column is counted in that column only.
         let counted_columns = match (unmatched_facets.next(), unmatched_facets.next()) {
             (None, _) => {
@@ -63,19 +59,11 @@ pub(crate) fn count(
 /// Returns the counts for the whole fleet if the index maintains them for this column.
 fn precomputed_counts(index: &AgentIndex, column: &Column) -> Option<BTreeMap<String, usize>> {
     let mut counts: BTreeMap<_, _> = if *column == Column::State {
-        Condition::ALL
-            .iter()
-            .map(|condition| (condition.as_str().to_owned(), index.count(*condition)))
-            .collect()
+        Condition::ALL.iter().map(|condition| (condition.as_str().to_owned(), index.count(*condition))).collect()
     } else if *column == Column::Config {
         ConfigCondition::ALL
             .iter()
-            .map(|condition| {
-                (
-                    condition.as_str().to_owned(),
-                    index.count_config(*condition),
-                )
-            })
+            .map(|condition| (condition.as_str().to_owned(), index.count_config(*condition)))
             .collect()
     } else {
         return None;
@@ -86,10 +74,7 @@ fn precomputed_counts(index: &AgentIndex, column: &Column) -> Option<BTreeMap<St
 
 /// Keeps the [`VALUES_MAX`] most frequent values, and sums the rest under [`OTHERS`].
 fn most_frequent(histogram: Histogram<'_>) -> BTreeMap<String, usize> {
-    let mut values: Vec<_> = histogram
-        .into_iter()
-        .map(|(value, count)| (Reverse(count), value))
-        .collect();
+    let mut values: Vec<_> = histogram.into_iter().map(|(value, count)| (Reverse(count), value)).collect();
     let mut counts = BTreeMap::new();
     if values.len() > VALUES_MAX {
         values.select_nth_unstable(VALUES_MAX);

@@ -31,11 +31,7 @@ pub(crate) struct AgentFilter {
 impl AgentFilter {
     /// Returns the filter that matches all agents.
     pub(crate) fn all(role: Role) -> Self {
-        Self {
-            conditions: Vec::new(),
-            trigrams: Trigrams::default(),
-            role,
-        }
+        Self { conditions: Vec::new(), trigrams: Trigrams::default(), role }
     }
 
     /// Adds the conditions of an expression.
@@ -52,9 +48,7 @@ impl AgentFilter {
             }
         }
         if text_count > TEXTS_MAX {
-            return Err(format!(
-                "a filter has at most {TEXTS_MAX} values for `text`"
-            ));
+            return Err(format!("a filter has at most {TEXTS_MAX} values for `text`"));
         }
         let mut expr = expr.clone();
         lowercase_text_values(&mut expr);
@@ -63,10 +57,7 @@ impl AgentFilter {
     }
 
     fn push(&mut self, expr: Expr) {
-        if let Expr::Term(Term {
-            key,
-            test: Test::Is(text),
-        }) = &expr
+        if let Expr::Term(Term { key, test: Test::Is(text) }) = &expr
             && Column::of(key) == Column::Text
         {
             self.trigrams.add(text);
@@ -85,29 +76,15 @@ impl AgentFilter {
 
     pub(crate) fn matches(&self, agent: &IndexedAgent) -> bool {
         agent.trigrams.may_contain(&self.trigrams)
-            && self
-                .conditions
-                .iter()
-                .all(|expr| expr.holds(&|term| self.evaluate(term, agent)))
+            && self.conditions.iter().all(|expr| expr.holds(&|term| self.evaluate(term, agent)))
     }
 
     /// Removes the conditions that concern only this column, and returns them.
     pub(super) fn split_off(&mut self, column: &Column) -> Self {
-        let concerns_only_column = |expr: &mut Expr| {
-            terms(expr)
-                .iter()
-                .all(|term| Column::of(&term.key) == *column)
-        };
+        let concerns_only_column = |expr: &mut Expr| terms(expr).iter().all(|term| Column::of(&term.key) == *column);
         Self {
-            conditions: self
-                .conditions
-                .extract_if(.., concerns_only_column)
-                .collect(),
-            trigrams: if *column == Column::Text {
-                std::mem::take(&mut self.trigrams)
-            } else {
-                Trigrams::default()
-            },
+            conditions: self.conditions.extract_if(.., concerns_only_column).collect(),
+            trigrams: if *column == Column::Text { std::mem::take(&mut self.trigrams) } else { Trigrams::default() },
             role: self.role,
         }
     }
@@ -124,21 +101,13 @@ impl AgentFilter {
     ) -> Vec<Arc<IndexedAgent>> {
         let matches = |agent: &&Arc<IndexedAgent>| self.matches(agent) && accepts(agent);
         let Some(selector) = self.equality_selector() else {
-            return index
-                .agents(after)
-                .filter(matches)
-                .take(limit)
-                .cloned()
-                .collect();
+            return index.agents(after).filter(matches).take(limit).cloned().collect();
         };
         let search = index.fleet.search(Some(&selector));
         let mut found = Vec::new();
         loop {
             let step = search.step(after, CANDIDATES_STEP);
-            let agents = step
-                .agents
-                .iter()
-                .filter_map(|record| index.agent(record.uid));
+            let agents = step.agents.iter().filter_map(|record| index.agent(record.uid));
             found.extend(agents.filter(matches).take(limit - found.len()).cloned());
             after = step.next;
             if after.is_none() || found.len() == limit {
@@ -155,9 +124,7 @@ impl AgentFilter {
         });
         let texts = equalities.map(Expr::to_string);
         // A redacted value does not occur in the unredacted record.
-        let texts: Vec<_> = texts
-            .filter(|text| !text.contains(redact::REPLACEMENT))
-            .collect();
+        let texts: Vec<_> = texts.filter(|text| !text.contains(redact::REPLACEMENT)).collect();
         Selector::parse(&texts.join(",")).ok()
     }
 
@@ -174,20 +141,12 @@ impl AgentFilter {
         let has_hit = if column == Column::Text {
             let mut buffer = InstanceUid::encode_buffer();
             let uid = &*agent.uid.hyphenated().encode_lower(&mut buffer);
-            let texts = [
-                &*record.description.name,
-                uid,
-                &*record.description.agent_type,
-            ];
-            texts.into_iter().any(|text| {
-                is_hit(Some(text))
-                    || values(test)
-                        .iter()
-                        .any(|part| contains_ignoring_case(text, part))
-            })
+            let texts = [&*record.description.name, uid, &*record.description.agent_type];
+            texts
+                .into_iter()
+                .any(|text| is_hit(Some(text)) || values(test).iter().any(|part| contains_ignoring_case(text, part)))
         } else {
-            is_hit(broader_value(&column, agent))
-                || is_hit(column.value(agent, self.role).as_deref())
+            is_hit(broader_value(&column, agent)) || is_hit(column.value(agent, self.role).as_deref())
         };
         Some(has_hit != is_negative)
     }
@@ -199,11 +158,7 @@ fn broader_value<'a>(column: &Column, agent: &'a IndexedAgent) -> Option<&'a str
     if *column == Column::State {
         return Some(agent.state.as_str());
     }
-    let desired = agent
-        .assignment
-        .desired
-        .as_ref()
-        .filter(|_| *column == Column::Configuration);
+    let desired = agent.assignment.desired.as_ref().filter(|_| *column == Column::Configuration);
     desired.map(|version| &*version.configuration)
 }
 
@@ -240,19 +195,14 @@ fn check_values(Term { key, test }: &Term) -> Result<(), String> {
             let conditions = Condition::ALL.iter().map(|condition| condition.as_str());
             conditions.chain([AgentState::Connected.as_str()]).collect()
         }
-        Some(Column::Config) => ConfigCondition::ALL
-            .iter()
-            .map(|config| config.as_str())
-            .collect(),
+        Some(Column::Config) => ConfigCondition::ALL.iter().map(|config| config.as_str()).collect(),
         _ => return Ok(()),
     };
     if values(test).iter().all(|value| allowed.contains(&&**value)) {
         return Ok(());
     }
     let allowed = allowed.join(", ");
-    Err(format!(
-        "`{key}` is one of {allowed}; for a label of this name write `reported.{key}` or `server.{key}`"
-    ))
+    Err(format!("`{key}` is one of {allowed}; for a label of this name write `reported.{key}` or `server.{key}`"))
 }
 
 fn lowercase_text_values(expr: &mut Expr) {
@@ -265,8 +215,6 @@ fn lowercase_text_values(expr: &mut Expr) {
         },
         Expr::Everyone | Expr::Term(_) => {}
         Expr::Not(child) => lowercase_text_values(child),
-        Expr::And(children) | Expr::Or(children) => {
-            children.iter_mut().for_each(lowercase_text_values)
-        }
+        Expr::And(children) | Expr::Or(children) => children.iter_mut().for_each(lowercase_text_values),
     }
 }

@@ -17,10 +17,7 @@ pub(crate) use suggestions::{Suggestion, suggest};
 
 /// Returns `true` if `text` contains `part`, which must be in lower case.
 pub(crate) fn contains_ignoring_case(text: &str, part: &str) -> bool {
-    if text
-        .bytes()
-        .all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase())
-    {
+    if text.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase()) {
         text.contains(part)
     } else {
         text.to_lowercase().contains(part)

@@ -41,10 +41,7 @@ impl SortKey {
 
     pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (value, uid) = bytes.split_last_chunk()?;
-        Some(Self {
-            value: value.to_vec(),
-            uid: InstanceUid::from_bytes(*uid),
-        })
+        Some(Self { value: value.to_vec(), uid: InstanceUid::from_bytes(*uid) })
     }
 }
 
@@ -73,11 +70,7 @@ impl Order {
             "last_change" => SortBy::LastChange,
             name => SortBy::Column(Column::named(name)),
         };
-        Some(Self {
-            by,
-            is_descending: text.starts_with('-'),
-            role,
-        })
+        Some(Self { by, is_descending: text.starts_with('-'), role })
     }
 
     /// Returns `true` if this is the order of the index itself.
@@ -113,8 +106,7 @@ impl Order {
             }
         }
         let keys = page.into_sorted_vec().into_iter();
-        keys.filter_map(|key| index.agent(key.uid).cloned())
-            .collect()
+        keys.filter_map(|key| index.agent(key.uid).cloned()).collect()
     }
 
     fn write_key(&self, agent: &IndexedAgent, key: &mut SortKey) {
@@ -149,20 +141,12 @@ impl Order {
 ///
 /// `Configuration` is the agent's desired version, in the form `NAME@VERSION`.
 fn sorts_numerically(column: &Column) -> bool {
-    matches!(
-        column,
-        Column::Attribute(Key::Field(Field::AgentVersion))
-            | Column::Configuration
-            | Column::Rollout
-    )
+    matches!(column, Column::Attribute(Key::Field(Field::AgentVersion)) | Column::Configuration | Column::Rollout)
 }
 
 /// Appends `version` to `bytes`, with each number prefixed by its length so that 0.99 precedes 0.100.
 fn write_numeric_order(version: &str, bytes: &mut Vec<u8>) {
-    for run in version
-        .as_bytes()
-        .chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit())
-    {
+    for run in version.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit()) {
         if run[0].is_ascii_digit() {
             bytes.extend([b'0', u8::try_from(run.len()).unwrap_or(u8::MAX)]);
         }

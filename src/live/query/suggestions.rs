@@ -24,15 +24,7 @@ const VALUES_MAX: usize = 1000;
 const IDENTIFYING_VALUES_MIN: usize = 5;
 
 /// The suggested keys that are not labels.
-const BUILT_IN_KEYS: [&str; 7] = [
-    "state",
-    "config",
-    "group",
-    "configuration",
-    "agent_version",
-    "agent_type",
-    "name",
-];
+const BUILT_IN_KEYS: [&str; 7] = ["state", "config", "group", "configuration", "agent_version", "agent_type", "name"];
 /// Keys that always count as identifying, even with fewer than [`IDENTIFYING_VALUES_MIN`] values.
 const IDENTIFYING_KEYS: [&str; 3] = ["name", "host.name", "service.instance.id"];
 
@@ -41,27 +33,17 @@ const IDENTIFYING_KEYS: [&str; 3] = ["name", "host.name", "service.instance.id"]
 #[serde(untagged)]
 pub(crate) enum Suggestion {
     /// A comparison, and the number of agents that it matches.
-    Value {
-        key: String,
-        value: String,
-        count: usize,
-    },
+    Value { key: String, value: String, count: usize },
     /// A key, and the number of its different values, counted up to 1000.
     Key { key: String, values: usize },
 }
 
 /// Suggests completions for `text`, which is a partial key, a partial value, or `KEY=` followed by a partial value.
 pub(crate) fn suggest(index: &AgentIndex, filter: &AgentFilter, text: &str) -> Vec<Suggestion> {
-    let agents = index
-        .agents(None)
-        .map(|agent| &**agent)
-        .filter(|agent| filter.matches(agent));
+    let agents = index.agents(None).map(|agent| &**agent).filter(|agent| filter.matches(agent));
     if let Some((key, part)) = text.split_once('=') {
         let key = key.trim_end_matches('!').trim();
-        let (column, part) = (
-            Column::named(key),
-            part.trim_matches([' ', '"', '=', '~']).to_lowercase(),
-        );
+        let (column, part) = (Column::named(key), part.trim_matches([' ', '"', '=', '~']).to_lowercase());
         let values = agents.filter_map(|agent| column.value(agent, filter.role));
         let mut histogram = Histogram::new();
         for value in values.filter(|value| contains_ignoring_case(value, &part)) {
@@ -75,31 +57,19 @@ pub(crate) fn suggest(index: &AgentIndex, filter: &AgentFilter, text: &str) -> V
         let matches_input = !part.is_empty() && contains_ignoring_case(key, &part);
         !values.is_empty() && (matches_input || !is_identifying(key, values))
     });
-    let matching_keys = keys
-        .iter()
-        .filter(|(key, _)| contains_ignoring_case(key, &part));
-    let mut matching_keys: Vec<_> = matching_keys
-        .map(|(key, values)| (key.clone(), values.len()))
-        .collect();
+    let matching_keys = keys.iter().filter(|(key, _)| contains_ignoring_case(key, &part));
+    let mut matching_keys: Vec<_> = matching_keys.map(|(key, values)| (key.clone(), values.len())).collect();
     // A key with a single value rarely narrows the list.
     matching_keys.sort_by_key(|(_, values)| *values == 1);
     // Keys that reached `VALUES_MAX` have incomplete counts, so their values are not suggested.
     keys.retain(|(_, values)| !part.is_empty() && values.len() < VALUES_MAX);
     let mut items = most_frequent_values(&keys, &part);
-    items.extend(
-        matching_keys
-            .into_iter()
-            .take(ITEMS_MAX)
-            .map(|(key, values)| Suggestion::Key { key, values }),
-    );
+    items.extend(matching_keys.into_iter().take(ITEMS_MAX).map(|(key, values)| Suggestion::Key { key, values }));
     items
 }
 
 /// Counts the values of all keys that the role may use in a filter.
-fn histograms<'a>(
-    agents: impl Iterator<Item = &'a IndexedAgent>,
-    role: Role,
-) -> Vec<(String, Histogram<'a>)> {
+fn histograms<'a>(agents: impl Iterator<Item = &'a IndexedAgent>, role: Role) -> Vec<(String, Histogram<'a>)> {
     let mut built_in = BUILT_IN_KEYS.map(|key| (key, Column::named(key), Histogram::new()));
     let mut labels: BTreeMap<&str, Histogram<'_>> = BTreeMap::new();
     for agent in agents {
@@ -111,13 +81,9 @@ fn histograms<'a>(
         let record = agent.visible_to(role);
         let server_labels = record.server_labels.iter().map(|(key, value)| (key, value));
         let reported_labels = record.description.labels.iter();
-        let reported_labels = reported_labels.filter(|label| {
-            label.scalar && server_labels.clone().all(|(key, _)| *key != label.key)
-        });
-        for (key, value) in reported_labels
-            .map(|label| (&label.key, &label.value))
-            .chain(server_labels.clone())
-        {
+        let reported_labels =
+            reported_labels.filter(|label| label.scalar && server_labels.clone().all(|(key, _)| *key != label.key));
+        for (key, value) in reported_labels.map(|label| (&label.key, &label.value)).chain(server_labels.clone()) {
             if labels.len() < KEYS_MAX || labels.contains_key(&**key) {
                 count_value(labels.entry(key).or_default(), Cow::Borrowed(value));
             }
@@ -148,16 +114,11 @@ fn is_identifying(key: &str, values: &Histogram<'_>) -> bool {
 }
 
 /// Returns the most frequent values that contain `part`.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the values are sorted afterwards"
-)]
+#[expect(clippy::disallowed_methods, reason = "the values are sorted afterwards")]
 fn most_frequent_values(keys: &[(String, Histogram<'_>)], part: &str) -> Vec<Suggestion> {
     let mut found = Vec::new();
     for (key, histogram) in keys {
-        let values = histogram
-            .iter()
-            .filter(|(value, _)| contains_ignoring_case(value, part));
+        let values = histogram.iter().filter(|(value, _)| contains_ignoring_case(value, part));
         found.extend(values.map(|(value, count)| (Reverse(*count), value, key)));
     }
     if found.len() > ITEMS_MAX {
@@ -165,12 +126,10 @@ fn most_frequent_values(keys: &[(String, Histogram<'_>)], part: &str) -> Vec<Sug
         found.truncate(ITEMS_MAX);
     }
     found.sort_unstable();
-    let found = found
-        .into_iter()
-        .map(|(Reverse(count), value, key)| Suggestion::Value {
-            key: key.clone(),
-            value: value.to_string(),
-            count,
-        });
+    let found = found.into_iter().map(|(Reverse(count), value, key)| Suggestion::Value {
+        key: key.clone(),
+        value: value.to_string(),
+        count,
+    });
     found.collect()
 }

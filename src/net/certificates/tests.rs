@@ -10,12 +10,8 @@ struct WatchedFiles {
 
 impl WatchedFiles {
     fn start(tls_dir: TlsDir) -> Self {
-        let certificates =
-            Certificates::load("opamp", &tls_dir.settings()).expect("the certificate should load");
-        Self {
-            certificates: certificates.expect("TLS should be configured"),
-            tls_dir,
-        }
+        let certificates = Certificates::load("opamp", &tls_dir.settings()).expect("the certificate should load");
+        Self { certificates: certificates.expect("TLS should be configured"), tls_dir }
     }
 
     /// Checks the files once. Returns the result, and whether the certificates in use have changed.
@@ -57,21 +53,11 @@ fn an_invalid_key_pair_is_reported_once_and_the_old_one_stays_in_use() {
     let authority = TestCa::new();
     let old = authority.sign("a.example");
     let watched = WatchedFiles::start(TlsDir::new(&old));
-    watched
-        .tls_dir
-        .write("cert.pem", authority.sign("a.example").certificate);
+    watched.tls_dir.write("cert.pem", authority.sign("a.example").certificate);
     assert_eq!(watched.reload(false), (ReloadResult::Unstable, false));
     assert_eq!(watched.reload(false), (ReloadResult::Refused, false));
-    assert_eq!(
-        watched.reload(false),
-        (ReloadResult::Unchanged, false),
-        "logged only once"
-    );
-    assert_eq!(
-        watched.reload(true),
-        (ReloadResult::Refused, false),
-        "SIGHUP logs the error again"
-    );
+    assert_eq!(watched.reload(false), (ReloadResult::Unchanged, false), "logged only once");
+    assert_eq!(watched.reload(true), (ReloadResult::Refused, false), "SIGHUP logs the error again");
     watched.tls_dir.write_pair(&old);
     assert_eq!(watched.reload(false), (ReloadResult::Unchanged, false));
     watched.tls_dir.write_pair(&authority.sign("a.example"));
@@ -109,11 +95,7 @@ fn a_changed_symlink_is_detected() {
     }
     let watched = WatchedFiles::start(tls_dir);
     std::os::unix::fs::symlink("two", watched.tls_dir.path("..next")).unwrap();
-    std::fs::rename(
-        watched.tls_dir.path("..next"),
-        watched.tls_dir.path("..data"),
-    )
-    .unwrap();
+    std::fs::rename(watched.tls_dir.path("..next"), watched.tls_dir.path("..data")).unwrap();
     assert_eq!(watched.reload(false), (ReloadResult::Unstable, false));
     assert_eq!(watched.reload(false), (ReloadResult::Loaded, true));
 }
@@ -123,10 +105,7 @@ fn client_cas_are_reloaded() {
     let authority = TestCa::new();
     let tls_dir = TlsDir::new(&authority.sign("a.example"));
     tls_dir.write("ca.pem", &authority.pem);
-    let tls = TlsSection {
-        client_ca_file: Some(tls_dir.path("ca.pem")),
-        ..tls_dir.settings()
-    };
+    let tls = TlsSection { client_ca_file: Some(tls_dir.path("ca.pem")), ..tls_dir.settings() };
     let certificates = Certificates::load("admin", &tls).unwrap().unwrap();
     tls_dir.write("ca.pem", TestCa::new().pem);
     assert_eq!(certificates.reload(true), ReloadResult::Loaded);
@@ -138,21 +117,10 @@ fn expiry_warnings_begin_two_weeks_early_and_repeat_daily() {
     let end_s = watched.certificates.validity_state.lock().validity.until_s;
     let (soon, expired) = (Some(DateProblem::ExpiresSoon), Some(DateProblem::Expired));
     // The hours are relative to the expiry. Warnings begin 336 hours (two weeks) before it.
-    for (hours, expected) in [
-        (-337, None),
-        (-336, soon),
-        (-313, None),
-        (-312, soon),
-        (-1, soon),
-        (0, expired),
-        (23, None),
-        (24, expired),
-    ] {
+    for (hours, expected) in
+        [(-337, None), (-336, soon), (-313, None), (-312, soon), (-1, soon), (0, expired), (23, None), (24, expired)]
+    {
         let wall_ms = u64::try_from(end_s + hours * 3_600).unwrap() * 1000;
-        assert_eq!(
-            watched.certificates.log_date_problem(wall_ms),
-            expected,
-            "{hours} h"
-        );
+        assert_eq!(watched.certificates.log_date_problem(wall_ms), expected, "{hours} h");
     }
 }

@@ -26,6 +26,5 @@ pub fn count_cut(listener: &'static str, why: CutReason) {
         CutReason::Overloaded => "overloaded",
         CutReason::Unread => "unread",
     };
-    metrics::counter!(names::CONNECTIONS_CUT, "listener" => listener, "reason" => reason)
-        .increment(1);
+    metrics::counter!(names::CONNECTIONS_CUT, "listener" => listener, "reason" => reason).increment(1);
 }

@@ -56,11 +56,7 @@ struct SlotActivity {
 impl ConnectionSlots {
     /// Creates `max` slots. `listener` is the label in metrics.
     pub fn new(listener: &'static str, max: usize) -> Arc<Self> {
-        Arc::new(Self {
-            listener,
-            max,
-            state: Mutex::default(),
-        })
+        Arc::new(Self { listener, max, state: Mutex::default() })
     }
 
     /// Returns the number of slots in use.
@@ -85,10 +81,7 @@ impl ConnectionSlots {
         Some(ConnectionSlot {
             slots: self.clone(),
             eviction,
-            activity: Mutex::new(SlotActivity {
-                idle_key: Some(key),
-                active_requests: 0,
-            }),
+            activity: Mutex::new(SlotActivity { idle_key: Some(key), active_requests: 0 }),
         })
     }
 }
@@ -113,10 +106,7 @@ impl ConnectionSlot {
         let mut activity = self.activity.lock();
         activity.active_requests = activity.active_requests.saturating_sub(1);
         let mut state = self.slots.state.lock();
-        if activity.active_requests == 0
-            && activity.idle_key.is_none()
-            && !self.eviction.is_cancelled()
-        {
+        if activity.active_requests == 0 && activity.idle_key.is_none() && !self.eviction.is_cancelled() {
             activity.idle_key = Some(state.mark_idle(&self.eviction));
         }
     }
@@ -140,10 +130,7 @@ mod tests {
     use super::*;
 
     fn evictions(slots: &[&ConnectionSlot]) -> Vec<bool> {
-        slots
-            .iter()
-            .map(|slot| slot.eviction.is_cancelled())
-            .collect()
+        slots.iter().map(|slot| slot.eviction.is_cancelled()).collect()
     }
 
     #[test]

@@ -25,28 +25,17 @@ impl<S> WriteTimeout<S> {
     /// Wraps `stream` so that a write fails after `limit` without progress. `listener` is the label in
     /// metrics.
     pub fn new(stream: S, limit: Duration, listener: &'static str) -> Self {
-        Self {
-            stream,
-            listener,
-            limit,
-            stall_timer: None,
-        }
+        Self { stream, listener, limit, stall_timer: None }
     }
 
     /// Passes on the result of a write, unless writes have been blocked for `limit`, which is a timeout error.
-    fn check_stall<T>(
-        &mut self,
-        written: Poll<io::Result<T>>,
-        cx: &mut Context<'_>,
-    ) -> Poll<io::Result<T>> {
+    fn check_stall<T>(&mut self, written: Poll<io::Result<T>>, cx: &mut Context<'_>) -> Poll<io::Result<T>> {
         if written.is_ready() {
             self.stall_timer = None;
             return written;
         }
         let limit = self.limit;
-        let stall_timer = self
-            .stall_timer
-            .get_or_insert_with(|| Box::pin(tokio::time::sleep(limit)));
+        let stall_timer = self.stall_timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(limit)));
         if stall_timer.as_mut().poll(cx).is_pending() {
             return Poll::Pending;
         }
@@ -56,21 +45,13 @@ impl<S> WriteTimeout<S> {
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for WriteTimeout<S> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_read(cx, buf)
     }
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for WriteTimeout<S> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &[u8],
-    ) -> Poll<io::Result<usize>> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(cx, buf);
         self.check_stall(written, cx)
     }
@@ -110,9 +91,7 @@ mod tests {
         let slow_reader = async {
             for _ in 0..10 {
                 tokio::time::sleep(Duration::from_millis(5)).await;
-                peer.read_exact(&mut [0; 10])
-                    .await
-                    .expect("the read should succeed");
+                peer.read_exact(&mut [0; 10]).await.expect("the read should succeed");
             }
         };
         let (written, ()) = tokio::join!(stream.write_all(&[7; 100]), slow_reader);
@@ -124,10 +103,7 @@ mod tests {
     async fn a_write_times_out_if_the_peer_stops_reading() {
         let (_peer, stream) = tokio::io::duplex(10);
         let mut stream = WriteTimeout::new(stream, Duration::from_millis(10), "test");
-        let error = stream
-            .write_all(&[7; 100])
-            .await
-            .expect_err("the write should time out");
+        let error = stream.write_all(&[7; 100]).await.expect_err("the write should time out");
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
     }
 }

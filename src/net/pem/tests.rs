@@ -23,10 +23,7 @@ fn a_key_pair_loads_with_and_without_client_cas() {
     let validity = load(&tls_dir.settings()).expect("the key pair should load");
     assert!(validity.from_s < validity.until_s);
     tls_dir.write("ca.pem", authority.pem.repeat(3));
-    let tls = TlsSection {
-        client_ca_file: Some(tls_dir.path("ca.pem")),
-        ..tls_dir.settings()
-    };
+    let tls = TlsSection { client_ca_file: Some(tls_dir.path("ca.pem")), ..tls_dir.settings() };
     load(&tls).expect("the key pair and the client CAs should load");
     assert!(TlsFiles::of("opamp", &TlsSection::default()).is_none());
 }
@@ -58,10 +55,7 @@ fn errors_name_the_configuration_key_and_the_file() {
     assert_eq!(load_error(&tls_dir, &tls), no_certificate);
     tls_dir.write("cert.pem", "");
     assert_eq!(load_error(&tls_dir, &tls), no_certificate);
-    tls_dir.write(
-        "cert.pem",
-        "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n",
-    );
+    tls_dir.write("cert.pem", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n");
     let invalid_certificate = load_error(&tls_dir, &tls);
     assert!(invalid_certificate.ends_with("contains an invalid certificate"));
     tls_dir.write("cert.pem", pair.certificate.repeat(CERTIFICATES_MAX + 1));
@@ -69,22 +63,13 @@ fn errors_name_the_configuration_key_and_the_file() {
     tls_dir.write("cert.pem", vec![b'x'; 1024 * 1024 + 1]);
     assert!(load_error(&tls_dir, &tls).contains("has more than 1048576 bytes"));
     std::fs::remove_file(tls_dir.path("cert.pem")).unwrap();
-    assert_eq!(
-        load_error(&tls_dir, &tls),
-        "`opamp.tls.cert_file` (D/cert.pem) cannot be read"
-    );
+    assert_eq!(load_error(&tls_dir, &tls), "`opamp.tls.cert_file` (D/cert.pem) cannot be read");
 }
 
 #[test]
 fn an_empty_client_ca_file_is_an_error() {
     let tls_dir = TlsDir::new(&TestCa::new().sign("a.example"));
     tls_dir.write("ca.pem", "");
-    let tls = TlsSection {
-        client_ca_file: Some(tls_dir.path("ca.pem")),
-        ..tls_dir.settings()
-    };
-    assert_eq!(
-        load_error(&tls_dir, &tls),
-        "`opamp.tls.client_ca_file` (D/ca.pem) holds no certificate in PEM"
-    );
+    let tls = TlsSection { client_ca_file: Some(tls_dir.path("ca.pem")), ..tls_dir.settings() };
+    assert_eq!(load_error(&tls_dir, &tls), "`opamp.tls.client_ca_file` (D/ca.pem) holds no certificate in PEM");
 }

@@ -20,11 +20,7 @@ fn frame(first_byte: u8, payload: &[u8]) -> Vec<u8> {
         short @ 0..126 => out.push(0x80 | u8::try_from(short).expect("the length should fit")),
         medium @ 126..65_536 => {
             out.push(0x80 | 126);
-            out.extend(
-                u16::try_from(medium)
-                    .expect("the length should fit")
-                    .to_be_bytes(),
-            );
+            out.extend(u16::try_from(medium).expect("the length should fit").to_be_bytes());
         }
         long => {
             out.push(0x80 | 127);
@@ -38,13 +34,8 @@ fn frame(first_byte: u8, payload: &[u8]) -> Vec<u8> {
 
 #[tokio::test]
 async fn no_read_passes_the_end_of_a_frame_however_the_bytes_arrive() {
-    let frames = [
-        frame(0x82, b"hello"),
-        frame(0x89, b""),
-        frame(0x02, &[1; 126]),
-        frame(0x80, &[2; 70_000]),
-        frame(0x82, b"x"),
-    ];
+    let frames =
+        [frame(0x82, b"hello"), frame(0x89, b""), frame(0x02, &[1; 126]), frame(0x80, &[2; 70_000]), frame(0x82, b"x")];
     let all_bytes: Vec<u8> = frames.concat();
     let ends: Vec<usize> = frames
         .iter()
@@ -59,10 +50,7 @@ async fn no_read_passes_the_end_of_a_frame_however_the_bytes_arrive() {
         let sent = all_bytes.clone();
         let sender = Tasks::new().spawn(async move {
             for chunk in sent.chunks(chunk_bytes) {
-                client
-                    .write_all(chunk)
-                    .await
-                    .expect("the write should succeed");
+                client.write_all(chunk).await.expect("the write should succeed");
             }
             client
         });
@@ -70,15 +58,10 @@ async fn no_read_passes_the_end_of_a_frame_however_the_bytes_arrive() {
         let mut saw_buffered_frame = false;
         let mut buf = vec![0; capacity];
         while received.len() < all_bytes.len() {
-            let read = reader
-                .read(&mut buf)
-                .await
-                .expect("the read should succeed");
+            let read = reader.read(&mut buf).await.expect("the read should succeed");
             let before = received.len();
             received.extend(&buf[..read]);
-            let crossed = ends
-                .iter()
-                .any(|end| before < *end && received.len() > *end);
+            let crossed = ends.iter().any(|end| before < *end && received.len() > *end);
             assert!(!crossed, "a read crossed the end of a frame");
             saw_buffered_frame |= reader.has_buffered_frame();
         }
@@ -95,35 +78,20 @@ async fn no_read_passes_the_end_of_a_frame_however_the_bytes_arrive() {
 /// Performs one read of at most `capacity` bytes and returns the number of bytes read.
 async fn read_once(reader: &mut FrameReader<tokio::io::DuplexStream>, capacity: usize) -> usize {
     let mut buf = vec![0; capacity];
-    reader
-        .read(&mut buf)
-        .await
-        .expect("the read should succeed")
+    reader.read(&mut buf).await.expect("the read should succeed")
 }
 
 #[tokio::test]
 async fn a_message_is_incomplete_until_its_last_frame() {
     let (mut client, server) = tokio::io::duplex(1 << 20);
     let mut reader = FrameReader::new(server, Bytes::new(), MemoryBudget::new(LIMIT));
-    client
-        .write_all(&frame(0x02, b"a"))
-        .await
-        .expect("the write should succeed");
+    client.write_all(&frame(0x02, b"a")).await.expect("the write should succeed");
     assert!(read_once(&mut reader, 256).await > 0);
     assert!(reader.is_inside_message());
-    client
-        .write_all(&frame(0x89, b""))
-        .await
-        .expect("the write should succeed");
+    client.write_all(&frame(0x89, b"")).await.expect("the write should succeed");
     assert!(read_once(&mut reader, 256).await > 0);
-    assert!(
-        reader.is_inside_message(),
-        "a ping does not end the message"
-    );
-    client
-        .write_all(&frame(0x80, b"b"))
-        .await
-        .expect("the write should succeed");
+    assert!(reader.is_inside_message(), "a ping does not end the message");
+    client.write_all(&frame(0x80, b"b")).await.expect("the write should succeed");
     assert!(read_once(&mut reader, 256).await > 0);
     assert!(!reader.is_inside_message());
 }
@@ -135,10 +103,7 @@ async fn a_large_message_waits_for_the_budget() {
     other.reserve(256 * 1024 * 1024).await;
     let (mut client, server) = tokio::io::duplex(1 << 20);
     let mut reader = FrameReader::new(server, Bytes::new(), budget);
-    client
-        .write_all(&frame(0x82, &[0; 100_000]))
-        .await
-        .expect("the write should succeed");
+    client.write_all(&frame(0x82, &[0; 100_000])).await.expect("the write should succeed");
     assert_eq!(read_once(&mut reader, 14).await, 14, "the header");
     let blocked_read = tokio::time::timeout(Duration::from_millis(20), read_once(&mut reader, 256));
     assert!(blocked_read.await.is_err() && reader.is_waiting_for_budget());
@@ -154,10 +119,7 @@ async fn a_large_message_waits_for_the_budget() {
 async fn a_slow_sender_of_a_large_message_does_not_wait_for_the_budget() {
     let (mut client, server) = tokio::io::duplex(1 << 20);
     let mut reader = FrameReader::new(server, Bytes::new(), MemoryBudget::new(LIMIT));
-    client
-        .write_all(&frame(0x82, &[0; 100_000])[..14])
-        .await
-        .expect("the write should succeed");
+    client.write_all(&frame(0x82, &[0; 100_000])[..14]).await.expect("the write should succeed");
     assert_eq!(read_once(&mut reader, 256).await, 14, "the header");
     assert!(read_once(&mut reader, 256).now_or_never().is_none());
     assert!(reader.is_inside_message() && reader.reservation.is_some());

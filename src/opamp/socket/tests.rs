@@ -24,10 +24,7 @@ impl AgentConnection for StallingHandler {
         if std::mem::replace(&mut self.has_answered, true) {
             pending::<()>().await;
         }
-        MessageReply {
-            bytes,
-            malformed: false,
-        }
+        MessageReply { bytes, malformed: false }
     }
 
     fn may_wait(&self) -> bool {

@@ -22,11 +22,7 @@ struct Connection {
 }
 
 impl AsyncRead for Connection {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         self.has_waited = !self.has_waited;
         if self.has_waited {
             cx.waker().wake_by_ref();
@@ -84,23 +80,15 @@ fn encode(header: &FrameHeader, payload_len: usize) -> Vec<u8> {
 }
 
 fn header(opcode: OpCode, is_final: bool) -> FrameHeader {
-    FrameHeader {
-        is_final,
-        opcode,
-        mask: Some([1, 2, 3, 4]),
-        ..FrameHeader::default()
-    }
+    FrameHeader { is_final, opcode, mask: Some([1, 2, 3, 4]), ..FrameHeader::default() }
 }
 
 /// Generates mostly valid frames, so that a connection does not end with its first one.
 fn frames() -> impl Strategy<Value = Vec<u8>> {
     let binary = OpCode::Data(Data::Binary);
     let ping = header(OpCode::Control(Control::Ping), true);
-    let fragmented = [
-        encode(&header(binary, false), 7),
-        encode(&ping, 2),
-        encode(&header(OpCode::Data(Data::Continue), true), 130),
-    ];
+    let fragmented =
+        [encode(&header(binary, false), 7), encode(&ping, 2), encode(&header(OpCode::Data(Data::Continue), true), 130)];
     let flags = any::<(bool, bool, Option<[u8; 4]>)>();
     let arbitrary = (0..11_u8, flags, 0..2 * MESSAGE_BYTES_MAX);
     prop_oneof![

@@ -54,19 +54,10 @@ const SHALLOW_LAST_WORDS: [&str; 21] = [
 ];
 
 /// Ordinary words that end in `pass`.
-const HARMLESS_PASS_WORDS: [&str; 6] = [
-    "bypass",
-    "compass",
-    "fieldpass",
-    "namepass",
-    "proxypass",
-    "tagpass",
-];
+const HARMLESS_PASS_WORDS: [&str; 6] = ["bypass", "compass", "fieldpass", "namepass", "proxypass", "tagpass"];
 
 /// Words that only name the representation of a value, as in `key_data` or `key: {inline: …}`.
-const REPRESENTATIONS: [&str; 9] = [
-    "b64", "base64", "content", "data", "header", "hex", "inline", "string", "value",
-];
+const REPRESENTATIONS: [&str; 9] = ["b64", "base64", "content", "data", "header", "hex", "inline", "string", "value"];
 
 /// Suffixes that end in `key` but do not indicate a secret.
 const HARMLESS_KEYS: [&str; 13] = [
@@ -92,17 +83,7 @@ const LOCATION_SUFFIXES: [&str; 6] = ["file", "filename", "path", "url", "uri", 
 const COMPONENTS: [&str; 3] = ["apikeyauth", "bearertokenauth", "webhookevent"];
 
 /// Names that are sensitive in a document but common in messages, as in `unknown key: endpoint`.
-const COMMON_WORDS: [&str; 9] = [
-    "auth",
-    "key",
-    "keys",
-    "licence",
-    "license",
-    "pin",
-    "salt",
-    "sig",
-    "signature",
-];
+const COMMON_WORDS: [&str; 9] = ["auth", "key", "keys", "licence", "license", "pin", "salt", "sig", "signature"];
 
 /// The extent to which a setting's name marks its value as secret.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -148,9 +129,7 @@ pub(super) fn sensitivity(name: &str) -> Sensitivity {
     if name.len() < NAME_BYTES_MIN || name.len() > NAME_BYTES_MAX {
         return Sensitivity::None;
     }
-    let hash = name.bytes().fold(0_usize, |hash, byte| {
-        hash.wrapping_mul(31).wrapping_add(byte.into())
-    });
+    let hash = name.bytes().fold(0_usize, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
     RECENT_NAMES.with_borrow_mut(|names| {
         let cached = &mut names[hash % CACHED_NAMES];
         if cached.0 != name {
@@ -167,9 +146,7 @@ fn classify(name: &str) -> Sensitivity {
     if COMPONENTS.contains(&component_type) {
         return Sensitivity::None;
     }
-    let is_location = LOCATION_SUFFIXES
-        .iter()
-        .any(|end| normalized.ends_with(end));
+    let is_location = LOCATION_SUFFIXES.iter().any(|end| normalized.ends_with(end));
     if !is_location && DEEP_SUBSTRINGS.iter().any(|part| normalized.contains(part)) {
         return Sensitivity::Deep;
     }
@@ -194,15 +171,10 @@ fn has_sensitive_ending(name: &str) -> bool {
         let (stem, end) = name.split_at_checked(name.len().checked_sub(word.len())?)?;
         end.eq_ignore_ascii_case(word).then_some(stem)
     });
-    let stem = stem
-        .unwrap_or(name)
-        .trim_end_matches(|letter: char| letter.is_ascii_digit());
+    let stem = stem.unwrap_or(name).trim_end_matches(|letter: char| letter.is_ascii_digit());
     let normalized = normalize(stem);
     let is_password = normalized.ends_with("pw")
-        || normalized.ends_with("pass")
-            && !HARMLESS_PASS_WORDS
-                .iter()
-                .any(|word| normalized.ends_with(word));
+        || normalized.ends_with("pass") && !HARMLESS_PASS_WORDS.iter().any(|word| normalized.ends_with(word));
     is_password || ends_with_key(&normalized) || SHALLOW_LAST_WORDS.contains(&&*last_word(stem))
 }
 
@@ -285,13 +257,9 @@ pub(super) const PLACEHOLDER_PREFIX: &str = "[REDACTED";
 /// redacted.
 pub(super) fn is_harmless(value: &str) -> bool {
     let value = value.trim();
-    matches!(
-        value.to_ascii_lowercase().as_str(),
-        "" | "~" | "null" | "true" | "false" | "[]" | "{}"
-    ) || is_reference(value)
-        || value
-            .trim_start_matches(['"', '\''])
-            .starts_with(PLACEHOLDER_PREFIX)
+    matches!(value.to_ascii_lowercase().as_str(), "" | "~" | "null" | "true" | "false" | "[]" | "{}")
+        || is_reference(value)
+        || value.trim_start_matches(['"', '\'']).starts_with(PLACEHOLDER_PREFIX)
 }
 
 /// Returns whether a value consists only of references, optionally after `Bearer` or `Basic`.
@@ -320,18 +288,13 @@ pub(super) fn strip_reference(text: &str) -> Option<&str> {
         let (inner, after) = braced.split_at(braced.find(['}', '$'])?);
         let after = after.strip_prefix('}')?;
         let name = inner.strip_prefix("env:").unwrap_or(inner);
-        let is_file = inner
-            .strip_prefix("file:")
-            .is_some_and(|path| !path.is_empty() && !path.contains(['{', '\n']));
-        let is_group_variable = inner.strip_prefix("ampora:").is_some_and(|name| {
-            name.bytes()
-                .all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte))
-        });
+        let is_file = inner.strip_prefix("file:").is_some_and(|path| !path.is_empty() && !path.contains(['{', '\n']));
+        let is_group_variable = inner
+            .strip_prefix("ampora:")
+            .is_some_and(|name| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte)));
         return (is_variable_name(name) || is_file || is_group_variable).then_some(after);
     }
-    let end = rest
-        .find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
-        .unwrap_or(rest.len());
+    let end = rest.find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').unwrap_or(rest.len());
     let (name, after) = rest.split_at(end);
     let is_uppercase = name.bytes().all(|byte| !byte.is_ascii_lowercase());
     (is_variable_name(name) && is_uppercase).then_some(after)
@@ -340,9 +303,7 @@ pub(super) fn strip_reference(text: &str) -> Option<&str> {
 fn is_variable_name(name: &str) -> bool {
     !name.is_empty()
         && !name.as_bytes()[0].is_ascii_digit()
-        && name
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
 }
 
 #[cfg(test)]
@@ -416,37 +377,19 @@ mod tests {
     #[test]
     fn common_words_in_messages_are_not_sensitive() {
         assert!(!is_sensitive_in_text("keys", true) && is_sensitive_in_text("key", false));
-        assert!(
-            is_sensitive_in_text("license_key", true) && is_sensitive_in_text("password", true)
-        );
-        assert!(
-            is_secret_flag("--password")
-                && is_secret_flag("-api-key")
-                && !is_secret_flag("--password=x")
-        );
+        assert!(is_sensitive_in_text("license_key", true) && is_sensitive_in_text("password", true));
+        assert!(is_secret_flag("--password") && is_secret_flag("-api-key") && !is_secret_flag("--password=x"));
         assert!(!is_secret_flag("--config") && !is_secret_flag("password"));
     }
 
     #[test]
     fn references_are_harmless_unless_they_have_a_default() {
-        for reference in [
-            "${env:TOKEN}",
-            "${file:/run/token}",
-            "${ampora:api-key}",
-            "${TOKEN}",
-            "$TOKEN",
-            "Bearer ${env:T}",
-        ] {
+        for reference in
+            ["${env:TOKEN}", "${file:/run/token}", "${ampora:api-key}", "${TOKEN}", "$TOKEN", "Bearer ${env:T}"]
+        {
             assert!(is_harmless(reference), "{reference}");
         }
-        for secret in [
-            "${env:TOKEN:-abc}",
-            "x${env:T}",
-            "${env:T}x",
-            "$ecret",
-            "hunter2",
-            "${yaml:a}",
-        ] {
+        for secret in ["${env:TOKEN:-abc}", "x${env:T}", "${env:T}x", "$ecret", "hunter2", "${yaml:a}"] {
             assert!(!is_harmless(secret), "{secret}");
         }
     }

@@ -59,18 +59,11 @@ pub fn replace_markers(text: &str, note: impl Fn(&str) -> &'static str) -> Strin
 /// Returns the number in each marker of a text.
 pub fn marker_numbers(text: &str) -> impl Iterator<Item = &str> {
     let after = text.split(MARKER_DELIMITERS.0).skip(1);
-    after.filter_map(|part| {
-        part.split_once(MARKER_DELIMITERS.1)
-            .map(|(number, _)| number)
-    })
+    after.filter_map(|part| part.split_once(MARKER_DELIMITERS.1).map(|(number, _)| number))
 }
 
 /// Applies edits, which may overlap and be in any order.
-pub(super) fn apply<'a>(
-    text: &'a str,
-    mut edits: Vec<Edit>,
-    mut markers: Option<&mut SecretMarkers>,
-) -> Cow<'a, str> {
+pub(super) fn apply<'a>(text: &'a str, mut edits: Vec<Edit>, mut markers: Option<&mut SecretMarkers>) -> Cow<'a, str> {
     edits.retain(|edit| !edit.span.is_empty() && !is_placeholder(text, &edit.span));
     if edits.is_empty() {
         return Cow::Borrowed(text);
@@ -97,12 +90,10 @@ pub(super) fn apply<'a>(
 
 /// Returns whether a span is already the placeholder, with or without its brackets.
 fn is_placeholder(text: &str, span: &Span) -> bool {
-    [span.start, span.start.saturating_sub(1)]
-        .into_iter()
-        .any(|at| {
-            let rest = text.get(at..).unwrap_or_default();
-            rest.starts_with(REPLACEMENT) && span.end <= at + REPLACEMENT.len()
-        })
+    [span.start, span.start.saturating_sub(1)].into_iter().any(|at| {
+        let rest = text.get(at..).unwrap_or_default();
+        rest.starts_with(REPLACEMENT) && span.end <= at + REPLACEMENT.len()
+    })
 }
 
 /// Merges overlapping edits in a sorted list.

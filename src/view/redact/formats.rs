@@ -60,26 +60,19 @@ pub(super) fn find(text: &str, range: &Span, present: &ByteSet, out: &mut Vec<Sp
 
 fn find_tokens(text: &str, range: &Span, out: &mut Vec<Span>) {
     let bytes = text.as_bytes();
-    let is_token_byte =
-        |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.');
+    let is_token_byte = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.');
     let mut at = range.start;
     while at < range.end {
         if !is_token_byte(bytes[at]) {
             at += 1;
             continue;
         }
-        let len = bytes[at..range.end]
-            .iter()
-            .take_while(|byte| is_token_byte(**byte))
-            .count();
+        let len = bytes[at..range.end].iter().take_while(|byte| is_token_byte(**byte)).count();
         let word = &text[at..at + len];
         let has_prefix = |(prefix, suffix_min): &(&str, usize)| {
-            word.len() >= prefix.len() + suffix_min
-                && prefix.as_bytes()[0] == bytes[at]
-                && word.starts_with(prefix)
+            word.len() >= prefix.len() + suffix_min && prefix.as_bytes()[0] == bytes[at] && word.starts_with(prefix)
         };
-        let is_slack =
-            word.starts_with(SLACK_PREFIX) && word.len() > 12 && word.as_bytes()[4] == b'-';
+        let is_slack = word.starts_with(SLACK_PREFIX) && word.len() > 12 && word.as_bytes()[4] == b'-';
         if len >= TOKEN_BYTES_MIN && (is_slack || PREFIXES.iter().any(has_prefix)) {
             out.push(at..at + len);
         }
@@ -117,10 +110,7 @@ fn find_webhook_path(text: &str, word: &Span, out: &mut Vec<Span>) {
     }
     if let Some(slash) = address[host_start..].find('/') {
         let path_start = host_start + slash + 1;
-        let end = path_start
-            + address[path_start..]
-                .trim_end_matches([',', ';', ')', ']', '}'])
-                .len();
+        let end = path_start + address[path_start..].trim_end_matches([',', ';', ')', ']', '}']).len();
         out.push(word.start + path_start..word.start + end);
     }
 }
@@ -148,8 +138,7 @@ fn find_dsn_password(text: &str, word: &Span, out: &mut Vec<Span>) {
 pub(super) fn find_flag_values(text: &str, range: &Span, out: &mut Vec<Span>) {
     // A flag starts with a dash that does not follow a letter or digit.
     let bytes = &text.as_bytes()[range.clone()];
-    let may_start_flag =
-        |[before, byte]: &[u8; 2]| *byte == b'-' && !before.is_ascii_alphanumeric();
+    let may_start_flag = |[before, byte]: &[u8; 2]| *byte == b'-' && !before.is_ascii_alphanumeric();
     if !bytes.starts_with(b"-") && !bytes.array_windows().any(may_start_flag) {
         return;
     }

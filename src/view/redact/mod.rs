@@ -72,14 +72,8 @@ fn find_edits(text: &str) -> Vec<Edit> {
     let mut spans = Vec::new();
     patterns::find_in_lines(text, &mut spans);
     patterns::find_by_shape(text, 0..text.len(), &mut spans);
-    let edit = |span: Span| Edit {
-        kind: if is_entire_value(text, &span) {
-            EditKind::Scalar
-        } else {
-            EditKind::Part
-        },
-        span,
-    };
+    let edit =
+        |span: Span| Edit { kind: if is_entire_value(text, &span) { EditKind::Scalar } else { EditKind::Part }, span };
     spans.into_iter().map(edit).collect()
 }
 
@@ -112,15 +106,12 @@ pub fn placeholder_line(text: &str) -> Option<usize> {
 pub fn copied_placeholder_line(text: &str, original: &[u8]) -> Option<usize> {
     let redacted = body(original);
     let lines = redacted.lines().map(str::trim);
-    let mut redacted_lines: BTreeSet<_> = lines
-        .filter(|line| line.contains(REPLACEMENT) && !line.starts_with('#'))
-        .collect();
+    let mut redacted_lines: BTreeSet<_> =
+        lines.filter(|line| line.contains(REPLACEMENT) && !line.starts_with('#')).collect();
     for line in String::from_utf8_lossy(original).lines() {
         redacted_lines.remove(line.trim());
     }
-    let at = text
-        .lines()
-        .position(|line| redacted_lines.contains(line.trim()))?;
+    let at = text.lines().position(|line| redacted_lines.contains(line.trim()))?;
     Some(at + 1)
 }
 
@@ -135,10 +126,7 @@ pub fn text(text: &str) -> Cow<'_, str> {
     let mut spans = Vec::new();
     patterns::find_by_shape(text, 0..text.len(), &mut spans);
     patterns::find_in_pairs(text, 0..text.len(), &mut spans);
-    let part = |span| Edit {
-        span,
-        kind: EditKind::Part,
-    };
+    let part = |span| Edit { span, kind: EditKind::Part };
     edit::apply(text, spans.into_iter().map(part).collect(), None)
 }
 
@@ -163,8 +151,7 @@ pub fn labelled(name: &str, value: &Arc<str>) -> Arc<str> {
 /// Returns whether the value of a named setting contains a secret.
 #[must_use]
 pub fn is_secret(name: &str, value: &str) -> bool {
-    let is_sensitive =
-        classify::sensitivity(name) != Sensitivity::None && !classify::is_harmless(value);
+    let is_sensitive = classify::sensitivity(name) != Sensitivity::None && !classify::is_harmless(value);
     is_sensitive || matches!(text(value), Cow::Owned(_))
 }
 
@@ -238,10 +225,7 @@ fn redact_json_object(fields: &mut Map<String, Value>, in_attributes: bool) {
         } else if is_secret && is_replaceable {
             *value = REPLACEMENT.into();
         } else {
-            redact_json_value(
-                value,
-                in_attributes || matches!(name.as_str(), "attributes" | "metadata"),
-            );
+            redact_json_value(value, in_attributes || matches!(name.as_str(), "attributes" | "metadata"));
         }
     }
     for (name, redacted) in renamed {

@@ -5,16 +5,8 @@ use super::classify::Sensitivity;
 use super::{ByteSet, Span, classify, formats, syntaxes};
 
 /// Words that are not credentials when they follow `Bearer` or `Basic`, as in "basic authentication".
-const PROSE_WORDS: [&str; 8] = [
-    "auth",
-    "authentication",
-    "authorization",
-    "credentials",
-    "scheme",
-    "token",
-    "tokens",
-    "usage",
-];
+const PROSE_WORDS: [&str; 8] =
+    ["auth", "authentication", "authorization", "credentials", "scheme", "token", "tokens", "usage"];
 
 /// Finds secrets that are recognizable by their shape alone, without the name of a setting.
 pub(super) fn find_by_shape(text: &str, range: Span, out: &mut Vec<Span>) {
@@ -49,20 +41,14 @@ fn find_http_credentials(text: &str, range: &Span, out: &mut Vec<Span>) {
                 at += 1;
                 continue;
             }
-            let start = end + text[end..range.end].len()
-                - text[end..range.end].trim_start_matches([' ', '\t']).len();
+            let start = end + text[end..range.end].len() - text[end..range.end].trim_start_matches([' ', '\t']).len();
             let stop = start
                 + prefix_len(&text[start..range.end], |letter| {
                     !letter.is_whitespace() && !matches!(letter, '"' | '\'' | ',' | ']' | ')' | '`')
                 });
             let value = &text[start..stop];
-            let word = value
-                .trim_end_matches(['.', ':', ';', '}'])
-                .to_ascii_lowercase();
-            if !classify::is_harmless(value)
-                && !PROSE_WORDS.contains(&&*word)
-                && !value.starts_with('#')
-            {
+            let word = value.trim_end_matches(['.', ':', ';', '}']).to_ascii_lowercase();
+            if !classify::is_harmless(value) && !PROSE_WORDS.contains(&&*word) && !value.starts_with('#') {
                 out.push(start..stop);
             }
             at = stop.max(end);
@@ -99,8 +85,7 @@ fn find_url_credentials(text: &str, range: &Span, out: &mut Vec<Span>) {
 
 /// Returns whether URL user information without a password is a user name rather than a token.
 fn is_user_name(before: &str, user_info: &str) -> bool {
-    let is_login_scheme =
-        before.ends_with("ssh") || before.ends_with("git") || before.ends_with("sftp");
+    let is_login_scheme = before.ends_with("ssh") || before.ends_with("git") || before.ends_with("sftp");
     is_login_scheme || classify::is_harmless(user_info)
 }
 
@@ -110,21 +95,14 @@ fn user_info_and_host_len(text: &str) -> usize {
     let end = authority_len(text);
     let candidate = &text[..end];
     let port = candidate.rsplit_once(':').map(|(_, port)| port);
-    let is_host = candidate.starts_with('[')
-        || port.is_none_or(|port| port.bytes().all(|byte| byte.is_ascii_digit()));
+    let is_host = candidate.starts_with('[') || port.is_none_or(|port| port.bytes().all(|byte| byte.is_ascii_digit()));
     if is_host {
         return end;
     }
     // Stopping at the next URL keeps the search linear.
     let text = text.split("://").next().unwrap_or_default();
-    let word_len = prefix_len(text, |letter| {
-        !letter.is_whitespace() && !matches!(letter, '"' | '\'' | '`' | '?')
-    });
-    if text[..word_len].contains('@') {
-        word_len
-    } else {
-        end
-    }
+    let word_len = prefix_len(text, |letter| !letter.is_whitespace() && !matches!(letter, '"' | '\'' | '`' | '?'));
+    if text[..word_len].contains('@') { word_len } else { end }
 }
 
 /// Returns the length of the URL authority, ignoring delimiters inside references such as `${env:NAME}`.
@@ -170,10 +148,7 @@ fn find_private_keys(text: &str, range: &Span, out: &mut Vec<Span>) {
     while let Some(offset) = text[from..range.end].find(BEGIN) {
         let start = from + offset;
         from = start + BEGIN.len();
-        let head_end = from
-            + prefix_len(&text[from..range.end], |letter| {
-                !matches!(letter, '\n' | '-')
-            });
+        let head_end = from + prefix_len(&text[from..range.end], |letter| !matches!(letter, '\n' | '-'));
         if !text[start..head_end].contains("PRIVATE KEY") {
             continue;
         }
@@ -201,26 +176,17 @@ pub(super) fn find_in_pairs(text: &str, range: Span, out: &mut Vec<Span>) {
         if !matches!(separator, b':' | b'=') {
             continue;
         }
-        if bytes
-            .get(at)
-            .is_some_and(|next| matches!(next, b':' | b'='))
-            || text[at..range.end].starts_with("//")
-        {
+        if bytes.get(at).is_some_and(|next| matches!(next, b':' | b'=')) || text[at..range.end].starts_with("//") {
             continue;
         }
         let (before, key) = key_before(text, range.start, at - 1);
-        let is_in_map = before
-            .trim_end_matches([' ', '"', '\'', '\\'])
-            .ends_with(['{', '[', ',']);
+        let is_in_map = before.trim_end_matches([' ', '"', '\'', '\\']).ends_with(['{', '[', ',']);
         let may_be_prose = separator == b':' && !is_in_map;
         if !classify::is_sensitive_in_text(key, may_be_prose) {
             continue;
         }
         if at > line_end {
-            line_end = at
-                + prefix_len(&text[at..range.end], |letter| {
-                    !matches!(letter, '\n' | '\r')
-                });
+            line_end = at + prefix_len(&text[at..range.end], |letter| !matches!(letter, '\n' | '\r'));
             content_end = at + text[at..line_end].trim_end().len();
         }
         if let Some(value) = value_after(text, at, content_end, separator == b':') {
@@ -236,9 +202,7 @@ fn key_before(text: &str, from: usize, separator: usize) -> (&str, &str) {
     let before = before.trim_end_matches(['"', '\'', '\\']);
     let start = before
         .rfind(|letter: char| !letter.is_ascii_alphanumeric() && !matches!(letter, '_' | '-' | '.'))
-        .map_or(0, |at| {
-            at + before[at..].chars().next().map_or(1, char::len_utf8)
-        });
+        .map_or(0, |at| at + before[at..].chars().next().map_or(1, char::len_utf8));
     before.split_at(start)
 }
 
@@ -253,11 +217,8 @@ fn value_after(text: &str, from: usize, line_end: usize, is_colon: bool) -> Opti
     let span = if matches!(first, '"' | '\'' | '`') {
         let inner = start + 1;
         let is_escaped = text[..start].ends_with('\\');
-        let end = if is_escaped {
-            text[inner..line_end].find('\\')
-        } else {
-            closing_quote(&text[inner..line_end], first)
-        };
+        let end =
+            if is_escaped { text[inner..line_end].find('\\') } else { closing_quote(&text[inner..line_end], first) };
         let end = end.map_or(line_end, |end| inner + end);
         inner..end
     } else if is_colon {
@@ -271,9 +232,7 @@ fn value_after(text: &str, from: usize, line_end: usize, is_colon: bool) -> Opti
     };
     let value = &text[span.clone()];
     let without_comment = value.split(" #").next().unwrap_or_default();
-    let bare = without_comment
-        .trim_end()
-        .trim_end_matches(['}', ']', ',', '"', '\'', '\\']);
+    let bare = without_comment.trim_end().trim_end_matches(['}', ']', ',', '"', '\'', '\\']);
     let is_bare_harmless = classify::is_harmless(bare) || classify::is_harmless(without_comment);
     // After a harmless value, the caller scans the rest of the line for more keys.
     (!span.is_empty() && !is_bare_harmless).then_some(span)
@@ -298,9 +257,7 @@ fn closing_quote(text: &str, quote: char) -> Option<usize> {
 /// key.
 pub(super) fn find_in_lines(text: &str, out: &mut Vec<Span>) {
     // Prose, as in most comments, has no separator, quote or dash, and therefore no keys or flags.
-    let is_prose = |byte: u8| {
-        byte.is_ascii_alphanumeric() || matches!(byte, b' ' | b'\n' | b'#' | b'.' | b',')
-    };
+    let is_prose = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b' ' | b'\n' | b'#' | b'.' | b',');
     if text.bytes().all(is_prose) {
         return;
     }
@@ -333,10 +290,7 @@ pub(super) fn find_in_lines(text: &str, out: &mut Vec<Span>) {
         let has_value = sensitivity != Sensitivity::None && body.contains(": ");
         if has_separator && (is_headers || has_value) {
             // The key's own line is treated like a header line, so that only its value is redacted.
-            let own_line = IndentedBlock {
-                indent,
-                is_headers: true,
-            };
+            let own_line = IndentedBlock { indent, is_headers: true };
             own_line.redact_line(body, body_at, out);
         }
     }
@@ -358,13 +312,10 @@ fn find_name_value_pairs(text: &str, out: &mut Vec<Span>) {
         at += line.len();
     }
     for (row, (key, value)) in lines.iter().enumerate() {
-        if !matches!(*key, "name" | "key")
-            || classify::sensitivity(&text[value.clone()]) == Sensitivity::None
-        {
+        if !matches!(*key, "name" | "key") || classify::sensitivity(&text[value.clone()]) == Sensitivity::None {
             continue;
         }
-        let near =
-            row.saturating_sub(PAIR_DISTANCE_MAX)..lines.len().min(row + PAIR_DISTANCE_MAX + 1);
+        let near = row.saturating_sub(PAIR_DISTANCE_MAX)..lines.len().min(row + PAIR_DISTANCE_MAX + 1);
         let values = lines[near].iter().filter(|(key, _)| *key == "value");
         out.extend(values.map(|(_, span)| span.clone()));
     }

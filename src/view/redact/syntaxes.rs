@@ -13,10 +13,7 @@ use super::{ByteSet, Span};
 /// Each pattern comes with a byte that all its matches contain. Most texts lack these bytes and need no search.
 const PATTERNS: [(u8, &str); 11] = [
     // Oracle: `user/password@host:1521/service`.
-    (
-        b'@',
-        r#"(?:^|[\s:="'])\w+/(?<secret>[^\s/@]+)@/*[\w.-]+:\d+[/:]"#,
-    ),
+    (b'@', r#"(?:^|[\s:="'])\w+/(?<secret>[^\s/@]+)@/*[\w.-]+:\d+[/:]"#),
     // ODBC and ADO.NET allow semicolons in braces, and spaces everywhere.
     (b'{', r"(?i:password|pwd) *= *(?<secret>\{[^}\n]*\})"),
     (b';', r#"; *(?i:password|pwd) *=(?<secret>[^;"'\n]+)"#),
@@ -31,10 +28,7 @@ const PATTERNS: [(u8, &str); 11] = [
     (b'"', r#"--(?<name>[\w-]+) +"(?<secret>[^"\n]+)""#),
     (b'\'', r"--(?<name>[\w-]+) +'(?<secret>[^'\n]+)'"),
     // OTTL: `set(attributes["token"], "…")`.
-    (
-        b'(',
-        r#"set\([^,(\n]*"(?<name>[^"\n]+)"\], *"(?<secret>[^"\n]+)""#,
-    ),
+    (b'(', r#"set\([^,(\n]*"(?<name>[^"\n]+)"\], *"(?<secret>[^"\n]+)""#),
     // PEM in base64, as in Kubernetes secrets.
     (b'J', r"(?<secret>LS0tLS1CRUdJTi[[:alnum:]+/=]+)"),
 ];

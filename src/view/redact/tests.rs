@@ -30,10 +30,7 @@ fn all_header_values_are_redacted() {
         "headers:\n  x-scope-orgid: tenant1\n  b: ${env:B}\nnext: 1\n",
         "headers:\n  x-scope-orgid: \"[REDACTED]\"\n  b: ${env:B}\nnext: 1\n",
     );
-    assert_redacts_to(
-        "headers:\n- key: x-team\n  value: abc\n",
-        "headers:\n- key: x-team\n  value: \"[REDACTED]\"\n",
-    );
+    assert_redacts_to("headers:\n- key: x-team\n  value: abc\n", "headers:\n- key: x-team\n  value: \"[REDACTED]\"\n");
 }
 
 #[test]
@@ -44,18 +41,12 @@ fn references_booleans_and_file_paths_are_preserved() {
 
 #[test]
 fn nested_values_of_sensitive_keys_are_redacted() {
-    assert_redacts_to(
-        "secret: |\n  one\n  two\n\nafter: x\n",
-        "secret: |\n  [REDACTED]\n\nafter: x\n",
-    );
+    assert_redacts_to("secret: |\n  one\n  two\n\nafter: x\n", "secret: |\n  [REDACTED]\n\nafter: x\n");
     assert_redacts_to(
         "{credentials: {user: me, pass: w}, tokens: [a1, 'b2'], x: 1}",
         "{credentials: {user: \"[REDACTED]\", pass: \"[REDACTED]\"}, tokens: [\"[REDACTED]\", \"[REDACTED]\"], x: 1}",
     );
-    assert_redacts_to(
-        "{\"password\": \"p\\\"q\", \"n\": 1}",
-        "{\"password\": \"[REDACTED]\", \"n\": 1}",
-    );
+    assert_redacts_to("{\"password\": \"p\\\"q\", \"n\": 1}", "{\"password\": \"[REDACTED]\", \"n\": 1}");
 }
 
 #[test]
@@ -86,10 +77,7 @@ fn http_credentials_and_url_passwords_are_redacted_anywhere() {
 fn private_keys_are_hidden_and_certificates_stay() {
     let text = "cert: |\n  -----BEGIN CERTIFICATE-----\n  AAAA\n  -----END CERTIFICATE-----\npem: |\n  -----BEGIN EC PRIVATE KEY-----\n  BBBB\n  -----END EC PRIVATE KEY-----\nz: 1\n";
     let redacted = redacted(text);
-    assert!(
-        redacted.contains("AAAA") && !redacted.contains("BBBB"),
-        "{redacted}"
-    );
+    assert!(redacted.contains("AAAA") && !redacted.contains("BBBB"), "{redacted}");
     assert!(redacted.ends_with("z: 1\n"), "{redacted}");
 }
 
@@ -107,10 +95,7 @@ fn unparsable_documents_are_redacted_by_line() {
         "a: [\npassword: hunter2 x\nheaders:\n  k: v1\n  l: v2\nsecret: |\n  deep: er\nb: c\n",
         "a: [\npassword: \"[REDACTED]\"\nheaders:\n  k: \"[REDACTED]\"\n  l: \"[REDACTED]\"\nsecret: \"[REDACTED]\"\n  [REDACTED]\nb: c\n",
     );
-    assert_redacts_to(
-        "[db]\npassword = \"x y\"\nhost = \"h\"\n",
-        "[db]\npassword = \"[REDACTED]\"\nhost = \"h\"\n",
-    );
+    assert_redacts_to("[db]\npassword = \"x y\"\nhost = \"h\"\n", "[db]\npassword = \"[REDACTED]\"\nhost = \"h\"\n");
 }
 
 #[test]
@@ -123,8 +108,7 @@ fn settings_of_auth_components_are_checked_individually() {
 
 #[test]
 fn json_under_a_sensitive_component_name_is_only_searched_for_patterns() {
-    let mut value =
-        json!({"bearertokenauth": {"status": "ok", "e": "GET http://u:pw@h failed: password=abc"}});
+    let mut value = json!({"bearertokenauth": {"status": "ok", "e": "GET http://u:pw@h failed: password=abc"}});
     json(&mut value);
     assert_eq!(
         value,
@@ -145,34 +129,19 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("license_key: S3CRETx9", ""),
     ("signing_keys: [S3CRETx9, 'S3CRETx9']", ""),
     ("mysql:\n  dsn: user:S3CRETx9@tcp(db:3306)/x", "mysql"),
-    (
-        "datasource: user:S3CRETx9@tcp(db:3306)/x",
-        "@tcp(db:3306)/x",
-    ),
+    ("datasource: user:S3CRETx9@tcp(db:3306)/x", "@tcp(db:3306)/x"),
     ("datasource: {a: user:S3CRETx9@tcp(db:3306)/x}", ""),
     ("snmp: {community: S3CRETx9, version: v2c}", "version: v2c"),
     ("smtp:\n  pass: S3CRETx9\n  host: h", "host: h"),
     ("auth: S3CRETx9", ""),
-    (
-        "url: https://hooks.slack.com/services/T0/B0/S3CRETx9",
-        "https://hooks.slack.com/",
-    ),
+    ("url: https://hooks.slack.com/services/T0/B0/S3CRETx9", "https://hooks.slack.com/"),
     ("webhook_url: https://chat.example/S3CRETx9", ""),
-    (
-        "webhook_configs:\n- url: https://x.example/hook/S3CRETx9",
-        "x.example",
-    ),
-    (
-        "args: [\"--password\", \"S3CRETx9\", \"--level\", \"debug\"]",
-        "debug",
-    ),
+    ("webhook_configs:\n- url: https://x.example/hook/S3CRETx9", "x.example"),
+    ("args: [\"--password\", \"S3CRETx9\", \"--level\", \"debug\"]", "debug"),
     ("args:\n- --api-key\n- S3CRETx9\n- --out\n- x", "--out"),
     ("command: run --token S3CRETx9 --out x", "--out x"),
     ("command: run --token=S3CRETx9 --out x", "--out x"),
-    (
-        "sentry: https://S3CRETx9@o1.ingest.example/1",
-        "@o1.ingest.example/1",
-    ),
+    ("sentry: https://S3CRETx9@o1.ingest.example/1", "@o1.ingest.example/1"),
     ("env:\n- LICENSE_KEY=S3CRETx9", "LICENSE_KEY="),
     ("password: !!int S3CRETx9", ""),
     ("a: 'token=S3CRETx9''s'", ""),
@@ -193,11 +162,7 @@ fn secrets_are_found_by_name_or_format_and_yaml_stays_valid() {
         assert!(!redacted.contains("S3CRETx9"), "{input}\n----\n{redacted}");
         assert!(redacted.contains(preserved), "{input}\n----\n{redacted}");
         assert_eq!(shape(&redacted), shape(input), "{input}\n----\n{redacted}");
-        assert_eq!(
-            self::redacted(&redacted),
-            redacted,
-            "redaction is idempotent"
-        );
+        assert_eq!(self::redacted(&redacted), redacted, "redaction is idempotent");
     }
 }
 
@@ -221,24 +186,13 @@ fn shape(text: &str) -> Value {
 #[test]
 fn messages_labels_and_selectors_are_redacted() {
     let redact_text = |input: &str| text(input).into_owned();
-    assert_eq!(
-        redact_text("has invalid keys: endpointt"),
-        "has invalid keys: endpointt"
-    );
-    assert_eq!(
-        redact_text("dial a:S3CRET@tcp(h): refused"),
-        "dial a:[REDACTED]@tcp(h): refused"
-    );
-    assert_eq!(
-        redact_text("image: x/y:1.2@sha256:ab"),
-        "image: x/y:1.2@sha256:ab"
-    );
+    assert_eq!(redact_text("has invalid keys: endpointt"), "has invalid keys: endpointt");
+    assert_eq!(redact_text("dial a:S3CRET@tcp(h): refused"), "dial a:[REDACTED]@tcp(h): refused");
+    assert_eq!(redact_text("image: x/y:1.2@sha256:ab"), "image: x/y:1.2@sha256:ab");
     let label = |name: &str, value: &str| labelled(name, &Arc::from(value)).to_string();
     assert_eq!(label("db.password", "x"), REPLACEMENT);
     assert_eq!(label("host.name", "web-1"), "web-1");
-    assert!(
-        is_sensitive_selector("env=prod, api_key in (a,b)") && !is_sensitive_selector("env=prod")
-    );
+    assert!(is_sensitive_selector("env=prod, api_key in (a,b)") && !is_sensitive_selector("env=prod"));
 }
 
 #[test]
@@ -247,11 +201,7 @@ fn redacted_text_is_recognized() {
     assert_eq!(placeholder_line(&redacted), Some(3));
     assert_eq!(placeholder_line("url: http://u:[REDACTED]@h/"), Some(1));
     let intentional = "- action: update\n  key: password\n  value: \"[REDACTED]\"\n";
-    assert_eq!(
-        placeholder_line(intentional),
-        None,
-        "processors may use the placeholder as a value"
-    );
+    assert_eq!(placeholder_line(intentional), None, "processors may use the placeholder as a value");
 }
 
 /// One entry of a generated document.
@@ -263,16 +213,8 @@ enum GeneratedEntry {
     Secret(&'static str, usize, &'static str),
 }
 
-const SECRET_KEYS: [&str; 8] = [
-    "password",
-    "api_key",
-    "x-api-key",
-    "client_secret",
-    "Authorization",
-    "token",
-    "accessKey",
-    "private_key",
-];
+const SECRET_KEYS: [&str; 8] =
+    ["password", "api_key", "x-api-key", "client_secret", "Authorization", "token", "accessKey", "private_key"];
 
 /// Templates that embed a secret: `K` is a sensitive key, `S` the secret, `~` the indentation.
 const FORMS: [&str; 14] = [
@@ -296,27 +238,17 @@ fn entries() -> impl Strategy<Value = Vec<GeneratedEntry>> {
     let word = "[a-f][a-n]{0,6}";
     let leaf = prop_oneof![
         (word, "[a-z0-9:/]{1,8}[a-z]").prop_map(|(key, value)| GeneratedEntry::Plain(key, value)),
-        (
-            prop::sample::select(&SECRET_KEYS[..]),
-            0..FORMS.len(),
-            prop::sample::select(&["", "  # note"][..])
-        )
+        (prop::sample::select(&SECRET_KEYS[..]), 0..FORMS.len(), prop::sample::select(&["", "  # note"][..]))
             .prop_map(|(key, form, tail)| GeneratedEntry::Secret(key, form, tail)),
     ];
     let node = leaf.prop_recursive(3, 24, 4, move |inner| {
-        (word, prop::collection::vec(inner, 1..4))
-            .prop_map(|(key, entries)| GeneratedEntry::Section(key, entries))
+        (word, prop::collection::vec(inner, 1..4)).prop_map(|(key, entries)| GeneratedEntry::Section(key, entries))
     });
     prop::collection::vec(node, 1..6)
 }
 
 /// Appends entries to `text` as YAML. Generated keys end with their index, so that they are unique within a map.
-fn write_entries(
-    entries: &[GeneratedEntry],
-    indent: usize,
-    secret: Option<&str>,
-    text: &mut String,
-) {
+fn write_entries(entries: &[GeneratedEntry], indent: usize, secret: Option<&str>, text: &mut String) {
     let pad = " ".repeat(indent);
     for (index, entry) in entries.iter().enumerate() {
         match entry {
@@ -332,15 +264,8 @@ fn write_entries(
                     text.push_str(&format!("{pad}k{index}: 1\n"));
                     continue;
                 };
-                let tail = if FORMS[*form].contains('\n') {
-                    ""
-                } else {
-                    tail
-                };
-                let embedded = FORMS[*form]
-                    .replace('~', &pad)
-                    .replace("K:", &format!("{key}:"))
-                    .replace('S', secret);
+                let tail = if FORMS[*form].contains('\n') { "" } else { tail };
+                let embedded = FORMS[*form].replace('~', &pad).replace("K:", &format!("{key}:")).replace('S', secret);
                 text.push_str(&format!("{pad}{embedded}{tail}\n"));
             }
         }

@@ -129,10 +129,7 @@ pub(super) fn scan(text: &str) -> Option<YamlSecrets> {
                     span: trimmed(text, span),
                     tag,
                     style,
-                    in_flow: scanner
-                        .collections
-                        .last()
-                        .is_some_and(|parent| parent.in_flow),
+                    in_flow: scanner.collections.last().is_some_and(|parent| parent.in_flow),
                 };
                 scanner.visit_scalar(text, &value, leaf, anchor);
             }
@@ -146,20 +143,14 @@ pub(super) fn scan(text: &str) -> Option<YamlSecrets> {
             }
             Event::MappingEnd | Event::SequenceEnd => scanner.close(),
             Event::Alias(anchor) => scanner.visit_alias(anchor),
-            Event::StreamStart
-            | Event::StreamEnd
-            | Event::DocumentStart(..)
-            | Event::DocumentEnd => {}
+            Event::StreamStart | Event::StreamEnd | Event::DocumentStart(..) | Event::DocumentEnd => {}
             Event::Anchor(..) | Event::UnresolvedAlias(_) | _ => return None,
         }
     }
     scanner.scan_comments(text, text.len());
     scanner.redact_deferred();
     // Almost any text is valid YAML as a single scalar. Such text is redacted line by line instead.
-    is_structured.then_some(YamlSecrets {
-        edits: scanner.edits,
-        placeholder_offset: scanner.placeholder_offset,
-    })
+    is_structured.then_some(YamlSecrets { edits: scanner.edits, placeholder_offset: scanner.placeholder_offset })
 }
 
 /// Removes the trailing whitespace of a block scalar from a span.
@@ -205,8 +196,7 @@ impl SecretScanner {
         if anchor != 0 {
             self.anchors.insert(anchor, at..at + 1);
         }
-        let is_always_secret =
-            scope.deep || scope.headers && !self.is_header_name() || self.follows_flag(value);
+        let is_always_secret = scope.deep || scope.headers && !self.is_header_name() || self.follows_flag(value);
         let is_secret = is_always_secret || scope.shallow;
         if is_secret && value.trim() == REPLACEMENT || has_placeholder(value) {
             self.placeholder_offset.get_or_insert(leaf.span.start);
@@ -259,14 +249,8 @@ impl SecretScanner {
 
     fn redact(&mut self, leaf: &ScalarSpan) {
         let is_block = matches!(leaf.style, ScalarStyle::Literal | ScalarStyle::Folded);
-        self.edits.push(Edit {
-            span: leaf.span.clone(),
-            kind: if is_block {
-                EditKind::Part
-            } else {
-                EditKind::Scalar
-            },
-        });
+        self.edits
+            .push(Edit { span: leaf.span.clone(), kind: if is_block { EditKind::Part } else { EditKind::Scalar } });
         // A tag such as `!!int` would be invalid for the placeholder.
         if let Some(span) = leaf.tag.clone() {
             let kind = EditKind::Remove;
@@ -291,8 +275,7 @@ impl SecretScanner {
         let first = parts.iter().min_by_key(|part| part.start);
         if first.is_none_or(|part| leaf.can_replace(text, part)) {
             let kind = EditKind::Part;
-            self.edits
-                .extend(parts.into_iter().map(|span| Edit { span, kind }));
+            self.edits.extend(parts.into_iter().map(|span| Edit { span, kind }));
         } else {
             self.redact(leaf);
         }
@@ -308,10 +291,9 @@ impl SecretScanner {
         patterns::find_in_lines(&comments, &mut parts);
         patterns::find_by_shape(&comments, 0..comments.len(), &mut parts);
         let from = self.gap_start;
-        self.edits.extend(parts.into_iter().map(|part| Edit {
-            span: part.start + from..part.end + from,
-            kind: EditKind::Part,
-        }));
+        self.edits.extend(
+            parts.into_iter().map(|part| Edit { span: part.start + from..part.end + from, kind: EditKind::Part }),
+        );
     }
 
     fn open(&mut self, is_map: bool, in_flow: bool, anchor: usize) {
@@ -342,8 +324,7 @@ impl SecretScanner {
             return;
         };
         if closed.anchor != 0 {
-            self.anchors
-                .insert(closed.anchor, closed.leaves_before..self.leaves.len());
+            self.anchors.insert(closed.anchor, closed.leaves_before..self.leaves.len());
         }
         if closed.has_secret_name {
             self.deferred.extend(closed.values);
@@ -376,10 +357,7 @@ impl SecretScanner {
         let leaves = std::mem::take(&mut self.leaves);
         let mut redacted_until = 0;
         for range in ranges {
-            for leaf in leaves
-                .get(range.start.max(redacted_until)..range.end)
-                .unwrap_or_default()
-            {
+            for leaf in leaves.get(range.start.max(redacted_until)..range.end).unwrap_or_default() {
                 self.redact(leaf);
             }
             redacted_until = redacted_until.max(range.end);
@@ -413,12 +391,8 @@ fn find_secrets(text: &str) -> Vec<Span> {
 /// Returns whether a value has the placeholder in a URL, a flag or HTTP credentials.
 fn has_placeholder(value: &str) -> bool {
     let schemes = ["Bearer ", "Basic "];
-    let mut credentials = schemes
-        .iter()
-        .filter_map(|scheme| value.strip_prefix(scheme));
-    let is_url_or_flag = ["http://", "https://", "--"]
-        .iter()
-        .any(|start| value.starts_with(start));
+    let mut credentials = schemes.iter().filter_map(|scheme| value.strip_prefix(scheme));
+    let is_url_or_flag = ["http://", "https://", "--"].iter().any(|start| value.starts_with(start));
     is_url_or_flag && value.contains(REPLACEMENT)
         || value.contains("[REDACTED]@")
         || credentials.any(|rest| rest == REPLACEMENT)
@@ -437,8 +411,7 @@ fn only_comments(gap: &str) -> String {
     let mut comments = String::with_capacity(gap.len());
     for line in gap.split_inclusive('\n') {
         let bytes = line.as_bytes();
-        let is_start =
-            |at: &usize| bytes[*at] == b'#' && (*at == 0 || bytes[*at - 1].is_ascii_whitespace());
+        let is_start = |at: &usize| bytes[*at] == b'#' && (*at == 0 || bytes[*at - 1].is_ascii_whitespace());
         let end = line.trim_end_matches(['\n', '\r']).len();
         let hash = (0..end).find(is_start).unwrap_or(end);
         let comment = line[hash..end].trim_start_matches('#');

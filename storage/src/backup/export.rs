@@ -85,8 +85,5 @@ fn write_audit_records(
             Err(error) => return Err(error),
         }
     }
-    Ok(AuditHead {
-        first: first.unwrap_or(head.last + 1),
-        ..head.clone()
-    })
+    Ok(AuditHead { first: first.unwrap_or(head.last + 1), ..head.clone() })
 }

@@ -10,8 +10,8 @@ use ampora_raft::rows::{Row, RowKey};
 use sha2::{Digest, Sha256};
 
 use super::{
-    BackupError, CHUNK_PREFIX_BYTES, ENVELOPE_BYTES_MAX, EndChunk, FORMAT, Header, MAGIC,
-    RowCounts, StoredRow, Summary, Tag,
+    BackupError, CHUNK_PREFIX_BYTES, ENVELOPE_BYTES_MAX, EndChunk, FORMAT, Header, MAGIC, RowCounts, StoredRow,
+    Summary, Tag,
 };
 use crate::codec::{EnvelopeKind, decode};
 
@@ -32,11 +32,7 @@ impl<R: Read> Reader<R> {
     /// # Errors
     /// Fails if the input is not a backup, has a newer format, is damaged or cannot be read.
     pub fn open(input: R) -> Result<Self, BackupError> {
-        let mut input = Input {
-            inner: input,
-            offset: 0,
-            sha: Sha256::new(),
-        };
+        let mut input = Input { inner: input, offset: 0, sha: Sha256::new() };
         let magic = input.read_up_to(MAGIC.len())?;
         if magic != MAGIC {
             return Err(if MAGIC.starts_with(&magic) && !magic.is_empty() {
@@ -56,21 +52,11 @@ impl<R: Read> Reader<R> {
         if tag != Tag::Head {
             return Err(damaged(offset, "it does not start with a header"));
         }
-        let header: Header =
-            decode(EnvelopeKind::BackupHead, &envelope).map_err(damaged_at(offset))?;
+        let header: Header = decode(EnvelopeKind::BackupHead, &envelope).map_err(damaged_at(offset))?;
         if header.feature_level > FEATURE_LEVEL {
-            return Err(BackupError::NewerFeatureLevel {
-                found: header.feature_level,
-                version: header.version,
-            });
+            return Err(BackupError::NewerFeatureLevel { found: header.feature_level, version: header.version });
         }
-        Ok(Self {
-            input,
-            header,
-            counts: RowCounts::default(),
-            chunks: 0,
-            verified_sha256: None,
-        })
+        Ok(Self { input, header, counts: RowCounts::default(), chunks: 0, verified_sha256: None })
     }
 
     /// Returns the header.
@@ -95,17 +81,13 @@ impl<R: Read> Reader<R> {
         match tag {
             Tag::Head => Err(damaged(offset, "it has a second header")),
             Tag::Rows => {
-                let stored: Vec<StoredRow> =
-                    decode(EnvelopeKind::BackupRows, &envelope).map_err(damaged_at(offset))?;
+                let stored: Vec<StoredRow> = decode(EnvelopeKind::BackupRows, &envelope).map_err(damaged_at(offset))?;
                 self.chunks += 1;
-                let rows = stored
-                    .into_iter()
-                    .map(|stored| self.decode_row(&stored, offset));
+                let rows = stored.into_iter().map(|stored| self.decode_row(&stored, offset));
                 rows.collect::<Result<Vec<_>, _>>().map(Some)
             }
             Tag::End => {
-                let end: EndChunk =
-                    decode(EnvelopeKind::BackupEnd, &envelope).map_err(damaged_at(offset))?;
+                let end: EndChunk = decode(EnvelopeKind::BackupEnd, &envelope).map_err(damaged_at(offset))?;
                 self.check_end(&end, offset)?;
                 self.verified_sha256 = Some(end.sha256);
                 Ok(None)
@@ -113,11 +95,7 @@ impl<R: Read> Reader<R> {
         }
     }
 
-    fn decode_row(
-        &mut self,
-        stored: &StoredRow,
-        offset: u64,
-    ) -> Result<(RowKey, Row), BackupError> {
+    fn decode_row(&mut self, stored: &StoredRow, offset: u64) -> Result<(RowKey, Row), BackupError> {
         let Some(key) = RowKey::from_bytes(&stored.key) else {
             let version = &self.header.version;
             let message = format!("a row of an unknown kind, written by ampora {version}");
@@ -131,19 +109,13 @@ impl<R: Read> Reader<R> {
     fn check_end(&mut self, end: &EndChunk, offset: u64) -> Result<(), BackupError> {
         let sha256: [u8; 32] = self.input.sha.clone().finalize().into();
         if end.sha256 != sha256 {
-            return Err(damaged(
-                offset,
-                "its SHA-256 does not match the data before it",
-            ));
+            return Err(damaged(offset, "its SHA-256 does not match the data before it"));
         }
         if end.chunks != self.chunks || end.rows != self.counts.by_key_prefix() {
             return Err(damaged(offset, "its row counts do not match its rows"));
         }
         if !self.input.read_up_to(1)?.is_empty() {
-            return Err(damaged(
-                self.input.offset - 1,
-                "there is data after its end",
-            ));
+            return Err(damaged(self.input.offset - 1, "there is data after its end"));
         }
         Ok(())
     }
@@ -180,26 +152,17 @@ impl<R: Read> Input<R> {
         self.offset += buffer.len() as u64;
         match read {
             Ok(_) => Ok(buffer),
-            Err(source) => Err(BackupError::Read {
-                offset: self.offset,
-                source,
-            }),
+            Err(source) => Err(BackupError::Read { offset: self.offset, source }),
         }
     }
 
     fn read_bytes(&mut self, length: usize) -> Result<Vec<u8>, BackupError> {
         let buffer = self.read_up_to(length)?;
-        if buffer.len() == length {
-            Ok(buffer)
-        } else {
-            Err(self.truncated())
-        }
+        if buffer.len() == length { Ok(buffer) } else { Err(self.truncated()) }
     }
 
     fn truncated(&self) -> BackupError {
-        BackupError::Truncated {
-            offset: self.offset,
-        }
+        BackupError::Truncated { offset: self.offset }
     }
 
     /// Returns the tag, the position and the envelope of the next chunk.
@@ -229,10 +192,7 @@ impl<R: Read> Input<R> {
 }
 
 fn damaged(offset: u64, what: &str) -> BackupError {
-    BackupError::Damaged {
-        offset,
-        what: what.to_owned(),
-    }
+    BackupError::Damaged { offset, what: what.to_owned() }
 }
 
 fn damaged_at(offset: u64) -> impl Fn(io::Error) -> BackupError {

@@ -1,8 +1,5 @@
 //! Tests that arbitrary rows can be read back and that any changed byte is detected.
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "an error that a test does not name fails it"
-)]
+#![expect(clippy::wildcard_enum_match_arm, reason = "an error that a test does not name fails it")]
 
 use std::sync::Arc;
 
@@ -29,12 +26,7 @@ fn header() -> Header {
 fn encode_backup(header: &Header, rows: &[(RowKey, Row)]) -> Vec<u8> {
     let (mut writer, mut bytes) = Writer::begin(header).expect("encoding should succeed");
     for (key, row) in rows {
-        bytes.extend(
-            writer
-                .row(key, row)
-                .expect("encoding should succeed")
-                .unwrap_or_default(),
-        );
+        bytes.extend(writer.row(key, row).expect("encoding should succeed").unwrap_or_default());
     }
     bytes.extend(writer.end().expect("encoding should succeed"));
     bytes
@@ -55,17 +47,11 @@ fn row() -> impl Strategy<Value = (RowKey, Row)> {
         (key, Row::BodyPart(vec![hash; bytes].into()))
     });
     let meta = any::<u64>().prop_map(|time_ms| {
-        let meta = FleetMeta {
-            time_ms,
-            ..FleetMeta::default()
-        };
+        let meta = FleetMeta { time_ms, ..FleetMeta::default() };
         (RowKey::Meta, Row::Meta(Arc::new(meta)))
     });
     let head = any::<u64>().prop_map(|last| {
-        let head = AuditHead {
-            last,
-            ..AuditHead::default()
-        };
+        let head = AuditHead { last, ..AuditHead::default() };
         (RowKey::AuditHead, Row::AuditHead(Arc::new(head)))
     });
     prop_oneof![1 => part, 4 => meta, 4 => head]
@@ -74,10 +60,7 @@ fn row() -> impl Strategy<Value = (RowKey, Row)> {
 fn sample_rows() -> Vec<(RowKey, Row)> {
     let meta = Row::Meta(Arc::new(FleetMeta::default()));
     let part = RowKey::BodyPart(ConfigHash([1; 32]), 0);
-    vec![
-        (RowKey::Meta, meta),
-        (part, Row::BodyPart(vec![9; 40].into())),
-    ]
+    vec![(RowKey::Meta, meta), (part, Row::BodyPart(vec![9; 40].into()))]
 }
 
 proptest! {
@@ -106,17 +89,12 @@ proptest! {
 #[test]
 fn every_flipped_bit_and_truncation_is_reported_with_its_position() {
     let bytes = encode_backup(&header(), &sample_rows());
-    assert_eq!(
-        read(&bytes).expect("decoding should succeed").0,
-        sample_rows()
-    );
+    assert_eq!(read(&bytes).expect("decoding should succeed").0, sample_rows());
     for index in 0..bytes.len() {
         for bit in 0..8 {
             let mut flipped = bytes.clone();
             flipped[index] ^= 1 << bit;
-            let Err(error) = read(&flipped) else {
-                panic!("bit {bit} of byte {index}")
-            };
+            let Err(error) = read(&flipped) else { panic!("bit {bit} of byte {index}") };
             let position = match &error {
                 BackupError::Damaged { offset, .. } | BackupError::Truncated { offset } => *offset,
                 BackupError::NotABackup => 0,
@@ -133,35 +111,19 @@ fn every_flipped_bit_and_truncation_is_reported_with_its_position() {
         }
     }
     let extended = [bytes.as_slice(), b"\n"].concat();
-    let message = read(&extended)
-        .expect_err("trailing data should be rejected")
-        .to_string();
+    let message = read(&extended).expect_err("trailing data should be rejected").to_string();
     assert!(message.contains("there is data after its end"), "{message}");
 }
 
 #[test]
 fn newer_and_foreign_files_are_reported_as_such() {
-    let error_for = |bytes: &[u8]| {
-        read(bytes)
-            .expect_err("the backup should be rejected")
-            .to_string()
-    };
-    assert_eq!(
-        error_for(b"PK\x03\x04 something else"),
-        "it is not a backup of ampora"
-    );
+    let error_for = |bytes: &[u8]| read(bytes).expect_err("the backup should be rejected").to_string();
+    assert_eq!(error_for(b"PK\x03\x04 something else"), "it is not a backup of ampora");
     let mut newer = encode_backup(&header(), &sample_rows());
     // byte 19 is the last byte of the format version
     newer[19] = 2;
-    assert_eq!(
-        error_for(&newer),
-        "it has backup format 2, this program reads up to 1: use a newer ampora"
-    );
-    let newer_header = Header {
-        version: "9.0.0".to_owned(),
-        feature_level: FEATURE_LEVEL + 1,
-        ..header()
-    };
+    assert_eq!(error_for(&newer), "it has backup format 2, this program reads up to 1: use a newer ampora");
+    let newer_header = Header { version: "9.0.0".to_owned(), feature_level: FEATURE_LEVEL + 1, ..header() };
     let message = error_for(&encode_backup(&newer_header, &sample_rows()));
     let expected = format!("by ampora 9.0.0 at feature level {}", FEATURE_LEVEL + 1);
     assert!(message.contains(&expected), "{message}");
@@ -185,10 +147,7 @@ fn swapped_chunks_are_detected() {
     assert_eq!(read(&in_order).expect("decoding should succeed").0.len(), 3);
     chunks.reverse();
     bytes.extend([chunks.concat(), last].concat());
-    let message = read(&bytes)
-        .map(drop)
-        .expect_err("the backup should be rejected")
-        .to_string();
+    let message = read(&bytes).map(drop).expect_err("the backup should be rejected").to_string();
     assert!(message.contains("SHA-256"), "{message}");
 }
 
@@ -199,11 +158,6 @@ fn malicious_lengths_are_rejected_before_the_chunk_is_read() {
     // keep only the magic bytes and the format version
     bytes.truncate(20);
     bytes.extend([b'H', 0xff, 0xff, 0xff, 0xff, 0]);
-    let message = read(&bytes)
-        .expect_err("the backup should be rejected")
-        .to_string();
-    assert_eq!(
-        message,
-        "it is damaged at byte 20: a chunk is longer than allowed"
-    );
+    let message = read(&bytes).expect_err("the backup should be rejected").to_string();
+    assert_eq!(message, "it is damaged at byte 20: a chunk is longer than allowed");
 }

@@ -6,9 +6,7 @@ use ampora_raft::rows::{Row, RowKey};
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
-use super::{
-    CHUNK_BYTES, CHUNK_PREFIX_BYTES, EndChunk, FORMAT, Header, MAGIC, RowCounts, StoredRow, Tag,
-};
+use super::{CHUNK_BYTES, CHUNK_PREFIX_BYTES, EndChunk, FORMAT, Header, MAGIC, RowCounts, StoredRow, Tag};
 use crate::codec::{EnvelopeKind, encode};
 
 /// Encodes a backup.
@@ -27,19 +25,11 @@ impl Writer {
     /// # Errors
     /// Fails if the header is larger than the limit for stored values.
     pub fn begin(header: &Header) -> io::Result<(Self, Vec<u8>)> {
-        let mut writer = Self {
-            sha: Sha256::new(),
-            pending: Vec::new(),
-            pending_bytes: 0,
-            counts: RowCounts::default(),
-            chunks: 0,
-        };
+        let mut writer =
+            Self { sha: Sha256::new(), pending: Vec::new(), pending_bytes: 0, counts: RowCounts::default(), chunks: 0 };
         let mut prefix = MAGIC.to_vec();
         prefix.extend_from_slice(&FORMAT.to_be_bytes());
-        prefix.extend(encode_chunk(
-            Tag::Head,
-            &encode(EnvelopeKind::BackupHead, header)?,
-        )?);
+        prefix.extend(encode_chunk(Tag::Head, &encode(EnvelopeKind::BackupHead, header)?)?);
         writer.sha.update(&prefix);
         Ok((writer, prefix))
     }
@@ -54,15 +44,8 @@ impl Writer {
         self.counts.add(key, &key_bytes);
         let bytes = key_bytes.len() + row.len();
         let is_full = !self.pending.is_empty() && self.pending_bytes + bytes > CHUNK_BYTES;
-        let chunk = if is_full {
-            Some(self.finish_chunk()?)
-        } else {
-            None
-        };
-        self.pending.push(StoredRow {
-            key: key_bytes,
-            row,
-        });
+        let chunk = if is_full { Some(self.finish_chunk()?) } else { None };
+        self.pending.push(StoredRow { key: key_bytes, row });
         self.pending_bytes += bytes;
         Ok(chunk)
     }
@@ -81,20 +64,10 @@ impl Writer {
     /// # Errors
     /// Fails if a row is larger than the limit for stored values.
     pub fn end(mut self) -> io::Result<Vec<u8>> {
-        let mut last = if self.pending.is_empty() {
-            Vec::new()
-        } else {
-            self.finish_chunk()?
-        };
-        let end = EndChunk {
-            chunks: self.chunks,
-            rows: self.counts.by_key_prefix(),
-            sha256: self.sha.finalize().into(),
-        };
-        last.extend(encode_chunk(
-            Tag::End,
-            &encode(EnvelopeKind::BackupEnd, &end)?,
-        )?);
+        let mut last = if self.pending.is_empty() { Vec::new() } else { self.finish_chunk()? };
+        let end =
+            EndChunk { chunks: self.chunks, rows: self.counts.by_key_prefix(), sha256: self.sha.finalize().into() };
+        last.extend(encode_chunk(Tag::End, &encode(EnvelopeKind::BackupEnd, &end)?)?);
         Ok(last)
     }
 }

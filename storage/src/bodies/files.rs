@@ -27,10 +27,7 @@ impl BodyFiles {
                 remove_file(&path)?;
             }
         }
-        Ok(Self {
-            dir: dir.to_owned(),
-            next_temp_number: AtomicU64::default(),
-        })
+        Ok(Self { dir: dir.to_owned(), next_temp_number: AtomicU64::default() })
     }
 
     pub(super) fn path(&self, hash: BodyHash) -> PathBuf {
@@ -123,24 +120,13 @@ impl BodyFiles {
 /// Updates the modification time, so that the next sweep does not remove a body that is about to be referenced.
 fn touch(path: &Path) -> io::Result<()> {
     use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_NOW, UTIME_OMIT, utimensat};
-    let at = |nanos| Timespec {
-        tv_sec: 0,
-        tv_nsec: nanos,
-    };
-    let times = Timestamps {
-        last_access: at(UTIME_OMIT),
-        last_modification: at(UTIME_NOW),
-    };
+    let at = |nanos| Timespec { tv_sec: 0, tv_nsec: nanos };
+    let times = Timestamps { last_access: at(UTIME_OMIT), last_modification: at(UTIME_NOW) };
     Ok(utimensat(CWD, path, &times, AtFlags::empty())?)
 }
 
 fn write(path: &Path, body: &[u8]) -> io::Result<()> {
-    let mut file = std::fs::OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(path)?;
+    let mut file = std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
     file.write_all(body)
 }
 

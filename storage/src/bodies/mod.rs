@@ -73,11 +73,7 @@ impl Bodies {
     /// # Errors
     /// Fails if the body cannot be written.
     pub fn put_as(&self, hash: BodyHash, body: &[u8]) -> io::Result<bool> {
-        if body.len() <= PACKED_BYTES_MAX {
-            self.packs.lock().put(hash, body)
-        } else {
-            self.files.put(hash, body)
-        }
+        if body.len() <= PACKED_BYTES_MAX { self.packs.lock().put(hash, body) } else { self.files.put(hash, body) }
     }
 
     /// Removes a body that [`Bodies::put_as`] reported as new. It is not an error if the body is not stored.
@@ -112,12 +108,7 @@ impl Bodies {
     ///
     /// # Errors
     /// Fails if the disk fails.
-    pub fn sweep(
-        &self,
-        bytes_max: u64,
-        cutoff: SystemTime,
-        keep: impl Fn(BodyHash) -> bool,
-    ) -> io::Result<BodySweep> {
+    pub fn sweep(&self, bytes_max: u64, cutoff: SystemTime, keep: impl Fn(BodyHash) -> bool) -> io::Result<BodySweep> {
         let packed = self.packs.lock().sweep(bytes_max / 2, &keep);
         let bytes_left = bytes_max.saturating_sub(packed.kept_bytes);
         let files = self.files.sweep(bytes_left, cutoff, &keep)?;

@@ -86,11 +86,7 @@ impl PackWriter {
         self.index.write_all_at(&entry, self.index_bytes)?;
         self.bodies_bytes += u32::from(length);
         self.index_bytes += ENTRY_BYTES as u64;
-        Ok(Location {
-            pack: self.number,
-            offset,
-            length,
-        })
+        Ok(Location { pack: self.number, offset, length })
     }
 
     /// Waits until both files, and their names in `dir`, are on the disk.
@@ -113,11 +109,7 @@ pub(super) fn entries(dir: &Path, pack: PackNumber) -> io::Result<Vec<(BodyHash,
     let bytes = if_exists(std::fs::read(index_path(dir, pack)))?.unwrap_or_default();
     let (entries, _incomplete) = bytes.as_chunks::<ENTRY_BYTES>();
     let entries = entries.iter().map(|&[hash @ .., a, b, c, d, e, f]| {
-        let location = Location {
-            pack,
-            offset: u32::from_be_bytes([a, b, c, d]),
-            length: u16::from_be_bytes([e, f]),
-        };
+        let location = Location { pack, offset: u32::from_be_bytes([a, b, c, d]), length: u16::from_be_bytes([e, f]) };
         (BodyHash(hash), location)
     });
     Ok(entries.collect())

@@ -59,17 +59,10 @@ impl PackUsage {
 impl Packs {
     /// Reads the indexes of all packs in `dir`.
     pub(super) fn open(dir: &Path) -> io::Result<Self> {
-        let mut packs = Self {
-            dir: dir.to_owned(),
-            bodies: HashMap::new(),
-            usage: BTreeMap::new(),
-            writer: None,
-        };
+        let mut packs = Self { dir: dir.to_owned(), bodies: HashMap::new(), usage: BTreeMap::new(), writer: None };
         for entry in std::fs::read_dir(dir)? {
             let number = pack::number_of(&entry?.path());
-            packs
-                .usage
-                .extend(number.map(|number| (number, PackUsage::default())));
+            packs.usage.extend(number.map(|number| (number, PackUsage::default())));
         }
         for number in Vec::from_iter(packs.usage.keys().copied()) {
             for (hash, location) in pack::entries(dir, number)? {
@@ -126,11 +119,7 @@ impl Packs {
     pub(super) fn sweep(&mut self, bytes_max: u64, keep: impl Fn(BodyHash) -> bool) -> BodySweep {
         let count_before = self.bodies.len();
         self.retain(|hash, body| {
-            body.unreferenced_sweeps = if keep(hash) {
-                0
-            } else {
-                body.unreferenced_sweeps + 1
-            };
+            body.unreferenced_sweeps = if keep(hash) { 0 } else { body.unreferenced_sweeps + 1 };
             body.unreferenced_sweeps <= GRACE_SWEEPS
         });
         let mut kept_bytes = 0;
@@ -142,19 +131,16 @@ impl Packs {
         if let Some((&number, _)) = newest_beyond_limit {
             self.retain(|_, body| body.location.pack > number);
         }
-        BodySweep {
-            kept: self.bodies.len() as u64,
-            kept_bytes,
-            removed: (count_before - self.bodies.len()) as u64,
-        }
+        BodySweep { kept: self.bodies.len() as u64, kept_bytes, removed: (count_before - self.bodies.len()) as u64 }
     }
 
     /// Returns the packs that a sweep rewrites: all empty ones, then the oldest that are sparse or contain a removed
     /// body. Removed bodies can contain secrets, so even a few of them must not stay on the disk forever.
     pub(super) fn due_for_rewrite(&self) -> Vec<PackNumber> {
-        let candidates = self.usage.iter().filter(|(number, usage)| {
-            usage.live < usage.total || usage.is_sparse() && !self.is_open(**number)
-        });
+        let candidates = self
+            .usage
+            .iter()
+            .filter(|(number, usage)| usage.live < usage.total || usage.is_sparse() && !self.is_open(**number));
         let (empty, others): (Vec<_>, Vec<_>) = candidates.partition(|(_, usage)| usage.live == 0);
         let others = others.into_iter().take(REWRITES_PER_SWEEP_MAX);
         let chosen = empty.into_iter().chain(others);
@@ -242,10 +228,7 @@ impl Packs {
     /// Records the location of a body. Any other copy of the body counts as removed.
     fn insert(&mut self, hash: BodyHash, location: Location, unreferenced_sweeps: u8) {
         self.usage.entry(location.pack).or_default().live += location.disk_bytes();
-        let body = PackedBody {
-            location,
-            unreferenced_sweeps,
-        };
+        let body = PackedBody { location, unreferenced_sweeps };
         if let Some(other) = self.bodies.insert(hash, body) {
             count_removed(&mut self.usage, other.location);
         }

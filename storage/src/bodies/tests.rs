@@ -46,16 +46,12 @@ fn sweep(bodies: &Bodies, bytes_max: u64, keep: impl Fn(BodyHash) -> bool) -> Bo
 }
 
 fn pack_files(dir: &TempDir) -> Vec<PathBuf> {
-    let paths = std::fs::read_dir(dir)
-        .unwrap()
-        .map(|entry| entry.unwrap().path());
+    let paths = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     paths.filter(|path| path.is_file()).collect()
 }
 
 fn pack_bytes(dir: &TempDir) -> u64 {
-    let sizes = pack_files(dir)
-        .into_iter()
-        .map(|path| path.metadata().unwrap().len());
+    let sizes = pack_files(dir).into_iter().map(|path| path.metadata().unwrap().len());
     sizes.sum()
 }
 
@@ -81,9 +77,7 @@ fn small_bodies_share_private_files_whose_format_is_fixed() {
     assert_eq!(read("00000001.pack"), b"<1>.<2>");
     let index = format!("{}000000000004{}000000040003", hashes[0], hashes[1]);
     assert_eq!(hex::encode(read("00000001.index")), index);
-    let modes = pack_files(&dir)
-        .into_iter()
-        .map(|path| path.metadata().unwrap().permissions().mode() & 0o777);
+    let modes = pack_files(&dir).into_iter().map(|path| path.metadata().unwrap().permissions().mode() & 0o777);
     assert_eq!(Vec::from_iter(modes), [0o600; 2]);
 }
 
@@ -128,9 +122,7 @@ fn a_crash_loses_only_the_bodies_after_the_end_of_a_truncated_file() {
     for (name, length) in [("00000001.pack", 150), ("00000001.index", 50)] {
         let (dir, bodies) = open();
         let hashes = [put(&bodies, 1, 100), put(&bodies, 2, 100)];
-        let file = std::fs::File::options()
-            .write(true)
-            .open(dir.path().join(name));
+        let file = std::fs::File::options().write(true).open(dir.path().join(name));
         file.unwrap().set_len(length).unwrap();
         let bodies = Bodies::open(dir.path()).unwrap();
         sweep(&bodies, u64::MAX, |_| true);
@@ -155,16 +147,11 @@ fn a_small_file_of_an_earlier_release_is_read_and_left_to_the_sweep() {
 fn a_sweep_keeps_referenced_files_within_the_size_limit() {
     let (_dir, bodies) = open();
     let hashes: Vec<_> = (0..4).map(|number| put(&bodies, number, LARGE)).collect();
-    let swept = bodies
-        .sweep(u64::MAX, SystemTime::UNIX_EPOCH, |_| false)
-        .unwrap();
+    let swept = bodies.sweep(u64::MAX, SystemTime::UNIX_EPOCH, |_| false).unwrap();
     assert_eq!((swept.kept, swept.removed), (4, 0), "all bodies are recent");
     let two_bodies_bytes = 2 * LARGE as u64;
     let swept = sweep(&bodies, two_bodies_bytes + 50, |hash| hash != hashes[0]);
-    assert_eq!(
-        (swept.kept, swept.kept_bytes, swept.removed),
-        (2, two_bodies_bytes, 2)
-    );
+    assert_eq!((swept.kept, swept.kept_bytes, swept.removed), (2, two_bodies_bytes, 2));
     assert!(!has(&bodies, hashes[0]));
 }
 
@@ -187,9 +174,7 @@ fn the_third_sweep_erases_an_unreferenced_body_unless_it_was_reported_again() {
 #[test]
 fn a_sweep_removes_the_oldest_packs_beyond_half_of_the_size_limit() {
     let (dir, bodies) = open();
-    let hashes: Vec<_> = (0..700)
-        .map(|number| put(&bodies, number, PACKED_BYTES_MAX))
-        .collect();
+    let hashes: Vec<_> = (0..700).map(|number| put(&bodies, number, PACKED_BYTES_MAX)).collect();
     sweep(&bodies, 4 * PACK_BYTES, |_| true);
     assert!((PACK_BYTES..=2 * PACK_BYTES).contains(&pack_bytes(&dir)));
     assert!(!has(&bodies, hashes[0]) && has(&bodies, hashes[699]));

@@ -104,10 +104,7 @@ impl PartialPage {
         let has_more = items.len() > count;
         items.truncate(count);
         let last = items.last().filter(|_| has_more);
-        Self {
-            next: last.map(|item| item.position),
-            items,
-        }
+        Self { next: last.map(|item| item.position), items }
     }
 
     /// Merges the results of several stores for the same query.
@@ -139,11 +136,7 @@ mod tests {
 
     fn item((at_ms, stream, seq): (u64, u128, u64), bytes: usize) -> Item {
         Item {
-            position: Position {
-                at_ms,
-                stream: StreamId(stream),
-                seq,
-            },
+            position: Position { at_ms, stream: StreamId(stream), seq },
             node: NodeId(1),
             fence: Fence(1),
             kind: EventKind::Health,

@@ -65,9 +65,7 @@ impl CrashKv {
                 is_failing: false,
             }
         };
-        let copy = Self {
-            inner: Arc::new(Mutex::new(copy)),
-        };
+        let copy = Self { inner: Arc::new(Mutex::new(copy)) };
         copy.crash(kept_batches);
         copy
     }
@@ -75,11 +73,7 @@ impl CrashKv {
     /// Replaces the content with the flushed content of `backup`, as when a disk is restored.
     pub fn restore(&self, backup: &Self) {
         let durable = backup.inner.lock().durable.clone();
-        *self.inner.lock() = Inner {
-            visible: durable.clone(),
-            durable,
-            ..Inner::default()
-        };
+        *self.inner.lock() = Inner { visible: durable.clone(), durable, ..Inner::default() };
     }
 
     /// Makes every write and flush fail until the next crash or restore.

@@ -66,19 +66,14 @@ pub trait Kv: fmt::Debug + Send + Sync + 'static {
 /// Rejects a batch that has too many changes or contains a value that is too large.
 fn check_limits(ops: &[Op]) -> io::Result<()> {
     if ops.len() > BATCH_OPS_MAX {
-        return Err(io::Error::other(format!(
-            "a batch of {} changes is larger than {BATCH_OPS_MAX}",
-            ops.len()
-        )));
+        return Err(io::Error::other(format!("a batch of {} changes is larger than {BATCH_OPS_MAX}", ops.len())));
     }
     let large = ops.iter().find_map(|op| match op {
         Op::Put(_, value) if value.len() > VALUE_BYTES_MAX => Some(value.len()),
         Op::Put(..) | Op::Remove(_) => None,
     });
     match large {
-        Some(bytes) => Err(io::Error::other(format!(
-            "a value of {bytes} bytes is larger than {VALUE_BYTES_MAX}"
-        ))),
+        Some(bytes) => Err(io::Error::other(format!("a value of {bytes} bytes is larger than {VALUE_BYTES_MAX}"))),
         None => Ok(()),
     }
 }

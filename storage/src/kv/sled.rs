@@ -40,16 +40,8 @@ impl SledKv {
     /// # Errors
     /// Fails if the disk fails, if a flush does not reach the disk barrier, or if `blobs/` is not empty.
     pub fn open(path: &Path, on_fatal_error: FatalErrorHandler) -> io::Result<Self> {
-        let db = ::sled::Config::new()
-            .path(path)
-            .cache_capacity(CACHE_BYTES)
-            .flush_every_ms(None)
-            .open()?;
-        let kv = Self {
-            db,
-            path: path.to_owned(),
-            on_fatal_error,
-        };
+        let db = ::sled::Config::new().path(path).cache_capacity(CACHE_BYTES).flush_every_ms(None).open()?;
+        let kv = Self { db, path: path.to_owned(), on_fatal_error };
         kv.check_barrier()?;
         let blobs = kv.blob_count()?;
         if blobs > 0 {
@@ -83,9 +75,7 @@ impl SledKv {
         self.batch(vec![Op::Put(START_COUNT_KEY.to_vec(), next)])?;
         self.flush()?;
         if crate::barrier::barrier_count() == before {
-            return Err(io::Error::other(
-                "the store's flush does not reach the disk barrier of this executable",
-            ));
+            return Err(io::Error::other("the store's flush does not reach the disk barrier of this executable"));
         }
         Ok(())
     }
@@ -130,9 +120,7 @@ impl Kv for SledKv {
             // The result starts with `prefix`. Find its next byte by binary search among the bytes that are greater
             // than the byte of `last` at that position.
             let known_byte = last.0.get(prefix.len());
-            let greater: Vec<u8> = (0..=u8::MAX)
-                .filter(|byte| Some(byte) > known_byte)
-                .collect();
+            let greater: Vec<u8> = (0..=u8::MAX).filter(|byte| Some(byte) > known_byte).collect();
             let mut candidates = greater.as_slice();
             while let Some(&byte) = candidates.get(candidates.len() / 2) {
                 let (lower, upper) = candidates.split_at(candidates.len() / 2);
@@ -156,9 +144,7 @@ impl Kv for SledKv {
         check_limits(&ops)?;
         // A single change is atomic by itself. A batch would cost sled a write to the disk before and after it.
         if let [Op::Put(key, value)] = &ops[..] {
-            return self
-                .report_if_error(self.db.insert(key, &value[..]))
-                .map(drop);
+            return self.report_if_error(self.db.insert(key, &value[..])).map(drop);
         }
         let mut batch = ::sled::Batch::default();
         for op in ops {

@@ -19,31 +19,15 @@ fn put(key: &[u8], value: &[u8]) -> Op {
 #[test]
 fn written_batches_are_read_back_in_key_order() {
     for_each_store(|kv| {
-        kv.batch(vec![put(b"l2", b"b"), put(b"l1", b"a"), put(b"m1", b"c")])
-            .expect("the write should succeed");
+        kv.batch(vec![put(b"l2", b"b"), put(b"l1", b"a"), put(b"m1", b"c")]).expect("the write should succeed");
         kv.flush().expect("the flush should succeed");
-        assert_eq!(
-            kv.get(b"l1").expect("the read should succeed"),
-            Some(b"a".to_vec())
-        );
+        assert_eq!(kv.get(b"l1").expect("the read should succeed"), Some(b"a".to_vec()));
         let keys = |pairs: Vec<Pair>| pairs.into_iter().map(|(k, _)| k).collect::<Vec<_>>();
-        assert_eq!(
-            keys(kv.range(b"l", b"m", 9).expect("the read should succeed")),
-            [b"l1".to_vec(), b"l2".to_vec()]
-        );
-        assert_eq!(
-            kv.range(b"l", b"m", 1)
-                .expect("the read should succeed")
-                .len(),
-            1
-        );
-        let last = kv
-            .last(b"l", b"m")
-            .expect("the read should succeed")
-            .expect("the value should exist");
+        assert_eq!(keys(kv.range(b"l", b"m", 9).expect("the read should succeed")), [b"l1".to_vec(), b"l2".to_vec()]);
+        assert_eq!(kv.range(b"l", b"m", 1).expect("the read should succeed").len(), 1);
+        let last = kv.last(b"l", b"m").expect("the read should succeed").expect("the value should exist");
         assert_eq!(last, (b"l2".to_vec(), b"b".to_vec()));
-        kv.batch(vec![Op::Remove(b"l2".to_vec())])
-            .expect("the removal should succeed");
+        kv.batch(vec![Op::Remove(b"l2".to_vec())]).expect("the removal should succeed");
         assert_eq!(kv.get(b"l2").expect("the read should succeed"), None);
         assert_eq!(kv.last(b"x", b"y").expect("the read should succeed"), None);
     });
@@ -88,18 +72,13 @@ fn oversized_values_and_batches_are_refused() {
 #[test]
 fn a_crash_keeps_flushed_batches_and_a_prefix_of_the_others() {
     let kv = CrashKv::default();
-    kv.batch(vec![put(b"1", b"")])
-        .expect("the write should succeed");
+    kv.batch(vec![put(b"1", b"")]).expect("the write should succeed");
     kv.flush().expect("the flush should succeed");
     for key in [b"2", b"3", b"4"] {
-        kv.batch(vec![put(key, b"")])
-            .expect("the write should succeed");
+        kv.batch(vec![put(key, b"")]).expect("the write should succeed");
     }
     for survivors in 0..=3 {
-        let remaining = kv
-            .after_crash(survivors)
-            .range(b"0", b"9", 9)
-            .expect("the read should succeed");
+        let remaining = kv.after_crash(survivors).range(b"0", b"9", 9).expect("the read should succeed");
         assert_eq!(remaining.len(), 1 + survivors);
     }
 }
@@ -120,12 +99,8 @@ fn a_reopened_store_keeps_its_content() {
     let dir = tempfile::tempdir().expect("a temporary directory should be created");
     for start in 0..3_u8 {
         let kv = open_when_closed(dir.path());
-        assert_eq!(
-            kv.get(b"k").expect("the read should succeed"),
-            (start > 0).then(|| vec![start])
-        );
-        kv.batch(vec![put(b"k", &[start + 1])])
-            .expect("the write should succeed");
+        assert_eq!(kv.get(b"k").expect("the read should succeed"), (start > 0).then(|| vec![start]));
+        kv.batch(vec![put(b"k", &[start + 1])]).expect("the write should succeed");
         kv.flush().expect("the flush should succeed");
     }
 }

@@ -25,8 +25,7 @@ const KEEPALIVE_TRIES: u32 = 3;
 /// Port of a server whose URL has none.
 const DEFAULT_PORT: u16 = 5432;
 
-const ENCODING_HINT: &str =
-    "one of / ? # @ in a user name or password has to be percent-encoded, as in %2F";
+const ENCODING_HINT: &str = "one of / ? # @ in a user name or password has to be percent-encoded, as in %2F";
 
 /// A server as described by its URL.
 #[derive(Clone)]
@@ -113,11 +112,7 @@ impl UrlParts {
             None => text.split_once(':').unwrap_or((text, "")),
         };
         self.hosts.push(decode_text(host, "a host")?);
-        self.ports.push(if port.is_empty() {
-            DEFAULT_PORT
-        } else {
-            parse_port(port)?
-        });
+        self.ports.push(if port.is_empty() { DEFAULT_PORT } else { parse_port(port)? });
         Ok(())
     }
 
@@ -180,13 +175,8 @@ impl UrlParts {
                 });
             }
             // show the name only if it looks like an option, because other text might be part of a password
-            _ if name
-                .bytes()
-                .all(|byte| byte.is_ascii_lowercase() || byte == b'_') =>
-            {
-                return Err(format!(
-                    "it has the option `{name}`, which is not supported"
-                ));
+            _ if name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_') => {
+                return Err(format!("it has the option `{name}`, which is not supported"));
             }
             _ => return Err("it has an unsupported option".to_owned()),
         }
@@ -198,17 +188,11 @@ impl UrlParts {
             return Err("it names no host".to_owned());
         }
         let count = self.hosts.len().max(self.addresses.len());
-        let ports = if self.ports.is_empty() {
-            vec![DEFAULT_PORT]
-        } else {
-            self.ports
-        };
+        let ports = if self.ports.is_empty() { vec![DEFAULT_PORT] } else { self.ports };
         let host_count_ok = self.hosts.is_empty() || self.hosts.len() == count;
         let address_count_ok = self.addresses.is_empty() || self.addresses.len() == count;
         if !host_count_ok || !address_count_ok || ![1, count].contains(&ports.len()) {
-            return Err(
-                "the number of ports or addresses differs from the number of hosts".to_owned(),
-            );
+            return Err("the number of ports or addresses differs from the number of hosts".to_owned());
         }
         let mut endpoints = Vec::new();
         for at in 0..count {
@@ -231,23 +215,13 @@ impl UrlParts {
             config.dbname(database);
             display_name = format!("{display_name}/{database}");
         }
-        let is_unix_socket =
-            self.addresses.is_empty() && self.hosts.iter().all(|host| is_path(host));
+        let is_unix_socket = self.addresses.is_empty() && self.hosts.iter().all(|host| is_path(host));
         let is_local = if self.addresses.is_empty() {
-            self.hosts
-                .iter()
-                .all(|host| is_path(host) || is_loopback(host))
+            self.hosts.iter().all(|host| is_path(host) || is_loopback(host))
         } else {
             self.addresses.iter().all(IpAddr::is_loopback)
         };
-        Ok(Address {
-            config,
-            display_name,
-            tls: self.tls,
-            authorities: self.authorities,
-            is_local,
-            is_unix_socket,
-        })
+        Ok(Address { config, display_name, tls: self.tls, authorities: self.authorities, is_local, is_unix_socket })
     }
 }
 
@@ -260,8 +234,7 @@ fn is_loopback(host: &str) -> bool {
 }
 
 fn parse_port(text: &str) -> Result<u16, String> {
-    text.parse()
-        .map_err(|_| format!("a port is not a number up to 65535, or {ENCODING_HINT}"))
+    text.parse().map_err(|_| format!("a port is not a number up to 65535, or {ENCODING_HINT}"))
 }
 
 fn decode_text(encoded: &str, what: &str) -> Result<String, String> {
@@ -323,10 +296,7 @@ mod tests {
         let path = Host::Unix(Path::new("/run/pg").to_owned());
         assert_eq!(socket.config.get_hosts(), std::slice::from_ref(&path));
         assert_eq!(socket.display_name, "/run/pg:6432/d");
-        assert_eq!(
-            parse("postgres://u@%2Frun%2Fpg/d").config.get_hosts(),
-            [path]
-        );
+        assert_eq!(parse("postgres://u@%2Frun%2Fpg/d").config.get_hosts(), [path]);
         // the format of cloud connectors
         assert!(parse("postgres://u:p@/d?host=/cloudsql/a:b").is_unix_socket);
         let two = parse("postgresql://u@a:1,[::1]:2/d");
@@ -359,9 +329,7 @@ mod tests {
             "postgres://u@h/d?connect_timeout=hunter2",
             "postgres://u@h,i/d?hostaddr=1.1.1.1",
         ] {
-            let error = Address::parse(bad)
-                .err()
-                .unwrap_or_else(|| panic!("{bad} is accepted"));
+            let error = Address::parse(bad).err().unwrap_or_else(|| panic!("{bad} is accepted"));
             assert!(!error.to_lowercase().contains("hunter2"), "{error}");
         }
         let error = Address::parse("postgres://u@h/d?gssencmode=disable").err();

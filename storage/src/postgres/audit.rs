@@ -38,10 +38,7 @@ pub async fn write_audit(
     let exported_seq = cursor::read(&tx, &key).await?;
     drop(tx);
     let first = records.partition_point(|record| record.seq <= exported_seq);
-    let rows: Vec<_> = records[first..]
-        .iter()
-        .map(|it| (lineage, Arc::clone(it)))
-        .collect();
+    let rows: Vec<_> = records[first..].iter().map(|it| (lineage, Arc::clone(it))).collect();
     if exported_seq >= cursor_move.upto {
         return Ok(exported_seq);
     }
@@ -80,30 +77,15 @@ ON CONFLICT (hash) DO NOTHING";
         for (lineage, record) in rows {
             columns.hashes.push(record.hash.to_vec());
             columns.lineages.push(uuid::Uuid::from_u128(*lineage));
-            for (column, number) in
-                columns
-                    .numbers
-                    .iter_mut()
-                    .zip([record.seq, record.index, record.deadline_ms])
-            {
+            for (column, number) in columns.numbers.iter_mut().zip([record.seq, record.index, record.deadline_ms]) {
                 column.push(bigint(number)?);
             }
             columns.at.push(days::to_system_time(record.at_ms));
-            let texts = [
-                &record.actor,
-                &record.from,
-                &record.request_id,
-                &record.action,
-                &record.target,
-            ];
+            let texts = [&record.actor, &record.from, &record.request_id, &record.action, &record.target];
             for (column, text) in columns.texts.iter_mut().zip(texts) {
                 column.push(encoding.text(text).into_owned());
             }
-            for (column, json) in columns
-                .json_values
-                .iter_mut()
-                .zip([&record.before, &record.after])
-            {
+            for (column, json) in columns.json_values.iter_mut().zip([&record.before, &record.after]) {
                 column.push(Jsonb(encoding.json(json).into_owned()));
             }
             columns.previous_hashes.push(record.previous.to_vec());
@@ -112,10 +94,8 @@ ON CONFLICT (hash) DO NOTHING";
     }
 
     fn parameters(&self) -> Vec<Parameter<'_>> {
-        let mut parameters: Vec<Parameter<'_>> = vec![
-            (&self.hashes, Type::BYTEA_ARRAY),
-            (&self.lineages, Type::UUID_ARRAY),
-        ];
+        let mut parameters: Vec<Parameter<'_>> =
+            vec![(&self.hashes, Type::BYTEA_ARRAY), (&self.lineages, Type::UUID_ARRAY)];
         for column in &self.numbers {
             parameters.push((column, Type::INT8_ARRAY));
         }
@@ -166,10 +146,7 @@ ORDER BY at DESC, lineage DESC, seq DESC LIMIT $9";
 ///
 /// # Errors
 /// Fails if the query fails.
-pub async fn audit(
-    connection: &mut PooledConnection,
-    query: &AuditQuery,
-) -> Result<Vec<(u128, AuditRecord)>, Error> {
+pub async fn audit(connection: &mut PooledConnection, query: &AuditQuery) -> Result<Vec<(u128, AuditRecord)>, Error> {
     let (at_ms, lineage, seq) = query.below.unwrap_or((u64::MAX, u128::MAX, u64::MAX));
     let since = days::to_system_time(query.since_ms.unwrap_or_default());
     let until = days::to_system_time(query.until_ms.unwrap_or(u64::MAX));
@@ -199,11 +176,7 @@ SELECT hash FROM audit_events WHERE lineage = $1 AND seq = $2 ORDER BY at DESC L
 ///
 /// # Errors
 /// Fails if the query fails.
-pub async fn hash_of(
-    connection: &mut PooledConnection,
-    lineage: u128,
-    seq: u64,
-) -> Result<Option<[u8; 32]>, Error> {
+pub async fn hash_of(connection: &mut PooledConnection, lineage: u128, seq: u64) -> Result<Option<[u8; 32]>, Error> {
     let (lineage, seq) = (uuid::Uuid::from_u128(lineage), bigint(seq)?);
     let parameters: [Parameter<'_>; 2] = [(&lineage, Type::UUID), (&seq, Type::INT8)];
     let tx = connection.begin(Purpose::Read).await?;

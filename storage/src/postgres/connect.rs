@@ -59,14 +59,8 @@ impl Connector {
     /// # Errors
     /// Fails if the URL or its certificate authorities cannot be used.
     pub(super) fn new(url: &str, tls: Option<SslSetting>) -> Result<Self, Error> {
-        let Address {
-            mut config,
-            display_name,
-            tls: url_tls,
-            authorities,
-            is_local,
-            is_unix_socket,
-        } = Address::parse(url).map_err(Error::Url)?;
+        let Address { mut config, display_name, tls: url_tls, authorities, is_local, is_unix_socket } =
+            Address::parse(url).map_err(Error::Url)?;
         let mode = match tls.or(url_tls) {
             // data on a Unix socket does not leave the machine, and Postgres refuses TLS there
             Some(_) if is_unix_socket => SslSetting::Disable,
@@ -75,24 +69,14 @@ impl Connector {
             None => SslSetting::VerifyFull,
         };
         let tls = tls::settings(mode, authorities.as_ref())?.map(MakeRustlsConnect::new);
-        config.ssl_mode(if tls.is_some() {
-            SslMode::Require
-        } else {
-            SslMode::Disable
-        });
-        Ok(Self {
-            config,
-            tls,
-            display_name: display_name.into(),
-        })
+        config.ssl_mode(if tls.is_some() { SslMode::Require } else { SslMode::Disable });
+        Ok(Self { config, tls, display_name: display_name.into() })
     }
 
     /// Returns the factory for pooled connections.
     pub(super) fn manager(&self) -> Manager {
         // test a connection before reuse, because the server may have closed it without the client noticing
-        let recycling = ManagerConfig {
-            recycling_method: RecyclingMethod::Verified,
-        };
+        let recycling = ManagerConfig { recycling_method: RecyclingMethod::Verified };
         let config = self.config.clone();
         match &self.tls {
             None => Manager::from_config(config, NoTls, recycling),
@@ -112,8 +96,7 @@ impl Connector {
                 connect.connect(&self.config).await
             }
         };
-        let (client, _) =
-            connected.map_err(|error| Error::from_connect_error(&self.display_name, error))?;
+        let (client, _) = connected.map_err(|error| Error::from_connect_error(&self.display_name, error))?;
         Ok(client)
     }
 }
@@ -126,48 +109,16 @@ mod tests {
     fn only_local_connections_default_to_plain_text() {
         let cases = [
             ("postgres://u@db.example/d", None, SslMode::Require),
-            (
-                "postgres://u@10.0.0.1/d?sslmode=prefer",
-                None,
-                SslMode::Require,
-            ),
-            (
-                "postgres://u@localhost,db.example/d",
-                None,
-                SslMode::Require,
-            ),
-            (
-                "postgres://u@localhost/d?hostaddr=10.0.0.1",
-                None,
-                SslMode::Require,
-            ),
-            (
-                "postgres://u@db.example/d?sslmode=disable",
-                None,
-                SslMode::Disable,
-            ),
+            ("postgres://u@10.0.0.1/d?sslmode=prefer", None, SslMode::Require),
+            ("postgres://u@localhost,db.example/d", None, SslMode::Require),
+            ("postgres://u@localhost/d?hostaddr=10.0.0.1", None, SslMode::Require),
+            ("postgres://u@db.example/d?sslmode=disable", None, SslMode::Disable),
             ("postgres://u@localhost/d", None, SslMode::Disable),
-            (
-                "postgres://u@127.0.0.1/d?sslmode=require",
-                None,
-                SslMode::Require,
-            ),
+            ("postgres://u@127.0.0.1/d?sslmode=require", None, SslMode::Require),
             ("postgres:///d?host=/run/postgresql", None, SslMode::Disable),
-            (
-                "postgres:///d?host=/run/postgresql",
-                Some(SslSetting::VerifyFull),
-                SslMode::Disable,
-            ),
-            (
-                "postgres://u@localhost/d",
-                Some(SslSetting::Require),
-                SslMode::Require,
-            ),
-            (
-                "postgres://u@db.example/d?sslmode=require",
-                Some(SslSetting::Disable),
-                SslMode::Disable,
-            ),
+            ("postgres:///d?host=/run/postgresql", Some(SslSetting::VerifyFull), SslMode::Disable),
+            ("postgres://u@localhost/d", Some(SslSetting::Require), SslMode::Require),
+            ("postgres://u@db.example/d?sslmode=require", Some(SslSetting::Disable), SslMode::Disable),
         ];
         for (url, tls, expected) in cases {
             let connector = Connector::new(url, tls).unwrap();

@@ -47,9 +47,7 @@ pub(super) fn reset_count_key(lineage: u128) -> String {
 /// Fails if the query fails.
 pub async fn read(tx: &Transaction<'_>, key: &str) -> Result<u64, Error> {
     let sql = "SELECT seq FROM history_cursor WHERE stream = $1";
-    query_position(tx, sql, key)
-        .await
-        .map(Option::unwrap_or_default)
+    query_position(tx, sql, key).await.map(Option::unwrap_or_default)
 }
 
 /// Reads the position of a cursor in a separate transaction.
@@ -75,9 +73,7 @@ pub(super) async fn lock(tx: &Transaction<'_>, key: &str) -> Result<u64, Error> 
     }
     let insert = "INSERT INTO history_cursor (stream, seq, updated_at) VALUES ($1, 0, now()) \
                   ON CONFLICT (stream) DO UPDATE SET updated_at = now() RETURNING seq";
-    query_position(tx, insert, key)
-        .await
-        .map(Option::unwrap_or_default)
+    query_position(tx, insert, key).await.map(Option::unwrap_or_default)
 }
 
 /// Advances a locked cursor; a lower position is ignored.
@@ -93,11 +89,7 @@ pub(super) async fn advance(
                lineage = coalesce(lineage, $3) WHERE stream = $1";
     let seq = bigint(seq)?;
     let lineage_number = lineage_number.map(bigint).transpose()?;
-    let parameters: [Parameter<'_>; 3] = [
-        (&key, Type::TEXT),
-        (&seq, Type::INT8),
-        (&lineage_number, Type::INT8),
-    ];
+    let parameters: [Parameter<'_>; 3] = [(&key, Type::TEXT), (&seq, Type::INT8), (&lineage_number, Type::INT8)];
     tx.execute("advance", sql, &parameters).await?;
     Ok(())
 }

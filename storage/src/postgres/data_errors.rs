@@ -7,11 +7,7 @@ use super::Error;
 impl Error {
     /// Returns the SQLSTATE if the server rejected a query.
     pub(super) fn code(&self) -> Option<&SqlState> {
-        if let Self::Query { code, .. } = self {
-            Some(code)
-        } else {
-            None
-        }
+        if let Self::Query { code, .. } = self { Some(code) } else { None }
     }
 
     /// Returns whether the server rejected the data as invalid or too large (SQLSTATE classes 22 and 54). It would

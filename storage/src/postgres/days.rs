@@ -97,21 +97,9 @@ mod tests {
     fn days_are_formatted_by_the_calendar() {
         for (at_ms, day, name) in [
             (0, "1970-01-01", "agent_status_history_19700101"),
-            (
-                951_782_400_000,
-                "2000-02-29",
-                "agent_status_history_20000229",
-            ),
-            (
-                1_764_201_599_999,
-                "2025-11-26",
-                "agent_status_history_20251126",
-            ),
-            (
-                4_107_542_400_000,
-                "2100-03-01",
-                "agent_status_history_21000301",
-            ),
+            (951_782_400_000, "2000-02-29", "agent_status_history_20000229"),
+            (1_764_201_599_999, "2025-11-26", "agent_status_history_20251126"),
+            (4_107_542_400_000, "2100-03-01", "agent_status_history_21000301"),
         ] {
             assert_eq!(Day::of(at_ms).to_string(), day);
             assert_eq!(Day::of(at_ms).partition_name(), name);

@@ -54,30 +54,19 @@ pub(super) async fn put(
         return Ok(());
     }
     let hashes: Vec<&[u8]> = last_referenced.keys().map(|hash| &hash.0[..]).collect();
-    let times: Vec<_> = last_referenced
-        .values()
-        .map(|at| days::to_system_time(*at))
-        .collect();
+    let times: Vec<_> = last_referenced.values().map(|at| days::to_system_time(*at)).collect();
     let tx = connection.begin(Purpose::Write).await?;
     let parameters: [Parameter<'_>; 1] = [(&hashes, Type::BYTEA_ARRAY)];
-    let rows = tx
-        .query("documents_known", SELECT_EXISTING, &parameters)
-        .await?;
+    let rows = tx.query("documents_known", SELECT_EXISTING, &parameters).await?;
     let existing = rows.iter().map(|row| get(row, 0));
     let existing = existing.collect::<Result<BTreeSet<Vec<u8>>, _>>()?;
     if !existing.is_empty() {
-        let parameters: [Parameter<'_>; 2] = [
-            (&hashes, Type::BYTEA_ARRAY),
-            (&times, Type::TIMESTAMPTZ_ARRAY),
-        ];
-        tx.execute("documents_named", EXTEND_LIFETIME, &parameters)
-            .await?;
+        let parameters: [Parameter<'_>; 2] = [(&hashes, Type::BYTEA_ARRAY), (&times, Type::TIMESTAMPTZ_ARRAY)];
+        tx.execute("documents_named", EXTEND_LIFETIME, &parameters).await?;
     }
     tx.commit().await?;
-    let missing: Vec<&Document> = documents
-        .iter()
-        .filter(|document| !existing.contains(&document.hash.0[..]))
-        .collect();
+    let missing: Vec<&Document> =
+        documents.iter().filter(|document| !existing.contains(&document.hash.0[..])).collect();
     insert_all(connection, &missing, &last_referenced).await
 }
 
@@ -87,9 +76,7 @@ async fn insert_all(
     documents: &[&Document],
     last_referenced: &BTreeMap<BodyHash, u64>,
 ) -> Result<(), Error> {
-    let rows = documents
-        .iter()
-        .map(|document| (*document, storable(&document.body)));
+    let rows = documents.iter().map(|document| (*document, storable(&document.body)));
     let rows: Vec<_> = rows.collect();
     match insert(connection, &rows, last_referenced).await {
         Err(error) if error.is_data_error() => {}
@@ -121,17 +108,11 @@ async fn insert(
     for (document, body) in rows {
         hashes.push(&document.hash.0);
         bodies.push(Jsonb(body));
-        let at_ms = last_referenced
-            .get(&document.hash)
-            .copied()
-            .unwrap_or_default();
+        let at_ms = last_referenced.get(&document.hash).copied().unwrap_or_default();
         times.push(days::to_system_time(at_ms));
     }
-    let parameters: [Parameter<'_>; 3] = [
-        (&hashes, Type::BYTEA_ARRAY),
-        (&bodies, Type::JSONB_ARRAY),
-        (&times, Type::TIMESTAMPTZ_ARRAY),
-    ];
+    let parameters: [Parameter<'_>; 3] =
+        [(&hashes, Type::BYTEA_ARRAY), (&bodies, Type::JSONB_ARRAY), (&times, Type::TIMESTAMPTZ_ARRAY)];
     let tx = connection.begin(Purpose::Write).await?;
     tx.execute("documents", INSERT, &parameters).await?;
     tx.commit().await

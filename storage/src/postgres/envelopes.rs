@@ -54,10 +54,7 @@ pub async fn write_deliveries(
     deliveries: &[FinishedDelivery],
 ) -> Result<(), Error> {
     let lineage = lease_fence.lineage;
-    let rows: Vec<_> = deliveries
-        .iter()
-        .map(|delivery| (lineage, delivery.clone()))
-        .collect();
+    let rows: Vec<_> = deliveries.iter().map(|delivery| (lineage, delivery.clone())).collect();
     let key = cursor::dispatch_key(lineage);
     put::<DeliveryColumns>(connection, lease_fence, (&key, cursor_move), &rows).await
 }
@@ -95,34 +92,19 @@ ON CONFLICT (dispatch_id, instance_uid, queued_at) DO NOTHING";
         for (lineage, delivery) in rows {
             columns.dispatches.push(bigint(delivery.dispatch.0)?);
             columns.agents.push(delivery.agent);
-            columns
-                .queued
-                .push(days::to_system_time(delivery.queued_ms));
+            columns.queued.push(days::to_system_time(delivery.queued_ms));
             columns.lineages.push(uuid::Uuid::from_u128(*lineage));
             let texts = [&delivery.action, &delivery.created_by, &delivery.state];
             for (column, text) in columns.texts.iter_mut().zip(texts) {
                 column.push(encoding.text(text).into_owned());
             }
-            columns.errors.push(
-                delivery
-                    .error
-                    .as_ref()
-                    .map(|text| encoding.text(text).into_owned()),
-            );
-            columns
-                .sent
-                .push(delivery.sent_ms.map(days::to_system_time));
-            columns
-                .finished
-                .push(days::to_system_time(delivery.finished_ms));
-            columns
-                .nodes
-                .push(delivery.sent_by.map(|(node, _)| node.0.cast_signed()));
+            columns.errors.push(delivery.error.as_ref().map(|text| encoding.text(text).into_owned()));
+            columns.sent.push(delivery.sent_ms.map(days::to_system_time));
+            columns.finished.push(days::to_system_time(delivery.finished_ms));
+            columns.nodes.push(delivery.sent_by.map(|(node, _)| node.0.cast_signed()));
             let fence = delivery.sent_by.map(|(_, fence)| bigint(fence.0));
             columns.fences.push(fence.transpose()?);
-            columns
-                .hashes
-                .push(delivery.config_hash.map(|hash| hash.0.to_vec()));
+            columns.hashes.push(delivery.config_hash.map(|hash| hash.0.to_vec()));
         }
         Ok(columns)
     }
@@ -169,12 +151,8 @@ pub async fn read_deliveries(
     let finished = days::to_system_time(finished_ms);
     let dispatch = bigint(dispatch.0).unwrap_or(i64::MAX);
     let limit = i64::from(limit).min(PAGE_MAX as i64);
-    let parameters: [Parameter<'_>; 4] = [
-        (&agent, Type::UUID),
-        (&finished, Type::TIMESTAMPTZ),
-        (&dispatch, Type::INT8),
-        (&limit, Type::INT8),
-    ];
+    let parameters: [Parameter<'_>; 4] =
+        [(&agent, Type::UUID), (&finished, Type::TIMESTAMPTZ), (&dispatch, Type::INT8), (&limit, Type::INT8)];
     let tx = connection.begin(Purpose::Read).await?;
     let rows = tx.query("envelopes_page", SELECT_PAGE, &parameters).await?;
     rows.iter().map(delivery_from_row).collect()
@@ -184,8 +162,7 @@ fn delivery_from_row(row: &Row) -> Result<FinishedDelivery, Error> {
     let number = |at: usize| get::<i64>(row, at).map(i64::cast_unsigned);
     let node: Option<i64> = get(row, 9)?;
     let fence: Option<i64> = get(row, 10)?;
-    let to_owner =
-        |node: i64, fence: i64| (NodeId(node.cast_unsigned()), Fence(fence.cast_unsigned()));
+    let to_owner = |node: i64, fence: i64| (NodeId(node.cast_unsigned()), Fence(fence.cast_unsigned()));
     let hash: Option<&[u8]> = get(row, 11)?;
     let hash = hash.and_then(|bytes| bytes.try_into().ok());
     Ok(FinishedDelivery {

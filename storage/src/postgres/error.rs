@@ -99,9 +99,7 @@ pub enum Error {
         known: u32,
     },
     /// The schema must be migrated first.
-    #[error(
-        "the schema in Postgres has version {found}, this binary needs {known}: run `ampora migrate`"
-    )]
+    #[error("the schema in Postgres has version {found}, this binary needs {known}: run `ampora migrate`")]
     SchemaOlder {
         /// The version of the schema. 0 means that there is none.
         found: u32,
@@ -162,10 +160,7 @@ impl Error {
     /// busy or being replaced.
     pub fn is_transient(&self) -> bool {
         match self {
-            Self::Unavailable { .. }
-            | Self::Timeout { .. }
-            | Self::Full { .. }
-            | Self::Migrating { .. } => true,
+            Self::Unavailable { .. } | Self::Timeout { .. } | Self::Full { .. } | Self::Migrating { .. } => true,
             Self::Query { code, .. } => is_transient_state(code),
             Self::Url(_)
             | Self::Authorities { .. }
@@ -195,61 +190,34 @@ impl Error {
         let server = server.to_owned();
         if let Some(server_error) = error.as_db_error() {
             if is_transient_state(server_error.code()) {
-                return Self::Unavailable {
-                    server,
-                    source: error,
-                };
+                return Self::Unavailable { server, source: error };
             }
             let server_error = format_server_error(server_error);
-            return Self::Refused {
-                server,
-                server_error,
-            };
+            return Self::Refused { server, server_error };
         }
         // the library distinguishes these errors only by their text
         match error.to_string().as_str() {
-            "error performing TLS handshake" => Self::Tls {
-                server,
-                source: error,
-            },
+            "error performing TLS handshake" => Self::Tls { server, source: error },
             // "invalid configuration" occurs if the URL lacks a required password
-            "authentication error" | "invalid configuration" => Self::Refused {
-                server,
-                server_error: format_with_causes(&error),
-            },
-            _ => Self::Unavailable {
-                server,
-                source: error,
-            },
+            "authentication error" | "invalid configuration" => {
+                Self::Refused { server, server_error: format_with_causes(&error) }
+            }
+            _ => Self::Unavailable { server, source: error },
         }
     }
 
     /// Converts an error of a query.
-    pub(super) fn from_query_error(
-        name: &'static str,
-        server: &str,
-        error: tokio_postgres::Error,
-    ) -> Self {
+    pub(super) fn from_query_error(name: &'static str, server: &str, error: tokio_postgres::Error) -> Self {
         if let Some(server_error) = error.as_db_error() {
             let code = server_error.code().clone();
             let server_error = format_server_error(server_error);
-            return Self::Query {
-                name,
-                server_error,
-                code,
-            };
+            return Self::Query { name, server_error, code };
         }
         let text = error.to_string();
         if text.starts_with("error communicating") || error.is_closed() {
-            return Self::Unavailable {
-                server: server.to_owned(),
-                source: error,
-            };
+            return Self::Unavailable { server: server.to_owned(), source: error };
         }
-        Self::TypeMismatch {
-            name,
-            source: error,
-        }
+        Self::TypeMismatch { name, source: error }
     }
 
     /// Returns whether the connection must be closed after this error. SQLSTATEs that start with `57P` report that the
@@ -258,9 +226,7 @@ impl Error {
         match self {
             Self::Unavailable { .. } | Self::Timeout { .. } | Self::TypeMismatch { .. } => true,
             // a primary that became a replica still responds, but rejects all writes
-            Self::Query { code, .. } => {
-                *code == SqlState::READ_ONLY_SQL_TRANSACTION || code.code().starts_with("57P")
-            }
+            Self::Query { code, .. } => *code == SqlState::READ_ONLY_SQL_TRANSACTION || code.code().starts_with("57P"),
             Self::Url(_)
             | Self::Authorities { .. }
             | Self::TlsSettings(_)
@@ -288,14 +254,8 @@ impl Error {
 /// replica.
 fn is_transient_state(code: &SqlState) -> bool {
     let transient_classes = ["08", "53", "57", "58", "40"];
-    transient_classes
-        .iter()
-        .any(|class| code.code().starts_with(class))
-        || [
-            SqlState::LOCK_NOT_AVAILABLE,
-            SqlState::READ_ONLY_SQL_TRANSACTION,
-        ]
-        .contains(code)
+    transient_classes.iter().any(|class| code.code().starts_with(class))
+        || [SqlState::LOCK_NOT_AVAILABLE, SqlState::READ_ONLY_SQL_TRANSACTION].contains(code)
 }
 
 /// Formats the message of the server in one line.

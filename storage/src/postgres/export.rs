@@ -68,15 +68,7 @@ pub async fn write_events(
     let mut bodies = BatchBodies::of(batch.events);
     let mut create_within_days = Some(kept_days);
     loop {
-        match try_write(
-            connection,
-            batch,
-            &bodies,
-            create_within_days,
-            lineage_number,
-        )
-        .await
-        {
+        match try_write(connection, batch, &bodies, create_within_days, lineage_number).await {
             Ok(ExportAttempt::Finished(seq)) => return Ok(seq),
             Ok(ExportAttempt::MissingPartitions(days)) => {
                 create_within_days = None;
@@ -105,15 +97,12 @@ async fn try_write(
 ) -> Result<ExportAttempt, Error> {
     let key = cursor::events_key(batch.stream.id);
     let tx = connection.begin(Purpose::Write).await?;
-    tx.batch("lock", &format!("{UTC_SETTINGS}; {LOCK_TABLE}"))
-        .await?;
+    tx.batch("lock", &format!("{UTC_SETTINGS}; {LOCK_TABLE}")).await?;
     let position = cursor::lock(&tx, &key).await?;
     if cursor::should_skip_batch(position, batch) {
         return Ok(ExportAttempt::Finished(position));
     }
-    let first_new = batch
-        .events
-        .partition_point(|spooled| spooled.seq <= position);
+    let first_new = batch.events.partition_point(|spooled| spooled.seq <= position);
     let existing_partitions = Partitions::read(&tx).await?;
     if let Some(kept_days) = create_within_days {
         let missing = missing_days(&existing_partitions, &batch.events[first_new..], kept_days);
@@ -131,18 +120,12 @@ async fn try_write(
 ///
 /// Only days from the start of the retention period to `AHEAD_DAYS` after today count. The database server's clock
 /// defines today.
-fn missing_days(
-    existing_partitions: &Partitions,
-    events: &[SpooledEvent],
-    kept_days: u64,
-) -> BTreeSet<Day> {
+fn missing_days(existing_partitions: &Partitions, events: &[SpooledEvent], kept_days: u64) -> BTreeSet<Day> {
     let today = Day::of(existing_partitions.now_ms);
     let (oldest, newest) = (today.before(kept_days.max(1)), today.after(AHEAD_DAYS));
     let times = events.iter().map(|spooled| spooled.event.at_ms);
     // if there is no partition at all, create one for today, which also takes events of other days
-    let now_ms = existing_partitions
-        .is_empty()
-        .then_some(existing_partitions.now_ms);
+    let now_ms = existing_partitions.is_empty().then_some(existing_partitions.now_ms);
     times
         .chain(now_ms)
         .filter(|at| !existing_partitions.accepts_time(*at))
@@ -165,12 +148,7 @@ struct ExportRow<'a> {
 }
 
 impl<'a> ExportRow<'a> {
-    fn of(
-        stream: Stream,
-        spooled: &'a SpooledEvent,
-        row_time_ms: u64,
-        body: Cow<'a, str>,
-    ) -> Result<Self, Error> {
+    fn of(stream: Stream, spooled: &'a SpooledEvent, row_time_ms: u64, body: Cow<'a, str>) -> Result<Self, Error> {
         let event = &spooled.event;
         Ok(Self {
             at: days::to_system_time(row_time_ms),
@@ -211,9 +189,7 @@ async fn copy(
 ) -> Result<(), Error> {
     let mut rows = Vec::with_capacity(batch.events.len() - first_new);
     for (index, spooled) in batch.events.iter().enumerate().skip(first_new) {
-        let row_time_ms = existing_partitions
-            .clamp_time(spooled.event.at_ms)
-            .ok_or(Error::NoPartition)?;
+        let row_time_ms = existing_partitions.clamp_time(spooled.event.at_ms).ok_or(Error::NoPartition)?;
         let body = bodies.body(index, row_time_ms);
         rows.push(ExportRow::of(batch.stream, spooled, row_time_ms, body)?);
     }

@@ -56,11 +56,7 @@ fn rank(spooled: &SpooledEvent) -> EventRank {
 ///
 /// # Errors
 /// Fails if a query fails. The batch was then written completely or not at all.
-pub async fn write_latest(
-    connection: &mut PooledConnection,
-    batch: &Batch<'_>,
-    lineage: u64,
-) -> Result<u64, Error> {
+pub async fn write_latest(connection: &mut PooledConnection, batch: &Batch<'_>, lineage: u64) -> Result<u64, Error> {
     let mut bodies = BatchBodies::of(batch.events);
     loop {
         match try_write(connection, batch, &bodies, lineage).await {
@@ -135,8 +131,7 @@ impl<'a> Rows<'a> {
             rows.at.push(days::to_system_time(newest.at_ms));
             rows.nodes.push(node.0.cast_signed());
             rows.kinds.push(newest.kind.as_str());
-            rows.states
-                .push(Jsonb(state_json(batch, bodies, lineage, kinds)));
+            rows.states.push(Jsonb(state_json(batch, bodies, lineage, kinds)));
             rows.documents.push(document.map(|hash| &hash.0[..]));
         }
         rows
@@ -155,12 +150,7 @@ impl<'a> Rows<'a> {
 }
 
 /// Returns the `state` column of one agent. `kinds` maps each kind to the index of its newest event in the batch.
-fn state_json(
-    batch: &Batch<'_>,
-    bodies: &BatchBodies<'_>,
-    lineage: u64,
-    kinds: &BTreeMap<EventKind, usize>,
-) -> String {
+fn state_json(batch: &Batch<'_>, bodies: &BatchBodies<'_>, lineage: u64, kinds: &BTreeMap<EventKind, usize>) -> String {
     let mut state = String::from("{");
     for (kind, index) in kinds {
         let (spooled, stream) = (&batch.events[*index], batch.stream);

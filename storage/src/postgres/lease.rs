@@ -24,26 +24,17 @@ pub struct LeaseFence {
 ///
 /// # Errors
 /// Fails with [`Error::StaleFence`] if a newer fence was recorded before.
-pub(super) async fn record_fence(
-    tx: &Transaction<'_>,
-    lease_fence: LeaseFence,
-) -> Result<(), Error> {
+pub(super) async fn record_fence(tx: &Transaction<'_>, lease_fence: LeaseFence) -> Result<(), Error> {
     let sql = "INSERT INTO history_lease AS was (lineage, name, fence) VALUES ($1, $2, $3) \
                ON CONFLICT (lineage, name) DO UPDATE SET fence = excluded.fence \
                WHERE was.fence <= excluded.fence";
     let fence = bigint(lease_fence.fence)?;
     let lineage = uuid::Uuid::from_u128(lease_fence.lineage);
-    let parameters: [Parameter<'_>; 3] = [
-        (&lineage, Type::UUID),
-        (&lease_fence.name, Type::TEXT),
-        (&fence, Type::INT8),
-    ];
+    let parameters: [Parameter<'_>; 3] =
+        [(&lineage, Type::UUID), (&lease_fence.name, Type::TEXT), (&fence, Type::INT8)];
     let updated = tx.execute("fence", sql, &parameters).await?;
     if updated == 0 {
-        return Err(Error::StaleFence {
-            name: lease_fence.name,
-            fence: lease_fence.fence,
-        });
+        return Err(Error::StaleFence { name: lease_fence.name, fence: lease_fence.fence });
     }
     Ok(())
 }

@@ -58,10 +58,7 @@ fn lineage_after_resets(lineage: u128, resets: u64) -> u128 {
     if resets == 0 {
         return lineage;
     }
-    let hash = Sha256::new()
-        .chain_update(lineage.to_be_bytes())
-        .chain_update(resets.to_be_bytes())
-        .finalize();
+    let hash = Sha256::new().chain_update(lineage.to_be_bytes()).chain_update(resets.to_be_bytes()).finalize();
     let (first, _) = hash.split_first_chunk::<16>().unwrap_or((&[0; 16], &[]));
     u128::from_be_bytes(*first)
 }

@@ -33,8 +33,7 @@ FROM (VALUES (1)) AS clock LEFT JOIN (
 ORDER BY from_at NULLS FIRST";
 
 /// Settings under which bounds are printed in a fixed format.
-pub(super) const UTC_SETTINGS: &str =
-    "SET LOCAL timezone = 'UTC'; SET LOCAL datestyle = 'ISO, YMD'";
+pub(super) const UTC_SETTINGS: &str = "SET LOCAL timezone = 'UTC'; SET LOCAL datestyle = 'ISO, YMD'";
 
 /// Limits the wait for a table lock, because other queries are blocked while the lock request waits.
 const SET_LOCK_TIMEOUT: &str = "SET LOCAL lock_timeout = '500ms'";
@@ -76,8 +75,7 @@ impl Partitions {
             let Some(name) = get(&row, 1)? else {
                 continue;
             };
-            let bound =
-                |column| get::<Option<SystemTime>>(&row, column).map(|at| at.map(days::to_millis));
+            let bound = |column| get::<Option<SystemTime>>(&row, column).map(|at| at.map(days::to_millis));
             if get::<Option<bool>>(&row, 2)? == Some(true) {
                 partitions.has_default = true;
                 continue;
@@ -124,9 +122,7 @@ impl Partitions {
     /// Returns whether a partition overlaps a day.
     fn overlaps(&self, day: Day) -> bool {
         let (from, to) = (day.start_ms(), day.after(1).start_ms());
-        self.ranges
-            .iter()
-            .any(|range| range.from_ms < to && from < range.to_ms)
+        self.ranges.iter().any(|range| range.from_ms < to && from < range.to_ms)
     }
 }
 
@@ -148,11 +144,7 @@ pub async fn now_ms(connection: &mut PooledConnection) -> Result<u64, Error> {
 /// Fails if a partition cannot be created. The remaining partitions are still created.
 pub async fn ensure_ahead(connection: &mut PooledConnection, now_ms: u64) -> Result<usize, Error> {
     let first = Day::of(now_ms).before(1);
-    ensure(
-        connection,
-        (0..AHEAD_DAYS + 2).map(|days| first.after(days)),
-    )
-    .await
+    ensure(connection, (0..AHEAD_DAYS + 2).map(|days| first.after(days))).await
 }
 
 /// Creates missing partitions for the first [`CREATED_MAX`] of `days`. Returns how many were created.
@@ -178,8 +170,7 @@ async fn ensure_day(connection: &mut PooledConnection, day: Day) -> Result<bool,
         return Ok(false);
     }
     let lock = "SELECT pg_advisory_xact_lock($1)";
-    tx.query("partition_lock", lock, &[(&ADVISORY_LOCK_KEY, Type::INT8)])
-        .await?;
+    tx.query("partition_lock", lock, &[(&ADVISORY_LOCK_KEY, Type::INT8)]).await?;
     // another node may have created it while this one waited for the lock
     if Partitions::read(&tx).await?.overlaps(day) {
         return Ok(false);
@@ -199,9 +190,8 @@ async fn ensure_day(connection: &mut PooledConnection, day: Day) -> Result<bool,
 /// Drops the partition of a day with all its rows. Waits for locks for at most half a second.
 pub(super) async fn drop_day(tx: &Transaction<'_>, day: Day) -> Result<(), Error> {
     let name = day.partition_name();
-    let sql = format!(
-        "{SET_LOCK_TIMEOUT}; ALTER TABLE agent_status_history DETACH PARTITION {name}; DROP TABLE {name}"
-    );
+    let sql =
+        format!("{SET_LOCK_TIMEOUT}; ALTER TABLE agent_status_history DETACH PARTITION {name}; DROP TABLE {name}");
     tx.batch("drop_partition", &sql).await
 }
 
@@ -210,15 +200,8 @@ mod tests {
     use super::*;
 
     fn with_ranges(bounds: &[(u64, u64)]) -> Partitions {
-        let range = |&(from_ms, to_ms): &(u64, u64)| PartitionRange {
-            name: format!("p{from_ms}"),
-            from_ms,
-            to_ms,
-        };
-        Partitions {
-            ranges: bounds.iter().map(range).collect(),
-            ..Partitions::default()
-        }
+        let range = |&(from_ms, to_ms): &(u64, u64)| PartitionRange { name: format!("p{from_ms}"), from_ms, to_ms };
+        Partitions { ranges: bounds.iter().map(range).collect(), ..Partitions::default() }
     }
 
     #[test]
@@ -243,10 +226,7 @@ mod tests {
         }
         assert_eq!(with_ranges(&[]).clamp_time(7), None);
         assert_eq!(with_ranges(&[(0, u64::MAX)]).clamp_time(7), Some(7));
-        let default = Partitions {
-            has_default: true,
-            ..with_ranges(&[])
-        };
+        let default = Partitions { has_default: true, ..with_ranges(&[]) };
         assert_eq!(default.clamp_time(7), Some(7));
         assert!(default.accepts_time(7));
     }

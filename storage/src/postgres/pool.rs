@@ -90,10 +90,7 @@ pub struct Postgres {
 
 impl std::fmt::Debug for Postgres {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let replica = self
-            .replica
-            .as_ref()
-            .map(|server| &server.connector.display_name);
+        let replica = self.replica.as_ref().map(|server| &server.connector.display_name);
         f.debug_struct("Postgres")
             .field("primary", &self.primary.connector.display_name)
             .field("replica", &replica)
@@ -112,9 +109,7 @@ impl Postgres {
         let replica = options.read_url.as_deref();
         Ok(Self {
             primary: server(&options.url, ServerRole::Primary)?,
-            replica: replica
-                .map(|url| server(url, ServerRole::Replica))
-                .transpose()?,
+            replica: replica.map(|url| server(url, ServerRole::Replica)).transpose()?,
             replica_monitor: ReplicaMonitor::default(),
         })
     }
@@ -165,12 +160,7 @@ impl Server {
     fn new(url: &str, target: ServerRole, options: &Options) -> Result<Self, Error> {
         let connector = Connector::new(url, options.tls)?;
         let pool = build_pool(&connector, options.max_pool_size);
-        Ok(Self {
-            connector,
-            pool,
-            target,
-            observer: Arc::clone(&options.observer),
-        })
+        Ok(Self { connector, pool, target, observer: Arc::clone(&options.observer) })
     }
 
     /// Returns the current time on the observer's monotonic clock.
@@ -184,9 +174,8 @@ impl Server {
     /// Fails if the server is unavailable, refuses the connection, or if the pool is exhausted.
     pub(super) async fn connection(&self) -> Result<PooledConnection, Error> {
         let object = tokio::time::timeout(ACQUIRE_TIMEOUT, self.pool.get()).await;
-        let object = object
-            .map_err(|_| self.timeout_error(ACQUIRE_TIMEOUT))?
-            .map_err(|error| self.convert_pool_error(error))?;
+        let object =
+            object.map_err(|_| self.timeout_error(ACQUIRE_TIMEOUT))?.map_err(|error| self.convert_pool_error(error))?;
         Ok(PooledConnection {
             object: Some(object),
             usage: ConnectionUsage {
@@ -200,11 +189,7 @@ impl Server {
     }
 
     fn timeout_error(&self, within: Duration) -> Error {
-        Error::Timeout {
-            server: self.connector.display_name.to_string(),
-            what: "connect",
-            seconds: within.as_secs(),
-        }
+        Error::Timeout { server: self.connector.display_name.to_string(), what: "connect", seconds: within.as_secs() }
     }
 
     fn convert_pool_error(&self, error: PoolError) -> Error {
@@ -216,10 +201,7 @@ impl Server {
             PoolError::Timeout(TimeoutType::Wait)
             | PoolError::Closed
             | PoolError::NoRuntimeSpecified
-            | PoolError::PostCreateHook(_) => Error::Full {
-                size: self.pool.status().max_size,
-                server,
-            },
+            | PoolError::PostCreateHook(_) => Error::Full { size: self.pool.status().max_size, server },
         }
     }
 }
@@ -258,8 +240,7 @@ impl ConnectionUsage {
         let started = self.observer.now();
         let result = tokio::time::timeout(limit + CLIENT_TIMEOUT_MARGIN, query).await;
         let elapsed = self.observer.now().saturating_sub(started);
-        self.observer
-            .query(name, self.target, elapsed.as_secs_f64());
+        self.observer.query(name, self.target, elapsed.as_secs_f64());
         let result = match result {
             Ok(result) => {
                 self.running_queries.fetch_sub(1, Ordering::Relaxed);
@@ -296,17 +277,12 @@ impl PooledConnection {
     /// Fails if the server is unavailable or does not respond in time.
     pub async fn begin(&mut self, purpose: Purpose) -> Result<Transaction<'_>, Error> {
         let Self { object, usage } = self;
-        let client: &mut tokio_postgres::Client = object
-            .as_mut()
-            .expect("the connection should exist until drop");
+        let client: &mut tokio_postgres::Client = object.as_mut().expect("the connection should exist until drop");
         let limit = purpose.statement_limit();
         let is_read = purpose == Purpose::Read;
         // override the default isolation level: a transaction that waited for a cursor's lock must see its new value
-        let start = client
-            .build_transaction()
-            .isolation_level(IsolationLevel::ReadCommitted)
-            .read_only(is_read)
-            .start();
+        let start =
+            client.build_transaction().isolation_level(IsolationLevel::ReadCommitted).read_only(is_read).start();
         let inner = usage.timed("begin", limit, start).await?;
         // a pooler shares backends between clients, so set timeouts only for this transaction and drop the prepared
         // statements of the previous client
@@ -317,14 +293,8 @@ impl PooledConnection {
             purpose.lock_limit().as_millis(),
             IDLE_TRANSACTION_TIMEOUT.as_millis(),
         );
-        usage
-            .timed("limits", limit, inner.batch_execute(&limits))
-            .await?;
-        Ok(Transaction {
-            inner,
-            usage,
-            limit,
-        })
+        usage.timed("limits", limit, inner.batch_execute(&limits)).await?;
+        Ok(Transaction { inner, usage, limit })
     }
 
     /// Runs statements outside of a transaction, for commands that Postgres does not allow in one. No server-side
@@ -338,21 +308,15 @@ impl PooledConnection {
         purpose: Purpose,
         sql: &str,
     ) -> Result<Vec<SimpleQueryMessage>, Error> {
-        let client = self
-            .object
-            .as_ref()
-            .expect("the connection should exist until drop");
+        let client = self.object.as_ref().expect("the connection should exist until drop");
         let query = client.simple_query(sql);
-        self.usage
-            .timed(name, purpose.statement_limit(), query)
-            .await
+        self.usage.timed(name, purpose.statement_limit(), query).await
     }
 }
 
 impl Drop for PooledConnection {
     fn drop(&mut self) {
-        let is_reusable =
-            self.usage.running_queries.get_mut() == &0 && !*self.usage.is_broken.get_mut();
+        let is_reusable = self.usage.running_queries.get_mut() == &0 && !*self.usage.is_broken.get_mut();
         if let Some(object) = self.object.take()
             && !is_reusable
         {
@@ -411,9 +375,7 @@ impl Transaction<'_> {
     /// # Errors
     /// Fails if the server is unavailable, refuses a statement, or does not respond in time.
     pub async fn batch(&self, name: &'static str, sql: &str) -> Result<(), Error> {
-        self.usage
-            .timed(name, self.limit, self.inner.batch_execute(sql))
-            .await
+        self.usage.timed(name, self.limit, self.inner.batch_execute(sql)).await
     }
 
     /// Writes rows with `COPY … FROM STDIN BINARY` and returns their number. `types` are the types of the columns.
@@ -443,9 +405,7 @@ impl Transaction<'_> {
     /// # Errors
     /// Fails if the server refuses the commit. After any other error, the transaction may have been committed.
     pub async fn commit(self) -> Result<(), Error> {
-        self.usage
-            .timed("commit", self.limit, self.inner.commit())
-            .await
+        self.usage.timed("commit", self.limit, self.inner.commit()).await
     }
 }
 
@@ -460,6 +420,5 @@ pub(super) fn single_value<T: FromSqlOwned>(rows: &[Row], name: &'static str) ->
     let Some(row) = rows.first() else {
         return Err(Error::Empty { name });
     };
-    row.try_get(0)
-        .map_err(|source| Error::TypeMismatch { name, source })
+    row.try_get(0).map_err(|source| Error::TypeMismatch { name, source })
 }

@@ -36,19 +36,12 @@ ORDER BY at DESC, stream DESC, seq DESC LIMIT $7";
 /// # Errors
 /// Fails if the query fails.
 pub async fn history(connection: &mut PooledConnection, query: &Query) -> Result<Vec<Item>, Error> {
-    let end = Position {
-        at_ms: u64::MAX,
-        stream: StreamId(u128::MAX),
-        seq: u64::MAX,
-    };
+    let end = Position { at_ms: u64::MAX, stream: StreamId(u128::MAX), seq: u64::MAX };
     let below = query.below.unwrap_or(end);
     let before_ms = query.until_ms.unwrap_or(u64::MAX);
     let before_ms = before_ms.min(below.at_ms.saturating_add(1));
     let since = days::to_system_time(query.since_ms.unwrap_or_default());
-    let (before, below_at) = (
-        days::to_system_time(before_ms),
-        days::to_system_time(below.at_ms),
-    );
+    let (before, below_at) = (days::to_system_time(before_ms), days::to_system_time(below.at_ms));
     let stream = uuid::Uuid::from_u128(below.stream.0);
     let seq = bigint(below.seq).unwrap_or(i64::MAX);
     // allow one extra item, from which the caller learns whether another page follows
@@ -100,10 +93,7 @@ fn item_from_row(row: &Row) -> Result<Option<Item>, Error> {
 ///
 /// # Errors
 /// Fails if the query fails.
-pub async fn document(
-    connection: &mut PooledConnection,
-    hash: &BodyHash,
-) -> Result<Option<String>, Error> {
+pub async fn document(connection: &mut PooledConnection, hash: &BodyHash) -> Result<Option<String>, Error> {
     let sql = "SELECT body FROM history_documents WHERE hash = $1";
     let tx = connection.begin(Purpose::Read).await?;
     let parameters: [Parameter<'_>; 1] = [(&&hash.0[..], Type::BYTEA)];
@@ -126,9 +116,7 @@ pub async fn extent(connection: &mut PooledConnection) -> Result<Option<(u64, u6
         return Ok(None);
     };
     let (oldest, newest): (Option<SystemTime>, Option<SystemTime>) = (get(row, 0)?, get(row, 1)?);
-    Ok(oldest
-        .zip(newest)
-        .map(|(oldest, newest)| (days::to_millis(oldest), days::to_millis(newest))))
+    Ok(oldest.zip(newest).map(|(oldest, newest)| (days::to_millis(oldest), days::to_millis(newest))))
 }
 
 /// Selects a page of agents, and for each agent and kind the newest event up to a time. If history no longer has such
@@ -167,11 +155,7 @@ pub async fn fleet_at(
     let limit = usize::from(limit).min(PAGE_MAX + 1);
     let after = after.unwrap_or(InstanceUid::nil());
     let (time, rows_max) = (days::to_system_time(time_ms), limit as i64);
-    let parameters: [Parameter<'_>; 3] = [
-        (&after, Type::UUID),
-        (&rows_max, Type::INT8),
-        (&time, Type::TIMESTAMPTZ),
-    ];
+    let parameters: [Parameter<'_>; 3] = [(&after, Type::UUID), (&rows_max, Type::INT8), (&time, Type::TIMESTAMPTZ)];
     let tx = connection.begin(Purpose::Read).await?;
     let rows = tx.query("fleet_at", SELECT_FLEET_AT, &parameters).await?;
     let mut fleet = BTreeMap::<InstanceUid, Vec<(i64, Item)>>::new();

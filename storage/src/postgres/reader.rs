@@ -70,12 +70,7 @@ struct WalPosition {
 
 impl ReplicaCheck {
     /// Records the primary's position and returns the state of the replica. Both positions were queried after `now`.
-    fn evaluate(
-        &mut self,
-        now: Duration,
-        primary: Option<WalPosition>,
-        replica: Option<WalPosition>,
-    ) -> ReplicaState {
+    fn evaluate(&mut self, now: Duration, primary: Option<WalPosition>, replica: Option<WalPosition>) -> ReplicaState {
         let Some(replica) = replica else {
             return ReplicaState::Unreachable;
         };
@@ -86,11 +81,7 @@ impl ReplicaCheck {
         let Some(primary) = primary.filter(|primary| !primary.is_replica) else {
             return ReplicaState::Alone;
         };
-        if self
-            .positions
-            .back()
-            .is_some_and(|(_, last)| *last > primary.lsn)
-        {
+        if self.positions.back().is_some_and(|(_, last)| *last > primary.lsn) {
             // another server has become the primary, so earlier positions are meaningless
             self.positions.clear();
         }
@@ -98,11 +89,7 @@ impl ReplicaCheck {
             self.positions.pop_front();
         }
         self.positions.push_back((now, primary.lsn));
-        let mut replayed = self
-            .positions
-            .iter()
-            .rev()
-            .filter(|(_, lsn)| *lsn <= replica.lsn);
+        let mut replayed = self.positions.iter().rev().filter(|(_, lsn)| *lsn <= replica.lsn);
         match replayed.next() {
             Some((when, _)) if now.saturating_sub(*when) <= BEHIND_MAX => ReplicaState::Fresh,
             Some(_) | None => ReplicaState::Behind,
@@ -146,10 +133,7 @@ impl Postgres {
     /// # Errors
     /// Fails if both servers are unavailable.
     pub async fn reader(&self) -> Result<ReadConnection, Error> {
-        let fresh = |connection| ReadConnection {
-            connection,
-            is_fresh: true,
-        };
+        let fresh = |connection| ReadConnection { connection, is_fresh: true };
         let Some(replica) = &self.replica else {
             return self.primary().await.map(fresh);
         };
@@ -158,10 +142,7 @@ impl Postgres {
             ReplicaState::Unknown | ReplicaState::Unreachable => self.primary().await.map(fresh),
             ReplicaState::Fresh | ReplicaState::Alone => {
                 match connect_with_timeout(replica).await {
-                    Some(connection) => Ok(ReadConnection {
-                        connection,
-                        is_fresh: state == ReplicaState::Fresh,
-                    }),
+                    Some(connection) => Ok(ReadConnection { connection, is_fresh: state == ReplicaState::Fresh }),
                     None => {
                         // the next check determines the actual state
                         self.replica_monitor.0.lock().state = ReplicaState::Unreachable;
@@ -172,10 +153,7 @@ impl Postgres {
             ReplicaState::Behind => match self.primary().await {
                 Err(error) if error.is_transient() => {
                     let connection = connect_with_timeout(replica).await.ok_or(error)?;
-                    Ok(ReadConnection {
-                        connection,
-                        is_fresh: false,
-                    })
+                    Ok(ReadConnection { connection, is_fresh: false })
                 }
                 result => result.map(fresh),
             },
@@ -202,10 +180,7 @@ async fn connect_with_timeout(replica: &Server) -> Option<PooledConnection> {
 async fn wal_position(server: &Server) -> Option<WalPosition> {
     let lookup = async {
         let connection = server.connection().await.ok()?;
-        let messages = connection
-            .without_transaction("look", Purpose::Read, WAL_POSITION)
-            .await
-            .ok()?;
+        let messages = connection.without_transaction("look", Purpose::Read, WAL_POSITION).await.ok()?;
         messages.into_iter().find_map(|message| {
             let SimpleQueryMessage::Row(row) = message else {
                 return None;
@@ -234,11 +209,7 @@ mod tests {
     fn a_replica_lags_when_replay_stops_but_not_when_the_primary_is_idle() {
         let mut check = ReplicaCheck::default();
         for minute in 0..10 {
-            let new_state = check.evaluate(
-                seconds(minute * 60),
-                Some(at(100, false)),
-                Some(at(100, true)),
-            );
+            let new_state = check.evaluate(seconds(minute * 60), Some(at(100, false)), Some(at(100, true)));
             assert_eq!(new_state, ReplicaState::Fresh);
         }
         // the primary was last at the replayed position at 540 s
@@ -250,17 +221,9 @@ mod tests {
     fn lag_is_measured_from_the_newest_replayed_position() {
         let mut check = ReplicaCheck::default();
         let mut state_at = |second: u64, primary: i64, replica: i64| {
-            check.evaluate(
-                seconds(second),
-                Some(at(primary, false)),
-                Some(at(replica, true)),
-            )
+            check.evaluate(seconds(second), Some(at(primary, false)), Some(at(replica, true)))
         };
-        assert_eq!(
-            state_at(0, 100, 90),
-            ReplicaState::Behind,
-            "position 90 was never observed"
-        );
+        assert_eq!(state_at(0, 100, 90), ReplicaState::Behind, "position 90 was never observed");
         assert_eq!(
             state_at(3, 110, 100),
             ReplicaState::Fresh,
@@ -281,13 +244,7 @@ mod tests {
         let (primary, follower) = (Some(at(9, false)), Some(at(9, true)));
         assert_eq!(check.evaluate(now, None, follower), ReplicaState::Alone);
         assert_eq!(check.evaluate(now, follower, follower), ReplicaState::Alone);
-        assert_eq!(
-            check.evaluate(now, primary, None),
-            ReplicaState::Unreachable
-        );
-        assert_eq!(
-            check.evaluate(now, primary, Some(at(1, false))),
-            ReplicaState::Fresh
-        );
+        assert_eq!(check.evaluate(now, primary, None), ReplicaState::Unreachable);
+        assert_eq!(check.evaluate(now, primary, Some(at(1, false))), ReplicaState::Fresh);
     }
 }

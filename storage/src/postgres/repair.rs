@@ -25,11 +25,7 @@ pub(super) struct BatchBodies<'a> {
 
 impl<'a> BatchBodies<'a> {
     pub(super) fn of(events: &'a [SpooledEvent]) -> Self {
-        Self {
-            events,
-            must_escape: vec![false; events.len()],
-            rejections: 0,
-        }
+        Self { events, must_escape: vec![false; events.len()], rejections: 0 }
     }
 
     /// Returns the body of an event for its row. If the row has another time than the event in order to fit a
@@ -53,11 +49,7 @@ impl<'a> BatchBodies<'a> {
     /// bodies.
     ///
     /// Returns `error` if it was not caused by invalid data, or if all bodies are already escaped.
-    pub(super) async fn repair(
-        &mut self,
-        connection: &mut PooledConnection,
-        error: Error,
-    ) -> Result<(), Error> {
+    pub(super) async fn repair(&mut self, connection: &mut PooledConnection, error: Error) -> Result<(), Error> {
         if !error.is_data_error() || self.must_escape.iter().all(|must_escape| *must_escape) {
             return Err(error);
         }
@@ -70,10 +62,7 @@ impl<'a> BatchBodies<'a> {
     }
 
     /// Returns the index of a body that the server rejects.
-    async fn find_rejected_body(
-        &self,
-        connection: &mut PooledConnection,
-    ) -> Result<Option<usize>, Error> {
+    async fn find_rejected_body(&self, connection: &mut PooledConnection) -> Result<Option<usize>, Error> {
         let (mut from, mut to) = (0, self.events.len());
         if self.server_accepts(connection, from, to).await? {
             return Ok(None);
@@ -89,15 +78,8 @@ impl<'a> BatchBodies<'a> {
         Ok(Some(from))
     }
 
-    async fn server_accepts(
-        &self,
-        connection: &mut PooledConnection,
-        from: usize,
-        to: usize,
-    ) -> Result<bool, Error> {
-        let bodies: Vec<_> = (from..to)
-            .map(|index| Jsonb(self.body_at_event_time(index)))
-            .collect();
+    async fn server_accepts(&self, connection: &mut PooledConnection, from: usize, to: usize) -> Result<bool, Error> {
+        let bodies: Vec<_> = (from..to).map(|index| Jsonb(self.body_at_event_time(index))).collect();
         let tx = connection.begin(Purpose::Write).await?;
         let (sql, parameter) = ("SELECT cardinality($1)", (&bodies as _, Type::JSONB_ARRAY));
         match tx.query("probe", sql, &[parameter]).await {

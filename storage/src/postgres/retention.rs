@@ -103,10 +103,7 @@ pub async fn sweep(
     let oldest = Day::of(now_ms).before(periods.history_days);
     drop_partitions(connection, lease_fence, (&existing, oldest), &mut counts).await?;
     let cutoff_ms = |days: u64| now_ms.saturating_sub(days.saturating_mul(days::DAY_MS));
-    let (history_cutoff_ms, audit_cutoff_ms) = (
-        cutoff_ms(periods.history_days),
-        cutoff_ms(periods.audit_days),
-    );
+    let (history_cutoff_ms, audit_cutoff_ms) = (cutoff_ms(periods.history_days), cutoff_ms(periods.audit_days));
     let cursor_cutoff_ms = cutoff_ms(periods.history_days.saturating_add(CURSOR_EXTRA_DAYS));
     let steps = [
         (DELETE_AGENTS, history_cutoff_ms, &mut counts.agents),
@@ -136,10 +133,7 @@ async fn delete(
     Ok(deleted)
 }
 
-async fn begin_fenced(
-    connection: &mut PooledConnection,
-    lease_fence: LeaseFence,
-) -> Result<Transaction<'_>, Error> {
+async fn begin_fenced(connection: &mut PooledConnection, lease_fence: LeaseFence) -> Result<Transaction<'_>, Error> {
     let tx = connection.begin(Purpose::Maintenance).await?;
     tx.batch("settings", UTC_SETTINGS).await?;
     lease::record_fence(&tx, lease_fence).await?;
@@ -153,10 +147,7 @@ async fn drop_partitions(
     (existing, oldest): (&Partitions, Day),
     counts: &mut DeletedCounts,
 ) -> Result<(), Error> {
-    let mut expired_days = existing
-        .iter()
-        .filter_map(|range| range.day())
-        .filter(|day| *day < oldest);
+    let mut expired_days = existing.iter().filter_map(|range| range.day()).filter(|day| *day < oldest);
     for day in expired_days.by_ref().take(PARTITIONS_MAX) {
         let tx = begin_fenced(connection, lease_fence).await?;
         match partitions::drop_day(&tx, day).await {

@@ -18,8 +18,7 @@ pub(super) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
 /// Returns a column of a row.
 pub(super) fn get<'a, T: FromSql<'a>>(row: &'a Row, column: usize) -> Result<T, Error> {
     let name = "row";
-    row.try_get(column)
-        .map_err(|source| Error::TypeMismatch { name, source })
+    row.try_get(column).map_err(|source| Error::TypeMismatch { name, source })
 }
 
 /// The rows of a table as arrays, one for each column. The arrays own their data, because with borrowed data the
@@ -97,53 +96,20 @@ pub(super) async fn put<C: Columns>(
     rows: &[C::Row],
 ) -> Result<(), Error> {
     // single rows leave the cursor in place; a final insert without rows moves it
-    let unmoved = CursorMove {
-        upto: cursor_move.from,
-        ..cursor_move
-    };
-    match insert::<C>(
-        connection,
-        lease_fence,
-        (key, cursor_move),
-        rows,
-        TextEncoding::Plain,
-    )
-    .await
-    {
+    let unmoved = CursorMove { upto: cursor_move.from, ..cursor_move };
+    match insert::<C>(connection, lease_fence, (key, cursor_move), rows, TextEncoding::Plain).await {
         Err(error) if error.is_data_error() => {}
         result => return result,
     }
     for row in rows.chunks(1) {
-        match insert::<C>(
-            connection,
-            lease_fence,
-            (key, unmoved),
-            row,
-            TextEncoding::Plain,
-        )
-        .await
-        {
+        match insert::<C>(connection, lease_fence, (key, unmoved), row, TextEncoding::Plain).await {
             Err(error) if error.is_data_error() => {
-                insert::<C>(
-                    connection,
-                    lease_fence,
-                    (key, unmoved),
-                    row,
-                    TextEncoding::Ascii,
-                )
-                .await?;
+                insert::<C>(connection, lease_fence, (key, unmoved), row, TextEncoding::Ascii).await?;
             }
             result => result?,
         }
     }
-    insert::<C>(
-        connection,
-        lease_fence,
-        (key, cursor_move),
-        &[],
-        TextEncoding::Plain,
-    )
-    .await
+    insert::<C>(connection, lease_fence, (key, cursor_move), &[], TextEncoding::Plain).await
 }
 
 async fn insert<C: Columns>(
@@ -158,11 +124,7 @@ async fn insert<C: Columns>(
     lease::record_fence(&tx, lease_fence).await?;
     let position = cursor::lock(&tx, key).await?;
     if position < cursor_move.from {
-        return Err(Error::CursorMovedBack {
-            cursor: key.to_owned(),
-            known: cursor_move.from,
-            found: position,
-        });
+        return Err(Error::CursorMovedBack { cursor: key.to_owned(), known: cursor_move.from, found: position });
     }
     if !rows.is_empty() {
         let parameters = columns.parameters();

@@ -53,10 +53,7 @@ pub struct Migrated {
 /// Returns the schema version that this binary needs.
 pub fn known_version() -> u32 {
     let runner = embedded::migrations::runner();
-    let versions = runner
-        .get_migrations()
-        .iter()
-        .map(|migration| migration.version());
+    let versions = runner.get_migrations().iter().map(|migration| migration.version());
     versions.max().map_or(0, |version| version.unsigned_abs())
 }
 
@@ -72,10 +69,7 @@ impl Postgres {
         let table_exists = transaction.query("schema", HAS_TABLE, &[]).await?;
         let mut found = 0;
         if pool::single_value(&table_exists, "schema")? {
-            found = version_of(pool::single_value(
-                &transaction.query("schema", SELECT_VERSION, &[]).await?,
-                "schema",
-            )?);
+            found = version_of(pool::single_value(&transaction.query("schema", SELECT_VERSION, &[]).await?, "schema")?);
         }
         let known = known_version();
         if found < known {
@@ -134,25 +128,16 @@ impl<'a> MigrationSession<'a> {
     /// connection's backend, or the first connection's backend changes.
     async fn open(connector: &'a Connector) -> Result<Self, Error> {
         let client = with_timeout(connector, "connect", connector.connect()).await?;
-        let mut session = Self {
-            client,
-            connector,
-            backend_pid: 0,
-        };
+        let mut session = Self { client, connector, backend_pid: 0 };
         session.backend_pid = session.query_backend_pid().await?;
         let other = with_timeout(connector, "connect", connector.connect()).await?;
         let begin = other.batch_execute("BEGIN");
         session.timed("begin", begin).await?;
-        let rows = session
-            .timed("backend", other.query_typed(SELECT_BACKEND_PID, &[]))
-            .await?;
+        let rows = session.timed("backend", other.query_typed(SELECT_BACKEND_PID, &[])).await?;
         let other_pid: i32 = pool::single_value(&rows, "backend")?;
-        let is_pooled = other_pid == session.backend_pid
-            || session.query_backend_pid().await? != session.backend_pid;
+        let is_pooled = other_pid == session.backend_pid || session.query_backend_pid().await? != session.backend_pid;
         // a pooler would close the backend of a client that disconnects within a transaction
-        session
-            .timed("rollback", other.batch_execute("ROLLBACK"))
-            .await?;
+        session.timed("rollback", other.batch_execute("ROLLBACK")).await?;
         if is_pooled {
             return Err(session.pooled_error());
         }
@@ -161,12 +146,9 @@ impl<'a> MigrationSession<'a> {
 
     /// Takes the advisory lock for migrations, and checks that this backend holds it.
     async fn lock(&self) -> Result<(), Error> {
-        let set_timeouts = format!(
-            "SET statement_timeout = 0; SET lock_timeout = {}",
-            MIGRATION_LOCK_TIMEOUT.as_millis()
-        );
-        self.timed("limits", self.client.batch_execute(&set_timeouts))
-            .await?;
+        let set_timeouts =
+            format!("SET statement_timeout = 0; SET lock_timeout = {}", MIGRATION_LOCK_TIMEOUT.as_millis());
+        self.timed("limits", self.client.batch_execute(&set_timeouts)).await?;
         let key = [(&ADVISORY_LOCK_KEY as _, Type::INT8)];
         let lock = self.client.query_typed("SELECT pg_advisory_lock($1)", &key);
         match self.timed("lock", lock).await {
@@ -178,23 +160,18 @@ impl<'a> MigrationSession<'a> {
         }
         let holds_lock = self.client.query_typed(HOLDS_LOCK, &key);
         let holds_lock = self.timed("lock", holds_lock).await?;
-        if !pool::single_value::<bool>(&holds_lock, "lock")?
-            || self.query_backend_pid().await? != self.backend_pid
-        {
+        if !pool::single_value::<bool>(&holds_lock, "lock")? || self.query_backend_pid().await? != self.backend_pid {
             // a pooler switched backends after the lock was taken: try to release it
             self.unlock().await?;
             return Err(self.pooled_error());
         }
         let set_timeouts = format!("SET lock_timeout = {}", TABLE_LOCK_TIMEOUT.as_millis());
-        self.timed("limits", self.client.batch_execute(&set_timeouts))
-            .await
+        self.timed("limits", self.client.batch_execute(&set_timeouts)).await
     }
 
     async fn unlock(&self) -> Result<(), Error> {
         let key = [(&ADVISORY_LOCK_KEY as _, Type::INT8)];
-        let unlock = self
-            .client
-            .query_typed("SELECT pg_advisory_unlock($1)", &key);
+        let unlock = self.client.query_typed("SELECT pg_advisory_unlock($1)", &key);
         self.timed("unlock", unlock).await.map(drop)
     }
 
@@ -211,22 +188,15 @@ impl<'a> MigrationSession<'a> {
 
     /// Runs the migrations, each in a transaction of its own.
     async fn run(&mut self) -> Result<(), Error> {
-        let mut runner = embedded::migrations::runner()
-            .set_abort_divergent(true)
-            .set_abort_missing(true);
+        let mut runner = embedded::migrations::runner().set_abort_divergent(true).set_abort_missing(true);
         runner.set_migration_table_name(MIGRATIONS_TABLE);
         let server = || self.connector.display_name.to_string();
         let run = runner.run_async(&mut self.client);
         match tokio::time::timeout(MIGRATION_TIMEOUT, run).await {
-            Ok(result) => result.map(drop).map_err(|source| Error::Migration {
-                server: server(),
-                source: Box::new(source),
-            }),
-            Err(_) => Err(Error::Timeout {
-                server: server(),
-                what: "migrate",
-                seconds: MIGRATION_TIMEOUT.as_secs(),
-            }),
+            Ok(result) => {
+                result.map(drop).map_err(|source| Error::Migration { server: server(), source: Box::new(source) })
+            }
+            Err(_) => Err(Error::Timeout { server: server(), what: "migrate", seconds: MIGRATION_TIMEOUT.as_secs() }),
         }
     }
 
@@ -236,9 +206,7 @@ impl<'a> MigrationSession<'a> {
     }
 
     fn pooled_error(&self) -> Error {
-        Error::BehindPooler {
-            server: self.connector.display_name.to_string(),
-        }
+        Error::BehindPooler { server: self.connector.display_name.to_string() }
     }
 
     async fn timed<T>(
@@ -247,11 +215,7 @@ impl<'a> MigrationSession<'a> {
         query: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T, Error> {
         let server = &self.connector.display_name;
-        let query = async {
-            query
-                .await
-                .map_err(|error| Error::from_query_error(name, server, error))
-        };
+        let query = async { query.await.map_err(|error| Error::from_query_error(name, server, error)) };
         with_timeout(self.connector, name, query).await
     }
 }
@@ -263,10 +227,6 @@ async fn with_timeout<T>(
 ) -> Result<T, Error> {
     let result = tokio::time::timeout(RESPONSE_TIMEOUT, future).await;
     result.unwrap_or_else(|_| {
-        Err(Error::Timeout {
-            server: connector.display_name.to_string(),
-            what,
-            seconds: RESPONSE_TIMEOUT.as_secs(),
-        })
+        Err(Error::Timeout { server: connector.display_name.to_string(), what, seconds: RESPONSE_TIMEOUT.as_secs() })
     })
 }

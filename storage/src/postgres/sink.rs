@@ -21,11 +21,7 @@ impl PostgresSink {
     /// Creates a sink. `lineage_number` identifies this cluster in the database. Partitions are created as
     /// needed for events of the last `kept_days` days.
     pub fn new(servers: Arc<Postgres>, kept_days: u32, lineage_number: u64) -> Self {
-        Self {
-            servers,
-            kept_days: kept_days.into(),
-            lineage_number,
-        }
+        Self { servers, kept_days: kept_days.into(), lineage_number }
     }
 }
 
@@ -46,8 +42,7 @@ impl Sink for PostgresSink {
     fn write_events<'a>(&'a self, batch: Batch<'a>) -> BoxFuture<'a, Result<u64, SinkError>> {
         async move {
             let mut connection = self.servers.primary().await?;
-            let write =
-                export::write_events(&mut connection, &batch, self.kept_days, self.lineage_number);
+            let write = export::write_events(&mut connection, &batch, self.kept_days, self.lineage_number);
             Ok(write.await?)
         }
         .boxed()

@@ -46,11 +46,7 @@ pub(super) fn with_time(body: &str, at_ms: u64) -> String {
     if matches!(object, Cow::Owned(_)) || has_key(&object, "at") {
         return escaped(body, Some(&at));
     }
-    let comma = if unclosed.trim_end().ends_with('{') {
-        ""
-    } else {
-        ","
-    };
+    let comma = if unclosed.trim_end().ends_with('{') { "" } else { "," };
     format!("{unclosed}{comma}\"at\":\"{at}\"}}")
 }
 
@@ -113,8 +109,7 @@ pub(super) fn unescaped(stored: String) -> String {
 /// Returns whether a JSON object has this key at its top level.
 fn has_key(body: &str, key: &str) -> bool {
     let has_quoted_key = |text: &str| {
-        text.match_indices(key)
-            .any(|(at, _)| text[..at].ends_with('"') && text[at + key.len()..].starts_with('"'))
+        text.match_indices(key).any(|(at, _)| text[..at].ends_with('"') && text[at + key.len()..].starts_with('"'))
     };
     // the cheap search avoids parsing most bodies
     has_quoted_key(body)
@@ -226,10 +221,7 @@ mod tests {
             &nested_arrays(DEPTH_MAX + 1),
         ] {
             let stored = storable(body);
-            assert!(
-                stored.starts_with(r#"{"escaped":""#) && stored.is_ascii(),
-                "{body}"
-            );
+            assert!(stored.starts_with(r#"{"escaped":""#) && stored.is_ascii(), "{body}");
             assert!(is_jsonb_compatible(&stored), "{stored}");
             let value: serde_json::Value = serde_json::from_str(&stored).unwrap();
             assert_eq!(value.as_object().unwrap().len(), 1);
@@ -262,10 +254,7 @@ mod tests {
     #[test]
     fn an_unescaped_control_character_is_escaped() {
         let stored = storable("{\"a\":\"\0\"}").into_owned();
-        assert!(
-            is_jsonb_compatible(&stored) && stored.starts_with(r#"{"escaped":""#),
-            "{stored}"
-        );
+        assert!(is_jsonb_compatible(&stored) && stored.starts_with(r#"{"escaped":""#), "{stored}");
         assert_eq!(unescaped(stored), r#"{"a":"\u0000"}"#);
     }
 
@@ -277,10 +266,7 @@ mod tests {
         assert_eq!(with_time(r#"{"a":1} "#, at), format!(r#"{{"a":1,{time}}}"#));
         for body in [r#"{"at":"then"}"#, r#"{"a":"\u0000"}"#, "[1]", "nothing"] {
             let stored = with_time(body, at);
-            assert!(
-                stored.starts_with(&format!(r#"{{{time},"escaped":""#)),
-                "{stored}"
-            );
+            assert!(stored.starts_with(&format!(r#"{{{time},"escaped":""#)), "{stored}");
             assert_eq!(unescaped(stored.clone()), stored);
         }
     }

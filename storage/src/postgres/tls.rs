@@ -12,8 +12,7 @@ use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signat
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error as TlsError, RootCertStore,
-    SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, Error as TlsError, RootCertStore, SignatureScheme,
 };
 
 use super::Error;
@@ -62,18 +61,13 @@ pub(super) enum Authorities {
 ///
 /// # Errors
 /// Fails if the file of authorities cannot be used, or if the operating system has no authorities.
-pub(super) fn settings(
-    mode: SslSetting,
-    authorities: Option<&Authorities>,
-) -> Result<Option<ClientConfig>, Error> {
+pub(super) fn settings(mode: SslSetting, authorities: Option<&Authorities>) -> Result<Option<ClientConfig>, Error> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let trusted = authorities.unwrap_or(&Authorities::System);
     let verifier: Arc<dyn ServerCertVerifier> = match (mode, authorities) {
         (SslSetting::Disable, _) => return Ok(None),
         (SslSetting::Require, None) => Arc::new(AcceptAnyCertificate(Arc::clone(&provider))),
-        (SslSetting::Require | SslSetting::VerifyCa, _) => {
-            Arc::new(IgnoreHostName(full_verifier(trusted, &provider)?))
-        }
+        (SslSetting::Require | SslSetting::VerifyCa, _) => Arc::new(IgnoreHostName(full_verifier(trusted, &provider)?)),
         (SslSetting::VerifyFull, _) => full_verifier(trusted, &provider)?,
     };
     let versions = [&rustls::version::TLS13, &rustls::version::TLS12];
@@ -111,14 +105,9 @@ fn full_verifier(
 
 /// Reads the certificates of a file. It must contain at least one.
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let unusable = |source: io::Error| Error::Authorities {
-        path: path.to_owned(),
-        source,
-    };
+    let unusable = |source: io::Error| Error::Authorities { path: path.to_owned(), source };
     let mut bytes = Vec::new();
-    std::fs::File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes))
-        .map_err(unusable)?;
+    std::fs::File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)).map_err(unusable)?;
     let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
     let parsed = parsed.map_err(|error| unusable(io::Error::other(error.to_string())))?;
     if parsed.is_empty() {
@@ -150,12 +139,7 @@ impl ServerCertVerifier for AcceptAnyCertificate {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, TlsError> {
-        verify_tls12_signature(
-            message,
-            cert,
-            dss,
-            &self.0.signature_verification_algorithms,
-        )
+        verify_tls12_signature(message, cert, dss, &self.0.signature_verification_algorithms)
     }
 
     fn verify_tls13_signature(
@@ -164,12 +148,7 @@ impl ServerCertVerifier for AcceptAnyCertificate {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, TlsError> {
-        verify_tls13_signature(
-            message,
-            cert,
-            dss,
-            &self.0.signature_verification_algorithms,
-        )
+        verify_tls13_signature(message, cert, dss, &self.0.signature_verification_algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -191,9 +170,7 @@ impl ServerCertVerifier for IgnoreHostName {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, TlsError> {
-        let checked =
-            self.0
-                .verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
+        let checked = self.0.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
         let is_name_mismatch = |error: &TlsError| {
             let TlsError::InvalidCertificate(cause) = error else {
                 return false;

@@ -38,11 +38,7 @@ impl Fixture {
         let entry = Entry {
             time_ms: 1,
             wall_ms: 1,
-            origin: Origin {
-                actor: "a".into(),
-                request_id: "r".into(),
-                idempotency: None,
-            },
+            origin: Origin { actor: "a".into(), request_id: "r".into(), idempotency: None },
             proposal,
         };
         self.fleet.apply(self.index, &entry)
@@ -50,12 +46,7 @@ impl Fixture {
 
     /// Hands the changes of one entry to the row writer.
     fn stage(&self, dirty: Vec<RowKey>, puts: Vec<(RowKey, Option<Row>)>) {
-        self.rows.stage(EntryChanges {
-            state: AppliedState::default(),
-            fleet: self.fleet.clone(),
-            dirty,
-            puts,
-        });
+        self.rows.stage(EntryChanges { state: AppliedState::default(), fleet: self.fleet.clone(), dirty, puts });
     }
 
     /// Waits until everything staged is written and flushed.
@@ -67,11 +58,7 @@ impl Fixture {
             std::thread::yield_now();
         }
         drop(self.rows.shared.generation.lock());
-        self.rows
-            .shared
-            .flusher
-            .wait()
-            .expect("the flush should succeed");
+        self.rows.shared.flusher.wait().expect("the flush should succeed");
     }
 
     /// Applies the upload of a small body whose hash and content depend on `n`.
@@ -118,10 +105,7 @@ fn many_large_rows_are_written_in_several_batches() {
     }
     fixture.wait_until_written();
     let loaded = fixture.rows.load().expect("the read should succeed");
-    assert_eq!(
-        Fleet::load(loaded.rows.into_iter()).expect("the fleet should load"),
-        fixture.fleet
-    );
+    assert_eq!(Fleet::load(loaded.rows.into_iter()).expect("the fleet should load"), fixture.fleet);
 }
 
 #[test]
@@ -132,46 +116,28 @@ fn a_body_can_be_read_before_and_after_it_is_written_until_it_is_removed() {
     let key = RowKey::BodyPart(hash, 0);
     let expected_row = || Some(Row::BodyPart(vec![7; 100].into()));
     fixture.stage(applied.dirty, applied.puts);
-    assert_eq!(
-        fixture.rows.read(&key).expect("the read should succeed"),
-        expected_row()
-    );
+    assert_eq!(fixture.rows.read(&key).expect("the read should succeed"), expected_row());
     fixture.wait_until_written();
     while !fixture.rows.shared.pending.lock().puts.is_empty() {
         std::thread::yield_now();
     }
-    assert_eq!(
-        fixture.rows.read(&key).expect("the read should succeed"),
-        expected_row()
-    );
+    assert_eq!(fixture.rows.read(&key).expect("the read should succeed"), expected_row());
     fixture.stage(Vec::new(), vec![(key.clone(), None)]);
-    assert_eq!(
-        fixture.rows.read(&key).expect("the read should succeed"),
-        None
-    );
+    assert_eq!(fixture.rows.read(&key).expect("the read should succeed"), None);
     fixture.wait_until_written();
-    assert_eq!(
-        fixture.rows.read(&key).expect("the read should succeed"),
-        None
-    );
+    assert_eq!(fixture.rows.read(&key).expect("the read should succeed"), None);
 }
 
 #[test]
 fn rows_that_cannot_be_written_are_fatal() {
     let kv = CrashKv::default();
     let (notifier, receiver) = sync_channel(1);
-    let on_fatal_error: FatalErrorHandler =
-        Arc::new(move |error| drop(notifier.send(error.to_string())));
+    let on_fatal_error: FatalErrorHandler = Arc::new(move |error| drop(notifier.send(error.to_string())));
     let mut fixture = start_fixture(&kv, on_fatal_error);
     let (_, applied) = fixture.apply_body(1);
     kv.fail();
     fixture.stage(applied.dirty, applied.puts);
-    assert!(
-        receiver
-            .recv()
-            .expect("the failure should be reported")
-            .contains("the disk fails")
-    );
+    assert!(receiver.recv().expect("the failure should be reported").contains("the disk fails"));
 }
 
 #[test]
@@ -198,20 +164,14 @@ fn rows_of_an_unfinished_generation_are_removed_at_the_next_start() {
     let (_, applied) = fixture.apply_body(1);
     fixture.stage(applied.dirty, applied.puts);
     fixture.wait_until_written();
-    let row =
-        encode(EnvelopeKind::Row, &Row::BodyPart(vec![1].into())).expect("encoding should succeed");
+    let row = encode(EnvelopeKind::Row, &Row::BodyPart(vec![1].into())).expect("encoding should succeed");
     let mut ops = Vec::new();
     parts::put_new(&mut ops, &row_key(1, &RowKey::Meta), &row).expect("the value should fit");
     kv.batch(ops).expect("the write should succeed");
     let reopened = reopen_rows(&kv);
     let loaded = reopened.load().expect("the read should succeed");
-    assert_eq!(
-        Fleet::load(loaded.rows.into_iter()).expect("the fleet should load"),
-        fixture.fleet
-    );
-    let remaining = kv
-        .range(&generation_key(1), &[ROWS_PREFIX + 1], 9)
-        .expect("the read should succeed");
+    assert_eq!(Fleet::load(loaded.rows.into_iter()).expect("the fleet should load"), fixture.fleet);
+    let remaining = kv.range(&generation_key(1), &[ROWS_PREFIX + 1], 9).expect("the read should succeed");
     assert!(remaining.is_empty());
 }
 
@@ -223,11 +183,8 @@ fn reopen_rows(kv: &CrashKv) -> Arc<Rows> {
 fn waiting_rows_do_not_keep_an_old_fleet_in_memory() {
     let kv: Arc<dyn Kv> = Arc::new(CrashKv::default());
     let (flusher, _manual) = Flusher::manual(kv.clone());
-    let mut fixture = Fixture {
-        fleet: Fleet::default(),
-        index: 0,
-        rows: Rows::manual(kv, flusher, None, ignore_errors()).unwrap(),
-    };
+    let mut fixture =
+        Fixture { fleet: Fleet::default(), index: 0, rows: Rows::manual(kv, flusher, None, ignore_errors()).unwrap() };
     let unchanged_row = match fixture.fleet.row(&RowKey::Meta) {
         Some(Row::Meta(meta)) => Arc::downgrade(&meta),
         other => panic!("{other:?}"),

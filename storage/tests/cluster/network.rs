@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ampora_raft::consensus::{
-    BootstrapMode, Committed, Consensus, ConsensusConfig, EffectSink, LogLimits, PeerNetwork,
-    ProposeError, RaftRequest, RaftResponse, Timings,
+    BootstrapMode, Committed, Consensus, ConsensusConfig, EffectSink, LogLimits, PeerNetwork, ProposeError,
+    RaftRequest, RaftResponse, Timings,
 };
 use ampora_raft::effect::Effect;
 use ampora_raft::ids::NodeId;
@@ -37,10 +37,7 @@ const LIVENESS_TTL: Duration = Duration::from_secs(10);
 const SLOW_DELAY: Duration = Duration::from_millis(30);
 
 /// Small limits, so that a stopped node soon needs a snapshot.
-const LOG_LIMITS: LogLimits = LogLimits {
-    bytes: u64::MAX,
-    entries: 64,
-};
+const LOG_LIMITS: LogLimits = LogLimits { bytes: u64::MAX, entries: 64 };
 
 /// Waits until a condition is true.
 pub(crate) async fn eventually(description: &str, mut condition: impl FnMut() -> bool) {
@@ -49,10 +46,7 @@ pub(crate) async fn eventually(description: &str, mut condition: impl FnMut() ->
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    assert!(
-        tokio::time::timeout(DEADLINE, polling).await.is_ok(),
-        "timed out waiting until {description}"
-    );
+    assert!(tokio::time::timeout(DEADLINE, polling).await.is_ok(), "timed out waiting until {description}");
 }
 
 /// The nodes of a test, and the faults of their connections.
@@ -82,10 +76,7 @@ struct NodeNetwork {
 }
 
 fn round_trip<T: Serialize + DeserializeOwned>(message: &T) -> io::Result<T> {
-    decode_message(
-        EnvelopeKind::PeerCall,
-        &encode_message(EnvelopeKind::PeerCall, message)?,
-    )
+    decode_message(EnvelopeKind::PeerCall, &encode_message(EnvelopeKind::PeerCall, message)?)
 }
 
 impl PeerNetwork for NodeNetwork {
@@ -105,9 +96,7 @@ impl PeerNetwork for NodeNetwork {
             let request = round_trip(&request)?;
             let response = receiver.handle(from, request).await;
             // the connection may be cut before the response arrives
-            cluster
-                .connect(from, target)
-                .map_err(|_| io::Error::from(io::ErrorKind::ConnectionReset))?;
+            cluster.connect(from, target).map_err(|_| io::Error::from(io::ErrorKind::ConnectionReset))?;
             round_trip(&response)
         })
     }
@@ -121,12 +110,8 @@ impl Cluster {
     fn connect(&self, from: NodeId, target: NodeId) -> io::Result<Consensus> {
         let isolated = self.isolated.lock();
         let nodes = self.nodes.lock();
-        let receiver = nodes
-            .get(&target)
-            .filter(|_| !isolated.contains(&from) && !isolated.contains(&target));
-        receiver
-            .cloned()
-            .ok_or_else(|| io::ErrorKind::NotConnected.into())
+        let receiver = nodes.get(&target).filter(|_| !isolated.contains(&from) && !isolated.contains(&target));
+        receiver.cloned().ok_or_else(|| io::ErrorKind::NotConnected.into())
     }
 
     /// Cuts all connections of a node.
@@ -149,15 +134,9 @@ impl Cluster {
     }
 
     /// Starts a node whose disk may already have a log.
-    pub(crate) async fn start_on(
-        self: &Arc<Self>,
-        kv: Arc<dyn Kv>,
-        id: NodeId,
-        mode: BootstrapMode,
-    ) -> Member {
+    pub(crate) async fn start_on(self: &Arc<Self>, kv: Arc<dyn Kv>, id: NodeId, mode: BootstrapMode) -> Member {
         let flusher = Flusher::start(kv.clone(), untimed()).expect("startup should succeed");
-        let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {}))
-            .expect("startup should succeed");
+        let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).expect("startup should succeed");
         let hooks = Arc::new(NodeHooks {
             started_at: self.started_at.0,
             snapshots_installed: AtomicU64::new(0),
@@ -166,31 +145,16 @@ impl Cluster {
         let mut config = ConsensusConfig::alone(id, "a:3".to_owned(), id.0, LOG_LIMITS);
         config.begin = mode;
         config.liveness_ttl = LIVENESS_TTL;
-        config.network = Arc::new(NodeNetwork {
-            cluster: self.clone(),
-            node: id,
-        });
+        config.network = Arc::new(NodeNetwork { cluster: self.clone(), node: id });
         let log = Log::new(kv, flusher);
-        let started = Consensus::start(
-            config,
-            log,
-            rows,
-            hooks.clone(),
-            hooks.clone(),
-            hooks.clone(),
-        );
+        let started = Consensus::start(config, log, rows, hooks.clone(), hooks.clone(), hooks.clone());
         let consensus = started.await.expect("startup should succeed");
         let mut tasks = JoinSet::new();
         tasks.spawn(consensus.clone().drive_time());
         tasks.spawn(consensus.clone().drive_leases());
         tasks.spawn(consensus.clone().drive_progress());
         self.nodes.lock().insert(id, consensus.clone());
-        Member {
-            id,
-            consensus,
-            hooks,
-            _tasks: tasks,
-        }
+        Member { id, consensus, hooks, _tasks: tasks }
     }
 }
 
@@ -249,11 +213,7 @@ impl Member {
     }
 
     pub(crate) async fn propose(&self, proposal: Proposal) -> Result<Committed, ProposeError> {
-        let origin = Origin {
-            actor: "ann".into(),
-            request_id: "r".into(),
-            idempotency: None,
-        };
+        let origin = Origin { actor: "ann".into(), request_id: "r".into(), idempotency: None };
         self.consensus.propose(origin, proposal).await
     }
 }

@@ -4,8 +4,8 @@
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{ConfigHash, InstanceUid, NodeId};
 use ampora_raft::proposal::{
-    Assign, CreateDispatch, CreateVersion, Entry, NodeBatch, Origin, Proposal, PutGroup,
-    RegisterNode, SessionOp, StageBody,
+    Assign, CreateDispatch, CreateVersion, Entry, NodeBatch, Origin, Proposal, PutGroup, RegisterNode, SessionOp,
+    StageBody,
 };
 use ampora_raft::records::{Action, Target, Transport};
 use ampora_raft::selector::Selector;
@@ -103,10 +103,7 @@ fn proposal(rng: &mut Rng, fleet: &Fleet) -> Proposal {
             revision: None,
             selector: Some(Selector::everyone()),
             priority: i32::try_from(n).ok(),
-            assign: Assign::Version {
-                configuration: "c0".into(),
-                version: None,
-            },
+            assign: Assign::Version { configuration: "c0".into(), version: None },
             pace: None,
         }),
         5 => Proposal::CreateDispatch(CreateDispatch {
@@ -120,11 +117,7 @@ fn proposal(rng: &mut Rng, fleet: &Fleet) -> Proposal {
             expires_in_ms: 60_000,
         }),
         _ => {
-            let claim = |n| SessionOp::Claim {
-                uid: uid(n),
-                expect: None,
-                transport: Transport::Http,
-            };
+            let claim = |n| SessionOp::Claim { uid: uid(n), expect: None, transport: Transport::Http };
             Proposal::NodeBatch(NodeBatch {
                 node,
                 epoch: registered.epoch,
@@ -141,11 +134,7 @@ pub(crate) fn entry(rng: &mut Rng, fleet: &Fleet) -> Entry {
     Entry {
         time_ms: fleet.meta().time_ms + rng.below(1_000),
         wall_ms: 1_700_000_000_000,
-        origin: Origin {
-            actor: "a".into(),
-            request_id: "r".into(),
-            idempotency: None,
-        },
+        origin: Origin { actor: "a".into(), request_id: "r".into(), idempotency: None },
         proposal: proposal(rng, fleet),
     }
 }

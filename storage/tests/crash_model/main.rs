@@ -27,9 +27,7 @@ use ampora_storage::rows::Rows;
 use entries::Rng;
 use openraft::alias::{EntryOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
 use openraft::entry::RaftEntry;
-use openraft::storage::{
-    IOFlushed, RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine,
-};
+use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::type_config::TypeConfigExt;
 use openraft::vote::RaftLeaderIdExt;
 use openraft::{EntryPayload, RaftTypeConfig};
@@ -88,21 +86,13 @@ struct Node {
 impl Model {
     /// Records that `content` must survive every crash from now on.
     fn guarantee(&mut self, node: &Node, content: GuaranteedData) {
-        self.guarantees.push(Guarantee {
-            from: node.disk.moment(),
-            until: usize::MAX,
-            content,
-        });
+        self.guarantees.push(Guarantee { from: node.disk.moment(), until: usize::MAX, content });
     }
 
     /// Returns what must survive a crash at `moment`.
     fn guaranteed_at(&self, moment: usize) -> impl Iterator<Item = &GuaranteedData> {
-        let applies =
-            move |guarantee: &&Guarantee| guarantee.from <= moment && moment < guarantee.until;
-        self.guarantees
-            .iter()
-            .filter(applies)
-            .map(|guarantee| &guarantee.content)
+        let applies = move |guarantee: &&Guarantee| guarantee.from <= moment && moment < guarantee.until;
+        self.guarantees.iter().filter(applies).map(|guarantee| &guarantee.content)
     }
 }
 
@@ -112,8 +102,7 @@ async fn start(model: &mut Model, crashed_disk: CrashKv, moment: usize) -> Node 
     let kv: Arc<dyn Kv> = Arc::new(disk.clone());
     let flusher = Flusher::start(kv.clone(), untimed()).expect("the flusher should start");
     let fatal = Arc::new(|error: &std::io::Error| panic!("{error}"));
-    let rows =
-        Rows::start(kv.clone(), flusher.clone(), None, fatal).expect("the row store should start");
+    let rows = Rows::start(kv.clone(), flusher.clone(), None, fatal).expect("the row store should start");
     let mut log = Log::new(kv, flusher);
     let state = log.get_log_state().await.expect("the log should open");
     let purged = state.last_purged_log_id.map_or(0, |id| id.index);
@@ -123,42 +112,22 @@ async fn start(model: &mut Model, crashed_disk: CrashKv, moment: usize) -> Node 
     let fleet = Fleet::load(loaded.rows.into_iter()).expect("the rows should form a valid fleet");
     let expected = model.fleets.get(&applied).cloned().unwrap_or_default();
     assert_eq!(fleet, expected, "rows and fleet differ at index {applied}");
-    assert!(
-        purged <= applied,
-        "the log is purged to {purged}, but rows end at {applied}"
-    );
-    let log_entries = log
-        .try_get_log_entries(purged + 1..last + 1)
-        .await
-        .expect("the read should succeed");
+    assert!(purged <= applied, "the log is purged to {purged}, but rows end at {applied}");
+    let log_entries = log.try_get_log_entries(purged + 1..last + 1).await.expect("the read should succeed");
     assert_eq!(log_entries.len() as u64, last - purged, "the log has a gap");
     for entry in &log_entries {
         let appended = model.written.get(&entry.index());
-        assert!(
-            appended.is_some_and(|appended| appended.contains(entry)),
-            "the entry was never appended"
-        );
+        assert!(appended.is_some_and(|appended| appended.contains(entry)), "the entry was never appended");
     }
     check_guarantees(model, moment, &mut log, (purged, applied), &log_entries).await;
     let machine = StateMachine::load(rows.clone(), Arc::new(IgnoreEffects), last).expect("loads");
-    let mut node = Node {
-        disk,
-        log,
-        rows,
-        machine,
-        fleet,
-        applied,
-        last: last.max(applied),
-    };
+    let mut node = Node { disk, log, rows, machine, fleet, applied, last: last.max(applied) };
     check_bodies(&node);
     model.guarantees.clear();
     model.written.clear();
     model.fleets = BTreeMap::from([(applied, node.fleet.clone())]);
     if last < applied {
-        node.log
-            .purge(log_id(model.term, applied))
-            .await
-            .expect("the log should be purged");
+        node.log.purge(log_id(model.term, applied)).await.expect("the log should be purged");
     }
     for entry in log_entries {
         model.written.insert(entry.index(), vec![entry.clone()]);
@@ -179,19 +148,11 @@ async fn check_guarantees(
     (purged, applied): (u64, u64),
     log_entries: &[Entry],
 ) {
-    let voted_term = log
-        .read_vote()
-        .await
-        .expect("the vote should be readable")
-        .map_or(0, |vote| vote.leader_id.term);
+    let voted_term = log.read_vote().await.expect("the vote should be readable").map_or(0, |vote| vote.leader_id.term);
     for guaranteed in model.guaranteed_at(moment) {
         match guaranteed {
             GuaranteedData::Entry(entry) if entry.index() > purged => {
-                assert!(
-                    log_entries.contains(&**entry),
-                    "lost entry {}",
-                    entry.index()
-                );
+                assert!(log_entries.contains(&**entry), "lost entry {}", entry.index());
             }
             GuaranteedData::Entry(entry) => assert!(applied >= entry.index()),
             GuaranteedData::InstalledSnapshot(index) => {
@@ -211,10 +172,7 @@ fn check_bodies(node: &Node) {
         let meta = node.fleet.body(&hash).expect("the body should have a row");
         // `present` has one bit for each uploaded part.
         for part in (0..meta.parts).filter(|part| meta.present >> part & 1 == 1) {
-            let row = node
-                .rows
-                .read(&RowKey::BodyPart(hash, part))
-                .expect("the read should succeed");
+            let row = node.rows.read(&RowKey::BodyPart(hash, part)).expect("the read should succeed");
             assert_eq!(row, Some(Row::BodyPart(entries::part(hash, part).into())));
         }
     }
@@ -256,17 +214,11 @@ fn next_entries(model: &mut Model, node: &Node, rng: &mut Rng) -> Vec<Entry> {
 /// Appends entries. If `wait` is set, waits for their flush, after which they must survive crashes.
 async fn append(model: &mut Model, node: &mut Node, entries: &[Entry], wait: bool) {
     let (flush_sender, flush_receiver) = TypeConfig::oneshot();
-    let appended = node
-        .log
-        .append(entries.to_vec(), IOFlushed::signal(flush_sender))
-        .await;
+    let appended = node.log.append(entries.to_vec(), IOFlushed::signal(flush_sender)).await;
     appended.expect("the append should succeed");
     node.last += entries.len() as u64;
     if wait {
-        flush_receiver
-            .await
-            .expect("the log should report the flush")
-            .expect("the flush should succeed");
+        flush_receiver.await.expect("the log should report the flush").expect("the flush should succeed");
         for entry in entries {
             model.guarantee(node, GuaranteedData::Entry(Box::new(entry.clone())));
         }
@@ -282,33 +234,20 @@ async fn truncate(model: &mut Model, node: &mut Node) {
         }
     }
     let last_kept = (applied > 0).then(|| log_id(0, applied));
-    node.log
-        .truncate_after(last_kept)
-        .await
-        .expect("the log should be truncated");
+    node.log.truncate_after(last_kept).await.expect("the log should be truncated");
     node.last = applied;
 }
 
 async fn snapshot_and_purge(node: &mut Node, rng: &mut Rng) {
     let mut builder = node.machine.get_snapshot_builder().await;
-    let built = builder
-        .build_snapshot()
-        .await
-        .expect("the snapshot should be built");
+    let built = builder.build_snapshot().await.expect("the snapshot should be built");
     let Some(last) = built.meta.last_log_id else {
         return;
     };
     let upto = last.index - rng.below(3).min(last.index);
-    let state = node
-        .log
-        .get_log_state()
-        .await
-        .expect("the read should succeed");
+    let state = node.log.get_log_state().await.expect("the read should succeed");
     if upto > state.last_purged_log_id.map_or(0, |id| id.index) {
-        node.log
-            .purge(log_id(0, upto))
-            .await
-            .expect("the log should be purged");
+        node.log.purge(log_id(0, upto)).await.expect("the log should be purged");
     }
 }
 
@@ -320,10 +259,7 @@ async fn install_snapshot(model: &mut Model, node: &mut Node, rng: &mut Rng) {
     for entry_index in node.applied + 1..=index {
         fleet.apply(entry_index, &entries::entry(rng, &fleet.clone()));
     }
-    let mut rows: Vec<_> = fleet
-        .row_keys()
-        .filter_map(|key| Some((key.clone(), fleet.row(&key)?)))
-        .collect();
+    let mut rows: Vec<_> = fleet.row_keys().filter_map(|key| Some((key.clone(), fleet.row(&key)?))).collect();
     for (key, row) in rows.clone() {
         if let (RowKey::BodyMeta(hash), Row::BodyMeta(meta)) = (key, row) {
             let present = (0..meta.parts).filter(|part| meta.present >> part & 1 == 1);
@@ -339,16 +275,10 @@ async fn install_snapshot(model: &mut Model, node: &mut Node, rng: &mut Rng) {
         last_membership: StoredMembershipOf::<TypeConfig>::default(),
     };
     let data = SnapshotData::from_rows(rows);
-    node.machine
-        .install_snapshot(&meta, data)
-        .await
-        .expect("the snapshot should install");
+    node.machine.install_snapshot(&meta, data).await.expect("the snapshot should install");
     model.guarantee(node, GuaranteedData::InstalledSnapshot(index));
     (node.fleet, node.applied, node.last) = (fleet, index, index);
-    node.log
-        .purge(log_id(model.term, index))
-        .await
-        .expect("the log should be purged");
+    node.log.purge(log_id(model.term, index)).await.expect("the log should be purged");
 }
 
 async fn run_random_step(model: &mut Model, node: &mut Node, rng: &mut Rng) {
@@ -365,19 +295,12 @@ async fn run_random_step(model: &mut Model, node: &mut Node, rng: &mut Rng) {
             truncate(model, node).await;
             model.term += 1;
         }
-        8 => node
-            .rows
-            .wait_durable(node.applied)
-            .await
-            .expect("the flush should succeed"),
+        8 => node.rows.wait_durable(node.applied).await.expect("the flush should succeed"),
         9 => snapshot_and_purge(node, rng).await,
         10 => install_snapshot(model, node, rng).await,
         _ => {
             let vote = VoteOf::<TypeConfig>::new(model.term, 1);
-            node.log
-                .save_vote(&vote)
-                .await
-                .expect("the vote should be saved");
+            node.log.save_vote(&vote).await.expect("the vote should be saved");
             model.guarantee(node, GuaranteedData::Vote(model.term));
         }
     }
@@ -402,8 +325,7 @@ async fn run(seed: u64) {
         }
         // crash somewhere in the last step, or at its end
         let step_events = (node.disk.moment() - step_start) as u64;
-        moment =
-            step_start + usize::try_from(rng.below(step_events + 1)).expect("the value should fit");
+        moment = step_start + usize::try_from(rng.below(step_events + 1)).expect("the value should fit");
         let surviving_share = u8::try_from(rng.below(256)).expect("the value should fit");
         crashed_disk = node.disk.crash(moment, surviving_share);
     }
@@ -418,9 +340,7 @@ fn a_crash_loses_no_acknowledged_write() {
         .enable_all()
         .build()
         .expect("the runtime should start");
-    let fixed_seed = std::env::var("AMPORA_SEED")
-        .ok()
-        .and_then(|seed| seed.parse().ok());
+    let fixed_seed = std::env::var("AMPORA_SEED").ok().and_then(|seed| seed.parse().ok());
     let seeds = fixed_seed.map_or(0..40, |seed: u64| seed..seed + 1);
     for seed in seeds {
         let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {

@@ -23,11 +23,7 @@ pub(crate) struct RecordingDisk {
 impl RecordingDisk {
     /// Creates a disk with the content of `initial`.
     pub(crate) fn new(initial: CrashKv) -> Self {
-        Self {
-            current: initial.after_crash(0),
-            initial,
-            events: Arc::default(),
-        }
+        Self { current: initial.after_crash(0), initial, events: Arc::default() }
     }
 
     /// Returns the current moment, which is the number of batches and flushes so far.
@@ -46,9 +42,7 @@ impl RecordingDisk {
         let crashed = self.initial.after_crash(0);
         for event in &past[..surviving] {
             if let Event::Batch(ops) = event {
-                crashed
-                    .batch(ops.clone())
-                    .expect("the batch should succeed");
+                crashed.batch(ops.clone()).expect("the batch should succeed");
             }
         }
         crashed.flush().expect("the flush should succeed");

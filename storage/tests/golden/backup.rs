@@ -33,15 +33,9 @@ fn check_backup(name: &str, feature_level: u16) {
         version: "0.1.0".to_owned(),
         feature_level,
     };
-    let meta = FleetMeta {
-        lineage: 7,
-        ..FleetMeta::default()
-    };
+    let meta = FleetMeta { lineage: 7, ..FleetMeta::default() };
     let part = RowKey::BodyPart(proposals::hash(3), 1);
-    let mut rows = vec![
-        (RowKey::Meta, Row::Meta(Arc::new(meta))),
-        (part, Row::BodyPart(vec![1, 2, 3].into())),
-    ];
+    let mut rows = vec![(RowKey::Meta, Row::Meta(Arc::new(meta))), (part, Row::BodyPart(vec![1, 2, 3].into()))];
     if feature_level > 1 {
         let peer = proposals::cluster::peer(2);
         rows.push((RowKey::Peer(peer.id), Row::Peer(Arc::new(peer))));
@@ -51,18 +45,12 @@ fn check_backup(name: &str, feature_level: u16) {
         rows.push((RowKey::MemberNote(NodeId(2)), held));
     }
     if feature_level > 3 {
-        let progress = LogProgress {
-            confirmed: vec![(NodeId(2), 300)],
-        };
+        let progress = LogProgress { confirmed: vec![(NodeId(2), 300)] };
         rows.push((RowKey::LogProgress, Row::LogProgress(Arc::new(progress))));
     }
     if feature_level > 4 {
         let mut agent = super::rows::agents().remove(0);
-        agent.health = Some(Health {
-            healthy: false,
-            precedes_offer: true,
-            ..proposals::health()
-        });
+        agent.health = Some(Health { healthy: false, precedes_offer: true, ..proposals::health() });
         rows.insert(1, (RowKey::Agent(agent.uid), Row::Agent(Arc::new(agent))));
     }
     let (mut writer, mut bytes) = Writer::begin(&header).expect("encoding should succeed");

@@ -8,9 +8,7 @@ use ampora_raft::ids::{BodyHash, Fence, InstanceUid, NodeId};
 use ampora_storage::disk::Disk;
 use ampora_storage::history::event::{Document, Event, EventKind, StreamId};
 use ampora_storage::history::query::Query;
-use ampora_storage::history::spool::{
-    Directory, DiskDirectory, ShrinkPolicy, Spool, SpoolLimits, import, import_sled,
-};
+use ampora_storage::history::spool::{Directory, DiskDirectory, ShrinkPolicy, Spool, SpoolLimits, import, import_sled};
 use ampora_storage::kv::{CrashKv, Kv, Op, SledKv};
 
 use super::{check_bytes, check_coverage, golden_samples};
@@ -23,10 +21,7 @@ const SLED_FILE: &str = "history.txt";
 const STREAM: StreamId = StreamId(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10);
 
 fn document() -> Document {
-    Document {
-        hash: BodyHash([7; 32]),
-        body: r#"{"files":[]}"#.into(),
-    }
+    Document { hash: BodyHash([7; 32]), body: r#"{"files":[]}"#.into() }
 }
 
 /// Returns one event of each kind. The last one refers to the document.
@@ -48,30 +43,21 @@ fn directory(path: &Path) -> Arc<dyn Directory> {
 }
 
 fn open(path: &Path, stream: StreamId) -> Spool {
-    Spool::open(directory(path), NodeId(9), stream, SpoolLimits::default())
-        .expect("the spool should open")
+    Spool::open(directory(path), NodeId(9), stream, SpoolLimits::default()).expect("the spool should open")
 }
 
 #[test]
 fn the_spool_format_is_unchanged() {
     let dir = tempfile::tempdir().expect("a temp dir should be created");
     let spool = open(dir.path(), STREAM);
-    spool
-        .append(&events(), &[document()])
-        .expect("the append should succeed");
+    spool.append(&events(), &[document()]).expect("the append should succeed");
     spool.flush().expect("the flush should succeed");
-    spool
-        .confirm_sent(STREAM, 1)
-        .expect("the write should succeed");
-    spool
-        .mark_sending(STREAM, 3)
-        .expect("the write should succeed");
+    spool.confirm_sent(STREAM, 1).expect("the write should succeed");
+    spool.mark_sending(STREAM, 3).expect("the write should succeed");
     spool.trim(STREAM, 1).expect("trimming should succeed");
     // the next start seals the segment
     open(dir.path(), StreamId(2));
-    let mut names = directory(dir.path())
-        .list()
-        .expect("the files should be listed");
+    let mut names = directory(dir.path()).list().expect("the files should be listed");
     names.sort();
     for name in &names {
         let bytes = fs::read(dir.path().join("segments").join(name));
@@ -131,8 +117,7 @@ fn an_interrupted_import_continues_without_duplicates() {
     for left_out in [&["e.13", "e.14", "e.15"][..], &[], &[]] {
         let kv = CrashKv::default();
         write_old_spool(&kv, left_out);
-        import(&kv, directory(dir.path()), SpoolLimits::default())
-            .expect("the import should succeed");
+        import(&kv, directory(dir.path()), SpoolLimits::default()).expect("the import should succeed");
     }
     check_content(&open(dir.path(), StreamId(2)), 0);
 }
@@ -154,10 +139,8 @@ fn an_import_skips_a_damaged_record_and_counts_the_lost_events() {
         let pairs = kv.range(prefix.as_bytes(), b"z", 99);
         let (key, mut value) = pairs.expect("the read should succeed").remove(at);
         value.pop();
-        kv.batch(vec![Op::Put(key, value)])
-            .expect("the batch should succeed");
-        let damaged = import(&kv, directory(dir.path()), SpoolLimits::default())
-            .expect("the import should succeed");
+        kv.batch(vec![Op::Put(key, value)]).expect("the batch should succeed");
+        let damaged = import(&kv, directory(dir.path()), SpoolLimits::default()).expect("the import should succeed");
         let read = open(dir.path(), StreamId(2)).read(STREAM, 0, 99, usize::MAX);
         let read = read.expect("the read should succeed");
         let seqs: Vec<u64> = read.iter().map(|spooled| spooled.seq).collect();
@@ -170,35 +153,16 @@ fn an_import_skips_a_damaged_record_and_counts_the_lost_events() {
 fn check_content(spool: &Spool, trimmed: usize) {
     let expected = &events()[trimmed..];
     assert_eq!(spool.streams(1)[0].node, NodeId(9));
-    let read = || {
-        spool
-            .read(STREAM, 0, 99, usize::MAX)
-            .expect("the read should succeed")
-    };
+    let read = || spool.read(STREAM, 0, 99, usize::MAX).expect("the read should succeed");
     assert!(read().iter().map(|spooled| &spooled.event).eq(expected));
-    let stored = spool
-        .document(document().hash)
-        .expect("the document query should succeed");
+    let stored = spool.document(document().hash).expect("the document query should succeed");
     assert_eq!(stored, Some(document()));
-    let query = Query {
-        agent: expected[0].agent,
-        since_ms: None,
-        until_ms: None,
-        kinds: Vec::new(),
-        below: None,
-        limit: 99,
-    };
+    let query =
+        Query { agent: expected[0].agent, since_ms: None, until_ms: None, kinds: Vec::new(), below: None, limit: 99 };
     let found = spool.query(&query).expect("the query should succeed").items;
     let bodies = expected.iter().map(|event| &*event.body);
-    assert!(
-        found.iter().map(|item| &item.body).eq(bodies),
-        "newest first"
-    );
-    let shrink = || {
-        spool
-            .shrink_to(0, ShrinkPolicy::Oldest)
-            .expect("shrinking should succeed")
-    };
+    assert!(found.iter().map(|item| &item.body).eq(bodies), "newest first");
+    let shrink = || spool.shrink_to(0, ShrinkPolicy::Oldest).expect("shrinking should succeed");
     let dropped: u64 = (0..3).map(|_| shrink().dropped).sum();
     let in_flight: Vec<u64> = read().iter().map(|spooled| spooled.seq).collect();
     assert_eq!((dropped, in_flight), (4, vec![2, 3]));

@@ -34,25 +34,17 @@ fn path(file: &str) -> PathBuf {
 fn golden_samples(file: &str) -> BTreeMap<String, String> {
     let text = std::fs::read_to_string(path(file)).unwrap_or_default();
     let lines = text.lines().filter_map(|line| line.split_once(' '));
-    lines
-        .map(|(name, hex)| (name.to_owned(), hex.to_owned()))
-        .collect()
+    lines.map(|(name, hex)| (name.to_owned(), hex.to_owned())).collect()
 }
 
 /// Checks that `bytes` equal the bytes that the golden file records for the sample `name`.
 fn check_bytes(file: &str, name: &str, bytes: &[u8]) {
     let hex = hex::encode(bytes);
     match golden_samples(file).get(name) {
-        Some(golden) => assert_eq!(
-            *golden, hex,
-            "{name} of {file} is encoded differently than before"
-        ),
+        Some(golden) => assert_eq!(*golden, hex, "{name} of {file} is encoded differently than before"),
         None if std::env::var_os("AMPORA_WRITE_GOLDEN").is_some() => {
-            let mut out = std::fs::OpenOptions::new()
-                .create(true)
-                .append(true)
-                .open(path(file))
-                .expect("opening should succeed");
+            let mut out =
+                std::fs::OpenOptions::new().create(true).append(true).open(path(file)).expect("opening should succeed");
             writeln!(out, "{name} {hex}").expect("the write should succeed");
         }
         None => panic!("{file} has no line {name}: see the documentation of this test"),
@@ -67,33 +59,18 @@ fn check_round_trip<T: Serialize + DeserializeOwned + PartialEq + Debug>(
     kind: EnvelopeKind,
     value: &T,
 ) {
-    check_bytes(
-        file,
-        name,
-        &encode(kind, value).expect("the value should encode"),
-    );
+    check_bytes(file, name, &encode(kind, value).expect("the value should encode"));
     let golden = hex::decode(&golden_samples(file)[name]).expect("the sample should be hex");
     let decoded: T = decode(kind, &golden).expect("the value should decode");
-    assert_eq!(
-        decoded, *value,
-        "{name} of {file} is decoded to another value"
-    );
+    assert_eq!(decoded, *value, "{name} of {file} is decoded to another value");
 }
 
 /// Checks that every kind has a sample, and that every line belongs to a sample.
 fn check_coverage(file: &str, kinds: &[&str], samples: &[String]) {
     for kind in kinds {
-        assert!(
-            samples
-                .iter()
-                .any(|name| name.split('.').next() == Some(kind)),
-            "{kind} has no sample in {file}"
-        );
+        assert!(samples.iter().any(|name| name.split('.').next() == Some(kind)), "{kind} has no sample in {file}");
     }
     for name in golden_samples(file).keys() {
-        assert!(
-            samples.contains(name),
-            "{file} has a line {name}, but no sample has that name"
-        );
+        assert!(samples.contains(name), "{file} has a line {name}, but no sample has that name");
     }
 }

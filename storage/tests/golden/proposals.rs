@@ -162,11 +162,7 @@ pub(crate) fn selector() -> Selector {
 }
 
 pub(crate) fn description() -> Arc<Description> {
-    let label = |scalar| Label {
-        key: "k".into(),
-        value: "v".into(),
-        scalar,
-    };
+    let label = |scalar| Label { key: "k".into(), value: "v".into(), scalar };
     Arc::new(Description {
         name: "host".into(),
         agent_type: "type".into(),
@@ -188,27 +184,14 @@ pub(crate) fn health() -> Health {
 }
 
 pub(crate) fn packages() -> PackageAggregate {
-    PackageAggregate {
-        offered_hash: vec![1, 2, 3],
-        installed: 4,
-        pending: 300,
-        failed: 70_000,
-    }
+    PackageAggregate { offered_hash: vec![1, 2, 3], installed: 4, pending: 300, failed: 70_000 }
 }
 
-pub(crate) const STATUSES: [ConfigStatus; 4] = [
-    ConfigStatus::Unset,
-    ConfigStatus::Applied,
-    ConfigStatus::Applying,
-    ConfigStatus::Failed,
-];
+pub(crate) const STATUSES: [ConfigStatus; 4] =
+    [ConfigStatus::Unset, ConfigStatus::Applied, ConfigStatus::Applying, ConfigStatus::Failed];
 
-pub(crate) const REASONS: [ReleaseReason; 4] = [
-    ReleaseReason::Goodbye,
-    ReleaseReason::Lost,
-    ReleaseReason::Drained,
-    ReleaseReason::OwnerDied,
-];
+pub(crate) const REASONS: [ReleaseReason; 4] =
+    [ReleaseReason::Goodbye, ReleaseReason::Lost, ReleaseReason::Drained, ReleaseReason::OwnerDied];
 
 pub(crate) fn errors() -> [DeliveryError; 7] {
     [
@@ -226,11 +209,7 @@ pub(crate) fn actions() -> [Action; 3] {
     [
         Action::Restart,
         Action::PushConfig,
-        Action::CustomMessage {
-            capability: "io.example".into(),
-            message_type: "hello".into(),
-            data: vec![0, 255, 7],
-        },
+        Action::CustomMessage { capability: "io.example".into(), message_type: "hello".into(), data: vec![0, 255, 7] },
     ]
 }
 
@@ -260,25 +239,10 @@ pub(crate) fn enrollment_token() -> EnrollmentToken {
 }
 
 fn ops() -> Vec<SessionOp> {
-    let mut ops = vec![
-        SessionOp::Rename {
-            from: uid(1),
-            to: uid(2),
-        },
-        SessionOp::Report {
-            uid: uid(4),
-            update: Box::default(),
-        },
-    ];
-    for (transport, expect) in [
-        (Transport::WebSocket, None),
-        (Transport::Http, Some(Fence(300))),
-    ] {
-        ops.push(SessionOp::Claim {
-            uid: uid(1),
-            expect,
-            transport,
-        });
+    let mut ops =
+        vec![SessionOp::Rename { from: uid(1), to: uid(2) }, SessionOp::Report { uid: uid(4), update: Box::default() }];
+    for (transport, expect) in [(Transport::WebSocket, None), (Transport::Http, Some(Fence(300)))] {
+        ops.push(SessionOp::Claim { uid: uid(1), expect, transport });
     }
     for reason in REASONS {
         ops.push(SessionOp::Release {
@@ -293,11 +257,7 @@ fn ops() -> Vec<SessionOp> {
             description: Some(description()),
             capabilities: Some(0x2000),
             health: Some(health()),
-            config: Some(ConfigReport {
-                hash: vec![8; 32],
-                status,
-                error: "no".into(),
-            }),
+            config: Some(ConfigReport { hash: vec![8; 32], status, error: "no".into() }),
             sent_hash: Some(hash(1)),
             effective: Some(BodyHash([2; 32])),
             components_hash: Some(vec![3; 8]),
@@ -305,10 +265,7 @@ fn ops() -> Vec<SessionOp> {
             packages: Some(packages()),
             custom_capabilities: Some(vec!["org.example.cap".into()]),
         };
-        ops.push(SessionOp::Report {
-            uid: uid(3),
-            update: Box::new(update),
-        });
+        ops.push(SessionOp::Report { uid: uid(3), update: Box::new(update) });
     }
     ops
 }
@@ -324,74 +281,42 @@ fn groups() -> Vec<Proposal> {
             pace,
         })
     };
-    let version = |version| Assign::Version {
-        configuration: "conf".into(),
-        version,
-    };
+    let version = |version| Assign::Version { configuration: "conf".into(), version };
     vec![
         group(Assign::Keep, None, None),
         group(Assign::Nothing, Some(Pace::SlowStart), Some(0)),
         group(version(None), Some(Pace::AllAtOnce), Some(u64::MAX)),
         group(version(Some(3)), None, None),
-        Proposal::DeleteGroup(DeleteGroup {
-            name: "edge".into(),
-            revision: Some(9),
-        }),
+        Proposal::DeleteGroup(DeleteGroup { name: "edge".into(), revision: Some(9) }),
     ]
 }
 
 fn dispatches() -> Vec<Proposal> {
     let create_dispatch = |action, target| {
-        Proposal::CreateDispatch(CreateDispatch {
-            action,
-            target,
-            requires: 0x400,
-            expires_in_ms: 3_600_000,
-        })
+        Proposal::CreateDispatch(CreateDispatch { action, target, requires: 0x400, expires_in_ms: 3_600_000 })
     };
-    let mut samples: Vec<_> = actions()
-        .into_iter()
-        .map(|action| create_dispatch(action, Target::Agent(uid(1))))
-        .collect();
-    samples.push(create_dispatch(
-        Action::Restart,
-        Target::Selector(selector()),
-    ));
+    let mut samples: Vec<_> =
+        actions().into_iter().map(|action| create_dispatch(action, Target::Agent(uid(1)))).collect();
+    samples.push(create_dispatch(Action::Restart, Target::Selector(selector())));
     for cursor in [None, Some(uid(7))] {
-        samples.push(Proposal::ExpandDispatch(ExpandDispatch {
-            dispatch: DispatchId(3),
-            cursor,
-        }));
+        samples.push(Proposal::ExpandDispatch(ExpandDispatch { dispatch: DispatchId(3), cursor }));
     }
-    let sent = |hash| MarkTo::Sent {
-        fence: Fence(8),
-        hash,
-    };
+    let sent = |hash| MarkTo::Sent { fence: Fence(8), hash };
     let failed = errors().into_iter().map(MarkTo::Failed);
     let marks = [sent(None), sent(Some(hash(6))), MarkTo::Succeeded];
-    let mark = |to| Mark {
-        dispatch: DispatchId(300),
-        agent: uid(9),
-        to,
-    };
+    let mark = |to| Mark { dispatch: DispatchId(300), agent: uid(9), to };
     samples.push(Proposal::MarkDeliveries(MarkDeliveries {
         node: NodeId(1),
         epoch: Epoch(2),
         marks: marks.into_iter().chain(failed).map(mark).collect(),
     }));
-    samples.push(Proposal::CancelDispatch(CancelDispatch {
-        dispatch: DispatchId(u64::MAX),
-    }));
+    samples.push(Proposal::CancelDispatch(CancelDispatch { dispatch: DispatchId(u64::MAX) }));
     samples.push(Proposal::ExpireDeliveries(ExpireDeliveries { limit: 256 }));
     samples
 }
 
 fn proposals() -> Vec<Proposal> {
-    let file = |name: &str| FileMeta {
-        name: name.into(),
-        content_type: "text/yaml".into(),
-        size: 1_000,
-    };
+    let file = |name: &str| FileMeta { name: name.into(), content_type: "text/yaml".into(), size: 1_000 };
     let mut samples = vec![
         Proposal::Initialize(Initialize { lineage: u128::MAX }),
         Proposal::RegisterNode(RegisterNode {
@@ -408,12 +333,7 @@ fn proposals() -> Vec<Proposal> {
             agents_max: 250_000,
             ops: ops(),
         }),
-        Proposal::StageBody(StageBody {
-            hash: hash(1),
-            part: 3,
-            parts: 4,
-            bytes: vec![7; 9].into(),
-        }),
+        Proposal::StageBody(StageBody { hash: hash(1), part: 3, parts: 4, bytes: vec![7; 9].into() }),
         Proposal::CreateVersion(CreateVersion {
             configuration: "conf".into(),
             hash: hash(1),
@@ -425,18 +345,12 @@ fn proposals() -> Vec<Proposal> {
     samples.extend(dispatches());
     samples.extend(bulk::proposals());
     samples.extend(
-        [Role::Viewer, Role::Operator, Role::Admin]
-            .map(|role| Proposal::PutToken(PutToken { token: token(role) })),
+        [Role::Viewer, Role::Operator, Role::Admin].map(|role| Proposal::PutToken(PutToken { token: token(role) })),
     );
-    let cancel = Proposal::CancelDispatch(CancelDispatch {
-        dispatch: DispatchId(7),
-    });
+    let cancel = Proposal::CancelDispatch(CancelDispatch { dispatch: DispatchId(7) });
     samples.push(cancel.by_operator("192.0.2.7".into()));
     samples.extend([true, false].map(|begins| Proposal::NoteWallTime(NoteWallTime { begins })));
-    samples.push(Proposal::TrimAudit(TrimAudit {
-        first: 300,
-        count: 256,
-    }));
+    samples.push(Proposal::TrimAudit(TrimAudit { first: 300, count: 256 }));
     samples.extend(access::sensitive_reads());
     samples.extend(cluster::proposals());
     samples.extend(changes::agents_and_retention());
@@ -456,18 +370,12 @@ fn proposals() -> Vec<Proposal> {
 }
 
 pub(crate) fn entry(proposal: Proposal) -> Entry {
-    let idempotency = matches!(proposal, Proposal::CreateVersion(_)).then(|| Idempotency {
-        key: "key".into(),
-        digest: [6; 32],
-    });
+    let idempotency =
+        matches!(proposal, Proposal::CreateVersion(_)).then(|| Idempotency { key: "key".into(), digest: [6; 32] });
     Entry {
         time_ms: 123_456,
         wall_ms: 1_700_000_000_000,
-        origin: Origin {
-            actor: "admin".into(),
-            request_id: "req-1".into(),
-            idempotency,
-        },
+        origin: Origin { actor: "admin".into(), request_id: "req-1".into(), idempotency },
         proposal,
     }
 }
@@ -477,16 +385,12 @@ fn the_format_of_proposals_is_unchanged() {
     let mut names: Vec<String> = Vec::new();
     for proposal in proposals() {
         let kind = kind(&proposal);
-        let same_kind = names
-            .iter()
-            .filter(|name| name.split('.').next() == Some(kind));
+        let same_kind = names.iter().filter(|name| name.split('.').next() == Some(kind));
         let name = format!("{kind}.{}", same_kind.count());
         let entry = entry(proposal);
         check_round_trip(FILE, &name, EnvelopeKind::LogEntry, &entry);
         names.push(name);
-        let encoded_len = encode(EnvelopeKind::LogEntry, &entry)
-            .expect("it should encode")
-            .len();
+        let encoded_len = encode(EnvelopeKind::LogEntry, &entry).expect("it should encode").len();
         assert!(
             encoded_len <= entry_bytes(&entry) + 13, // the envelope adds 13 bytes
             "the counted size of {kind} is too small"

@@ -4,26 +4,16 @@ use std::sync::Arc;
 
 use ampora_raft::ids::RolloutId;
 use ampora_raft::outcome::{Outcome, RegionRejection};
-use ampora_raft::proposal::{
-    ChangeRegion, Proposal, RegionStep, Rendered, RolloutCommand, StartRollout,
-};
+use ampora_raft::proposal::{ChangeRegion, Proposal, RegionStep, Rendered, RolloutCommand, StartRollout};
 use ampora_raft::records::{Grant, Invitation, Region, Regions, Roster};
 use ampora_raft::rows::{IdempotencyRow, Row};
 
 fn roster() -> Roster {
-    Roster {
-        lineage: u128::MAX - 1,
-        index: 300,
-        keys: vec![[1; 32], [2; 32]],
-        addresses: vec!["eu:4322".into()],
-    }
+    Roster { lineage: u128::MAX - 1, index: 300, keys: vec![[1; 32], [2; 32]], addresses: vec!["eu:4322".into()] }
 }
 
 fn region() -> Region {
-    Region {
-        grant: Grant::Read,
-        roster: roster(),
-    }
+    Region { grant: Grant::Read, roster: roster() }
 }
 
 fn invitation(roster: Option<Roster>) -> Invitation {
@@ -60,11 +50,7 @@ pub(crate) fn proposals() -> [Proposal; 10] {
         RegionStep::SteerRollout(RolloutId(304), RolloutCommand::Pause),
     ];
     steps.map(|step| {
-        Proposal::ChangeRegion(Box::new(ChangeRegion {
-            name: "eu".into(),
-            own_name: Some("us".into()),
-            step,
-        }))
+        Proposal::ChangeRegion(Box::new(ChangeRegion { name: "eu".into(), own_name: Some("us".into()), step }))
     })
 }
 
@@ -74,10 +60,7 @@ pub(crate) fn rows() -> Vec<Row> {
         RegionRejection::UnknownInvitation("eu".into()),
         RegionRejection::NameTaken("eu".into()),
         RegionRejection::SameName("eu".into()),
-        RegionRejection::OtherName {
-            name: "eu".into(),
-            wanted: "us".into(),
-        },
+        RegionRejection::OtherName { name: "eu".into(), wanted: "us".into() },
         RegionRejection::OwnCluster,
         RegionRejection::InvitationExpired,
         RegionRejection::InvitationUsed,
@@ -90,12 +73,7 @@ pub(crate) fn rows() -> Vec<Row> {
     }))];
     rows.extend(rejections.map(|rejection| {
         let outcome = Outcome::Rejected(rejection.into());
-        Row::Idempotency(Arc::new(IdempotencyRow {
-            digest: [4; 32],
-            outcome,
-            index: 5,
-            at_ms: 6,
-        }))
+        Row::Idempotency(Arc::new(IdempotencyRow { digest: [4; 32], outcome, index: 5, at_ms: 6 }))
     }));
     rows
 }

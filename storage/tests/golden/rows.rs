@@ -15,9 +15,7 @@ use ampora_raft::records::*;
 use ampora_raft::rows::{IdempotencyRow, Row, RowKey};
 use ampora_storage::codec::{EnvelopeKind, encode};
 
-use super::proposals::{
-    REASONS, STATUSES, actions, description, errors, hash, health, packages, selector, token, uid,
-};
+use super::proposals::{REASONS, STATUSES, actions, description, errors, hash, health, packages, selector, token, uid};
 use super::{check_bytes, check_coverage, check_round_trip};
 
 const ROWS_FILE: &str = "rows.txt";
@@ -133,12 +131,7 @@ fn kind_of_key(key: &RowKey) -> &'static str {
 }
 
 pub(crate) fn agents() -> Vec<AgentRecord> {
-    let session = |transport| Session {
-        node: NodeId(1),
-        epoch: Epoch(2),
-        fence: Fence(3),
-        transport,
-    };
+    let session = |transport| Session { node: NodeId(1), epoch: Epoch(2), fence: Fence(3), transport };
     let transports = [Transport::WebSocket, Transport::Http];
     let records = (0..4_usize).map(|n| AgentRecord {
         uid: uid(1),
@@ -159,12 +152,7 @@ pub(crate) fn agents() -> Vec<AgentRecord> {
         packages: Some(Box::new(packages())),
         home: NodeId(7),
         session: transports.get(n).map(|transport| session(*transport)),
-        released: Some(Box::new(Released {
-            reason: REASONS[n],
-            at_ms: 8,
-            wall_ms: 9,
-            last_sequence: Some(10),
-        })),
+        released: Some(Box::new(Released { reason: REASONS[n], at_ms: 8, wall_ms: 9, last_sequence: Some(10) })),
         first_seen_ms: 11,
         last_change_ms: u64::MAX,
         custom_capabilities: vec!["org.example.cap".into()],
@@ -176,11 +164,7 @@ fn version() -> Arc<Version> {
     Arc::new(Version {
         number: 3,
         hash: hash(1),
-        files: vec![FileMeta {
-            name: "".into(),
-            content_type: "text/yaml".into(),
-            size: 70_000,
-        }],
+        files: vec![FileMeta { name: "".into(), content_type: "text/yaml".into(), size: 70_000 }],
         comment: "why".into(),
         created_ms: 5,
         created_by: "admin".into(),
@@ -188,11 +172,7 @@ fn version() -> Arc<Version> {
 }
 
 fn group(pace: Pace) -> Arc<Group> {
-    let reference = |version| VersionRef {
-        configuration: "conf".into(),
-        version,
-        hash: hash(2),
-    };
+    let reference = |version| VersionRef { configuration: "conf".into(), version, hash: hash(2) };
     Arc::new(Group {
         name: "edge".into(),
         selector: selector(),
@@ -211,20 +191,11 @@ fn group(pace: Pace) -> Arc<Group> {
 
 fn dispatches() -> Vec<Arc<Dispatch>> {
     let states = [
-        DispatchState::Expanding {
-            cursor: Some(uid(3)),
-        },
+        DispatchState::Expanding { cursor: Some(uid(3)) },
         DispatchState::Active,
-        DispatchState::Done {
-            finished_ms: 1,
-            finished_at_ms: 2,
-        },
+        DispatchState::Done { finished_ms: 1, finished_at_ms: 2 },
     ];
-    let targets = [
-        Target::Selector(selector()),
-        Target::Agent(uid(1)),
-        Target::Agent(uid(2)),
-    ];
+    let targets = [Target::Selector(selector()), Target::Agent(uid(1)), Target::Agent(uid(2))];
     let parts = actions().into_iter().zip(states).zip(targets);
     parts
         .map(|((action, state), target)| {
@@ -238,14 +209,7 @@ fn dispatches() -> Vec<Arc<Dispatch>> {
                 expires_at_ms: 3,
                 expires_wall_ms: 4,
                 state,
-                counts: Counts {
-                    queued: 1,
-                    sent: 2,
-                    succeeded: 3,
-                    failed: 4,
-                    expired: 5,
-                    cancelled: 300,
-                },
+                counts: Counts { queued: 1, sent: 2, succeeded: 3, failed: 4, expired: 5, cancelled: 300 },
             })
         })
         .collect()
@@ -271,28 +235,14 @@ fn deliveries() -> Vec<Delivery> {
         sent_by: Some((NodeId(1), Epoch(2), Fence(3))),
         sent_hash: Some(hash(4)),
     };
-    let bulk_states = [
-        DeliveryState::Held,
-        DeliveryState::Failed(DeliveryError::Offline),
-    ];
-    states
-        .into_iter()
-        .chain(failed)
-        .chain(bulk_states)
-        .map(delivery)
-        .collect()
+    let bulk_states = [DeliveryState::Held, DeliveryState::Failed(DeliveryError::Offline)];
+    states.into_iter().chain(failed).chain(bulk_states).map(delivery).collect()
 }
 
 fn op_outcomes() -> Vec<OpOutcome> {
-    let session = agents()[0]
-        .session
-        .expect("the agent should have a session");
+    let session = agents()[0].session.expect("the agent should have a session");
     vec![
-        OpOutcome::Granted {
-            fence: Fence(3),
-            last_sequence: Some(4),
-            created: true,
-        },
+        OpOutcome::Granted { fence: Fence(3), last_sequence: Some(4), created: true },
         OpOutcome::Conflict(session),
         OpOutcome::Done,
         OpOutcome::NotOwner,
@@ -306,24 +256,12 @@ fn outcomes() -> Vec<Outcome> {
         Outcome::Done,
         Outcome::Registered { epoch: Epoch(2) },
         Outcome::Batch(op_outcomes()),
-        Outcome::Version {
-            version: version(),
-            created: true,
-        },
-        Outcome::Group {
-            group: group(Pace::SlowStart),
-            created: false,
-        },
+        Outcome::Version { version: version(), created: true },
+        Outcome::Group { group: group(Pace::SlowStart), created: false },
         Outcome::Dispatch(dispatches()[0].clone()),
-        Outcome::Deliveries {
-            taken: vec![0, 300],
-            more: true,
-        },
+        Outcome::Deliveries { taken: vec![0, 300], more: true },
         Outcome::Rejected(Rejection::LacksCapability),
-        Outcome::Removed {
-            count: 300,
-            more: true,
-        },
+        Outcome::Removed { count: 300, more: true },
     ]
 }
 
@@ -348,11 +286,7 @@ fn rows() -> Vec<Row> {
             admin_address: "b:2".into(),
             registered_ms: 4,
         })),
-        Row::Configuration(Arc::new(Configuration {
-            name: "conf".into(),
-            versions: vec![version()],
-            newest: 3,
-        })),
+        Row::Configuration(Arc::new(Configuration { name: "conf".into(), versions: vec![version()], newest: 3 })),
         Row::BodyMeta(Arc::new(BodyMeta {
             parts: 64,
             present: u64::MAX,
@@ -367,28 +301,15 @@ fn rows() -> Vec<Row> {
     rows.extend([Pace::SlowStart, Pace::AllAtOnce].map(|pace| Row::Group(group(pace))));
     rows.extend(dispatches().into_iter().map(Row::Dispatch));
     rows.extend(deliveries().into_iter().map(Arc::new).map(Row::Delivery));
+    rows.extend([Role::Viewer, Role::Operator, Role::Admin].map(|r| Row::Token(Arc::new(token(r)))));
     rows.extend(
-        [Role::Viewer, Role::Operator, Role::Admin].map(|r| Row::Token(Arc::new(token(r)))),
+        outcomes()
+            .into_iter()
+            .map(|outcome| Row::Idempotency(Arc::new(IdempotencyRow { digest: [1; 32], outcome, index: 2, at_ms: 3 }))),
     );
-    rows.extend(outcomes().into_iter().map(|outcome| {
-        Row::Idempotency(Arc::new(IdempotencyRow {
-            digest: [1; 32],
-            outcome,
-            index: 2,
-            at_ms: 3,
-        }))
-    }));
-    rows.push(Row::AuditHead(Arc::new(AuditHead {
-        last: 300,
-        hash: [8; 32],
-        first: 7,
-    })));
+    rows.push(Row::AuditHead(Arc::new(AuditHead { last: 300, hash: [8; 32], first: 7 })));
     rows.push(Row::Audit(Arc::new(audit::record(5))));
-    rows.push(Row::Downtime(Arc::new(Downtime {
-        total_ms: 3_600_000,
-        wall_ms: 1_700_000_000_000,
-        at_ms: 5_000,
-    })));
+    rows.push(Row::Downtime(Arc::new(Downtime { total_ms: 3_600_000, wall_ms: 1_700_000_000_000, at_ms: 5_000 })));
     rows.extend(rollouts::group_states_and_rules());
     rows.push(Row::LastBackup(super::last_backup::RECORD));
     rows.extend(access::rows());
@@ -419,9 +340,7 @@ fn the_format_of_rows_is_unchanged() {
     let mut names: Vec<String> = Vec::new();
     for row in rows() {
         let kind = kind(&row);
-        let same_kind = names
-            .iter()
-            .filter(|name| name.split('.').next() == Some(kind));
+        let same_kind = names.iter().filter(|name| name.split('.').next() == Some(kind));
         let name = format!("{kind}.{}", same_kind.count());
         check_round_trip(ROWS_FILE, &name, EnvelopeKind::Row, &row);
         names.push(name);
@@ -433,10 +352,7 @@ fn the_format_of_rows_is_unchanged() {
 fn the_counted_size_of_records_is_an_upper_bound() {
     for agent in agents() {
         // `record_bytes` does not count the 13 bytes of the envelope
-        let size = encode(EnvelopeKind::Row, &agent)
-            .expect("it should encode")
-            .len()
-            - 13;
+        let size = encode(EnvelopeKind::Row, &agent).expect("it should encode").len() - 13;
         assert!(size <= record_bytes(&agent), "{size}");
     }
 }

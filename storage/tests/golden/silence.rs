@@ -6,17 +6,10 @@ use ampora_raft::records::Silence;
 
 use super::proposals::uid;
 
-pub(crate) const SILENCE: Silence = Silence {
-    fence: Fence(300),
-    since_ms: 1_700_000_000_000,
-    is_long: true,
-};
+pub(crate) const SILENCE: Silence = Silence { fence: Fence(300), since_ms: 1_700_000_000_000, is_long: true };
 
 pub(crate) fn proposal() -> Proposal {
     Proposal::NoteSilence(NoteSilence {
-        notes: vec![
-            (uid(1), SilenceNote::Silent(SILENCE)),
-            (uid(2), SilenceNote::Ended(Fence(301))),
-        ],
+        notes: vec![(uid(1), SilenceNote::Silent(SILENCE)), (uid(2), SilenceNote::Ended(Fence(301)))],
     })
 }

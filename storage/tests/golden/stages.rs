@@ -10,37 +10,16 @@ use ampora_raft::rows::{IdempotencyRow, Row};
 use ampora_raft::selector::Selector;
 
 const ID: RolloutId = RolloutId(300);
-const PER_GATE: PerGate = PerGate {
-    failed: 7,
-    unhealthy: 8,
-    disconnected: 9,
-};
-pub(crate) const COUNTS: RolloutCounts = RolloutCounts {
-    agents: 5,
-    confirmed: 4,
-    failed: 3,
-    unhealthy: 2,
-    silent: 1,
-};
+const PER_GATE: PerGate = PerGate { failed: 7, unhealthy: 8, disconnected: 9 };
+pub(crate) const COUNTS: RolloutCounts = RolloutCounts { agents: 5, confirmed: 4, failed: 3, unhealthy: 2, silent: 1 };
 
 fn plan(on_gate: GateAction) -> Arc<StagedPlan> {
-    let scopes = [
-        StageScope::Selector(Selector::everyone()),
-        StageScope::Percent(100),
-    ];
+    let scopes = [StageScope::Selector(Selector::everyone()), StageScope::Percent(100)];
     Arc::new(StagedPlan {
         stages: scopes
-            .map(|scope| Stage {
-                name: Some("canary".into()),
-                scope,
-                soak_seconds: 600,
-                is_manual: true,
-            })
+            .map(|scope| Stage { name: Some("canary".into()), scope, soak_seconds: 600, is_manual: true })
             .into(),
-        gates: Gates {
-            percent: PER_GATE,
-            min_agents: 3,
-        },
+        gates: Gates { percent: PER_GATE, min_agents: 3 },
         on_gate,
         start_ms: Some(70_000),
         window: Some(ChangeWindow {
@@ -63,30 +42,15 @@ pub(crate) fn proposals() -> Vec<Proposal> {
         replaces: Some(ID),
     }))];
     let steps = [
-        StageMove::Open {
-            threshold: u64::MAX,
-            agents: 70_000,
-            named: vec![InstanceUid::max()],
-        },
+        StageMove::Open { threshold: u64::MAX, agents: 70_000, named: vec![InstanceUid::max()] },
         StageMove::Soak,
         StageMove::EndSoak,
         StageMove::Hold(Some(5)),
     ];
-    let steps = steps
-        .map(RolloutMove::Stage)
-        .into_iter()
-        .chain([RolloutMove::Fail, RolloutMove::Stage(StageMove::Reopen)]);
-    samples.extend(steps.map(|to| {
-        Proposal::MoveRollout(MoveRollout {
-            group: "edge".into(),
-            seen: 300,
-            to,
-        })
-    }));
-    let commands = [
-        RolloutCommand::Advance { stage: Some(2) },
-        RolloutCommand::Cancel,
-    ];
+    let steps =
+        steps.map(RolloutMove::Stage).into_iter().chain([RolloutMove::Fail, RolloutMove::Stage(StageMove::Reopen)]);
+    samples.extend(steps.map(|to| Proposal::MoveRollout(MoveRollout { group: "edge".into(), seen: 300, to })));
+    let commands = [RolloutCommand::Advance { stage: Some(2) }, RolloutCommand::Cancel];
     samples.extend(commands.map(|to| Proposal::SteerRollout(SteerRollout { rollout: ID, to })));
     samples
 }
@@ -124,14 +88,8 @@ pub(crate) fn rows() -> Vec<Row> {
         }))
     });
     let rejections = [
-        Rejection::InvalidPlan {
-            pointer: "/stages".into(),
-            detail: "why".into(),
-        },
-        Rejection::RolloutOpen {
-            rollout: ID,
-            started_by: "admin".into(),
-        },
+        Rejection::InvalidPlan { pointer: "/stages".into(), detail: "why".into() },
+        Rejection::RolloutOpen { rollout: ID, started_by: "admin".into() },
         Rejection::NoChange("edge".into()),
         Rejection::VersionQuarantined("edge".into()),
         Rejection::RolloutStarted(ID),

@@ -26,23 +26,13 @@ pub(crate) fn proposal() -> Proposal {
         sets_values: true,
         hashes: Some((ConfigHash([1; 32]), ConfigHash([2; 32]))),
     };
-    Proposal::PutRenderedGroup(PutRenderedGroup {
-        group,
-        rendered: Box::new(rendered),
-    })
+    Proposal::PutRenderedGroup(PutRenderedGroup { group, rendered: Box::new(rendered) })
 }
 
 pub(crate) fn rows() -> [Row; 2] {
-    let rendering = Rendering {
-        hash: ConfigHash([2; 32]),
-        template: ConfigHash([1; 32]),
-        values: values("rome"),
-    };
+    let rendering = Rendering { hash: ConfigHash([2; 32]), template: ConfigHash([1; 32]), values: values("rome") };
     [
-        Row::Variables(Arc::new(GroupVariables {
-            values: values("oslo"),
-            renderings: vec![rendering],
-        })),
+        Row::Variables(Arc::new(GroupVariables { values: values("oslo"), renderings: vec![rendering] })),
         Row::Idempotency(Arc::new(IdempotencyRow {
             digest: [1; 32],
             outcome: Outcome::Rejected(Rejection::RenderingOutdated("edge".into())),

@@ -20,11 +20,7 @@ use crate::postgres::{Server, Version};
 
 const LINEAGE: u128 = 0xfeed;
 
-const EXPORT_FENCE: LeaseFence = LeaseFence {
-    lineage: LINEAGE,
-    name: "history-export",
-    fence: 3,
-};
+const EXPORT_FENCE: LeaseFence = LeaseFence { lineage: LINEAGE, name: "history-export", fence: 3 };
 
 /// Returns a cursor move to `upto` that is valid from any current position.
 fn move_to(upto: u64) -> CursorMove {
@@ -69,9 +65,7 @@ async fn all_pages(store: &Store, mut query: AuditQuery) -> Vec<AuditRecord> {
     let mut connection = store.connection().await;
     let mut all = Vec::new();
     loop {
-        let page = audit(&mut connection, &query)
-            .await
-            .expect("the query should succeed");
+        let page = audit(&mut connection, &query).await.expect("the query should succeed");
         let Some((lineage, last)) = page.last() else {
             return all;
         };
@@ -93,13 +87,9 @@ async fn audit_records_are_written_once_and_can_be_verified() {
         }
         // after a cursor was reset, existing records are recognized by their hashes
         store.sql("UPDATE history_cursor SET seq = 0");
-        let written =
-            write_audit(&mut connection, EXPORT_FENCE, move_past(&records), &records).await;
+        let written = write_audit(&mut connection, EXPORT_FENCE, move_past(&records), &records).await;
         assert_eq!(written.expect("the write should succeed"), 20);
-        let query = AuditQuery {
-            limit: 7,
-            ..AuditQuery::default()
-        };
+        let query = AuditQuery { limit: 7, ..AuditQuery::default() };
         let mut stored = all_pages(&store, query.clone()).await;
         stored.reverse();
         assert_eq!(stored.len(), 20);
@@ -113,11 +103,7 @@ async fn audit_records_are_written_once_and_can_be_verified() {
             until_ms: Some(records[9].at_ms),
             ..query
         };
-        let seqs: Vec<_> = all_pages(&store, by_ann)
-            .await
-            .iter()
-            .map(|record| record.seq)
-            .collect();
+        let seqs: Vec<_> = all_pages(&store, by_ann).await.iter().map(|record| record.seq).collect();
         assert_eq!(seqs, [9, 7, 5]);
     }
 }
@@ -137,27 +123,11 @@ async fn a_write_that_would_leave_a_gap_is_rejected() {
     store.sql("UPDATE history_cursor SET seq = 2; DELETE FROM audit_events WHERE seq > 2");
     let cursor_move = CursorMove { from: 4, upto: 6 };
     let refused = write_audit(&mut connection, EXPORT_FENCE, cursor_move, &records[4..]).await;
-    let is_moved_back = |error: &Error| {
-        matches!(
-            error,
-            Error::CursorMovedBack {
-                known: 4,
-                found: 2,
-                ..
-            }
-        )
-    };
+    let is_moved_back = |error: &Error| matches!(error, Error::CursorMovedBack { known: 4, found: 2, .. });
     assert!(refused.as_ref().is_err_and(is_moved_back), "{refused:?}");
-    let refused =
-        write_deliveries(&mut connection, EXPORT_FENCE, cursor_move, &[delivery(6)]).await;
+    let refused = write_deliveries(&mut connection, EXPORT_FENCE, cursor_move, &[delivery(6)]).await;
     assert!(refused.as_ref().is_err_and(is_moved_back), "{refused:?}");
-    let written = write_audit(
-        &mut connection,
-        EXPORT_FENCE,
-        CursorMove { from: 2, upto: 6 },
-        &records,
-    )
-    .await;
+    let written = write_audit(&mut connection, EXPORT_FENCE, CursorMove { from: 2, upto: 6 }, &records).await;
     assert_eq!(written.expect("the write should succeed"), 6);
     assert_eq!(store.sql("SELECT count(*) FROM audit_events"), "6");
     assert_eq!(store.sql("SELECT count(*) FROM dispatch_envelopes"), "1");
@@ -168,28 +138,14 @@ async fn records_under_a_stale_fence_are_not_written() {
     let store = Store::new(Server::shared(Version::Newest)).await;
     let mut connection = store.connection().await;
     let records = audit_chain(2);
-    write_audit(
-        &mut connection,
-        EXPORT_FENCE,
-        move_past(&records[..1]),
-        &records[..1],
-    )
-    .await
-    .expect("the audit records should be written");
-    let stale = LeaseFence {
-        fence: 2,
-        ..EXPORT_FENCE
-    };
+    write_audit(&mut connection, EXPORT_FENCE, move_past(&records[..1]), &records[..1])
+        .await
+        .expect("the audit records should be written");
+    let stale = LeaseFence { fence: 2, ..EXPORT_FENCE };
     let refused = write_audit(&mut connection, stale, move_past(&records), &records).await;
-    assert!(
-        matches!(refused, Err(Error::StaleFence { fence: 2, .. })),
-        "{refused:?}"
-    );
+    assert!(matches!(refused, Err(Error::StaleFence { fence: 2, .. })), "{refused:?}");
     let refused = write_deliveries(&mut connection, stale, move_to(9), &[delivery(1)]).await;
-    assert!(
-        matches!(refused, Err(Error::StaleFence { fence: 2, .. })),
-        "{refused:?}"
-    );
+    assert!(matches!(refused, Err(Error::StaleFence { fence: 2, .. })), "{refused:?}");
     let counts = "SELECT (SELECT count(*) FROM audit_events), (SELECT count(*) FROM dispatch_envelopes), \
                   (SELECT string_agg(seq::text, ',') FROM history_cursor)";
     assert_eq!(store.sql(counts), "1|0|1");
@@ -221,30 +177,16 @@ async fn finished_deliveries_are_written_once_and_returned_in_pages() {
         let store = Store::new(Server::shared(version)).await;
         let mut connection = store.connection().await;
         let mut all: Vec<_> = (1..=9).map(delivery).collect();
-        all[3] = FinishedDelivery {
-            sent_ms: None,
-            sent_by: None,
-            config_hash: None,
-            error: None,
-            ..delivery(4)
-        };
-        for (batch, seq) in [
-            (&all[..5], 5),
-            (&all[..5], 5),
-            (&all[3..], 9),
-            (&all[..2], 2),
-        ] {
-            let written =
-                write_deliveries(&mut connection, EXPORT_FENCE, move_to(seq), batch).await;
+        all[3] = FinishedDelivery { sent_ms: None, sent_by: None, config_hash: None, error: None, ..delivery(4) };
+        for (batch, seq) in [(&all[..5], 5), (&all[..5], 5), (&all[3..], 9), (&all[..2], 2)] {
+            let written = write_deliveries(&mut connection, EXPORT_FENCE, move_to(seq), batch).await;
             written.expect("the write should succeed");
         }
         assert_eq!(store.cursor(&dispatch_key(LINEAGE)).await, 9);
         let mut found = Vec::new();
         let mut below = None;
         loop {
-            let page = read_deliveries(&mut connection, agent(1), below, 4)
-                .await
-                .expect("the query should succeed");
+            let page = read_deliveries(&mut connection, agent(1), below, 4).await.expect("the query should succeed");
             let Some(last) = page.last() else { break };
             below = Some((last.finished_ms, last.dispatch));
             found.extend(page);
@@ -252,10 +194,7 @@ async fn finished_deliveries_are_written_once_and_returned_in_pages() {
         found.reverse();
         for delivery in &mut all {
             // the column cannot store NUL
-            delivery.error = delivery
-                .error
-                .take()
-                .map(|text| text.replace('\0', "\\u{0}"));
+            delivery.error = delivery.error.take().map(|text| text.replace('\0', "\\u{0}"));
         }
         assert_eq!(found, all, "{version:?}");
     }
@@ -270,23 +209,13 @@ async fn audit_records_and_deliveries_expire_after_the_audit_period() {
         .await
         .expect("the audit records should be written");
     let all: Vec<_> = (1..=4).map(delivery).collect();
-    write_deliveries(&mut connection, EXPORT_FENCE, move_to(4), &all)
-        .await
-        .expect("the deliveries should be written");
-    let periods = |now_ms| RetentionPeriods {
-        now_ms,
-        history_days: 30,
-        audit_days: 10,
-    };
+    write_deliveries(&mut connection, EXPORT_FENCE, move_to(4), &all).await.expect("the deliveries should be written");
+    let periods = |now_ms| RetentionPeriods { now_ms, history_days: 30, audit_days: 10 };
     let period_ms = 10 * ampora_storage::postgres::days::DAY_MS;
     let now_ms = 1_764_000_000_002 + period_ms;
-    let swept = sweep(&mut connection, LEASE_FENCE, periods(now_ms))
-        .await
-        .expect("the sweep should succeed");
+    let swept = sweep(&mut connection, LEASE_FENCE, periods(now_ms)).await.expect("the sweep should succeed");
     assert_eq!((swept.audit, swept.deliveries), (3, 0));
-    let swept = sweep(&mut connection, LEASE_FENCE, periods(now_ms + 1))
-        .await
-        .expect("the sweep should succeed");
+    let swept = sweep(&mut connection, LEASE_FENCE, periods(now_ms + 1)).await.expect("the sweep should succeed");
     assert_eq!((swept.audit, swept.deliveries), (2, 1));
 }
 

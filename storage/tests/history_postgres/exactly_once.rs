@@ -30,39 +30,22 @@ async fn repeated_batches_are_stored_once_on_every_version_and_through_a_pooler(
 /// Writes repeated and overlapping batches, and checks the cursor after each. Stores 160 distinct events in total.
 async fn resend_events(connection: &mut PooledConnection, stream_id: u128) {
     let stream = test_stream(stream_id);
-    for (range, cursor) in [
-        (1..=100, 100),
-        (1..=100, 100),
-        (51..=150, 150),
-        (120..=140, 150),
-    ] {
+    for (range, cursor) in [(1..=100, 100), (1..=100, 100), (51..=150, 150), (120..=140, 150)] {
         let written = write(connection, stream, &events(range)).await;
         assert_eq!(written.expect("the write should succeed"), cursor);
     }
     // the cursor skips the sequence numbers of dropped events, but a batch that starts beyond the cursor is not written
     let last_events = events(151..=160);
-    let cases = [
-        (150, 155, &last_events[..2], 155),
-        (156, 160, &last_events[6..], 155),
-        (150, 160, &last_events[..], 160),
-    ];
+    let cases =
+        [(150, 155, &last_events[..2], 155), (156, 160, &last_events[6..], 155), (150, 160, &last_events[..], 160)];
     for (from, upto, events, cursor) in cases {
-        let batch = Batch {
-            from,
-            upto,
-            ..batch(stream, events)
-        };
+        let batch = Batch { from, upto, ..batch(stream, events) };
         let written = write_events(connection, &batch, 30, CLUSTER_NUMBER).await;
         assert_eq!(written.expect("the write should succeed"), cursor);
     }
     // events 153 to 155 were skipped as dropped; write three to another stream to bring the total to 160
     let other_stream = test_stream(stream_id + 100);
-    assert_eq!(
-        write(connection, other_stream, &events(1..=3))
-            .await
-            .expect("the write should succeed"),
-        3
-    );
+    assert_eq!(write(connection, other_stream, &events(1..=3)).await.expect("the write should succeed"), 3);
 }
 
 #[tokio::test]
@@ -75,9 +58,7 @@ async fn several_exporters_of_one_stream_write_each_event_once() {
             let mut connection = store.connection().await;
             for start in (0..400).step_by(25 + number) {
                 let batch = &all_events[start..(start + 40).min(400)];
-                write(&mut connection, test_stream(1), batch)
-                    .await
-                    .expect("the write should succeed");
+                write(&mut connection, test_stream(1), batch).await.expect("the write should succeed");
             }
         }
     });
@@ -89,19 +70,11 @@ async fn several_exporters_of_one_stream_write_each_event_once() {
 async fn a_connection_that_is_killed_in_a_transaction_writes_nothing() {
     let store = Store::new(Server::shared(Version::Distribution)).await;
     let mut connection = store.connection().await;
-    write(&mut connection, test_stream(1), &events(1..=10))
-        .await
-        .expect("the write should succeed");
+    write(&mut connection, test_stream(1), &events(1..=10)).await.expect("the write should succeed");
     // hold the lock of the cursor, so that the next batch waits in the middle of its transaction
     let mut other = store.connection().await;
-    let lock_tx = other
-        .begin(ampora_storage::postgres::Purpose::Write)
-        .await
-        .expect("the transaction should start");
-    lock_tx
-        .batch("hold", "UPDATE history_cursor SET seq = seq")
-        .await
-        .expect("the batch should succeed");
+    let lock_tx = other.begin(ampora_storage::postgres::Purpose::Write).await.expect("the transaction should start");
+    lock_tx.batch("hold", "UPDATE history_cursor SET seq = seq").await.expect("the batch should succeed");
     let batch = events(11..=20);
     let (written, ()) = tokio::join!(write(&mut connection, test_stream(1), &batch), async {
         let kill_waiter = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity \
@@ -114,12 +87,7 @@ async fn a_connection_that_is_killed_in_a_transaction_writes_nothing() {
     drop(lock_tx);
     assert_eq!(store.event_counts(), (10, 10));
     let mut connection = store.connection().await;
-    assert_eq!(
-        write(&mut connection, test_stream(1), &batch)
-            .await
-            .expect("the write should succeed"),
-        20
-    );
+    assert_eq!(write(&mut connection, test_stream(1), &batch).await.expect("the write should succeed"), 20);
     assert_eq!(store.event_counts(), (20, 20));
 }
 
@@ -130,11 +98,7 @@ async fn a_commit_whose_response_is_lost_is_recognized_by_the_cursor() {
     let dir = tempfile::tempdir().expect("a temp dir should be created");
     let listener = tokio::net::UnixListener::bind(dir.path().join(".s.PGSQL.5432"));
     let socket = server.socket_dir().join(".s.PGSQL.5432");
-    let url = format!(
-        "postgres:///{}?host={}&user=postgres",
-        store.database.name,
-        dir.path().display()
-    );
+    let url = format!("postgres:///{}?host={}&user=postgres", store.database.name, dir.path().display());
     let proxied = pool(&url);
     let batch = events(1..=50);
     // the proxy drops the response to the first commit; that commit writes the events, because the batch has no
@@ -146,28 +110,13 @@ async fn a_commit_whose_response_is_lost_is_recognized_by_the_cursor() {
         write_result = Some(write(&mut connection, test_stream(1), &batch).await);
     };
     // create the partition first, because it would need a commit of its own
-    write(
-        &mut store.connection().await,
-        test_stream(9),
-        &events(1..=1),
-    )
-    .await
-    .expect("the write should succeed");
+    write(&mut store.connection().await, test_stream(9), &events(1..=1)).await.expect("the write should succeed");
     tokio::join!(proxy, write_via_proxy);
     assert!(write_result.expect("the write should have run").is_err());
     let key = events_key(test_stream(1).id);
-    assert_eq!(
-        store.cursor(&key).await,
-        50,
-        "the batch should be committed"
-    );
+    assert_eq!(store.cursor(&key).await, 50, "the batch should be committed");
     let mut connection = store.connection().await;
-    assert_eq!(
-        write(&mut connection, test_stream(1), &batch)
-            .await
-            .expect("the write should succeed"),
-        50
-    );
+    assert_eq!(write(&mut connection, test_stream(1), &batch).await.expect("the write should succeed"), 50);
     assert_eq!(store.event_counts(), (51, 51));
 }
 
@@ -189,8 +138,7 @@ async fn each_event_is_stored_once_despite_server_kills() {
                 tokio::task::block_in_place(|| server.kill());
             }
         };
-        let (written, ()) =
-            tokio::join!(write(&mut connection, test_stream(1), &batch), kill_server);
+        let (written, ()) = tokio::join!(write(&mut connection, test_stream(1), &batch), kill_server);
         drop(connection);
         if kill_count < 6 {
             tokio::task::block_in_place(|| server.start_again());
@@ -199,10 +147,7 @@ async fn each_event_is_stored_once_despite_server_kills() {
         let key = events_key(test_stream(1).id);
         let cursor = store.cursor(&key).await;
         assert!(written.is_err() || cursor == stored + 60);
-        assert!(
-            cursor == stored || cursor == stored + 60,
-            "{cursor} after {stored}"
-        );
+        assert!(cursor == stored || cursor == stored + 60, "{cursor} after {stored}");
         stored = cursor;
     }
     assert_eq!(store.event_counts(), (600, 600));

@@ -10,17 +10,11 @@ use ampora_storage::history::spool::Stream;
 use ampora_storage::postgres::cursor;
 use ampora_storage::postgres::export::write_events;
 use ampora_storage::postgres::lease::LeaseFence;
-use ampora_storage::postgres::{
-    Error, Observer, Options, PooledConnection, Postgres, Purpose, ServerRole,
-};
+use ampora_storage::postgres::{Error, Observer, Options, PooledConnection, Postgres, Purpose, ServerRole};
 
 use crate::postgres::{Database, Server, sql_at};
 
-pub(crate) const LEASE_FENCE: LeaseFence = LeaseFence {
-    lineage: 0xfeed,
-    name: "history-retention",
-    fence: 7,
-};
+pub(crate) const LEASE_FENCE: LeaseFence = LeaseFence { lineage: 0xfeed, name: "history-retention", fence: 7 };
 
 /// The number that identifies the cluster in the database. Each later cluster gets a higher number.
 pub(crate) const CLUSTER_NUMBER: u64 = 1;
@@ -75,55 +69,33 @@ impl Store {
     pub(crate) fn event_counts(&self) -> (u64, u64) {
         let sql = "SELECT count(*), count(DISTINCT (stream, seq)) FROM agent_status_history";
         let text = self.sql(sql);
-        let (rows, distinct) = text
-            .split_once('|')
-            .expect("the row should have two columns");
-        (
-            rows.parse().expect("the value should be a number"),
-            distinct.parse().expect("the value should be a number"),
-        )
+        let (rows, distinct) = text.split_once('|').expect("the row should have two columns");
+        (rows.parse().expect("the value should be a number"), distinct.parse().expect("the value should be a number"))
     }
 
     pub(crate) async fn cursor(&self, key: &str) -> u64 {
         let mut connection = self.connection().await;
-        let tx = connection
-            .begin(Purpose::Read)
-            .await
-            .expect("the transaction should start");
-        cursor::read(&tx, key)
-            .await
-            .expect("the cursor should be readable")
+        let tx = connection.begin(Purpose::Read).await.expect("the transaction should start");
+        cursor::read(&tx, key).await.expect("the cursor should be readable")
     }
 }
 
 pub(crate) fn pool(url: &str) -> Postgres {
-    let options = Options {
-        url: url.to_owned(),
-        read_url: None,
-        max_pool_size: 8,
-        tls: None,
-        observer: Arc::new(NoopObserver),
-    };
+    let options =
+        Options { url: url.to_owned(), read_url: None, max_pool_size: 8, tls: None, observer: Arc::new(NoopObserver) };
     Postgres::new(&options).expect("the URL should be valid")
 }
 
 /// Returns the current time. The Postgres server runs on the same machine, so its clock agrees.
 pub(crate) fn now_ms() -> u64 {
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "the tests need the current day of the server"
-    )]
+    #[expect(clippy::disallowed_methods, reason = "the tests need the current day of the server")]
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    u64::try_from(now.expect("the time should be after 1970").as_millis())
-        .expect("the time fits into u64")
+    u64::try_from(now.expect("the time should be after 1970").as_millis()).expect("the time fits into u64")
 }
 
 /// Returns the event stream with this ID. A stream holds the events that a node records between two starts.
 pub(crate) fn test_stream(id: u128) -> Stream {
-    Stream {
-        id: StreamId(id),
-        node: NodeId(3),
-    }
+    Stream { id: StreamId(id), node: NodeId(3) }
 }
 
 /// Returns events as a batch that starts right before the first of them.
@@ -158,8 +130,7 @@ pub(crate) fn event(seq: u64, at_ms: u64, body: &str) -> SpooledEvent {
 /// Returns events with these sequence numbers and the current time.
 pub(crate) fn events(seqs: std::ops::RangeInclusive<u64>) -> Vec<SpooledEvent> {
     let now_ms = now_ms();
-    seqs.map(|seq| event(seq, now_ms, &format!(r#"{{"n":{seq}}}"#)))
-        .collect()
+    seqs.map(|seq| event(seq, now_ms, &format!(r#"{{"n":{seq}}}"#))).collect()
 }
 
 pub(crate) fn hash(byte: u8) -> BodyHash {

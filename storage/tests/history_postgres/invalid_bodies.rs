@@ -9,9 +9,7 @@ use ampora_storage::postgres::export::write_events;
 use ampora_storage::postgres::latest::write_latest;
 use ampora_storage::postgres::read::{document, history};
 
-use crate::fixtures::{
-    CLUSTER_NUMBER, Store, agent, batch, event, hash, now_ms, test_stream, write,
-};
+use crate::fixtures::{CLUSTER_NUMBER, Store, agent, batch, event, hash, now_ms, test_stream, write};
 use crate::postgres::{Database, Server, Version};
 
 /// Returns problematic bodies, each with a flag that is `true` if reading it back unescapes it. The other bodies stay
@@ -53,24 +51,13 @@ fn parse_json(body: &str) -> serde_json::Value {
 /// [`problematic_bodies`].
 fn mixed_events() -> Vec<(SpooledEvent, bool)> {
     let now_ms = now_ms();
-    let bodies = problematic_bodies()
-        .into_iter()
-        .flat_map(|body| [(r#"{"a":1}"#.to_owned(), true), body]);
+    let bodies = problematic_bodies().into_iter().flat_map(|body| [(r#"{"a":1}"#.to_owned(), true), body]);
     let numbered = bodies.zip(1..);
-    numbered
-        .map(|((body, is_unescaped), seq)| (event(seq, now_ms, &body), is_unescaped))
-        .collect()
+    numbered.map(|((body, is_unescaped), seq)| (event(seq, now_ms, &body), is_unescaped)).collect()
 }
 
 fn query_all() -> Query {
-    Query {
-        agent: agent(1),
-        since_ms: None,
-        until_ms: None,
-        kinds: Vec::new(),
-        below: None,
-        limit: 1000,
-    }
+    Query { agent: agent(1), since_ms: None, until_ms: None, kinds: Vec::new(), below: None, limit: 1000 }
 }
 
 #[tokio::test]
@@ -80,18 +67,10 @@ async fn invalid_bodies_are_stored_and_block_no_others() {
         let mut connection = store.connection().await;
         let (events, unescaped_flags): (Vec<_>, Vec<_>) = mixed_events().into_iter().unzip();
         let last_seq = events.last().expect("the list should not be empty").seq;
-        assert_eq!(
-            write(&mut connection, test_stream(1), &events)
-                .await
-                .expect("the write should succeed"),
-            last_seq
-        );
+        assert_eq!(write(&mut connection, test_stream(1), &events).await.expect("the write should succeed"), last_seq);
         assert_eq!(store.event_counts(), (last_seq, last_seq));
-        let items = history(&mut connection, &query_all())
-            .await
-            .expect("the query should succeed");
-        for ((item, original), is_unescaped) in items.iter().rev().zip(&events).zip(unescaped_flags)
-        {
+        let items = history(&mut connection, &query_all()).await.expect("the query should succeed");
+        for ((item, original), is_unescaped) in items.iter().rev().zip(&events).zip(unescaped_flags) {
             assert_eq!(item.position.seq, original.seq);
             let body = &*original.event.body;
             assert_eq!(!is_escaped(&item.body), is_unescaped, "{version:?}: {body}");
@@ -118,17 +97,11 @@ async fn the_latest_state_accepts_invalid_bodies_too() {
         bad.event.fence = Fence(seq);
         bad.event.kind = EventKind::ALL[number % 7];
         let bad = [bad];
-        let written = write_latest(
-            &mut connection,
-            &batch(test_stream(1), &bad),
-            CLUSTER_NUMBER,
-        )
-        .await;
+        let written = write_latest(&mut connection, &batch(test_stream(1), &bad), CLUSTER_NUMBER).await;
         assert_eq!(written.expect("the write should succeed"), seq, "{body}");
     }
-    let agent_and_kind_counts = store.sql(
-        "SELECT count(*), sum((SELECT count(*) FROM jsonb_object_keys(state))) FROM agent_latest",
-    );
+    let agent_and_kind_counts =
+        store.sql("SELECT count(*), sum((SELECT count(*) FROM jsonb_object_keys(state))) FROM agent_latest");
     assert_eq!(agent_and_kind_counts, "1|7");
 }
 
@@ -136,33 +109,21 @@ async fn the_latest_state_accepts_invalid_bodies_too() {
 async fn documents_that_jsonb_cannot_store_are_escaped() {
     let store = Store::new(Server::shared(Version::Oldest)).await;
     let mut connection = store.connection().await;
-    let mut documents = vec![Document {
-        hash: hash(200),
-        body: r#"{"good":1}"#.into(),
-    }];
+    let mut documents = vec![Document { hash: hash(200), body: r#"{"good":1}"#.into() }];
     let mut events = Vec::new();
     for (number, (body, _)) in problematic_bodies().into_iter().enumerate() {
         let hash = hash(u8::try_from(number).expect("the value should fit into u8"));
         let mut spooled = event(number as u64 + 1, now_ms(), "{}");
         spooled.event.document = Some(hash);
         events.push(spooled);
-        documents.push(Document {
-            hash,
-            body: body.into(),
-        });
+        documents.push(Document { hash, body: body.into() });
     }
     for stream in [test_stream(1), test_stream(2)] {
-        let batch = Batch {
-            documents: &documents,
-            ..batch(stream, &events)
-        };
+        let batch = Batch { documents: &documents, ..batch(stream, &events) };
         let written = write_events(&mut connection, &batch, 30, CLUSTER_NUMBER).await;
         assert_eq!(written.expect("the write should succeed"), batch.upto);
     }
-    assert_eq!(
-        store.sql("SELECT count(*) FROM history_documents"),
-        documents.len().to_string()
-    );
+    assert_eq!(store.sql("SELECT count(*) FROM history_documents"), documents.len().to_string());
     for (number, (body, is_unescaped)) in problematic_bodies().into_iter().enumerate() {
         let hash = hash(u8::try_from(number).expect("the value should fit into u8"));
         let stored = document(&mut connection, &hash)
@@ -171,9 +132,7 @@ async fn documents_that_jsonb_cannot_store_are_escaped() {
             .expect("the value should exist");
         assert_eq!(!is_escaped(&stored), is_unescaped, "{body}");
     }
-    let missing = document(&mut connection, &hash(99))
-        .await
-        .expect("the document query should succeed");
+    let missing = document(&mut connection, &hash(99)).await.expect("the document query should succeed");
     assert_eq!(missing, None);
 }
 
@@ -188,31 +147,12 @@ async fn characters_outside_the_encoding_of_the_database_are_escaped() {
     let mut connection = store.connection().await;
     let now_ms = now_ms();
     let bodies = [r#"{"a":"é"}"#, r#"{"a":"日本 😀"}"#, r#"{"a":"ü"}"#];
-    let events: Vec<_> = (1..)
-        .zip(bodies)
-        .map(|(seq, body)| event(seq, now_ms, body))
-        .collect();
-    assert_eq!(
-        write(&mut connection, test_stream(1), &events)
-            .await
-            .expect("the write should succeed"),
-        3
-    );
-    let written = write_latest(
-        &mut connection,
-        &batch(test_stream(1), &events),
-        CLUSTER_NUMBER,
-    )
-    .await;
+    let events: Vec<_> = (1..).zip(bodies).map(|(seq, body)| event(seq, now_ms, body)).collect();
+    assert_eq!(write(&mut connection, test_stream(1), &events).await.expect("the write should succeed"), 3);
+    let written = write_latest(&mut connection, &batch(test_stream(1), &events), CLUSTER_NUMBER).await;
     assert_eq!(written.expect("the write should succeed"), 3);
-    let items = history(&mut connection, &query_all())
-        .await
-        .expect("the query should succeed");
-    let read: Vec<_> = items
-        .iter()
-        .rev()
-        .map(|item| parse_json(&item.body))
-        .collect();
+    let items = history(&mut connection, &query_all()).await.expect("the query should succeed");
+    let read: Vec<_> = items.iter().rev().map(|item| parse_json(&item.body)).collect();
     assert_eq!(read, bodies.map(parse_json));
     let escaped = store.sql("SELECT count(*) FROM agent_status_history WHERE body ? 'escaped'");
     assert_eq!(escaped, "1");

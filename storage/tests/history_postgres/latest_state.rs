@@ -41,9 +41,7 @@ fn build_events(specs: &[EventSpec], base_ms: u64) -> Vec<SpooledEvent> {
         item.event.kind = EventKind::ALL[*kind];
         item.event.fence = Fence(*fence);
         if item.event.kind == EventKind::EffectiveConfig {
-            item.event.document = Some(hash(
-                u8::try_from(seq).expect("the value should fit into u8"),
-            ));
+            item.event.document = Some(hash(u8::try_from(seq).expect("the value should fit into u8")));
         }
         item
     });
@@ -75,19 +73,12 @@ fn newest_ranks(
 fn expected_table(streams: &[Vec<SpooledEvent>; 2], cluster_numbers: [u64; 2]) -> String {
     let mut lines = Vec::new();
     for (agent, kinds) in newest_ranks(streams, cluster_numbers) {
-        let (newest_kind, _) = kinds
-            .iter()
-            .max_by_key(|(_, rank)| **rank)
-            .expect("the list should not be empty");
-        let document = kinds
-            .get("effective_config")
-            .map(|(_, _, _, seq, _)| format!("{seq:02x}"));
+        let (newest_kind, _) = kinds.iter().max_by_key(|(_, rank)| **rank).expect("the list should not be empty");
+        let document = kinds.get("effective_config").map(|(_, _, _, seq, _)| format!("{seq:02x}"));
         let document = document.unwrap_or_default().repeat(32);
         for (kind, (cluster_number, fence, at_ms, seq, stream)) in &kinds {
             let order = format!("[{cluster_number}, {fence}, {at_ms}, {seq}, \"{stream:032x}\"]");
-            lines.push(format!(
-                "{agent}|{newest_kind}|{document}|{kind}|{order}|{{\"n\": {seq}}}"
-            ));
+            lines.push(format!("{agent}|{newest_kind}|{document}|{kind}|{order}|{{\"n\": {seq}}}"));
         }
     }
     lines.join("\n")
@@ -120,23 +111,13 @@ async fn check(store: &Store, (stream_specs, cluster_numbers, order): Case) {
     let final_writes = [(true, 30), (false, 30)];
     for (is_first, count) in order.into_iter().chain(final_writes) {
         let stream_index = usize::from(!is_first);
-        let (chunk, later) =
-            unwritten[stream_index].split_at(count.min(unwritten[stream_index].len()));
+        let (chunk, later) = unwritten[stream_index].split_at(count.min(unwritten[stream_index].len()));
         unwritten[stream_index] = later;
         if !chunk.is_empty() {
-            write_twice(
-                &mut connection,
-                stream_index,
-                cluster_numbers[stream_index],
-                chunk,
-            )
-            .await;
+            write_twice(&mut connection, stream_index, cluster_numbers[stream_index], chunk).await;
         }
     }
-    assert_eq!(
-        store.sql(SELECT_LATEST),
-        expected_table(&streams, cluster_numbers)
-    );
+    assert_eq!(store.sql(SELECT_LATEST), expected_table(&streams, cluster_numbers));
 }
 
 #[test]
@@ -147,12 +128,7 @@ fn the_newest_event_wins_in_any_order_of_writes() {
     let runtime = runtime.expect("the runtime should start");
     for version in [Version::Oldest, Version::Newest] {
         let store = runtime.block_on(Store::new(Server::shared(version)));
-        let config = Config {
-            cases: 24,
-            failure_persistence: None,
-            max_shrink_iters: 200,
-            ..Config::default()
-        };
+        let config = Config { cases: 24, failure_persistence: None, max_shrink_iters: 200, ..Config::default() };
         let result = TestRunner::new(config).run(&case(), |case| {
             runtime.block_on(check(&store, case));
             Ok(())
@@ -178,21 +154,13 @@ async fn concurrent_writes_for_the_same_agents_do_not_deadlock() {
                         item
                     })
                     .collect();
-                let written = write_latest(
-                    &mut connection,
-                    &batch(test_stream(number), &events),
-                    CLUSTER_NUMBER,
-                )
-                .await;
+                let written = write_latest(&mut connection, &batch(test_stream(number), &events), CLUSTER_NUMBER).await;
                 written.expect("the write should not deadlock");
             }
         }
     };
     tokio::join!(run_node(1), run_node(2));
-    assert_eq!(
-        store.sql("SELECT count(*), min(state #>> '{health,order,3}') FROM agent_latest"),
-        "40|781"
-    );
+    assert_eq!(store.sql("SELECT count(*), min(state #>> '{health,order,3}') FROM agent_latest"), "40|781");
 }
 
 #[tokio::test]
@@ -204,22 +172,14 @@ async fn name_time_node_and_kind_have_their_own_columns() {
     description.event.kind = EventKind::Description;
     let healthy = event(2, at_ms + 1, r#"{"healthy":true}"#);
     let events = [description, healthy];
-    let batch = Batch {
-        upto: 5,
-        ..batch(test_stream(1), &events)
-    };
+    let batch = Batch { upto: 5, ..batch(test_stream(1), &events) };
     assert_eq!(
-        write_latest(&mut connection, &batch, CLUSTER_NUMBER)
-            .await
-            .expect("the latest state should be written"),
+        write_latest(&mut connection, &batch, CLUSTER_NUMBER).await.expect("the latest state should be written"),
         5
     );
     let row = store.sql(
         "SELECT name, at AT TIME ZONE 'UTC', node_id, kind, state #>> '{health,body,healthy}', \
          state #>> '{health,at}' FROM agent_latest",
     );
-    assert_eq!(
-        row,
-        "edge-1|2025-11-27 00:00:00|3|health|true|2025-11-27T00:00:00.000Z"
-    );
+    assert_eq!(row, "edge-1|2025-11-27 00:00:00|3|health|true|2025-11-27T00:00:00.000Z");
 }

@@ -13,9 +13,7 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{Config, TestRunner};
 
-use crate::fixtures::{
-    CLUSTER_NUMBER, Store, agent, batch, event, now_ms, pool, test_stream, write,
-};
+use crate::fixtures::{CLUSTER_NUMBER, Store, agent, batch, event, now_ms, pool, test_stream, write};
 use crate::postgres::{Server, Version};
 
 /// Returns a strategy for events spread over four days, many with identical timestamps. Each event is given as
@@ -42,11 +40,7 @@ fn scan(streams: &[Vec<SpooledEvent>], query: &Query) -> Vec<Item> {
     for (number, stream) in (1..).zip(streams) {
         for entry in stream {
             let event = &entry.event;
-            let position = Position {
-                at_ms: event.at_ms,
-                stream: StreamId(number),
-                seq: entry.seq,
-            };
+            let position = Position { at_ms: event.at_ms, stream: StreamId(number), seq: entry.seq };
             let item = Item {
                 position,
                 node: test_stream(1).node,
@@ -64,28 +58,22 @@ fn scan(streams: &[Vec<SpooledEvent>], query: &Query) -> Vec<Item> {
 }
 
 fn any_query(base_ms: u64) -> impl Strategy<Value = Query> {
-    let time = move || {
-        prop::option::of((0..5_u64, 0..7_u64).prop_map(move |(d, ms)| base_ms - d * DAY_MS - ms))
-    };
+    let time = move || prop::option::of((0..5_u64, 0..7_u64).prop_map(move |(d, ms)| base_ms - d * DAY_MS - ms));
     let kinds = prop::collection::vec(0..7_usize, 0..4);
-    (0..4_u128, time(), time(), kinds, 1..40_u16).prop_map(
-        |(index, since_ms, until_ms, kinds, limit)| Query {
-            agent: agent(index),
-            since_ms,
-            until_ms,
-            kinds: kinds.into_iter().map(|kind| EventKind::ALL[kind]).collect(),
-            below: None,
-            limit,
-        },
-    )
+    (0..4_u128, time(), time(), kinds, 1..40_u16).prop_map(|(index, since_ms, until_ms, kinds, limit)| Query {
+        agent: agent(index),
+        since_ms,
+        until_ms,
+        kinds: kinds.into_iter().map(|kind| EventKind::ALL[kind]).collect(),
+        below: None,
+        limit,
+    })
 }
 
 async fn all_pages(connection: &mut PooledConnection, mut query: Query) -> Vec<Item> {
     let mut items = Vec::new();
     loop {
-        let page = history(connection, &query)
-            .await
-            .expect("the query should succeed");
+        let page = history(connection, &query).await.expect("the query should succeed");
         assert!(page.len() <= usize::from(query.limit));
         let is_last = page.len() < usize::from(query.limit);
         items.extend(page);
@@ -98,12 +86,7 @@ async fn all_pages(connection: &mut PooledConnection, mut query: Query) -> Vec<I
 
 fn sample<S: Strategy>(strategy: &S, count: usize) -> Vec<S::Value> {
     let mut runner = TestRunner::new(Config::default());
-    let generate = |_| {
-        strategy
-            .new_tree(&mut runner)
-            .expect("a value should be generated")
-            .current()
-    };
+    let generate = |_| strategy.new_tree(&mut runner).expect("a value should be generated").current();
     (0..count).map(generate).collect()
 }
 
@@ -113,39 +96,24 @@ async fn pages_equal_a_scan_of_all_events() {
         let server = Server::shared(version);
         let store = Store::new(server).await;
         let base_ms = now_ms();
-        let streams: Vec<_> = sample(&event_specs(base_ms), 2)
-            .iter()
-            .map(|specs| build_events(specs))
-            .collect();
+        let streams: Vec<_> = sample(&event_specs(base_ms), 2).iter().map(|specs| build_events(specs)).collect();
         let mut connection = store.connection().await;
-        partitions::ensure_ahead(&mut connection, base_ms)
-            .await
-            .expect("the partitions should be created");
+        partitions::ensure_ahead(&mut connection, base_ms).await.expect("the partitions should be created");
         for (number, stream) in (1..).zip(&streams) {
-            write(&mut connection, test_stream(number), stream)
-                .await
-                .expect("the write should succeed");
+            write(&mut connection, test_stream(number), stream).await.expect("the write should succeed");
         }
         let pooler = server.pooler("transaction", 1);
         let proxied = pool(&pooler.url(&store.database.name));
         let mut proxied = proxied.primary().await.expect("the pool should connect");
         for query in sample(&any_query(base_ms), 40) {
             let expected = scan(&streams, &query);
-            assert_eq!(
-                all_pages(&mut connection, query.clone()).await,
-                expected,
-                "{query:?}"
-            );
+            assert_eq!(all_pages(&mut connection, query.clone()).await, expected, "{query:?}");
             let first_page = expected.iter().take(query.limit.into());
-            let page = history(&mut proxied, &query)
-                .await
-                .expect("the query should succeed");
+            let page = history(&mut proxied, &query).await.expect("the query should succeed");
             assert!(page.iter().eq(first_page));
         }
         let times = streams.iter().flatten().map(|entry| entry.event.at_ms);
-        let extent = extent(&mut connection)
-            .await
-            .expect("the query should succeed");
+        let extent = extent(&mut connection).await.expect("the query should succeed");
         assert_eq!(extent, times.clone().min().zip(times.max()));
     }
 }
@@ -157,15 +125,8 @@ async fn the_past_state_consists_of_the_newest_events_at_that_time() {
     let base_ms = now_ms();
     let specs = sample(&event_specs(base_ms), 1).remove(0);
     let stream = build_events(&specs);
-    write(&mut connection, test_stream(1), &stream)
-        .await
-        .expect("the write should succeed");
-    let written = write_latest(
-        &mut connection,
-        &batch(test_stream(1), &stream),
-        CLUSTER_NUMBER,
-    )
-    .await;
+    write(&mut connection, test_stream(1), &stream).await.expect("the write should succeed");
+    let written = write_latest(&mut connection, &batch(test_stream(1), &stream), CLUSTER_NUMBER).await;
     written.expect("the write should succeed");
     for time_ms in (0..5).flat_map(|day| [0, 3, 6].map(|ms| base_ms - day * DAY_MS - ms)) {
         let mut expected = Vec::new();
@@ -179,9 +140,7 @@ async fn the_past_state_consists_of_the_newest_events_at_that_time() {
                     below: None,
                     limit: 1,
                 };
-                scan(std::slice::from_ref(&stream), &query)
-                    .into_iter()
-                    .next()
+                scan(std::slice::from_ref(&stream), &query).into_iter().next()
             });
             let mut newest: Vec<_> = newest.collect();
             newest.sort_by_key(|item| (item.fence, item.position));
@@ -192,13 +151,8 @@ async fn the_past_state_consists_of_the_newest_events_at_that_time() {
         let mut found = Vec::new();
         let mut after = None;
         loop {
-            let (page, next) = fleet_at(&mut connection, time_ms, after, 2)
-                .await
-                .expect("the query should succeed");
-            found.extend(
-                page.into_iter()
-                    .map(|snapshot| (snapshot.agent, snapshot.items)),
-            );
+            let (page, next) = fleet_at(&mut connection, time_ms, after, 2).await.expect("the query should succeed");
+            found.extend(page.into_iter().map(|snapshot| (snapshot.agent, snapshot.items)));
             after = next;
             if next.is_none() {
                 break;
@@ -232,25 +186,14 @@ async fn events_of_the_later_cluster_are_newer() {
         written.expect("the write should succeed");
     }
     let newest_kind = async |connection: &mut PooledConnection| {
-        let (found, _) = fleet_at(connection, base_ms, None, 9)
-            .await
-            .expect("the query should succeed");
+        let (found, _) = fleet_at(connection, base_ms, None, 9).await.expect("the query should succeed");
         found[0].items.last().map(|item| item.kind)
     };
-    assert_eq!(
-        newest_kind(&mut connection).await,
-        Some(EventKind::Connected)
-    );
+    assert_eq!(newest_kind(&mut connection).await, Some(EventKind::Connected));
     // the same holds if only the latest state is left
     store.sql("DELETE FROM agent_status_history");
-    assert_eq!(
-        newest_kind(&mut connection).await,
-        Some(EventKind::Connected)
-    );
-    assert_eq!(
-        store.sql("SELECT kind FROM agent_latest"),
-        EventKind::Connected.as_str()
-    );
+    assert_eq!(newest_kind(&mut connection).await, Some(EventKind::Connected));
+    assert_eq!(store.sql("SELECT kind FROM agent_latest"), EventKind::Connected.as_str());
 }
 
 #[tokio::test]
@@ -258,30 +201,15 @@ async fn the_latest_state_is_used_if_the_history_is_deleted() {
     let store = Store::new(Server::shared(Version::Newest)).await;
     let mut connection = store.connection().await;
     let old = [event(1, 1_000, r#"{"a":"\u0000"}"#)];
-    let written = write_latest(
-        &mut connection,
-        &batch(test_stream(1), &old),
-        CLUSTER_NUMBER,
-    )
-    .await;
+    let written = write_latest(&mut connection, &batch(test_stream(1), &old), CLUSTER_NUMBER).await;
     written.expect("the write should succeed");
-    let (found, next) = fleet_at(&mut connection, 1_000, None, 10)
-        .await
-        .expect("the query should succeed");
+    let (found, next) = fleet_at(&mut connection, 1_000, None, 10).await.expect("the query should succeed");
     assert_eq!(next, None);
     let [item] = &found[0].items[..] else {
         panic!("{found:?}");
     };
-    assert_eq!(
-        (item.position.at_ms, item.position.seq, &*item.body),
-        (1_000, 1, r#"{"a":"\u0000"}"#)
-    );
-    assert_eq!(
-        (item.position.stream, item.fence, item.node),
-        (test_stream(1).id, Fence(1), test_stream(1).node)
-    );
-    let (found, _) = fleet_at(&mut connection, 999, None, 10)
-        .await
-        .expect("the query should succeed");
+    assert_eq!((item.position.at_ms, item.position.seq, &*item.body), (1_000, 1, r#"{"a":"\u0000"}"#));
+    assert_eq!((item.position.stream, item.fence, item.node), (test_stream(1).id, Fence(1), test_stream(1).node));
+    let (found, _) = fleet_at(&mut connection, 999, None, 10).await.expect("the query should succeed");
     assert_eq!(found, []);
 }

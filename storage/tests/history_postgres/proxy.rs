@@ -17,9 +17,7 @@ pub(crate) async fn drop_commit_response(listener: UnixListener, server: PathBuf
 
 /// Forwards one connection. Returns `true` if it dropped the response to a commit.
 async fn serve(client: UnixStream, server: &Path) -> bool {
-    let server = UnixStream::connect(server)
-        .await
-        .expect("the server should accept");
+    let server = UnixStream::connect(server).await.expect("the server should accept");
     let (mut from_client, mut to_client) = client.into_split();
     let (mut from_server, mut to_server) = server.into_split();
     let (mut request, mut response) = (vec![0; 65536], vec![0; 65536]);

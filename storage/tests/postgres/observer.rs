@@ -23,12 +23,7 @@ impl TestObserver {
 
     /// Returns the queries since the last call.
     pub(crate) fn take_queries(&self) -> Vec<(&'static str, ServerRole, f64)> {
-        std::mem::take(
-            &mut *self
-                .queries
-                .lock()
-                .expect("the lock should not be poisoned"),
-        )
+        std::mem::take(&mut *self.queries.lock().expect("the lock should not be poisoned"))
     }
 }
 
@@ -38,10 +33,7 @@ impl Observer for TestObserver {
     }
 
     fn query(&self, name: &'static str, target: ServerRole, seconds: f64) {
-        let mut queries = self
-            .queries
-            .lock()
-            .expect("the lock should not be poisoned");
+        let mut queries = self.queries.lock().expect("the lock should not be poisoned");
         queries.push((name, target, seconds));
     }
 }

@@ -14,21 +14,13 @@ async fn write_batch(postgres: &Postgres, node: i64) -> Result<(), Error> {
     let transaction = connection.begin(Purpose::Write).await?;
     let stream = format!("events:{node}");
     let insert = "INSERT INTO history_cursor VALUES ($1, 0) ON CONFLICT DO NOTHING";
-    transaction
-        .execute("make", insert, &[(&stream, Type::TEXT)])
-        .await?;
+    transaction.execute("make", insert, &[(&stream, Type::TEXT)]).await?;
     let lock = "SELECT seq FROM history_cursor WHERE stream = $1 FOR UPDATE";
-    let rows = transaction
-        .query("lock", lock, &[(&stream, Type::TEXT)])
-        .await?;
+    let rows = transaction.query("lock", lock, &[(&stream, Type::TEXT)]).await?;
     let seq: i64 = rows[0].get(0);
-    let rows: Vec<TestRow> = (seq + 1..=seq + 5)
-        .map(|n| TestRow(n, stream.clone()))
-        .collect();
+    let rows: Vec<TestRow> = (seq + 1..=seq + 5).map(|n| TestRow(n, stream.clone())).collect();
     let copy = "COPY t (n, s) FROM STDIN BINARY";
-    transaction
-        .copy("copy", copy, &[Type::INT8, Type::TEXT], &rows)
-        .await?;
+    transaction.copy("copy", copy, &[Type::INT8, Type::TEXT], &rows).await?;
     let advance = "UPDATE history_cursor SET seq = $2, updated_at = now() WHERE stream = $1";
     let params = [(&stream as _, Type::TEXT), (&(seq + 5) as _, Type::INT8)];
     transaction.execute("advance", advance, &params).await?;
@@ -79,9 +71,7 @@ async fn many_nodes_can_share_the_backends_of_a_pooler() {
         let nodes: Vec<Postgres> = (0..4).map(|_| open(&url)).collect();
         let work = nodes.iter().zip(0_i64..).map(|(node, number)| async move {
             for _ in 0..10 {
-                write_batch(node, number)
-                    .await
-                    .unwrap_or_else(|error| panic!("{}", error.reason()));
+                write_batch(node, number).await.unwrap_or_else(|error| panic!("{}", error.reason()));
             }
         });
         futures_util::future::join_all(work).await;

@@ -18,10 +18,7 @@ async fn await_replica_state(postgres: &Postgres, expected: ReplicaState) {
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    panic!(
-        "the replica is {:?}, not {expected:?}",
-        postgres.replica_state()
-    );
+    panic!("the replica is {:?}, not {expected:?}", postgres.replica_state());
 }
 
 /// Runs the replica check while both servers are running. Repeats it if a server did not respond in time, because that
@@ -43,20 +40,10 @@ async fn check_ignoring(postgres: &Postgres, ignored: &[ReplicaState]) -> Replic
 
 /// Runs a read query, and returns whether the primary or the replica served it.
 async fn role_of_reader(postgres: &Postgres) -> ServerRole {
-    let mut reader = postgres
-        .reader()
-        .await
-        .unwrap_or_else(|error| panic!("{}", error.reason()));
+    let mut reader = postgres.reader().await.unwrap_or_else(|error| panic!("{}", error.reason()));
     let transaction = reader.connection.begin(Purpose::Read).await.unwrap();
-    let rows = transaction
-        .query("role", "SELECT pg_is_in_recovery()", &[])
-        .await
-        .unwrap();
-    let target = if rows[0].get(0) {
-        ServerRole::Replica
-    } else {
-        ServerRole::Primary
-    };
+    let rows = transaction.query("role", "SELECT pg_is_in_recovery()", &[]).await.unwrap();
+    let target = if rows[0].get(0) { ServerRole::Replica } else { ServerRole::Primary };
     assert_eq!(transaction.target(), target);
     target
 }
@@ -71,11 +58,7 @@ async fn readers_use_the_replica_while_it_is_up_to_date() {
         settings.read_url = Some(replica.url("postgres"));
         settings.observer = Arc::<TestObserver>::clone(&observer);
         let postgres = Postgres::new(&settings).unwrap();
-        assert_eq!(
-            role_of_reader(&postgres).await,
-            ServerRole::Primary,
-            "the servers were not checked yet"
-        );
+        assert_eq!(role_of_reader(&postgres).await, ServerRole::Primary, "the servers were not checked yet");
         await_replica_state(&postgres, ReplicaState::Fresh).await;
         assert_eq!(role_of_reader(&postgres).await, ServerRole::Replica);
         // an hour without writes
@@ -111,11 +94,7 @@ async fn readers_use_the_replica_while_it_is_up_to_date() {
         assert_eq!(role_of_reader(&postgres).await, ServerRole::Replica);
         let queries = observer.take_queries();
         for target in [ServerRole::Primary, ServerRole::Replica] {
-            assert!(
-                queries
-                    .iter()
-                    .any(|(name, role, _)| *name == "role" && *role == target)
-            );
+            assert!(queries.iter().any(|(name, role, _)| *name == "role" && *role == target));
         }
     }
 }
@@ -159,13 +138,9 @@ async fn a_replica_that_lost_its_primary_is_not_up_to_date() {
     let postgres = Postgres::new(&settings).unwrap();
     await_replica_state(&postgres, ReplicaState::Fresh).await;
     // the replica has replayed everything that it received, but receives nothing new
-    replica.sql(
-        "postgres",
-        "ALTER SYSTEM SET primary_conninfo = 'host=/nowhere'",
-    );
+    replica.sql("postgres", "ALTER SYSTEM SET primary_conninfo = 'host=/nowhere'");
     replica.sql("postgres", "SELECT pg_reload_conf()");
-    let is_disconnected =
-        || replica.sql("postgres", "SELECT count(*) FROM pg_stat_wal_receiver") == "0";
+    let is_disconnected = || replica.sql("postgres", "SELECT count(*) FROM pg_stat_wal_receiver") == "0";
     for _ in 0..500 {
         if is_disconnected() {
             break;
@@ -220,8 +195,5 @@ async fn readers_use_the_primary_if_there_is_no_replica() {
     settings.read_url = Some(database.url.clone());
     let postgres = Postgres::new(&settings).unwrap();
     assert_eq!(check_replica(&postgres).await, ReplicaState::Fresh);
-    assert_eq!(
-        postgres.reader().await.unwrap().connection.target(),
-        ServerRole::Replica
-    );
+    assert_eq!(postgres.reader().await.unwrap().connection.target(), ServerRole::Replica);
 }

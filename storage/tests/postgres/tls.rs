@@ -4,9 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use ampora_storage::postgres::{Error, Postgres, SslSetting};
-use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair,
-};
+use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair};
 
 use tokio_postgres::SimpleQueryMessage;
 
@@ -26,10 +24,7 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().unwrap();
         let pem = params.self_signed(&key).unwrap().pem();
-        Self {
-            issuer: Issuer::new(params, key),
-            pem,
-        }
+        Self { issuer: Issuer::new(params, key), pem }
     }
 
     /// Issues a certificate for a name. Returns it with its key.
@@ -48,10 +43,8 @@ fn start_tls_server(version: Version, authority: &Authority, name: &str) -> Serv
     server.sql("postgres", "CREATE DATABASE strict");
     server.write("server.crt", &certificate);
     server.write("server.key", &key);
-    server.write(
-        "pg_hba.conf",
-        "local all all trust\nhostnossl strict all all reject\nhost all all all scram-sha-256\n",
-    );
+    server
+        .write("pg_hba.conf", "local all all trust\nhostnossl strict all all reject\nhost all all all scram-sha-256\n");
     server.stop();
     server.configure("ssl = on");
     server.start_again();
@@ -66,8 +59,7 @@ async fn connect(url: &str, tls: Option<SslSetting>) -> Result<bool, Error> {
     let sql = "SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
     let purpose = ampora_storage::postgres::Purpose::Read;
     let rows = connection.without_transaction("ssl", purpose, sql).await?;
-    let is_ssl_on =
-        |message| matches!(message, SimpleQueryMessage::Row(row) if row.get(0) == Some("t"));
+    let is_ssl_on = |message| matches!(message, SimpleQueryMessage::Row(row) if row.get(0) == Some("t"));
     Ok(rows.into_iter().any(is_ssl_on))
 }
 
@@ -88,20 +80,12 @@ async fn each_tls_mode_performs_its_certificate_checks() {
         let server = start_tls_server(version, &server_ca, "db.example");
         let url = |host: &str, database: &str, root: &str| {
             let url = server.tcp_url(database).replace("127.0.0.1", host);
-            let root = if root.is_empty() {
-                String::new()
-            } else {
-                format!("&sslrootcert={root}")
-            };
+            let root = if root.is_empty() { String::new() } else { format!("&sslrootcert={root}") };
             format!("{url}?hostaddr=127.0.0.1{root}")
         };
         let right_host = |root: &str| url("db.example", "strict", root);
         let wrong_host = |root: &str| url("other.example", "strict", root);
-        let (full, ca, require) = (
-            Some(SslSetting::VerifyFull),
-            Some(SslSetting::VerifyCa),
-            Some(SslSetting::Require),
-        );
+        let (full, ca, require) = (Some(SslSetting::VerifyFull), Some(SslSetting::VerifyCa), Some(SslSetting::Require));
         for (url, tls) in [
             (right_host(&ca_file), full),
             (right_host(&ca_file), ca),
@@ -120,27 +104,16 @@ async fn each_tls_mode_performs_its_certificate_checks() {
             (right_host(&other_ca_file), require, "UnknownIssuer"),
             (right_host(""), full, "UnknownIssuer"),
             (right_host(""), ca, "UnknownIssuer"),
-            (
-                wrong_host(&ca_file) + "&sslmode=verify-full",
-                None,
-                "not valid for name",
-            ),
+            (wrong_host(&ca_file) + "&sslmode=verify-full", None, "not valid for name"),
         ] {
-            let error = connect(&url, tls)
-                .await
-                .expect_err("the connection must fail");
+            let error = connect(&url, tls).await.expect_err("the connection must fail");
             let text = format!("{} {error:?}", error.reason());
             assert!(matches!(error, Error::Tls { .. }), "{text}");
-            assert!(
-                text.contains(expected_text) && !text.contains("hunter2"),
-                "{tls:?}: {text}"
-            );
+            assert!(text.contains(expected_text) && !text.contains("hunter2"), "{tls:?}: {text}");
             assert!(!error.is_transient());
         }
         // the server requires TLS, but the client does not use it
-        let error = connect(&right_host(""), Some(SslSetting::Disable))
-            .await
-            .unwrap_err();
+        let error = connect(&right_host(""), Some(SslSetting::Disable)).await.unwrap_err();
         assert!(
             matches!(&error, Error::Refused { server_error, .. } if server_error.contains("no encryption")),
             "{error}"
@@ -157,20 +130,12 @@ async fn a_server_without_tls_is_an_error_if_tls_is_required() {
     let url = server.tcp_url("postgres");
     for tls in [SslSetting::Require, SslSetting::VerifyFull] {
         let error = connect(&url, Some(tls)).await.unwrap_err();
-        assert!(
-            error.reason().contains("server does not support TLS"),
-            "{}",
-            error.reason()
-        );
+        assert!(error.reason().contains("server does not support TLS"), "{}", error.reason());
         assert!(matches!(error, Error::Tls { .. }));
     }
     assert!(!connect(&url, None).await.unwrap());
     assert!(connect(&(url + "?sslmode=require"), None).await.is_err());
     // Postgres does not support TLS on Unix sockets, and no data leaves the machine
     let socket = server.url("postgres");
-    assert!(
-        !connect(&socket, Some(SslSetting::VerifyFull))
-            .await
-            .unwrap()
-    );
+    assert!(!connect(&socket, Some(SslSetting::VerifyFull)).await.unwrap());
 }

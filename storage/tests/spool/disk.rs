@@ -112,11 +112,7 @@ impl CrashDisk {
                 }
             }
             copy.visible.insert(name, copy.inodes.len());
-            copy.inodes.push(Inode {
-                visible: bytes.clone(),
-                durable: bytes,
-                pending: Vec::new(),
-            });
+            copy.inodes.push(Inode { visible: bytes.clone(), durable: bytes, pending: Vec::new() });
         }
         copy.durable = copy.visible.clone();
         Self(Arc::new(Mutex::new(copy)))
@@ -152,14 +148,9 @@ impl CrashDisk {
     /// Returns the names and sizes of the segments, oldest first.
     pub(crate) fn segments(&self) -> Vec<(String, u64)> {
         let state = self.0.lock();
-        let files = state
-            .visible
-            .iter()
-            .filter(|(name, _)| !name.starts_with("marks."));
+        let files = state.visible.iter().filter(|(name, _)| !name.starts_with("marks."));
         let size = |inode: usize| state.inodes[inode].visible.len() as u64;
-        files
-            .map(|(name, inode)| (name.clone(), size(*inode)))
-            .collect()
+        files.map(|(name, inode)| (name.clone(), size(*inode))).collect()
     }
 
     /// Inverts one byte of a file.
@@ -237,10 +228,7 @@ impl SpoolFile for CrashFile {
         }
         let result = state.attempt();
         let written = bytes.len() / if result.is_ok() { 1 } else { 2 };
-        state.change(
-            self.1,
-            Change::Write(index(offset)?, bytes[..written].into()),
-        );
+        state.change(self.1, Change::Write(index(offset)?, bytes[..written].into()));
         result
     }
 

@@ -45,21 +45,12 @@ enum Step {
 }
 
 fn fail_sink_step() -> impl Strategy<Value = Step> {
-    let fault = (
-        0..3_u8,
-        select(&[FailurePoint::Before, FailurePoint::After][..]),
-    );
+    let fault = (0..3_u8, select(&[FailurePoint::Before, FailurePoint::After][..]));
     proptest::option::of(fault).prop_map(Step::FailSink)
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let policy = select(
-        &[
-            ShrinkPolicy::Collapse,
-            ShrinkPolicy::Collapse,
-            ShrinkPolicy::Oldest,
-        ][..],
-    );
+    let policy = select(&[ShrinkPolicy::Collapse, ShrinkPolicy::Collapse, ShrinkPolicy::Oldest][..]);
     let seed = || prop_oneof![Just(0), any::<u64>()];
     let operation = prop_oneof![
         prop::collection::vec(event(), 1..8).prop_map(Operation::Append),
@@ -93,20 +84,14 @@ fn limits() -> impl Strategy<Value = SpoolLimits> {
 }
 
 fn export_limits() -> impl Strategy<Value = ExportLimits> {
-    (
-        select(&[1, 4, 100][..]),
-        select(&[1, 5000, 1 << 20][..]),
-        select(&[1, 6, 1000][..]),
-        1..4_u32,
+    (select(&[1, 4, 100][..]), select(&[1, 5000, 1 << 20][..]), select(&[1, 6, 1000][..]), 1..4_u32).prop_map(
+        |(events, bytes, latest_events, lagging_steps_max)| ExportLimits {
+            events,
+            bytes,
+            latest_events,
+            lagging_steps_max,
+        },
     )
-        .prop_map(
-            |(events, bytes, latest_events, lagging_steps_max)| ExportLimits {
-                events,
-                bytes,
-                latest_events,
-                lagging_steps_max,
-            },
-        )
 }
 
 fn run(limits: SpoolLimits, export_limits: ExportLimits, steps: Vec<Step>) {
@@ -120,9 +105,7 @@ fn run(limits: SpoolLimits, export_limits: ExportLimits, steps: Vec<Step>) {
             Step::Shrink(eighths, policy, steps) => world.shrink(eighths, policy, steps),
             Step::Reopen => world.reopen(),
             Step::Crash(seed) => world.crash(seed),
-            Step::Interrupt(operation, successes, seed) => {
-                world.interrupt(&operation, successes, seed)
-            }
+            Step::Interrupt(operation, successes, seed) => world.interrupt(&operation, successes, seed),
             Step::CopyDisk => world.copy_disk(),
             Step::RestoreDisk => world.restore_disk(),
         }

@@ -6,9 +6,7 @@ use std::sync::Arc;
 use ampora_raft::ids::{Fence, InstanceUid, NodeId};
 use ampora_storage::history::event::{Event, EventKind, StreamId};
 use ampora_storage::history::query::Query;
-use ampora_storage::history::spool::{
-    Directory, ShrinkPolicy, ShrinkResult, Spool, SpoolLimits, import,
-};
+use ampora_storage::history::spool::{Directory, ShrinkPolicy, ShrinkResult, Spool, SpoolLimits, import};
 use ampora_storage::kv::CrashKv;
 use proptest::prelude::*;
 
@@ -23,22 +21,11 @@ const IN_TABLE: usize = 600;
 const IN_SUMMARY: usize = 1089;
 
 fn limits() -> SpoolLimits {
-    SpoolLimits {
-        segment_bytes: 1000,
-        segments_max: 16,
-        step_events: 10,
-        expired_ms_max: 10,
-    }
+    SpoolLimits { segment_bytes: 1000, segments_max: 16, step_events: 10, expired_ms_max: 10 }
 }
 
 fn open(disk: &CrashDisk, stream: u128) -> Spool {
-    Spool::open(
-        Arc::new(disk.clone()),
-        NodeId(1),
-        StreamId(stream),
-        limits(),
-    )
-    .expect("the spool should open")
+    Spool::open(Arc::new(disk.clone()), NodeId(1), StreamId(stream), limits()).expect("the spool should open")
 }
 
 /// Returns a spool with `segments` segments of ten events. The time of an event is its number. The first event of each
@@ -56,9 +43,7 @@ fn filled(segments: u64) -> (CrashDisk, Spool) {
     };
     for segment in 0..segments {
         let events: Vec<Event> = (1..=10).map(|n| event(segment * 10 + n)).collect();
-        spool
-            .append(&events, &[])
-            .expect("the append should succeed");
+        spool.append(&events, &[]).expect("the append should succeed");
     }
     spool.flush().expect("the flush should succeed");
     (disk, spool)
@@ -104,10 +89,7 @@ fn a_power_cut_while_collapsing_loses_no_latest_event() {
         let latest = [1, 11, 21, 30];
         assert!(latest.iter().all(|seq| left.contains(seq)), "{left:?}");
         assert!(result.is_err() || left == latest, "{left:?}");
-        assert!(
-            result.is_ok() || successes < 39,
-            "some steps are not tested"
-        );
+        assert!(result.is_ok() || successes < 39, "some steps are not tested");
     }
 }
 
@@ -124,9 +106,7 @@ fn events_that_were_removed_in_a_failed_step_are_reported_later() {
 #[test]
 fn a_full_disk_deletes_segments_but_rewrites_none() {
     let (disk, spool) = filled(4);
-    spool
-        .mark_sending(STREAM, 1)
-        .expect("the mark should be stored");
+    spool.mark_sending(STREAM, 1).expect("the mark should be stored");
     disk.fill();
     let shrunk = shrink(&spool, 2600, ShrinkPolicy::Collapse).expect("shrinking should succeed");
     assert_eq!((shrunk.collapsed, shrunk.dropped), (0, 20));
@@ -139,9 +119,7 @@ fn a_full_disk_deletes_segments_but_rewrites_none() {
 fn rewrites_that_keep_failing_delete_the_oldest_segments_without_events_in_flight() {
     for policy in [ShrinkPolicy::Collapse, ShrinkPolicy::Oldest] {
         let (disk, spool) = filled(4);
-        spool
-            .mark_sending(STREAM, 1)
-            .expect("the mark should be stored");
+        spool.mark_sending(STREAM, 1).expect("the mark should be stored");
         disk.reject_writes(true);
         assert_eq!(shrink_despite_errors(&spool, 2200, policy), 20);
         assert_eq!(seqs(&spool), (1..=10).chain(31..=40).collect::<Vec<_>>());
@@ -159,8 +137,7 @@ fn a_rewrite_that_fails_briefly_deletes_no_segment() {
             assert!(shrink(&spool, 1000, ShrinkPolicy::Collapse).is_err());
         }
         disk.reject_writes(false);
-        let shrunk =
-            shrink(&spool, 1000, ShrinkPolicy::Collapse).expect("shrinking should succeed");
+        let shrunk = shrink(&spool, 1000, ShrinkPolicy::Collapse).expect("shrinking should succeed");
         assert_eq!((shrunk.dropped, spool.events()), (0, 4));
         for batch in events.chunks(10) {
             spool.append(batch, &[]).expect("the append should succeed");
@@ -211,8 +188,7 @@ fn a_damaged_byte_costs_at_most_one_event_which_is_counted() {
         let spool = open(&disk, 2);
         let left = stored(&spool);
         assert!(left.iter().all(|(seq, event)| expected[seq] == *event));
-        let shrunk =
-            shrink(&spool, u64::MAX, ShrinkPolicy::Oldest).expect("the step should succeed");
+        let shrunk = shrink(&spool, u64::MAX, ShrinkPolicy::Oldest).expect("the step should succeed");
         assert!(shrunk.damaged <= 1, "byte {at}");
         assert_eq!(left.len() as u64 + shrunk.damaged, 20, "byte {at}");
         assert_eq!(spool.events(), left.len() as u64, "byte {at}");
@@ -222,8 +198,7 @@ fn a_damaged_byte_costs_at_most_one_event_which_is_counted() {
 #[test]
 fn the_events_of_a_missing_file_are_counted() {
     let (disk, spool) = filled(2);
-    disk.remove(&disk.segments()[0].0)
-        .expect("the file should be removed");
+    disk.remove(&disk.segments()[0].0).expect("the file should be removed");
     assert_eq!(seqs(&spool), (11..=20).collect::<Vec<_>>());
     let shrunk = shrink(&spool, u64::MAX, ShrinkPolicy::Oldest).expect("the step should succeed");
     assert_eq!((shrunk.damaged, spool.events()), (10, 10));
@@ -232,28 +207,17 @@ fn the_events_of_a_missing_file_are_counted() {
 #[test]
 fn a_transient_read_error_loses_no_event() {
     // the second segment is not sealed
-    for (segment, at) in [
-        (0, IN_RECORD),
-        (0, IN_TABLE),
-        (0, IN_SUMMARY),
-        (1, IN_RECORD),
-    ] {
+    for (segment, at) in [(0, IN_RECORD), (0, IN_TABLE), (0, IN_SUMMARY), (1, IN_RECORD)] {
         let (disk, _) = filled(2);
         let (name, _) = disk.segments().remove(segment);
         disk.fail_reads(&name, at);
         let spool = open(&disk, 2);
-        assert_eq!(
-            shrink_despite_errors(&spool, u64::MAX, ShrinkPolicy::Oldest),
-            0
-        );
+        assert_eq!(shrink_despite_errors(&spool, u64::MAX, ShrinkPolicy::Oldest), 0);
         let read = spool.read(STREAM, 0, usize::MAX, usize::MAX);
         let error = read.expect_err("the read should not skip events");
         assert!(error.to_string().contains(&name), "{error}");
         disk.allow_reads();
-        assert_eq!(
-            shrink_despite_errors(&spool, u64::MAX, ShrinkPolicy::Oldest),
-            0
-        );
+        assert_eq!(shrink_despite_errors(&spool, u64::MAX, ShrinkPolicy::Oldest), 0);
         assert_eq!(seqs(&spool), (1..=20).collect::<Vec<_>>(), "byte {at}");
     }
 }

@@ -54,11 +54,7 @@ fn query() -> impl Strategy<Value = Query> {
 /// All existing events by position.
 type ReferenceModel = BTreeMap<Position, (NodeId, Event)>;
 
-fn expected_items(
-    model: &ReferenceModel,
-    is_readable: impl Fn(&Position) -> bool,
-    query: &Query,
-) -> Vec<Item> {
+fn expected_items(model: &ReferenceModel, is_readable: impl Fn(&Position) -> bool, query: &Query) -> Vec<Item> {
     let matches_query = |(position, (_, event)): &(&Position, &(NodeId, Event))| {
         is_readable(position)
             && event.agent == query.agent
@@ -98,27 +94,17 @@ fn open(disk: &Arc<dyn Directory>, number: u16, limits: SpoolLimits) -> Option<S
 }
 
 fn run(disk: &Arc<dyn Directory>, segment_bytes: u64, steps: Vec<Step>, queries: &[Query]) {
-    let limits = SpoolLimits {
-        segment_bytes,
-        expired_ms_max: 3,
-        ..SpoolLimits::default()
-    };
+    let limits = SpoolLimits { segment_bytes, expired_ms_max: 3, ..SpoolLimits::default() };
     let mut spool = open(disk, 0, limits).expect("opening should succeed");
     let mut last_seq = 0;
     let mut model = ReferenceModel::new();
     for step in steps {
         match step {
             Step::Append(events) => {
-                spool
-                    .append(&events, &documents_of(&events))
-                    .expect("the append should succeed");
+                spool.append(&events, &documents_of(&events)).expect("the append should succeed");
                 for event in events {
                     last_seq += 1;
-                    let position = Position {
-                        at_ms: event.at_ms,
-                        stream: spool.current().id,
-                        seq: last_seq,
-                    };
+                    let position = Position { at_ms: event.at_ms, stream: spool.current().id, seq: last_seq };
                     model.insert(position, (spool.current().node, event));
                 }
             }
@@ -137,16 +123,8 @@ fn run(disk: &Arc<dyn Directory>, segment_bytes: u64, steps: Vec<Step>, queries:
             Step::Trim(upto) => {
                 let stream = spool.streams(1)[0].id;
                 let is_current = stream == spool.current().id;
-                let upto = if is_current {
-                    upto.min(spool.flushed())
-                } else {
-                    upto
-                };
-                while spool
-                    .trim(stream, upto)
-                    .expect("removal should succeed")
-                    .more
-                {}
+                let upto = if is_current { upto.min(spool.flushed()) } else { upto };
+                while spool.trim(stream, upto).expect("removal should succeed").more {}
                 model.retain(|position, _| position.stream != stream || position.seq > upto);
             }
         }
@@ -155,10 +133,7 @@ fn run(disk: &Arc<dyn Directory>, segment_bytes: u64, steps: Vec<Step>, queries:
     let flushed = spool.flushed();
     let is_readable = |position: &Position| position.stream != current || position.seq <= flushed;
     for query in queries {
-        assert_eq!(
-            all_pages(&spool, query),
-            expected_items(&model, is_readable, query)
-        );
+        assert_eq!(all_pages(&spool, query), expected_items(&model, is_readable, query));
     }
     assert_eq!(spool.events(), model.len() as u64);
     let oldest = model.keys().next().map(|position| position.at_ms);

@@ -80,23 +80,13 @@ impl Tables {
     fn write_events(&mut self, batch: Batch<'_>) -> u64 {
         let mut cursors = self.cursors(batch.stream.id);
         let seqs = batch.events.iter().map(|item| item.seq);
-        assert!(
-            seqs.clone().is_sorted_by(|a, b| a < b),
-            "events are out of order"
-        );
-        assert!(
-            seqs.clone()
-                .all(|seq| seq > batch.from && seq <= batch.upto)
-        );
+        assert!(seqs.clone().is_sorted_by(|a, b| a < b), "events are out of order");
+        assert!(seqs.clone().all(|seq| seq > batch.from && seq <= batch.upto));
         if cursors.events < batch.from {
             return cursors.events;
         }
         let hashes: BTreeSet<BodyHash> = batch.documents.iter().map(|item| item.hash).collect();
-        assert_eq!(
-            hashes.len(),
-            batch.documents.len(),
-            "a document is repeated"
-        );
+        assert_eq!(hashes.len(), batch.documents.len(), "a document is repeated");
         self.documents.extend(hashes);
         for item in batch.events.iter().filter(|item| item.seq > cursors.events) {
             let document_hash = item.event.document;
@@ -116,18 +106,9 @@ impl Tables {
     fn write_latest(&mut self, batch: Batch<'_>) -> u64 {
         let mut cursors = self.cursors(batch.stream.id);
         let seqs = batch.events.iter().map(|item| item.seq);
-        assert!(
-            seqs.clone().is_sorted_by(|a, b| a < b),
-            "events are out of order"
-        );
-        assert!(
-            seqs.clone()
-                .all(|seq| seq > batch.from && seq <= batch.upto)
-        );
-        assert!(
-            batch.upto <= cursors.events,
-            "the latest state must not be ahead of the events"
-        );
+        assert!(seqs.clone().is_sorted_by(|a, b| a < b), "events are out of order");
+        assert!(seqs.clone().all(|seq| seq > batch.from && seq <= batch.upto));
+        assert!(batch.upto <= cursors.events, "the latest state must not be ahead of the events");
         if cursors.latest < batch.from {
             return cursors.latest;
         }
@@ -150,18 +131,12 @@ impl Sink for ModelSink {
     }
 
     fn write_events<'a>(&'a self, batch: Batch<'a>) -> BoxFuture<'a, Result<u64, SinkError>> {
-        let result = self
-            .tables
-            .lock()
-            .with_fault(|tables| tables.write_events(batch));
+        let result = self.tables.lock().with_fault(|tables| tables.write_events(batch));
         ready(result).boxed()
     }
 
     fn write_latest<'a>(&'a self, batch: Batch<'a>) -> BoxFuture<'a, Result<u64, SinkError>> {
-        let result = self
-            .tables
-            .lock()
-            .with_fault(|tables| tables.write_latest(batch));
+        let result = self.tables.lock().with_fault(|tables| tables.write_latest(batch));
         ready(result).boxed()
     }
 }

@@ -23,12 +23,7 @@ const EARLY_BATCHES: u64 = 8;
 
 const SPOOL_BYTES: u64 = 24_000;
 
-const LIMITS: SpoolLimits = SpoolLimits {
-    segment_bytes: 6000,
-    segments_max: 64,
-    step_events: 50,
-    expired_ms_max: 10,
-};
+const LIMITS: SpoolLimits = SpoolLimits { segment_bytes: 6000, segments_max: 64, step_events: 50, expired_ms_max: 10 };
 
 /// Returns the event with this number. Every fifth one has an agent of its own, so that collapsing rewrites segments.
 fn event(seq: u64) -> Event {
@@ -73,14 +68,8 @@ fn export(exporter: &mut Exporter, spool: &Spool, sink: &ModelSink) -> ExportSte
 
 /// Checks that a page has only flushed and unchanged events of the agent, newest first and without duplicates.
 fn check_query(spool: &Spool) {
-    let query = Query {
-        agent: events::agent(0),
-        since_ms: None,
-        until_ms: None,
-        kinds: Vec::new(),
-        below: None,
-        limit: 50,
-    };
+    let query =
+        Query { agent: events::agent(0), since_ms: None, until_ms: None, kinds: Vec::new(), below: None, limit: 50 };
     let items = spool.query(&query).expect("the query should succeed").items;
     assert!(items.is_sorted_by(|a, b| a.position > b.position));
     for item in items {
@@ -98,11 +87,7 @@ fn check_threads(policy: ShrinkPolicy) {
     let spool = Spool::open(directory, NodeId(1), StreamId(1), LIMITS);
     let spool = &spool.expect("the spool should open");
     let sink = ModelSink::default();
-    let mut exporter = Exporter::new(ExportLimits {
-        events: 8,
-        lagging_steps_max: 2,
-        ..ExportLimits::default()
-    });
+    let mut exporter = Exporter::new(ExportLimits { events: 8, lagging_steps_max: 2, ..ExportLimits::default() });
     let mut lost = write(spool, 0..EARLY_BATCHES, policy);
     assert!(lost > 0, "the spool should have overflowed");
 

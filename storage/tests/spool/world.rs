@@ -56,8 +56,7 @@ pub(crate) struct World {
 }
 
 fn open(disk: &CrashDisk, number: u128, limits: SpoolLimits) -> Spool {
-    Spool::open(Arc::new(disk.clone()), NodeId(1), StreamId(number), limits)
-        .expect("the spool should open")
+    Spool::open(Arc::new(disk.clone()), NodeId(1), StreamId(number), limits).expect("the spool should open")
 }
 
 impl World {
@@ -85,9 +84,7 @@ impl World {
     }
 
     pub(crate) fn append(&mut self, events: &[Event]) {
-        self.spool
-            .append(events, &documents_of(events))
-            .expect("the append should succeed");
+        self.spool.append(events, &documents_of(events)).expect("the append should succeed");
         self.record_appended(events);
     }
 
@@ -101,10 +98,7 @@ impl World {
     }
 
     pub(crate) fn flush(&mut self) {
-        assert_eq!(
-            self.spool.flush().expect("the flush should succeed"),
-            self.last_seq
-        );
+        assert_eq!(self.spool.flush().expect("the flush should succeed"), self.last_seq);
         self.record_flushed();
     }
 
@@ -159,8 +153,7 @@ impl World {
         let (stored, exported) = (self.stored_events(), self.exported());
         removable.retain(|key| self.appended.contains_key(key) && !stored.contains(key));
         self.has_all_latest_events &= removable.is_empty();
-        self.reported_removed
-            .extend(removable.difference(&exported));
+        self.reported_removed.extend(removable.difference(&exported));
     }
 
     fn unflushed(&self) -> impl Iterator<Item = EventKey> {
@@ -194,8 +187,7 @@ impl World {
             *flushed = (*flushed).max(*seq);
         }
         let flushed = &self.flushed;
-        self.appended
-            .retain(|(stream, seq), _| flushed.get(stream).is_some_and(|last| seq <= last));
+        self.appended.retain(|(stream, seq), _| flushed.get(stream).is_some_and(|last| seq <= last));
         for event_key in self.appended.keys() {
             let sink_cursor = self.sink.tables.lock().cursors(event_key.0).events;
             if stored_events.contains(event_key) && event_key.1 > sink_cursor {
@@ -212,13 +204,10 @@ impl World {
     fn discard_lost_events(&mut self) {
         let stored_events = self.stored_events();
         let previous_stream = StreamId(self.current_stream_id - 1);
-        let last = stored_events
-            .range((previous_stream, 0)..=(previous_stream, u64::MAX))
-            .last();
+        let last = stored_events.range((previous_stream, 0)..=(previous_stream, u64::MAX)).last();
         let last = last.map_or(0, |(_, seq)| *seq);
         let durable = last.max(self.flushed_seq(previous_stream));
-        self.appended
-            .retain(|(stream, seq), _| *stream != previous_stream || *seq <= durable);
+        self.appended.retain(|(stream, seq), _| *stream != previous_stream || *seq <= durable);
         self.flushed.insert(previous_stream, durable);
     }
 
@@ -230,11 +219,7 @@ impl World {
             let read = self.spool.read(stream.id, 0, usize::MAX, usize::MAX);
             for spooled in read.expect("the read should succeed") {
                 let event_key = (stream.id, spooled.seq);
-                assert_eq!(
-                    self.appended.get(&event_key),
-                    Some(&spooled.event),
-                    "{event_key:?}"
-                );
+                assert_eq!(self.appended.get(&event_key), Some(&spooled.event), "{event_key:?}");
                 event_keys.insert(event_key);
             }
         }
@@ -243,16 +228,8 @@ impl World {
 
     fn exported(&self) -> BTreeSet<EventKey> {
         let tables = self.sink.tables.lock();
-        let event_keys: BTreeSet<EventKey> = tables
-            .events
-            .iter()
-            .map(|(stream, seq, _)| (*stream, *seq))
-            .collect();
-        assert_eq!(
-            event_keys.len(),
-            tables.events.len(),
-            "an event was exported twice"
-        );
+        let event_keys: BTreeSet<EventKey> = tables.events.iter().map(|(stream, seq, _)| (*stream, *seq)).collect();
+        assert_eq!(event_keys.len(), tables.events.len(), "an event was exported twice");
         event_keys
     }
 
@@ -268,9 +245,7 @@ impl World {
             cursors.map(|(id, cursors)| (*id, cursors.latest)).collect()
         };
         let step = self.exporter.step(&self.spool, &self.sink);
-        let progress = step
-            .now_or_never()
-            .expect("the model sink should not block");
+        let progress = step.now_or_never().expect("the model sink should not block");
         self.record_flushed();
         match &progress {
             Ok(progress) => self.is_sink_uncertain &= progress.more,
@@ -302,10 +277,7 @@ impl World {
     fn shrink_step(&mut self, cap: u64, policy: ShrinkPolicy) -> bool {
         let mut before = self.stored_events();
         before.extend(self.unflushed());
-        let shrunk = self
-            .spool
-            .shrink_to(cap, policy)
-            .expect("shrinking should succeed");
+        let shrunk = self.spool.shrink_to(cap, policy).expect("shrinking should succeed");
         self.record_flushed();
         let mut after = self.stored_events();
         after.extend(self.unflushed());
@@ -318,11 +290,7 @@ impl World {
             let newly_lost = lost.difference(&self.reported_removed).count();
             assert!(counted >= newly_lost as u64, "{lost:?}");
         } else {
-            assert_eq!(
-                counted,
-                lost.len() as u64,
-                "a removed event is counted if and only if it was not exported"
-            );
+            assert_eq!(counted, lost.len() as u64, "a removed event is counted if and only if it was not exported");
         }
         let removed_latest = self.removed_latest_events(&removed, &after);
         self.has_all_latest_events &= removed_latest.is_empty();
@@ -353,14 +321,10 @@ impl World {
             let rank = (event.fence, event.at_ms, **event_key);
             let is_newer = |event_key: &EventKey| {
                 let other = &self.appended[event_key];
-                other.agent == event.agent
-                    && other.kind == event.kind
-                    && (other.fence, other.at_ms, *event_key) > rank
+                other.agent == event.agent && other.kind == event.kind && (other.fence, other.at_ms, *event_key) > rank
             };
             let stored = latest.get(&(event.agent, event.kind));
-            let is_in_sink = stored.is_some_and(|(event_key, stored)| {
-                (stored.fence, stored.at_ms, *event_key) >= rank
-            });
+            let is_in_sink = stored.is_some_and(|(event_key, stored)| (stored.fence, stored.at_ms, *event_key) >= rank);
             !is_in_sink && !remaining.union(removed).any(is_newer)
         };
         removed.iter().filter(is_latest).copied().collect()
@@ -382,12 +346,7 @@ impl World {
         }
         for event_key in self.appended.keys() {
             let is_flushed = event_key.1 <= self.flushed_seq(event_key.0);
-            let places = [
-                &stored_events,
-                &exported,
-                &self.reported_removed,
-                &self.lost_by_restore,
-            ];
+            let places = [&stored_events, &exported, &self.reported_removed, &self.lost_by_restore];
             let is_somewhere = places.iter().any(|place| place.contains(event_key));
             assert!(is_somewhere || !is_flushed, "{event_key:?} was lost");
             if exported.contains(event_key) {

@@ -12,36 +12,16 @@ use crate::tls::{TlsServer, poll, upgrade};
 use crate::ws::{UPGRADE, Ws};
 
 pub(crate) const ROWS: &[Row] = &[
-    row!(
-        1,
-        "SHOULD",
-        "One endpoint serves WebSocket and plain HTTP.",
-        c_001_both_transports
-    ),
-    row!(
-        2,
-        "MAY",
-        "The path is `/v1/opamp`, and can be another one.",
-        c_002_path
-    ),
-    row!(
-        3,
-        "SHOULD",
-        "The port is 4320 by default.",
-        c_003_default_port
-    ),
+    row!(1, "SHOULD", "One endpoint serves WebSocket and plain HTTP.", c_001_both_transports),
+    row!(2, "MAY", "The path is `/v1/opamp`, and can be another one.", c_002_path),
+    row!(3, "SHOULD", "The port is 4320 by default.", c_003_default_port),
     row!(
         4,
         "SHOULD",
         "A request with the protobuf content type is a plain HTTP exchange. Any other is an upgrade or gets a 4xx status.",
         c_004_content_type_decides
     ),
-    row!(
-        5,
-        "derived",
-        "The content type may have parameters and any case.",
-        c_005_content_type_variants
-    ),
+    row!(5, "derived", "The content type may have parameters and any case.", c_005_content_type_variants),
     row!(
         6,
         "derived",
@@ -54,12 +34,7 @@ pub(crate) const ROWS: &[Row] = &[
         "Over TLS, WebSocket needs HTTP/1.1 while plain clients may use h2.",
         c_007_protocols_inside_tls
     ),
-    row!(
-        8,
-        "derived",
-        "The server can listen with and without TLS.",
-        c_008_plain_and_tls
-    ),
+    row!(8, "derived", "The server can listen with and without TLS.", c_008_plain_and_tls),
     row!(
         9,
         "derived",
@@ -82,10 +57,7 @@ fn c_001_both_transports() {
 fn c_002_path() {
     let server = Server::start(&["opamp.path=/agents/here"]);
     assert!(Ws::try_open(server.opamp, "/agents/here", &[]).is_ok());
-    assert_eq!(
-        Ws::try_open(server.opamp, Server::PATH, &[]).err(),
-        Some(404)
-    );
+    assert_eq!(Ws::try_open(server.opamp, Server::PATH, &[]).err(), Some(404));
     let body = messages::bare(messages::uid(), 0).encode_to_vec();
     let post = |path| http::once(server.opamp, "POST", path, &[PROTOBUF], &body).status;
     assert_eq!((post("/agents/here"), post(Server::PATH)), (200, 404));
@@ -94,10 +66,7 @@ fn c_002_path() {
 
 fn c_003_default_port() {
     let directory = tempfile::TempDir::new().expect("a temp dir should be created");
-    let output = support::ampora(directory.path())
-        .args(["check", "config"])
-        .output()
-        .expect("the binary should run");
+    let output = support::ampora(directory.path()).args(["check", "config"]).output().expect("the binary should run");
     let text = String::from_utf8(output.stdout).expect("the bytes should be UTF-8");
     assert!(text.contains("127.0.0.1:4320"), "{text}");
 }
@@ -123,13 +92,7 @@ fn c_005_content_type_variants() {
     ] {
         let body = messages::bare(messages::uid(), 0).encode_to_vec();
         let headers = [("content-type", variant)];
-        let reply = read(&http::once(
-            server.opamp,
-            "POST",
-            Server::PATH,
-            &headers,
-            &body,
-        ));
+        let reply = read(&http::once(server.opamp, "POST", Server::PATH, &headers, &body));
         assert!(messages::error(&reply).is_none(), "{variant}");
     }
 }
@@ -140,64 +103,39 @@ fn c_006_both_at_once() {
     let body = messages::bare(uid, 0).encode_to_vec();
     let headers = [&UPGRADE[..], &[PROTOBUF]].concat();
     for _ in 0..3 {
-        let reply = read(&http::once(
-            server.opamp,
-            "POST",
-            Server::PATH,
-            &headers,
-            &body,
-        ));
+        let reply = read(&http::once(server.opamp, "POST", Server::PATH, &headers, &body));
         assert_eq!(reply.instance_uid, uid.as_bytes()[..]);
         let get_response = http::once(server.opamp, "GET", Server::PATH, &headers, b"");
-        assert_eq!(
-            get_response.status, 405,
-            "the content type selects plain HTTP, which requires POST"
-        );
+        assert_eq!(get_response.status, 405, "the content type selects plain HTTP, which requires POST");
     }
 }
 
 fn c_007_protocols_inside_tls() {
     let secure = TlsServer::start();
-    for (offered, negotiated) in [
-        (&[][..], None),
-        (&["http/1.1"], Some("http/1.1")),
-        (&["spdy/1", "http/1.1"], Some("http/1.1")),
-    ] {
-        assert_eq!(
-            secure.open(offered).as_deref(),
-            negotiated,
-            "the protocol negotiated for a WebSocket"
-        );
+    for (offered, negotiated) in
+        [(&[][..], None), (&["http/1.1"], Some("http/1.1")), (&["spdy/1", "http/1.1"], Some("http/1.1"))]
+    {
+        assert_eq!(secure.open(offered).as_deref(), negotiated, "the protocol negotiated for a WebSocket");
     }
     let response = secure.poll_by_h2(&messages::bare(messages::uid(), 0).encode_to_vec());
     assert!(messages::error(&response).is_none());
-    let (negotiated, _) = secure.send_body(
-        &["h2", "http/1.1"],
-        b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
-        |received| !received.is_empty(),
-    );
+    let (negotiated, _) =
+        secure.send_body(&["h2", "http/1.1"], b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", |received| !received.is_empty());
     assert_eq!(negotiated.as_deref(), Some("h2"));
 }
 
 fn c_008_plain_and_tls() {
     let (plain, secure) = (server::shared(), TlsServer::start());
     let has_full_head = |response: &[u8]| response.windows(4).any(|end| end == b"\r\n\r\n");
-    for (request, status_line) in [
-        (upgrade(), "HTTP/1.1 101 "),
-        (
-            poll(&messages::bare(messages::uid(), 0).encode_to_vec()),
-            "HTTP/1.1 200 ",
-        ),
-    ] {
+    for (request, status_line) in
+        [(upgrade(), "HTTP/1.1 101 "), (poll(&messages::bare(messages::uid(), 0).encode_to_vec()), "HTTP/1.1 200 ")]
+    {
         let mut http = Http::connect(plain.opamp);
         http.send(&request);
         let (status, _) = http.try_head().expect("the server should respond");
         assert!(status_line.contains(&format!(" {status} ")), "{status}");
         let (_, response) = secure.send_body(&[], &request, has_full_head);
-        assert!(
-            response.starts_with(status_line.as_bytes()),
-            "{status_line}"
-        );
+        assert!(response.starts_with(status_line.as_bytes()), "{status_line}");
     }
 }
 
@@ -213,14 +151,7 @@ fn c_009_unknown_paths_and_methods() {
         assert!((400..500).contains(&status), "{method}: {status}");
     }
     assert!((400..500).contains(&status("GET", Server::PATH)));
-    for path in [
-        "/",
-        "/v1/opamp/more",
-        "/v1",
-        "/v1/opampx",
-        "/metrics",
-        "/api/v1/agents",
-    ] {
+    for path in ["/", "/v1/opamp/more", "/v1", "/v1/opampx", "/metrics", "/api/v1/agents"] {
         assert_eq!(status("POST", path), 404, "{path}");
         assert_eq!(status("GET", path), 404, "{path}");
     }

@@ -10,30 +10,15 @@ use crate::server::{self, Server};
 use crate::ws::{self, BINARY, CONTINUATION, End, Ws};
 
 pub(crate) const ROWS: &[Row] = &[
-    row!(
-        22,
-        "derived",
-        "The server may send messages at any time, not only as replies.",
-        c_022_full_duplex
-    ),
+    row!(22, "derived", "The server may send messages at any time, not only as replies.", c_022_full_duplex),
     row!(
         23,
         "derived",
         "Several messages may be in transit, and the server may push messages between replies.",
         c_023_several_messages_in_flight
     ),
-    row!(
-        24,
-        "derived",
-        "Messages of a connection are processed in order.",
-        c_024_messages_are_processed_in_order
-    ),
-    row!(
-        25,
-        "derived",
-        "Messages are sent completely, one after the other.",
-        c_025_messages_are_not_interleaved
-    ),
+    row!(24, "derived", "Messages of a connection are processed in order.", c_024_messages_are_processed_in_order),
+    row!(25, "derived", "Messages are sent completely, one after the other.", c_025_messages_are_not_interleaved),
     row!(
         26,
         "derived",
@@ -61,12 +46,7 @@ fn c_022_full_duplex() {
     let hash = server.assign_yaml(&agent.label, "receivers: {}\n");
     // the agent sends nothing, so the server pushes this message
     let push = agent.next();
-    assert_eq!(
-        push.remote_config
-            .expect("an offer should be present")
-            .config_hash,
-        hash
-    );
+    assert_eq!(push.remote_config.expect("an offer should be present").config_hash, hash);
 
     // a large push must not disturb a message that the server has only partly received
     let mut agent = Agent::introduced(&server, Via::WebSocket);
@@ -91,19 +71,13 @@ fn c_023_several_messages_in_flight() {
     let mut messages = Vec::new();
     until("20 replies and the offer", || {
         messages.push(agent.next());
-        let offered = messages
-            .iter()
-            .filter_map(|message| message.remote_config.as_ref());
+        let offered = messages.iter().filter_map(|message| message.remote_config.as_ref());
         let offers = offered.filter(|offer| offer.config_hash == hash).count();
         // the offer is part of a reply or a separate message
         (messages.len() >= 20 && offers == 1).then_some(())
     });
     assert!((20..=21).contains(&messages.len()), "{}", messages.len());
-    assert!(
-        messages
-            .iter()
-            .all(|message| message.error_response.is_none())
-    );
+    assert!(messages.iter().all(|message| message.error_response.is_none()));
     assert!(agent.drain().len() + messages.len() <= 21);
 }
 
@@ -116,10 +90,7 @@ fn c_024_messages_are_processed_in_order() {
     }
     for _ in 0..51 {
         let reply = agent.next();
-        assert!(
-            !messages::requests_full_state(&reply),
-            "no message was out of order"
-        );
+        assert!(!messages::requests_full_state(&reply), "no message was out of order");
     }
 }
 
@@ -148,10 +119,7 @@ fn c_025_messages_are_not_interleaved() {
         let message = ws.message();
         messages += 1;
         offers += usize::from(message.remote_config.is_some());
-        assert!(
-            uids.iter()
-                .any(|uid| message.instance_uid == uid.as_bytes()[..])
-        );
+        assert!(uids.iter().any(|uid| message.instance_uid == uid.as_bytes()[..]));
     }
     assert_eq!(offers, 20);
 }
@@ -165,15 +133,10 @@ fn c_026_compression_without_context_takeover() {
     ];
     for offer in offers {
         let headers = [("Sec-WebSocket-Extensions", offer)];
-        let ws = Ws::try_open(server.opamp, Server::PATH, &headers)
-            .unwrap_or_else(|status| panic!("{status}"));
-        let mut extensions = ws
-            .response_headers
-            .iter()
-            .filter(|(name, _)| name == "sec-websocket-extensions");
+        let ws = Ws::try_open(server.opamp, Server::PATH, &headers).unwrap_or_else(|status| panic!("{status}"));
+        let mut extensions = ws.response_headers.iter().filter(|(name, _)| name == "sec-websocket-extensions");
         let is_valid = extensions.all(|(_, value)| {
-            value.contains("server_no_context_takeover")
-                && value.contains("client_no_context_takeover")
+            value.contains("server_no_context_takeover") && value.contains("client_no_context_takeover")
         });
         assert!(is_valid, "{:?}", ws.response_headers);
     }
@@ -204,24 +167,15 @@ fn c_028_client_that_stops_reading_is_disconnected() {
         ws.message();
     }
     let sessions = "ampora_opamp_active_sessions{transport=\"websocket\"}";
-    until_true("the sessions are counted", || {
-        server.metric(sessions) >= 2.0
-    });
+    until_true("the sessions are counted", || server.metric(sessions) >= 2.0);
     let before = server.peak_memory();
     // the server pushes 24 MB, and the client stops reading
     server.assign(&label, &[("", "text/plain", &vec![b'#'; 60_000])]);
     until_true("the client is disconnected", || {
-        assert_eq!(
-            bystander.send_heartbeat().error_response,
-            None,
-            "other agents are served"
-        );
+        assert_eq!(bystander.send_heartbeat().error_response, None, "other agents are served");
         server.metric(sessions) < 2.0
     });
     let growth = server.peak_memory().saturating_sub(before);
-    assert!(
-        growth < 32 * 1024 * 1024,
-        "{growth} bytes for one slow peer"
-    );
+    assert!(growth < 32 * 1024 * 1024, "{growth} bytes for one slow peer");
     drop(ws);
 }

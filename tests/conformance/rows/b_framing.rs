@@ -15,72 +15,27 @@ pub(crate) const ROWS: &[Row] = &[
         "A message is a header of exactly one zero byte, followed by the protobuf body.",
         c_010_header_is_one_zero_byte
     ),
-    row!(
-        11,
-        "MUST",
-        "A header may be any varint of value 0.",
-        c_011_padded_header
-    ),
-    row!(
-        12,
-        "SHOULD",
-        "A message whose header is not 0 is malformed, and its body is ignored.",
-        c_012_unknown_header
-    ),
+    row!(11, "MUST", "A header may be any varint of value 0.", c_011_padded_header),
+    row!(12, "SHOULD", "A message whose header is not 0 is malformed, and its body is ignored.", c_012_unknown_header),
     row!(
         13,
         "derived",
         "Messages of old clients without a header are accepted if they start with the UID.",
         c_013_without_header
     ),
-    row!(
-        14,
-        "MUST",
-        "A header without a body is a valid message without a UID.",
-        c_014_header_without_body
-    ),
-    row!(
-        15,
-        "derived",
-        "An empty message is malformed.",
-        c_015_empty_message
-    ),
-    row!(
-        16,
-        "derived",
-        "A header whose varint is never terminated is malformed.",
-        c_016_endless_header
-    ),
-    row!(
-        17,
-        "derived",
-        "A text message closes the connection with 1003 and is ignored.",
-        c_017_text_message
-    ),
-    row!(
-        18,
-        "derived",
-        "The server never sends text messages.",
-        c_018_binary_only
-    ),
-    row!(
-        19,
-        "derived",
-        "A message may arrive in fragments with control frames between them.",
-        c_019_fragments
-    ),
+    row!(14, "MUST", "A header without a body is a valid message without a UID.", c_014_header_without_body),
+    row!(15, "derived", "An empty message is malformed.", c_015_empty_message),
+    row!(16, "derived", "A header whose varint is never terminated is malformed.", c_016_endless_header),
+    row!(17, "derived", "A text message closes the connection with 1003 and is ignored.", c_017_text_message),
+    row!(18, "derived", "The server never sends text messages.", c_018_binary_only),
+    row!(19, "derived", "A message may arrive in fragments with control frames between them.", c_019_fragments),
     row!(
         20,
         "derived",
         "A ping is answered by a pong with its content. Unsolicited pongs are accepted.",
         c_020_ping_and_pong
     ),
-    row!(
-        21,
-        "derived",
-        "An unmasked frame closes the connection with 1002.",
-        c_021_unmasked_frame
-    ),
+    row!(21, "derived", "An unmasked frame closes the connection with 1002.", c_021_unmasked_frame),
 ];
 
 fn open() -> Ws {
@@ -92,10 +47,7 @@ fn assert_still_serves(ws: &mut Ws) {
     let uid = messages::uid();
     ws.send_body(&messages::bare(uid, 0).encode_to_vec());
     let reply = ws.message();
-    assert_eq!(
-        (reply.instance_uid, reply.error_response),
-        (uid.as_bytes().to_vec().into(), None)
-    );
+    assert_eq!((reply.instance_uid, reply.error_response), (uid.as_bytes().to_vec().into(), None));
 }
 
 /// Returns the first message of an unknown agent, with a description.
@@ -110,22 +62,14 @@ fn c_010_header_is_one_zero_byte() {
     ws.send_body(&first_message(messages::uid()));
     let frame = ws.frame().expect("the server should reply");
     assert_eq!((frame.opcode, frame.last), (BINARY, true));
-    assert_eq!(
-        frame.payload[..2],
-        [0x00, 0x0A],
-        "one zero byte, then field 1"
-    );
+    assert_eq!(frame.payload[..2], [0x00, 0x0A], "one zero byte, then field 1");
     assert_eq!(ws::decode_message(&frame).error_response, None);
 }
 
 fn c_011_padded_header() {
     let mut ws = open();
     let uid = messages::uid();
-    for header in [
-        &[0x00][..],
-        &[0x80, 0x00],
-        &[0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x00],
-    ] {
+    for header in [&[0x00][..], &[0x80, 0x00], &[0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x00]] {
         ws.send(BINARY, &[header, &first_message(uid)].concat());
         let reply = ws.message();
         assert_eq!(reply.instance_uid, uid.as_bytes()[..]);

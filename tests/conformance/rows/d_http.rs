@@ -16,30 +16,10 @@ pub(crate) const ROWS: &[Row] = &[
         "A POST carries one message without a header, and so does the response.",
         c_036_body_without_header
     ),
-    row!(
-        37,
-        "derived",
-        "Every request is answered with exactly 200 and a body.",
-        c_037_always_200
-    ),
-    row!(
-        38,
-        "derived",
-        "The response has the protobuf content type.",
-        c_038_content_type
-    ),
-    row!(
-        44,
-        "derived",
-        "The UID header is optional.",
-        c_044_uid_header
-    ),
-    row!(
-        45,
-        "derived",
-        "A UID header that differs from the body is ignored.",
-        c_045_mismatched_uid_header
-    ),
+    row!(37, "derived", "Every request is answered with exactly 200 and a body.", c_037_always_200),
+    row!(38, "derived", "The response has the protobuf content type.", c_038_content_type),
+    row!(44, "derived", "The UID header is optional.", c_044_uid_header),
+    row!(45, "derived", "A UID header that differs from the body is ignored.", c_045_mismatched_uid_header),
     row!(
         46,
         "derived",
@@ -52,48 +32,23 @@ pub(crate) const ROWS: &[Row] = &[
         "The next response contains the server's pending requests, but only the newest of each kind.",
         c_047_only_newest_request_is_sent
     ),
-    row!(
-        48,
-        "derived",
-        "A client may send the next request immediately after a response.",
-        c_048_back_to_back
-    ),
+    row!(48, "derived", "A client may send the next request immediately after a response.", c_048_back_to_back),
     row!(
         49,
         "derived",
         "Overlapping requests of one agent are answered one after the other.",
         c_049_overlapping_requests
     ),
-    row!(
-        50,
-        "derived",
-        "State belongs to the agent, not to the TCP connection.",
-        c_050_new_connection_each_time
-    ),
-    row!(
-        51,
-        "derived",
-        "Polls may reach any node.",
-        c_051_polls_to_any_node
-    ),
-    row!(
-        52,
-        "derived",
-        "Requests are answered promptly, without long polling.",
-        c_052_prompt_answers
-    ),
+    row!(50, "derived", "State belongs to the agent, not to the TCP connection.", c_050_new_connection_each_time),
+    row!(51, "derived", "Polls may reach any node.", c_051_polls_to_any_node),
+    row!(52, "derived", "Requests are answered promptly, without long polling.", c_052_prompt_answers),
     row!(
         53,
         "derived",
         "`Expect: 100-continue` and chunked bodies are accepted.",
         c_053_expect_continue_and_chunked_body
     ),
-    row!(
-        54,
-        "derived",
-        "A POST is never redirected in a way that turns it into a GET.",
-        c_054_no_redirects
-    ),
+    row!(54, "derived", "A POST is never redirected in a way that turns it into a GET.", c_054_no_redirects),
 ];
 
 fn post(server: &Server, headers: &[(&str, &str)], body: &[u8]) -> http::Response {
@@ -124,15 +79,9 @@ fn c_037_always_200() {
 
 fn c_038_content_type() {
     let server = server::shared();
-    for body in [
-        messages::bare(messages::uid(), 0).encode_to_vec(),
-        b"nonsense".to_vec(),
-    ] {
+    for body in [messages::bare(messages::uid(), 0).encode_to_vec(), b"nonsense".to_vec()] {
         let response = post(&server, &[], &body);
-        assert_eq!(
-            response.header("content-type"),
-            Some("application/x-protobuf")
-        );
+        assert_eq!(response.header("content-type"), Some("application/x-protobuf"));
     }
 }
 
@@ -161,16 +110,11 @@ fn c_045_mismatched_uid_header() {
         assert_eq!(reply.instance_uid, a.uid.as_bytes()[..], "{header}");
         assert_eq!(reply.error_response, None);
     }
-    server.wait_for_agent("a's health", a.uid, |agent| {
-        agent["health"]["status"] == "from a"
-    });
+    server.wait_for_agent("a's health", a.uid, |agent| agent["health"]["status"] == "from a");
     let after = server.wait_for_agent("b", b.uid, |_| true);
     assert_eq!(before["health"], after["health"]);
     assert_eq!(before["last_seen"], after["last_seen"]);
-    assert!(
-        !messages::requests_full_state(&b.send_heartbeat()),
-        "the sequence numbers of agent b are unchanged"
-    );
+    assert!(!messages::requests_full_state(&b.send_heartbeat()), "the sequence numbers of agent b are unchanged");
 }
 
 fn c_046_bare_poll() {
@@ -181,13 +125,8 @@ fn c_046_bare_poll() {
     agent.capabilities = 0;
     assert_eq!(agent.offer().config_hash, hash);
     let view = server.wait_for_agent("the agent", agent.uid, |_| true);
-    let names = view["capabilities"]
-        .as_array()
-        .expect("capabilities should be an array");
-    assert!(
-        names.iter().any(|name| name == "AcceptsRemoteConfig"),
-        "{view}"
-    );
+    let names = view["capabilities"].as_array().expect("capabilities should be an array");
+    assert!(names.iter().any(|name| name == "AcceptsRemoteConfig"), "{view}");
 }
 
 fn c_047_only_newest_request_is_sent() {
@@ -212,9 +151,7 @@ fn c_048_back_to_back() {
     }
     // several requests before the first response is read
     let bodies: Vec<_> = (0..10).map(|_| agent.message().encode_to_vec()).collect();
-    let Link::Http(http) = &mut agent.link else {
-        panic!("the agent should use plain HTTP")
-    };
+    let Link::Http(http) = &mut agent.link else { panic!("the agent should use plain HTTP") };
     for body in &bodies {
         http.request("POST", Server::PATH, &[PROTOBUF], body);
     }
@@ -232,17 +169,11 @@ fn c_049_overlapping_requests() {
         let replies: Vec<_> = std::thread::scope(|scope| {
             let send_request = || scope.spawn(|| read(&post(&server, &[], &body)));
             let threads = [send_request(), send_request(), send_request()];
-            threads
-                .map(|thread| thread.join().expect("the server should reply"))
-                .to_vec()
+            threads.map(|thread| thread.join().expect("the server should reply")).to_vec()
         });
         for reply in replies {
             assert_eq!(reply.instance_uid, agent.uid.as_bytes()[..]);
-            assert_eq!(
-                (reply.error_response, reply.flags),
-                (None, 0),
-                "a repeated message is not a sequence gap"
-            );
+            assert_eq!((reply.error_response, reply.flags), (None, 0), "a repeated message is not a sequence gap");
         }
     }
     assert_eq!(agent.send_heartbeat().flags, 0);
@@ -258,18 +189,12 @@ fn c_050_new_connection_each_time() {
         assert_eq!((reply.error_response, reply.flags), (None, 0));
     }
     let view = server.wait_for_agent("the agent", agent.uid, |_| true);
-    assert_eq!(
-        (&view["state"], &view["fence"]),
-        (&"connected".into(), &fence)
-    );
+    assert_eq!((&view["state"], &view["fence"]), (&"connected".into(), &fence));
 }
 
 fn c_051_polls_to_any_node() {
     let nodes = Server::start_pair();
-    assert!(
-        (0..5).any(|_| polls_keep_one_session(&nodes)),
-        "forwarded polls timed out in every attempt"
-    );
+    assert!((0..5).any(|_| polls_keep_one_session(&nodes)), "forwarded polls timed out in every attempt");
 }
 
 /// Polls both nodes alternately and checks that the agent keeps one session.
@@ -303,9 +228,7 @@ fn polls_keep_one_session(nodes: &[Server; 2]) -> bool {
     }
     assert_eq!(agent.offers_seen, 1, "delivered once");
     let unexpected = replies.iter().filter(|reply| {
-        messages::requests_full_state(reply)
-            || messages::error(reply).is_some()
-            || reply.agent_identification.is_some()
+        messages::requests_full_state(reply) || messages::error(reply).is_some() || reply.agent_identification.is_some()
     });
     assert_eq!(unexpected.count(), 0, "{replies:?}");
     for server in nodes {
@@ -336,11 +259,7 @@ fn c_053_expect_continue_and_chunked_body() {
     let body = agent.message().encode_to_vec();
     let mut http = Http::connect(server.opamp);
     let length = body.len().to_string();
-    let headers = [
-        PROTOBUF,
-        ("Expect", "100-continue"),
-        ("Content-Length", length.as_str()),
-    ];
+    let headers = [PROTOBUF, ("Expect", "100-continue"), ("Content-Length", length.as_str())];
     http.send(&[http::head("POST", Server::PATH, &headers), b"\r\n".to_vec()].concat());
     assert_eq!(http.try_head().expect("a `100 Continue` response").0, 100);
     http.send(&body);
@@ -357,23 +276,13 @@ fn c_053_expect_continue_and_chunked_body() {
     http.send(&request);
     assert_eq!(read(&http.response()).flags, 0);
     // the connection can still be used
-    assert_eq!(
-        exchange(&mut http, &agent.message().encode_to_vec()).flags,
-        0
-    );
+    assert_eq!(exchange(&mut http, &agent.message().encode_to_vec()).flags, 0);
 }
 
 fn c_054_no_redirects() {
     let server = server::shared();
     let body = messages::bare(messages::uid(), 0).encode_to_vec();
-    for path in [
-        Server::PATH,
-        "/v1/opamp/",
-        "//v1/opamp",
-        "/v1/../v1/opamp",
-        "/V1/OPAMP",
-        "/v1/opamp?x=1",
-    ] {
+    for path in [Server::PATH, "/v1/opamp/", "//v1/opamp", "/v1/../v1/opamp", "/V1/OPAMP", "/v1/opamp?x=1"] {
         let status = http::once(server.opamp, "POST", path, &[PROTOBUF], &body).status;
         assert!(!(300..400).contains(&status), "{path}: {status}");
     }

@@ -18,36 +18,11 @@ pub(crate) const ROWS: &[Row] = &[
         "A limit of exactly 64 MiB for bodies can be set, and other limits as well.",
         c_055_exact_limit
     ),
-    row!(
-        56,
-        "MUST",
-        "The limit also applies after decompression, and memory use stays bounded.",
-        c_056_gzip_bomb
-    ),
-    row!(
-        57,
-        "MUST",
-        "A body above the limit is answered with 413.",
-        c_057_status_413
-    ),
-    row!(
-        58,
-        "derived",
-        "A body above the limit is not read to its end.",
-        c_058_endless_body
-    ),
-    row!(
-        59,
-        "MUST",
-        "A response above the limit is not sent, but the agent still gets a reply.",
-        c_059_outbound_limit
-    ),
-    row!(
-        60,
-        "SHOULD",
-        "The discarded message is logged.",
-        c_060_discarded_offer_is_recorded
-    ),
+    row!(56, "MUST", "The limit also applies after decompression, and memory use stays bounded.", c_056_gzip_bomb),
+    row!(57, "MUST", "A body above the limit is answered with 413.", c_057_status_413),
+    row!(58, "derived", "A body above the limit is not read to its end.", c_058_endless_body),
+    row!(59, "MUST", "A response above the limit is not sent, but the agent still gets a reply.", c_059_outbound_limit),
+    row!(60, "SHOULD", "The discarded message is logged.", c_060_discarded_offer_is_recorded),
 ];
 
 fn post(server: &Server, headers: &[(&str, &str)], body: &[u8]) -> http::Response {
@@ -57,10 +32,7 @@ fn post(server: &Server, headers: &[(&str, &str)], body: &[u8]) -> http::Respons
 
 fn assert_exact_limit(server: &Server, limit: usize) {
     let uid = messages::uid();
-    assert_eq!(
-        read(&post(server, &[], &message_of_size(uid, 0, limit))).error_response,
-        None
-    );
+    assert_eq!(read(&post(server, &[], &message_of_size(uid, 0, limit))).error_response, None);
     let mut http = Http::connect(server.opamp);
     let length = (limit + 1).to_string();
     let headers = [PROTOBUF, ("Content-Length", length.as_str())];
@@ -86,11 +58,7 @@ fn c_056_gzip_bomb() {
     for _ in 0..3 {
         let mut http = Http::connect(server.opamp);
         let length = bomb.len().to_string();
-        let headers = [
-            PROTOBUF,
-            ("Content-Encoding", "gzip"),
-            ("Content-Length", length.as_str()),
-        ];
+        let headers = [PROTOBUF, ("Content-Encoding", "gzip"), ("Content-Length", length.as_str())];
         http.send(&[http::head("POST", Server::PATH, &headers), b"\r\n".to_vec()].concat());
         http.try_send(&bomb);
         assert_eq!(http.response().status, 413);
@@ -98,11 +66,7 @@ fn c_056_gzip_bomb() {
     let growth = server.peak_memory().saturating_sub(initial_peak);
     assert!(growth < 96 * 1024 * 1024, "{growth} bytes");
     assert!(server.rejected_count("oversize") >= 3.0, "each is counted");
-    assert_eq!(
-        bystander.send_heartbeat().error_response,
-        None,
-        "other agents are served"
-    );
+    assert_eq!(bystander.send_heartbeat().error_response, None, "other agents are served");
     // a body whose decompressed size equals the limit is accepted
     let uid = messages::uid();
     let body = gzip(&message_of_size(uid, 0, 10 * 1024 * 1024));
@@ -117,14 +81,9 @@ fn c_057_status_413() {
     let mut body = messages::field(1, uid.as_bytes());
     body.extend(messages::field(200, &vec![1; SMALL_LIMIT]));
     assert_eq!(post(&server, &[], &body).status, 413);
-    assert_eq!(
-        post(&server, &[("Content-Encoding", "gzip")], &gzip(&body)).status,
-        413
-    );
+    assert_eq!(post(&server, &[("Content-Encoding", "gzip")], &gzip(&body)).status, 413);
     assert!(!server.has_agent(uid));
-    until_true("the metric", || {
-        server.rejected_count("oversize") >= before + 2.0
-    });
+    until_true("the metric", || server.rejected_count("oversize") >= before + 2.0);
 }
 
 fn c_058_endless_body() {
@@ -137,10 +96,7 @@ fn c_058_endless_body() {
     let mut bytes = 0_usize;
     while http.try_send(&chunk) {
         bytes += 0x1000;
-        assert!(
-            bytes < 256 * 1024 * 1024,
-            "the server should have stopped reading the body"
-        );
+        assert!(bytes < 256 * 1024 * 1024, "the server should have stopped reading the body");
     }
     let growth = server.peak_memory().saturating_sub(initial_peak);
     assert!(growth < 64 * 1024 * 1024, "{growth} bytes");
@@ -149,10 +105,7 @@ fn c_058_endless_body() {
 fn c_059_outbound_limit() {
     let server = server::with_small_limit();
     let mut agent = Agent::introduced(&server, Via::Http);
-    let hash = server.assign(
-        &agent.label,
-        &[("", "text/plain", &[b'#'; 2 * SMALL_LIMIT])],
-    );
+    let hash = server.assign(&agent.label, &[("", "text/plain", &[b'#'; 2 * SMALL_LIMIT])]);
     agent.wait_for_desired(&hash);
     for reply in agent.send_heartbeats(5) {
         assert_eq!((reply.error_response, reply.remote_config), (None, None));
@@ -166,10 +119,7 @@ fn c_060_discarded_offer_is_recorded() {
     let name = "ampora_opamp_offers_discarded_total{reason=\"oversize\"}";
     let before = server.metric(name);
     let mut agent = Agent::introduced(&server, Via::Http);
-    let hash = server.assign(
-        &agent.label,
-        &[("", "text/plain", &[b'#'; 2 * SMALL_LIMIT])],
-    );
+    let hash = server.assign(&agent.label, &[("", "text/plain", &[b'#'; 2 * SMALL_LIMIT])]);
     agent.wait_for_desired(&hash);
     until_true("the metric", || {
         agent.send_heartbeat();

@@ -16,50 +16,17 @@ use super::v_enrollment;
 /// The tests by name.
 pub(crate) const EXTRA_TESTS: &[(&str, fn())] = &[
     ("heartbeats_write_nothing", heartbeats_write_nothing),
-    (
-        "the_last_of_several_quick_reports_is_stored",
-        the_last_of_several_quick_reports_is_stored,
-    ),
-    (
-        "a_gateway_can_serve_many_agents_over_time",
-        a_gateway_can_serve_many_agents_over_time,
-    ),
-    (
-        "agents_beyond_the_limit_write_nothing",
-        agents_beyond_the_limit_write_nothing,
-    ),
-    (
-        "random_input_does_not_crash_the_server",
-        random_input_does_not_crash_the_server,
-    ),
-    (
-        "a_restart_keeps_agents_and_assignments",
-        a_restart_keeps_agents_and_assignments,
-    ),
-    (
-        "uses_of_a_token_count_distinct_agents",
-        v_enrollment::uses_of_a_token_count_distinct_agents,
-    ),
-    (
-        "an_expired_token_rejects_only_new_agents",
-        v_enrollment::an_expired_token_rejects_only_new_agents,
-    ),
-    (
-        "token_labels_override_reported_labels",
-        v_enrollment::token_labels_override_reported_labels,
-    ),
-    (
-        "enrollments_survive_a_crash",
-        v_enrollment::enrollments_survive_a_crash,
-    ),
-    (
-        "an_assigned_uid_is_bound_to_its_token",
-        v_enrollment::an_assigned_uid_is_bound_to_its_token,
-    ),
-    (
-        "requesting_a_uid_counts_as_one_token_use",
-        v_enrollment::requesting_a_uid_counts_as_one_token_use,
-    ),
+    ("the_last_of_several_quick_reports_is_stored", the_last_of_several_quick_reports_is_stored),
+    ("a_gateway_can_serve_many_agents_over_time", a_gateway_can_serve_many_agents_over_time),
+    ("agents_beyond_the_limit_write_nothing", agents_beyond_the_limit_write_nothing),
+    ("random_input_does_not_crash_the_server", random_input_does_not_crash_the_server),
+    ("a_restart_keeps_agents_and_assignments", a_restart_keeps_agents_and_assignments),
+    ("uses_of_a_token_count_distinct_agents", v_enrollment::uses_of_a_token_count_distinct_agents),
+    ("an_expired_token_rejects_only_new_agents", v_enrollment::an_expired_token_rejects_only_new_agents),
+    ("token_labels_override_reported_labels", v_enrollment::token_labels_override_reported_labels),
+    ("enrollments_survive_a_crash", v_enrollment::enrollments_survive_a_crash),
+    ("an_assigned_uid_is_bound_to_its_token", v_enrollment::an_assigned_uid_is_bound_to_its_token),
+    ("requesting_a_uid_counts_as_one_token_use", v_enrollment::requesting_a_uid_counts_as_one_token_use),
 ];
 
 /// Maximum number of log entries that an idle node writes within a few seconds, with a margin.
@@ -101,10 +68,7 @@ fn heartbeats_write_nothing() {
     for _ in 0..10 {
         pause();
         let written = log_index(&server) - last;
-        assert!(
-            written < IDLE_ENTRIES_MAX,
-            "2000 heartbeats wrote {written} entries"
-        );
+        assert!(written < IDLE_ENTRIES_MAX, "2000 heartbeats wrote {written} entries");
     }
 }
 
@@ -125,9 +89,7 @@ fn the_last_of_several_quick_reports_is_stored() {
         agent.next();
         let healthy = round % 2 == 1;
         agent.send_part(|message| message.health = Some(messages::health(healthy, "later report")));
-        let view = server.wait_for_agent("the later report", agent.uid, |agent| {
-            agent["health"]["healthy"] == healthy
-        });
+        let view = server.wait_for_agent("the later report", agent.uid, |agent| agent["health"]["healthy"] == healthy);
         assert_eq!(view["config"]["status"], "applied", "round {round}");
     }
 }
@@ -157,17 +119,11 @@ fn agents_beyond_the_limit_write_nothing() {
     let mut others = BOTH.map(|via| Agent::new(&server, via));
     for _ in 0..100 {
         for agent in &mut others {
-            assert!(
-                messages::error(&agent.send_heartbeat()).is_some(),
-                "agents beyond `agents.max` are rejected"
-            );
+            assert!(messages::error(&agent.send_heartbeat()).is_some(), "agents beyond `agents.max` are rejected");
         }
     }
     let written = log_index(&server) - last;
-    assert!(
-        written < IDLE_ENTRIES_MAX,
-        "200 refusals wrote {written} entries"
-    );
+    assert!(written < IDLE_ENTRIES_MAX, "200 refusals wrote {written} entries");
     assert_eq!(first.send_heartbeat().error_response, None);
 }
 
@@ -196,11 +152,7 @@ fn random_input_does_not_crash_the_server() {
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
     let state_of = |server: &Server, agent: &Agent<'_>| {
         let agent = server.wait_for_agent("the agent", agent.uid, |_| true);
-        (
-            agent["labels"].clone(),
-            agent["health"].clone(),
-            agent["config"].clone(),
-        )
+        (agent["labels"].clone(), agent["health"].clone(), agent["config"].clone())
     };
     let before = state_of(&server, &bystander);
     let initial_peak = server.peak_memory();
@@ -208,11 +160,7 @@ fn random_input_does_not_crash_the_server() {
     let valid = Agent::new(&server, Via::Http).full().encode_to_vec();
     for round in 0..300 {
         let length = rng.below(400);
-        let mut bytes = if round % 2 == 0 {
-            rng.bytes(length)
-        } else {
-            valid.clone()
-        };
+        let mut bytes = if round % 2 == 0 { rng.bytes(length) } else { valid.clone() };
         if round % 2 == 1 {
             for _ in 0..=rng.below(4) {
                 let at = rng.below(bytes.len());
@@ -222,8 +170,7 @@ fn random_input_does_not_crash_the_server() {
         match round % 5 {
             // any reply or the end of the connection is acceptable
             0 | 1 => {
-                let status =
-                    http::once(server.opamp, "POST", Server::PATH, &[PROTOBUF], &bytes).status;
+                let status = http::once(server.opamp, "POST", Server::PATH, &[PROTOBUF], &bytes).status;
                 assert_eq!(status, 200);
             }
             2 => {
@@ -244,22 +191,11 @@ fn random_input_does_not_crash_the_server() {
             }
         }
     }
-    assert_eq!(
-        bystander.send_heartbeat().error_response,
-        None,
-        "other agents are served"
-    );
-    assert_eq!(
-        state_of(&server, &bystander),
-        before,
-        "the state of other agents is unchanged"
-    );
+    assert_eq!(bystander.send_heartbeat().error_response, None, "other agents are served");
+    assert_eq!(state_of(&server, &bystander), before, "the state of other agents is unchanged");
     let growth = server.peak_memory().saturating_sub(initial_peak);
     assert!(growth < 64 * 1024 * 1024, "{growth} bytes");
-    assert_eq!(
-        http::once(server.admin, "GET", "/health/ready", &[], b"").status,
-        200
-    );
+    assert_eq!(http::once(server.admin, "GET", "/health/ready", &[], b"").status, 200);
 }
 
 fn a_restart_keeps_agents_and_assignments() {
@@ -270,29 +206,12 @@ fn a_restart_keeps_agents_and_assignments() {
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
         assert_eq!(agent.offer().config_hash, hash);
         agent.report(&hash, config_status);
-        let status = if config_status == Applied {
-            "applied"
-        } else {
-            "failed"
-        };
-        server.wait_for_agent("the status", agent.uid, |agent| {
-            agent["config"]["status"] == status
-        });
-        saved_agents.push((
-            via,
-            status,
-            hash,
-            agent.uid,
-            agent.label.clone(),
-            agent.sequence,
-        ));
+        let status = if config_status == Applied { "applied" } else { "failed" };
+        server.wait_for_agent("the status", agent.uid, |agent| agent["config"]["status"] == status);
+        saved_agents.push((via, status, hash, agent.uid, agent.label.clone(), agent.sequence));
     }
     for kill in [true, false, true] {
-        server = if kill {
-            server.kill_and_restart()
-        } else {
-            server.stop_and_restart()
-        };
+        server = if kill { server.kill_and_restart() } else { server.stop_and_restart() };
         for (via, status, hash, uid, label, sequence) in &mut saved_agents {
             let mut agent = Agent::with_uid(&server, *via, *uid, label.clone());
             agent.sequence = *sequence;

@@ -20,36 +20,16 @@ pub(crate) const ROWS: &[Row] = &[
         c_061_uid_length
     ),
     row!(62, "derived", "An all-zero UID is refused.", c_062_zero_uid),
-    row!(
-        63,
-        "MAY",
-        "The 26 bytes of an old ULID are malformed.",
-        c_063_old_ulid
-    ),
+    row!(63, "MAY", "The 26 bytes of an old ULID are malformed.", c_063_old_ulid),
     row!(
         64,
         "MUST",
         "Every message to an agent contains the UID that the agent has sent.",
         c_064_messages_contain_the_agents_uid
     ),
-    row!(
-        65,
-        "must",
-        "An agent that requests a UID gets one.",
-        c_065_requested_uid
-    ),
-    row!(
-        66,
-        "MUST",
-        "A new UID is a UUIDv7.",
-        c_066_new_uid_is_version_7
-    ),
-    row!(
-        67,
-        "derived",
-        "New UIDs are unique (this test covers a single node).",
-        c_067_unique_uids
-    ),
+    row!(65, "must", "An agent that requests a UID gets one.", c_065_requested_uid),
+    row!(66, "MUST", "A new UID is a UUIDv7.", c_066_new_uid_is_version_7),
+    row!(67, "derived", "New UIDs are unique (this test covers a single node).", c_067_unique_uids),
     row!(
         68,
         "derived",
@@ -62,24 +42,9 @@ pub(crate) const ROWS: &[Row] = &[
         "After a UID change, sequence numbers may continue or start again.",
         c_069_sequence_numbers_after_uid_change
     ),
-    row!(
-        70,
-        "derived",
-        "A repeated request for a UID results in the same UID.",
-        c_070_same_uid_again
-    ),
-    row!(
-        71,
-        "derived",
-        "A new UID is never short or zero.",
-        c_071_usable_uids
-    ),
-    row!(
-        72,
-        "derived",
-        "`service.instance.id` is not used as the UID.",
-        c_072_service_instance_id_is_not_the_uid
-    ),
+    row!(70, "derived", "A repeated request for a UID results in the same UID.", c_070_same_uid_again),
+    row!(71, "derived", "A new UID is never short or zero.", c_071_usable_uids),
+    row!(72, "derived", "`service.instance.id` is not used as the UID.", c_072_service_instance_id_is_not_the_uid),
 ];
 
 fn message_with_uid(uid: &[u8]) -> AgentToServer {
@@ -96,17 +61,9 @@ fn assert_uid_rejected(via: Via, uid: &[u8]) {
     let before = server.rejected_count("malformed");
     let mut agent = Agent::new(&server, via);
     let reply = agent.request(&message_with_uid(uid));
-    assert!(
-        messages::is_bad_request(&reply),
-        "{via:?} {}: {reply:?}",
-        uid.len()
-    );
+    assert!(messages::is_bad_request(&reply), "{via:?} {}: {reply:?}", uid.len());
     assert!(server.rejected_count("malformed") > before);
-    assert_eq!(
-        agent.hello().error_response,
-        None,
-        "the connection can still be used"
-    );
+    assert_eq!(agent.hello().error_response, None, "the connection can still be used");
 }
 
 fn c_061_uid_length() {
@@ -154,15 +111,8 @@ fn c_064_messages_contain_the_agents_uid() {
         received.push(agent.request_bytes(&broken));
         assert!(received.last().is_some_and(messages::is_bad_request));
         received.push(agent.send_part(|message| message.flags = 1));
-        assert!(
-            received
-                .last()
-                .is_some_and(|reply| reply.agent_identification.is_some())
-        );
-        assert!(
-            received.iter().all(|message| message.instance_uid == uid),
-            "{received:?}"
-        );
+        assert!(received.last().is_some_and(|reply| reply.agent_identification.is_some()));
+        assert!(received.iter().all(|message| message.instance_uid == uid), "{received:?}");
     }
 }
 
@@ -171,15 +121,8 @@ fn request_new_uid(agent: &mut Agent<'_>) -> Uuid {
     let mut message = agent.full();
     message.flags = 1;
     let reply = agent.request(&message);
-    assert_eq!(
-        reply.instance_uid,
-        agent.uid.as_bytes()[..],
-        "the reply is addressed to the old UID"
-    );
-    let assigned = reply
-        .agent_identification
-        .expect("a new UID should be assigned")
-        .new_instance_uid;
+    assert_eq!(reply.instance_uid, agent.uid.as_bytes()[..], "the reply is addressed to the old UID");
+    let assigned = reply.agent_identification.expect("a new UID should be assigned").new_instance_uid;
     Uuid::from_slice(&assigned).expect("the UID should have 16 bytes")
 }
 
@@ -190,11 +133,7 @@ fn c_065_requested_uid() {
         let temporary = agent.uid;
         assert_ne!(request_new_uid(&mut agent), temporary);
         let mut other = Agent::new(&server, via);
-        assert_eq!(
-            other.hello().agent_identification,
-            None,
-            "an agent gets a UID only on request"
-        );
+        assert_eq!(other.hello().agent_identification, None, "an agent gets a UID only on request");
     }
 }
 
@@ -216,12 +155,7 @@ fn c_067_unique_uids() {
         let mut message = messages::bare(agent.uid, 0);
         message.flags = 1;
         let reply = agent.request(&message);
-        uids.insert(
-            reply
-                .agent_identification
-                .expect("a UID should be present")
-                .new_instance_uid,
-        );
+        uids.insert(reply.agent_identification.expect("a UID should be present").new_instance_uid);
     }
     assert_eq!(uids.len(), 200);
 }
@@ -235,10 +169,7 @@ fn c_068_record_moves() {
         for _ in 0..2 {
             let reply = agent.send_heartbeat();
             assert_eq!(reply.instance_uid, old.as_bytes()[..]);
-            assert_eq!(
-                reply.error_response, None,
-                "messages in transit are accepted"
-            );
+            assert_eq!(reply.error_response, None, "messages in transit are accepted");
         }
         agent.uid = new;
         assert_eq!(agent.send_heartbeat().error_response, None);
@@ -247,9 +178,7 @@ fn c_068_record_moves() {
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
         assert_eq!(agent.offer().config_hash, hash);
         agent.report(&hash, ampora_proto::wire::RemoteConfigStatuses::Applied);
-        server.wait_for_agent("the status", new, |agent| {
-            agent["config"]["status"] == "applied"
-        });
+        server.wait_for_agent("the status", new, |agent| agent["config"]["status"] == "applied");
     }
 }
 
@@ -268,14 +197,8 @@ fn c_069_sequence_numbers_after_uid_change() {
             };
             let mut replies = vec![first];
             replies.extend(agent.send_heartbeats(3));
-            let asked = replies
-                .iter()
-                .filter(|reply| messages::requests_full_state(reply))
-                .count();
-            assert!(
-                asked <= 1,
-                "{via:?}, keeps_sequence={keeps_sequence}: {asked} requests for the full state"
-            );
+            let asked = replies.iter().filter(|reply| messages::requests_full_state(reply)).count();
+            assert!(asked <= 1, "{via:?}, keeps_sequence={keeps_sequence}: {asked} requests for the full state");
             assert!(replies.iter().all(|reply| reply.error_response.is_none()));
         }
     }
@@ -288,11 +211,7 @@ fn c_070_same_uid_again() {
         let first = request_new_uid(&mut agent);
         assert_eq!(request_new_uid(&mut agent), first);
         agent.reconnect();
-        assert_eq!(
-            request_new_uid(&mut agent),
-            first,
-            "the same UID on another connection"
-        );
+        assert_eq!(request_new_uid(&mut agent), first, "the same UID on another connection");
     }
 }
 
@@ -312,16 +231,13 @@ fn c_072_service_instance_id_is_not_the_uid() {
     for (index, agent) in agents.iter_mut().enumerate() {
         let mut message = agent.full();
         let description = message.agent_description.get_or_insert_default();
-        description
-            .identifying_attributes
-            .push(messages::text("service.instance.id", &id));
+        description.identifying_attributes.push(messages::text("service.instance.id", &id));
         message.health = Some(messages::health(index == 0, "its own"));
         assert_eq!(agent.request(&message).agent_identification, None);
     }
     for (index, agent) in agents.iter().enumerate() {
         server.wait_for_agent("its own health", agent.uid, |view| {
-            view["labels"]["service.instance.id"] == id.as_str()
-                && view["health"]["healthy"] == (index == 0)
+            view["labels"]["service.instance.id"] == id.as_str() && view["health"]["healthy"] == (index == 0)
         });
     }
 }

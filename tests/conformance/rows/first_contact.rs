@@ -14,22 +14,10 @@ use crate::server::Server;
 
 /// The tests by name.
 pub(crate) const NEW_AGENT_TESTS: &[(&str, fn())] = &[
-    (
-        "new_agents_get_only_their_own_groups_configuration",
-        new_agents_get_only_their_own_groups_configuration,
-    ),
-    (
-        "an_agent_without_a_description_is_not_listed",
-        an_agent_without_a_description_is_not_listed,
-    ),
-    (
-        "a_changed_description_gets_only_the_new_groups_offer",
-        a_changed_description_gets_only_the_new_groups_offer,
-    ),
-    (
-        "a_cloned_agent_is_asked_for_its_full_state",
-        a_cloned_agent_is_asked_for_its_full_state,
-    ),
+    ("new_agents_get_only_their_own_groups_configuration", new_agents_get_only_their_own_groups_configuration),
+    ("an_agent_without_a_description_is_not_listed", an_agent_without_a_description_is_not_listed),
+    ("a_changed_description_gets_only_the_new_groups_offer", a_changed_description_gets_only_the_new_groups_offer),
+    ("a_cloned_agent_is_asked_for_its_full_state", a_cloned_agent_is_asked_for_its_full_state),
 ];
 
 /// Number of threads that connect agents at the same time.
@@ -41,16 +29,12 @@ const AGENTS_PER_THREAD: usize = 20;
 /// Returns the configuration hash of the `prod` group.
 fn create_groups(server: &Server) -> Vec<u8> {
     let file = |body: &'static str| [("", "text/yaml", body.as_bytes())];
-    for (name, selector, body) in [
-        ("everyone", "*", "everyone: 1\n"),
-        ("negative", "conf!=prod, !legacy", "negative: 1\n"),
-    ] {
+    for (name, selector, body) in
+        [("everyone", "*", "everyone: 1\n"), ("negative", "conf!=prod, !legacy", "negative: 1\n")]
+    {
         let (version, _) = server.create_version(name, &file(body));
         let configuration = json!({"name": name, "version": version});
-        server.put_group(
-            name,
-            &json!({"selector": selector, "configuration": configuration}),
-        );
+        server.put_group(name, &json!({"selector": selector, "configuration": configuration}));
     }
     let (version, hash) = server.create_version("prod", &file("prod: 1\n"));
     let configuration = json!({"name": "prod", "version": version});
@@ -77,9 +61,7 @@ fn new_agents_get_only_their_own_groups_configuration() {
             scope.spawn(|| BOTH.into_iter().for_each(connect_agents));
         }
     });
-    until_true("all agents are connected", || {
-        server.get("/agents")["total"] == THREADS * AGENTS_PER_THREAD
-    });
+    until_true("all agents are connected", || server.get("/agents")["total"] == THREADS * AGENTS_PER_THREAD);
 }
 
 /// Some clients lose their first message before the connection is open.
@@ -90,10 +72,7 @@ fn an_agent_without_a_description_is_not_listed() {
         let total = server.get("/agents")["total"].as_u64();
         let mut agent = Agent::with_uid(&server, via, messages::uid(), "prod".to_owned());
         agent.sequence = 2;
-        assert!(
-            messages::requests_full_state(&agent.send_heartbeat()),
-            "{via:?}"
-        );
+        assert!(messages::requests_full_state(&agent.send_heartbeat()), "{via:?}");
         let gauge = "ampora_agents_undescribed";
         until_true("the log message", || {
             agent.send_heartbeat();
@@ -112,9 +91,7 @@ fn an_agent_without_a_description_is_not_listed() {
         agent.hello();
         assert_eq!(agent.offer().config_hash, hash, "{via:?}: its own group");
         agent.wait_for_session();
-        until_true("every agent has a description", || {
-            server.metric(gauge) == 0.0
-        });
+        until_true("every agent has a description", || server.metric(gauge) == 0.0);
         agent.send_part(messages::goodbye);
     }
 }
@@ -135,10 +112,7 @@ fn a_changed_description_gets_only_the_new_groups_offer() {
     agent.report(&prod, Applied);
     // after every change of a group, the server determines the configurations of its agents again
     for priority in 20..40 {
-        server.put_group(
-            "empty",
-            &json!({"selector": "conf=none", "priority": priority}),
-        );
+        server.put_group("empty", &json!({"selector": "conf=none", "priority": priority}));
         agent.send_heartbeat();
     }
     agent.wait_for_session();
@@ -157,10 +131,7 @@ fn a_cloned_agent_is_asked_for_its_full_state() {
     let mut clone = Agent::with_uid(&server, Via::WebSocket, first.uid, "staging".to_owned());
     clone.hello();
     clone.wait_for_session();
-    assert_eq!(
-        first.sequence, clone.sequence,
-        "both start with the same numbers"
-    );
+    assert_eq!(first.sequence, clone.sequence, "both start with the same numbers");
     let reply = first.send_heartbeat();
     assert!(messages::requests_full_state(&reply), "{reply:?}");
     assert_eq!(first.offers_seen, 1, "no configuration of its clone");

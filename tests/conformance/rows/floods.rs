@@ -16,32 +16,18 @@ use crate::ws::{self, BINARY, CLOSE, CONTINUATION, UPGRADE, Ws};
 
 /// The tests by name.
 pub(crate) const FLOOD_TESTS: &[(&str, fn())] = &[
-    (
-        "silent_agent_connections_are_evicted",
-        silent_agent_connections_are_evicted,
-    ),
-    (
-        "silent_admin_connections_are_evicted",
-        silent_admin_connections_are_evicted,
-    ),
+    ("silent_agent_connections_are_evicted", silent_agent_connections_are_evicted),
+    ("silent_admin_connections_are_evicted", silent_admin_connections_are_evicted),
     ("slow_headers_time_out", slow_headers_time_out),
     ("slow_bodies_time_out", slow_bodies_time_out),
     ("an_endless_message_times_out", an_endless_message_times_out),
-    (
-        "unread_poll_responses_time_out",
-        unread_poll_responses_time_out,
-    ),
-    (
-        "unread_admin_responses_time_out",
-        unread_admin_responses_time_out,
-    ),
+    ("unread_poll_responses_time_out", unread_poll_responses_time_out),
+    ("unread_admin_responses_time_out", unread_admin_responses_time_out),
 ];
 
 /// Returns how many connections of a listener the server has closed for the given reason.
 fn closed_connections(server: &Server, listener: &str, reason: &str) -> f64 {
-    server.metric(&format!(
-        "ampora_connections_cut_total{{listener=\"{listener}\",reason=\"{reason}\"}}"
-    ))
+    server.metric(&format!("ampora_connections_cut_total{{listener=\"{listener}\",reason=\"{reason}\"}}"))
 }
 
 fn silent_agent_connections_are_evicted() {
@@ -54,11 +40,7 @@ fn silent_agent_connections_are_evicted() {
     for number in 0..SLOTS + EXCESS {
         silent.push(TcpStream::connect(server.opamp).expect("connecting should succeed"));
         if number % 500 == 0 {
-            assert_eq!(
-                bystander.send_heartbeat().error_response,
-                None,
-                "other agents are served"
-            );
+            assert_eq!(bystander.send_heartbeat().error_response, None, "other agents are served");
         }
     }
     // a client that sends a request immediately is served, over both transports
@@ -66,8 +48,8 @@ fn silent_agent_connections_are_evicted() {
         assert_eq!(Agent::new(&server, via).hello().error_response, None);
     }
     until_true("all silent connections are closed", || {
-        let closed = closed_connections(&server, "opamp", "silent")
-            + closed_connections(&server, "opamp", "overloaded");
+        let closed =
+            closed_connections(&server, "opamp", "silent") + closed_connections(&server, "opamp", "overloaded");
         closed >= (SLOTS + EXCESS) as f64
     });
     let growth = server.peak_memory().saturating_sub(initial_peak);
@@ -79,16 +61,12 @@ fn silent_admin_connections_are_evicted() {
     const SLOTS: usize = 2048;
     let server = Server::start(&[]);
     let initial_peak = server.peak_memory();
-    let silent: Vec<_> = (0..SLOTS + 100)
-        .map(|_| TcpStream::connect(server.admin).expect("connecting should succeed"))
-        .collect();
+    let silent: Vec<_> =
+        (0..SLOTS + 100).map(|_| TcpStream::connect(server.admin).expect("connecting should succeed")).collect();
     let mut latencies = Latencies::default();
     for _ in 0..10 {
         let since = Stopwatch::now();
-        assert_eq!(
-            server.request_anonymously("GET", "/health/ready").status,
-            200
-        );
+        assert_eq!(server.request_anonymously("GET", "/health/ready").status, 200);
         latencies.record(since.elapsed());
         latencies.assert_at_most_one_reaches(Duration::from_secs(5));
     }
@@ -107,24 +85,15 @@ fn slow_headers_time_out() {
         let mut slow_clients: Vec<_> = (0..50).map(|_| Http::connect(address)).collect();
         let mut sent = 0;
         until_true("all connections are closed", || {
-            assert_eq!(
-                bystander.send_heartbeat().error_response,
-                None,
-                "other agents are served"
-            );
-            assert_eq!(
-                server.request_anonymously("GET", "/health/live").status,
-                200
-            );
+            assert_eq!(bystander.send_heartbeat().error_response, None, "other agents are served");
+            assert_eq!(server.request_anonymously("GET", "/health/live").status, 200);
             // send a valid request line and then an endless header, one byte at a time
             let byte = head.get(sent).copied().unwrap_or(b'x');
             sent += 1;
             slow_clients.retain_mut(|http| http.try_send(&[byte]));
             slow_clients.is_empty()
         });
-        until_true("the metric", || {
-            closed_connections(&server, listener, "silent") >= before + 50.0
-        });
+        until_true("the metric", || closed_connections(&server, listener, "silent") >= before + 50.0);
     }
 }
 
@@ -148,11 +117,7 @@ fn slow_bodies_time_out() {
     let since = Stopwatch::now();
     let mut sent = 0;
     while since.elapsed().as_secs() < 3 && sent + 10 < bomb.len() {
-        assert_eq!(
-            bystander.send_heartbeat().error_response,
-            None,
-            "other agents are served"
-        );
+        assert_eq!(bystander.send_heartbeat().error_response, None, "other agents are served");
         let chunk = [b"a\r\n".as_slice(), &bomb[sent..sent + 10], b"\r\n"].concat();
         sent += 10;
         for http in &mut slow_clients {
@@ -162,18 +127,10 @@ fn slow_bodies_time_out() {
     }
     for http in &mut slow_clients {
         // the response may be lost together with data in transit
-        timeout_responses += usize::from(
-            http.try_response()
-                .is_some_and(|response| response.status == 408),
-        );
+        timeout_responses += usize::from(http.try_response().is_some_and(|response| response.status == 408));
     }
-    assert!(
-        timeout_responses > 30,
-        "{timeout_responses} of 60 clients received 408"
-    );
-    until_true("the metric", || {
-        server.rejected_count("malformed") >= before + 60.0
-    });
+    assert!(timeout_responses > 30, "{timeout_responses} of 60 clients received 408");
+    until_true("the metric", || server.rejected_count("malformed") >= before + 60.0);
     let growth = server.peak_memory().saturating_sub(initial_peak);
     assert!(growth < 32 * 1024 * 1024, "{growth} bytes");
 }
@@ -196,11 +153,7 @@ fn an_endless_message_times_out() {
         let mut latencies = Latencies::default();
         until_true("the connection is closed", || {
             let since = Stopwatch::now();
-            assert_eq!(
-                bystander.send_heartbeat().error_response,
-                None,
-                "other agents are served"
-            );
+            assert_eq!(bystander.send_heartbeat().error_response, None, "other agents are served");
             latencies.record(since.elapsed());
             latencies.assert_at_most_one_reaches(Duration::from_secs(2));
             flood.is_finished()
@@ -210,10 +163,7 @@ fn an_endless_message_times_out() {
     });
     // the Close frame may be lost together with bytes in transit
     while let Some(frame) = ws.frame() {
-        assert!(
-            frame.opcode != CLOSE || ws::close_code(&frame) == 1008,
-            "{frame:?}"
-        );
+        assert!(frame.opcode != CLOSE || ws::close_code(&frame) == 1008, "{frame:?}");
     }
     until_true("the metric", || server.rejected_count("malformed") > before);
 }
@@ -228,21 +178,12 @@ fn unread_poll_responses_time_out() {
     let body = agent.message().encode_to_vec();
     let length = body.len().to_string();
     let headers = [PROTOBUF, ("Content-Length", length.as_str())];
-    let poll = [
-        http::head("POST", Server::PATH, &headers),
-        b"\r\n".to_vec(),
-        body,
-    ]
-    .concat();
+    let poll = [http::head("POST", Server::PATH, &headers), b"\r\n".to_vec(), body].concat();
     // repeated copies of a poll: each response contains the whole offer, and none is read
     let mut http = Http::connect(server.opamp);
     http.send(&poll.repeat(60));
     until_true("the connection is closed", || {
-        assert_eq!(
-            bystander.send_heartbeat().error_response,
-            None,
-            "other agents are served"
-        );
+        assert_eq!(bystander.send_heartbeat().error_response, None, "other agents are served");
         closed_connections(&server, "opamp", "unread") >= 1.0
     });
     let growth = server.peak_memory().saturating_sub(initial_peak);
@@ -252,22 +193,14 @@ fn unread_poll_responses_time_out() {
 fn unread_admin_responses_time_out() {
     let server = Server::start(&[]);
     let initial_peak = server.peak_memory();
-    let request = [
-        http::head("GET", "/api/v1/openapi.json", &[]),
-        b"\r\n".to_vec(),
-    ]
-    .concat();
+    let request = [http::head("GET", "/api/v1/openapi.json", &[]), b"\r\n".to_vec()].concat();
     let mut clients: Vec<_> = (0..3).map(|_| Http::connect(server.admin)).collect();
     for http in &mut clients {
-        http.stream
-            .set_nonblocking(true)
-            .expect("the socket should become nonblocking");
+        http.stream.set_nonblocking(true).expect("the socket should become nonblocking");
         // send as much as the server accepts
         while http.try_send(&request.repeat(100)) {}
     }
-    until_true("the connections are closed", || {
-        closed_connections(&server, "admin", "unread") >= 3.0
-    });
+    until_true("the connections are closed", || closed_connections(&server, "admin", "unread") >= 3.0);
     let growth = server.peak_memory().saturating_sub(initial_peak);
     assert!(growth < 64 * 1024 * 1024, "{growth} bytes");
 }

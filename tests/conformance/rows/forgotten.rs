@@ -11,26 +11,11 @@ use crate::ws::End;
 
 /// The tests by name.
 pub(crate) const FORGOTTEN_AGENT_TESTS: &[(&str, fn())] = &[
-    (
-        "restarts_with_a_new_uid_leave_one_agent",
-        restarts_with_a_new_uid_leave_one_agent,
-    ),
-    (
-        "forgetting_a_silent_agent_closes_its_socket",
-        forgetting_a_silent_agent_closes_its_socket,
-    ),
-    (
-        "a_forgotten_agent_resends_its_full_state",
-        a_forgotten_agent_resends_its_full_state,
-    ),
-    (
-        "a_forgotten_agent_makes_room_for_another",
-        a_forgotten_agent_makes_room_for_another,
-    ),
-    (
-        "a_token_at_its_limit_evicts_its_own_disconnected_agent",
-        a_token_at_its_limit_evicts_its_own_disconnected_agent,
-    ),
+    ("restarts_with_a_new_uid_leave_one_agent", restarts_with_a_new_uid_leave_one_agent),
+    ("forgetting_a_silent_agent_closes_its_socket", forgetting_a_silent_agent_closes_its_socket),
+    ("a_forgotten_agent_resends_its_full_state", a_forgotten_agent_resends_its_full_state),
+    ("a_forgotten_agent_makes_room_for_another", a_forgotten_agent_makes_room_for_another),
+    ("a_token_at_its_limit_evicts_its_own_disconnected_agent", a_token_at_its_limit_evicts_its_own_disconnected_agent),
 ];
 
 fn forget(server: &Server, agent: &Agent<'_>) -> StatusCode {
@@ -47,10 +32,7 @@ fn restarts_with_a_new_uid_leave_one_agent() {
         drop(Agent::introduced(&server, Via::WebSocket));
     }
     let mut last = Agent::introduced(&server, Via::WebSocket);
-    assert!(
-        total() > Some(1),
-        "disconnected agents are kept for a while"
-    );
+    assert!(total() > Some(1), "disconnected agents are kept for a while");
     until_true("one agent", || {
         assert_eq!(last.send_heartbeat().error_response, None);
         total() == Some(1)
@@ -64,22 +46,13 @@ fn restarts_with_a_new_uid_leave_one_agent() {
 
 /// An agent that is silent for too long is disconnected, and can be forgotten although its socket is still open.
 fn forgetting_a_silent_agent_closes_its_socket() {
-    let server = Server::start(&[
-        "opamp.heartbeat_window_seconds=1",
-        "opamp.ping_interval_seconds=600",
-    ]);
+    let server = Server::start(&["opamp.heartbeat_window_seconds=1", "opamp.ping_interval_seconds=600"]);
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     agent.send_heartbeats(2);
     assert_eq!(forget(&server, &agent), StatusCode::CONFLICT);
-    server.wait_for_agent("the timeout", agent.uid, |agent| {
-        agent["state"] == "disconnected"
-    });
+    server.wait_for_agent("the timeout", agent.uid, |agent| agent["state"] == "disconnected");
     assert_eq!(forget(&server, &agent), StatusCode::NO_CONTENT);
-    assert_eq!(
-        agent.end(),
-        End::Close(1008),
-        "the agent must open another connection"
-    );
+    assert_eq!(agent.end(), End::Close(1008), "the agent must open another connection");
     agent.reconnect();
     assert_resends_full_state(agent);
 }
@@ -94,9 +67,7 @@ fn a_forgotten_agent_resends_its_full_state() {
     agent.next_matching("a restart", |message| message.command.is_some());
     let (uid, label, sequence) = (agent.uid, agent.label.clone(), agent.sequence);
     drop(agent);
-    server.wait_for_agent("the disconnect", uid, |agent| {
-        agent["state"] == "disconnected"
-    });
+    server.wait_for_agent("the disconnect", uid, |agent| agent["state"] == "disconnected");
     let (status, _) = server.request("DELETE", &format!("/agents/{uid}"), &Value::Null);
     assert_eq!(status, 204);
     let mut agent = Agent::with_uid(&server, Via::WebSocket, uid, label);
@@ -106,9 +77,7 @@ fn a_forgotten_agent_resends_its_full_state() {
 
 /// Sends heartbeats as a forgotten agent until the server requests the full state, then reports it.
 fn assert_resends_full_state(mut agent: Agent<'_>) {
-    until_true("a request for the full state", || {
-        messages::requests_full_state(&agent.send_heartbeat())
-    });
+    until_true("a request for the full state", || messages::requests_full_state(&agent.send_heartbeat()));
     agent.hello();
     agent.wait_for_session();
 }
@@ -118,16 +87,11 @@ fn a_forgotten_agent_makes_room_for_another() {
     let mut first = Agent::introduced(&server, Via::WebSocket);
     let mut second = Agent::new(&server, Via::WebSocket);
     let before = server.rejected_count("overload");
-    assert!(
-        messages::error(&second.hello()).is_some(),
-        "the limit is reached"
-    );
+    assert!(messages::error(&second.hello()).is_some(), "the limit is reached");
     assert_eq!(server.rejected_count("overload"), before + 1.0);
     assert_eq!(forget(&server, &first), StatusCode::CONFLICT);
     first.send_part(messages::goodbye);
-    server.wait_for_agent("its goodbye", first.uid, |agent| {
-        agent["state"] == "disconnected"
-    });
+    server.wait_for_agent("its goodbye", first.uid, |agent| agent["state"] == "disconnected");
     assert_eq!(forget(&server, &first), StatusCode::NO_CONTENT);
     assert_eq!(forget(&server, &first), StatusCode::NOT_FOUND);
     assert_eq!(messages::error(&second.hello()), None);
@@ -146,9 +110,7 @@ fn a_token_at_its_limit_evicts_its_own_disconnected_agent() {
         });
         agent.wait_for_session();
         agent.send_part(messages::goodbye);
-        server.wait_for_agent("its goodbye", agent.uid, |agent| {
-            agent["state"] == "disconnected"
-        });
+        server.wait_for_agent("its goodbye", agent.uid, |agent| agent["state"] == "disconnected");
         agent
     };
     let [other, replaced, _] = [0, 1, 1].map(|token| enroll_and_disconnect(&tokens[token]));

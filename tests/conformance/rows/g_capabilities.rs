@@ -26,42 +26,17 @@ pub(crate) const ROWS: &[Row] = &[
         "Later messages may set the capabilities to 0, which means that they are unchanged.",
         c_075_later_messages
     ),
-    row!(
-        76,
-        "MUST",
-        "Undefined capability bits are 0.",
-        c_076_defined_bits
-    ),
-    row!(
-        77,
-        "derived",
-        "Only implemented capabilities are announced.",
-        c_077_announced_is_implemented
-    ),
-    row!(
-        78,
-        "derived",
-        "Unknown capability bits of an agent are tolerated and stored.",
-        c_078_unknown_bits
-    ),
-    row!(
-        79,
-        "MUST",
-        "The server never sends anything that the agent does not support.",
-        c_079_nothing_unsupported
-    ),
+    row!(76, "MUST", "Undefined capability bits are 0.", c_076_defined_bits),
+    row!(77, "derived", "Only implemented capabilities are announced.", c_077_announced_is_implemented),
+    row!(78, "derived", "Unknown capability bits of an agent are tolerated and stored.", c_078_unknown_bits),
+    row!(79, "MUST", "The server never sends anything that the agent does not support.", c_079_nothing_unsupported),
     row!(
         80,
         "MUST",
         "Capabilities may change with any message and take effect immediately.",
         c_080_changing_capabilities
     ),
-    row!(
-        81,
-        "derived",
-        "A missing ReportsStatus is tolerated.",
-        c_081_without_reports_status
-    ),
+    row!(81, "derived", "A missing ReportsStatus is tolerated.", c_081_without_reports_status),
     row!(
         82,
         "derived",
@@ -86,22 +61,14 @@ fn c_074_first_of_each_connection() {
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         agent.reconnect();
-        assert_eq!(
-            agent.send_heartbeat().capabilities & 0x1,
-            0x1,
-            "{via:?}, another connection"
-        );
+        assert_eq!(agent.send_heartbeat().capabilities & 0x1, 0x1, "{via:?}, another connection");
         saved_agents.push((via, agent.uid, agent.sequence, agent.label.clone()));
     }
     let server = server.kill_and_restart();
     for (via, uid, sequence, label) in saved_agents {
         let mut agent = Agent::with_uid(&server, via, uid, label);
         agent.sequence = sequence;
-        assert_eq!(
-            agent.send_heartbeat().capabilities & 0x1,
-            0x1,
-            "{via:?}, after a restart"
-        );
+        assert_eq!(agent.send_heartbeat().capabilities & 0x1, 0x1, "{via:?}, after a restart");
     }
 }
 
@@ -144,9 +111,7 @@ fn c_078_unknown_bits() {
         agent.capabilities = u64::MAX;
         assert_eq!(agent.hello().error_response, None);
         let view = server.wait_for_agent("64 bits", agent.uid, |agent| {
-            agent["capabilities"]
-                .as_array()
-                .is_some_and(|names| names.len() == 64)
+            agent["capabilities"].as_array().is_some_and(|names| names.len() == 64)
         });
         assert_eq!(view["capabilities"][63], "bit63");
     }
@@ -159,12 +124,9 @@ fn c_079_nothing_unsupported() {
         let mut agent = Agent::with_uid(&server, via, messages::uid(), capable_agent.label.clone());
         agent.capabilities = 0x1;
         agent.send_part(|message| {
-            message.agent_description =
-                Some(messages::description(&[("conf", &capable_agent.label)]));
-            message.available_components = Some(ampora_proto::wire::AvailableComponents {
-                hash: vec![1; 32].into(),
-                ..Default::default()
-            });
+            message.agent_description = Some(messages::description(&[("conf", &capable_agent.label)]));
+            message.available_components =
+                Some(ampora_proto::wire::AvailableComponents { hash: vec![1; 32].into(), ..Default::default() });
         });
         agent.wait_for_session();
         let hash = server.assign_yaml(&capable_agent.label, "a: 1\n");
@@ -176,19 +138,9 @@ fn c_079_nothing_unsupported() {
         assert_eq!(status, 409, "{response}");
         for message in agent.send_heartbeats(5) {
             assert_eq!((message.remote_config, message.command), (None, None));
-            assert_eq!(
-                (message.connection_settings, message.packages_available),
-                (None, None)
-            );
-            assert_eq!(
-                (message.custom_message, message.custom_capabilities),
-                (None, None)
-            );
-            assert_eq!(
-                message.flags & 0x2,
-                0,
-                "the components are not requested either"
-            );
+            assert_eq!((message.connection_settings, message.packages_available), (None, None));
+            assert_eq!((message.custom_message, message.custom_capabilities), (None, None));
+            assert_eq!(message.flags & 0x2, 0, "the components are not requested either");
         }
     }
 }
@@ -203,18 +155,10 @@ fn c_080_changing_capabilities() {
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
         agent.wait_for_desired(&hash);
         let messages = agent.send_heartbeats(5);
-        assert!(
-            messages
-                .iter()
-                .all(|message| message.remote_config.is_none())
-        );
+        assert!(messages.iter().all(|message| message.remote_config.is_none()));
         agent.capabilities = all_capabilities;
         agent.send_heartbeat();
-        assert_eq!(
-            agent.offer().config_hash,
-            hash,
-            "{via:?}: the offer resumes"
-        );
+        assert_eq!(agent.offer().config_hash, hash, "{via:?}: the offer resumes");
     }
 }
 
@@ -245,11 +189,6 @@ fn c_082_parts_without_their_capability() {
         agent.wait_for_desired(&hash);
         let reply = agent.report(b"", RemoteConfigStatuses::Unset);
         assert_eq!((reply.error_response, reply.remote_config), (None, None));
-        assert!(
-            agent
-                .send_heartbeats(3)
-                .iter()
-                .all(|reply| reply.remote_config.is_none())
-        );
+        assert!(agent.send_heartbeats(3).iter().all(|reply| reply.remote_config.is_none()));
     }
 }

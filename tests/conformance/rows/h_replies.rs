@@ -10,36 +10,11 @@ use crate::server::{self, Server};
 use crate::ws::{self, BINARY, CLOSE, End};
 
 pub(crate) const ROWS: &[Row] = &[
-    row!(
-        83,
-        "MUST",
-        "Every message is answered, regardless of its content.",
-        c_083_every_message_is_answered
-    ),
-    row!(
-        84,
-        "MUST",
-        "A message that could not be processed is answered with an error.",
-        c_084_failure_is_reported
-    ),
-    row!(
-        85,
-        "MUST",
-        "A message that was processed is answered without an error.",
-        c_085_success_has_no_error
-    ),
-    row!(
-        86,
-        "must",
-        "An error reply contains only the error and the UID.",
-        c_086_error_has_no_other_parts
-    ),
-    row!(
-        87,
-        "derived",
-        "A reply without an error does not contain an empty error.",
-        c_087_no_empty_error
-    ),
+    row!(83, "MUST", "Every message is answered, regardless of its content.", c_083_every_message_is_answered),
+    row!(84, "MUST", "A message that could not be processed is answered with an error.", c_084_failure_is_reported),
+    row!(85, "MUST", "A message that was processed is answered without an error.", c_085_success_has_no_error),
+    row!(86, "must", "An error reply contains only the error and the UID.", c_086_error_has_no_other_parts),
+    row!(87, "derived", "A reply without an error does not contain an empty error.", c_087_no_empty_error),
     row!(
         88,
         "derived",
@@ -72,10 +47,8 @@ fn c_083_every_message_is_answered() {
         };
         let custom = {
             let mut message = agent.message();
-            message.custom_message = Some(CustomMessage {
-                capability: "org.example.unknown".to_owned(),
-                ..CustomMessage::default()
-            });
+            message.custom_message =
+                Some(CustomMessage { capability: "org.example.unknown".to_owned(), ..CustomMessage::default() });
             message
         };
         for message in [&heartbeat, &health, &custom, &custom, &custom] {
@@ -94,11 +67,7 @@ fn c_084_failure_is_reported() {
         let before = server.rejected_count("overload");
         let mut agent = Agent::new(&server, via);
         let reply = agent.hello();
-        assert_eq!(
-            messages::error(&reply),
-            Some(ServerErrorResponseType::Unavailable),
-            "{reply:?}"
-        );
+        assert_eq!(messages::error(&reply), Some(ServerErrorResponseType::Unavailable), "{reply:?}");
         assert!(!server.has_agent(agent.uid));
         assert!(server.rejected_count("overload") > before);
     }
@@ -155,13 +124,12 @@ fn c_088_disconnect_message_with_close_frame() {
     let segment = [ws::frame(0x80 | BINARY, &body, true), close].concat();
     agent.ws().http.send(&segment);
     assert_eq!(agent.end(), End::Close(1000));
-    server.wait_for_agent("goodbye", agent.uid, |agent| {
-        agent["state"] == "disconnected"
-    });
+    server.wait_for_agent("goodbye", agent.uid, |agent| agent["state"] == "disconnected");
     let uid = agent.uid.to_string();
-    let has_warning = server.log().lines().any(|line| {
-        line.contains(&uid) && (line.contains("\"ERROR\"") || line.contains("\"WARN\""))
-    });
+    let has_warning = server
+        .log()
+        .lines()
+        .any(|line| line.contains(&uid) && (line.contains("\"ERROR\"") || line.contains("\"WARN\"")));
     assert!(!has_warning, "a disconnect is not logged as an error");
 }
 
@@ -183,10 +151,7 @@ fn c_089_no_endless_exchange() {
         };
         let reply = agent.request(&full);
         assert_eq!((reply.flags, reply.remote_config), (0, None));
-        assert!(
-            agent.drain().is_empty(),
-            "the server sends nothing on its own"
-        );
+        assert!(agent.drain().is_empty(), "the server sends nothing on its own");
     }
 }
 
@@ -198,19 +163,12 @@ fn c_090_texts_without_secrets() {
         message.health = Some(messages::health(false, "password=hunter2"));
         let mut broken = message.encode_to_vec();
         // append a second health status whose text is not valid UTF-8
-        broken.extend(messages::field(
-            5,
-            &messages::field(3, b"token=hunter2\xFF"),
-        ));
+        broken.extend(messages::field(5, &messages::field(3, b"token=hunter2\xFF")));
         let reply = agent.request_bytes(&broken);
         let error = reply.error_response.expect("the reply should be an error");
         assert!(error.error_message.len() > 10, "{}", error.error_message);
         for secret in ["hunter2", ".rs:", "panicked", "/src/"] {
-            assert!(
-                !error.error_message.contains(secret),
-                "{}",
-                error.error_message
-            );
+            assert!(!error.error_message.contains(secret), "{}", error.error_message);
         }
     }
 }

@@ -34,18 +34,8 @@ pub(crate) const ROWS: &[Row] = &[
         "An agent that starts again from 0 with a full report is accepted without a request.",
         c_097_agent_restarts_from_zero
     ),
-    row!(
-        98,
-        "derived",
-        "After a full report, replies no longer request the full state.",
-        c_098_flag_is_cleared
-    ),
-    row!(
-        99,
-        "derived",
-        "A gap causes only one request for the full state.",
-        c_099_one_gap_one_request
-    ),
+    row!(98, "derived", "After a full report, replies no longer request the full state.", c_098_flag_is_cleared),
+    row!(99, "derived", "A gap causes only one request for the full state.", c_099_one_gap_one_request),
     row!(
         100,
         "derived",
@@ -70,12 +60,7 @@ pub(crate) const ROWS: &[Row] = &[
         "After a reconnect, the first message may also be a full report.",
         c_103_reconnect_with_report
     ),
-    row!(
-        104,
-        "derived",
-        "A message is processed completely or not at all.",
-        c_104_all_or_nothing
-    ),
+    row!(104, "derived", "A message is processed completely or not at all.", c_104_all_or_nothing),
     row!(
         105,
         "derived",
@@ -98,17 +83,11 @@ fn full_state_requests(agent: &mut Agent<'_>, numbers: &[u64]) -> Vec<bool> {
 fn c_094_gap_asks_for_full_state() {
     let server = server::shared();
     for via in BOTH {
-        for (numbers, expected) in [
-            (&[1, 3][..], &[false, true][..]),
-            (&[1, 2, 4], &[false, false, true]),
-            (&[5], &[true]),
-        ] {
+        for (numbers, expected) in
+            [(&[1, 3][..], &[false, true][..]), (&[1, 2, 4], &[false, false, true]), (&[5], &[true])]
+        {
             let mut agent = Agent::introduced(&server, via);
-            assert_eq!(
-                full_state_requests(&mut agent, numbers),
-                expected,
-                "{via:?}: 0, {numbers:?}"
-            );
+            assert_eq!(full_state_requests(&mut agent, numbers), expected, "{via:?}: 0, {numbers:?}");
         }
         // the same number with other content is not a repetition
         let mut agent = Agent::introduced(&server, via);
@@ -121,20 +100,12 @@ fn c_094_gap_asks_for_full_state() {
         let mut agent = Agent::new(&server, via);
         agent.sequence = 5;
         agent.hello();
-        assert_eq!(
-            full_state_requests(&mut agent, &[2]),
-            [true],
-            "{via:?}: 5, 2"
-        );
+        assert_eq!(full_state_requests(&mut agent, &[2]), [true], "{via:?}: 5, 2");
         // the largest number has no successor
         let mut agent = Agent::new(&server, via);
         agent.sequence = u64::MAX;
         assert_eq!(agent.hello().error_response, None);
-        assert_eq!(
-            full_state_requests(&mut agent, &[0]),
-            [true],
-            "{via:?}: wrap"
-        );
+        assert_eq!(full_state_requests(&mut agent, &[0]), [true], "{via:?}: wrap");
     }
 }
 
@@ -144,11 +115,7 @@ fn c_095_unknown_agent_is_asked() {
         let mut agent = Agent::new(&server, via);
         assert_eq!(full_state_requests(&mut agent, &[57]), [true], "{via:?}");
         let mut agent = Agent::new(&server, via);
-        assert_eq!(
-            full_state_requests(&mut agent, &[0]),
-            [true],
-            "{via:?}: a message with only a UID"
-        );
+        assert_eq!(full_state_requests(&mut agent, &[0]), [true], "{via:?}: a message with only a UID");
     }
     let saved_agents: Vec<_> = BOTH
         .map(|via| {
@@ -163,10 +130,7 @@ fn c_095_unknown_agent_is_asked() {
         agent.sequence = sequence;
         // a crash loses the sequence numbers but not the records, so there is at most one request
         let replies = agent.send_heartbeats(4);
-        let requests = replies
-            .iter()
-            .filter(|reply| messages::requests_full_state(reply))
-            .count();
+        let requests = replies.iter().filter(|reply| messages::requests_full_state(reply)).count();
         assert!(requests <= 1, "{via:?}: {requests}");
         agent.wait_for_session();
     }
@@ -178,10 +142,7 @@ fn c_096_complete_message_is_enough() {
         let mut agent = Agent::new(&server, via);
         assert!(!messages::requests_full_state(&agent.hello()), "{via:?}");
         agent.sequence = 9;
-        assert!(
-            !messages::requests_full_state(&agent.hello()),
-            "{via:?}: a full report after a gap"
-        );
+        assert!(!messages::requests_full_state(&agent.hello()), "{via:?}: a full report after a gap");
     }
 }
 
@@ -196,13 +157,7 @@ fn c_097_agent_restarts_from_zero() {
         message.health = Some(messages::health(false, "StatusStarting"));
         let reply = agent.request(&message);
         assert_eq!((reply.error_response, reply.flags), (None, 0));
-        assert!(
-            agent
-                .send_heartbeats(3)
-                .iter()
-                .all(|reply| reply.flags == 0),
-            "{via:?}: no loop"
-        );
+        assert!(agent.send_heartbeats(3).iter().all(|reply| reply.flags == 0), "{via:?}: no loop");
         server.wait_for_agent("the new state", agent.uid, |agent| {
             agent["health"]["status"] == "StatusStarting" && agent["state"] == "connected"
         });
@@ -216,10 +171,7 @@ fn c_098_flag_is_cleared() {
         assert_eq!(full_state_requests(&mut agent, &[7]), [true]);
         let mut replies = vec![agent.hello()];
         replies.extend(agent.send_heartbeats(5));
-        assert!(
-            replies.iter().all(|reply| reply.flags == 0),
-            "{via:?}: {replies:?}"
-        );
+        assert!(replies.iter().all(|reply| reply.flags == 0), "{via:?}: {replies:?}");
     }
 }
 
@@ -227,11 +179,7 @@ fn c_099_one_gap_one_request() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        assert_eq!(
-            full_state_requests(&mut agent, &[5, 6, 7]),
-            [true, false, false],
-            "{via:?}"
-        );
+        assert_eq!(full_state_requests(&mut agent, &[5, 6, 7]), [true, false, false], "{via:?}");
     }
 }
 
@@ -256,9 +204,8 @@ fn c_101_agents_that_move_to_another_node() {
         let moving_agents = BOTH.map(|via| {
             let mut agent = Agent::introduced(&leaving_node, via);
             agent.send_heartbeats(3);
-            let before = remaining_node.wait_for_agent("its record", agent.uid, |view| {
-                view["labels"]["conf"] == agent.label.as_str()
-            });
+            let before = remaining_node
+                .wait_for_agent("its record", agent.uid, |view| view["labels"]["conf"] == agent.label.as_str());
             (via, agent.uid, agent.sequence, agent.label.clone(), before)
         });
         end_node(leaving_node);
@@ -266,9 +213,7 @@ fn c_101_agents_that_move_to_another_node() {
             let mut agent = Agent::with_uid(&remaining_node, via, uid, label);
             agent.sequence = sequence;
             let replies = agent.send_heartbeats(4);
-            let requests = replies
-                .iter()
-                .filter(|reply| messages::requests_full_state(reply));
+            let requests = replies.iter().filter(|reply| messages::requests_full_state(reply));
             let requests = requests.count();
             assert!(requests <= requests_max, "{via:?}: asked {requests} times");
             agent.wait_for_session();
@@ -297,9 +242,7 @@ fn c_102_reconnect_without_report() {
         agent.reconnect();
         let reply = agent.send_heartbeat();
         assert_eq!((reply.error_response, reply.flags), (None, 0), "{via:?}");
-        let after = server.wait_for_agent("the agent", agent.uid, |agent| {
-            agent["state"] == "connected"
-        });
+        let after = server.wait_for_agent("the agent", agent.uid, |agent| agent["state"] == "connected");
         for part in ["labels", "health", "first_seen", "config"] {
             assert_eq!(before[part], after[part], "{via:?}: {part}");
         }
@@ -314,10 +257,7 @@ fn c_103_reconnect_with_report() {
             agent.reconnect();
             let reply = agent.hello();
             assert_eq!((reply.error_response, reply.flags), (None, 0), "{via:?}");
-            assert_eq!(
-                reply.agent_identification, None,
-                "the agent keeps its identity"
-            );
+            assert_eq!(reply.agent_identification, None, "the agent keeps its identity");
         }
         agent.wait_for_session();
     }
@@ -337,15 +277,10 @@ fn c_104_all_or_nothing() {
         assert!(messages::is_bad_request(&agent.request_bytes(&broken)));
         // once this valid report is stored, the valid parts of the malformed message must still be absent
         agent.send_part(|message| {
-            message.remote_config_status = Some(messages::status(
-                b"other",
-                ampora_proto::wire::RemoteConfigStatuses::Applied,
-                "",
-            ))
+            message.remote_config_status =
+                Some(messages::status(b"other", ampora_proto::wire::RemoteConfigStatuses::Applied, ""))
         });
-        let after = server.wait_for_agent("the status", agent.uid, |agent| {
-            agent["config"]["status"] == "applied"
-        });
+        let after = server.wait_for_agent("the status", agent.uid, |agent| agent["config"]["status"] == "applied");
         assert_eq!(before["labels"], after["labels"], "{via:?}");
         assert_eq!(before["health"], after["health"], "{via:?}");
     }
@@ -358,19 +293,9 @@ fn c_105_dropped_message_is_a_gap() {
     dropped.extend(messages::field(200, &[0; 70_000]));
     let status = http::once(server.opamp, "POST", Server::PATH, &[PROTOBUF], &dropped).status;
     assert_eq!(status, 413);
-    assert!(
-        messages::requests_full_state(&agent.send_heartbeat()),
-        "the dropped message is detected"
-    );
+    assert!(messages::requests_full_state(&agent.send_heartbeat()), "the dropped message is detected");
     let mut agent = Agent::introduced(&server, Via::WebSocket);
-    let malformed = [
-        prost::Message::encode_to_vec(&agent.message()),
-        vec![0x1A, 9],
-    ]
-    .concat();
+    let malformed = [prost::Message::encode_to_vec(&agent.message()), vec![0x1A, 9]].concat();
     assert!(messages::is_bad_request(&agent.request_bytes(&malformed)));
-    assert!(
-        messages::requests_full_state(&agent.send_heartbeat()),
-        "a malformed message is detected as well"
-    );
+    assert!(messages::requests_full_state(&agent.send_heartbeat()), "a malformed message is detected as well");
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use ampora_proto::wire::any_value::Value as Any;
 use ampora_proto::wire::{
-    AgentDescription, AnyValue, ArrayValue, AvailableComponents, ComponentDetails, ComponentHealth,
-    CustomMessage, KeyValueList,
+    AgentDescription, AnyValue, ArrayValue, AvailableComponents, ComponentDetails, ComponentHealth, CustomMessage,
+    KeyValueList,
 };
 use prost::Message;
 use serde_json::json;
@@ -17,42 +17,22 @@ use crate::row::{Row, row};
 use crate::server;
 
 pub(crate) const ROWS: &[Row] = &[
-    row!(
-        106,
-        "derived",
-        "Attributes of every kind of value are kept and shown.",
-        c_106_attribute_kinds
-    ),
+    row!(106, "derived", "Attributes of every kind of value are kept and shown.", c_106_attribute_kinds),
     row!(
         107,
         "derived",
         "If a key occurs twice, the last value is used. Identifying attributes take precedence.",
         c_107_duplicate_keys
     ),
-    row!(
-        108,
-        "derived",
-        "Health is a tree with arbitrary texts and times.",
-        c_108_health_tree
-    ),
-    row!(
-        109,
-        "derived",
-        "Health attributes are shown.",
-        c_109_health_attributes
-    ),
+    row!(108, "derived", "Health is a tree with arbitrary texts and times.", c_108_health_tree),
+    row!(109, "derived", "Health attributes are shown.", c_109_health_attributes),
     row!(
         110,
         "derived",
         "Unhealthy without an error and healthy with an error are both accepted.",
         c_110_health_and_errors
     ),
-    row!(
-        111,
-        "derived",
-        "Effective configurations may have any names and content.",
-        c_111_effective_config_bytes
-    ),
+    row!(111, "derived", "Effective configurations may have any names and content.", c_111_effective_config_bytes),
     row!(
         112,
         "derived",
@@ -65,24 +45,9 @@ pub(crate) const ROWS: &[Row] = &[
         "An effective configuration is not expected from an agent that lacks the capability.",
         c_113_effective_config_not_expected
     ),
-    row!(
-        114,
-        "derived",
-        "A disconnected agent keeps its last status.",
-        c_114_disconnected_keeps_status
-    ),
-    row!(
-        115,
-        "must",
-        "Every message is a sign of life.",
-        c_115_signs_of_life
-    ),
-    row!(
-        116,
-        "derived",
-        "Very large valid reports do not delay other agents.",
-        c_116_huge_reports
-    ),
+    row!(114, "derived", "A disconnected agent keeps its last status.", c_114_disconnected_keeps_status),
+    row!(115, "must", "Every message is a sign of life.", c_115_signs_of_life),
+    row!(116, "derived", "Very large valid reports do not delay other agents.", c_116_huge_reports),
     row!(
         117,
         "derived",
@@ -92,34 +57,20 @@ pub(crate) const ROWS: &[Row] = &[
 ];
 
 fn list(values: Vec<Any>) -> Any {
-    let values = values
-        .into_iter()
-        .map(|value| AnyValue { value: Some(value) });
-    Any::ArrayValue(ArrayValue {
-        values: values.collect(),
-    })
+    let values = values.into_iter().map(|value| AnyValue { value: Some(value) });
+    Any::ArrayValue(ArrayValue { values: values.collect() })
 }
 
 fn map(pairs: Vec<(&str, Any)>) -> Any {
-    let pairs = pairs
-        .into_iter()
-        .map(|(key, value)| messages::attribute(key, value));
-    Any::KvlistValue(KeyValueList {
-        values: pairs.collect(),
-    })
+    let pairs = pairs.into_iter().map(|(key, value)| messages::attribute(key, value));
+    Any::KvlistValue(KeyValueList { values: pairs.collect() })
 }
 
 fn c_106_attribute_kinds() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
-        let nested = map(vec![(
-            "a",
-            list(vec![
-                map(vec![("b", Any::IntValue(-7))]),
-                Any::BoolValue(true),
-            ]),
-        )]);
+        let nested = map(vec![("a", list(vec![map(vec![("b", Any::IntValue(-7))]), Any::BoolValue(true)]))]);
         let mut null = messages::text("null", "");
         null.value = None;
         agent.send_part(|message| {
@@ -130,10 +81,7 @@ fn c_106_attribute_kinds() {
                     messages::attribute("bool", Any::BoolValue(true)),
                     messages::attribute("int", Any::IntValue(i64::MIN)),
                     messages::attribute("double", Any::DoubleValue(0.5)),
-                    messages::attribute(
-                        "list",
-                        list(vec![Any::IntValue(1), Any::StringValue("x".to_owned())]),
-                    ),
+                    messages::attribute("list", list(vec![Any::IntValue(1), Any::StringValue("x".to_owned())])),
                     messages::attribute("nested", nested.clone()),
                     messages::attribute("bytes", Any::BytesValue(vec![0, 255].into())),
                     null,
@@ -151,9 +99,7 @@ fn c_106_attribute_kinds() {
             "bytes": "\"AP8=\"",
             "null": "null",
         });
-        let agent = server.wait_for_agent("labels", agent.uid, |agent| {
-            agent["labels"]["int"].is_string()
-        });
+        let agent = server.wait_for_agent("labels", agent.uid, |agent| agent["labels"]["int"].is_string());
         assert_eq!(agent["labels"], expected, "{via:?}");
         assert_eq!(agent["agent_type"], "kinds");
     }
@@ -164,10 +110,7 @@ fn c_107_duplicate_keys() {
     let mut agent = Agent::new(&server, Via::WebSocket);
     agent.send_part(|message| {
         message.agent_description = Some(AgentDescription {
-            identifying_attributes: vec![
-                messages::text("host.name", "a"),
-                messages::text("host.name", "b"),
-            ],
+            identifying_attributes: vec![messages::text("host.name", "a"), messages::text("host.name", "b")],
             non_identifying_attributes: vec![
                 messages::text("env", "first"),
                 messages::text("env", "last"),
@@ -201,9 +144,8 @@ fn c_108_health_tree() {
                 ..messages::health(false, "StatusRecoverableError")
             });
         });
-        let tree = server.wait_for_resource("the tree", agent.uid, "/health", |tree| {
-            tree["status"] == "StatusRecoverableError"
-        });
+        let tree = server
+            .wait_for_resource("the tree", agent.uid, "/health", |tree| tree["status"] == "StatusRecoverableError");
         assert_eq!(tree["start_time"], json!(null), "0 means not running");
         assert_eq!(tree["status_time"], "2023-11-14T22:13:20.123Z");
         let leaf = &tree["components"]["pipeline:traces"]["components"]["receiver:otlp"];
@@ -218,16 +160,11 @@ fn c_109_health_attributes() {
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     agent.send_part(|message| {
         let mut health = messages::health(false, "with attributes");
-        health.attributes = vec![
-            messages::text("error.kind", "none"),
-            messages::attribute("n", Any::IntValue(3)),
-        ];
+        health.attributes = vec![messages::text("error.kind", "none"), messages::attribute("n", Any::IntValue(3))];
         message.health = Some(health);
     });
     let expected = json!({"error.kind": "none", "n": 3});
-    server.wait_for_resource("attributes", agent.uid, "/health", |tree| {
-        tree["attributes"] == expected
-    });
+    server.wait_for_resource("attributes", agent.uid, "/health", |tree| tree["attributes"] == expected);
 }
 
 fn c_110_health_and_errors() {
@@ -260,29 +197,17 @@ fn c_111_effective_config_bytes() {
             (long.as_str(), b"d: 4\n"),
         ];
         let names: Vec<String> = (0..200).map(|number| format!("n{number:03}")).collect();
-        files.extend(
-            names
-                .iter()
-                .map(|name| (name.as_str(), b"# one of many\n".as_slice())),
-        );
-        let reply =
-            agent.send_part(|message| message.effective_config = Some(messages::effective(&files)));
+        files.extend(names.iter().map(|name| (name.as_str(), b"# one of many\n".as_slice())));
+        let reply = agent.send_part(|message| message.effective_config = Some(messages::effective(&files)));
         assert_eq!(reply.error_response, None);
-        let view =
-            server.wait_for_resource("the files", agent.uid, "/effective-config", |config| {
-                config["files"]
-                    .as_array()
-                    .is_some_and(|view| view.len() == files.len())
-            });
+        let view = server.wait_for_resource("the files", agent.uid, "/effective-config", |config| {
+            config["files"].as_array().is_some_and(|view| view.len() == files.len())
+        });
         let view = view["files"].as_array().expect("files should be present");
         for (name, _) in &files {
             assert!(view.iter().any(|file| file["name"] == *name), "{name:.40}");
         }
-        let file_named = |name: &str| {
-            view.iter()
-                .find(|file| file["name"] == name)
-                .expect("the file")
-        };
+        let file_named = |name: &str| view.iter().find(|file| file["name"] == name).expect("the file");
         assert_eq!(file_named("")["body"], "a: 1\n");
         assert_eq!(file_named("ünïcödé ☂")["body"], "c: 3\n");
         assert_eq!(file_named("empty")["body"], "");
@@ -295,9 +220,7 @@ fn c_112_effective_config_secrets() {
     let yaml = b"exporters:\n  otlp:\n    endpoint: example.org:4317\n    headers:\n      authorization: Bearer hunter2\n    password: hunter2\n";
     agent.send_part(|message| message.effective_config = Some(messages::effective(&[("", yaml)])));
     let view = server.wait_for_resource("the file", agent.uid, "/effective-config", |config| {
-        config["files"][0]["body"]
-            .as_str()
-            .is_some_and(|body| body.contains("example.org"))
+        config["files"][0]["body"].as_str().is_some_and(|body| body.contains("example.org"))
     });
     assert_eq!(view["redacted"], true);
     assert!(!view.to_string().contains("hunter2"), "{view}");
@@ -307,13 +230,8 @@ fn c_112_effective_config_secrets() {
     assert!(!String::from_utf8_lossy(&refused.body).contains("example.org"));
     assert!(!server.log().contains("hunter2"));
     use std::os::unix::fs::PermissionsExt;
-    let bodies = std::fs::metadata(server.data_dir().join("bodies"))
-        .expect("the directory should be accessible");
-    assert_eq!(
-        bodies.permissions().mode() & 0o077,
-        0,
-        "other users cannot read the `bodies` directory"
-    );
+    let bodies = std::fs::metadata(server.data_dir().join("bodies")).expect("the directory should be accessible");
+    assert_eq!(bodies.permissions().mode() & 0o077, 0, "other users cannot read the `bodies` directory");
 }
 
 fn c_113_effective_config_not_expected() {
@@ -325,10 +243,7 @@ fn c_113_effective_config_not_expected() {
         message.effective_config = None;
         let mut replies = vec![agent.request(&message)];
         replies.extend(agent.send_heartbeats(5));
-        assert!(
-            replies.iter().all(|reply| reply.flags == 0),
-            "{via:?}: {replies:?}"
-        );
+        assert!(replies.iter().all(|reply| reply.flags == 0), "{via:?}: {replies:?}");
     }
 }
 
@@ -337,14 +252,10 @@ fn c_114_disconnected_keeps_status() {
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         agent.send_part(messages::goodbye);
-        let view = server.wait_for_agent("goodbye", agent.uid, |agent| {
-            agent["state"] == "disconnected"
-        });
+        let view = server.wait_for_agent("goodbye", agent.uid, |agent| agent["state"] == "disconnected");
         assert_eq!(view["health"]["healthy"], true, "{via:?}: its last report");
         assert_eq!(view["labels"]["conf"], agent.label.as_str());
-        server.wait_for_resource("the tree", agent.uid, "/health", |tree| {
-            tree["status"] == "StatusOK"
-        });
+        server.wait_for_resource("the tree", agent.uid, "/health", |tree| tree["status"] == "StatusOK");
     }
 }
 
@@ -360,14 +271,12 @@ fn c_115_signs_of_life() {
             |message| message.connection_settings_request = Some(Default::default()),
         ];
         for part in kinds {
-            let before =
-                server.wait_for_agent("the agent", agent.uid, |_| true)["last_seen"].clone();
+            let before = server.wait_for_agent("the agent", agent.uid, |_| true)["last_seen"].clone();
             // `last_seen` has a resolution of one millisecond.
             crate::deadline::pause();
             agent.send_part(part);
-            let view = server.wait_for_agent("a sign of life", agent.uid, |agent| {
-                agent["last_seen"].as_str() > before.as_str()
-            });
+            let view = server
+                .wait_for_agent("a sign of life", agent.uid, |agent| agent["last_seen"].as_str() > before.as_str());
             assert_eq!(view["last_seen_exact"], true, "{via:?}");
         }
     }
@@ -377,15 +286,11 @@ fn c_116_huge_reports() {
     let server = server::shared();
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
     let details = ComponentDetails {
-        metadata: vec![messages::text(
-            "code.namespace",
-            "go.opentelemetry.io/collector",
-        )],
+        metadata: vec![messages::text("code.namespace", "go.opentelemetry.io/collector")],
         ..ComponentDetails::default()
     };
-    let components: std::collections::BTreeMap<_, _> = (0..10_000)
-        .map(|number| (format!("component{number}"), details.clone()))
-        .collect();
+    let components: std::collections::BTreeMap<_, _> =
+        (0..10_000).map(|number| (format!("component{number}"), details.clone())).collect();
     std::thread::scope(|scope| {
         let senders = BOTH.map(|via| {
             let (server, components) = (&server, &components);
@@ -396,20 +301,15 @@ fn c_116_huge_reports() {
                     let body = vec![b'a' + number; 5_000_000];
                     let reply = agent.send_part(|message| {
                         message.effective_config = Some(messages::effective(&[("", &body)]));
-                        message.available_components = Some(AvailableComponents {
-                            hash: vec![number; 32].into(),
-                            components: components.clone(),
-                        });
+                        message.available_components =
+                            Some(AvailableComponents { hash: vec![number; 32].into(), components: components.clone() });
                     });
                     assert_eq!(reply.error_response, None);
                 }
             })
         });
         let mut latencies = Latencies::default();
-        while !senders
-            .iter()
-            .all(std::thread::ScopedJoinHandle::is_finished)
-        {
+        while !senders.iter().all(std::thread::ScopedJoinHandle::is_finished) {
             let since = Stopwatch::now();
             assert_eq!(bystander.send_heartbeat().error_response, None);
             latencies.record(since.elapsed());
@@ -437,32 +337,17 @@ fn c_117_malformed_text_and_depth() {
         let mut agent = Agent::introduced(&server, via);
         let bad_text = messages::field(5, &messages::field(3, b"\xF0\x28\x8C\x28"));
         let bad_key = messages::field(5, &messages::field(6, &messages::field(1, b"\xFF")));
-        for part in [
-            bad_text,
-            bad_key,
-            deep_health_tree(200),
-            deep_health_tree(20_000),
-        ] {
+        for part in [bad_text, bad_key, deep_health_tree(200), deep_health_tree(20_000)] {
             let body = [agent.message().encode_to_vec(), part].concat();
             let reply = agent.request_bytes(&body);
             assert!(messages::is_bad_request(&reply), "{via:?}: {reply:?}");
             assert_eq!(reply.instance_uid, agent.uid.as_bytes()[..]);
         }
-        assert!(
-            server.rejected_count("malformed") >= before + 4.0,
-            "each message is counted"
-        );
+        assert!(server.rejected_count("malformed") >= before + 4.0, "each message is counted");
         let view = server.wait_for_agent("the agent", agent.uid, |_| true);
-        assert_eq!(
-            view["health"]["status"], "StatusOK",
-            "the malformed messages are ignored: {view}"
-        );
+        assert_eq!(view["health"]["status"], "StatusOK", "the malformed messages are ignored: {view}");
         let body = [agent.message().encode_to_vec(), deep_health_tree(20)].concat();
-        assert_eq!(
-            agent.request_bytes(&body).error_response,
-            None,
-            "a deep tree is accepted"
-        );
+        assert_eq!(agent.request_bytes(&body).error_response, None, "a deep tree is accepted");
         until_true("the deep tree", || {
             let tree = server.wait_for_resource("a tree", agent.uid, "/health", |_| true);
             tree["components"]["c"]["components"]["c"].is_object()

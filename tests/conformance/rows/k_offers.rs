@@ -22,12 +22,7 @@ pub(crate) const ROWS: &[Row] = &[
         "If a new description changes the desired configuration, the same reply contains the offer.",
         c_138_new_description_changes_the_offer
     ),
-    row!(
-        139,
-        "derived",
-        "An agent that ignores an offer does not receive it repeatedly.",
-        c_139_ignored_offer
-    ),
+    row!(139, "derived", "An agent that ignores an offer does not receive it repeatedly.", c_139_ignored_offer),
     row!(
         140,
         "derived",
@@ -53,26 +48,16 @@ fn c_135_nothing_assigned() {
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         agent.report(&[3; 32], Applied);
-        assert!(
-            agent
-                .send_heartbeats(3)
-                .iter()
-                .all(|message| message.remote_config.is_none())
-        );
+        assert!(agent.send_heartbeats(3).iter().all(|message| message.remote_config.is_none()));
         server.assign_yaml(&agent.label, "a: 1\n");
         agent.apply_offer();
         server.put_group(&agent.label, &json!({"configuration": null}));
-        server.wait_for_agent("the unassignment", agent.uid, |agent| {
-            agent["config"]["desired_hash"].is_null()
-        });
+        server.wait_for_agent("the unassignment", agent.uid, |agent| agent["config"]["desired_hash"].is_null());
         let full = agent.full();
         agent.request(&full);
         agent.report(b"", Unset);
         agent.send_heartbeats(5);
-        assert_eq!(
-            agent.offers_seen, 1,
-            "{via:?}: nothing is sent without an assignment"
-        );
+        assert_eq!(agent.offers_seen, 1, "{via:?}: nothing is sent without an assignment");
         // an empty configuration is an explicit assignment
         let hash = server.assign(&agent.label, &[]);
         let offer = agent.offer();
@@ -105,21 +90,14 @@ fn c_139_ignored_offer() {
         for _ in 0..3 {
             agent.report(b"", Unset);
         }
-        assert_eq!(
-            agent.offers_seen, 1,
-            "{via:?}: no second offer within a minute"
-        );
+        assert_eq!(agent.offers_seen, 1, "{via:?}: no second offer within a minute");
     }
 }
 
 fn c_140_foreign_hash() {
     let server = server::shared();
     for via in BOTH {
-        for foreign in [
-            &[9; 32][..],
-            &[1],
-            b"another server's 40-byte hash 0123456789",
-        ] {
+        for foreign in [&[9; 32][..], &[1], b"another server's 40-byte hash 0123456789"] {
             let mut agent = Agent::introduced(&server, via);
             let reply = agent.report(foreign, Applied);
             assert_eq!((reply.error_response, reply.remote_config), (None, None));
@@ -142,11 +120,7 @@ fn c_141_offer_with_full_state_request() {
             message.agent_description = Some(messages::description(&[("conf", &label)]));
         });
         assert!(messages::requests_full_state(&reply), "{via:?}");
-        assert_eq!(
-            agent.offer().config_hash,
-            hash,
-            "the request for the full state does not delay the offer"
-        );
+        assert_eq!(agent.offer().config_hash, hash, "the request for the full state does not delay the offer");
         let full = agent.full();
         let reply = agent.request(&full);
         assert_eq!((reply.flags, reply.error_response), (0, None));
@@ -161,22 +135,13 @@ fn c_142_assignments_are_validated_and_authorized() {
         ("POST", "/api/v1/dispatches"),
         ("GET", "/api/v1/configurations"),
     ] {
-        assert_eq!(
-            server.request_anonymously(method, path).status,
-            401,
-            "{method} {path}"
-        );
+        assert_eq!(server.request_anonymously(method, path).status, 401, "{method} {path}");
     }
-    let broken =
-        json!({"files": [{"name": "", "content_type": "text/yaml", "body": "a: [1\nb: 2\n"}]});
+    let broken = json!({"files": [{"name": "", "content_type": "text/yaml", "body": "a: [1\nb: 2\n"}]});
     let (status, problem) = server.request("POST", "/configurations/broken/versions", &broken);
     assert_eq!(status, 422, "{problem}");
     assert!(problem["errors"][0]["line"].is_u64(), "{problem}");
-    let (status, problem) = server.request(
-        "POST",
-        "/configurations/empty/versions",
-        &json!({"files": []}),
-    );
+    let (status, problem) = server.request("POST", "/configurations/empty/versions", &json!({"files": []}));
     assert_eq!(status, 422, "an empty file list is an error: {problem}");
     let body = json!({"selector": "env in (", "configuration": null});
     let (status, problem) = server.request("PUT", "/groups/broken", &body);

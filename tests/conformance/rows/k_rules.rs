@@ -9,12 +9,7 @@ use crate::row::{Row, row};
 use crate::server::{self, Server};
 
 pub(crate) const ROWS: &[Row] = &[
-    row!(
-        118,
-        "MUST",
-        "Without AcceptsRemoteConfig nothing is offered.",
-        c_118_offers_require_the_capability
-    ),
+    row!(118, "MUST", "Without AcceptsRemoteConfig nothing is offered.", c_118_offers_require_the_capability),
     row!(119, "MUST", "Every offer has its hash.", c_119_hash_is_set),
     row!(
         120,
@@ -34,24 +29,14 @@ pub(crate) const ROWS: &[Row] = &[
         "A configuration whose hash the agent reports is not offered again, except once after FAILED if the agent is healthy.",
         c_122_equal_hash_is_not_offered_again
     ),
-    row!(
-        123,
-        "SHOULD NOT",
-        "An unchanged configuration is sent once.",
-        c_123_sent_once
-    ),
+    row!(123, "SHOULD NOT", "An unchanged configuration is sent once.", c_123_sent_once),
     row!(
         124,
         "derived",
         "An agent that never reports a hash also receives an offer only once.",
         c_124_agent_that_never_reports
     ),
-    row!(
-        125,
-        "derived",
-        "A new agent with an empty hash receives an offer once.",
-        c_125_fresh_agent
-    ),
+    row!(125, "derived", "A new agent with an empty hash receives an offer once.", c_125_fresh_agent),
     row!(
         126,
         "MUST",
@@ -64,30 +49,10 @@ pub(crate) const ROWS: &[Row] = &[
         "A new configuration is pushed immediately, or delivered with the next poll.",
         c_127_new_configuration_is_sent_promptly
     ),
-    row!(
-        128,
-        "derived",
-        "After several quick changes, the agent has the last one.",
-        c_128_quick_changes
-    ),
-    row!(
-        129,
-        "derived",
-        "A status for an older hash does not apply to the newer one.",
-        c_129_status_for_an_older_hash
-    ),
-    row!(
-        130,
-        "derived",
-        "The status and the error are stored for each hash.",
-        c_130_status_by_hash
-    ),
-    row!(
-        131,
-        "derived",
-        "An agent that reverts a failed configuration is not offered it again.",
-        c_131_rollback
-    ),
+    row!(128, "derived", "After several quick changes, the agent has the last one.", c_128_quick_changes),
+    row!(129, "derived", "A status for an older hash does not apply to the newer one.", c_129_status_for_an_older_hash),
+    row!(130, "derived", "The status and the error are stored for each hash.", c_130_status_by_hash),
+    row!(131, "derived", "An agent that reverts a failed configuration is not offered it again.", c_131_rollback),
 ];
 
 /// Connects an agent that has received an offer and has not responded to it.
@@ -101,27 +66,17 @@ fn agent_with_offer(server: &Server, via: Via) -> (Agent<'_>, Vec<u8>) {
 /// Disconnects the agent, waits until its session has ended, and connects it again.
 fn leave_and_reconnect(server: &Server, agent: &mut Agent<'_>) {
     agent.send_part(messages::goodbye);
-    server.wait_for_agent("no node owns the session", agent.uid, |agent| {
-        agent["owner_node"].is_null()
-    });
+    server.wait_for_agent("no node owns the session", agent.uid, |agent| agent["owner_node"].is_null());
     agent.reconnect();
     let before = agent.offers_seen;
     agent.send_heartbeat();
-    assert_eq!(
-        agent.offers_seen, before,
-        "{:?}: after the reconnect",
-        agent.via
-    );
+    assert_eq!(agent.offers_seen, before, "{:?}: after the reconnect", agent.via);
 }
 
 fn assert_nothing_offered(agent: &mut Agent<'_>, heartbeats: usize) {
     let before = agent.offers_seen;
     agent.send_heartbeats(heartbeats);
-    assert_eq!(
-        agent.offers_seen, before,
-        "{:?}: nothing is offered",
-        agent.via
-    );
+    assert_eq!(agent.offers_seen, before, "{:?}: nothing is offered", agent.via);
 }
 
 fn c_118_offers_require_the_capability() {
@@ -161,35 +116,16 @@ fn c_120_different_contents_have_different_hashes() {
         &[("a", "text/yaml", b"xy: 1")],
         &[("a", "text/yaml", b"x: 1 ")],
     ];
-    let hashes = |server: &Server, name: &str| {
-        variants
-            .map(|files| server.create_version(name, files).1)
-            .to_vec()
-    };
+    let hashes = |server: &Server, name: &str| variants.map(|files| server.create_version(name, files).1).to_vec();
     let first = hashes(&server, "one");
     let mut distinct = first.clone();
     distinct.sort();
     distinct.dedup();
-    assert_eq!(
-        distinct.len(),
-        variants.len(),
-        "every difference changes the hash"
-    );
+    assert_eq!(distinct.len(), variants.len(), "every difference changes the hash");
     let server = server.kill_and_restart();
-    assert_eq!(
-        hashes(&server, "two"),
-        first,
-        "after a restart, under another name"
-    );
-    let reordered = [
-        ("b", "text/yaml", b"y: 1".as_slice()),
-        ("a", "text/yaml", b"x: 1"),
-    ];
-    assert_eq!(
-        server.create_version("three", &reordered).1,
-        first[0],
-        "the order of files does not matter"
-    );
+    assert_eq!(hashes(&server, "two"), first, "after a restart, under another name");
+    let reordered = [("b", "text/yaml", b"y: 1".as_slice()), ("a", "text/yaml", b"x: 1")];
+    assert_eq!(server.create_version("three", &reordered).1, first[0], "the order of files does not matter");
 }
 
 fn c_121_reported_hash_is_compared() {
@@ -214,11 +150,7 @@ fn c_122_equal_hash_is_not_offered_again() {
     for via in BOTH {
         for status in [Applied, Applying, Failed, Unset] {
             let (mut agent, hash) = agent_with_offer(&server, via);
-            assert_eq!(
-                agent.report(&hash, status).remote_config,
-                None,
-                "{via:?}: {status:?}"
-            );
+            assert_eq!(agent.report(&hash, status).remote_config, None, "{via:?}: {status:?}");
             assert_nothing_offered(&mut agent, 3);
             leave_and_reconnect(&server, &mut agent);
             assert_nothing_offered(&mut agent, 3);
@@ -265,9 +197,7 @@ fn c_124_agent_that_never_reports() {
         let full = agent.full();
         agent.request(&full);
         agent.send_heartbeats(3);
-        server.wait_for_agent("the offer counts as applied", agent.uid, |agent| {
-            agent["config"]["drifted"] == false
-        });
+        server.wait_for_agent("the offer counts as applied", agent.uid, |agent| agent["config"]["drifted"] == false);
         agent.reconnect();
         agent.send_heartbeats(3);
         assert_eq!(agent.offers_seen, 1, "{via:?}");
@@ -300,11 +230,7 @@ fn c_126_omitted_status() {
         agent.apply_offer();
         assert_nothing_offered(&mut agent, 5);
         let hash = server.assign_yaml(&agent.label, "a: 2\n");
-        assert_eq!(
-            agent.offer().config_hash,
-            hash,
-            "{via:?}: a change is offered although the agent omits its status"
-        );
+        assert_eq!(agent.offer().config_hash, hash, "{via:?}: a change is offered although the agent omits its status");
     }
 }
 
@@ -339,8 +265,7 @@ fn c_128_quick_changes() {
         agent.report(&last, Applying);
         agent.report(&last, Applied);
         server.wait_for_agent("the last version", agent.uid, |agent| {
-            agent["config"]["reported_hash"] == hex::encode(&last)
-                && agent["config"]["drifted"] == false
+            agent["config"]["reported_hash"] == hex::encode(&last) && agent["config"]["drifted"] == false
         });
         assert_nothing_offered(&mut agent, 3);
     }
@@ -353,19 +278,12 @@ fn c_129_status_for_an_older_hash() {
         let second = server.assign_yaml(&agent.label, "second: 2\n");
         assert_eq!(agent.offer().config_hash, second);
         agent.report(&first, Applying);
-        let view = server.wait_for_agent("the status", agent.uid, |agent| {
-            agent["config"]["status"] == "applying"
-        });
+        let view = server.wait_for_agent("the status", agent.uid, |agent| agent["config"]["status"] == "applying");
         assert_eq!(view["config"]["reported_hash"], hex::encode(&first));
         assert_eq!(view["config"]["drifted"], true, "{via:?}");
         agent.report(&first, Applied);
-        let view = server.wait_for_agent("the status", agent.uid, |agent| {
-            agent["config"]["status"] == "applied"
-        });
-        assert_eq!(
-            view["config"]["drifted"], true,
-            "{via:?}: not the desired version"
-        );
+        let view = server.wait_for_agent("the status", agent.uid, |agent| agent["config"]["status"] == "applied");
+        assert_eq!(view["config"]["drifted"], true, "{via:?}: not the desired version");
     }
 }
 
@@ -374,21 +292,14 @@ fn c_130_status_by_hash() {
     for via in BOTH {
         let (mut agent, first) = agent_with_offer(&server, via);
         agent.report(&first, Failed);
-        let view = server.wait_for_agent("the failure", agent.uid, |agent| {
-            agent["config"]["status"] == "failed"
-        });
+        let view = server.wait_for_agent("the failure", agent.uid, |agent| agent["config"]["status"] == "failed");
         assert_eq!(view["config"]["error"], "does not parse");
         assert_eq!(view["config"]["why"], "failed", "{via:?}");
         let second = server.assign_yaml(&agent.label, "second: 2\n");
         agent.offer();
         agent.report(&second, Applied);
-        let view = server.wait_for_agent("success", agent.uid, |agent| {
-            agent["config"]["status"] == "applied"
-        });
-        assert_eq!(
-            view["config"]["error"], "",
-            "{via:?}: the error belongs to the first hash"
-        );
+        let view = server.wait_for_agent("success", agent.uid, |agent| agent["config"]["status"] == "applied");
+        assert_eq!(view["config"]["error"], "", "{via:?}: the error belongs to the first hash");
         assert_eq!(view["config"]["drifted"], false);
     }
 }
@@ -408,13 +319,9 @@ fn c_131_rollback() {
             agent.report(&first, Applied);
             agent.send_heartbeats(2);
         }
-        assert_eq!(
-            agent.offers_seen, before,
-            "{via:?}: the failed version is not offered"
-        );
+        assert_eq!(agent.offers_seen, before, "{via:?}: the failed version is not offered");
         server.wait_for_agent("the error is still stored", agent.uid, |agent| {
-            agent["config"]["reported_hash"] == hex::encode(&first)
-                && agent["config"]["error"] == "does not parse"
+            agent["config"]["reported_hash"] == hex::encode(&first) && agent["config"]["error"] == "does not parse"
         });
         // the server remembers the failure despite a new connection, a restart of the agent and a new session
         agent.reconnect();
@@ -430,11 +337,7 @@ fn c_131_rollback() {
         assert_eq!(agent.offers_seen, before, "{via:?}: in a new session");
         let third = server.assign_yaml(&agent.label, "third: 3\n");
         agent.offers.clear();
-        assert_eq!(
-            agent.offer().config_hash,
-            third,
-            "another configuration is offered"
-        );
+        assert_eq!(agent.offer().config_hash, third, "another configuration is offered");
         let none = json!({"configuration": null});
         server.put_group(&agent.label, &none);
     }

@@ -2,154 +2,43 @@
 
 use crate::row::{Row, open};
 
-const REQUESTS: &str =
-    "certificate requests are not handled, and 0x40 is not announced (a later step)";
+const REQUESTS: &str = "certificate requests are not handled, and 0x40 is not announced (a later step)";
 const TELEMETRY: &str = "own telemetry is not offered yet (a later step)";
 
 pub(crate) const ROWS: &[Row] = &[
-    open!(
-        180,
-        "derived",
-        "The capability 0x40 is announced only if certificate requests are handled.",
-        REQUESTS
-    ),
-    open!(
-        181,
-        "must",
-        "A settings request without content is acknowledged.",
-        REQUESTS
-    ),
-    open!(
-        182,
-        "derived",
-        "A settings request without a certificate request is refused or ignored.",
-        REQUESTS
-    ),
-    open!(
-        183,
-        "SHOULD",
-        "The format, signature, key and names of a certificate request are checked.",
-        REQUESTS
-    ),
-    open!(
-        184,
-        "SHOULD",
-        "A valid request is answered with a certificate.",
-        REQUESTS
-    ),
-    open!(
-        185,
-        "must",
-        "No private key is sent in this flow.",
-        REQUESTS
-    ),
-    open!(
-        186,
-        "MUST",
-        "The response contains the certificate of the authority.",
-        REQUESTS
-    ),
-    open!(
-        187,
-        "MAY",
-        "The response may contain other settings, and must contain the endpoint.",
-        REQUESTS
-    ),
-    open!(
-        188,
-        "MUST",
-        "A refused request is answered with BadRequest.",
-        REQUESTS
-    ),
+    open!(180, "derived", "The capability 0x40 is announced only if certificate requests are handled.", REQUESTS),
+    open!(181, "must", "A settings request without content is acknowledged.", REQUESTS),
+    open!(182, "derived", "A settings request without a certificate request is refused or ignored.", REQUESTS),
+    open!(183, "SHOULD", "The format, signature, key and names of a certificate request are checked.", REQUESTS),
+    open!(184, "SHOULD", "A valid request is answered with a certificate.", REQUESTS),
+    open!(185, "must", "No private key is sent in this flow.", REQUESTS),
+    open!(186, "MUST", "The response contains the certificate of the authority.", REQUESTS),
+    open!(187, "MAY", "The response may contain other settings, and must contain the endpoint.", REQUESTS),
+    open!(188, "MUST", "A refused request is answered with BadRequest.", REQUESTS),
     open!(
         189,
         "derived",
         "If the approval takes long, the request is acknowledged first and the certificate offered later.",
         REQUESTS
     ),
-    open!(
-        190,
-        "must",
-        "The same flow renews a certificate at any time.",
-        REQUESTS
-    ),
-    open!(
-        191,
-        "derived",
-        "Repeated requests do not accumulate.",
-        REQUESTS
-    ),
-    open!(
-        192,
-        "MUST",
-        "The UID in a request must be that of the sender.",
-        REQUESTS
-    ),
-    open!(
-        193,
-        "must",
-        "A request is not rejected because its UID differs from that in the old certificate.",
-        REQUESTS
-    ),
-    open!(
-        194,
-        "may",
-        "The old certificate's UID may be checked against the agent's previous UID.",
-        REQUESTS
-    ),
-    open!(
-        195,
-        "may",
-        "Messages may be checked against the UID of the client certificate.",
-        REQUESTS
-    ),
-    open!(
-        196,
-        "must",
-        "A bootstrap certificate is validated before approval.",
-        REQUESTS
-    ),
+    open!(190, "must", "The same flow renews a certificate at any time.", REQUESTS),
+    open!(191, "derived", "Repeated requests do not accumulate.", REQUESTS),
+    open!(192, "MUST", "The UID in a request must be that of the sender.", REQUESTS),
+    open!(193, "must", "A request is not rejected because its UID differs from that in the old certificate.", REQUESTS),
+    open!(194, "may", "The old certificate's UID may be checked against the agent's previous UID.", REQUESTS),
+    open!(195, "may", "Messages may be checked against the UID of the client certificate.", REQUESTS),
+    open!(196, "must", "A bootstrap certificate is validated before approval.", REQUESTS),
     open!(
         197,
         "SHOULD",
         "If there is a telemetry backend, the first message contains the settings for own telemetry.",
         TELEMETRY
     ),
-    open!(
-        198,
-        "SHOULD",
-        "Telemetry settings are sent again when the destination changes.",
-        TELEMETRY
-    ),
-    open!(
-        199,
-        "SHOULD NOT",
-        "Telemetry settings are not sent again while unchanged.",
-        TELEMETRY
-    ),
-    open!(
-        200,
-        "MUST",
-        "The endpoint is a full OTLP/HTTP URL with its path.",
-        TELEMETRY
-    ),
+    open!(198, "SHOULD", "Telemetry settings are sent again when the destination changes.", TELEMETRY),
+    open!(199, "SHOULD NOT", "Telemetry settings are not sent again while unchanged.", TELEMETRY),
+    open!(200, "MUST", "The endpoint is a full OTLP/HTTP URL with its path.", TELEMETRY),
     open!(201, "SHOULD", "The endpoint is https.", TELEMETRY),
-    open!(
-        202,
-        "derived",
-        "Telemetry settings are not sent again after a restart of the server.",
-        TELEMETRY
-    ),
-    open!(
-        203,
-        "derived",
-        "A signal is only switched off explicitly.",
-        TELEMETRY
-    ),
-    open!(
-        204,
-        "SHOULD",
-        "Telemetry carries the attributes that identify the agent.",
-        TELEMETRY
-    ),
+    open!(202, "derived", "Telemetry settings are not sent again after a restart of the server.", TELEMETRY),
+    open!(203, "derived", "A signal is only switched off explicitly.", TELEMETRY),
+    open!(204, "SHOULD", "Telemetry carries the attributes that identify the agent.", TELEMETRY),
 ];

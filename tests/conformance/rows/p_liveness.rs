@@ -22,55 +22,25 @@ pub(crate) const ROWS: &[Row] = &[
         c_205_silence_without_heartbeats
     ),
     open!(206, "MAY", "The heartbeat interval may be offered.", OFFERS),
-    open!(
-        207,
-        "derived",
-        "Every offer for the OpAMP connection contains the heartbeat interval.",
-        OFFERS
-    ),
+    open!(207, "derived", "Every offer for the OpAMP connection contains the heartbeat interval.", OFFERS),
     open!(208, "derived", "The interval is always explicit.", OFFERS),
-    open!(
-        209,
-        "derived",
-        "Plain-HTTP clients refuse an interval of 0.",
-        OFFERS
-    ),
+    open!(209, "derived", "Plain-HTTP clients refuse an interval of 0.", OFFERS),
     row!(
         210,
         "should not",
         "The server assumes no particular heartbeat interval: it tolerates 90 s of silence by default.",
         c_210_generous_window
     ),
-    row!(
-        211,
-        "MUST",
-        "Any message with a UID is a heartbeat, and is answered.",
-        c_211_heartbeat_is_answered
-    ),
+    row!(211, "MUST", "Any message with a UID is a heartbeat, and is answered.", c_211_heartbeat_is_answered),
     row!(
         212,
         "MUST",
         "If a heartbeat reveals a gap, the reply requests the full state.",
         c_212_gap_seen_on_a_heartbeat
     ),
-    row!(
-        213,
-        "derived",
-        "A half-open connection is detected by pings and closed.",
-        c_213_half_open_connection
-    ),
-    row!(
-        214,
-        "may",
-        "An agent that stops polling becomes stale, then disconnected.",
-        c_214_agent_that_stops_polling
-    ),
-    row!(
-        215,
-        "derived",
-        "Simultaneous heartbeats of many agents are served.",
-        c_215_simultaneous_heartbeats
-    ),
+    row!(213, "derived", "A half-open connection is detected by pings and closed.", c_213_half_open_connection),
+    row!(214, "may", "An agent that stops polling becomes stale, then disconnected.", c_214_agent_that_stops_polling),
+    row!(215, "derived", "Simultaneous heartbeats of many agents are served.", c_215_simultaneous_heartbeats),
 ];
 
 fn c_205_silence_without_heartbeats() {
@@ -89,10 +59,7 @@ fn c_205_silence_without_heartbeats() {
 
 fn c_210_generous_window() {
     let directory = tempfile::TempDir::new().expect("a temporary directory should be created");
-    let output = support::ampora(directory.path())
-        .args(["check", "config"])
-        .output()
-        .expect("the binary runs");
+    let output = support::ampora(directory.path()).args(["check", "config"]).output().expect("the binary runs");
     let text = String::from_utf8(output.stdout).expect("valid UTF-8");
     assert!(text.contains("heartbeat_window_seconds: 90"), "{text}");
 }
@@ -113,10 +80,7 @@ fn c_212_gap_seen_on_a_heartbeat() {
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         agent.sequence += 1;
-        assert!(
-            messages::requests_full_state(&agent.send_heartbeat()),
-            "{via:?}"
-        );
+        assert!(messages::requests_full_state(&agent.send_heartbeat()), "{via:?}");
     }
 }
 
@@ -125,9 +89,7 @@ fn c_213_half_open_connection() {
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     // the client reads but answers no pings: TCP works, but the agent does not
     until_true("the connection is closed", || agent.ws().frame().is_none());
-    server.wait_for_agent("the disconnect", agent.uid, |agent| {
-        agent["state"] == "disconnected"
-    });
+    server.wait_for_agent("the disconnect", agent.uid, |agent| agent["state"] == "disconnected");
 }
 
 fn c_214_agent_that_stops_polling() {
@@ -136,21 +98,14 @@ fn c_214_agent_that_stops_polling() {
     // retry, because the check misses the stale state if the machine stalls for a whole heartbeat window
     let was_stale = (0..3).any(|_| {
         agent.send_heartbeat();
-        server.wait_for_agent("the heartbeat", agent.uid, |agent| {
-            agent["state"] == "connected"
-        });
-        let silent =
-            server.wait_for_agent("silence", agent.uid, |agent| agent["state"] != "connected");
+        server.wait_for_agent("the heartbeat", agent.uid, |agent| agent["state"] == "connected");
+        let silent = server.wait_for_agent("silence", agent.uid, |agent| agent["state"] != "connected");
         silent["state"] == "stale"
     });
     assert!(was_stale, "the agent was never stale");
-    server.wait_for_agent("disconnected", agent.uid, |agent| {
-        agent["state"] == "disconnected"
-    });
+    server.wait_for_agent("disconnected", agent.uid, |agent| agent["state"] == "disconnected");
     assert_eq!(agent.send_heartbeat().error_response, None);
-    server.wait_for_agent("the reconnect", agent.uid, |agent| {
-        agent["state"] == "connected"
-    });
+    server.wait_for_agent("the reconnect", agent.uid, |agent| agent["state"] == "connected");
 }
 
 fn c_215_simultaneous_heartbeats() {
@@ -179,7 +134,5 @@ fn c_215_simultaneous_heartbeats() {
         latencies.assert_at_most_one_reaches(Duration::from_secs(5));
     }
     let sessions = "ampora_opamp_active_sessions{transport=\"websocket\"}";
-    until_true("all sessions are counted", || {
-        server.metric(sessions) == AGENTS as f64
-    });
+    until_true("all sessions are counted", || server.metric(sessions) == AGENTS as f64);
 }

@@ -9,36 +9,16 @@ use crate::row::{Row, row};
 use crate::server::{self, Server};
 
 pub(crate) const ROWS: &[Row] = &[
-    row!(
-        239,
-        "MUST",
-        "A restart is sent only to agents that accept it.",
-        c_239_restart_requires_the_capability
-    ),
-    row!(
-        240,
-        "must",
-        "A message with a command has no other parts.",
-        c_240_command_has_no_other_parts
-    ),
+    row!(239, "MUST", "A restart is sent only to agents that accept it.", c_239_restart_requires_the_capability),
+    row!(240, "must", "A message with a command has no other parts.", c_240_command_has_no_other_parts),
     row!(
         241,
         "derived",
         "Over plain HTTP, the command is sent first, and the offer with the next poll.",
         c_241_command_before_offer
     ),
-    row!(
-        242,
-        "derived",
-        "A restart is delivered at most once, regardless of later failures.",
-        c_242_at_most_once
-    ),
-    row!(
-        243,
-        "derived",
-        "Later reports show the result of a restart.",
-        c_243_result_is_observed
-    ),
+    row!(242, "derived", "A restart is delivered at most once, regardless of later failures.", c_242_at_most_once),
+    row!(243, "derived", "Later reports show the result of a restart.", c_243_result_is_observed),
     row!(
         244,
         "MUST",
@@ -51,10 +31,7 @@ pub(crate) const ROWS: &[Row] = &[
 fn restart(server: &Server, agent: &Agent<'_>) -> String {
     let (status, dispatch) = server.dispatch("restart", agent.uid);
     assert_eq!(status, 202, "{dispatch}");
-    format!(
-        "/dispatches/{}",
-        dispatch["id"].as_str().expect("the ID should be a string")
-    )
+    format!("/dispatches/{}", dispatch["id"].as_str().expect("the ID should be a string"))
 }
 
 fn wait_for_delivery(server: &Server, path: &str, state: &str) -> Value {
@@ -79,12 +56,7 @@ fn c_239_restart_requires_the_capability() {
         agent.wait_for_session();
         let (status, problem) = server.dispatch("restart", agent.uid);
         assert_eq!(status, 409, "{problem}");
-        assert!(
-            agent
-                .send_heartbeats(5)
-                .iter()
-                .all(|message| message.command.is_none())
-        );
+        assert!(agent.send_heartbeats(5).iter().all(|message| message.command.is_none()));
         let mut agent = Agent::introduced(&server, via);
         restart(&server, &agent);
         expect_restart(&mut agent);
@@ -118,10 +90,7 @@ fn c_241_command_before_offer() {
     agent.wait_for_desired(&hash);
     restart(&server, &agent);
     let reply = agent.send_heartbeat();
-    assert!(
-        reply.command.is_some() && reply.remote_config.is_none(),
-        "{reply:?}"
-    );
+    assert!(reply.command.is_some() && reply.remote_config.is_none(), "{reply:?}");
     assert_eq!(agent.offer().config_hash, hash);
 }
 
@@ -139,10 +108,7 @@ fn c_242_at_most_once() {
         agent.sequence = 0;
         later.push(agent.hello());
         later.extend(agent.send_heartbeats(3));
-        assert!(
-            later.iter().all(|message| message.command.is_none()),
-            "{via:?}"
-        );
+        assert!(later.iter().all(|message| message.command.is_none()), "{via:?}");
         // send another restart command just before the server is killed
         restart(&server, &agent);
         expect_restart(&mut agent);
@@ -155,10 +121,7 @@ fn c_242_at_most_once() {
         let mut later = agent.send_heartbeats(2);
         agent.wait_for_session();
         later.extend(agent.send_heartbeats(3));
-        assert!(
-            later.iter().all(|message| message.command.is_none()),
-            "{via:?}: after a crash"
-        );
+        assert!(later.iter().all(|message| message.command.is_none()), "{via:?}: after a crash");
     }
 }
 
@@ -190,9 +153,7 @@ fn c_244_withdrawn_capability() {
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         agent.send_part(messages::goodbye);
-        server.wait_for_agent("goodbye", agent.uid, |agent| {
-            agent["state"] == "disconnected"
-        });
+        server.wait_for_agent("goodbye", agent.uid, |agent| agent["state"] == "disconnected");
         let path = restart(&server, &agent);
         wait_for_delivery(&server, &path, "queued");
         agent.reconnect();
@@ -202,9 +163,6 @@ fn c_244_withdrawn_capability() {
             later.extend(agent.send_heartbeats(3));
             server.get(&path)["deliveries"][0]["state"] == "failed"
         });
-        assert!(
-            later.iter().all(|message| message.command.is_none()),
-            "{via:?}"
-        );
+        assert!(later.iter().all(|message| message.command.is_none()), "{via:?}");
     }
 }

@@ -29,12 +29,7 @@ pub(crate) const ROWS: &[Row] = &[
         "A new list replaces the old one, and an empty list clears it.",
         c_247_new_list_replaces_the_old_one
     ),
-    row!(
-        248,
-        "must",
-        "Capabilities are compared as whole names.",
-        c_248_whole_names
-    ),
+    row!(248, "must", "Capabilities are compared as whole names.", c_248_whole_names),
     row!(
         249,
         "should",
@@ -47,30 +42,15 @@ pub(crate) const ROWS: &[Row] = &[
         "An unsupported custom message is answered, and the rest of the message is processed.",
         c_250_unknown_custom_message
     ),
-    row!(
-        251,
-        "derived",
-        "Custom messages are delivered in order and only once.",
-        c_251_in_order_and_once
-    ),
+    row!(251, "derived", "Custom messages are delivered in order and only once.", c_251_in_order_and_once),
     row!(
         252,
         "derived",
         "A message contains at most one custom message, and the queue is bounded.",
         c_252_bounded_queue
     ),
-    row!(
-        253,
-        "must",
-        "Data is opaque and may be empty.",
-        c_253_opaque_data
-    ),
-    row!(
-        254,
-        "derived",
-        "A lost custom message is not repeated automatically.",
-        c_254_lost_message_is_not_repeated
-    ),
+    row!(253, "must", "Data is opaque and may be empty.", c_253_opaque_data),
+    row!(254, "derived", "A lost custom message is not repeated automatically.", c_254_lost_message_is_not_repeated),
 ];
 
 const CAPABILITY: &str = "org.example.cap";
@@ -78,15 +58,12 @@ const CAPABILITY: &str = "org.example.cap";
 /// Announces the custom capabilities of the agent.
 fn announce(agent: &mut Agent<'_>, names: &[&str]) {
     agent.send_part(|message| {
-        message.custom_capabilities = Some(CustomCapabilities {
-            capabilities: names.iter().map(|name| (*name).to_owned()).collect(),
-        });
+        message.custom_capabilities =
+            Some(CustomCapabilities { capabilities: names.iter().map(|name| (*name).to_owned()).collect() });
     });
-    agent
-        .server
-        .wait_for_agent("its capabilities", agent.uid, |agent| {
-            agent["custom_capabilities"] == serde_json::json!(names)
-        });
+    agent.server.wait_for_agent("its capabilities", agent.uid, |agent| {
+        agent["custom_capabilities"] == serde_json::json!(names)
+    });
 }
 
 /// Connects an agent that supports [`CAPABILITY`].
@@ -99,9 +76,7 @@ fn capable_agent(server: &Server, via: Via) -> Agent<'_> {
 /// Disconnects the agent and waits until the server reports it as disconnected.
 fn disconnect(agent: &mut Agent<'_>) {
     agent.send_part(messages::goodbye);
-    agent.server.wait_for_agent("goodbye", agent.uid, |agent| {
-        agent["state"] == "disconnected"
-    });
+    agent.server.wait_for_agent("goodbye", agent.uid, |agent| agent["state"] == "disconnected");
 }
 
 /// Asks the server to send a custom message to the agent. Returns the status and the response.
@@ -120,10 +95,7 @@ fn send(agent: &Agent<'_>, capability: &str, data: &[u8]) -> (u16, Value) {
 fn queue_message(agent: &Agent<'_>, data: &[u8]) -> String {
     let (status, dispatch) = send(agent, CAPABILITY, data);
     assert_eq!(status, 202, "{dispatch}");
-    format!(
-        "/dispatches/{}",
-        dispatch["id"].as_str().expect("the ID should be a string")
-    )
+    format!("/dispatches/{}", dispatch["id"].as_str().expect("the ID should be a string"))
 }
 
 fn next_custom_message(agent: &mut Agent<'_>) -> CustomMessage {
@@ -155,16 +127,9 @@ fn c_246_no_capabilities_unless_announced() {
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         let (status, problem) = send(&agent, CAPABILITY, b"x");
-        assert_eq!(
-            (status, &problem["code"]),
-            (409, &"lacks_capability".into())
-        );
+        assert_eq!((status, &problem["code"]), (409, &"lacks_capability".into()));
         let received = agent.send_heartbeats(3);
-        assert!(
-            received
-                .iter()
-                .all(|message| message.custom_message.is_none())
-        );
+        assert!(received.iter().all(|message| message.custom_message.is_none()));
     }
 }
 
@@ -210,11 +175,7 @@ fn c_249_message_requires_the_capability() {
             received.extend(agent.send_heartbeats(3));
             server.get(&path)["deliveries"][0]["state"] == "failed"
         });
-        assert!(
-            received
-                .iter()
-                .all(|message| message.custom_message.is_none())
-        );
+        assert!(received.iter().all(|message| message.custom_message.is_none()));
         check_many_capabilities(&mut agent);
     }
 }
@@ -223,25 +184,16 @@ fn c_249_message_requires_the_capability() {
 fn check_many_capabilities(agent: &mut Agent<'_>) {
     let names: Vec<String> = (0..200).map(|n| format!("org.example.cap.{n}")).collect();
     agent.send_part(|message| {
-        message.custom_capabilities = Some(CustomCapabilities {
-            capabilities: names.clone(),
-        });
+        message.custom_capabilities = Some(CustomCapabilities { capabilities: names.clone() });
     });
-    agent
-        .server
-        .wait_for_agent("its capabilities", agent.uid, |agent| {
-            agent["custom_capabilities_truncated"] == true
-        });
+    agent.server.wait_for_agent("its capabilities", agent.uid, |agent| agent["custom_capabilities_truncated"] == true);
     for name in [&names[0], &names[4], &names[199]] {
         assert_eq!(send(agent, name, b"").0, 202, "{name}");
         assert_eq!(next_custom_message(agent).capability, *name);
     }
     let (status, dispatch) = send(agent, "org.example.cap.200", b"");
     assert_eq!(status, 202, "{dispatch}");
-    let path = format!(
-        "/dispatches/{}",
-        dispatch["id"].as_str().expect("the ID should be a string")
-    );
+    let path = format!("/dispatches/{}", dispatch["id"].as_str().expect("the ID should be a string"));
     agent.send_heartbeats(1);
     wait_for_delivery(agent, &path, "failed");
 }
@@ -251,9 +203,7 @@ fn c_251_in_order_and_once() {
     for via in BOTH {
         let mut agent = capable_agent(&server, via);
         let paths: Vec<_> = (0..5_u8).map(|n| queue_message(&agent, &[n])).collect();
-        let received: Vec<u8> = (0..5)
-            .map(|_| next_custom_message(&mut agent).data[0])
-            .collect();
+        let received: Vec<u8> = (0..5).map(|_| next_custom_message(&mut agent).data[0]).collect();
         assert_eq!(received, [0, 1, 2, 3, 4], "{via:?}");
         let later = agent.send_heartbeats(3);
         assert!(later.iter().all(|message| message.custom_message.is_none()));
@@ -310,11 +260,7 @@ fn c_254_lost_message_is_not_repeated() {
     let mut received = agent.send_heartbeats(2);
     agent.wait_for_session();
     received.extend(agent.send_heartbeats(3));
-    assert!(
-        received
-            .iter()
-            .all(|message| message.custom_message.is_none())
-    );
+    assert!(received.iter().all(|message| message.custom_message.is_none()));
 }
 
 fn c_250_unknown_custom_message() {
@@ -323,9 +269,7 @@ fn c_250_unknown_custom_message() {
         let mut agent = Agent::introduced(&server, via);
         let reply = agent.send_part(|message| {
             message.health = Some(messages::health(false, "beside a custom message"));
-            message.custom_capabilities = Some(CustomCapabilities {
-                capabilities: vec!["org.example.a".to_owned()],
-            });
+            message.custom_capabilities = Some(CustomCapabilities { capabilities: vec!["org.example.a".to_owned()] });
             message.custom_message = Some(CustomMessage {
                 capability: "org.example.unknown/v7".to_owned(),
                 r#type: "whatever".to_owned(),
@@ -334,8 +278,6 @@ fn c_250_unknown_custom_message() {
         });
         assert_eq!(reply.instance_uid, agent.uid.as_bytes()[..]);
         assert_eq!(reply.error_response, None);
-        server.wait_for_agent("health", agent.uid, |agent| {
-            agent["health"]["status"] == "beside a custom message"
-        });
+        server.wait_for_agent("health", agent.uid, |agent| agent["health"]["status"] == "beside a custom message");
     }
 }

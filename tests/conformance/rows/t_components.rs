@@ -9,48 +9,18 @@ use crate::row::{Row, row};
 use crate::server;
 
 pub(crate) const ROWS: &[Row] = &[
-    row!(
-        255,
-        "may",
-        "If the hash is unknown, the reply requests the list.",
-        c_255_unknown_hash_is_asked_for
-    ),
+    row!(255, "may", "If the hash is unknown, the reply requests the list.", c_255_unknown_hash_is_asked_for),
     row!(
         256,
         "MUST",
         "An agent without the capability is never asked for its components.",
         c_256_request_requires_the_capability
     ),
-    row!(
-        257,
-        "may",
-        "If the hash is known, the list is not requested.",
-        c_257_known_hash
-    ),
-    row!(
-        258,
-        "must",
-        "The agent chooses the hash, which may have any form.",
-        c_258_opaque_hash
-    ),
-    row!(
-        259,
-        "derived",
-        "A hash without a list does not remove the known list.",
-        c_259_hash_without_list
-    ),
-    row!(
-        260,
-        "derived",
-        "The full state contains the complete list, which is large.",
-        c_260_full_state_with_the_list
-    ),
-    row!(
-        261,
-        "derived",
-        "Components nest, up to the depth that messages may have.",
-        c_261_nested_components
-    ),
+    row!(257, "may", "If the hash is known, the list is not requested.", c_257_known_hash),
+    row!(258, "must", "The agent chooses the hash, which may have any form.", c_258_opaque_hash),
+    row!(259, "derived", "A hash without a list does not remove the known list.", c_259_hash_without_list),
+    row!(260, "derived", "The full state contains the complete list, which is large.", c_260_full_state_with_the_list),
+    row!(261, "derived", "Components nest, up to the depth that messages may have.", c_261_nested_components),
 ];
 
 fn component_list(hash: &[u8], names: &[&str]) -> AvailableComponents {
@@ -60,10 +30,7 @@ fn component_list(hash: &[u8], names: &[&str]) -> AvailableComponents {
     };
     AvailableComponents {
         hash: hash.to_vec().into(),
-        components: names
-            .iter()
-            .map(|name| ((*name).to_owned(), leaf.clone()))
-            .collect(),
+        components: names.iter().map(|name| ((*name).to_owned(), leaf.clone())).collect(),
     }
 }
 
@@ -84,21 +51,13 @@ fn c_255_unknown_hash_is_asked_for() {
         let mut agent = reporting_agent(&server, via);
         let reply = send_components(&mut agent, component_list(&[1; 32], &[]));
         assert!(messages::requests_components(&reply), "{via:?}: {reply:?}");
-        let reply = send_components(
-            &mut agent,
-            component_list(&[1; 32], &["receivers", "exporters"]),
-        );
+        let reply = send_components(&mut agent, component_list(&[1; 32], &["receivers", "exporters"]));
         assert!(!messages::requests_components(&reply));
         let resource = server.wait_for_resource("the list", agent.uid, "/components", |resource| {
             resource["components"]["receivers"].is_object()
         });
         assert_eq!(resource["hash"], hex::encode([1; 32]));
-        assert!(
-            agent
-                .send_heartbeats(3)
-                .iter()
-                .all(|reply| reply.flags == 0)
-        );
+        assert!(agent.send_heartbeats(3).iter().all(|reply| reply.flags == 0));
     }
 }
 
@@ -108,12 +67,7 @@ fn c_256_request_requires_the_capability() {
         let mut agent = Agent::introduced(&server, via);
         let reply = send_components(&mut agent, component_list(&[2; 32], &[]));
         assert!(!messages::requests_components(&reply), "{via:?}");
-        assert!(
-            agent
-                .send_heartbeats(3)
-                .iter()
-                .all(|reply| !messages::requests_components(reply))
-        );
+        assert!(agent.send_heartbeats(3).iter().all(|reply| !messages::requests_components(reply)));
     }
 }
 
@@ -125,26 +79,14 @@ fn c_257_known_hash() {
         server.wait_for_resource("the list", agent.uid, "/components", |resource| {
             resource["components"]["receivers"].is_object()
         });
-        assert!(
-            !messages::requests_components(&send_components(
-                &mut agent,
-                component_list(&[3; 32], &[])
-            )),
-            "{via:?}"
-        );
+        assert!(!messages::requests_components(&send_components(&mut agent, component_list(&[3; 32], &[]))), "{via:?}");
         agent.reconnect();
         assert!(
-            !messages::requests_components(&send_components(
-                &mut agent,
-                component_list(&[3; 32], &[])
-            )),
+            !messages::requests_components(&send_components(&mut agent, component_list(&[3; 32], &[]))),
             "{via:?}: reconnected"
         );
         assert!(
-            messages::requests_components(&send_components(
-                &mut agent,
-                component_list(&[4; 32], &[])
-            )),
+            messages::requests_components(&send_components(&mut agent, component_list(&[4; 32], &[]))),
             "{via:?}: a new hash"
         );
     }
@@ -155,10 +97,7 @@ fn c_258_opaque_hash() {
     for via in BOTH {
         for hash in [&b"0123456789abcdef"[..], &[0xFF], &[7; 64]] {
             let mut agent = reporting_agent(&server, via);
-            assert!(messages::requests_components(&send_components(
-                &mut agent,
-                component_list(hash, &[])
-            )));
+            assert!(messages::requests_components(&send_components(&mut agent, component_list(hash, &[]))));
             send_components(&mut agent, component_list(hash, &["extensions"]));
             server.wait_for_resource("the hash", agent.uid, "/components", |resource| {
                 resource["hash"] == hex::encode(hash)
@@ -174,18 +113,11 @@ fn c_259_hash_without_list() {
         send_components(&mut agent, component_list(&[5; 32], &["receivers"]));
         send_components(&mut agent, component_list(&[5; 32], &[]));
         let resource = server.wait_for_resource("the list", agent.uid, "/components", |_| true);
-        assert!(
-            resource["components"]["receivers"].is_object(),
-            "{via:?}: {resource}"
-        );
-        assert!(messages::requests_components(&send_components(
-            &mut agent,
-            component_list(&[6; 32], &[])
-        )));
+        assert!(resource["components"]["receivers"].is_object(), "{via:?}: {resource}");
+        assert!(messages::requests_components(&send_components(&mut agent, component_list(&[6; 32], &[]))));
         send_components(&mut agent, component_list(&[6; 32], &["connectors"]));
         server.wait_for_resource("the other list", agent.uid, "/components", |resource| {
-            resource["components"]["connectors"].is_object()
-                && resource["components"]["receivers"].is_null()
+            resource["components"]["connectors"].is_object() && resource["components"]["receivers"].is_null()
         });
     }
 }
@@ -200,10 +132,7 @@ fn c_261_nested_components() {
                 ..ComponentDetails::default()
             };
         }
-        AvailableComponents {
-            hash: vec![8; 32].into(),
-            components: [("c".to_owned(), details)].into(),
-        }
+        AvailableComponents { hash: vec![8; 32].into(), components: [("c".to_owned(), details)].into() }
     };
     for via in BOTH {
         let mut agent = reporting_agent(&server, via);
@@ -213,9 +142,7 @@ fn c_261_nested_components() {
         });
         let mut message = agent.message();
         message.available_components = Some(nested(200));
-        assert!(messages::is_bad_request(
-            &agent.request_bytes(&message.encode_to_vec())
-        ));
+        assert!(messages::is_bad_request(&agent.request_bytes(&message.encode_to_vec())));
     }
 }
 
@@ -243,11 +170,6 @@ fn c_260_full_state_with_the_list() {
             let resource = resource["components"].as_object();
             resource.is_some_and(|components| components.len() == COMPONENTS)
         });
-        assert!(
-            agent
-                .send_heartbeats(3)
-                .iter()
-                .all(|reply| reply.flags == 0)
-        );
+        assert!(agent.send_heartbeats(3).iter().all(|reply| reply.flags == 0));
     }
 }

@@ -9,30 +9,15 @@ use crate::server;
 use crate::ws::Ws;
 
 pub(crate) const ROWS: &[Row] = &[
-    row!(
-        262,
-        "MUST",
-        "The first report is answered.",
-        c_262_first_report_is_answered
-    ),
+    row!(262, "MUST", "The first report is answered.", c_262_first_report_is_answered),
     row!(
         263,
         "SHOULD",
         "An agent that sends a disconnect message is disconnected immediately and keeps its record.",
         c_263_disconnect_message
     ),
-    row!(
-        264,
-        "derived",
-        "Other parts of a disconnect message are processed.",
-        c_264_parts_of_a_disconnect_message
-    ),
-    row!(
-        265,
-        "SHOULD",
-        "A connection that is lost disconnects all agents on it.",
-        c_265_lost_connection
-    ),
+    row!(264, "derived", "Other parts of a disconnect message are processed.", c_264_parts_of_a_disconnect_message),
+    row!(265, "SHOULD", "A connection that is lost disconnects all agents on it.", c_265_lost_connection),
     row!(
         266,
         "derived",
@@ -45,18 +30,8 @@ pub(crate) const ROWS: &[Row] = &[
         "A message after a disconnect message connects the agent again.",
         c_267_message_after_disconnect
     ),
-    row!(
-        272,
-        "MAY",
-        "A new connection replaces a half-open one.",
-        c_272_half_open_reconnect
-    ),
-    row!(
-        277,
-        "must",
-        "Many agents may share one WebSocket, each with its own messages.",
-        c_277_shared_socket
-    ),
+    row!(272, "MAY", "A new connection replaces a half-open one.", c_272_half_open_reconnect),
+    row!(277, "must", "Many agents may share one WebSocket, each with its own messages.", c_277_shared_socket),
     row!(
         278,
         "derived",
@@ -110,9 +85,7 @@ fn c_263_disconnect_message() {
         assert_eq!(reply.error_response, None);
         // the connection is still open, so only the disconnect message can end the session
         wait_for_state(&server, agent.uid, "disconnected");
-        let view = server.wait_for_agent("no node owns the session", agent.uid, |agent| {
-            agent["owner_node"].is_null()
-        });
+        let view = server.wait_for_agent("no node owns the session", agent.uid, |agent| agent["owner_node"].is_null());
         assert_eq!(view["labels"]["conf"], agent.label.as_str());
     }
 }
@@ -126,8 +99,7 @@ fn c_264_parts_of_a_disconnect_message() {
             messages::goodbye(message);
         });
         server.wait_for_agent("the final report", agent.uid, |agent| {
-            agent["state"] == "disconnected"
-                && agent["health"]["status"] == "Supervisor is shutdown"
+            agent["state"] == "disconnected" && agent["health"]["status"] == "Supervisor is shutdown"
         });
     }
 }
@@ -159,11 +131,7 @@ fn c_266_late_end_of_old_connection() {
     first.end();
     drop(first);
     let hash = server.assign_yaml(&second.label, "a: 1\n");
-    assert_eq!(
-        second.offer().config_hash,
-        hash,
-        "the second connection is served"
-    );
+    assert_eq!(second.offer().config_hash, hash, "the second connection is served");
     wait_for_state(&server, second.uid, "connected");
     assert_eq!(second.send_heartbeat().flags, 0);
 }
@@ -178,11 +146,7 @@ fn c_267_message_after_disconnect() {
         assert_eq!((reply.error_response, reply.flags), (None, 0), "{via:?}");
         wait_for_state(&server, agent.uid, "connected");
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
-        assert_eq!(
-            agent.offer().config_hash,
-            hash,
-            "{via:?}: it is served again"
-        );
+        assert_eq!(agent.offer().config_hash, hash, "{via:?}: it is served again");
     }
 }
 
@@ -200,11 +164,7 @@ fn c_272_half_open_reconnect() {
             vec![second.send_heartbeat()]
         };
         let hash = server.assign_yaml(&second.label, "a: 1\n");
-        assert_eq!(
-            second.offer().config_hash,
-            hash,
-            "pushes use the new connection"
-        );
+        assert_eq!(second.offer().config_hash, hash, "pushes use the new connection");
         replies.extend(second.send_heartbeats(3));
         for reply in replies {
             assert_eq!((reply.error_response, reply.flags), (None, 0));
@@ -222,11 +182,7 @@ fn c_277_shared_socket() {
     let special_label = messages::name();
     let uids: Vec<_> = (0..100).map(|_| messages::uid()).collect();
     for (index, uid) in uids.iter().enumerate() {
-        introduce(
-            &mut ws,
-            *uid,
-            if index == 42 { &special_label } else { &label },
-        );
+        introduce(&mut ws, *uid, if index == 42 { &special_label } else { &label });
     }
     wait_for_state(&server, uids[99], "connected");
     let common_hash = server.assign_yaml(&label, "all: 1\n");
@@ -235,25 +191,12 @@ fn c_277_shared_socket() {
     while offered.len() < uids.len() {
         let message = ws.message();
         let uid = uuid::Uuid::from_slice(&message.instance_uid).expect("a UID should be present");
-        let hash = message
-            .remote_config
-            .expect("an offer should be present")
-            .config_hash;
-        assert!(
-            offered.insert(uid, hash).is_none(),
-            "one offer for each agent"
-        );
+        let hash = message.remote_config.expect("an offer should be present").config_hash;
+        assert!(offered.insert(uid, hash).is_none(), "one offer for each agent");
     }
     for (index, uid) in uids.iter().enumerate() {
-        let expected = if index == 42 {
-            &special_hash
-        } else {
-            &common_hash
-        };
-        assert_eq!(
-            offered[uid], expected,
-            "agent {index} gets its own configuration"
-        );
+        let expected = if index == 42 { &special_hash } else { &common_hash };
+        assert_eq!(offered[uid], expected, "agent {index} gets its own configuration");
     }
 }
 
@@ -276,10 +219,7 @@ fn c_278_sequence_numbers_on_a_shared_socket() {
         }
     }
     assert!(request(uids[1], 20), "this agent has a gap");
-    assert!(
-        !request(uids[0], 11) && !request(uids[2], 11),
-        "the other agents have no gap"
-    );
+    assert!(!request(uids[0], 11) && !request(uids[2], 11), "the other agents have no gap");
 }
 
 fn c_279_disconnect_on_a_shared_socket() {
@@ -308,10 +248,7 @@ fn c_280_moving_between_transports() {
         let mut second = Agent::with_uid(&server, to, first.uid, first.label.clone());
         second.sequence = first.sequence;
         let reply = second.send_heartbeat();
-        assert_eq!(
-            (reply.error_response, reply.agent_identification),
-            (None, None)
-        );
+        assert_eq!((reply.error_response, reply.agent_identification), (None, None));
         let name = if to == Via::Http { "http" } else { "websocket" };
         server.wait_for_agent("the transport", second.uid, |agent| {
             agent["transport"] == name && agent["state"] == "connected"

@@ -10,12 +10,7 @@ use crate::row::{Row, open, row};
 use crate::server;
 
 pub(crate) const ROWS: &[Row] = &[
-    row!(
-        273,
-        "SHOULD",
-        "Two connected agents with the same UID are detected.",
-        c_273_duplicates_are_found
-    ),
+    row!(273, "SHOULD", "Two connected agents with the same UID are detected.", c_273_duplicates_are_found),
     row!(
         274,
         "SHOULD",
@@ -39,10 +34,7 @@ pub(crate) const ROWS: &[Row] = &[
 /// Reports the full state of an agent, with `host` as its host name.
 fn report(agent: &mut Agent<'_>, host: &str) -> ServerToAgent {
     let mut message = agent.full();
-    message.agent_description = Some(messages::description(&[
-        ("host.name", host),
-        ("conf", &agent.label),
-    ]));
+    message.agent_description = Some(messages::description(&[("host.name", host), ("conf", &agent.label)]));
     let reply = agent.request(&message);
     assert_eq!(reply.error_response, None);
     reply
@@ -109,9 +101,7 @@ fn assert_five_clones_get_distinct_uids(server: &server::Server, via: Via) {
     for (clone, host) in &mut clones {
         report(clone, host);
         server.wait_for_agent("the clone", clone.uid, |agent| agent["name"] == **host);
-        until_true("a warning that names the clone", || {
-            clone.uid == shared || server.log().contains(&**host)
-        });
+        until_true("a warning that names the clone", || clone.uid == shared || server.log().contains(&**host));
     }
 }
 
@@ -128,57 +118,33 @@ fn c_274_second_agent_gets_a_new_uid() {
         assert_eq!(assigned_uid(&report(&mut first, "first")), None);
         assert_eq!(assigned_uid(&report(&mut second, "second")), None);
     }
-    server.wait_for_agent("the first", first.uid, |agent| {
-        agent["name"] == "first" && agent["state"] == "connected"
-    });
-    server.wait_for_agent("the second", uid, |agent| {
-        agent["name"] == "second" && agent["state"] == "connected"
-    });
+    server.wait_for_agent("the first", first.uid, |agent| agent["name"] == "first" && agent["state"] == "connected");
+    server.wait_for_agent("the second", uid, |agent| agent["name"] == "second" && agent["state"] == "connected");
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         for _ in 0..3 {
             agent.reconnect();
             agent.sequence = 0;
             assert_eq!(assigned_uid(&agent.hello()), None, "{via:?}: a reconnect");
-            assert!(
-                agent
-                    .send_heartbeats(2)
-                    .iter()
-                    .all(|reply| assigned_uid(reply).is_none())
-            );
+            assert!(agent.send_heartbeats(2).iter().all(|reply| assigned_uid(reply).is_none()));
         }
     }
 }
 
 fn c_276_duplicates_over_http() {
     let server = server::shared();
-    for (first_via, second_via) in [
-        (Via::Http, Via::Http),
-        (Via::WebSocket, Via::Http),
-        (Via::Http, Via::WebSocket),
-    ] {
+    for (first_via, second_via) in [(Via::Http, Via::Http), (Via::WebSocket, Via::Http), (Via::Http, Via::WebSocket)] {
         let mut first = Agent::new(&server, first_via);
         let mut second = Agent::with_uid(&server, second_via, first.uid, first.label.clone());
         let (first_was_reassigned, uid) = alternate_until_reassigned(&mut first, &mut second);
-        assert!(
-            !first_was_reassigned,
-            "{first_via:?}, {second_via:?}: the first agent keeps the UID"
-        );
+        assert!(!first_was_reassigned, "{first_via:?}, {second_via:?}: the first agent keeps the UID");
         second.uid = uid;
         report(&mut second, "second");
         report(&mut first, "first");
         // neither agent is asked for its full state at every poll
         for _ in 0..5 {
-            assert_eq!(
-                first.send_heartbeat().flags,
-                0,
-                "{first_via:?}, {second_via:?}"
-            );
-            assert_eq!(
-                second.send_heartbeat().flags,
-                0,
-                "{first_via:?}, {second_via:?}"
-            );
+            assert_eq!(first.send_heartbeat().flags, 0, "{first_via:?}, {second_via:?}");
+            assert_eq!(second.send_heartbeat().flags, 0, "{first_via:?}, {second_via:?}");
         }
     }
 }

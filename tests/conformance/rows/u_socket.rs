@@ -11,36 +11,16 @@ use crate::server::{self, Server};
 use crate::ws::{CLOSE, End, UPGRADE, Ws};
 
 pub(crate) const ROWS: &[Row] = &[
-    row!(
-        268,
-        "MUST",
-        "The server closes a WebSocket with a Close frame that contains a code.",
-        c_268_close_frame
-    ),
-    row!(
-        269,
-        "derived",
-        "A Close frame of the client is answered quickly.",
-        c_269_close_is_answered
-    ),
-    row!(
-        270,
-        "derived",
-        "A shutdown closes every WebSocket with 1001 and finishes in time.",
-        c_270_orderly_stop
-    ),
+    row!(268, "MUST", "The server closes a WebSocket with a Close frame that contains a code.", c_268_close_frame),
+    row!(269, "derived", "A Close frame of the client is answered quickly.", c_269_close_is_answered),
+    row!(270, "derived", "A shutdown closes every WebSocket with 1001 and finishes in time.", c_270_orderly_stop),
     row!(
         271,
         "derived",
         "A connection that cannot be served is rejected before the upgrade, with Retry-After.",
         c_271_refused_before_the_upgrade
     ),
-    row!(
-        281,
-        "derived",
-        "An upgrade is never redirected.",
-        c_281_no_redirects
-    ),
+    row!(281, "derived", "An upgrade is never redirected.", c_281_no_redirects),
 ];
 
 /// Time limit for the server to answer a Close frame and close the TCP connection.
@@ -50,9 +30,7 @@ fn c_268_close_frame() {
     let mut server = Server::start(&["node.drain_seconds=5"]);
     let mut going_away = Agent::introduced(&server, Via::WebSocket);
     let mut too_large = Ws::open(server.opamp, Server::PATH);
-    too_large
-        .http
-        .send(&[0x82, 0xFF, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0]);
+    too_large.http.send(&[0x82, 0xFF, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0]);
     assert_eq!(too_large.end(), End::Close(1009));
     server.terminate();
     assert_eq!(going_away.end(), End::Close(1001));
@@ -64,11 +42,7 @@ fn c_268_close_frame() {
 
 fn c_269_close_is_answered() {
     let server = server::shared();
-    for payload in [
-        &1000_u16.to_be_bytes()[..],
-        &[],
-        &[0x03, 0xE9, b'b', b'y', b'e'],
-    ] {
+    for payload in [&1000_u16.to_be_bytes()[..], &[], &[0x03, 0xE9, b'b', b'y', b'e']] {
         // try up to three times, because a stall of the machine may delay a response
         let is_prompt = (0..3).any(|_| time_close_handshake(&server, payload) < CLOSE_TIMEOUT);
         assert!(is_prompt, "{payload:?}: three answers were late");
@@ -80,9 +54,7 @@ fn time_close_handshake(server: &Server, payload: &[u8]) -> Duration {
     let mut agent = Agent::introduced(server, Via::WebSocket);
     let since = Stopwatch::now();
     agent.ws().send(CLOSE, payload);
-    let End::Close(code) = agent.end() else {
-        panic!("expected a Close frame")
-    };
+    let End::Close(code) = agent.end() else { panic!("expected a Close frame") };
     let expected = if payload.is_empty() {
         1000..=1005
     } else {
@@ -96,14 +68,9 @@ fn time_close_handshake(server: &Server, payload: &[u8]) -> Duration {
 
 fn c_270_orderly_stop() {
     let mut server = Server::start(&["node.drain_seconds=30"]);
-    let mut sockets: Vec<_> = (0..40)
-        .map(|_| Ws::open(server.opamp, Server::PATH))
-        .collect();
+    let mut sockets: Vec<_> = (0..40).map(|_| Ws::open(server.opamp, Server::PATH)).collect();
     for ws in &mut sockets {
-        ws.send_body(&prost::Message::encode_to_vec(&messages::bare(
-            messages::uid(),
-            0,
-        )));
+        ws.send_body(&prost::Message::encode_to_vec(&messages::bare(messages::uid(), 0)));
         ws.message();
     }
     let since = Stopwatch::now();
@@ -129,27 +96,15 @@ fn c_271_refused_before_the_upgrade() {
         assert!(wait.parse::<u32>().expect("whole seconds") >= 1, "{wait}");
     }
     for agent in &mut connected {
-        assert_eq!(
-            agent.send_heartbeat().error_response,
-            None,
-            "connected agents stay connected"
-        );
+        assert_eq!(agent.send_heartbeat().error_response, None, "connected agents stay connected");
     }
     drop(connected);
-    crate::deadline::until_true("a connection slot is free", || {
-        Ws::try_open(server.opamp, Server::PATH, &[]).is_ok()
-    });
+    crate::deadline::until_true("a connection slot is free", || Ws::try_open(server.opamp, Server::PATH, &[]).is_ok());
 }
 
 fn c_281_no_redirects() {
     let server = server::shared();
-    for path in [
-        "/v1/opamp/",
-        "/",
-        "//v1/opamp",
-        "/v1/opamp?x=1",
-        "/V1/opamp",
-    ] {
+    for path in ["/v1/opamp/", "/", "//v1/opamp", "/v1/opamp?x=1", "/V1/opamp"] {
         let status = Ws::try_open(server.opamp, path, &[]).err().unwrap_or(101);
         assert!(!(300..400).contains(&status), "{path}: {status}");
     }

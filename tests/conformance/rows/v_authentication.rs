@@ -15,60 +15,25 @@ use crate::server::{self, Server};
 use crate::ws::{End, UPGRADE, Ws};
 
 pub(crate) const ROWS: &[Row] = &[
-    row!(
-        282,
-        "MAY",
-        "Clients are authenticated before the upgrade.",
-        c_282_before_the_upgrade
-    ),
-    row!(
-        283,
-        "MUST",
-        "Failed authentication is answered with 401.",
-        c_283_status_401
-    ),
-    row!(
-        284,
-        "derived",
-        "A 401 response names the authentication scheme.",
-        c_284_challenge
-    ),
-    row!(
-        285,
-        "derived",
-        "Every poll is authenticated.",
-        c_285_every_poll_is_authenticated
-    ),
+    row!(282, "MAY", "Clients are authenticated before the upgrade.", c_282_before_the_upgrade),
+    row!(283, "MUST", "Failed authentication is answered with 401.", c_283_status_401),
+    row!(284, "derived", "A 401 response names the authentication scheme.", c_284_challenge),
+    row!(285, "derived", "Every poll is authenticated.", c_285_every_poll_is_authenticated),
     row!(
         286,
         "derived",
         "A WebSocket is closed when its credentials become invalid.",
         c_286_revocation_closes_the_websocket
     ),
-    row!(
-        287,
-        "derived",
-        "A credential can be bound to an agent.",
-        c_287_bound_to_the_agent
-    ),
+    row!(287, "derived", "A credential can be bound to an agent.", c_287_bound_to_the_agent),
     row!(
         288,
         "derived",
         "Tokens are compared in constant time and never logged; TLS is 1.2 or newer.",
         c_288_secrets_are_never_exposed
     ),
-    row!(
-        289,
-        "derived",
-        "Header names match in any case.",
-        c_289_any_case
-    ),
-    row!(
-        290,
-        "derived",
-        "Repeated authentication failures are rate-limited.",
-        c_290_failures_are_rate_limited
-    ),
+    row!(289, "derived", "Header names match in any case.", c_289_any_case),
+    row!(290, "derived", "Repeated authentication failures are rate-limited.", c_290_failures_are_rate_limited),
 ];
 
 fn bearer(token: &str) -> String {
@@ -95,10 +60,7 @@ fn c_282_before_the_upgrade() {
     let before = server.rejected_count("auth");
     assert_eq!(upgrade(&server, &[]).status, 401);
     assert_eq!(poll(&server, &[]).status, 401);
-    assert!(
-        server.rejected_count("auth") >= before + 2.0,
-        "each is counted"
-    );
+    assert!(server.rejected_count("auth") >= before + 2.0, "each is counted");
     for via in BOTH {
         let mut agent = Agent::with_token(&server, via, messages::uid(), &token);
         assert_eq!(messages::error(&agent.hello()), None);
@@ -117,13 +79,9 @@ fn c_283_status_401() {
     let (id, token) = server.create_enrollment_token(&json!({}));
     server.revoke_enrollment(&id);
     let wrong = format!("amp_{}", "A".repeat(43));
-    for credentials in [
-        bearer(&token),
-        bearer(&wrong),
-        bearer(server.admin_token()),
-        "Basic YTpi".to_owned(),
-        "Bearer".to_owned(),
-    ] {
+    for credentials in
+        [bearer(&token), bearer(&wrong), bearer(server.admin_token()), "Basic YTpi".to_owned(), "Bearer".to_owned()]
+    {
         let headers = [("Authorization", credentials.as_str())];
         assert_eq!(upgrade(&server, &headers).status, 401, "{credentials}");
         assert_eq!(poll(&server, &headers).status, 401, "{credentials}");
@@ -157,11 +115,7 @@ fn c_285_every_poll_is_authenticated() {
     let status = |agent: &mut Agent<'_>, token: Option<&str>| {
         let credentials = token.map(bearer);
         let mut headers = vec![PROTOBUF];
-        headers.extend(
-            credentials
-                .iter()
-                .map(|text| ("Authorization", text.as_str())),
-        );
+        headers.extend(credentials.iter().map(|text| ("Authorization", text.as_str())));
         let body = agent.message().encode_to_vec();
         let response = http::once(server.opamp, "POST", Server::PATH, &headers, &body);
         response.status
@@ -170,9 +124,7 @@ fn c_285_every_poll_is_authenticated() {
     assert_eq!(status(&mut agent, Some(&token)), 200);
     server.revoke_enrollment(&id);
     assert_eq!(status(&mut agent, Some(&token)), 401);
-    server.wait_for_agent("the disconnect", agent.uid, |agent| {
-        agent["owner_node"].is_null()
-    });
+    server.wait_for_agent("the disconnect", agent.uid, |agent| agent["owner_node"].is_null());
     // the agent is served again once it polls with a valid token
     agent.token = Some(next);
     agent.reconnect();
@@ -196,9 +148,7 @@ fn c_286_revocation_closes_the_websocket() {
     server.revoke_enrollment(&id);
     assert_eq!(agent.end(), End::Close(1008));
     assert_eq!(silent.end(), End::Close(1008));
-    server.wait_for_agent("the disconnect", agent.uid, |agent| {
-        agent["state"] == "disconnected"
-    });
+    server.wait_for_agent("the disconnect", agent.uid, |agent| agent["state"] == "disconnected");
     let credentials = bearer(&token);
     let headers = [("Authorization", credentials.as_str())];
     assert_eq!(upgrade(&server, &headers).status, 401);
@@ -223,9 +173,7 @@ fn c_287_bound_to_the_agent() {
         let refused = thief.hello();
         assert!(messages::is_bad_request(&refused), "{refused:?}");
         assert_eq!(refused.remote_config, None);
-        assert!(messages::is_bad_request(
-            &thief.send_part(messages::goodbye)
-        ));
+        assert!(messages::is_bad_request(&thief.send_part(messages::goodbye)));
         // the thief's messages have no effect on the agent
         assert_eq!(agent.offer().config_hash, hash);
         let view = server.get(&format!("/agents/{}", agent.uid));
@@ -236,17 +184,15 @@ fn c_287_bound_to_the_agent() {
 
 /// Returns whether any file below `dir`, except `admin.token`, contains these bytes.
 fn any_file_contains(dir: &Path, bytes: &[u8]) -> bool {
-    fs::read_dir(dir)
-        .expect("the directory should be accessible")
-        .any(|entry| {
-            let path = entry.expect("an entry").path();
-            if path.is_dir() {
-                return any_file_contains(&path, bytes);
-            }
-            let is_token_file = path.file_name().is_some_and(|name| name == "admin.token");
-            let text = fs::read(&path).unwrap_or_default();
-            !is_token_file && text.windows(bytes.len()).any(|window| window == bytes)
-        })
+    fs::read_dir(dir).expect("the directory should be accessible").any(|entry| {
+        let path = entry.expect("an entry").path();
+        if path.is_dir() {
+            return any_file_contains(&path, bytes);
+        }
+        let is_token_file = path.file_name().is_some_and(|name| name == "admin.token");
+        let text = fs::read(&path).unwrap_or_default();
+        !is_token_file && text.windows(bytes.len()).any(|window| window == bytes)
+    })
 }
 
 fn c_288_secrets_are_never_exposed() {
@@ -266,10 +212,7 @@ fn c_288_secrets_are_never_exposed() {
         outputs.push(format!("{:?}", poll(&server, &headers)));
         let headers = [&headers[..], &[("Connection", "close")]].concat();
         let path = "/api/v1/agents";
-        outputs.push(format!(
-            "{:?}",
-            http::once(server.admin, "GET", path, &headers, b"")
-        ));
+        outputs.push(format!("{:?}", http::once(server.admin, "GET", path, &headers, b"")));
     }
     secrets.extend([token, wrong]);
     for path in ["/tokens", "/enrollment-tokens"] {
@@ -277,21 +220,11 @@ fn c_288_secrets_are_never_exposed() {
     }
     server.revoke_enrollment(&id);
     let audit = server.get("/audit").to_string();
-    for action in [
-        "token.create",
-        "enrollment_token.create",
-        "enrollment_token.delete",
-    ] {
+    for action in ["token.create", "enrollment_token.create", "enrollment_token.delete"] {
         assert!(audit.contains(action), "{audit}");
     }
     outputs.push(audit);
-    let metrics = http::once(
-        server.admin,
-        "GET",
-        "/metrics",
-        &[("Connection", "close")],
-        b"",
-    );
+    let metrics = http::once(server.admin, "GET", "/metrics", &[("Connection", "close")], b"");
     outputs.push(String::from_utf8(metrics.body).expect("valid UTF-8"));
     until_true("a log", || server.log().contains("request answered"));
     outputs.push(server.log());
@@ -300,34 +233,20 @@ fn c_288_secrets_are_never_exposed() {
     outputs.push(server.log());
     for secret in &secrets {
         for text in &outputs {
-            assert!(
-                !text.contains(secret.as_str()),
-                "{secret} appears in: {text}"
-            );
+            assert!(!text.contains(secret.as_str()), "{secret} appears in: {text}");
         }
-        assert!(
-            !any_file_contains(&data, secret.as_bytes()),
-            "{secret} is stored"
-        );
+        assert!(!any_file_contains(&data, secret.as_bytes()), "{secret} is stored");
     }
 }
 
 fn c_289_any_case() {
     let server = server::with_token_auth();
     let (_, token) = server.create_enrollment_token(&json!({}));
-    for name in [
-        "Authorization",
-        "authorization",
-        "AUTHORIZATION",
-        "aUtHoRiZaTiOn",
-    ] {
+    for name in ["Authorization", "authorization", "AUTHORIZATION", "aUtHoRiZaTiOn"] {
         for scheme in ["Bearer", "bearer", "BEARER"] {
             let credentials = format!("{scheme} {token}");
-            let headers = [
-                (name, credentials.as_str()),
-                ("X-Custom-Header", "anything"),
-                ("Secret-Key", "of another server"),
-            ];
+            let headers =
+                [(name, credentials.as_str()), ("X-Custom-Header", "anything"), ("Secret-Key", "of another server")];
             assert!(Ws::try_open(server.opamp, Server::PATH, &headers).is_ok());
             assert_eq!(poll(&server, &headers).status, 200);
         }
@@ -341,9 +260,7 @@ fn c_290_failures_are_rate_limited() {
     assert_eq!(messages::error(&agent.hello()), None);
     let retry_after_seconds = |response: Response| match response.status {
         401 => None,
-        429 => response
-            .header("retry-after")
-            .map(|text| text.parse::<u64>().expect("should be whole seconds")),
+        429 => response.header("retry-after").map(|text| text.parse::<u64>().expect("should be whole seconds")),
         other => panic!("{other}"),
     };
     for request in [upgrade, poll] {

@@ -15,10 +15,7 @@ fn is_served(reply: &ServerToAgent) -> bool {
 
 fn token_uses(server: &Server, id: &str) -> Value {
     let listed = server.get("/enrollment-tokens?limit=1000");
-    let mut items = listed["items"]
-        .as_array()
-        .expect("items should be an array")
-        .iter();
+    let mut items = listed["items"].as_array().expect("items should be an array").iter();
     let found = items.find(|item| item["id"] == id);
     found.expect("the token")["used"].clone()
 }
@@ -57,10 +54,7 @@ pub(crate) fn an_expired_token_rejects_only_new_agents() {
     agent.wait_for_session();
     until_true("the token has expired", || {
         let listed = server.get("/enrollment-tokens?limit=1000");
-        let mut items = listed["items"]
-            .as_array()
-            .expect("items should be an array")
-            .iter();
+        let mut items = listed["items"].as_array().expect("items should be an array").iter();
         items.any(|item| item["id"] == id.as_str() && item["state"] == "expired")
     });
     for via in BOTH {
@@ -68,15 +62,9 @@ pub(crate) fn an_expired_token_rejects_only_new_agents() {
         assert!(messages::is_bad_request(&late.hello()));
         assert!(messages::is_bad_request(&late.send_heartbeat()));
     }
-    assert!(
-        is_served(&agent.send_heartbeat()),
-        "an enrolled agent stays connected"
-    );
+    assert!(is_served(&agent.send_heartbeat()), "an enrolled agent stays connected");
     agent.reconnect();
-    assert!(
-        is_served(&agent.send_heartbeat()),
-        "an enrolled agent can reconnect"
-    );
+    assert!(is_served(&agent.send_heartbeat()), "an enrolled agent can reconnect");
 }
 
 pub(crate) fn token_labels_override_reported_labels() {
@@ -96,19 +84,11 @@ pub(crate) fn token_labels_override_reported_labels() {
         assert_eq!(agent.offer().config_hash, hash);
         // operators cannot remove or change the token's labels either
         let path = format!("/agents/{}/labels", agent.uid);
-        for (requested, expected) in [
-            (
-                json!({"note": "x"}),
-                json!({"conf": site, "tier": "edge", "note": "x"}),
-            ),
-            (json!({}), labels.clone()),
-        ] {
+        for (requested, expected) in
+            [(json!({"note": "x"}), json!({"conf": site, "tier": "edge", "note": "x"})), (json!({}), labels.clone())]
+        {
             let (status, view) = server.request("PUT", &path, &requested);
-            assert_eq!(
-                (status, &view["server_labels"]),
-                (200, &expected),
-                "{requested}"
-            );
+            assert_eq!((status, &view["server_labels"]), (200, &expected), "{requested}");
             assert_eq!(view["token_labels"], labels);
             assert_eq!(view["group"], site.as_str());
         }
@@ -135,11 +115,7 @@ pub(crate) fn enrollments_survive_a_crash() {
     let server = server.stop_and_restart();
     let mut late = Agent::with_token(&server, Via::Http, messages::uid(), &token);
     assert!(messages::is_bad_request(&late.hello()));
-    let (status, _) = server.request(
-        "DELETE",
-        &format!("/enrollment-tokens/{other_id}"),
-        &Value::Null,
-    );
+    let (status, _) = server.request("DELETE", &format!("/enrollment-tokens/{other_id}"), &Value::Null);
     assert_eq!(status, 404);
 }
 
@@ -181,9 +157,6 @@ pub(crate) fn an_assigned_uid_is_bound_to_its_token() {
         assert!(is_served(&agent.send_heartbeat()));
         agent.wait_for_session();
         let after = server.get(&format!("/agents/{}", agent.uid));
-        assert_eq!(
-            before["fence"], after["fence"],
-            "no other agent took the session"
-        );
+        assert_eq!(before["fence"], after["fence"], "no other agent took the session");
     }
 }

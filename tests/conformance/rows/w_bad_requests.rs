@@ -13,48 +13,18 @@ use crate::server::{self, Server};
 use crate::ws::{BINARY, Ws};
 
 pub(crate) const ROWS: &[Row] = &[
-    row!(
-        291,
-        "MUST",
-        "A malformed message is answered with BadRequest.",
-        c_291_malformed_message
-    ),
-    row!(
-        292,
-        "SHOULD",
-        "The error message describes the problem.",
-        c_292_error_message_describes_the_problem
-    ),
-    row!(
-        293,
-        "derived",
-        "Over plain HTTP, the response has status 200 and contains the error.",
-        c_293_error_in_a_200
-    ),
+    row!(291, "MUST", "A malformed message is answered with BadRequest.", c_291_malformed_message),
+    row!(292, "SHOULD", "The error message describes the problem.", c_292_error_message_describes_the_problem),
+    row!(293, "derived", "Over plain HTTP, the response has status 200 and contains the error.", c_293_error_in_a_200),
     row!(
         294,
         "derived",
         "The reply contains the UID if it could be read, otherwise an empty one.",
         c_294_uid_where_it_could_be_read
     ),
-    row!(
-        295,
-        "MUST",
-        "Every repetition of a message is answered.",
-        c_295_every_copy_is_answered
-    ),
-    row!(
-        296,
-        "derived",
-        "A repeated message has no second effect.",
-        c_296_copies_have_no_effect
-    ),
-    row!(
-        297,
-        "must",
-        "Only the newest pending request of each kind is sent.",
-        c_297_only_newest_request_is_sent
-    ),
+    row!(295, "MUST", "Every repetition of a message is answered.", c_295_every_copy_is_answered),
+    row!(296, "derived", "A repeated message has no second effect.", c_296_copies_have_no_effect),
+    row!(297, "must", "Only the newest pending request of each kind is sent.", c_297_only_newest_request_is_sent),
     row!(
         298,
         "derived",
@@ -100,17 +70,10 @@ fn c_291_malformed_message() {
         let bodies = malformed_bodies();
         for body in &bodies {
             let reply = agent.request_bytes(body);
-            assert!(
-                messages::is_bad_request(&reply),
-                "{via:?}: {body:?}: {reply:?}"
-            );
+            assert!(messages::is_bad_request(&reply), "{via:?}: {body:?}: {reply:?}");
         }
         assert!(server.rejected_count("malformed") >= before + bodies.len() as f64);
-        assert_eq!(
-            agent.send_heartbeat().error_response,
-            None,
-            "the connection can still be used"
-        );
+        assert_eq!(agent.send_heartbeat().error_response, None, "the connection can still be used");
     }
 }
 
@@ -119,11 +82,7 @@ fn c_292_error_message_describes_the_problem() {
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
         let text = |body: &[u8], agent: &mut Agent<'_>| {
-            agent
-                .request_bytes(body)
-                .error_response
-                .expect("the reply should be an error")
-                .error_message
+            agent.request_bytes(body).error_response.expect("the reply should be an error").error_message
         };
         let wrong_uid = text(&messages::field(1, b"short"), &mut agent);
         assert!(wrong_uid.contains("instance_uid"), "{wrong_uid}");
@@ -138,10 +97,7 @@ fn c_293_error_in_a_200() {
     for body in malformed_bodies() {
         let response = http::once(server.opamp, "POST", Server::PATH, &[PROTOBUF], &body);
         assert!(messages::is_bad_request(&read(&response)));
-        assert_eq!(
-            response.header("content-type"),
-            Some("application/x-protobuf")
-        );
+        assert_eq!(response.header("content-type"), Some("application/x-protobuf"));
     }
 }
 
@@ -150,14 +106,8 @@ fn c_294_uid_where_it_could_be_read() {
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
         let body = [messages::field(1, agent.uid.as_bytes()), vec![0x1A, 0x7F]].concat();
-        assert_eq!(
-            agent.request_bytes(&body).instance_uid,
-            agent.uid.as_bytes()[..]
-        );
-        assert!(
-            agent.request_bytes(&[0xFF; 8]).instance_uid.is_empty(),
-            "{via:?}"
-        );
+        assert_eq!(agent.request_bytes(&body).instance_uid, agent.uid.as_bytes()[..]);
+        assert!(agent.request_bytes(&[0xFF; 8]).instance_uid.is_empty(), "{via:?}");
     }
 }
 
@@ -184,25 +134,15 @@ fn c_296_copies_have_no_effect() {
         let mut message = agent.message();
         message.health = Some(messages::health(false, "once"));
         assert_eq!(agent.request(&message).flags, 0);
-        let view = server.wait_for_agent("the report", agent.uid, |agent| {
-            agent["health"]["status"] == "once"
-        });
+        let view = server.wait_for_agent("the report", agent.uid, |agent| agent["health"]["status"] == "once");
         for _ in 0..3 {
             let reply = agent.request(&message);
-            assert_eq!(
-                (reply.flags, reply.remote_config),
-                (0, None),
-                "{via:?}: a copy is not a gap"
-            );
+            assert_eq!((reply.flags, reply.remote_config), (0, None), "{via:?}: a copy is not a gap");
         }
         let after = server.wait_for_agent("the agent", agent.uid, |_| true);
         assert_eq!(view["health"], after["health"]);
         assert_eq!(view["last_change"], after["last_change"], "{via:?}");
-        assert_eq!(
-            agent.send_heartbeat().flags,
-            0,
-            "the next message is accepted"
-        );
+        assert_eq!(agent.send_heartbeat().flags, 0, "the next message is accepted");
     }
 }
 
@@ -211,9 +151,7 @@ fn c_297_only_newest_request_is_sent() {
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         agent.send_part(messages::goodbye);
-        server.wait_for_agent("goodbye", agent.uid, |agent| {
-            agent["state"] == "disconnected"
-        });
+        server.wait_for_agent("goodbye", agent.uid, |agent| agent["state"] == "disconnected");
         let mut last = Vec::new();
         for change in 0..30 {
             last = server.assign_yaml(&agent.label, &format!("change: {change}\n"));
@@ -235,10 +173,7 @@ fn c_298_flood_of_malformed_input() {
             let since = Stopwatch::now();
             let mut sent = 0;
             while since.elapsed().as_secs() < 6 && ws.try_send(0x80 | BINARY, &[0xFF; 100]) {
-                assert!(
-                    messages::is_bad_request(&ws.message()),
-                    "each message is answered"
-                );
+                assert!(messages::is_bad_request(&ws.message()), "each message is answered");
                 sent += 1;
             }
             sent
@@ -265,11 +200,7 @@ fn c_299_others_on_the_socket() {
         ws.send_body(&[messages::field(1, bad.as_bytes()), vec![0x1A, 0x7F]].concat());
         let reply = ws.message();
         assert!(messages::is_bad_request(&reply));
-        assert_eq!(
-            reply.instance_uid,
-            bad.as_bytes()[..],
-            "the error is addressed to the right agent"
-        );
+        assert_eq!(reply.instance_uid, bad.as_bytes()[..], "the error is addressed to the right agent");
         let mut message = messages::bare(good, number);
         message.agent_description = (number == 0).then(|| messages::description(&[]));
         ws.send_body(&message.encode_to_vec());

@@ -27,18 +27,8 @@ pub(crate) const ROWS: &[Row] = &[
         "UNAVAILABLE contains a retry time in nanoseconds. BadRequest does not.",
         c_301_retry_in_nanoseconds
     ),
-    row!(
-        302,
-        "MAY",
-        "A request or upgrade that cannot be served is answered with 503.",
-        c_302_status_503
-    ),
-    row!(
-        303,
-        "MAY",
-        "A 503 has a Retry-After in whole seconds.",
-        c_303_retry_after
-    ),
+    row!(302, "MAY", "A request or upgrade that cannot be served is answered with 503.", c_302_status_503),
+    row!(303, "MAY", "A 503 has a Retry-After in whole seconds.", c_303_retry_after),
     open!(
         304,
         "recommended",
@@ -51,41 +41,28 @@ pub(crate) const ROWS: &[Row] = &[
         "Retry-After is randomized, so that rejected clients do not return at the same time.",
         c_305_retry_after_is_randomized
     ),
-    row!(
-        307,
-        "derived",
-        "The body of a 503 is small and not marked as gzip.",
-        c_307_small_body
-    ),
+    row!(307, "derived", "The body of a 503 is small and not marked as gzip.", c_307_small_body),
     row!(
         309,
         "derived",
         "New connections are rejected before existing ones are closed.",
         c_309_existing_connections_stay_open
     ),
-    row!(
-        311,
-        "derived",
-        "Configurations are sent to many agents at a limited rate.",
-        c_311_slow_start
-    ),
+    row!(311, "derived", "Configurations are sent to many agents at a limited rate.", c_311_slow_start),
 ];
 
 /// Slow start first offers the configuration to ten agents, and doubles that number once they have confirmed it.
 fn c_311_slow_start() {
     let server = server::shared();
     let label = messages::name();
-    let mut agents: Vec<_> = (0..25)
-        .map(|_| Agent::with_uid(&server, Via::WebSocket, messages::uid(), label.clone()))
-        .collect();
+    let mut agents: Vec<_> =
+        (0..25).map(|_| Agent::with_uid(&server, Via::WebSocket, messages::uid(), label.clone())).collect();
     for agent in &mut agents {
         assert_eq!(messages::error(&agent.hello()), None);
         agent.wait_for_session();
         // report an arbitrary configuration, because slow start does not delay agents that have none
         agent.report(&[7; 32], RemoteConfigStatuses::Applied);
-        server.wait_for_agent("its report", agent.uid, |agent| {
-            agent["config"]["reported_hash"].is_string()
-        });
+        server.wait_for_agent("its report", agent.uid, |agent| agent["config"]["reported_hash"].is_string());
     }
     let (version, hash) = server.create_version(&label, &[("", "text/yaml", b"a: 1\n")]);
     let configuration = json!({"name": label, "version": version});
@@ -98,10 +75,7 @@ fn c_311_slow_start() {
         until("the next batch", || {
             for (number, agent) in agents.iter_mut().enumerate() {
                 let messages = agent.drain();
-                if messages
-                    .iter()
-                    .any(|message| message.remote_config.is_some())
-                {
+                if messages.iter().any(|message| message.remote_config.is_some()) {
                     offered.insert(number);
                 }
             }
@@ -124,11 +98,7 @@ fn c_300_unavailable() {
     let mut first = Agent::introduced(&server, Via::WebSocket);
     for via in BOTH {
         let reply = Agent::new(&server, via).hello();
-        assert_eq!(
-            messages::error(&reply),
-            Some(ServerErrorResponseType::Unavailable),
-            "{via:?}"
-        );
+        assert_eq!(messages::error(&reply), Some(ServerErrorResponseType::Unavailable), "{via:?}");
     }
     assert_eq!(first.send_heartbeat().error_response, None);
 }
@@ -138,18 +108,10 @@ fn c_301_retry_in_nanoseconds() {
     let _connected = Agent::introduced(&server, Via::WebSocket);
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
-        let error = agent
-            .hello()
-            .error_response
-            .expect("the reply should be an error");
-        let Some(Details::RetryInfo(retry)) = error.details else {
-            panic!("{error:?}")
-        };
+        let error = agent.hello().error_response.expect("the reply should be an error");
+        let Some(Details::RetryInfo(retry)) = error.details else { panic!("{error:?}") };
         assert!(retry.retry_after_nanoseconds >= 30_000_000_000, "{retry:?}");
-        let error = agent
-            .request_bytes(&[0xFF; 9])
-            .error_response
-            .expect("the reply should be an error");
+        let error = agent.request_bytes(&[0xFF; 9]).error_response.expect("the reply should be an error");
         assert_eq!(error.details, None);
     }
 }
@@ -162,21 +124,13 @@ fn for_each_refusal(settings: &[&str], check: impl Fn(Response)) {
     for _ in 0..30 {
         check(http::once(server.opamp, "GET", Server::PATH, &UPGRADE, b""));
         let body = prost::Message::encode_to_vec(&messages::bare(messages::uid(), 0));
-        check(http::once(
-            server.opamp,
-            "POST",
-            Server::PATH,
-            &[PROTOBUF],
-            &body,
-        ));
+        check(http::once(server.opamp, "POST", Server::PATH, &[PROTOBUF], &body));
     }
     assert_eq!(holder.send_heartbeat().error_response, None);
 }
 
 fn c_302_status_503() {
-    for_each_refusal(&[], |refused| {
-        assert_eq!(refused.status, 503, "{refused:?}")
-    });
+    for_each_refusal(&[], |refused| assert_eq!(refused.status, 503, "{refused:?}"));
 }
 
 fn c_303_retry_after() {
@@ -190,9 +144,7 @@ fn c_305_retry_after_is_randomized() {
     let waits = std::cell::RefCell::new(BTreeSet::new());
     for_each_refusal(&["opamp.accept_rate_per_second=2"], |refused| {
         let wait = refused.header("retry-after").expect("a Retry-After header");
-        waits
-            .borrow_mut()
-            .insert(wait.parse::<u32>().expect("should be whole seconds"));
+        waits.borrow_mut().insert(wait.parse::<u32>().expect("should be whole seconds"));
     });
     assert!(waits.borrow().len() >= 5, "{waits:?}");
 }
@@ -206,9 +158,7 @@ fn c_307_small_body() {
 
 fn c_309_existing_connections_stay_open() {
     let server = Server::start(&["opamp.max_connections=5"]);
-    let mut connected: Vec<_> = (0..5)
-        .map(|_| Agent::introduced(&server, Via::WebSocket))
-        .collect();
+    let mut connected: Vec<_> = (0..5).map(|_| Agent::introduced(&server, Via::WebSocket)).collect();
     for _ in 0..50 {
         let refused = http::once(server.opamp, "GET", Server::PATH, &UPGRADE, b"");
         assert_eq!(refused.status, 503);

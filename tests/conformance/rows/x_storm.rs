@@ -80,18 +80,14 @@ fn c_306_throttled_agents_stay_connected() {
         assert_eq!(view["state"], "connected", "{view}");
         pause();
     }
-    server.wait_for_agent("the eventual timeout", throttled.uid, |agent| {
-        agent["state"] != "connected"
-    });
+    server.wait_for_agent("the eventual timeout", throttled.uid, |agent| agent["state"] != "connected");
 }
 
 fn c_308_storm_of_connections() {
     const CONNECTIONS: usize = 600;
     const DELAY_MAX: Duration = Duration::from_secs(5);
     let server = Server::start(&["opamp.accept_rate_per_second=30"]);
-    let mut accepted: Vec<_> = (0..10)
-        .map(|_| Agent::introduced(&server, Via::WebSocket))
-        .collect();
+    let mut accepted: Vec<_> = (0..10).map(|_| Agent::introduced(&server, Via::WebSocket)).collect();
     let before = server.rejected_count("overload");
     let stopwatch = Stopwatch::now();
     let refused: usize = std::thread::scope(|scope| {
@@ -104,9 +100,7 @@ fn c_308_storm_of_connections() {
                         let response = http::once(server.opamp, "GET", Server::PATH, &UPGRADE, b"");
                         latencies.record(since.elapsed());
                         if response.status == 503 {
-                            let wait = response
-                                .header("retry-after")
-                                .expect("a Retry-After header");
+                            let wait = response.header("retry-after").expect("a Retry-After header");
                             assert!(wait.parse::<u64>().expect("should be whole seconds") >= 1);
                             refused += 1;
                         }
@@ -120,26 +114,17 @@ fn c_308_storm_of_connections() {
         while clients.iter().any(|client| !client.is_finished()) {
             for agent in &mut accepted {
                 let since = Stopwatch::now();
-                assert_eq!(
-                    agent.send_heartbeat().error_response,
-                    None,
-                    "connected agents are served"
-                );
+                assert_eq!(agent.send_heartbeat().error_response, None, "connected agents are served");
                 latencies.record(since.elapsed());
                 latencies.assert_at_most_one_reaches(DELAY_MAX);
             }
         }
         latencies.assert_progress();
         let results = clients.into_iter().map(|client| client.join());
-        results
-            .map(|result| result.expect("no client panics"))
-            .sum()
+        results.map(|result| result.expect("no client panics")).sum()
     });
     let allowed = 30.0 * (stopwatch.elapsed().as_secs_f64() + 1.0) + 1.0;
-    assert!(
-        refused > 0 && (CONNECTIONS - refused) as f64 <= allowed,
-        "{refused} of {CONNECTIONS} were refused"
-    );
+    assert!(refused > 0 && (CONNECTIONS - refused) as f64 <= allowed, "{refused} of {CONNECTIONS} were refused");
     assert!(server.rejected_count("overload") >= before + refused as f64);
 }
 
@@ -158,10 +143,7 @@ impl<'a> ReturningAgents<'a> {
             agent.sequence = 57;
             agent
         });
-        ReturningAgents {
-            agents: agents.collect(),
-            size,
-        }
+        ReturningAgents { agents: agents.collect(), size }
     }
 
     /// Sends heartbeats until every agent was asked for its full state and has sent it. Checks that the server
@@ -199,10 +181,7 @@ impl<'a> ReturningAgents<'a> {
 
 fn c_310_full_states_within_their_budget() {
     let settings = |agents: usize, bytes: usize| {
-        [
-            format!("opamp.full_states_per_second={agents}"),
-            format!("opamp.full_state_bytes_per_second={bytes}"),
-        ]
+        [format!("opamp.full_states_per_second={agents}"), format!("opamp.full_state_bytes_per_second={bytes}")]
     };
     let start = |settings: [String; 2]| Server::start(&settings.each_ref().map(String::as_str));
     // many small reports, to a server that has lost everything
@@ -214,9 +193,7 @@ fn c_310_full_states_within_their_budget() {
     let server = start(settings(1_000, 256 << 10));
     ReturningAgents::unknown(&server, 24, 100_000).resend_full_states(1_000, 256 << 10);
     // the metric may lag: the last reply that an agent read may answer an earlier message, not its full state
-    until_true("every full state was counted", || {
-        server.metric("ampora_opamp_full_state_bytes_total") > 2_400_000.0
-    });
+    until_true("every full state was counted", || server.metric("ampora_opamp_full_state_bytes_total") > 2_400_000.0);
     // known agents and a server that was killed: it has their records but not their sequence numbers
     let server = start(settings(30, 64 << 20));
     let saved_agents: Vec<_> = (0..60)
@@ -229,9 +206,7 @@ fn c_310_full_states_within_their_budget() {
         })
         .collect();
     until_true("all agents are known", || {
-        server.get("/agents?limit=1000")["items"]
-            .as_array()
-            .is_some_and(|items| items.len() == saved_agents.len())
+        server.get("/agents?limit=1000")["items"].as_array().is_some_and(|items| items.len() == saved_agents.len())
     });
     let server = server.kill_and_restart();
     let agents = saved_agents.into_iter().map(|(uid, label, sequence, _)| {
@@ -239,25 +214,16 @@ fn c_310_full_states_within_their_budget() {
         agent.sequence = sequence;
         agent
     });
-    ReturningAgents {
-        agents: agents.collect(),
-        size: 100,
-    }
-    .resend_full_states(30, 64 << 20);
+    ReturningAgents { agents: agents.collect(), size: 100 }.resend_full_states(30, 64 << 20);
 }
 
 fn c_312_queue_to_a_slow_client() {
     const CHANGES: usize = 24;
-    let server = Server::start(&[
-        "opamp.write_timeout_seconds=600",
-        "opamp.ping_interval_seconds=600",
-    ]);
+    let server = Server::start(&["opamp.write_timeout_seconds=600", "opamp.ping_interval_seconds=600"]);
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     // Linux may otherwise grow the receive buffer until it holds all offers.
     let socket = agent.ws().http.stream.try_clone().expect("a socket");
-    TcpSocket::from_std_stream(socket)
-        .set_recv_buffer_size(256 << 10)
-        .expect("the receive buffer size is set");
+    TcpSocket::from_std_stream(socket).set_recv_buffer_size(256 << 10).expect("the receive buffer size is set");
     let change = |agent: &Agent<'_>, number: usize| {
         let mut body = format!("change: {number}\n").into_bytes();
         body.resize(900_000, b'#');

@@ -10,24 +10,9 @@ use crate::row::{Row, elsewhere, row};
 use crate::server;
 
 pub(crate) const ROWS: &[Row] = &[
-    row!(
-        313,
-        "must",
-        "Unknown fields are ignored.",
-        c_313_unknown_fields
-    ),
-    row!(
-        314,
-        "derived",
-        "Unknown enum numbers are not fatal.",
-        c_314_unknown_enums
-    ),
-    row!(
-        315,
-        "MUST",
-        "Reserved bits and fields are not used for private data.",
-        c_315_no_private_fields
-    ),
+    row!(313, "must", "Unknown fields are ignored.", c_313_unknown_fields),
+    row!(314, "derived", "Unknown enum numbers are not fatal.", c_314_unknown_enums),
+    row!(315, "MUST", "Reserved bits and fields are not used for private data.", c_315_no_private_fields),
     row!(
         316,
         "derived",
@@ -40,12 +25,7 @@ pub(crate) const ROWS: &[Row] = &[
         "Clients from 2022 work, which send no UID header and no field numbered 11 or higher.",
         c_317_old_clients
     ),
-    row!(
-        318,
-        "derived",
-        "Clients of newer versions work.",
-        c_318_new_clients
-    ),
+    row!(318, "derived", "Clients of newer versions work.", c_318_new_clients),
     row!(
         319,
         "MUST",
@@ -90,26 +70,10 @@ fn c_313_unknown_fields() {
         let mut body = agent.message().encode_to_vec();
         body.extend(unknown_fields());
         let description = messages::description(&[("conf", &agent.label)]);
-        body.extend(messages::field(
-            3,
-            &[description.encode_to_vec(), unknown_fields()].concat(),
-        ));
-        let leaf = [
-            messages::health(true, "StatusOK").encode_to_vec(),
-            unknown_fields(),
-        ]
-        .concat();
-        let entry = [
-            messages::field(1, b"leaf"),
-            messages::field(2, &leaf),
-            unknown_fields(),
-        ]
-        .concat();
-        let tree = [
-            messages::health(false, "odd").encode_to_vec(),
-            messages::field(6, &entry),
-        ]
-        .concat();
+        body.extend(messages::field(3, &[description.encode_to_vec(), unknown_fields()].concat()));
+        let leaf = [messages::health(true, "StatusOK").encode_to_vec(), unknown_fields()].concat();
+        let entry = [messages::field(1, b"leaf"), messages::field(2, &leaf), unknown_fields()].concat();
+        let tree = [messages::health(false, "odd").encode_to_vec(), messages::field(6, &entry)].concat();
         body.extend(messages::field(5, &tree));
         let reply = agent.request_bytes(&body);
         assert_eq!(reply.error_response, None, "{via:?}");
@@ -130,10 +94,7 @@ fn c_314_unknown_enums() {
                 last_remote_config_hash: Bytes::from_static(&[4; 32]),
                 ..RemoteConfigStatus::default()
             });
-            let package = ampora_proto::wire::PackageStatus {
-                status: -3,
-                ..Default::default()
-            };
+            let package = ampora_proto::wire::PackageStatus { status: -3, ..Default::default() };
             message.package_statuses = Some(ampora_proto::wire::PackageStatuses {
                 packages: [("p".to_owned(), package)].into(),
                 ..Default::default()
@@ -141,9 +102,8 @@ fn c_314_unknown_enums() {
             message.health = Some(messages::health(false, "with unknown numbers"));
         });
         assert_eq!(reply.error_response, None, "{via:?}");
-        let view = server.wait_for_agent("the report", agent.uid, |agent| {
-            agent["health"]["status"] == "with unknown numbers"
-        });
+        let view =
+            server.wait_for_agent("the report", agent.uid, |agent| agent["health"]["status"] == "with unknown numbers");
         assert_eq!(view["config"]["reported_hash"], hex::encode([4; 32]));
         assert_eq!(view["config"]["status"], "unset");
         assert_eq!(view["packages"]["pending"], 1);
@@ -180,10 +140,7 @@ fn c_316_order_and_repetition() {
         body.extend_from_slice(&[0x10, 0]);
         body.extend(messages::field(3, &first.encode_to_vec()));
         let reply = agent.request_bytes(&body);
-        assert_eq!(
-            (reply.error_response, reply.instance_uid),
-            (None, agent.uid.as_bytes().to_vec().into())
-        );
+        assert_eq!((reply.error_response, reply.instance_uid), (None, agent.uid.as_bytes().to_vec().into()));
         server.wait_for_agent("both halves", agent.uid, |view| {
             view["labels"]["conf"] == agent.label.as_str()
                 && view["labels"]["second"] == "half"
@@ -215,9 +172,7 @@ fn c_318_new_clients() {
         let reply = agent.send_part(|message| {
             let mut config = messages::effective(&[("main", b"a: 1\n")]);
             let files = &mut config.config_map.get_or_insert_default().config_map;
-            files
-                .values_mut()
-                .for_each(|file| file.role = "collector".to_owned());
+            files.values_mut().for_each(|file| file.role = "collector".to_owned());
             message.effective_config = Some(config);
         });
         assert_eq!(reply.error_response, None);
@@ -234,14 +189,8 @@ fn c_319_no_fields_in_development() {
         server.assign_yaml(&agent.label, "a: 1\n");
         agent.apply_offer();
         for message in agent.send_heartbeats(10) {
-            assert_eq!(
-                (message.custom_capabilities, message.custom_message),
-                (None, None)
-            );
-            assert_eq!(
-                (message.connection_settings, message.packages_available),
-                (None, None)
-            );
+            assert_eq!((message.custom_capabilities, message.custom_message), (None, None));
+            assert_eq!((message.connection_settings, message.packages_available), (None, None));
             assert_eq!(message.flags & !0x1, 0);
         }
     }

@@ -12,12 +12,7 @@ use crate::row::{Row, open, row};
 use crate::server::{self, Server};
 
 pub(crate) const ROWS: &[Row] = &[
-    row!(
-        321,
-        "recommended",
-        "An agent may reject a request, and its reason is shown.",
-        c_321_refusal_is_shown
-    ),
+    row!(321, "recommended", "An agent may reject a request, and its reason is shown.", c_321_refusal_is_shown),
     open!(
         322,
         "recommended",
@@ -57,15 +52,11 @@ fn c_321_refusal_is_shown() {
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
         agent.offer();
         agent.send_part(|message| {
-            message.remote_config_status = Some(messages::status(
-                &hash,
-                RemoteConfigStatuses::Failed,
-                "refused by <policy> & \"rule 7\"",
-            ));
+            message.remote_config_status =
+                Some(messages::status(&hash, RemoteConfigStatuses::Failed, "refused by <policy> & \"rule 7\""));
         });
         server.wait_for_agent("the reason", agent.uid, |agent| {
-            agent["config"]["status"] == "failed"
-                && agent["config"]["error"] == "refused by <policy> & \"rule 7\""
+            agent["config"]["status"] == "failed" && agent["config"]["error"] == "refused by <policy> & \"rule 7\""
         });
     }
 }
@@ -107,10 +98,7 @@ fn c_324_inbound_data_is_escaped_and_capped() {
         assert!(retry.retry_after_nanoseconds >= 30_000_000_000);
         assert!(!server.has_agent(one_more.uid));
     }
-    assert!(
-        server.rejected_count("overload") >= before + 2.0,
-        "each message is counted"
-    );
+    assert!(server.rejected_count("overload") >= before + 2.0, "each message is counted");
 }
 
 fn c_326_assignments_are_audited() {

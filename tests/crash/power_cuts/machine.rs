@@ -32,8 +32,7 @@ impl Machine {
         let mount_point = home.join("mount");
         fs::create_dir_all(&mount_point).expect("the mount point should be created");
         let (disk, mount_point) = (path_str(&image), path_str(&mount_point));
-        let mount =
-            format!("mount -o loop '{disk}' '{mount_point}' && echo mounted && exec sleep 3600");
+        let mount = format!("mount -o loop '{disk}' '{mount_point}' && echo mounted && exec sleep 3600");
         let mut namespace_holder = Command::new("unshare")
             .args(["-m", "sh", "-c", &mount])
             .stdin(Stdio::null())
@@ -41,20 +40,13 @@ impl Machine {
             .spawn()
             .expect("unshare runs");
         let mut printed = [0; 8];
-        let out = namespace_holder
-            .stdout
-            .as_mut()
-            .expect("stdout should be piped");
+        let out = namespace_holder.stdout.as_mut().expect("stdout should be piped");
         let mounted = out.read_exact(&mut printed);
         assert!(
             mounted.is_ok() && printed == *b"mounted\n",
             "{disk} could not be mounted: this test requires root and loop devices"
         );
-        Self {
-            namespace_holder,
-            home: home.to_owned(),
-            image,
-        }
+        Self { namespace_holder, home: home.to_owned(), image }
     }
 
     /// Starts the program on this machine.
@@ -62,10 +54,7 @@ impl Machine {
         let data = self.home.join("mount/data");
         let mut command = Command::new("nsenter");
         command
-            .arg(format!(
-                "--mount=/proc/{}/ns/mnt",
-                self.namespace_holder.id()
-            ))
+            .arg(format!("--mount=/proc/{}/ns/mnt", self.namespace_holder.id()))
             .arg(program())
             .args(serve_args(&data));
         Process::from_command(command, &self.home, &data)
@@ -82,10 +71,7 @@ impl Machine {
     /// has already written.
     pub(crate) fn copy_disk(&self, number: usize) -> PathBuf {
         let copy = self.home.join(format!("disk-{number}"));
-        run(
-            "cp",
-            &["--sparse=always", path_str(&self.image), path_str(&copy)],
-        );
+        run("cp", &["--sparse=always", path_str(&self.image), path_str(&copy)]);
         copy
     }
 

@@ -39,9 +39,7 @@ async fn load_and_cut(
     duration: Duration,
 ) -> Machine {
     let stop = Arc::new(AtomicBool::new(false));
-    let loads = clients
-        .iter_mut()
-        .map(|client| client.run(api, cut, stop.clone()));
+    let loads = clients.iter_mut().map(|client| client.run(api, cut, stop.clone()));
     let copy = async {
         tokio::time::sleep(duration).await;
         let pid = i32::try_from(process.id()).expect("a process id");
@@ -66,9 +64,7 @@ async fn twenty_power_cuts_lose_nothing() {
     let mut rng = StdRng::seed_from_u64(seed);
     let home = tempfile::tempdir().expect("a temporary directory should be created");
     let mut machine = Machine::new(home.path());
-    let mut clients: Vec<_> = (0..CLIENTS)
-        .map(|name| Client::new(name, rng.random()))
-        .collect();
+    let mut clients: Vec<_> = (0..CLIENTS).map(|name| Client::new(name, rng.random())).collect();
     for cut in 1..=CUTS {
         let mut process = machine.start();
         let api = process.ready_in(&machine.data()).await;
@@ -92,11 +88,7 @@ async fn twenty_power_cuts_lose_nothing() {
         versions += client.results.versions.len();
         dispatches += client.results.dispatches.len();
     }
-    assert_eq!(
-        count_dispatches(&api).await,
-        dispatches,
-        "one dispatch for each key"
-    );
+    assert_eq!(count_dispatches(&api).await, dispatches, "one dispatch for each key");
     println!(
         "{CUTS} power cuts, {} versions and {} dispatches acknowledged, {:?}",
         versions,

@@ -9,21 +9,14 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
-use crate::config::{
-    Config, ConfigProblem, Loaded, REDACTED, SettingSource, Sources, format_yaml, load,
-    locate_admin,
-};
+use crate::config::{Config, ConfigProblem, Loaded, REDACTED, SettingSource, Sources, format_yaml, load, locate_admin};
 
 /// The configuration file of this process.
 static FILE: LazyLock<PathBuf> = LazyLock::new(|| {
     let name = format!("ampora-fuzz-config-{}.yaml", std::process::id());
     // the file is written three times for each input, so use a directory in memory if there is one
     let memory = PathBuf::from("/dev/shm");
-    let directory = if memory.is_dir() {
-        memory
-    } else {
-        std::env::temp_dir()
-    };
+    let directory = if memory.is_dir() { memory } else { std::env::temp_dir() };
     directory.join(name)
 });
 
@@ -31,10 +24,7 @@ static FILE: LazyLock<PathBuf> = LazyLock::new(|| {
 pub(crate) fn check(bytes: &[u8]) {
     let (file, rest) = split(bytes);
     let (variables, flags) = split(rest);
-    let (variables, flags) = (
-        String::from_utf8_lossy(variables),
-        String::from_utf8_lossy(flags),
-    );
+    let (variables, flags) = (String::from_utf8_lossy(variables), String::from_utf8_lossy(flags));
     let pairs = variables.lines().filter_map(|line| line.split_once('='));
     let environment: BTreeMap<String, String> = pairs
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
@@ -80,10 +70,7 @@ fn check_location(problem: &ConfigProblem, lines: u64) {
             assert!((1..=lines + 1).contains(line) && *column >= 1, "{problem}");
         }
         Some(SettingSource::Variable(_) | SettingSource::Flag(_)) => {}
-        None => assert!(
-            problem.text.contains(&*FILE.to_string_lossy()),
-            "the problem has no location: {problem}"
-        ),
+        None => assert!(problem.text.contains(&*FILE.to_string_lossy()), "the problem has no location: {problem}"),
     }
 }
 
@@ -103,10 +90,7 @@ fn check_round_trip(loaded: &Loaded) {
 /// Loads a printed configuration. Returns `None` if that fails because a secret was redacted.
 fn load_printed(printed: &str) -> Option<Config> {
     fs::write(&*FILE, printed).expect("the configuration file should be writable");
-    let again = load(&Sources {
-        file: Some(FILE.clone()),
-        ..Sources::default()
-    });
+    let again = load(&Sources { file: Some(FILE.clone()), ..Sources::default() });
     match again {
         Ok(again) => Some(again.config),
         Err(error) => {

@@ -25,11 +25,7 @@ pub(crate) fn check(bytes: &[u8]) {
     }
 }
 
-fn check_round_trip<T: Serialize + DeserializeOwned>(
-    kind: EnvelopeKind,
-    bytes: &[u8],
-    add_envelope: bool,
-) {
+fn check_round_trip<T: Serialize + DeserializeOwned>(kind: EnvelopeKind, bytes: &[u8], add_envelope: bool) {
     let envelope;
     let bytes = if add_envelope {
         envelope = wrap_in_envelope(kind, bytes);
@@ -42,10 +38,7 @@ fn check_round_trip<T: Serialize + DeserializeOwned>(
     };
     let written = encode(kind, &value).expect("a decoded value can be encoded");
     let again = decode::<T>(kind, &written).expect("an encoded value can be decoded");
-    assert_eq!(
-        encode(kind, &again).expect("the value should encode again"),
-        written
-    );
+    assert_eq!(encode(kind, &again).expect("the value should encode again"), written);
 }
 
 fn wrap_in_envelope(kind: EnvelopeKind, body: &[u8]) -> Vec<u8> {

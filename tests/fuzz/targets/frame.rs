@@ -33,10 +33,7 @@ pub(crate) fn check(bytes: &[u8]) {
     match (plain, framed) {
         (Ok(plain), Ok(framed)) => {
             assert_eq!((plain.uid, plain.digest), (framed.uid, framed.digest));
-            assert_eq!(
-                plain.message.encode_to_vec(),
-                framed.message.encode_to_vec()
-            );
+            assert_eq!(plain.message.encode_to_vec(), framed.message.encode_to_vec());
         }
         (Err(plain), Err(framed)) => assert_eq!(plain, framed),
         (plain, framed) => panic!("only one transport accepts the message: {plain:?} {framed:?}"),
@@ -46,10 +43,7 @@ pub(crate) fn check(bytes: &[u8]) {
 fn check_decoded(incoming: &Incoming) {
     assert!(!incoming.uid.is_nil());
     let message = &incoming.message;
-    assert_eq!(
-        incoming.uid.as_bytes().as_slice(),
-        &message.instance_uid[..]
-    );
+    assert_eq!(incoming.uid.as_bytes().as_slice(), &message.instance_uid[..]);
     let encoded = Bytes::from(message.encode_to_vec());
     let decoded = decode_http(encoded.clone()).expect("a decoded message can be encoded");
     assert_eq!(decoded.message.encode_to_vec(), encoded);
@@ -76,10 +70,7 @@ fn process_parts(message: &wire::AgentToServer, incoming: &Incoming) {
 
 fn check_error_response(malformed: &Malformed) {
     let reply = &*malformed.reply;
-    let error = reply
-        .error_response
-        .as_ref()
-        .expect("an error response contains the reason");
+    let error = reply.error_response.as_ref().expect("an error response contains the reason");
     assert_eq!(error.r#type(), wire::ServerErrorResponseType::BadRequest);
     assert!(reply.instance_uid.len() <= ECHO_BYTES_MAX);
     let body = encode_http(reply, None);

@@ -19,10 +19,7 @@ pub(crate) fn check(bytes: &[u8]) {
         Ok(selector) => selector,
         Err(error) => {
             assert!(error.offset <= source.len(), "{error} in {source:?}");
-            assert!(
-                source.is_char_boundary(error.offset),
-                "{error} in {source:?}"
-            );
+            assert!(source.is_char_boundary(error.offset), "{error} in {source:?}");
             return;
         }
     };
@@ -30,22 +27,14 @@ pub(crate) fn check(bytes: &[u8]) {
     let is_match = selector.matches(&agent);
 
     let nodes = Vec::<EncodedNode>::from(selector.expr().clone());
-    assert_eq!(
-        Expr::try_from(nodes).as_ref(),
-        Ok(selector.expr()),
-        "{source:?}"
-    );
+    assert_eq!(Expr::try_from(nodes).as_ref(), Ok(selector.expr()), "{source:?}");
 
     let printed = selector.expr().to_string();
     if printed.len() > SOURCE_BYTES_MAX {
         return;
     }
     let reparsed = Selector::parse(&printed).expect("a printed selector can be parsed");
-    assert_eq!(
-        reparsed.expr(),
-        selector.expr(),
-        "{source:?} is printed {printed:?}"
-    );
+    assert_eq!(reparsed.expr(), selector.expr(), "{source:?} is printed {printed:?}");
     assert_eq!(reparsed.expr().to_string(), printed);
     assert_eq!(reparsed.matches(&agent), is_match);
     if let Ok(negated) = Selector::parse(&format!("!({source})")) {
@@ -94,11 +83,7 @@ fn parse_agent<'a>(lines: impl Iterator<Item = &'a str>) -> AgentRecord {
 }
 
 fn label(key: &str, value: &str, scalar: bool) -> Label {
-    Label {
-        key: key.into(),
-        value: value.into(),
-        scalar,
-    }
+    Label { key: key.into(), value: value.into(), scalar }
 }
 
 /// Returns the longest valid UTF-8 prefix.

@@ -13,8 +13,8 @@ use ampora_proto::InstanceUid;
 use ampora_proto::capabilities::{agent, server};
 use ampora_proto::frame::{decode_http, encode_websocket};
 use ampora_proto::session::{
-    ConnectionKey, InstructionId, MessageContext, MessageOutcome, OUTSTANDING_MAX, Outgoing,
-    Session, SessionEvent, StoredState, Transport,
+    ConnectionKey, InstructionId, MessageContext, MessageOutcome, OUTSTANDING_MAX, Outgoing, Session, SessionEvent,
+    StoredState, Transport,
 };
 use ampora_proto::wire;
 use bytes::Bytes;
@@ -71,8 +71,7 @@ impl<'a> Input<'a> {
 
     fn capabilities(&mut self) -> u64 {
         let chosen = self.byte();
-        let set =
-            |(position, bit): (usize, &u64)| if chosen >> position & 1 == 0 { *bit } else { 0 };
+        let set = |(position, bit): (usize, &u64)| if chosen >> position & 1 == 0 { *bit } else { 0 };
         agent::REPORTS_STATUS | CAPABILITY_BITS.iter().enumerate().map(set).sum::<u64>()
     }
 }
@@ -114,10 +113,7 @@ impl Harness {
             status: wire::RemoteConfigStatuses::try_from(i32::from(flags >> 6)).unwrap_or_default(),
             failed_hash: (flags & 16 != 0).then(|| input.hash()),
             sent_hash: (flags & 32 != 0).then(|| input.hash()),
-            custom_capabilities: (flags & 4 != 0)
-                .then(|| CUSTOM_CAPABILITY.to_owned())
-                .into_iter()
-                .collect(),
+            custom_capabilities: (flags & 4 != 0).then(|| CUSTOM_CAPABILITY.to_owned()).into_iter().collect(),
             has_more_custom_capabilities: false,
             unhealthy: (flags & 64 != 0).then(|| "still unhealthy".to_owned()),
         };
@@ -233,24 +229,17 @@ impl Harness {
             ..Default::default()
         };
         message.agent_description = (flags & 1 != 0).then(Default::default);
-        message.health = (flags & 2 != 0).then(|| wire::ComponentHealth {
-            healthy: flags & 4 != 0,
-            ..Default::default()
-        });
+        message.health =
+            (flags & 2 != 0).then(|| wire::ComponentHealth { healthy: flags & 4 != 0, ..Default::default() });
         message.remote_config_status = (flags & 8 != 0).then(|| wire::RemoteConfigStatus {
             last_remote_config_hash: Bytes::copy_from_slice(&input.hash()),
             status: i32::from(input.byte() % 5),
             error_message: String::from_utf8_lossy(input.short_slice()).into_owned(),
         });
-        message.available_components = (flags & 16 != 0).then(|| wire::AvailableComponents {
-            hash: Bytes::copy_from_slice(&input.hash()),
-            ..Default::default()
-        });
+        message.available_components = (flags & 16 != 0)
+            .then(|| wire::AvailableComponents { hash: Bytes::copy_from_slice(&input.hash()), ..Default::default() });
         message.custom_capabilities = (flags & 0x60 == 0x20).then(|| wire::CustomCapabilities {
-            capabilities: (flags & 1 != 0)
-                .then(|| CUSTOM_CAPABILITY.to_owned())
-                .into_iter()
-                .collect(),
+            capabilities: (flags & 1 != 0).then(|| CUSTOM_CAPABILITY.to_owned()).into_iter().collect(),
         });
         message.agent_disconnect = (flags & 0x60 == 0x60).then_some(wire::AgentDisconnect {});
         if flags & 0x80 != 0 {
@@ -282,10 +271,7 @@ impl Harness {
         assert_eq!(self.session.connection().is_none(), goodbye);
         if self.last_message == bytes && outcome.report.is_some() {
             let last = self.session.last_sequence();
-            panic!(
-                "a repeated message resulted in a report: {:?} at {last:?}",
-                outcome.report
-            );
+            panic!("a repeated message resulted in a report: {:?} at {last:?}", outcome.report);
         }
         self.last_message = bytes;
         let report = outcome.report.as_ref();
@@ -299,21 +285,12 @@ impl Harness {
 
     fn check_reply(&self, outcome: &MessageOutcome, uid: &Bytes, new_uid: Option<InstanceUid>) {
         let message = &outcome.reply.message;
-        assert_eq!(
-            (&message.instance_uid, message.capabilities),
-            (uid, server::ANNOUNCED)
-        );
+        assert_eq!((&message.instance_uid, message.capabilities), (uid, server::ANNOUNCED));
         let identified = message.agent_identification.as_ref();
         let assigned = identified.map(|assigned| assigned.new_instance_uid.clone());
-        assert_eq!(
-            assigned.as_deref(),
-            new_uid.as_ref().map(|uid| &uid.as_bytes()[..])
-        );
+        assert_eq!(assigned.as_deref(), new_uid.as_ref().map(|uid| &uid.as_bytes()[..]));
         let encoded = encode_websocket(message, None);
-        assert_eq!(
-            wire::ServerToAgent::decode(encoded.slice(1..)).as_ref(),
-            Ok(message)
-        );
+        assert_eq!(wire::ServerToAgent::decode(encoded.slice(1..)).as_ref(), Ok(message));
         if outcome.events.contains(&SessionEvent::FullStateRequested) {
             assert!(self.full_state_budget && message.flags & 0x1 != 0);
         }
@@ -341,26 +318,13 @@ impl Harness {
             assert!(self.owned && self.session.connection().is_some());
             assert!(outgoing.message.command.is_none());
             assert!(self.announced.contains(&custom.capability));
-            let id = *outgoing
-                .instruction_ids
-                .first()
-                .expect("the message should have an ID");
-            assert!(
-                self.sent.insert(id) && id > self.last_custom_id,
-                "a message was sent twice or out of order"
-            );
+            let id = *outgoing.instruction_ids.first().expect("the message should have an ID");
+            assert!(self.sent.insert(id) && id > self.last_custom_id, "a message was sent twice or out of order");
             self.last_custom_id = id;
         }
-        assert!(
-            outgoing
-                .instruction_ids
-                .iter()
-                .all(|id| self.unfinished.contains(id)),
-            "{outgoing:?}"
-        );
+        assert!(outgoing.instruction_ids.iter().all(|id| self.unfinished.contains(id)), "{outgoing:?}");
         if self.writes_succeed {
-            self.session
-                .record_written(outgoing.offer, &outgoing.instruction_ids, self.now_ms);
+            self.session.record_written(outgoing.offer, &outgoing.instruction_ids, self.now_ms);
         }
     }
 
@@ -370,10 +334,7 @@ impl Harness {
             self.advance_time(0);
             let Some(outgoing) = self.session.next_unsolicited(self.now_ms) else {
                 let due = self.session.poll_timeout();
-                assert!(
-                    due.is_none_or(|due| due > self.now_ms),
-                    "the caller would busy-loop: {due:?}"
-                );
+                assert!(due.is_none_or(|due| due > self.now_ms), "the caller would busy-loop: {due:?}");
                 return;
             };
             assert_eq!(self.last_transport, Transport::WebSocket);
@@ -391,9 +352,9 @@ impl Harness {
     fn check_events(&mut self, events: Vec<SessionEvent>) {
         for event in events {
             let id = match event {
-                SessionEvent::GapSeen
-                | SessionEvent::FullStateRequested
-                | SessionEvent::ComponentsRequested => continue,
+                SessionEvent::GapSeen | SessionEvent::FullStateRequested | SessionEvent::ComponentsRequested => {
+                    continue;
+                }
                 SessionEvent::RestartConfirmed(id)
                 | SessionEvent::MessageWritten(id)
                 | SessionEvent::MessageLost(id) => {
@@ -419,10 +380,7 @@ impl Harness {
         self.advance_time(1_000_000);
         for id in std::mem::take(&mut self.unfinished) {
             assert!(!self.sent.contains(&id), "{id:?} never finished");
-            assert!(
-                self.session.cancel(id),
-                "{id:?} is neither open nor finished"
-            );
+            assert!(self.session.cancel(id), "{id:?} is neither open nor finished");
         }
         self.advance_time(0);
         assert!(self.session.is_idle());

@@ -16,17 +16,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 impl Cluster {
     /// Sends a request that changes state. Repeats it with the same idempotency key while its outcome is unknown,
     /// because a busy machine may still be electing a leader.
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "a call may take long, so the limit needs a real clock"
-    )]
-    pub(crate) fn change(
-        &self,
-        slot: u64,
-        method: Method,
-        path: &str,
-        body: &Value,
-    ) -> (u16, Value) {
+    #[expect(clippy::disallowed_methods, reason = "a call may take long, so the limit needs a real clock")]
+    pub(crate) fn change(&self, slot: u64, method: Method, path: &str, body: &Value) -> (u16, Value) {
         static CHANGES: AtomicU64 = AtomicU64::new(0);
         let key = format!("change-{}", CHANGES.fetch_add(1, Ordering::Relaxed));
         let began = Instant::now();
@@ -69,17 +60,11 @@ impl Cluster {
         let path = format!("/groups/{name}");
         let (status, response) = self.change(slot, Method::PUT, &path, &body);
         assert!(matches!(status, 200 | 201), "{status}: {response}");
-        created["hash"]
-            .as_str()
-            .expect("the hash should be a string")
-            .to_owned()
+        created["hash"].as_str().expect("the hash should be a string").to_owned()
     }
 
     /// Repeats the creation of a group until it succeeds.
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "a call may take long, so the limit needs a real clock"
-    )]
+    #[expect(clippy::disallowed_methods, reason = "a call may take long, so the limit needs a real clock")]
     pub(crate) fn write_until(&self, slot: u64, group: &str, within: Duration) {
         let body = json!({"selector": "a=b"});
         let path = format!("/groups/{group}");
@@ -89,10 +74,7 @@ impl Cluster {
             if matches!(status, 200 | 201) {
                 return;
             }
-            assert!(
-                began.elapsed() < within,
-                "no write succeeded within {within:?}: {response}"
-            );
+            assert!(began.elapsed() < within, "no write succeeded within {within:?}: {response}");
         }
     }
 }

@@ -29,11 +29,7 @@ fn copy_dir(from: &Path, to: &Path) {
     for entry in std::fs::read_dir(from).expect("the directory should be readable") {
         let entry = entry.expect("the entry should be readable");
         let to = to.join(entry.file_name());
-        if entry
-            .file_type()
-            .expect("the file type should be readable")
-            .is_dir()
-        {
+        if entry.file_type().expect("the file type should be readable").is_dir() {
             copy_dir(&entry.path(), &to);
         } else {
             std::fs::copy(entry.path(), to).expect("the file should be copied");

@@ -131,10 +131,7 @@ impl Cluster {
         self.start(3, &["--set", &join]);
         // Wait for the membership change to complete: until then, killing node 1 would lose the quorum.
         eventually("the voters have changed", TIMEOUT, || {
-            self.node(1)
-                .log()
-                .contains("SetVoters({NodeId(1), NodeId(2), NodeId(3)})")
-                .then_some(())
+            self.node(1).log().contains("SetVoters({NodeId(1), NodeId(2), NodeId(3)})").then_some(())
         });
         self.wait_for_three_voters(1);
     }
@@ -224,10 +221,7 @@ impl Cluster {
         let admin = node.admin_url.trim_start_matches("http://");
         let addresses = NodeAddresses {
             slot,
-            settings: [
-                format!("opamp.listen={}", node.opamp_addr),
-                format!("admin.listen={admin}"),
-            ],
+            settings: [format!("opamp.listen={}", node.opamp_addr), format!("admin.listen={admin}")],
         };
         self.kill(slot);
         addresses
@@ -235,10 +229,7 @@ impl Cluster {
 
     /// Starts a node again at its previous addresses.
     pub(crate) fn start_in_place(&mut self, addresses: &NodeAddresses) {
-        let flags = self
-            .flags
-            .get_mut(&addresses.slot)
-            .expect("the node should have been started before");
+        let flags = self.flags.get_mut(&addresses.slot).expect("the node should have been started before");
         for setting in &addresses.settings {
             flags.extend(["--set".to_owned(), setting.clone()]);
         }
@@ -263,27 +254,17 @@ impl Cluster {
     }
 
     pub(crate) fn kill(&mut self, slot: u64) {
-        self.nodes
-            .remove(&slot)
-            .expect("the node should be running")
-            .kill();
+        self.nodes.remove(&slot).expect("the node should be running").kill();
     }
 
     pub(crate) fn stop(&mut self, slot: u64) {
-        let ended = self
-            .nodes
-            .remove(&slot)
-            .expect("the node should be running")
-            .stop();
+        let ended = self.nodes.remove(&slot).expect("the node should be running").stop();
         assert!(ended.success(), "{ended}");
     }
 
     /// Waits until a node has ended by itself. Returns its exit status and its log.
     pub(crate) fn wait_for_exit(&mut self, slot: u64) -> (ExitStatus, String) {
-        let mut node = self
-            .nodes
-            .remove(&slot)
-            .expect("the node should be running");
+        let mut node = self.nodes.remove(&slot).expect("the node should be running");
         let status = node.ended();
         (status, node.log())
     }
@@ -294,20 +275,11 @@ impl Cluster {
         let running = std::fs::read(file).unwrap_or_default();
         let running: Value = serde_json::from_slice(&running).unwrap_or_default();
         let address = running["admin_address"].as_str();
-        address.map_or_else(
-            || self.node(slot).admin_url.clone(),
-            |address| format!("http://{address}"),
-        )
+        address.map_or_else(|| self.node(slot).admin_url.clone(), |address| format!("http://{address}"))
     }
 
     /// Sends a request. Returns the status, or 0 if there is no response, and the body.
-    pub(crate) fn try_request(
-        &self,
-        slot: u64,
-        method: Method,
-        path: &str,
-        body: Option<&Value>,
-    ) -> (u16, Value) {
+    pub(crate) fn try_request(&self, slot: u64, method: Method, path: &str, body: Option<&Value>) -> (u16, Value) {
         let (status, _, response) = self.try_request_with_headers(slot, method, path, body);
         (status, response)
     }
@@ -323,13 +295,7 @@ impl Cluster {
         self.send(self.request(slot, method, path, body))
     }
 
-    fn request(
-        &self,
-        slot: u64,
-        method: Method,
-        path: &str,
-        body: Option<&Value>,
-    ) -> RequestBuilder {
+    fn request(&self, slot: u64, method: Method, path: &str, body: Option<&Value>) -> RequestBuilder {
         let url = format!("{}/api/v1{path}", self.url(slot));
         let request = self.client.request(method, url);
         let request = request.bearer_auth(&self.node(slot).token);
@@ -375,27 +341,14 @@ impl Cluster {
     }
 
     /// Sends a request with an idempotency key.
-    pub(crate) fn keyed(
-        &self,
-        slot: u64,
-        method: Method,
-        path: &str,
-        body: Option<&Value>,
-        key: &str,
-    ) -> (u16, Value) {
+    pub(crate) fn keyed(&self, slot: u64, method: Method, path: &str, body: Option<&Value>, key: &str) -> (u16, Value) {
         let request = self.request(slot, method, path, body);
         let (status, _, response) = self.send(request.header("idempotency-key", key));
         (status, response)
     }
 
     /// Waits until a response has the expected content.
-    pub(crate) fn until(
-        &self,
-        slot: u64,
-        path: &str,
-        what: &str,
-        check: impl FnMut(&Value) -> Option<()>,
-    ) {
+    pub(crate) fn until(&self, slot: u64, path: &str, what: &str, check: impl FnMut(&Value) -> Option<()>) {
         self.until_within(TIMEOUT, slot, path, what, check);
     }
 
@@ -420,9 +373,7 @@ impl Cluster {
     pub(crate) fn wait_for_three_voters(&self, slot: u64) {
         self.until(slot, "/cluster", "three live voters", |view| {
             let roles = roles(view);
-            let voters = roles
-                .values()
-                .filter(|(role, live)| role == "voter" && *live);
+            let voters = roles.values().filter(|(role, live)| role == "voter" && *live);
             (voters.count() == 3 && view["quorum"] == true).then_some(())
         });
     }
@@ -440,19 +391,14 @@ impl Cluster {
     /// Returns a running node other than `excluded`.
     pub(crate) fn other_node(&self, excluded: u64) -> u64 {
         let mut slots = self.nodes.keys().copied();
-        slots
-            .find(|slot| *slot != excluded)
-            .expect("another node should be running")
+        slots.find(|slot| *slot != excluded).expect("another node should be running")
     }
 
     /// Creates a join token.
     pub(crate) fn join_token(&self, slot: u64, body: &Value) -> String {
         let (status, created) = self.post(slot, "/cluster/join-tokens", body);
         assert_eq!(status, 201, "{created}");
-        created["token"]
-            .as_str()
-            .expect("should be a string")
-            .to_owned()
+        created["token"].as_str().expect("should be a string").to_owned()
     }
 
     /// Runs a command. Returns whether it succeeded, its output and its error output.
@@ -465,11 +411,7 @@ impl Cluster {
             .output()
             .expect("the binary should run");
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        (
-            output.status.success(),
-            text(&output.stdout),
-            text(&output.stderr),
-        )
+        (output.status.success(), text(&output.stdout), text(&output.stderr))
     }
 
     /// Runs a command that must succeed. Returns its output.

@@ -42,15 +42,13 @@ pub(super) fn create(prefix: &str) -> PathBuf {
         let root = tempfile::Builder::new().prefix("ampora-pg-").tempdir();
         let root = root.expect("the directory should be created").keep();
         // other users may enter the directory but not list it
-        fs::set_permissions(&root, PermissionsExt::from_mode(0o711))
-            .expect("the permissions should be set");
+        fs::set_permissions(&root, PermissionsExt::from_mode(0o711)).expect("the permissions should be set");
         spawn_cleanup(&root);
         root
     });
     let dir = tempfile::Builder::new().prefix(prefix).tempdir_in(root);
     let dir = dir.expect("the directory should be created").keep();
-    fs::set_permissions(&dir, PermissionsExt::from_mode(0o755))
-        .expect("the permissions should be set");
+    fs::set_permissions(&dir, PermissionsExt::from_mode(0o755)).expect("the permissions should be set");
     Account::get().set_owner(&dir);
     dir
 }
@@ -97,15 +95,9 @@ impl Account {
             }
             let users = fs::read_to_string("/etc/passwd").expect("/etc/passwd should be readable");
             let line = users.lines().find(|line| line.starts_with("postgres:"));
-            let fields: Vec<&str> = line
-                .expect("the user postgres should exist")
-                .split(':')
-                .collect();
+            let fields: Vec<&str> = line.expect("the user postgres should exist").split(':').collect();
             let number = |at: usize| fields[at].parse().expect("the ID should be a number");
-            Self::Postgres {
-                uid: number(2),
-                gid: number(3),
-            }
+            Self::Postgres { uid: number(2), gid: number(3) }
         })
     }
 
@@ -113,8 +105,7 @@ impl Account {
     /// mode.
     pub(super) fn set_owner(&self, path: &Path) {
         if path.is_file() {
-            fs::set_permissions(path, PermissionsExt::from_mode(0o600))
-                .expect("the permissions should be set");
+            fs::set_permissions(path, PermissionsExt::from_mode(0o600)).expect("the permissions should be set");
         }
         if let Self::Postgres { uid, gid } = self {
             chown(path, Some(*uid), Some(*gid)).expect("root should be able to change the owner");
@@ -128,11 +119,7 @@ impl Account {
             Self::Current => Command::new(program),
             Self::Postgres { uid, gid } => {
                 let mut command = Command::new("setpriv");
-                command
-                    .arg(format!("--reuid={uid}"))
-                    .arg(format!("--regid={gid}"))
-                    .arg("--clear-groups")
-                    .arg(program);
+                command.arg(format!("--reuid={uid}")).arg(format!("--regid={gid}")).arg("--clear-groups").arg(program);
                 command
             }
         };

@@ -87,9 +87,7 @@ impl Server {
         let programs = Programs::get().of(version).to_owned();
         let home = home::create("server");
         let mut copy = Command::new("cp");
-        copy.arg("-a")
-            .arg(template_data_dir(version))
-            .arg(home.join("data"));
+        copy.arg("-a").arg(template_data_dir(version)).arg(home.join("data"));
         run_checked(&mut copy);
         if space.is_some() {
             let mount_point = home.join("space");
@@ -101,13 +99,7 @@ impl Server {
     }
 
     /// Starts a server in an existing directory on a free port.
-    fn run(
-        programs: PathBuf,
-        home: PathBuf,
-        listen: Listen,
-        settings: Vec<String>,
-        space: Option<u64>,
-    ) -> Self {
+    fn run(programs: PathBuf, home: PathBuf, listen: Listen, settings: Vec<String>, space: Option<u64>) -> Self {
         let mut server = Self {
             process: Process::new(&home.join("data"), &home.join("server.log")),
             programs,
@@ -162,14 +154,8 @@ impl Server {
         static NUMBER: AtomicU16 = AtomicU16::new(0);
         let name = format!("test{}", NUMBER.fetch_add(1, Ordering::Relaxed));
         // template1 may be in use while another test creates a database
-        self.sql(
-            "postgres",
-            &format!("CREATE DATABASE {name} TEMPLATE template0"),
-        );
-        Database {
-            url: self.url(&name),
-            name,
-        }
+        self.sql("postgres", &format!("CREATE DATABASE {name} TEMPLATE template0"));
+        Database { url: self.url(&name), name }
     }
 
     /// Returns a URL for the Unix socket, with the user `postgres` and without a password.
@@ -180,10 +166,7 @@ impl Server {
     /// Returns a URL for TCP, with the password.
     pub(crate) fn tcp_url(&self, database: &str) -> String {
         assert_eq!(self.listen, Listen::Loopback);
-        format!(
-            "postgres://postgres:{PASSWORD}@127.0.0.1:{}/{database}",
-            self.port
-        )
+        format!("postgres://postgres:{PASSWORD}@127.0.0.1:{}/{database}", self.port)
     }
 
     /// Returns the port, which is also part of the name of the Unix socket.
@@ -211,8 +194,7 @@ impl Server {
     /// Appends lines to `postgresql.conf` and reloads it. Settings that require a restart do not change.
     pub(crate) fn configure(&self, lines: &str) {
         let path = self.home.join("data/postgresql.conf");
-        let config =
-            fs::read_to_string(&path).expect("postgresql.conf should be readable") + lines + "\n";
+        let config = fs::read_to_string(&path).expect("postgresql.conf should be readable") + lines + "\n";
         fs::write(&path, config).expect("the file should be written");
         self.process.signal(home::Signal::HUP);
     }
@@ -288,10 +270,7 @@ fn template_data_dir(version: Version) -> &'static Path {
 }
 
 fn socket_url(dir: &Path, port: u16, database: &str) -> String {
-    format!(
-        "postgres:///{database}?host={}&port={port}&user=postgres",
-        dir.display()
-    )
+    format!("postgres:///{database}?host={}&port={port}&user=postgres", dir.display())
 }
 
 /// Runs a query at a URL and returns the output of psql.
@@ -301,9 +280,7 @@ pub(crate) fn sql_at(url: &str, sql: &str) -> String {
 
 fn psql(programs: &Path, url: &str, sql: &str) -> String {
     let mut command = Command::new(programs.join("psql"));
-    command
-        .args(["-X", "-q", "-A", "-t", "-v", "ON_ERROR_STOP=1"])
-        .args(["-d", url, "-c", sql]);
+    command.args(["-X", "-q", "-A", "-t", "-v", "ON_ERROR_STOP=1"]).args(["-d", url, "-c", sql]);
     run_checked(&mut command)
 }
 
@@ -312,17 +289,14 @@ fn run_checked(command: &mut Command) -> String {
     let output = command.output().expect("the program should start");
     let printed = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{command:?}: {printed}");
-    String::from_utf8_lossy(&output.stdout)
-        .trim_end()
-        .to_owned()
+    String::from_utf8_lossy(&output.stdout).trim_end().to_owned()
 }
 
 /// Returns a port that was free a moment ago. Different processes start at different ports.
 pub(crate) fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let count = PORTS.end - PORTS.start;
-    let begin = u16::try_from(std::process::id() * 61 % u32::from(count))
-        .expect("the offset should fit in a `u16`");
+    let begin = u16::try_from(std::process::id() * 61 % u32::from(count)).expect("the offset should fit in a `u16`");
     let free = (0..count).find_map(|_| {
         let next = NEXT.fetch_add(1, Ordering::Relaxed) % count;
         let port = PORTS.start + (begin + next) % count;

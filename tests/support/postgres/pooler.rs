@@ -31,10 +31,7 @@ impl Server {
         let file = home.join("pgbouncer.ini");
         fs::write(&file, text).expect("the file should be written");
         Account::get().set_owner(&file);
-        let pooler = Pooler {
-            process: Process::new(&home, &home.join("pooler.log")),
-            home,
-        };
+        let pooler = Pooler { process: Process::new(&home, &home.join("pooler.log")), home };
         let mut command = Account::get().command(&Programs::get().pgbouncer);
         command.current_dir(&pooler.home).arg(&file);
         let socket = pooler.home.join(".s.PGSQL.6432");

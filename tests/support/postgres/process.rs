@@ -26,11 +26,7 @@ pub(super) struct Process {
 
 impl Process {
     pub(super) fn new(dir: &Path, log: &Path) -> Self {
-        Self {
-            child: Mutex::new(None),
-            dir: dir.to_owned(),
-            log: log.to_owned(),
-        }
+        Self { child: Mutex::new(None), dir: dir.to_owned(), log: log.to_owned() }
     }
 
     /// Starts the process and waits until `is_ready` returns true for its process ID. Returns false if its address is
@@ -48,8 +44,7 @@ impl Process {
         for _ in 0..CHECKS_MAX {
             if let Some(status) = child.try_wait().expect("waiting should succeed") {
                 let log = fs::read(&self.log).expect("the log should be readable");
-                let log_offset =
-                    usize::try_from(log_offset).expect("the offset should fit in a `usize`");
+                let log_offset = usize::try_from(log_offset).expect("the offset should fit in a `usize`");
                 let printed = String::from_utf8_lossy(&log[log_offset..]);
                 let is_taken = printed.contains("ddress already in use");
                 assert!(is_taken, "{command:?} ended with {status}:\n{printed}");
@@ -101,12 +96,7 @@ impl Process {
     }
 
     fn wait(&self) {
-        if let Some(mut child) = self
-            .child
-            .lock()
-            .expect("the lock should not be poisoned")
-            .take()
-        {
+        if let Some(mut child) = self.child.lock().expect("the lock should not be poisoned").take() {
             child.wait().expect("waiting should succeed");
         }
         for _ in 0..CHECKS_MAX {
@@ -120,12 +110,8 @@ impl Process {
 
     /// Returns all processes with this working directory.
     fn pids(&self) -> Vec<Pid> {
-        let entries = fs::read_dir("/proc")
-            .expect("/proc should be readable")
-            .flatten();
-        let running = entries.filter(|entry| {
-            fs::read_link(entry.path().join("cwd")).is_ok_and(|cwd| cwd == self.dir)
-        });
+        let entries = fs::read_dir("/proc").expect("/proc should be readable").flatten();
+        let running = entries.filter(|entry| fs::read_link(entry.path().join("cwd")).is_ok_and(|cwd| cwd == self.dir));
         let numbers = running.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
         numbers.filter_map(Pid::from_raw).collect()
     }

@@ -8,18 +8,11 @@ impl Server {
     pub(crate) fn replica(&self, listen: Listen) -> Server {
         let home = home::create("replica");
         let mut copy = Account::get().command(&self.programs.join("pg_basebackup"));
-        copy.args([
-            "--wal-method=stream",
-            "--checkpoint=fast",
-            "--write-recovery-conf",
-        ])
-        .args(["--no-sync", "--dbname", &self.url("postgres"), "--pgdata"])
-        .arg(home.join("data"));
+        copy.args(["--wal-method=stream", "--checkpoint=fast", "--write-recovery-conf"])
+            .args(["--no-sync", "--dbname", &self.url("postgres"), "--pgdata"])
+            .arg(home.join("data"));
         run_checked(&mut copy);
-        let settings = [
-            "wal_retrieve_retry_interval=100ms",
-            "wal_receiver_status_interval=1s",
-        ];
+        let settings = ["wal_retrieve_retry_interval=100ms", "wal_receiver_status_interval=1s"];
         let settings = settings.map(str::to_owned).to_vec();
         Self::run(self.programs.clone(), home, listen, settings, None)
     }

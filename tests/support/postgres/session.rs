@@ -24,9 +24,7 @@ impl Server {
         let mut output = BufReader::new(psql.stdout.take().expect("the stream should be piped"));
         while printed != "done\n" {
             printed.clear();
-            let read = output
-                .read_line(&mut printed)
-                .expect("psql should print text");
+            let read = output.read_line(&mut printed).expect("psql should print text");
             assert_ne!(read, 0, "psql ended: {sql}");
         }
         Session(psql)

@@ -34,15 +34,12 @@ enum Step {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let sends =
-        (0_u64..4, any::<u8>(), 0_u8..4, -1_i32..5).prop_map(|(gap, part_bits, hash, status)| {
-            Step::Sends {
-                gap,
-                part_bits,
-                hash,
-                status,
-            }
-        });
+    let sends = (0_u64..4, any::<u8>(), 0_u8..4, -1_i32..5).prop_map(|(gap, part_bits, hash, status)| Step::Sends {
+        gap,
+        part_bits,
+        hash,
+        status,
+    });
     prop_oneof![
         12 => sends,
         4 => Just(Step::Repeats),
@@ -108,12 +105,9 @@ impl Scenario {
 
     fn apply(&mut self, step: Step) {
         match step {
-            Step::Sends {
-                gap,
-                part_bits,
-                hash,
-                status,
-            } => self.send(message(self.next_sequence + gap, part_bits, hash, status)),
+            Step::Sends { gap, part_bits, hash, status } => {
+                self.send(message(self.next_sequence + gap, part_bits, hash, status))
+            }
             Step::Repeats => {
                 if let Some(sent) = self.last_message.clone() {
                     let before = self.test.session.last_sequence();
@@ -139,26 +133,15 @@ impl Scenario {
             }
             Step::QueuesPush => {
                 self.last_id += 1;
-                self.push_count += u64::from(
-                    self.test
-                        .session
-                        .push_config(InstructionId(self.last_id))
-                        .is_ok(),
-                );
+                self.push_count += u64::from(self.test.session.push_config(InstructionId(self.last_id)).is_ok());
             }
             Step::QueuesMessage => {
                 self.last_id += 1;
-                let custom = wire::CustomMessage {
-                    capability: "a".to_owned(),
-                    ..Default::default()
-                };
+                let custom = wire::CustomMessage { capability: "a".to_owned(), ..Default::default() };
                 let accepts_custom = self.accepts_custom;
                 let session = &mut self.test.session;
                 let queued = session.custom_message(InstructionId(self.last_id), custom);
-                assert!(
-                    accepts_custom || queued.is_err(),
-                    "an unsupported message was accepted"
-                );
+                assert!(accepts_custom || queued.is_err(), "an unsupported message was accepted");
                 if queued.is_ok() {
                     self.custom_ids.push(InstructionId(self.last_id));
                 }
@@ -185,8 +168,7 @@ impl Scenario {
         }
         self.next_sequence = sent.0.sequence_num + 1;
         let last = self.test.session.last_sequence();
-        self.observed.process_starts +=
-            usize::from(last.is_none_or(|last| sent.0.sequence_num <= last));
+        self.observed.process_starts += usize::from(last.is_none_or(|last| sent.0.sequence_num <= last));
         self.observed.repeats += usize::from(repeated);
         self.last_message = Some(sent.clone());
         let before = self.test.session.last_sequence();
@@ -201,10 +183,7 @@ impl Scenario {
             let wait_ms = match self.observed.full_state_request {
                 None => FULL_STATE_FIRST_MS,
                 Some((at_ms, wait_ms)) => {
-                    assert!(
-                        now_ms >= at_ms + wait_ms,
-                        "requested again within {wait_ms} ms"
-                    );
+                    assert!(now_ms >= at_ms + wait_ms, "requested again within {wait_ms} ms");
                     (wait_ms * 2).min(FULL_STATE_MAX_MS)
                 }
             };
@@ -253,28 +232,18 @@ impl Scenario {
             let [id] = outgoing.instruction_ids.as_slice() else {
                 panic!("a command must have exactly one instruction id");
             };
-            assert!(
-                !self.observed.sent_ids.contains(id),
-                "a command was sent twice"
-            );
+            assert!(!self.observed.sent_ids.contains(id), "a command was sent twice");
             assert_eq!((outgoing.offer, outgoing.message.flags), (None, 0));
             assert_ne!(session.capabilities() & agent::ACCEPTS_RESTART_COMMAND, 0);
             self.observed.sent_ids.push(*id);
         }
         if outgoing.message.custom_message.is_some() {
             let id = outgoing.instruction_ids[0];
-            assert!(
-                !self.observed.sent_ids.contains(&id),
-                "a custom message was sent twice"
-            );
-            assert!(
-                self.accepts_custom,
-                "an unsupported custom message was sent"
-            );
+            assert!(!self.observed.sent_ids.contains(&id), "a custom message was sent twice");
+            assert!(self.accepts_custom, "an unsupported custom message was sent");
             let earlier_ids = self.custom_ids.iter().take_while(|other| **other != id);
-            let is_sent_or_ended = |id: &InstructionId| {
-                self.observed.sent_ids.contains(id) || self.observed.ended_ids.contains(id)
-            };
+            let is_sent_or_ended =
+                |id: &InstructionId| self.observed.sent_ids.contains(id) || self.observed.ended_ids.contains(id);
             assert!(
                 earlier_ids.copied().all(|other| is_sent_or_ended(&other)),
                 "custom messages were sent out of order"
@@ -294,9 +263,9 @@ impl Scenario {
     fn record_results(&mut self, events: &[SessionEvent]) {
         for event in events {
             let id = match event {
-                SessionEvent::GapSeen
-                | SessionEvent::FullStateRequested
-                | SessionEvent::ComponentsRequested => continue,
+                SessionEvent::GapSeen | SessionEvent::FullStateRequested | SessionEvent::ComponentsRequested => {
+                    continue;
+                }
                 SessionEvent::RestartConfirmed(id)
                 | SessionEvent::RestartTimedOut(id)
                 | SessionEvent::RestartUnconfirmed(id)
@@ -308,10 +277,7 @@ impl Scenario {
                 | SessionEvent::PushUnassigned(id)
                 | SessionEvent::Unsupported(id) => *id,
             };
-            assert!(
-                !self.observed.ended_ids.contains(&id),
-                "{id:?} has two results"
-            );
+            assert!(!self.observed.ended_ids.contains(&id), "{id:?} has two results");
             self.observed.ended_ids.push(id);
         }
     }
@@ -322,34 +288,21 @@ impl Scenario {
 /// Bit 0x01 adds a description, 0x02 health (healthy with 0x04), and 0x08 a configuration status. Bits 0x30 select
 /// components or custom capabilities, 0x40 omits a capability, and 0x80 disconnects.
 fn message(sequence_num: u64, part_bits: u8, hash: u8, status: i32) -> AgentMessage {
-    let mut sent = if part_bits & 1 == 0 {
-        heartbeat(sequence_num)
-    } else {
-        with_description(sequence_num)
-    };
+    let mut sent = if part_bits & 1 == 0 { heartbeat(sequence_num) } else { with_description(sequence_num) };
     if part_bits & 2 != 0 {
         sent = sent.health(part_bits & 4 != 0);
     }
     if part_bits & 8 != 0 {
-        sent = sent.status(
-            &vec![hash; usize::from(hash) * 16],
-            wire::RemoteConfigStatuses::Unset,
-        );
-        sent.0
-            .remote_config_status
-            .iter_mut()
-            .for_each(|report| report.status = status);
+        sent = sent.status(&vec![hash; usize::from(hash) * 16], wire::RemoteConfigStatuses::Unset);
+        sent.0.remote_config_status.iter_mut().for_each(|report| report.status = status);
     }
     if part_bits & 0x30 == 0x30 {
-        sent = sent
-            .components(&[hash])
-            .capabilities(CAPABILITIES | agent::REPORTS_AVAILABLE_COMPONENTS);
+        sent = sent.components(&[hash]).capabilities(CAPABILITIES | agent::REPORTS_AVAILABLE_COMPONENTS);
     }
     if part_bits & 0x30 == 0x10 || part_bits & 0x30 == 0x20 {
         let is_announced = part_bits & 0x10 != 0;
-        sent.0.custom_capabilities = Some(wire::CustomCapabilities {
-            capabilities: is_announced.then(|| "a".to_owned()).into_iter().collect(),
-        });
+        sent.0.custom_capabilities =
+            Some(wire::CustomCapabilities { capabilities: is_announced.then(|| "a".to_owned()).into_iter().collect() });
     }
     if part_bits & 0xC0 == 0x40 {
         sent = sent.capabilities(CAPABILITIES & !(0x2 << (hash % 4 * 3)));

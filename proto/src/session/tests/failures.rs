@@ -16,11 +16,7 @@ fn a_failed_configuration_is_offered_again_on_request() {
         test.session.set_desired(Some(A));
         assert_eq!(test.next_unsolicited(), None, "no retry was requested");
         test.session.forget_failure(B);
-        assert_eq!(
-            test.next_unsolicited(),
-            None,
-            "the retry was for another hash"
-        );
+        assert_eq!(test.next_unsolicited(), None, "the retry was for another hash");
         test.session.forget_failure(A);
         assert_eq!(test.next_unsolicited(), Some(offer(A)));
         let number = if rolled_back { 3 } else { 2 };
@@ -46,11 +42,7 @@ fn a_failed_hash_is_not_offered_again() {
     assert_eq!(test.reply_to(full_report(0).status(&A, APPLIED)), ACK);
     test.session.set_desired(None);
     test.session.set_desired(Some(B));
-    assert_eq!(
-        test.next_unsolicited(),
-        None,
-        "no other configuration was desired in between"
-    );
+    assert_eq!(test.next_unsolicited(), None, "no other configuration was desired in between");
     test.session.set_desired(Some(A));
     test.session.set_desired(Some(B));
     assert_eq!(
@@ -76,16 +68,9 @@ fn a_hash_that_failed_before_this_session_is_not_offered() {
     let mut test = TestSession::from_stored(&stored);
     test.session.set_desired(Some(B));
     assert_eq!(test.reply_to(heartbeat(5)), ACK);
-    let mut test = TestSession::from_stored(&StoredState {
-        failed_hash: None,
-        ..stored
-    });
+    let mut test = TestSession::from_stored(&StoredState { failed_hash: None, ..stored });
     test.session.set_desired(Some(B));
-    assert_eq!(
-        test.reply_to(heartbeat(5)),
-        offer(B),
-        "another session's offer may have been lost"
-    );
+    assert_eq!(test.reply_to(heartbeat(5)), offer(B), "another session's offer may have been lost");
 }
 
 /// If a collector starts more slowly than its supervisor's timeout, the supervisor reports FAILED although the
@@ -122,10 +107,7 @@ fn a_failed_configuration_is_offered_once_more_when_the_agent_is_healthy() {
         assert!(!is_offered(&mut test, heartbeat(10).health(false)));
         assert!(!is_offered(&mut test, heartbeat(11).health(true)));
         test.advance(OFFER_RETRY_MAX_MS);
-        assert!(
-            !is_offered(&mut test, heartbeat(12)),
-            "only one retry is allowed"
-        );
+        assert!(!is_offered(&mut test, heartbeat(12)), "only one retry is allowed");
     }
 }
 
@@ -136,10 +118,7 @@ fn an_agent_with_another_configuration_has_not_recovered() {
     assert_eq!(test.next_unsolicited(), Some(offer(B)));
     test.reply_to(heartbeat(1).status(&B, FAILED).health(true));
     test.advance(OFFER_RETRY_MAX_MS);
-    assert_eq!(
-        (test.reply_to(heartbeat(2)), test.next_unsolicited()),
-        (ACK, None)
-    );
+    assert_eq!((test.reply_to(heartbeat(2)), test.next_unsolicited()), (ACK, None));
 
     let mut test = TestSession::with_desired(B);
     assert_eq!(test.next_unsolicited(), Some(offer(B)));
@@ -148,10 +127,7 @@ fn an_agent_with_another_configuration_has_not_recovered() {
     test.advance(5_000);
     assert_eq!(test.reply_to(heartbeat(3).status(&A, APPLIED)), ACK);
     test.advance(OFFER_RETRY_MAX_MS);
-    assert_eq!(
-        (test.reply_to(heartbeat(4)), test.next_unsolicited()),
-        (ACK, None)
-    );
+    assert_eq!((test.reply_to(heartbeat(4)), test.next_unsolicited()), (ACK, None));
 }
 
 /// The agent rolled back a configuration that it was applying, without reporting a failure.

@@ -16,8 +16,7 @@ use prost::Message;
 use super::*;
 use crate::frame::{decode_http, encode_http};
 
-pub(super) const UID: InstanceUid =
-    InstanceUid::from_u128(0x0190_0000_0000_7000_8000_0000_0000_0001);
+pub(super) const UID: InstanceUid = InstanceUid::from_u128(0x0190_0000_0000_7000_8000_0000_0000_0001);
 /// Reports status, remote configuration and health; accepts remote configuration and restarts.
 pub(super) const CAPABILITIES: u64 = 0x1 | 0x2 | 0x1000 | 0x400 | 0x800;
 /// The hash of one configuration.
@@ -41,30 +40,13 @@ pub(super) struct Reply {
     pub(super) restart: bool,
 }
 
-pub(super) const ACK: Reply = Reply {
-    full_state: false,
-    components: false,
-    offer: None,
-    restart: false,
-};
-pub(super) const FULL_STATE: Reply = Reply {
-    full_state: true,
-    ..ACK
-};
-pub(super) const COMPONENTS: Reply = Reply {
-    components: true,
-    ..ACK
-};
-pub(super) const RESTART: Reply = Reply {
-    restart: true,
-    ..ACK
-};
+pub(super) const ACK: Reply = Reply { full_state: false, components: false, offer: None, restart: false };
+pub(super) const FULL_STATE: Reply = Reply { full_state: true, ..ACK };
+pub(super) const COMPONENTS: Reply = Reply { components: true, ..ACK };
+pub(super) const RESTART: Reply = Reply { restart: true, ..ACK };
 
 pub(super) fn offer(hash: [u8; 32]) -> Reply {
-    Reply {
-        offer: Some(hash),
-        ..ACK
-    }
+    Reply { offer: Some(hash), ..ACK }
 }
 
 /// Builds a message from the agent.
@@ -90,17 +72,12 @@ pub(super) fn with_description(sequence_num: u64) -> AgentMessage {
 
 /// A message with everything that [`CAPABILITIES`] announces. The agent has no configuration yet.
 pub(super) fn full_report(sequence_num: u64) -> AgentMessage {
-    with_description(sequence_num)
-        .health(true)
-        .status(&[], wire::RemoteConfigStatuses::Unset)
+    with_description(sequence_num).health(true).status(&[], wire::RemoteConfigStatuses::Unset)
 }
 
 impl AgentMessage {
     pub(super) fn health(mut self, healthy: bool) -> Self {
-        self.0.health = Some(wire::ComponentHealth {
-            healthy,
-            ..Default::default()
-        });
+        self.0.health = Some(wire::ComponentHealth { healthy, ..Default::default() });
         self
     }
 
@@ -108,20 +85,14 @@ impl AgentMessage {
         self.0.remote_config_status = Some(wire::RemoteConfigStatus {
             last_remote_config_hash: Bytes::copy_from_slice(hash),
             status: status.into(),
-            error_message: if status == FAILED {
-                "broken".to_owned()
-            } else {
-                String::new()
-            },
+            error_message: if status == FAILED { "broken".to_owned() } else { String::new() },
         });
         self
     }
 
     pub(super) fn components(mut self, hash: &[u8]) -> Self {
-        self.0.available_components = Some(wire::AvailableComponents {
-            hash: Bytes::copy_from_slice(hash),
-            ..Default::default()
-        });
+        self.0.available_components =
+            Some(wire::AvailableComponents { hash: Bytes::copy_from_slice(hash), ..Default::default() });
         self
     }
 
@@ -234,8 +205,7 @@ impl TestSession {
     /// Checks the fields that all messages have in common, and the encoding (C-064, C-073, C-086, C-240).
     fn check_and_summarize(&mut self, outgoing: Outgoing, uid: InstanceUid) -> Reply {
         if self.confirms_writes {
-            self.session
-                .record_written(outgoing.offer, &outgoing.instruction_ids, self.now_ms);
+            self.session.record_written(outgoing.offer, &outgoing.instruction_ids, self.now_ms);
         }
         let reply = Reply {
             full_state: outgoing.message.flags & 0x1 != 0,
@@ -243,9 +213,7 @@ impl TestSession {
             offer: outgoing.offer,
             restart: outgoing.message.command.is_some(),
         };
-        let restart = wire::ServerToAgentCommand {
-            r#type: wire::CommandType::Restart.into(),
-        };
+        let restart = wire::ServerToAgentCommand { r#type: wire::CommandType::Restart.into() };
         let expected = wire::ServerToAgent {
             instance_uid: Bytes::copy_from_slice(uid.as_bytes()),
             capabilities: 0x17,
@@ -253,14 +221,8 @@ impl TestSession {
             command: reply.restart.then_some(restart),
             ..Default::default()
         };
-        assert_eq!(
-            wire::ServerToAgent::decode(encode_http(&outgoing.message, None)).unwrap(),
-            expected
-        );
-        assert!(
-            !reply.restart || reply == RESTART,
-            "a command should be sent alone: {reply:?}"
-        );
+        assert_eq!(wire::ServerToAgent::decode(encode_http(&outgoing.message, None)).unwrap(), expected);
+        assert!(!reply.restart || reply == RESTART, "a command should be sent alone: {reply:?}");
         reply
     }
 }

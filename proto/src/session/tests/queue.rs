@@ -12,20 +12,9 @@ const SECOND_ID: InstructionId = InstructionId(2);
 fn an_agent_without_the_capability_gets_no_command() {
     let mut test = TestSession::with_unknown_agent();
     test.reply_to(full_report(0).capabilities(0x1));
-    assert_eq!(
-        test.session.restart(FIRST_ID),
-        Err(InstructionError::Unsupported)
-    );
-    assert_eq!(
-        test.session.push_config(FIRST_ID),
-        Err(InstructionError::Unsupported)
-    );
-    assert_eq!(
-        TestSession::with_known_agent()
-            .session
-            .push_config(FIRST_ID),
-        Err(InstructionError::NothingDesired)
-    );
+    assert_eq!(test.session.restart(FIRST_ID), Err(InstructionError::Unsupported));
+    assert_eq!(test.session.push_config(FIRST_ID), Err(InstructionError::Unsupported));
+    assert_eq!(TestSession::with_known_agent().session.push_config(FIRST_ID), Err(InstructionError::NothingDesired));
 }
 
 /// Without an assignment, there will be no offer that could carry the push.
@@ -36,10 +25,7 @@ fn a_waiting_push_ends_when_the_assignment_is_removed() {
     test.session.push_config(FIRST_ID).unwrap();
     test.session.set_desired(None);
     assert_eq!(test.session.poll_timeout(), Some(0));
-    assert_eq!(
-        test.session.handle_timeout(0),
-        [SessionEvent::PushUnassigned(FIRST_ID)]
-    );
+    assert_eq!(test.session.handle_timeout(0), [SessionEvent::PushUnassigned(FIRST_ID)]);
     assert!(test.session.is_idle());
 }
 
@@ -54,10 +40,7 @@ fn a_lost_push_without_an_assignment_ends_with_its_connection() {
     test.session.set_desired(None);
     assert_eq!(test.session.handle_timeout(0), []);
     test.session.connection_lost(test.connection);
-    assert_eq!(
-        test.session.handle_timeout(0),
-        [SessionEvent::PushUnassigned(FIRST_ID)]
-    );
+    assert_eq!(test.session.handle_timeout(0), [SessionEvent::PushUnassigned(FIRST_ID)]);
 }
 
 /// C-240: the command and the offer are separate messages; C-242: each is sent once.
@@ -67,18 +50,8 @@ fn commands_are_sent_in_order_and_separately_from_the_offer() {
     test.session.restart(FIRST_ID).unwrap();
     test.session.restart(SECOND_ID).unwrap();
     test.session.set_desired(Some(A));
-    assert_eq!(
-        test.session
-            .next_unsolicited(0)
-            .map(|first| first.instruction_ids),
-        Some(vec![FIRST_ID])
-    );
-    assert_eq!(
-        test.session
-            .next_unsolicited(0)
-            .map(|second| second.instruction_ids),
-        Some(vec![SECOND_ID])
-    );
+    assert_eq!(test.session.next_unsolicited(0).map(|first| first.instruction_ids), Some(vec![FIRST_ID]));
+    assert_eq!(test.session.next_unsolicited(0).map(|second| second.instruction_ids), Some(vec![SECOND_ID]));
     assert_eq!(test.next_unsolicited(), Some(offer(A)));
     assert_eq!(test.next_unsolicited(), None);
 }
@@ -101,18 +74,8 @@ fn over_http_a_reply_contains_the_command_and_the_offer_waits() {
     test.transport = Transport::Http;
     test.session.restart(FIRST_ID).unwrap();
     test.session.set_desired(Some(A));
-    assert_eq!(
-        test.reply_to(heartbeat(3)),
-        RESTART,
-        "the request for the full state waits too"
-    );
-    assert_eq!(
-        test.reply_to(heartbeat(3)),
-        Reply {
-            offer: Some(A),
-            ..FULL_STATE
-        }
-    );
+    assert_eq!(test.reply_to(heartbeat(3)), RESTART, "the request for the full state waits too");
+    assert_eq!(test.reply_to(heartbeat(3)), Reply { offer: Some(A), ..FULL_STATE });
     assert_eq!(test.reply_to(full_report(4)), ACK);
 }
 
@@ -159,11 +122,7 @@ fn with_restart_sent() -> TestSession {
 fn a_temporary_loss_of_health_confirms_a_restart() {
     let mut test = with_restart_sent();
     test.reply_to(heartbeat(1).health(true));
-    assert_eq!(
-        test.events,
-        [],
-        "an agent that stays healthy confirms nothing"
-    );
+    assert_eq!(test.events, [], "an agent that stays healthy confirms nothing");
     test.reply_to(heartbeat(2).health(false));
     assert_eq!(test.events, []);
     test.reply_to(heartbeat(3).health(true));
@@ -187,10 +146,7 @@ fn a_new_connection_or_sequence_confirms_a_restart() {
 #[test]
 fn a_restart_without_effect_times_out_after_two_minutes() {
     let mut test = with_restart_sent();
-    assert_eq!(
-        test.session.poll_timeout(),
-        Some(test.now_ms + RESTART_CONFIRM_MS)
-    );
+    assert_eq!(test.session.poll_timeout(), Some(test.now_ms + RESTART_CONFIRM_MS));
     assert_eq!(test.advance(RESTART_CONFIRM_MS - 1), []);
     assert_eq!(test.advance(1), [SessionEvent::RestartTimedOut(FIRST_ID)]);
     assert_eq!(test.session.poll_timeout(), None);
@@ -205,28 +161,17 @@ fn instructions_are_limited_and_waiting_ones_can_be_cancelled() {
     test.session.set_desired(Some(A));
     for number in 0..16 {
         test.session.restart(InstructionId(number)).unwrap();
-        test.session
-            .push_config(InstructionId(100 + number))
-            .unwrap();
+        test.session.push_config(InstructionId(100 + number)).unwrap();
     }
-    assert_eq!(
-        test.session.restart(InstructionId(16)),
-        Err(InstructionError::MailboxFull)
-    );
-    assert_eq!(
-        test.session.push_config(InstructionId(116)),
-        Err(InstructionError::MailboxFull)
-    );
+    assert_eq!(test.session.restart(InstructionId(16)), Err(InstructionError::MailboxFull));
+    assert_eq!(test.session.push_config(InstructionId(116)), Err(InstructionError::MailboxFull));
     assert_eq!(test.next_unsolicited(), Some(RESTART));
     assert_eq!(
         test.session.restart(InstructionId(16)),
         Err(InstructionError::MailboxFull),
         "sent restarts should count toward the limit"
     );
-    assert!(
-        !test.session.cancel(InstructionId(0)),
-        "a sent restart cannot be cancelled"
-    );
+    assert!(!test.session.cancel(InstructionId(0)), "a sent restart cannot be cancelled");
     assert!(test.session.cancel(InstructionId(1)));
     assert_eq!(test.session.restart(InstructionId(16)), Ok(()));
 }
@@ -240,13 +185,7 @@ fn instructions_end_when_the_agent_drops_the_capability() {
     test.session.restart(FIRST_ID).unwrap();
     test.session.push_config(SECOND_ID).unwrap();
     assert_eq!(test.reply_to(heartbeat(1).capabilities(0x1)), ACK);
-    assert_eq!(
-        test.events,
-        [
-            SessionEvent::Unsupported(FIRST_ID),
-            SessionEvent::Unsupported(SECOND_ID)
-        ]
-    );
+    assert_eq!(test.events, [SessionEvent::Unsupported(FIRST_ID), SessionEvent::Unsupported(SECOND_ID)]);
 }
 
 /// C-131: an operator requests a retry.
@@ -259,10 +198,7 @@ fn a_push_offers_configurations_that_are_in_use_or_failed() {
         test.session.push_config(FIRST_ID).unwrap();
         test.session.push_config(SECOND_ID).unwrap();
         let pushed = test.session.next_unsolicited(test.now_ms).unwrap();
-        assert_eq!(
-            (pushed.offer, pushed.instruction_ids.as_slice()),
-            (Some(A), [FIRST_ID, SECOND_ID].as_slice())
-        );
+        assert_eq!((pushed.offer, pushed.instruction_ids.as_slice()), (Some(A), [FIRST_ID, SECOND_ID].as_slice()));
         assert_eq!(test.next_unsolicited(), None);
     }
 }
@@ -270,11 +206,7 @@ fn a_push_offers_configurations_that_are_in_use_or_failed() {
 fn with_push_sent(capabilities: u64) -> TestSession {
     let mut test = TestSession::with_unknown_agent();
     test.session.set_desired(Some(A));
-    test.reply_to(
-        full_report(0)
-            .capabilities(capabilities)
-            .status(&A, APPLIED),
-    );
+    test.reply_to(full_report(0).capabilities(capabilities).status(&A, APPLIED));
     test.session.push_config(FIRST_ID).unwrap();
     assert_eq!(test.next_unsolicited(), Some(offer(A)));
     test
@@ -304,54 +236,33 @@ fn a_push_to_an_agent_that_stays_unhealthy_fails() {
         let text = "still unhealthy: exit code 1".to_owned();
         let events = test.advance(PUSH_CONFIRM_MS);
         assert_eq!(events, [SessionEvent::PushFailed(FIRST_ID, text)]);
-        assert_eq!(
-            test.next_unsolicited(),
-            None,
-            "the failed configuration should not be offered automatically"
-        );
+        assert_eq!(test.next_unsolicited(), None, "the failed configuration should not be offered automatically");
     }
     test.session.push_config(FIRST_ID).unwrap();
     assert_eq!(test.next_unsolicited(), Some(offer(A)));
     assert_eq!(test.reply_to(heartbeat(4).health(true)), ACK);
     let events = test.advance(PUSH_CONFIRM_MS);
     assert_eq!(events, [SessionEvent::PushSucceeded(FIRST_ID)]);
-    assert_eq!(
-        test.next_unsolicited(),
-        None,
-        "the agent runs the desired configuration"
-    );
+    assert_eq!(test.next_unsolicited(), None, "the agent runs the desired configuration");
 }
 
 #[test]
 fn a_push_fails_immediately_with_the_error_of_the_agent() {
     let mut test = with_push_sent(CAPABILITIES);
     test.reply_to(heartbeat(1).status(&B, FAILED));
-    assert_eq!(
-        test.events,
-        [],
-        "a failure of another hash should be ignored"
-    );
+    assert_eq!(test.events, [], "a failure of another hash should be ignored");
     test.reply_to(heartbeat(2).status(&A, FAILED));
-    assert_eq!(
-        test.events,
-        [SessionEvent::PushFailed(FIRST_ID, "broken".to_owned())]
-    );
+    assert_eq!(test.events, [SessionEvent::PushFailed(FIRST_ID, "broken".to_owned())]);
 }
 
 #[test]
 fn a_push_without_a_status_is_unconfirmed_if_the_agent_reports_statuses() {
     let mut test = with_push_sent(CAPABILITIES);
     test.reply_to(heartbeat(1).status(&B, APPLIED));
-    assert_eq!(
-        test.advance(PUSH_CONFIRM_MS),
-        [SessionEvent::PushUnconfirmed(FIRST_ID)]
-    );
+    assert_eq!(test.advance(PUSH_CONFIRM_MS), [SessionEvent::PushUnconfirmed(FIRST_ID)]);
 
     let mut test = with_push_sent(CAPABILITIES & !agent::REPORTS_REMOTE_CONFIG);
-    assert_eq!(
-        test.advance(PUSH_CONFIRM_MS),
-        [SessionEvent::PushSucceeded(FIRST_ID)]
-    );
+    assert_eq!(test.advance(PUSH_CONFIRM_MS), [SessionEvent::PushSucceeded(FIRST_ID)]);
 }
 
 #[test]
@@ -364,10 +275,7 @@ fn a_push_lost_with_its_connection_is_sent_on_the_next() {
     test.reconnect();
     test.confirms_writes = true;
     assert_eq!(test.reply_to(heartbeat(1).status(&A, APPLIED)), offer(A));
-    assert_eq!(
-        test.advance(PUSH_CONFIRM_MS),
-        [SessionEvent::PushSucceeded(FIRST_ID)]
-    );
+    assert_eq!(test.advance(PUSH_CONFIRM_MS), [SessionEvent::PushSucceeded(FIRST_ID)]);
 }
 
 #[test]
@@ -394,18 +302,12 @@ fn a_push_known_to_be_too_large_fails_without_being_sent() {
     for number in 0..16 {
         test.session.push_config(InstructionId(number)).unwrap();
     }
-    assert_eq!(
-        test.session.push_config(FIRST_ID),
-        Err(InstructionError::MailboxFull)
-    );
+    assert_eq!(test.session.push_config(FIRST_ID), Err(InstructionError::MailboxFull));
     assert_eq!(test.next_unsolicited(), None);
     assert_eq!(test.session.poll_timeout(), Some(0));
     let events = test.advance(0);
     assert_eq!(events.len(), 16);
-    assert!(matches!(
-        events[0],
-        SessionEvent::PushFailed(InstructionId(0), _)
-    ));
+    assert!(matches!(events[0], SessionEvent::PushFailed(InstructionId(0), _)));
     assert_eq!(test.session.push_config(FIRST_ID), Ok(()));
 }
 
@@ -416,12 +318,8 @@ fn waiting_instructions_are_not_sent_after_the_session_ended() {
         let mut test = TestSession::with_known_agent();
         test.session.set_desired(Some(A));
         test.session.restart(FIRST_ID).unwrap();
-        let sent_ids = test
-            .session
-            .next_unsolicited(0)
-            .map(|sent| sent.instruction_ids);
-        test.session
-            .record_written(None, &sent_ids.unwrap_or_default(), 0);
+        let sent_ids = test.session.next_unsolicited(0).map(|sent| sent.instruction_ids);
+        test.session.record_written(None, &sent_ids.unwrap_or_default(), 0);
         test.session.restart(SECOND_ID).unwrap();
         let events = test.session.abandon_instructions(moved);
         let confirmed = events.contains(&SessionEvent::RestartConfirmed(FIRST_ID));

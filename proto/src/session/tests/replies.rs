@@ -40,13 +40,7 @@ fn a_report_only_has_the_parts_of_the_message() {
 
     test.reply_to(heartbeat(1).health(false));
     let health = Some(wire::ComponentHealth::default());
-    assert_eq!(
-        test.report.as_deref(),
-        Some(&Report {
-            health,
-            ..Report::default()
-        })
-    );
+    assert_eq!(test.report.as_deref(), Some(&Report { health, ..Report::default() }));
 }
 
 /// C-046, C-080, C-081.
@@ -54,19 +48,10 @@ fn a_report_only_has_the_parts_of_the_message() {
 fn capabilities_are_reported_if_they_changed_and_are_not_zero() {
     let mut test = TestSession::with_known_agent();
     test.reply_to(heartbeat(1).capabilities(0));
-    assert_eq!(
-        (test.report.take(), test.session.capabilities()),
-        (None, CAPABILITIES)
-    );
+    assert_eq!((test.report.take(), test.session.capabilities()), (None, CAPABILITIES));
     test.reply_to(heartbeat(2).capabilities(u64::MAX - 1));
     let capabilities = Some(u64::MAX - 1);
-    assert_eq!(
-        test.report.as_deref(),
-        Some(&Report {
-            capabilities,
-            ..Report::default()
-        })
-    );
+    assert_eq!(test.report.as_deref(), Some(&Report { capabilities, ..Report::default() }));
     assert_eq!(test.session.capabilities(), u64::MAX - 1);
 }
 
@@ -78,27 +63,16 @@ fn a_request_for_settings_and_an_unknown_custom_message_are_acknowledged() {
     sent.0.connection_settings_request = Some(wire::ConnectionSettingsRequest::default());
     sent.0.custom_message = Some(wire::CustomMessage::default());
     assert_eq!(test.reply_to(sent), ACK);
-    assert!(
-        test.report
-            .is_some_and(|report| report.health.is_some() && report.custom_message.is_some())
-    );
+    assert!(test.report.is_some_and(|report| report.health.is_some() && report.custom_message.is_some()));
 }
 
 /// C-255, C-256, C-257, C-258.
 #[test]
 fn a_component_list_is_requested_once_per_hash_and_connection() {
     let capabilities = CAPABILITIES | agent::REPORTS_AVAILABLE_COMPONENTS;
-    let with_hash = |number: u64, hash: &[u8]| {
-        heartbeat(number)
-            .capabilities(capabilities)
-            .components(hash)
-    };
+    let with_hash = |number: u64, hash: &[u8]| heartbeat(number).capabilities(capabilities).components(hash);
     let mut test = TestSession::with_known_agent();
-    assert_eq!(
-        test.reply_to(heartbeat(1).components(b"one")),
-        ACK,
-        "the agent lacks the capability"
-    );
+    assert_eq!(test.reply_to(heartbeat(1).components(b"one")), ACK, "the agent lacks the capability");
     assert_eq!(test.reply_to(with_hash(2, b"")), ACK, "without a hash");
     assert_eq!(test.reply_to(with_hash(3, b"one")), COMPONENTS);
     assert_eq!(test.events, [SessionEvent::ComponentsRequested]);
@@ -111,9 +85,7 @@ fn a_component_list_is_requested_once_per_hash_and_connection() {
     assert_eq!(test.reply_to(with_hash(7, b"two")), COMPONENTS);
     let mut list = with_hash(8, b"four");
     let components = list.0.available_components.as_mut().unwrap();
-    components
-        .components
-        .insert("otlp".to_owned(), wire::ComponentDetails::default());
+    components.components.insert("otlp".to_owned(), wire::ComponentDetails::default());
     assert_eq!(test.reply_to(list), ACK, "the message contains the list");
 }
 
@@ -122,14 +94,8 @@ fn a_component_list_is_requested_once_per_hash_and_connection() {
 fn the_component_list_is_not_requested_with_the_full_state() {
     let capabilities = CAPABILITIES | agent::REPORTS_AVAILABLE_COMPONENTS;
     let mut test = TestSession::with_unknown_agent();
-    assert_eq!(
-        test.reply_to(heartbeat(7).capabilities(capabilities).components(b"one")),
-        FULL_STATE
-    );
-    assert_eq!(
-        test.reply_to(full_report(8).capabilities(capabilities).components(b"one")),
-        COMPONENTS
-    );
+    assert_eq!(test.reply_to(heartbeat(7).capabilities(capabilities).components(b"one")), FULL_STATE);
+    assert_eq!(test.reply_to(full_report(8).capabilities(capabilities).components(b"one")), COMPONENTS);
 }
 
 /// C-088, C-263, C-264, C-267.
@@ -137,10 +103,7 @@ fn the_component_list_is_not_requested_with_the_full_state() {
 fn a_disconnect_message_is_fully_processed_and_a_later_message_reconnects() {
     let mut test = TestSession::with_known_agent();
     test.session.set_desired(Some(A));
-    let incoming = decode_http(Bytes::from(
-        heartbeat(1).health(false).goodbye().0.encode_to_vec(),
-    ))
-    .unwrap();
+    let incoming = decode_http(Bytes::from(heartbeat(1).health(false).goodbye().0.encode_to_vec())).unwrap();
     let outcome = test.session.handle_message(
         incoming,
         &mut MessageContext {
@@ -194,10 +157,7 @@ fn a_new_uid_is_assigned_in_a_reply_to_the_old_one() {
     );
     let message = outcome.reply.message;
     assert_eq!(message.instance_uid, UID.as_bytes().as_slice());
-    assert_eq!(
-        message.agent_identification.unwrap().new_instance_uid,
-        new_uid.as_bytes().as_slice()
-    );
+    assert_eq!(message.agent_identification.unwrap().new_instance_uid, new_uid.as_bytes().as_slice());
     let mut sent = heartbeat(1);
     sent.0.instance_uid = Bytes::copy_from_slice(new_uid.as_bytes());
     assert_eq!(test.reply_to(sent), ACK);

@@ -18,22 +18,11 @@ fn a_sequence_gap_causes_a_full_state_request() {
     let mut test = TestSession::with_known_agent();
     assert_eq!(test.reply_to(heartbeat(1)), ACK);
     assert_eq!(test.reply_to(heartbeat(3)), FULL_STATE);
-    assert_eq!(
-        test.events,
-        [SessionEvent::GapSeen, SessionEvent::FullStateRequested]
-    );
+    assert_eq!(test.events, [SessionEvent::GapSeen, SessionEvent::FullStateRequested]);
     assert_eq!(test.reply_to(full_report(4)), ACK);
-    assert_eq!(
-        test.reply_to(heartbeat(2)),
-        FULL_STATE,
-        "a lower number is a gap"
-    );
+    assert_eq!(test.reply_to(heartbeat(2)), FULL_STATE, "a lower number is a gap");
     assert_eq!(test.reply_to(full_report(3)), ACK);
-    assert_eq!(
-        test.reply_to(heartbeat(3)),
-        FULL_STATE,
-        "the same number with other bytes is a gap"
-    );
+    assert_eq!(test.reply_to(heartbeat(3)), FULL_STATE, "the same number with other bytes is a gap");
 }
 
 /// C-094: a step from `u64::MAX` to 0 counts as a gap.
@@ -42,10 +31,7 @@ fn sequence_numbers_do_not_wrap_around() {
     let mut test = TestSession::from_stored(&known_agent(Some(u64::MAX - 1)));
     assert_eq!(test.reply_to(heartbeat(u64::MAX)), ACK);
     assert_eq!(test.reply_to(heartbeat(0)), FULL_STATE);
-    assert_eq!(
-        test.events,
-        [SessionEvent::GapSeen, SessionEvent::FullStateRequested]
-    );
+    assert_eq!(test.events, [SessionEvent::GapSeen, SessionEvent::FullStateRequested]);
 }
 
 /// C-098, C-099.
@@ -72,11 +58,7 @@ fn an_unanswered_request_is_repeated_with_doubling_delays() {
         assert_eq!(test.reply_to(heartbeat(number)), ACK, "before {wait_s} s");
         test.now_ms += 1;
         number += 1;
-        assert_eq!(
-            test.reply_to(heartbeat(number)),
-            FULL_STATE,
-            "after {wait_s} s"
-        );
+        assert_eq!(test.reply_to(heartbeat(number)), FULL_STATE, "after {wait_s} s");
     }
     assert_eq!(test.reply_to(full_report(number + 1)), ACK);
     assert_eq!(
@@ -103,11 +85,7 @@ fn a_gap_with_a_full_report_causes_no_request() {
     let mut test = TestSession::with_known_agent();
     assert_eq!(test.reply_to(full_report(9)), ACK);
     assert_eq!(test.events, [SessionEvent::GapSeen]);
-    assert_eq!(
-        test.reply_to(with_description(19)),
-        FULL_STATE,
-        "health and status are missing"
-    );
+    assert_eq!(test.reply_to(with_description(19)), FULL_STATE, "health and status are missing");
 }
 
 /// C-113.
@@ -116,10 +94,7 @@ fn only_announced_parts_are_required() {
     // Capability 0x1 announces status reports, and 0x4 the effective configuration.
     let mut test = TestSession::with_known_agent();
     assert_eq!(test.reply_to(with_description(9).capabilities(0x1)), ACK);
-    assert_eq!(
-        test.reply_to(with_description(19).capabilities(0x5)),
-        FULL_STATE
-    );
+    assert_eq!(test.reply_to(with_description(19).capabilities(0x5)), FULL_STATE);
     let mut with_config = with_description(29).capabilities(0x5);
     with_config.0.effective_config = Some(wire::EffectiveConfig::default());
     assert_eq!(test.reply_to(with_config), ACK);
@@ -139,64 +114,30 @@ fn a_restart_causes_no_request() {
 /// C-095.
 #[test]
 fn an_unknown_agent_is_asked_unless_it_sends_its_full_state() {
-    assert_eq!(
-        TestSession::with_unknown_agent().reply_to(heartbeat(57)),
-        FULL_STATE
-    );
-    assert_eq!(
-        TestSession::with_unknown_agent().reply_to(heartbeat(0)),
-        FULL_STATE
-    );
-    assert_eq!(
-        TestSession::with_unknown_agent().reply_to(with_description(1)),
-        FULL_STATE
-    );
-    assert_eq!(
-        TestSession::with_unknown_agent().reply_to(with_description(0)),
-        ACK
-    );
-    assert_eq!(
-        TestSession::with_unknown_agent().reply_to(full_report(57)),
-        ACK
-    );
+    assert_eq!(TestSession::with_unknown_agent().reply_to(heartbeat(57)), FULL_STATE);
+    assert_eq!(TestSession::with_unknown_agent().reply_to(heartbeat(0)), FULL_STATE);
+    assert_eq!(TestSession::with_unknown_agent().reply_to(with_description(1)), FULL_STATE);
+    assert_eq!(TestSession::with_unknown_agent().reply_to(with_description(0)), ACK);
+    assert_eq!(TestSession::with_unknown_agent().reply_to(full_report(57)), ACK);
 }
 
 /// C-101, C-102: if the previous session ended cleanly, the next sequence number is known. If its node crashed, the
 /// new session accepts any number and requests the full state.
 #[test]
 fn a_known_agent_continues_its_sequence() {
-    assert_eq!(
-        TestSession::from_stored(&known_agent(Some(7))).reply_to(heartbeat(8)),
-        ACK
-    );
-    assert_eq!(
-        TestSession::from_stored(&known_agent(Some(7))).reply_to(heartbeat(9)),
-        FULL_STATE
-    );
+    assert_eq!(TestSession::from_stored(&known_agent(Some(7))).reply_to(heartbeat(8)), ACK);
+    assert_eq!(TestSession::from_stored(&known_agent(Some(7))).reply_to(heartbeat(9)), FULL_STATE);
     let mut after_crash = TestSession::from_stored(&known_agent(None));
     assert_eq!(after_crash.reply_to(heartbeat(9)), FULL_STATE);
-    assert_eq!(
-        after_crash.events,
-        [SessionEvent::FullStateRequested],
-        "without a previous number there is no gap"
-    );
+    assert_eq!(after_crash.events, [SessionEvent::FullStateRequested], "without a previous number there is no gap");
     assert_eq!(after_crash.reply_to(heartbeat(10)), ACK);
-    assert_eq!(
-        TestSession::from_stored(&known_agent(None)).reply_to(full_report(9)),
-        ACK
-    );
-    assert_eq!(
-        TestSession::from_stored(&known_agent(None)).reply_to(with_description(0)),
-        ACK
-    );
+    assert_eq!(TestSession::from_stored(&known_agent(None)).reply_to(full_report(9)), ACK);
+    assert_eq!(TestSession::from_stored(&known_agent(None)).reply_to(with_description(0)), ACK);
 }
 
 #[test]
 fn a_missing_description_is_requested() {
-    let mut test = TestSession::from_stored(&StoredState {
-        has_description: false,
-        ..known_agent(Some(7))
-    });
+    let mut test = TestSession::from_stored(&StoredState { has_description: false, ..known_agent(Some(7)) });
     assert_eq!(test.reply_to(heartbeat(8)), FULL_STATE);
     assert_eq!(test.reply_to(with_description(9)), ACK);
 }
@@ -230,10 +171,7 @@ fn a_repeated_message_gets_a_reply_and_has_no_effect() {
     assert!(test.report.is_some());
     for _ in 0..3 {
         assert_eq!(test.reply_to(sent.clone()), ACK);
-        assert_eq!(
-            (test.report.take(), test.events.as_slice()),
-            (None, [].as_slice())
-        );
+        assert_eq!((test.report.take(), test.events.as_slice()), (None, [].as_slice()));
     }
     assert_eq!(test.reply_to(heartbeat(2)), ACK);
 }

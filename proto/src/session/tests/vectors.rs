@@ -10,9 +10,7 @@ use super::*;
 use crate::frame::{Incoming, decode_websocket};
 
 fn path(name: &str) -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "tests", "vectors", name]
-        .iter()
-        .collect()
+    [env!("CARGO_MANIFEST_DIR"), "tests", "vectors", name].iter().collect()
 }
 
 fn payload(name: &str) -> Bytes {
@@ -26,19 +24,11 @@ fn is_http(name: &str) -> bool {
 /// Returns the protobuf message of a vector, without the header byte of WebSocket messages.
 fn body(name: &str) -> Bytes {
     let payload = payload(name);
-    if is_http(name) {
-        payload
-    } else {
-        payload.slice(1..)
-    }
+    if is_http(name) { payload } else { payload.slice(1..) }
 }
 
 fn incoming(name: &str) -> Incoming {
-    let decoded = if is_http(name) {
-        decode_http(payload(name))
-    } else {
-        decode_websocket(payload(name))
-    };
+    let decoded = if is_http(name) { decode_http(payload(name)) } else { decode_websocket(payload(name)) };
     decoded.unwrap_or_else(|error| panic!("{name}: {error}"))
 }
 
@@ -46,9 +36,7 @@ fn incoming(name: &str) -> Incoming {
 fn readme_rows() -> Vec<Vec<String>> {
     let readme = fs::read_to_string(path("README.md")).unwrap();
     let rows = readme.lines().filter(|line| line.contains(".bin |"));
-    let rows: Vec<Vec<String>> = rows
-        .map(|row| row.split('|').map(|cell| cell.trim().to_owned()).collect())
-        .collect();
+    let rows: Vec<Vec<String>> = rows.map(|row| row.split('|').map(|cell| cell.trim().to_owned()).collect()).collect();
     assert_eq!(rows.len(), 64, "the README should list 64 vectors");
     rows
 }
@@ -58,32 +46,16 @@ fn present_fields(message: &wire::AgentToServer) -> String {
         ("description", message.agent_description.is_some()),
         ("health", message.health.is_some()),
         ("effective_config", message.effective_config.is_some()),
-        (
-            "remote_config_status",
-            message.remote_config_status.is_some(),
-        ),
+        ("remote_config_status", message.remote_config_status.is_some()),
         ("package_statuses", message.package_statuses.is_some()),
         ("disconnect", message.agent_disconnect.is_some()),
-        (
-            "connection_settings_request",
-            message.connection_settings_request.is_some(),
-        ),
+        ("connection_settings_request", message.connection_settings_request.is_some()),
         ("custom_capabilities", message.custom_capabilities.is_some()),
         ("custom_message", message.custom_message.is_some()),
-        (
-            "available_components",
-            message.available_components.is_some(),
-        ),
-        (
-            "connection_settings_status",
-            message.connection_settings_status.is_some(),
-        ),
+        ("available_components", message.available_components.is_some()),
+        ("connection_settings_status", message.connection_settings_status.is_some()),
     ];
-    let names: Vec<_> = parts
-        .iter()
-        .filter(|(_, present)| *present)
-        .map(|(name, _)| *name)
-        .collect();
+    let names: Vec<_> = parts.iter().filter(|(_, present)| *present).map(|(name, _)| *name).collect();
     names.join(", ")
 }
 
@@ -100,25 +72,14 @@ fn every_vector_matches_the_table() {
             format!("{:#x}", message.capabilities),
             present_fields(&message),
         ];
-        assert_eq!(
-            actual,
-            [bytes, sequence, capabilities, fields].map(String::clone),
-            "{name}"
-        );
+        assert_eq!(actual, [bytes, sequence, capabilities, fields].map(String::clone), "{name}");
     }
 }
 
 /// Counts the bytes of a map that Go encodes but prost omits: two for each empty key or value.
-fn omitted_bytes<V: Default + PartialEq>(
-    map: &BTreeMap<String, V>,
-    count_nested: fn(&V) -> usize,
-) -> usize {
+fn omitted_bytes<V: Default + PartialEq>(map: &BTreeMap<String, V>, count_nested: fn(&V) -> usize) -> usize {
     let saved = |is_empty: bool| if is_empty { 2 } else { 0 };
-    map.iter()
-        .map(|(key, value)| {
-            saved(key.is_empty()) + saved(*value == V::default()) + count_nested(value)
-        })
-        .sum()
+    map.iter().map(|(key, value)| saved(key.is_empty()) + saved(*value == V::default()) + count_nested(value)).sum()
 }
 
 fn omitted_bytes_in_health(health: &wire::ComponentHealth) -> usize {
@@ -130,16 +91,11 @@ fn omitted_bytes_in_details(details: &wire::ComponentDetails) -> usize {
 }
 
 fn omitted_bytes_in_message(message: &wire::AgentToServer) -> usize {
-    let files = message
-        .effective_config
-        .as_ref()
-        .and_then(|config| config.config_map.as_ref());
+    let files = message.effective_config.as_ref().and_then(|config| config.config_map.as_ref());
     let components = message.available_components.as_ref();
     files.map_or(0, |files| omitted_bytes(&files.config_map, |_| 0))
         + message.health.as_ref().map_or(0, omitted_bytes_in_health)
-        + components.map_or(0, |list| {
-            omitted_bytes(&list.components, omitted_bytes_in_details)
-        })
+        + components.map_or(0, |list| omitted_bytes(&list.components, omitted_bytes_in_details))
 }
 
 /// The schema contains all fields that these clients send, so encoding a message again loses nothing.
@@ -149,16 +105,8 @@ fn the_schema_contains_all_fields_of_the_vectors() {
         let name = row[1].as_str();
         let message = incoming(name).message;
         let omitted_len = omitted_bytes_in_message(&message);
-        assert_eq!(
-            message.encoded_len() + omitted_len,
-            body(name).len(),
-            "{name}"
-        );
-        assert_eq!(
-            wire::AgentToServer::decode(message.encode_to_vec().as_slice()),
-            Ok(*message),
-            "{name}"
-        );
+        assert_eq!(message.encoded_len() + omitted_len, body(name).len(), "{name}");
+        assert_eq!(wire::AgentToServer::decode(message.encode_to_vec().as_slice()), Ok(*message), "{name}");
     }
 }
 
@@ -185,25 +133,13 @@ fn over_http() -> TestSession {
 /// C-255: the first message has only the hash of the component list, and the second has the list.
 #[test]
 fn the_extension_is_served_without_a_gap() {
-    send_all(
-        &mut TestSession::with_unknown_agent(),
-        "ext-ws-in-",
-        &[COMPONENTS, ACK, ACK, ACK, ACK],
-    );
-    send_all(
-        &mut over_http(),
-        "ext-http-in-",
-        &[COMPONENTS, ACK, ACK, ACK],
-    );
+    send_all(&mut TestSession::with_unknown_agent(), "ext-ws-in-", &[COMPONENTS, ACK, ACK, ACK, ACK]);
+    send_all(&mut over_http(), "ext-http-in-", &[COMPONENTS, ACK, ACK, ACK]);
 }
 
 #[test]
 fn the_supervisor_over_http_is_served_without_a_gap() {
-    send_all(
-        &mut over_http(),
-        "suphttp-in-",
-        &[COMPONENTS, ACK, ACK, ACK, ACK],
-    );
+    send_all(&mut over_http(), "suphttp-in-", &[COMPONENTS, ACK, ACK, ACK, ACK]);
 }
 
 #[test]
@@ -217,11 +153,7 @@ fn v22_and_v23_clients_over_http_are_served_without_a_gap() {
 #[test]
 fn a_reconnect_that_continues_the_sequence_is_not_a_gap() {
     let mut test = TestSession::with_unknown_agent();
-    send_all(
-        &mut test,
-        "agent23-ws-in-",
-        &[COMPONENTS, ACK, ACK, ACK, ACK, ACK],
-    );
+    send_all(&mut test, "agent23-ws-in-", &[COMPONENTS, ACK, ACK, ACK, ACK, ACK]);
     send_and_check(&mut test, "agent23-ws-msg-reassembled.bin", ACK);
     test.reconnect();
     send_and_check(&mut test, "agent23-ws-c002-in-01.bin", ACK);
@@ -234,19 +166,12 @@ fn a_reconnect_that_continues_the_sequence_is_not_a_gap() {
 #[test]
 fn a_message_lost_in_a_reconnect_is_a_gap() {
     let mut test = TestSession::with_unknown_agent();
-    send_all(
-        &mut test,
-        "agent22-ws-in-",
-        &[COMPONENTS, ACK, ACK, ACK, ACK, ACK],
-    );
+    send_all(&mut test, "agent22-ws-in-", &[COMPONENTS, ACK, ACK, ACK, ACK, ACK]);
     send_and_check(&mut test, "agent22-ws-msg-reassembled.bin", ACK);
     test.reconnect();
     let after_gap = body("agent22-ws-c002-in-06.bin").to_vec();
     assert_eq!(test.reply_to_bytes(after_gap), FULL_STATE);
-    assert_eq!(
-        test.events,
-        [SessionEvent::GapSeen, SessionEvent::FullStateRequested]
-    );
+    assert_eq!(test.events, [SessionEvent::GapSeen, SessionEvent::FullStateRequested]);
     send_and_check(&mut test, "agent22-ws-c002-in-07.bin", ACK);
 }
 
@@ -286,11 +211,7 @@ fn the_supervisor_is_offered_each_configuration_once() {
         send_next(&mut test, ACK);
     }
     test.advance(OFFER_RETRY_MAX_MS);
-    assert_eq!(
-        test.next_unsolicited(),
-        None,
-        "no retry after a failure (C-131)"
-    );
+    assert_eq!(test.next_unsolicited(), None, "no retry after a failure (C-131)");
 
     test.session.set_desired(Some(good));
     assert_eq!(test.next_unsolicited(), Some(offer(good)));
@@ -305,10 +226,7 @@ fn the_supervisor_is_offered_each_configuration_once() {
         assert_eq!(test.events, []);
     }
     send_next(&mut test, ACK);
-    assert_eq!(
-        test.events,
-        [SessionEvent::RestartConfirmed(InstructionId(5))]
-    );
+    assert_eq!(test.events, [SessionEvent::RestartConfirmed(InstructionId(5))]);
     for _ in 25..=28 {
         send_next(&mut test, ACK);
     }
@@ -320,11 +238,8 @@ fn the_supervisor_is_offered_each_configuration_once() {
 #[test]
 fn a_failure_that_a_real_client_reported_is_remembered() {
     let bad = reported_hash("supervisor-in-18.bin");
-    let mut test = TestSession::from_stored(&StoredState {
-        known: true,
-        has_description: true,
-        ..StoredState::default()
-    });
+    let mut test =
+        TestSession::from_stored(&StoredState { known: true, has_description: true, ..StoredState::default() });
     test.session.set_desired(Some(bad));
     let failed = body("supervisor-in-18.bin").to_vec();
     assert_eq!(test.reply_to_bytes(failed), FULL_STATE);

@@ -10,14 +10,12 @@ use crate::records::{AgentRecord, Assignment, Group, RolloutRecord, VersionRef};
 /// SHA-256 of effective configurations without files: an empty message, and a message with an empty map.
 const EMPTY_CONFIG_HASHES: [BodyHash; 2] = [
     BodyHash([
-        0xe3, 0xb0, 0xc4, 0x42, 0x98, 0xfc, 0x1c, 0x14, 0x9a, 0xfb, 0xf4, 0xc8, 0x99, 0x6f, 0xb9,
-        0x24, 0x27, 0xae, 0x41, 0xe4, 0x64, 0x9b, 0x93, 0x4c, 0xa4, 0x95, 0x99, 0x1b, 0x78, 0x52,
-        0xb8, 0x55,
+        0xe3, 0xb0, 0xc4, 0x42, 0x98, 0xfc, 0x1c, 0x14, 0x9a, 0xfb, 0xf4, 0xc8, 0x99, 0x6f, 0xb9, 0x24, 0x27, 0xae,
+        0x41, 0xe4, 0x64, 0x9b, 0x93, 0x4c, 0xa4, 0x95, 0x99, 0x1b, 0x78, 0x52, 0xb8, 0x55,
     ]),
     BodyHash([
-        0x10, 0x2b, 0x51, 0xb9, 0x76, 0x5a, 0x56, 0xa3, 0xe8, 0x99, 0xf7, 0xcf, 0x0e, 0xe3, 0x8e,
-        0x52, 0x51, 0xf9, 0xc5, 0x03, 0xb3, 0x57, 0xb3, 0x30, 0xa4, 0x91, 0x83, 0xeb, 0x7b, 0x15,
-        0x56, 0x04,
+        0x10, 0x2b, 0x51, 0xb9, 0x76, 0x5a, 0x56, 0xa3, 0xe8, 0x99, 0xf7, 0xcf, 0x0e, 0xe3, 0x8e, 0x52, 0x51, 0xf9,
+        0xc5, 0x03, 0xb3, 0x57, 0xb3, 0x30, 0xa4, 0x91, 0x83, 0xeb, 0x7b, 0x15, 0x56, 0x04,
     ]),
 ];
 
@@ -63,9 +61,9 @@ impl Fleet {
     pub fn placement_in(&self, group: &str, agent: &AgentRecord, hash: ConfigHash) -> u64 {
         let uid = agent.uid;
         let rollout = self.open_rollout_to(group, hash);
-        if rollout.is_some_and(|rollout| {
-            rollout.first_batch.binary_search(&uid).is_ok() || rollout.stage_of(agent).is_some()
-        }) {
+        if rollout
+            .is_some_and(|rollout| rollout.first_batch.binary_search(&uid).is_ok() || rollout.stage_of(agent).is_some())
+        {
             0
         } else {
             placement(uid, hash).max(FIRST_BATCH_THRESHOLD)
@@ -74,19 +72,12 @@ impl Fleet {
 
     /// Returns the version being rolled out if the agent has no configuration yet. Such an agent does not wait for the
     /// rollout, because it has no working configuration to lose. It keeps the version once it has received it.
-    fn version_if_unconfigured<'a>(
-        &self,
-        group: &'a Group,
-        agent: &AgentRecord,
-    ) -> Option<&'a VersionRef> {
+    fn version_if_unconfigured<'a>(&self, group: &'a Group, agent: &AgentRecord) -> Option<&'a VersionRef> {
         let assignment = group.assignment.as_ref()?;
         let next = assignment.next.as_ref()?;
-        let has_no_effective_config = agent
-            .effective
-            .is_none_or(|body| EMPTY_CONFIG_HASHES.contains(&body));
+        let has_no_effective_config = agent.effective.is_none_or(|body| EMPTY_CONFIG_HASHES.contains(&body));
         let is_unconfigured = agent.config.reported_hash.is_none() && has_no_effective_config;
-        let is_offered = agent.config.has_seen(next.hash)
-            || is_unconfigured && !self.are_offers_stopped(&group.name);
+        let is_offered = agent.config.has_seen(next.hash) || is_unconfigured && !self.are_offers_stopped(&group.name);
         (is_offered && !self.is_next_quarantined(group)).then_some(next)
     }
 
@@ -102,8 +93,7 @@ impl Fleet {
     ) -> Option<&'a VersionRef> {
         let next = assignment.next.as_ref();
         let next_if_reached = next.filter(|next| {
-            let is_covered =
-                || self.placement_in(&group.name, agent, next.hash) < assignment.threshold;
+            let is_covered = || self.placement_in(&group.name, agent, next.hash) < assignment.threshold;
             if agent.config.has_seen(next.hash) {
                 self.keeps_sent_version(group) || is_covered()
             } else {
@@ -123,9 +113,7 @@ impl Fleet {
             return true;
         }
         !is_quarantined
-            && self
-                .open_rollout(&group.name)
-                .is_some_and(|open| open.inherits_offers || !open.stages.is_empty())
+            && self.open_rollout(&group.name).is_some_and(|open| open.inherits_offers || !open.stages.is_empty())
     }
 }
 
@@ -151,10 +139,7 @@ impl RolloutRecord {
 pub fn placement(uid: InstanceUid, hash: ConfigHash) -> u64 {
     let mut state = 0x243f_6a88_85a3_08d3_u64;
     for word in uid.as_bytes().chunks_exact(8).chain(hash.0.chunks_exact(8)) {
-        let word = word
-            .iter()
-            .rev()
-            .fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
+        let word = word.iter().rev().fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
         state = mix(state.wrapping_add(word).wrapping_mul(0x9e37_79b9_7f4a_7c15));
     }
     state

@@ -49,11 +49,7 @@ impl Command for ForgetAgent {
             if fence != Some(current.fence) {
                 return Err(Rejection::AgentConnected(uid));
             }
-            cx.effect(Effect::SessionMoved {
-                uid,
-                from: current.node,
-                fence: current.fence,
-            });
+            cx.effect(Effect::SessionMoved { uid, from: current.node, fence: current.fence });
         }
         let queued = fleet.queued_dispatches(uid).count() as u64;
         let before = Json::object([
@@ -64,10 +60,7 @@ impl Command for ForgetAgent {
         ]);
         cx.audit("agent.forget", &uid, before, Json::Null);
         let is_removed = fleet.forget(cx, uid);
-        Ok(Outcome::Removed {
-            count: u32::from(is_removed),
-            more: !is_removed,
-        })
+        Ok(Outcome::Removed { count: u32::from(is_removed), more: !is_removed })
     }
 }
 
@@ -90,10 +83,7 @@ impl Fleet {
             return false;
         }
         self.remove_agent(cx, uid);
-        cx.effect(Effect::AgentChanged {
-            uid,
-            may_change_group: true,
-        });
+        cx.effect(Effect::AgentChanged { uid, may_change_group: true });
         true
     }
 }

@@ -54,10 +54,7 @@ impl Command for NoteRead {
             RawBody::Health => "health",
             RawBody::Components => "components",
         };
-        let details = Json::object([
-            ("body", Json::from(body)),
-            ("hash", Json::or_null(self.hash.map(Json::text))),
-        ]);
+        let details = Json::object([("body", Json::from(body)), ("hash", Json::or_null(self.hash.map(Json::text)))]);
         cx.audit("agent.read_raw", &self.agent, Json::Null, details);
         Ok(Outcome::Done)
     }

@@ -57,16 +57,11 @@ impl Command for NoteSilence {
                 SilenceNote::Silent(silence) if fleet.valid_fence(uid) == Some(silence.fence) => {
                     fleet.silences.insert_cow(uid, Arc::new(silence))
                 }
-                SilenceNote::Ended(fence) if recorded_fence == Some(fence) => {
-                    fleet.silences.remove_cow(&uid)
-                }
+                SilenceNote::Ended(fence) if recorded_fence == Some(fence) => fleet.silences.remove_cow(&uid),
                 SilenceNote::Silent(_) | SilenceNote::Ended(_) => continue,
             };
             cx.dirty(RowKey::Silence(uid));
-            cx.effect(Effect::AgentChanged {
-                uid,
-                may_change_group: false,
-            });
+            cx.effect(Effect::AgentChanged { uid, may_change_group: false });
         }
         Ok(Outcome::Done)
     }
@@ -86,9 +81,7 @@ impl Fleet {
 
     /// Iterates over all recorded silences, including those of sessions that have ended.
     pub fn silences(&self) -> impl Iterator<Item = (InstanceUid, Silence)> {
-        (&self.silences)
-            .into_iter()
-            .map(|(uid, silence)| (*uid, **silence))
+        (&self.silences).into_iter().map(|(uid, silence)| (*uid, **silence))
     }
 
     /// Returns the fence of the agent's session, if a live node owns it.

@@ -104,8 +104,7 @@ struct PostingSet {
 impl PostingSet {
     /// Returns the index of the block that contains `posting` or the next one; the number of blocks if there is none.
     fn block_index(&self, posting: Posting) -> usize {
-        let is_before =
-            |block: &Arc<Vec<Posting>>| block.last().is_some_and(|last| *last < posting);
+        let is_before = |block: &Arc<Vec<Posting>>| block.last().is_some_and(|last| *last < posting);
         self.blocks.partition_point(is_before)
     }
 

@@ -55,23 +55,15 @@ impl Fleet {
 
     /// Searches for agents that match at least one of the selectors.
     pub fn search_any<'a>(&'a self, selectors: Vec<&'a Selector>) -> Search<'a> {
-        let plans = selectors
-            .iter()
-            .map(|selector| SearchPlan::of(selector.expr()));
-        Search {
-            fleet: self,
-            plan: plans.collect::<Option<_>>().map(SearchPlan::Any),
-            selectors: Some(selectors),
-        }
+        let plans = selectors.iter().map(|selector| SearchPlan::of(selector.expr()));
+        Search { fleet: self, plan: plans.collect::<Option<_>>().map(SearchPlan::Any), selectors: Some(selectors) }
     }
 
     /// Iterates over the agents with this name, sorted by uid.
     pub fn agents_named(&self, name: &str) -> impl Iterator<Item = &Arc<AgentRecord>> {
         let term = field_hash(Field::Name, name);
         let seek = move |from| self.derived.postings.seek(term, from);
-        let uids = std::iter::successors(seek(InstanceUid::nil()), move |uid| {
-            successor(*uid).and_then(seek)
-        });
+        let uids = std::iter::successors(seek(InstanceUid::nil()), move |uid| successor(*uid).and_then(seek));
         uids.filter_map(|uid| self.agent(uid))
     }
 }
@@ -91,9 +83,7 @@ impl<'a> Search<'a> {
     }
 
     fn is_match(&self, record: &AgentRecord) -> bool {
-        self.selectors
-            .as_ref()
-            .is_none_or(|selectors| selectors.iter().any(|selector| selector.matches(record)))
+        self.selectors.as_ref().is_none_or(|selectors| selectors.iter().any(|selector| selector.matches(record)))
     }
 
     fn scan_all(&self, after: Option<InstanceUid>, scan_limit: usize) -> SearchStep<'a> {
@@ -111,12 +101,7 @@ impl<'a> Search<'a> {
         SearchStep { agents, next: None }
     }
 
-    fn scan_index(
-        &self,
-        plan: &SearchPlan,
-        after: Option<InstanceUid>,
-        scan_limit: usize,
-    ) -> SearchStep<'a> {
+    fn scan_index(&self, plan: &SearchPlan, after: Option<InstanceUid>, scan_limit: usize) -> SearchStep<'a> {
         let mut agents = Vec::new();
         let mut after = after;
         for _ in 0..scan_limit {
@@ -130,10 +115,7 @@ impl<'a> Search<'a> {
             agents.extend(record.filter(|record| self.is_match(record)));
             after = Some(candidate);
         }
-        SearchStep {
-            agents,
-            next: after,
-        }
+        SearchStep { agents, next: after }
     }
 }
 
@@ -169,10 +151,8 @@ impl SearchPlan {
         match &term.test {
             Test::Is(value) => hash_of(value).map(SearchPlan::One),
             Test::In(values) => {
-                let plans: Option<Vec<SearchPlan>> = values
-                    .iter()
-                    .map(|value| hash_of(value).map(SearchPlan::One))
-                    .collect();
+                let plans: Option<Vec<SearchPlan>> =
+                    values.iter().map(|value| hash_of(value).map(SearchPlan::One)).collect();
                 plans.map(SearchPlan::Any)
             }
             Test::Exists | Test::IsNot(_) | Test::NotIn(_) | Test::Like(_) => None,
@@ -183,24 +163,15 @@ impl SearchPlan {
     fn seek(&self, derived: &Derived, from: InstanceUid) -> Option<InstanceUid> {
         match self {
             SearchPlan::One(term) => derived.postings.seek(*term, from),
-            SearchPlan::All(plans) => plans
-                .iter()
-                .try_fold(from, |from, plan| plan.seek(derived, from)),
-            SearchPlan::Any(plans) => plans
-                .iter()
-                .filter_map(|plan| plan.seek(derived, from))
-                .min(),
+            SearchPlan::All(plans) => plans.iter().try_fold(from, |from, plan| plan.seek(derived, from)),
+            SearchPlan::Any(plans) => plans.iter().filter_map(|plan| plan.seek(derived, from)).min(),
         }
     }
 }
 
 impl Derived {
     /// Updates the indices after an agent changed. `old` is `None` if it was added; `new` is `None` if it was removed.
-    pub(in crate::fleet) fn index_agent(
-        &mut self,
-        old: Option<&AgentRecord>,
-        new: Option<&AgentRecord>,
-    ) {
+    pub(in crate::fleet) fn index_agent(&mut self, old: Option<&AgentRecord>, new: Option<&AgentRecord>) {
         let uid_if_undescribed = |record: Option<&AgentRecord>| {
             let record = record.filter(|record| !record.is_described());
             record.map(|record| record.uid)
@@ -215,8 +186,7 @@ impl Derived {
             (_, _) => {}
         }
         if let (Some(old), Some(new)) = (old, new)
-            && (Arc::ptr_eq(&old.description, &new.description)
-                || old.description == new.description)
+            && (Arc::ptr_eq(&old.description, &new.description) || old.description == new.description)
             && old.server_labels == new.server_labels
         {
             return;
@@ -246,10 +216,7 @@ fn term_hashes(record: &AgentRecord) -> BTreeSet<TermHash> {
     ];
     let server = record.server_labels.iter();
     let reported = description.labels.iter().filter(|label| {
-        let is_overridden = record
-            .server_labels
-            .iter()
-            .any(|(key, _)| *key == label.key);
+        let is_overridden = record.server_labels.iter().any(|(key, _)| *key == label.key);
         label.scalar && !is_overridden
     });
     fields
@@ -281,9 +248,7 @@ fn hash_term(tag: u8, key: &str, value: &str) -> TermHash {
     let sum = bytes
         .chain([0xff])
         .chain(value.bytes())
-        .fold(0xcbf2_9ce4_8422_2325_u64, |sum, byte| {
-            (sum ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-        });
+        .fold(0xcbf2_9ce4_8422_2325_u64, |sum, byte| (sum ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
     let [a, b, c, d, e, f, g, h] = sum.to_le_bytes();
     u32::from_le_bytes([a, b, c, d]) ^ u32::from_le_bytes([e, f, g, h])
 }

@@ -12,8 +12,7 @@ use crate::fleet::Fleet;
 use crate::fleet::audit::Json;
 use crate::fleet::context::{Context, check_length};
 use crate::fleet::limits::{
-    SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX,
-    SERVER_LABELS_MAX,
+    SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX, SERVER_LABELS_MAX,
 };
 use crate::fleet::sizes::{NUMBER, UID, record_bytes, text_bytes};
 use crate::fleet::tokens::create_enrollment_token::labels_fit;
@@ -52,9 +51,7 @@ impl Command for SetLabels {
         labels.extend(fleet.token_labels(self.agent).iter().cloned());
         let labels: Vec<_> = labels.into_iter().collect();
         if !labels_fit(&labels) {
-            return Err(Rejection::TooLarge(
-                "labels with those of the enrollment token".into(),
-            ));
+            return Err(Rejection::TooLarge("labels with those of the enrollment token".into()));
         }
         let stored = fleet.agent(self.agent);
         let stored = stored.ok_or(Rejection::UnknownAgent(self.agent))?;
@@ -67,18 +64,10 @@ impl Command for SetLabels {
         if record_bytes(&agent) > AgentRecord::BYTES_MAX {
             return Err(Rejection::TooLarge("record".into()));
         }
-        cx.audit(
-            "agent.label",
-            &self.agent,
-            Json::labels(&stored.server_labels),
-            Json::labels(&agent.server_labels),
-        );
+        cx.audit("agent.label", &self.agent, Json::labels(&stored.server_labels), Json::labels(&agent.server_labels));
         agent.last_change_ms = cx.wall_ms;
         fleet.put_agent(cx, agent);
-        cx.effect(Effect::AgentChanged {
-            uid: self.agent,
-            may_change_group: true,
-        });
+        cx.effect(Effect::AgentChanged { uid: self.agent, may_change_group: true });
         Ok(Outcome::Done)
     }
 }

@@ -49,10 +49,7 @@ impl Json {
     /// Represents bytes by their length and SHA-256.
     pub fn hashed(bytes: &[u8]) -> Self {
         let digest = BodyHash(Sha256::digest(bytes).into());
-        Self::object([
-            ("bytes", Self::from(bytes.len() as u64)),
-            ("sha256", Self::text(digest)),
-        ])
+        Self::object([("bytes", Self::from(bytes.len() as u64)), ("sha256", Self::text(digest))])
     }
 
     /// Returns the canonical text. If it exceeds [`AUDIT_VALUE_BYTES_MAX`] bytes, it is replaced with its length and
@@ -72,9 +69,7 @@ impl Display for Json {
             Self::Null => f.write_str("null"),
             Self::Bool(value) => write!(f, "{value}"),
             Self::Number(value) => write!(f, "{value}"),
-            Self::Text(text) if text.len() > AUDIT_TEXT_BYTES_MAX => {
-                Self::hashed(text.as_bytes()).fmt(f)
-            }
+            Self::Text(text) if text.len() > AUDIT_TEXT_BYTES_MAX => Self::hashed(text.as_bytes()).fmt(f),
             Self::Text(text) => write_quoted(f, text),
             Self::List(items) => {
                 f.write_char('[')?;
@@ -163,8 +158,7 @@ mod tests {
             ("a", Json::from("\"\\\u{8}\t\n\u{c}\r\u{1}\u{7f}/é😀")),
             ("n", Json::from(-5)),
         ]);
-        let text =
-            "{\"a\":\"\\\"\\\\\\b\\t\\n\\f\\r\\u0001\u{7f}/é😀\",\"n\":-5,\"z\":[null,true]}";
+        let text = "{\"a\":\"\\\"\\\\\\b\\t\\n\\f\\r\\u0001\u{7f}/é😀\",\"n\":-5,\"z\":[null,true]}";
         assert_eq!(value.canonical(), text);
     }
 
@@ -177,9 +171,6 @@ mod tests {
         let long_list = Json::List(vec![Json::from(&*"y".repeat(300)); 10]);
         let hashed = Json::hashed(long_list.to_string().as_bytes()).to_string();
         assert_eq!(long_list.canonical(), hashed);
-        assert!(
-            hashed.starts_with("{\"bytes\":3031,\"sha256\":\""),
-            "{hashed}"
-        );
+        assert!(hashed.starts_with("{\"bytes\":3031,\"sha256\":\""), "{hashed}");
     }
 }

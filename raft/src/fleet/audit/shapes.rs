@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use super::Json;
 use crate::records::{
-    Action, Assignment, Dispatch, EnrollmentToken, Group, JoinToken, Pace, Role, Selection, Target,
-    Token, Version, VersionRef,
+    Action, Assignment, Dispatch, EnrollmentToken, Group, JoinToken, Pace, Role, Selection, Target, Token, Version,
+    VersionRef,
 };
 
 impl From<&Group> for Json {
@@ -26,11 +26,7 @@ impl Json {
     /// Labels given by operators, each as `key=value`.
     pub(crate) fn labels(labels: &[(Arc<str>, Arc<str>)]) -> Self {
         let labels = labels.iter();
-        Self::List(
-            labels
-                .map(|(key, value)| Self::text(format_args!("{key}={value}")))
-                .collect(),
-        )
+        Self::List(labels.map(|(key, value)| Self::text(format_args!("{key}={value}"))).collect())
     }
 }
 
@@ -105,11 +101,7 @@ impl From<&Action> for Json {
         match action {
             Action::Restart => Self::from("restart"),
             Action::PushConfig => Self::from("push_config"),
-            Action::CustomMessage {
-                capability,
-                message_type,
-                data,
-            } => Self::object([
+            Action::CustomMessage { capability, message_type, data } => Self::object([
                 ("capability", Self::from(capability)),
                 ("data", Self::hashed(data)),
                 ("type", Self::from(message_type)),
@@ -133,9 +125,7 @@ impl From<&Token> for Json {
 impl From<&EnrollmentToken> for Json {
     fn from(token: &EnrollmentToken) -> Self {
         let labels = token.labels.iter();
-        let labels = labels.map(|(key, value)| {
-            Self::object([("key", Self::from(key)), ("value", Self::from(value))])
-        });
+        let labels = labels.map(|(key, value)| Self::object([("key", Self::from(key)), ("value", Self::from(value))]));
         Self::object([
             ("expires_at_ms", Self::or_null(token.expires_at_ms)),
             ("labels", Self::List(labels.collect())),
@@ -148,10 +138,7 @@ impl From<&EnrollmentToken> for Json {
 /// Omits the hash, which could be used to guess the secret.
 impl From<&JoinToken> for Json {
     fn from(token: &JoinToken) -> Self {
-        Self::object([
-            ("expires_at_ms", Self::from(token.expires_ms)),
-            ("uses", Self::from(token.uses)),
-        ])
+        Self::object([("expires_at_ms", Self::from(token.expires_ms)), ("uses", Self::from(token.uses))])
     }
 }
 

@@ -52,9 +52,6 @@ impl Fleet {
     /// Returns the age of the last scheduled backup at the fleet time `fleet_ms`. The age includes periods in which the
     /// cluster was stopped.
     pub fn backup_age_ms(&self, fleet_ms: u64) -> Option<u64> {
-        Some(
-            self.deadline_ms(fleet_ms)
-                .saturating_sub(self.last_backup?.taken_ms),
-        )
+        Some(self.deadline_ms(fleet_ms).saturating_sub(self.last_backup?.taken_ms))
     }
 }

@@ -17,9 +17,7 @@ use crate::fleet::{Applied, Fleet};
 use crate::ids::{DispatchId, Epoch, InstanceUid, NodeId};
 use crate::outcome::Outcome;
 use crate::proposal::{Entry, Initialize, Origin, Proposal};
-use crate::records::{
-    Action, DeliveryError, DeliveryState, DispatchState, ReleaseReason, Released,
-};
+use crate::records::{Action, DeliveryError, DeliveryState, DispatchState, ReleaseReason, Released};
 use crate::rows::RowKey;
 
 /// The amount that a restore adds to fences, epochs and the next node id. It exceeds the number of values that the
@@ -48,11 +46,7 @@ impl Fleet {
     ///
     /// The result contains the audit record of the restore.
     pub fn restore(&mut self, restore: &Restore) -> Applied {
-        self.start_new_cluster(
-            restore,
-            ("restore", "cluster.restore"),
-            Self::reset_membership,
-        )
+        self.start_new_cluster(restore, ("restore", "cluster.restore"), Self::reset_membership)
     }
 
     /// Like [`Fleet::restore`], for the fleet of a member that has lost its quorum.
@@ -82,14 +76,8 @@ impl Fleet {
         let entry = Entry {
             time_ms: self.meta.time_ms,
             wall_ms: restore.wall_ms,
-            origin: Origin {
-                actor: actor.into(),
-                request_id: "".into(),
-                idempotency: None,
-            },
-            proposal: Proposal::Initialize(Initialize {
-                lineage: restore.lineage,
-            }),
+            origin: Origin { actor: actor.into(), request_id: "".into(), idempotency: None },
+            proposal: Proposal::Initialize(Initialize { lineage: restore.lineage }),
         };
         let no_address: Arc<str> = "".into();
         let (time_ms, downtime_ms) = (self.meta.time_ms, self.downtime.total_ms);

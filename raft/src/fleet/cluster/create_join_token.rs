@@ -39,26 +39,18 @@ impl Command for CreateJoinToken {
         if new_token.uses == 0 || new_token.uses > JOIN_USES_MAX {
             return Err(Rejection::TooLarge("uses of a join token".into()));
         }
-        if fleet.join_tokens.get(&new_token.id).is_some()
-            || fleet.join_token(&new_token.hash).is_some()
-        {
+        if fleet.join_tokens.get(&new_token.id).is_some() || fleet.join_token(&new_token.hash).is_some() {
             return Err(Rejection::TokenExists(Arc::clone(&new_token.id)));
         }
         let is_full = fleet.join_tokens.len() >= JOIN_TOKENS_MAX;
-        let expired = is_full
-            .then(|| fleet.oldest_expired(cx.deadline_ms))
-            .flatten();
+        let expired = is_full.then(|| fleet.oldest_expired(cx.deadline_ms)).flatten();
         if is_full && expired.is_none() {
             return Err(limit_reached("join tokens", JOIN_TOKENS_MAX));
         }
         if let Some(expired) = expired {
             fleet.remove_join_token(cx, &expired);
         }
-        let token = JoinToken {
-            created_by: Arc::clone(cx.actor),
-            redeemed: Vec::new(),
-            ..new_token.clone()
-        };
+        let token = JoinToken { created_by: Arc::clone(cx.actor), redeemed: Vec::new(), ..new_token.clone() };
         let after = Json::from(&token);
         cx.audit("join_token.create", &token.id, Json::Null, after);
         fleet.put_join_token(cx, token);
@@ -70,9 +62,7 @@ impl Fleet {
     /// Finds the expired token to remove when there are too many. Other expired tokens are kept, so that a node whose
     /// join response was lost can repeat the request.
     fn oldest_expired(&self, now_ms: u64) -> Option<Arc<str>> {
-        let expired = self
-            .join_tokens()
-            .filter(|token| token.expires_ms <= now_ms);
+        let expired = self.join_tokens().filter(|token| token.expires_ms <= now_ms);
         let oldest = expired.min_by(|a, b| (a.expires_ms, &a.id).cmp(&(b.expires_ms, &b.id)));
         oldest.map(|token| Arc::clone(&token.id))
     }

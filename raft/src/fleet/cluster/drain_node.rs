@@ -42,10 +42,7 @@ impl Command for DrainNode {
         }
         if !fleet.is_draining(node) {
             let lease = fleet.liveness(node).map(|lease| **lease);
-            let liveness = Liveness {
-                draining: true,
-                ..lease.unwrap_or(Liveness::UNSEEN)
-            };
+            let liveness = Liveness { draining: true, ..lease.unwrap_or(Liveness::UNSEEN) };
             fleet.put_liveness(cx, node, liveness);
             cx.effect(Effect::NodeChanged { node });
         }

@@ -14,9 +14,7 @@ impl Fleet {
     /// changed the membership.
     pub fn demoted_nodes(&self) -> impl Iterator<Item = NodeId> {
         let notes = (&self.member_notes).into_iter();
-        notes
-            .filter(|(_, note)| ***note == MemberNote::Held)
-            .map(|(node, _)| *node)
+        notes.filter(|(_, note)| ***note == MemberNote::Held).map(|(node, _)| *node)
     }
 
     /// Returns `true` if an operator demoted the node.
@@ -41,12 +39,7 @@ impl Fleet {
         last.filter(|_| self.peer_with_key(key).is_none())
     }
 
-    pub(in crate::fleet) fn put_member_note(
-        &mut self,
-        cx: &mut Context<'_>,
-        node: NodeId,
-        note: MemberNote,
-    ) {
+    pub(in crate::fleet) fn put_member_note(&mut self, cx: &mut Context<'_>, node: NodeId, note: MemberNote) {
         cx.dirty(RowKey::MemberNote(node));
         self.member_notes.insert_cow(node, Arc::new(note));
     }
@@ -68,11 +61,7 @@ impl Fleet {
             return;
         };
         let name = self.node(node).map(|record| Arc::clone(&record.name));
-        let note = MemberNote::Removed {
-            key,
-            name: name.unwrap_or_default(),
-            removed_ms: cx.wall_ms,
-        };
+        let note = MemberNote::Removed { key, name: name.unwrap_or_default(), removed_ms: cx.wall_ms };
         self.put_member_note(cx, node, note);
     }
 

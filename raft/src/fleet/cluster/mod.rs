@@ -61,8 +61,7 @@ impl Fleet {
 
     /// Returns `true` if the lease is held under this fence. Every operation under a lease checks this.
     pub fn holds(&self, name: &str, fence: Fence) -> bool {
-        self.lease(name)
-            .is_some_and(|lease| lease.fence == fence && self.is_lease_held(lease))
+        self.lease(name).is_some_and(|lease| lease.fence == fence && self.is_lease_held(lease))
     }
 
     /// All peers.
@@ -89,9 +88,7 @@ impl Fleet {
     pub(super) fn next_node_id(&self) -> u64 {
         let last_node = (&self.nodes).into_iter().next_back();
         let last_peer = (&self.peers).into_iter().next_back();
-        let last_id = last_node
-            .map(|(id, _)| *id)
-            .max(last_peer.map(|(id, _)| *id));
+        let last_id = last_node.map(|(id, _)| *id).max(last_peer.map(|(id, _)| *id));
         let next_id = last_id.map_or(0, |id| id.0.saturating_add(1));
         next_id.max(self.head.next_node).max(FIRST_JOINED_NODE_ID)
     }
@@ -110,11 +107,7 @@ impl Fleet {
     }
 
     pub(super) fn put_liveness(&mut self, cx: &mut Context<'_>, node: NodeId, liveness: Liveness) {
-        if self
-            .liveness
-            .get(&node)
-            .is_some_and(|old| **old == liveness)
-        {
+        if self.liveness.get(&node).is_some_and(|old| **old == liveness) {
             return;
         }
         cx.dirty(RowKey::Liveness(node));
@@ -240,9 +233,7 @@ impl Fleet {
 
     /// Returns the node if it is live in this epoch.
     pub(super) fn live_node(&self, node: NodeId, epoch: Epoch) -> Option<&Arc<Node>> {
-        self.nodes
-            .get(&node)
-            .filter(|node| node.live && node.epoch == epoch)
+        self.nodes.get(&node).filter(|node| node.live && node.epoch == epoch)
     }
 
     /// Returns a row of the cluster tables.
@@ -312,21 +303,15 @@ impl Fleet {
     /// tables.
     pub(super) fn load_cluster_row(&mut self, key: &RowKey, row: Row) -> Option<bool> {
         Some(match (key, row) {
-            (RowKey::Liveness(node), Row::Liveness(liveness)) => {
-                self.liveness.insert_cow(*node, liveness).is_some()
-            }
+            (RowKey::Liveness(node), Row::Liveness(liveness)) => self.liveness.insert_cow(*node, liveness).is_some(),
             (RowKey::Lease(name), Row::Lease(lease)) if *name == lease.name => {
                 self.leases.insert_cow(Arc::clone(name), lease).is_some()
             }
-            (RowKey::Peer(node), Row::Peer(peer)) if *node == peer.id => {
-                self.peers.insert_cow(*node, peer).is_some()
-            }
+            (RowKey::Peer(node), Row::Peer(peer)) if *node == peer.id => self.peers.insert_cow(*node, peer).is_some(),
             (RowKey::JoinToken(id), Row::JoinToken(token)) if *id == token.id => {
                 self.join_tokens.insert_cow(Arc::clone(id), token).is_some()
             }
-            (RowKey::MemberNote(node), Row::MemberNote(note)) => {
-                self.member_notes.insert_cow(*node, note).is_some()
-            }
+            (RowKey::MemberNote(node), Row::MemberNote(note)) => self.member_notes.insert_cow(*node, note).is_some(),
             (RowKey::ClusterHead, Row::ClusterHead(head)) => {
                 let stored = std::mem::replace(&mut self.head, head);
                 *stored != ClusterHead::default()
@@ -342,7 +327,5 @@ impl Fleet {
 
 fn emit_lease_changed(cx: &mut Context<'_>, name: &Arc<str>) {
     cx.dirty(RowKey::Lease(Arc::clone(name)));
-    cx.effect(Effect::LeaseChanged {
-        name: Arc::clone(name),
-    });
+    cx.effect(Effect::LeaseChanged { name: Arc::clone(name) });
 }

@@ -43,26 +43,17 @@ impl Fleet {
     /// Records the wall time. If `note.begins` is set, the time without a leader is added to deadline time.
     ///
     /// A clock that moved backwards adds nothing, and one that jumped forwards adds at most [`DOWNTIME_MAX_MS`].
-    pub(in crate::fleet) fn note_clock(
-        &mut self,
-        cx: &mut Context<'_>,
-        note: NoteClock,
-    ) -> Outcome {
+    pub(in crate::fleet) fn note_clock(&mut self, cx: &mut Context<'_>, note: NoteClock) -> Outcome {
         let previous = *self.downtime;
         let mut added_ms = 0;
         // Downtime is measured when a new leader begins its term, provided that a wall time was recorded before.
         if note.begins && previous.wall_ms != 0 {
             let wall_elapsed_ms = note.wall_ms.saturating_sub(previous.wall_ms);
             let fleet_elapsed_ms = cx.time_ms.saturating_sub(previous.at_ms);
-            added_ms = wall_elapsed_ms
-                .saturating_sub(fleet_elapsed_ms)
-                .min(DOWNTIME_MAX_MS);
+            added_ms = wall_elapsed_ms.saturating_sub(fleet_elapsed_ms).min(DOWNTIME_MAX_MS);
         }
-        let downtime = Downtime {
-            total_ms: previous.total_ms.saturating_add(added_ms),
-            wall_ms: note.wall_ms,
-            at_ms: cx.time_ms,
-        };
+        let downtime =
+            Downtime { total_ms: previous.total_ms.saturating_add(added_ms), wall_ms: note.wall_ms, at_ms: cx.time_ms };
         if downtime != previous {
             self.put_downtime(cx, Arc::new(downtime));
         }

@@ -71,10 +71,7 @@ impl Fleet {
     pub fn confirmed(&self, node: NodeId) -> u64 {
         let indices = &self.log_progress.confirmed;
         let position = indices.binary_search_by_key(&node, |(node, _)| *node);
-        position
-            .ok()
-            .and_then(|position| indices.get(position))
-            .map_or(0, |(_, index)| *index)
+        position.ok().and_then(|position| indices.get(position)).map_or(0, |(_, index)| *index)
     }
 
     /// Removes the confirmed index of a node that is being removed.

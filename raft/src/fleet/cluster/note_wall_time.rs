@@ -32,10 +32,7 @@ impl Command for NoteWallTime {
     }
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
-        let note = NoteClock {
-            begins: self.begins,
-            wall_ms: cx.wall_ms,
-        };
+        let note = NoteClock { begins: self.begins, wall_ms: cx.wall_ms };
         Ok(fleet.note_clock(cx, note))
     }
 }

@@ -42,11 +42,7 @@ impl Command for RedeemJoinToken {
     }
 
     fn apply<'a>(&'a self, fleet: &mut Fleet, cx: &mut Context<'a>) -> Result<Outcome, Rejection> {
-        let Self {
-            hash,
-            peer: joiner,
-            name,
-        } = self;
+        let Self { hash, peer: joiner, name } = self;
         check_length(&joiner.address, TEXT_BYTES_MAX, "address of a node")?;
         check_length(name, TEXT_BYTES_MAX, "name of a node")?;
         let token = fleet.join_token(hash).ok_or(Rejection::JoinTokenUnknown)?;
@@ -77,17 +73,11 @@ impl Command for RedeemJoinToken {
         if node.0 > NODE_ID_MAX {
             return Err(Rejection::TooLarge("id of a node".into()));
         }
-        let peer = Peer {
-            id: node,
-            ..joiner.clone()
-        };
+        let peer = Peer { id: node, ..joiner.clone() };
         let mut token = Arc::unwrap_or_clone(token);
         token.redeemed.push((peer.key, node));
         cx.audit_as(format!("join-token:{}", token.id).into(), &joiner.address);
-        let after = Json::object([
-            ("address", Json::from(&joiner.address)),
-            ("name", Json::from(name)),
-        ]);
+        let after = Json::object([("address", Json::from(&joiner.address)), ("name", Json::from(name))]);
         cx.audit("node.join", &node, Json::Null, after);
         fleet.put_join_token(cx, token);
         fleet.put_peer_record(cx, peer);
@@ -106,27 +96,16 @@ impl Fleet {
     }
 
     /// Handles a repeated join. The response may have been lost, or the node may have a new address.
-    fn join_again(
-        &mut self,
-        cx: &mut Context<'_>,
-        node: NodeId,
-        joiner: &Peer,
-    ) -> Result<Outcome, Rejection> {
+    fn join_again(&mut self, cx: &mut Context<'_>, node: NodeId, joiner: &Peer) -> Result<Outcome, Rejection> {
         if joiner.id != NodeId(0) && joiner.id != node {
             return Err(Rejection::PeerKeyTaken(node));
         }
-        let peer = Peer {
-            id: node,
-            ..joiner.clone()
-        };
+        let peer = Peer { id: node, ..joiner.clone() };
         self.put_peer_record(cx, peer);
         Ok(self.joined_outcome(node))
     }
 
     fn joined_outcome(&self, node: NodeId) -> Outcome {
-        Outcome::Joined {
-            node,
-            lineage: self.meta.lineage,
-        }
+        Outcome::Joined { node, lineage: self.meta.lineage }
     }
 }

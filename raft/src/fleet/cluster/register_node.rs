@@ -43,26 +43,12 @@ impl Command for RegisterNode {
     }
 
     fn size(&self) -> usize {
-        let texts = [
-            &self.name,
-            &self.version,
-            &self.opamp_address,
-            &self.admin_address,
-        ];
-        NUMBER
-            + texts
-                .into_iter()
-                .map(|value| text_bytes(value))
-                .sum::<usize>()
+        let texts = [&self.name, &self.version, &self.opamp_address, &self.admin_address];
+        NUMBER + texts.into_iter().map(|value| text_bytes(value)).sum::<usize>()
     }
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
-        for text in [
-            &self.name,
-            &self.version,
-            &self.opamp_address,
-            &self.admin_address,
-        ] {
+        for text in [&self.name, &self.version, &self.opamp_address, &self.admin_address] {
             check_length(text, TEXT_BYTES_MAX, "text of a node")?;
         }
         if fleet.is_removed(self.node) {

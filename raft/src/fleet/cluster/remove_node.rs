@@ -39,10 +39,7 @@ impl Command for RemoveNode {
         }
         let name = fleet.nodes.get(&node).map(|record| &record.name);
         let address = fleet.peers.get(&node).map(|peer| &peer.address);
-        let before = Json::object([
-            ("address", Json::or_null(address)),
-            ("name", Json::or_null(name)),
-        ]);
+        let before = Json::object([("address", Json::or_null(address)), ("name", Json::or_null(name))]);
         cx.audit("node.remove", &node, before, Json::Null);
         fleet.retire_node(cx, node);
         Ok(Outcome::Done)

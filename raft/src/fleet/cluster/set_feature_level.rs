@@ -38,20 +38,13 @@ impl Command for SetFeatureLevel {
             return Err(Rejection::LevelTooLow { level, current });
         }
         let lowest_peer_level = fleet.peers().map(|peer| peer.level).min();
-        let highest = lowest_peer_level
-            .unwrap_or(FEATURE_LEVEL)
-            .min(FEATURE_LEVEL);
+        let highest = lowest_peer_level.unwrap_or(FEATURE_LEVEL).min(FEATURE_LEVEL);
         if level > highest && level > current {
             return Err(Rejection::LevelTooHigh { level, highest });
         }
         if level > current {
             let to_json = |level: u16| Json::from(u32::from(level));
-            cx.audit(
-                "feature_level.set",
-                &level,
-                to_json(current),
-                to_json(level),
-            );
+            cx.audit("feature_level.set", &level, to_json(current), to_json(level));
             fleet.meta_mut().feature_level = level;
         }
         Ok(Outcome::Done)

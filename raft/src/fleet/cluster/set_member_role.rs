@@ -45,22 +45,14 @@ impl Command for SetMemberRole {
         }
         let (was_demoted, is_demoted) = (fleet.is_demoted(node), role == MemberRole::Learner);
         let to_json = |is_demoted: bool, role: MemberRole| {
-            Json::object([
-                ("held", Json::from(is_demoted)),
-                ("role", Json::from(role.as_str())),
-            ])
+            Json::object([("held", Json::from(is_demoted)), ("role", Json::from(role.as_str()))])
         };
         if before != role || was_demoted != is_demoted {
             let action = match role {
                 MemberRole::Voter => "node.promote",
                 MemberRole::Learner => "node.demote",
             };
-            cx.audit(
-                action,
-                &node,
-                to_json(was_demoted, before),
-                to_json(is_demoted, role),
-            );
+            cx.audit(action, &node, to_json(was_demoted, before), to_json(is_demoted, role));
         }
         if !is_demoted {
             fleet.drop_member_note(cx, node);

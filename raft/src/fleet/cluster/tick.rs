@@ -45,10 +45,7 @@ impl Command for Tick {
     }
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
-        let Self {
-            ttl_ms,
-            ref renewals,
-        } = *self;
+        let Self { ttl_ms, ref renewals } = *self;
         if renewals.len() > RENEWALS_MAX {
             return Err(Rejection::TooLarge("renewals of a tick".into()));
         }
@@ -91,21 +88,16 @@ impl Fleet {
             lease.is_none_or(|lease| lease.ttl_ms == 0)
         };
         let live = (&self.nodes).into_iter().filter(|(_, node)| node.live);
-        let without_lease: Vec<NodeId> = live
-            .map(|(id, _)| id)
-            .filter(lacks_lease)
-            .take(cx.rows_left())
-            .copied()
-            .collect();
+        let without_lease: Vec<NodeId> =
+            live.map(|(id, _)| id).filter(lacks_lease).take(cx.rows_left()).copied().collect();
         for node in without_lease {
             self.renew(cx, node, ttl_ms);
         }
     }
 
     fn mark_expired_nodes_dead(&mut self, cx: &mut Context<'_>) {
-        let expired = (&self.liveness)
-            .into_iter()
-            .filter(|(_, lease)| lease.ttl_ms > 0 && lease.expires_ms <= cx.time_ms);
+        let expired =
+            (&self.liveness).into_iter().filter(|(_, lease)| lease.ttl_ms > 0 && lease.expires_ms <= cx.time_ms);
         let expired: Vec<NodeId> = expired.map(|(node, _)| *node).collect();
         for id in expired {
             let live = self.nodes.get(&id).filter(|node| node.live);
@@ -113,11 +105,7 @@ impl Fleet {
                 continue;
             };
             // From `SAFETY_LEVEL` on, marking a node dead leaves an audit record.
-            let audit_rows = if self.meta.feature_level < SAFETY_LEVEL {
-                0
-            } else {
-                AUDIT_ROWS
-            };
+            let audit_rows = if self.meta.feature_level < SAFETY_LEVEL { 0 } else { AUDIT_ROWS };
             if cx.rows_left() < ROWS_PER_DEAD_NODE + audit_rows + self.leases_of(id).len() {
                 return;
             }
@@ -130,19 +118,12 @@ impl Fleet {
     }
 
     /// Ends the epoch of a node. All its sessions become void.
-    pub(in crate::fleet) fn mark_node_dead(
-        &mut self,
-        cx: &mut Context<'_>,
-        mut node: crate::records::Node,
-    ) {
+    pub(in crate::fleet) fn mark_node_dead(&mut self, cx: &mut Context<'_>, mut node: crate::records::Node) {
         let id = node.id;
         node.live = false;
         self.put_node(cx, node);
         let lease = self.liveness(id).map(|lease| **lease);
-        let liveness = Liveness {
-            lost_ms: Some(cx.time_ms),
-            ..lease.unwrap_or(Liveness::UNSEEN)
-        };
+        let liveness = Liveness { lost_ms: Some(cx.time_ms), ..lease.unwrap_or(Liveness::UNSEEN) };
         self.put_liveness(cx, id, liveness);
         cx.effect(Effect::NodeChanged { node: id });
     }

@@ -40,13 +40,8 @@ impl Command for TransferLeader {
     /// Records a request to transfer leadership from the node `before` to the node `to`, or to any node if `to` is
     /// `None`.
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
-        let Self {
-            before: from,
-            to,
-            term,
-        } = *self;
-        let is_unknown =
-            |node: &NodeId| fleet.nodes.get(node).is_none() && fleet.peers.get(node).is_none();
+        let Self { before: from, to, term } = *self;
+        let is_unknown = |node: &NodeId| fleet.nodes.get(node).is_none() && fleet.peers.get(node).is_none();
         if let Some(unknown) = to.filter(is_unknown) {
             return Err(Rejection::UnknownNode(unknown));
         }

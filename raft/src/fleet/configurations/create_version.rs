@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::audit::Json;
 use crate::fleet::context::{Context, check_length};
 use crate::fleet::limits::{
-    CONFIGURATIONS_MAX, DETAIL_BYTES_MAX, FILE_NAMES_BYTES_MAX, FILES_MAX, KEY_BYTES_MAX,
-    VERSION_LIST_BYTES_MAX, VERSIONS_MAX,
+    CONFIGURATIONS_MAX, DETAIL_BYTES_MAX, FILE_NAMES_BYTES_MAX, FILES_MAX, KEY_BYTES_MAX, VERSION_LIST_BYTES_MAX,
+    VERSIONS_MAX,
 };
 use crate::fleet::sizes::{HASH, NUMBER, text_bytes};
 use crate::fleet::{Fleet, limit_reached};
@@ -44,13 +44,8 @@ impl Command for CreateVersion {
 
     fn size(&self) -> usize {
         let files = self.files.iter();
-        let files =
-            files.map(|file| text_bytes(&file.name) + text_bytes(&file.content_type) + NUMBER);
-        text_bytes(&self.configuration)
-            + HASH
-            + NUMBER
-            + files.sum::<usize>()
-            + text_bytes(&self.comment)
+        let files = files.map(|file| text_bytes(&file.name) + text_bytes(&file.content_type) + NUMBER);
+        text_bytes(&self.configuration) + HASH + NUMBER + files.sum::<usize>() + text_bytes(&self.comment)
     }
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
@@ -69,10 +64,7 @@ impl Fleet {
         if let Some(stored) = &stored
             && let Some(version) = newest_version(stored).filter(|v| v.hash == proposal.hash)
         {
-            return Ok(Outcome::Version {
-                version: Arc::clone(version),
-                created: false,
-            });
+            return Ok(Outcome::Version { version: Arc::clone(version), created: false });
         }
         let body = match self.bodies.get(&proposal.hash) {
             Some(body) if body.is_complete() => (**body).clone(),
@@ -83,11 +75,7 @@ impl Fleet {
             None if self.configurations.len() >= CONFIGURATIONS_MAX => {
                 return Err(limit_reached("configurations", CONFIGURATIONS_MAX));
             }
-            None => Configuration {
-                name: Arc::clone(&proposal.configuration),
-                versions: Vec::new(),
-                newest: 0,
-            },
+            None => Configuration { name: Arc::clone(&proposal.configuration), versions: Vec::new(), newest: 0 },
         };
         let number = next_number(&configuration)?;
         let version = Arc::new(Version {
@@ -98,32 +86,17 @@ impl Fleet {
             created_ms: cx.wall_ms,
             created_by: Arc::clone(cx.actor),
         });
-        let list_bytes = configuration
-            .versions
-            .iter()
-            .map(|old| version_bytes(old))
-            .sum::<usize>();
+        let list_bytes = configuration.versions.iter().map(|old| version_bytes(old)).sum::<usize>();
         if list_bytes + version_bytes(&version) > VERSION_LIST_BYTES_MAX {
-            return Err(limit_reached(
-                "bytes of a version list",
-                VERSION_LIST_BYTES_MAX,
-            ));
+            return Err(limit_reached("bytes of a version list", VERSION_LIST_BYTES_MAX));
         }
-        cx.audit(
-            "version.create",
-            &format_args!("{}@{number}", configuration.name),
-            Json::Null,
-            Json::from(&*version),
-        );
+        cx.audit("version.create", &format_args!("{}@{number}", configuration.name), Json::Null, Json::from(&*version));
         configuration.versions.push(Arc::clone(&version));
         configuration.newest = number;
         let references = body.references.saturating_add(1);
         self.put_body(cx, proposal.hash, BodyMeta { references, ..body });
         self.put_configuration(cx, configuration);
-        Ok(Outcome::Version {
-            version,
-            created: true,
-        })
+        Ok(Outcome::Version { version, created: true })
     }
 }
 
@@ -154,10 +127,7 @@ fn next_number(configuration: &Configuration) -> Result<u32, Rejection> {
 
 /// An upper bound for the size of an encoded list of files. Each file needs at most 27 bytes besides its two texts.
 fn files_bytes(files: &[FileMeta]) -> usize {
-    files
-        .iter()
-        .map(|file| file.name.len() + file.content_type.len() + 27)
-        .sum()
+    files.iter().map(|file| file.name.len() + file.content_type.len() + 27).sum()
 }
 
 /// An upper bound for the size of an encoded version: four numbers, a hash, two texts and the files.

@@ -31,17 +31,11 @@ impl Command for CreateVersionAfter {
     }
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
-        let Self {
-            newest: expected_newest,
-            version: ref proposal,
-        } = *self;
+        let Self { newest: expected_newest, version: ref proposal } = *self;
         let stored = fleet.configurations.get(&proposal.configuration);
         let current = stored.map_or(0, |stored| stored.newest);
         if current != expected_newest {
-            return Err(Rejection::RevisionMismatch {
-                current: current.into(),
-                expected: expected_newest.into(),
-            });
+            return Err(Rejection::RevisionMismatch { current: current.into(), expected: expected_newest.into() });
         }
         fleet.create_version(cx, proposal)
     }

@@ -39,10 +39,7 @@ impl Command for DeleteConfiguration {
         let stored = fleet.configurations.get(name).cloned();
         let stored = stored.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
         if let Some(group) = fleet.first_group_using(name) {
-            return Err(Rejection::ConfigurationInUse {
-                configuration: Arc::clone(name),
-                group,
-            });
+            return Err(Rejection::ConfigurationInUse { configuration: Arc::clone(name), group });
         }
         let before = Json::object([
             ("newest", Json::from(stored.newest)),
@@ -66,10 +63,7 @@ impl Command for DeleteConfiguration {
         } else {
             fleet.remove_configuration(cx, name);
         }
-        Ok(Outcome::Removed {
-            count: u32::try_from(count).unwrap_or(u32::MAX),
-            more,
-        })
+        Ok(Outcome::Removed { count: u32::try_from(count).unwrap_or(u32::MAX), more })
     }
 }
 
@@ -79,8 +73,7 @@ impl Fleet {
         let mut groups = self.groups(None);
         let found = groups.find(|group| {
             let assignment = group.assignment.iter();
-            let mut versions =
-                assignment.flat_map(|assigned| assigned.settled.iter().chain(&assigned.next));
+            let mut versions = assignment.flat_map(|assigned| assigned.settled.iter().chain(&assigned.next));
             versions.any(|version| *version.configuration == *name)
         });
         found.map(|group| Arc::clone(&group.name))

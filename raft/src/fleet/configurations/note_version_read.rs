@@ -45,10 +45,7 @@ impl Command for NoteVersionRead {
             let found = versions.find(|version| version.number == number);
             found
                 .map(|version| version.hash)
-                .ok_or_else(|| Rejection::UnknownVersion {
-                    configuration: Arc::clone(name),
-                    version: number,
-                })
+                .ok_or_else(|| Rejection::UnknownVersion { configuration: Arc::clone(name), version: number })
         };
         let details = Json::object([
             ("compared_with", Json::or_null(self.compared_with)),

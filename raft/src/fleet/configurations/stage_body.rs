@@ -5,9 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::fleet::context::Context;
-use crate::fleet::limits::{
-    BODY_BYTES_MAX, BODY_PART_BYTES_MAX, BODY_PARTS_MAX, STAGED_BODIES_MAX,
-};
+use crate::fleet::limits::{BODY_BYTES_MAX, BODY_PART_BYTES_MAX, BODY_PARTS_MAX, STAGED_BODIES_MAX};
 use crate::fleet::sizes::{HASH, NUMBER, slice_bytes};
 use crate::fleet::{Fleet, first};
 use crate::ids::ConfigHash;
@@ -75,10 +73,7 @@ impl Command for StageBody {
             .ok_or_else(|| Rejection::TooLarge("body".into()))?;
         body.present |= part_bit;
         fleet.put_body(cx, self.hash, body);
-        cx.put(
-            RowKey::BodyPart(self.hash, self.part),
-            Some(Row::BodyPart(self.bytes.clone())),
-        );
+        cx.put(RowKey::BodyPart(self.hash, self.part), Some(Row::BodyPart(self.bytes.clone())));
         if fleet.derived.staged.len() > STAGED_BODIES_MAX
             && let Some((_, oldest)) = first(&fleet.derived.staged)
         {

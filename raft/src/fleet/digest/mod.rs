@@ -24,8 +24,7 @@ impl Fleet {
             let row = self.row(&key)?;
             Some((key, row))
         });
-        rows.map(|(key, row)| row_digest(&mut bytes, &key, &row))
-            .fold(0, u128::wrapping_add)
+        rows.map(|(key, row)| row_digest(&mut bytes, &key, &row)).fold(0, u128::wrapping_add)
     }
 }
 

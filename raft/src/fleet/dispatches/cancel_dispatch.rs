@@ -48,19 +48,14 @@ impl Fleet {
         cx: &mut Context<'_>,
         id: DispatchId,
     ) -> Result<Outcome, Rejection> {
-        let dispatch = self
-            .dispatches
-            .get(&id)
-            .ok_or(Rejection::UnknownDispatch(id))?;
+        let dispatch = self.dispatches.get(&id).ok_or(Rejection::UnknownDispatch(id))?;
         let is_expanding = matches!(dispatch.state, DispatchState::Expanding { .. });
         let mut queued: Vec<_> = self.queued_agents(id).take(DELIVERIES_STEP + 1).collect();
         let has_more = queued.len() > DELIVERIES_STEP;
         queued.truncate(DELIVERIES_STEP);
         if is_expanding || !queued.is_empty() {
-            let before = Json::object([
-                ("expanding", Json::from(is_expanding)),
-                ("queued", Json::from(dispatch.counts.queued)),
-            ]);
+            let before =
+                Json::object([("expanding", Json::from(is_expanding)), ("queued", Json::from(dispatch.counts.queued))]);
             cx.audit("dispatch.cancel", &id, before, Json::Null);
             self.change_progress(cx, id, |progress| {
                 progress.stopped.get_or_insert(StopReason::Cancelled);

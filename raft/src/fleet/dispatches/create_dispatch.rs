@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use crate::fleet::audit::Json;
 use crate::fleet::context::{Context, check_length, check_selector_size};
 use crate::fleet::limits::{
-    DELIVERIES_MAX, DISPATCHES_MAX, DISPATCHES_SLACK, EXPIRY_MAX_MS, EXPIRY_MIN_MS, KEY_BYTES_MAX,
-    MESSAGE_BYTES_MAX, SELECTOR_BYTES_MAX,
+    DELIVERIES_MAX, DISPATCHES_MAX, DISPATCHES_SLACK, EXPIRY_MAX_MS, EXPIRY_MIN_MS, KEY_BYTES_MAX, MESSAGE_BYTES_MAX,
+    SELECTOR_BYTES_MAX,
 };
 use crate::fleet::sizes::{NUMBER, UID, slice_bytes, text_bytes};
 use crate::fleet::{Fleet, SAFETY_LEVEL, limit_reached};
@@ -19,8 +19,8 @@ use crate::ids::{DispatchId, InstanceUid};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{
-    Action, AgentRecord, Bulk, BulkProgress, Counts, Delivery, DeliveryState, Dispatch,
-    DispatchState, Selection, Target,
+    Action, AgentRecord, Bulk, BulkProgress, Counts, Delivery, DeliveryState, Dispatch, DispatchState, Selection,
+    Target,
 };
 
 /// Creates a dispatch.
@@ -42,11 +42,7 @@ impl Command for CreateDispatch {
     }
 
     fn level(&self) -> u16 {
-        if self.target.bulk().is_some() {
-            SAFETY_LEVEL
-        } else {
-            1
-        }
+        if self.target.bulk().is_some() { SAFETY_LEVEL } else { 1 }
     }
 
     fn size(&self) -> usize {
@@ -64,10 +60,9 @@ impl Command for CreateDispatch {
         let ttl_ms = self.expires_in_ms.clamp(EXPIRY_MIN_MS, EXPIRY_MAX_MS);
         let state = match &self.target {
             Target::Agent(_) => DispatchState::Active,
-            Target::Bulk(bulk) if bulk.eligible == 0 => DispatchState::Done {
-                finished_ms: cx.wall_ms,
-                finished_at_ms: cx.time_ms,
-            },
+            Target::Bulk(bulk) if bulk.eligible == 0 => {
+                DispatchState::Done { finished_ms: cx.wall_ms, finished_at_ms: cx.time_ms }
+            }
             Target::Selector(_) | Target::Bulk(_) => DispatchState::Expanding { cursor: None },
         };
         let dispatch = Dispatch {
@@ -88,9 +83,7 @@ impl Command for CreateDispatch {
             fleet.put_delivery(cx, new_delivery(cx, id, *agent, DeliveryState::Queued));
         }
         let created = fleet.dispatches.get(&id).cloned();
-        created
-            .map(Outcome::Dispatch)
-            .ok_or(Rejection::UnknownDispatch(id))
+        created.map(Outcome::Dispatch).ok_or(Rejection::UnknownDispatch(id))
     }
 }
 
@@ -150,11 +143,7 @@ fn check_bulk(bulk: &Bulk) -> Result<(), Rejection> {
 fn check_action(action: &Action) -> Result<(), Rejection> {
     match action {
         Action::Restart | Action::PushConfig => Ok(()),
-        Action::CustomMessage {
-            capability,
-            message_type,
-            data,
-        } => {
+        Action::CustomMessage { capability, message_type, data } => {
             check_length(capability, KEY_BYTES_MAX, "capability")?;
             check_length(message_type, KEY_BYTES_MAX, "message type")?;
             if data.len() > MESSAGE_BYTES_MAX {
@@ -204,10 +193,8 @@ fn target_bytes(target: &Target) -> usize {
 fn action_bytes(action: &Action) -> usize {
     match action {
         Action::Restart | Action::PushConfig => 0,
-        Action::CustomMessage {
-            capability,
-            message_type,
-            data,
-        } => text_bytes(capability) + text_bytes(message_type) + slice_bytes(data),
+        Action::CustomMessage { capability, message_type, data } => {
+            text_bytes(capability) + text_bytes(message_type) + slice_bytes(data)
+        }
     }
 }

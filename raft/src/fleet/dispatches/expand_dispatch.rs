@@ -38,18 +38,9 @@ impl Command for ExpandDispatch {
 
     /// Creates the next deliveries of a dispatch, unless its cursor has moved away from `cursor`.
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
-        let Self {
-            dispatch: id,
-            cursor: expected_cursor,
-        } = *self;
-        let dispatch = fleet
-            .dispatches
-            .get(&id)
-            .ok_or(Rejection::UnknownDispatch(id))?;
-        if dispatch.state
-            != (DispatchState::Expanding {
-                cursor: expected_cursor,
-            })
+        let Self { dispatch: id, cursor: expected_cursor } = *self;
+        let dispatch = fleet.dispatches.get(&id).ok_or(Rejection::UnknownDispatch(id))?;
+        if dispatch.state != (DispatchState::Expanding { cursor: expected_cursor })
             || dispatch.target.selector().is_none()
         {
             return Err(Rejection::CursorMoved);
@@ -69,13 +60,8 @@ impl Command for ExpandDispatch {
             fleet.put_delivery(cx, delivery);
         }
         fleet.change_dispatch(cx, id, |dispatch| {
-            dispatch.state = if step.more {
-                DispatchState::Expanding {
-                    cursor: step.cursor,
-                }
-            } else {
-                DispatchState::Active
-            };
+            dispatch.state =
+                if step.more { DispatchState::Expanding { cursor: step.cursor } } else { DispatchState::Active };
         });
         Ok(deliveries_outcome(step.matching.len(), step.more))
     }
@@ -93,10 +79,7 @@ struct ExpansionStep {
 
 impl Fleet {
     /// Removes finished dispatches if necessary, and returns how many deliveries this entry may create.
-    pub(in crate::fleet) fn make_room_for_deliveries(
-        &mut self,
-        cx: &mut Context<'_>,
-    ) -> Result<usize, Rejection> {
+    pub(in crate::fleet) fn make_room_for_deliveries(&mut self, cx: &mut Context<'_>) -> Result<usize, Rejection> {
         if self.deliveries.len() >= DELIVERIES_MAX && self.derived.finished.len() == 0 {
             return Err(limit_reached("deliveries", DELIVERIES_MAX));
         }
@@ -105,18 +88,9 @@ impl Fleet {
         Ok(free.min(DELIVERIES_STEP))
     }
 
-    fn find_matching_agents(
-        &self,
-        dispatch: &Dispatch,
-        after: Option<InstanceUid>,
-        capacity: usize,
-    ) -> ExpansionStep {
+    fn find_matching_agents(&self, dispatch: &Dispatch, after: Option<InstanceUid>, capacity: usize) -> ExpansionStep {
         let selector = dispatch.target.selector();
-        let mut step = ExpansionStep {
-            matching: Vec::new(),
-            cursor: after,
-            more: false,
-        };
+        let mut step = ExpansionStep { matching: Vec::new(), cursor: after, more: false };
         for (examined, agent) in self.agents(after).enumerate() {
             if examined >= EXPAND_SCAN_MAX || step.matching.len() >= capacity {
                 step.more = true;
@@ -137,8 +111,5 @@ impl Fleet {
 /// The outcome of a step that changed `count` deliveries.
 pub(in crate::fleet) fn deliveries_outcome(count: usize, more: bool) -> Outcome {
     let count = u16::try_from(count).unwrap_or(u16::MAX);
-    Outcome::Deliveries {
-        taken: (0..count).collect(),
-        more,
-    }
+    Outcome::Deliveries { taken: (0..count).collect(), more }
 }

@@ -95,21 +95,14 @@ impl Command for MarkDeliveries {
 
 impl Fleet {
     /// Returns the delivery with the mark applied, or `None` if the mark is not allowed.
-    fn delivery_after_mark(
-        &self,
-        cx: &Context<'_>,
-        proposer: (NodeId, Epoch),
-        mark: &Mark,
-    ) -> Option<Delivery> {
+    fn delivery_after_mark(&self, cx: &Context<'_>, proposer: (NodeId, Epoch), mark: &Mark) -> Option<Delivery> {
         let delivery = self.delivery(mark.dispatch, mark.agent)?;
         let owner_fence = self.fence_if_owner(proposer, mark);
         match (&delivery.state, &mark.to) {
             (DeliveryState::Queued, MarkTo::Sent { fence, hash }) => {
-                let is_before_deadline =
-                    self.dispatch(mark.dispatch)?.expires_at_ms > cx.deadline_ms;
+                let is_before_deadline = self.dispatch(mark.dispatch)?.expires_at_ms > cx.deadline_ms;
                 let sender = (proposer.0, proposer.1, *fence);
-                (is_before_deadline && owner_fence == Some(*fence))
-                    .then(|| sent(delivery, cx, sender, *hash))
+                (is_before_deadline && owner_fence == Some(*fence)).then(|| sent(delivery, cx, sender, *hash))
             }
             (DeliveryState::Queued, MarkTo::Failed(error)) => {
                 let may_fail = owner_fence.is_some() || self.agent_record(mark.agent).is_none();
@@ -118,9 +111,9 @@ impl Fleet {
             (DeliveryState::Sent, MarkTo::Succeeded) => self
                 .may_finish(proposer, delivery, owner_fence)
                 .then(|| finished(delivery, cx, DeliveryState::Succeeded)),
-            (DeliveryState::Sent, MarkTo::Failed(error)) => self
-                .may_finish(proposer, delivery, owner_fence)
-                .then(|| finished(delivery, cx, failed(error))),
+            (DeliveryState::Sent, MarkTo::Failed(error)) => {
+                self.may_finish(proposer, delivery, owner_fence).then(|| finished(delivery, cx, failed(error)))
+            }
             (DeliveryState::Queued, MarkTo::Succeeded)
             | (DeliveryState::Sent, MarkTo::Sent { .. })
             | (
@@ -144,12 +137,7 @@ impl Fleet {
     ///
     /// The node that sent the delivery and the node that owns the agent may finish it. If the sender has restarted or
     /// died since then, any node may.
-    fn may_finish(
-        &self,
-        proposer: (NodeId, Epoch),
-        delivery: &Delivery,
-        owner_fence: Option<Fence>,
-    ) -> bool {
+    fn may_finish(&self, proposer: (NodeId, Epoch), delivery: &Delivery, owner_fence: Option<Fence>) -> bool {
         let sender = delivery.sent_by.map(|(node, epoch, _)| (node, epoch));
         let is_sender_live = sender.is_some_and(|(node, epoch)| self.is_live(node, epoch));
         owner_fence.is_some() || sender == Some(proposer) || !is_sender_live
@@ -157,12 +145,7 @@ impl Fleet {
 }
 
 /// Returns a copy of the delivery in the state `Sent`.
-fn sent(
-    delivery: &Delivery,
-    cx: &Context<'_>,
-    sender: (NodeId, Epoch, Fence),
-    hash: Option<ConfigHash>,
-) -> Delivery {
+fn sent(delivery: &Delivery, cx: &Context<'_>, sender: (NodeId, Epoch, Fence), hash: Option<ConfigHash>) -> Delivery {
     Delivery {
         state: DeliveryState::Sent,
         sent_ms: Some(cx.wall_ms),
@@ -174,16 +157,8 @@ fn sent(
 }
 
 /// Returns a copy of the delivery in the given final state.
-pub(in crate::fleet) fn finished(
-    delivery: &Delivery,
-    cx: &Context<'_>,
-    state: DeliveryState,
-) -> Delivery {
-    Delivery {
-        state,
-        finished_ms: Some(cx.wall_ms),
-        ..delivery.clone()
-    }
+pub(in crate::fleet) fn finished(delivery: &Delivery, cx: &Context<'_>, state: DeliveryState) -> Delivery {
+    Delivery { state, finished_ms: Some(cx.wall_ms), ..delivery.clone() }
 }
 
 /// Returns the state `Failed`, with the error text truncated to the size limit.

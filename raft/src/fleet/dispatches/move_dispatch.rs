@@ -19,8 +19,7 @@ use crate::ids::{DispatchId, InstanceUid};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{Command, ProposerKind};
 use crate::records::{
-    BulkProgress, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchState, StopReason,
-    Target,
+    BulkProgress, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchState, StopReason, Target,
 };
 
 /// Advances a bulk action.
@@ -64,9 +63,7 @@ impl DispatchMove {
     fn agent_lists(&self) -> (&[InstanceUid], &[InstanceUid]) {
         match self {
             Self::Add(agents) | Self::Skip(agents) => (agents, &[]),
-            Self::Release {
-                agents, unhealthy, ..
-            } => (agents, unhealthy),
+            Self::Release { agents, unhealthy, .. } => (agents, unhealthy),
             Self::Stop { unhealthy, .. } => (&[], unhealthy),
         }
     }
@@ -86,10 +83,7 @@ impl Command for MoveDispatch {
     }
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
-        let Self {
-            dispatch: id,
-            ref to,
-        } = *self;
+        let Self { dispatch: id, ref to } = *self;
         let (agents, unhealthy) = to.agent_lists();
         if agents.len() > DELIVERIES_STEP || unhealthy.len() > FAILURES_MAX {
             return Err(Rejection::TooLarge("agents".into()));
@@ -98,9 +92,7 @@ impl Command for MoveDispatch {
         let dispatch = dispatch.ok_or(Rejection::UnknownDispatch(id))?;
         let bulk = dispatch.target.bulk().ok_or(Rejection::CursorMoved)?;
         match (to, dispatch.state) {
-            (DispatchMove::Add(_), DispatchState::Expanding { .. })
-                if dispatch.target.selector().is_none() =>
-            {
+            (DispatchMove::Add(_), DispatchState::Expanding { .. }) if dispatch.target.selector().is_none() => {
                 let missing = bulk.eligible.saturating_sub(dispatch.counts.total());
                 fleet.add_deliveries(cx, id, agents, missing as usize)
             }
@@ -121,13 +113,8 @@ impl Command for MoveDispatch {
                 }
                 Ok(fleet.release_deliveries(cx, id, agents))
             }
-            (DispatchMove::Skip(_), DispatchState::Active) => {
-                Ok(fleet.skip_offline(cx, id, agents))
-            }
-            (
-                DispatchMove::Stop { reason, .. },
-                DispatchState::Expanding { .. } | DispatchState::Active,
-            ) => {
+            (DispatchMove::Skip(_), DispatchState::Active) => Ok(fleet.skip_offline(cx, id, agents)),
+            (DispatchMove::Stop { reason, .. }, DispatchState::Expanding { .. } | DispatchState::Active) => {
                 if bulk.progress.stopped.is_none() {
                     fleet.change_progress(cx, id, |progress| {
                         progress.stopped = Some(*reason);
@@ -203,21 +190,13 @@ impl Fleet {
     }
 
     /// Moves the held deliveries of these agents to the queue, so that they can be sent.
-    fn release_deliveries(
-        &mut self,
-        cx: &mut Context<'_>,
-        id: DispatchId,
-        agents: &[InstanceUid],
-    ) -> Outcome {
+    fn release_deliveries(&mut self, cx: &mut Context<'_>, id: DispatchId, agents: &[InstanceUid]) -> Outcome {
         let mut released = 0;
         for uid in agents {
             if let Some(held) = self.delivery(id, *uid)
                 && held.state == DeliveryState::Held
             {
-                let queued = Delivery {
-                    state: DeliveryState::Queued,
-                    ..Delivery::clone(held)
-                };
+                let queued = Delivery { state: DeliveryState::Queued, ..Delivery::clone(held) };
                 self.put_delivery(cx, queued);
                 released += 1;
             }
@@ -226,12 +205,7 @@ impl Fleet {
     }
 
     /// Fails the unsent deliveries of those `agents` that are not connected.
-    fn skip_offline(
-        &mut self,
-        cx: &mut Context<'_>,
-        id: DispatchId,
-        agents: &[InstanceUid],
-    ) -> Outcome {
+    fn skip_offline(&mut self, cx: &mut Context<'_>, id: DispatchId, agents: &[InstanceUid]) -> Outcome {
         let mut skipped = 0;
         for uid in agents {
             if let Some(delivery) = self.delivery(id, *uid)

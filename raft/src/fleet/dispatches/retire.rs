@@ -17,10 +17,7 @@ impl Fleet {
             let Some(oldest) = first(&self.derived.finished) else {
                 return;
             };
-            let next = self
-                .deliveries(oldest, None)
-                .next()
-                .map(|delivery| delivery.agent);
+            let next = self.deliveries(oldest, None).next().map(|delivery| delivery.agent);
             match next {
                 Some(agent) => {
                     self.take_delivery(cx, (oldest, agent));
@@ -31,7 +28,6 @@ impl Fleet {
     }
 
     fn lacks_space_for_dispatch(&self) -> bool {
-        self.dispatches.len() >= DISPATCHES_MAX
-            || self.deliveries.len() + DELIVERIES_STEP > DELIVERIES_MAX
+        self.dispatches.len() >= DISPATCHES_MAX || self.deliveries.len() + DELIVERIES_STEP > DELIVERIES_MAX
     }
 }

@@ -35,9 +35,7 @@ pub(in crate::fleet) struct GroupIndex(Map<Vec<Key>, Map<u32, Candidates, CHUNK>
 
 impl GroupIndex {
     pub(in crate::fleet) fn insert(&mut self, group: &Arc<Group>) {
-        self.change_buckets(group, |candidates, rank| {
-            candidates.insert(rank, Arc::clone(group))
-        });
+        self.change_buckets(group, |candidates, rank| candidates.insert(rank, Arc::clone(group)));
     }
 
     pub(in crate::fleet) fn remove(&mut self, group: &Group) {
@@ -46,21 +44,14 @@ impl GroupIndex {
 
     /// Returns the matching group that takes precedence.
     pub(in crate::fleet) fn find(&self, agent: &AgentRecord) -> Option<&Arc<Group>> {
-        let matching = self.candidates(agent).filter_map(|candidates| {
-            candidates
-                .iter()
-                .find(|(_, group)| group.selector.matches(agent))
-        });
-        matching
-            .min_by_key(|(rank, _)| *rank)
-            .map(|(_, group)| group)
+        let matching = self
+            .candidates(agent)
+            .filter_map(|candidates| candidates.iter().find(|(_, group)| group.selector.matches(agent)));
+        matching.min_by_key(|(rank, _)| *rank).map(|(_, group)| group)
     }
 
     /// The groups whose selectors may match the agent.
-    pub(in crate::fleet) fn candidates<'a>(
-        &'a self,
-        agent: &AgentRecord,
-    ) -> impl Iterator<Item = &'a Candidates> {
+    pub(in crate::fleet) fn candidates<'a>(&'a self, agent: &AgentRecord) -> impl Iterator<Item = &'a Candidates> {
         (&self.0).into_iter().filter_map(|(keys, by_values)| {
             let mut values = keys.iter().map(|key| selector::value(key, agent).flatten());
             by_values.get(&values.try_fold(0, |sum, value| Some(add_to_hash(sum, value?)))?)
@@ -91,11 +82,7 @@ impl GroupIndex {
 }
 
 fn rank(group: &Group) -> Rank {
-    (
-        Reverse(group.priority),
-        group.selector.is_everyone(),
-        Arc::clone(&group.name),
-    )
+    (Reverse(group.priority), group.selector.is_everyone(), Arc::clone(&group.name))
 }
 
 fn add_to_hash(sum: u32, value: &str) -> u32 {
@@ -115,36 +102,19 @@ fn alternatives(expr: &Expr) -> Vec<RequiredValues<'_>> {
                     return unconstrained();
                 }
             };
-            values
-                .iter()
-                .map(|value| RequiredValues::from([(&term.key, &**value)]))
-                .collect()
+            values.iter().map(|value| RequiredValues::from([(&term.key, &**value)])).collect()
         }
         Expr::Or(children) => children.iter().flat_map(alternatives).collect(),
-        Expr::And(children) => children
-            .iter()
-            .map(alternatives)
-            .fold(unconstrained(), combine),
+        Expr::And(children) => children.iter().map(alternatives).fold(unconstrained(), combine),
     };
-    if value_sets.len() > BUCKETS_MAX {
-        unconstrained()
-    } else {
-        value_sets
-    }
+    if value_sets.len() > BUCKETS_MAX { unconstrained() } else { value_sets }
 }
 
 /// Combines each set on the left with each on the right, or returns only `left` if there would be too many.
-fn combine<'a>(
-    left: Vec<RequiredValues<'a>>,
-    right: Vec<RequiredValues<'a>>,
-) -> Vec<RequiredValues<'a>> {
+fn combine<'a>(left: Vec<RequiredValues<'a>>, right: Vec<RequiredValues<'a>>) -> Vec<RequiredValues<'a>> {
     if left.len() * right.len() > BUCKETS_MAX {
         return left;
     }
-    let pairs = left
-        .iter()
-        .flat_map(|one| right.iter().map(move |other| one.iter().chain(other)));
-    pairs
-        .map(|both| both.map(|(key, value)| (*key, *value)).collect())
-        .collect()
+    let pairs = left.iter().flat_map(|one| right.iter().map(move |other| one.iter().chain(other)));
+    pairs.map(|both| both.map(|(key, value)| (*key, *value)).collect()).collect()
 }

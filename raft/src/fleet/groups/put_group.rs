@@ -63,10 +63,7 @@ impl Command for PutGroup {
             Assign::Keep | Assign::Nothing => 0,
             Assign::Version { configuration, .. } => text_bytes(configuration) + 1 + NUMBER,
         };
-        let selector = self
-            .selector
-            .as_ref()
-            .map_or(0, |selector| selector.bytes());
+        let selector = self.selector.as_ref().map_or(0, |selector| selector.bytes());
         text_bytes(&self.name) + 2 * NUMBER + 6 + selector + assign
     }
 
@@ -88,10 +85,7 @@ impl Fleet {
         rendered: Option<&Rendered>,
     ) -> Result<Outcome, Rejection> {
         check_length(&request.name, KEY_BYTES_MAX, "name")?;
-        request
-            .selector
-            .as_ref()
-            .map_or(Ok(()), check_selector_size)?;
+        request.selector.as_ref().map_or(Ok(()), check_selector_size)?;
         let stored = self.groups.get(&request.name).cloned();
         check_revision(stored.as_deref(), request.revision)?;
         if stored.is_none() && self.groups.len() >= GROUPS_MAX {
@@ -113,15 +107,13 @@ impl Fleet {
         let priority = request.priority.or(old.map(|group| group.priority));
         let pace = request.pace.or(old.map(|group| group.pace));
         // A change that keeps the version must not bypass the stages that an operator planned for it.
-        let is_staged = version
-            .as_ref()
-            .is_some_and(|version| self.staged_rollout(&request.name, version.hash).is_some());
+        let is_staged =
+            version.as_ref().is_some_and(|version| self.staged_rollout(&request.name, version.hash).is_some());
         let desired = DesiredAssignment {
             version,
             pace: pace.filter(is_pace_honored).unwrap_or_default(),
             is_staged,
-            restarts_rollout: old
-                .is_some_and(|old| old.selector != selector || Some(old.priority) != priority),
+            restarts_rollout: old.is_some_and(|old| old.selector != selector || Some(old.priority) != priority),
             now_ms: (cx.time_ms, cx.wall_ms),
         };
         let mut rollout = self.rollout_of(&request.name);
@@ -168,40 +160,23 @@ impl Fleet {
         let found = match &request.assign {
             Assign::Keep => {
                 let current = self.group(&request.name).and_then(|group| group.assigned());
-                current
-                    .map(|current| self.find_version(&current.configuration, Some(current.version)))
+                current.map(|current| self.find_version(&current.configuration, Some(current.version)))
             }
             Assign::Nothing => None,
-            Assign::Version {
-                configuration,
-                version,
-            } => Some(self.find_version(configuration, *version)),
+            Assign::Version { configuration, version } => Some(self.find_version(configuration, *version)),
         };
         found.transpose()
     }
 
     /// Returns a version of the configuration `name`; the newest one if `number` is `None`.
-    pub(in crate::fleet) fn find_version(
-        &self,
-        name: &Arc<str>,
-        number: Option<u32>,
-    ) -> Result<VersionRef, Rejection> {
+    pub(in crate::fleet) fn find_version(&self, name: &Arc<str>, number: Option<u32>) -> Result<VersionRef, Rejection> {
         let stored = self.configurations.get(name);
         let stored = stored.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
         let number = number.unwrap_or(stored.newest);
-        let version = stored
-            .versions
-            .iter()
-            .find(|version| version.number == number);
-        let version = version.ok_or_else(|| Rejection::UnknownVersion {
-            configuration: Arc::clone(name),
-            version: number,
-        })?;
-        Ok(VersionRef {
-            configuration: Arc::clone(&stored.name),
-            version: number,
-            hash: version.hash,
-        })
+        let version = stored.versions.iter().find(|version| version.number == number);
+        let version =
+            version.ok_or_else(|| Rejection::UnknownVersion { configuration: Arc::clone(name), version: number })?;
+        Ok(VersionRef { configuration: Arc::clone(&stored.name), version: number, hash: version.hash })
     }
 
     /// Returns a group if it has the revision that the operator expects.

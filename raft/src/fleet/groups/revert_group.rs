@@ -41,10 +41,7 @@ impl Command for RevertGroup {
         let Self { ref name, revision } = *self;
         let stored = fleet.group_at_revision(name, revision)?;
         let group = fleet.revert_to_previous(cx, "group.revert", &stored)?;
-        Ok(Outcome::Group {
-            group,
-            created: false,
-        })
+        Ok(Outcome::Group { group, created: false })
     }
 }
 
@@ -63,18 +60,14 @@ impl Fleet {
         let mut rollout = self.rollout_of(name);
         let assignment = stored.assignment.as_ref();
         let has_next_version = assignment.is_some_and(|assignment| assignment.next.is_some());
-        let is_rolling_back = self
-            .open_rollout(name)
-            .is_some_and(|open| open.state == RolloutState::RollingBack);
+        let is_rolling_back = self.open_rollout(name).is_some_and(|open| open.state == RolloutState::RollingBack);
         let settled = if has_next_version {
             assignment.and_then(|assignment| assignment.settled.clone())
         } else if is_rolling_back {
             return Err(Rejection::NothingToRevert(Arc::clone(name)));
         } else {
             let hash = old_target.as_ref().map(|version| version.hash);
-            let previous = rollout
-                .previous
-                .take_if(|previous| self.can_offer(name, previous));
+            let previous = rollout.previous.take_if(|previous| self.can_offer(name, previous));
             let previous = previous.filter(|previous| Some(previous.hash) != hash);
             Some(previous.ok_or_else(|| Rejection::NothingToRevert(Arc::clone(name)))?)
         };
@@ -92,15 +85,8 @@ impl Fleet {
     ) -> Arc<Group> {
         let old_target = self.target_version(stored).cloned();
         rollout.candidate = None;
-        let assignment = settled.map(|settled| Assignment {
-            settled: Some(settled),
-            next: None,
-            threshold: 0,
-        });
-        let group = Group {
-            assignment,
-            ..stored.clone()
-        };
+        let assignment = settled.map(|settled| Assignment { settled: Some(settled), next: None, threshold: 0 });
+        let group = Group { assignment, ..stored.clone() };
         let group = self.record_operator_change(cx, action, stored, group);
         self.put_rollout(cx, rollout);
         self.revert_variables(cx, &group);

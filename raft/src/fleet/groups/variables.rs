@@ -42,17 +42,13 @@ impl Fleet {
         let rows = (&self.variables).into_iter();
         rows.flat_map(|(_, row)| &row.renderings)
             .filter(move |rendering| rendering.hash == hash)
-            .filter(|rendering| {
-                self.body(&rendering.template)
-                    .is_some_and(|body| body.is_complete())
-            })
+            .filter(|rendering| self.body(&rendering.template).is_some_and(|body| body.is_complete()))
     }
 
     /// Returns `true` if the version still exists, and the group has what is needed to render it.
     pub(in crate::fleet) fn can_offer(&self, group: &str, version: &VersionRef) -> bool {
         // If the hashes are equal, rendering changed nothing, and the stored files are offered as they are.
-        self.template_hash_of(version) == Some(version.hash)
-            || self.rendering_of(group, version).is_some()
+        self.template_hash_of(version) == Some(version.hash) || self.rendering_of(group, version).is_some()
     }
 
     /// Returns the hash of the version before rendering, or `None` if the version no longer exists.
@@ -64,8 +60,7 @@ impl Fleet {
     fn rendering_of(&self, group: &str, version: &VersionRef) -> Option<&Rendering> {
         let mut renderings = self.variables.get(group)?.renderings.iter();
         let template = self.template_hash_of(version)?;
-        renderings
-            .find(|rendering| rendering.hash == version.hash && rendering.template == template)
+        renderings.find(|rendering| rendering.hash == version.hash && rendering.template == template)
     }
 
     /// Returns the version to assign, with the hash of its rendered files. Fails if the proposer rendered an outdated
@@ -76,13 +71,10 @@ impl Fleet {
         rendered: &Rendered,
     ) -> Result<Option<VersionRef>, Rejection> {
         check_variables_size(&rendered.values)?;
-        let are_values_current =
-            rendered.sets_values || rendered.values == *self.variables(&request.name);
+        let are_values_current = rendered.sets_values || rendered.values == *self.variables(&request.name);
         match (self.version_to_assign(request)?, rendered.hashes) {
             (None, None) if are_values_current => Ok(None),
-            (Some(version), Some((template, hash)))
-                if are_values_current && version.hash == template =>
-            {
+            (Some(version), Some((template, hash))) if are_values_current && version.hash == template => {
                 Ok(Some(VersionRef { hash, ..version }))
             }
             _ => Err(Rejection::RenderingOutdated(Arc::clone(&request.name))),
@@ -101,63 +93,39 @@ impl Fleet {
     ) -> GroupVariables {
         let values = rendered.map_or(self.variables(&group.name), |rendered| &rendered.values);
         let hashes = rendered.and_then(|rendered| rendered.hashes);
-        let new_rendering =
-            hashes
-                .filter(|(template, hash)| template != hash)
-                .map(|(template, hash)| Rendering {
-                    hash,
-                    template,
-                    values: values.clone(),
-                });
+        let new_rendering = hashes.filter(|(template, hash)| template != hash).map(|(template, hash)| Rendering {
+            hash,
+            template,
+            values: values.clone(),
+        });
         let mut renderings = Vec::from_iter(new_rendering);
         let assignment = group.assignment.iter();
-        let versions =
-            assignment.flat_map(|assignment| assignment.next.iter().chain(&assignment.settled));
+        let versions = assignment.flat_map(|assignment| assignment.next.iter().chain(&assignment.settled));
         for version in versions.chain(&rollout.previous) {
-            let kept = self.rendering_of(&group.name, version).filter(|old| {
-                !renderings
-                    .iter()
-                    .any(|new| new.hash == old.hash && new.template == old.template)
-            });
+            let kept = self
+                .rendering_of(&group.name, version)
+                .filter(|old| !renderings.iter().any(|new| new.hash == old.hash && new.template == old.template));
             renderings.extend(kept.cloned());
         }
-        GroupVariables {
-            values: values.clone(),
-            renderings,
-        }
+        GroupVariables { values: values.clone(), renderings }
     }
 
     /// After a revert, resets the group's variables to the values with which its version was rendered. Otherwise the
     /// next assignment would reuse the values that were just reverted.
     pub(in crate::fleet) fn revert_variables(&mut self, cx: &mut Context<'_>, group: &Group) {
-        let rendering = group
-            .assigned()
-            .and_then(|version| self.rendering_of(&group.name, version));
+        let rendering = group.assigned().and_then(|version| self.rendering_of(&group.name, version));
         if let Some((rendering, row)) = rendering.zip(self.variables.get(&group.name)) {
-            let row = GroupVariables {
-                values: rendering.values.clone(),
-                renderings: row.renderings.clone(),
-            };
+            let row = GroupVariables { values: rendering.values.clone(), renderings: row.renderings.clone() };
             self.put_variables(cx, &group.name, row);
         }
     }
 
     /// Audits a group change before it is stored. Values may be secret, so only the variable names are recorded.
-    pub(in crate::fleet) fn audit_put_group(
-        &self,
-        cx: &mut Context<'_>,
-        group: &Group,
-        values: &Variables,
-    ) {
+    pub(in crate::fleet) fn audit_put_group(&self, cx: &mut Context<'_>, group: &Group, values: &Variables) {
         let old = self.variables(&group.name);
         let removed = old.keys().filter(|name| !values.contains_key(*name));
-        let added_or_updated = values
-            .keys()
-            .filter(|name| old.get(*name) != values.get(*name));
-        let changed: Vec<&str> = added_or_updated
-            .chain(removed)
-            .map(|name| &**name)
-            .collect();
+        let added_or_updated = values.keys().filter(|name| old.get(*name) != values.get(*name));
+        let changed: Vec<&str> = added_or_updated.chain(removed).map(|name| &**name).collect();
         let mut after = Json::from(group);
         if let Json::Object(fields) = &mut after
             && !changed.is_empty()

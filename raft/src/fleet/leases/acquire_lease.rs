@@ -43,12 +43,7 @@ impl Command for AcquireLease {
     }
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
-        let Self {
-            ref name,
-            node,
-            epoch,
-            lock_delay_ms,
-        } = *self;
+        let Self { ref name, node, epoch, lock_delay_ms } = *self;
         check_length(name, KEY_BYTES_MAX, "name of a lease")?;
         if fleet.live_node(node, epoch).is_none() {
             return Err(Rejection::Fenced(epoch));
@@ -67,10 +62,7 @@ impl Command for AcquireLease {
             // The node itself held the lease in an earlier epoch. That epoch is over, so there is no need to wait.
             Some(lease) if lease.node == node => {}
             Some(lease) if fleet.is_lease_held(lease) || cx.time_ms < lease.not_before_ms => {
-                return Err(Rejection::LeaseBusy {
-                    node: lease.node,
-                    fence: lease.fence,
-                });
+                return Err(Rejection::LeaseBusy { node: lease.node, fence: lease.fence });
             }
             Some(_) => {}
         }

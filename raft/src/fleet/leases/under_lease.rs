@@ -39,15 +39,8 @@ impl Command for UnderLease {
 
     /// Applies `proposal` only if the lease is still held with this fence.
     fn apply<'a>(&'a self, fleet: &mut Fleet, cx: &mut Context<'a>) -> Result<Outcome, Rejection> {
-        let Self {
-            ref name,
-            fence,
-            ref proposal,
-        } = *self;
-        let is_nested = matches!(
-            **proposal,
-            Proposal::ByOperator(_) | Proposal::UnderLease(_)
-        );
+        let Self { ref name, fence, ref proposal } = *self;
+        let is_nested = matches!(**proposal, Proposal::ByOperator(_) | Proposal::UnderLease(_));
         match proposal.proposer() {
             ProposerKind::System if !is_nested => {}
             ProposerKind::System | ProposerKind::Operator | ProposerKind::Preparation => {

@@ -56,14 +56,10 @@ impl RegionStep {
         match self {
             Self::Invite(invitation) => invitation.roster.as_ref(),
             Self::Add(region) => Some(&region.roster),
-            Self::Accept(_, roster) | Self::UpdateRegion(roster) | Self::UpdateInvited(roster) => {
-                Some(roster)
+            Self::Accept(_, roster) | Self::UpdateRegion(roster) | Self::UpdateInvited(roster) => Some(roster),
+            Self::Revoke | Self::Remove | Self::SendVersion(..) | Self::StartRollout(_) | Self::SteerRollout(..) => {
+                None
             }
-            Self::Revoke
-            | Self::Remove
-            | Self::SendVersion(..)
-            | Self::StartRollout(_)
-            | Self::SteerRollout(..) => None,
         }
     }
 
@@ -75,11 +71,7 @@ impl RegionStep {
 
 impl Command for ChangeRegion {
     fn proposer(&self) -> ProposerKind {
-        if self.step.is_roster_update() {
-            ProposerKind::System
-        } else {
-            ProposerKind::Operator
-        }
+        if self.step.is_roster_update() { ProposerKind::System } else { ProposerKind::Operator }
     }
 
     fn level(&self) -> u16 {
@@ -88,11 +80,7 @@ impl Command for ChangeRegion {
 
     fn size(&self) -> usize {
         let roster = self.step.roster().map_or(0, |roster| {
-            let addresses: usize = roster
-                .addresses
-                .iter()
-                .map(|address| text_bytes(address))
-                .sum();
+            let addresses: usize = roster.addresses.iter().map(|address| text_bytes(address)).sum();
             UID + 3 * NUMBER + roster.keys.len() * HASH + addresses
         });
         let step = match &self.step {
@@ -106,10 +94,7 @@ impl Command for ChangeRegion {
             RegionStep::SteerRollout(..) => NUMBER + 3,
             RegionStep::Add(_) => 1,
             RegionStep::SendVersion(configuration, _) => text_bytes(configuration) + NUMBER,
-            RegionStep::Revoke
-            | RegionStep::Remove
-            | RegionStep::UpdateRegion(_)
-            | RegionStep::UpdateInvited(_) => 0,
+            RegionStep::Revoke | RegionStep::Remove | RegionStep::UpdateRegion(_) | RegionStep::UpdateInvited(_) => 0,
         };
         text_bytes(&self.name) + 2 + self.own_name.as_deref().map_or(0, text_bytes) + roster + step
     }
@@ -126,9 +111,7 @@ impl Command for ChangeRegion {
         }
         if let Some(roster) = self.step.roster() {
             if !roster.is_valid() {
-                return Err(Rejection::TooLarge(
-                    "keys and addresses of a cluster".into(),
-                ));
+                return Err(Rejection::TooLarge("keys and addresses of a cluster".into()));
             }
             if roster.lineage == fleet.meta.lineage {
                 return Err(RegionRejection::OwnCluster.into());
@@ -182,44 +165,30 @@ impl Fleet {
 impl Regions {
     /// Applies `step` to the region or invitation `name`. An invitation with a roster has been accepted, and cannot be
     /// replaced.
-    fn perform(
-        &mut self,
-        cx: &mut Context<'_>,
-        name: &Arc<str>,
-        step: &RegionStep,
-    ) -> Result<(), Rejection> {
+    fn perform(&mut self, cx: &mut Context<'_>, name: &Arc<str>, step: &RegionStep) -> Result<(), Rejection> {
         let no_region = || RegionRejection::UnknownRegion(Arc::clone(name));
         let no_invitation = || RegionRejection::UnknownInvitation(Arc::clone(name));
         match step {
             RegionStep::Invite(invitation) => {
                 let selector = invitation.selector.as_deref().unwrap_or_default();
                 check_length(selector, Invitation::SELECTOR_BYTES_MAX, "selector")?;
-                let before = self
-                    .invitations
-                    .insert(Arc::clone(name), invitation.clone());
-                if before
-                    .as_ref()
-                    .is_some_and(|before| before.roster.is_some())
-                {
+                let before = self.invitations.insert(Arc::clone(name), invitation.clone());
+                if before.as_ref().is_some_and(|before| before.roster.is_some()) {
                     return Err(RegionRejection::NameTaken(Arc::clone(name)).into());
                 }
                 let before = Json::or_null(before.as_ref());
                 cx.audit("region.invite", name, before, invitation.into());
             }
             RegionStep::Accept(hash, roster) => {
-                let invitation = self
-                    .invitations
-                    .get_mut(name)
-                    .filter(|stored| stored.hash == *hash);
+                let invitation = self.invitations.get_mut(name).filter(|stored| stored.hash == *hash);
                 accept_invitation(cx, name, invitation.ok_or_else(no_invitation)?, roster)?;
             }
             RegionStep::Revoke => drop(self.invitations.remove(name).ok_or_else(no_invitation)?),
             RegionStep::StartRollout(_) | RegionStep::SteerRollout(..) => {}
             RegionStep::Add(region) => {
                 let mut added = self.added.iter();
-                let conflict = added.find(|(other, stored)| {
-                    *other == name || stored.roster.lineage == region.roster.lineage
-                });
+                let conflict =
+                    added.find(|(other, stored)| *other == name || stored.roster.lineage == region.roster.lineage);
                 if let Some((taken_name, _)) = conflict {
                     return Err(RegionRejection::NameTaken(Arc::clone(taken_name)).into());
                 }
@@ -231,24 +200,15 @@ impl Regions {
                 cx.audit("region.remove", name, Json::from(&before), Json::Null);
             }
             RegionStep::UpdateRegion(roster) => {
-                update_roster(
-                    &mut self.added.get_mut(name).ok_or_else(no_region)?.roster,
-                    roster,
-                );
+                update_roster(&mut self.added.get_mut(name).ok_or_else(no_region)?.roster, roster);
             }
             RegionStep::UpdateInvited(roster) => {
-                let stored = self
-                    .invitations
-                    .get_mut(name)
-                    .and_then(|stored| stored.roster.as_mut());
+                let stored = self.invitations.get_mut(name).and_then(|stored| stored.roster.as_mut());
                 update_roster(stored.ok_or_else(no_invitation)?, roster);
             }
             RegionStep::SendVersion(configuration, version) => {
                 self.added.get(name).ok_or_else(no_region)?;
-                let sent = Json::object([
-                    ("configuration", configuration.into()),
-                    ("version", (*version).into()),
-                ]);
+                let sent = Json::object([("configuration", configuration.into()), ("version", (*version).into())]);
                 cx.audit("region.send_version", name, Json::Null, sent);
             }
         }
@@ -275,10 +235,7 @@ impl Regions {
             return Ok(());
         };
         if let Some(wanted) = wanted.filter(|wanted| **wanted != name) {
-            return Err(RegionRejection::OtherName {
-                name,
-                wanted: Arc::clone(wanted),
-            });
+            return Err(RegionRejection::OtherName { name, wanted: Arc::clone(wanted) });
         }
         if self.added.contains_key(&name) || self.invitations.contains_key(&name) {
             return Err(RegionRejection::SameName(name));
@@ -298,11 +255,7 @@ fn accept_invitation(
     let is_expired = invitation.expires_ms <= cx.deadline_ms;
     match &invitation.roster {
         // The same cluster may accept again, because the first response may have been lost.
-        Some(stored)
-            if !is_expired && (stored.lineage, &stored.keys) == (roster.lineage, &roster.keys) =>
-        {
-            Ok(())
-        }
+        Some(stored) if !is_expired && (stored.lineage, &stored.keys) == (roster.lineage, &roster.keys) => Ok(()),
         Some(_) => Err(RegionRejection::InvitationUsed),
         None if is_expired => Err(RegionRejection::InvitationExpired),
         None => {
@@ -327,10 +280,7 @@ fn cluster_id(roster: &Roster) -> Json {
 impl From<&Invitation> for Json {
     fn from(invitation: &Invitation) -> Self {
         Self::object([
-            (
-                "cluster_id",
-                Self::or_null(invitation.roster.as_ref().map(cluster_id)),
-            ),
+            ("cluster_id", Self::or_null(invitation.roster.as_ref().map(cluster_id))),
             ("grant", invitation.grant.as_str().into()),
             ("max_affected", Self::or_null(invitation.max_affected)),
             ("selector", Self::or_null(invitation.selector.as_ref())),
@@ -340,9 +290,6 @@ impl From<&Invitation> for Json {
 
 impl From<&Region> for Json {
     fn from(region: &Region) -> Self {
-        Self::object([
-            ("cluster_id", cluster_id(&region.roster)),
-            ("grant", region.grant.as_str().into()),
-        ])
+        Self::object([("cluster_id", cluster_id(&region.roster)), ("grant", region.grant.as_str().into())])
     }
 }

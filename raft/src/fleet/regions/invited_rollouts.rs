@@ -13,18 +13,9 @@ use crate::records::{Grant, Invitation, Regions};
 
 impl Fleet {
     /// Checks that a cluster may run rollouts and that it controls `rollout`, if given. Returns its invitation.
-    fn check_rollout_grant(
-        &self,
-        name: &Arc<str>,
-        rollout: Option<RolloutId>,
-    ) -> Result<&Invitation, RegionRejection> {
-        let invitation = self
-            .regions
-            .invitations
-            .get(name)
-            .filter(|invitation| invitation.grant == Grant::Rollouts);
-        let invitation =
-            invitation.ok_or_else(|| RegionRejection::UnknownInvitation(Arc::clone(name)))?;
+    fn check_rollout_grant(&self, name: &Arc<str>, rollout: Option<RolloutId>) -> Result<&Invitation, RegionRejection> {
+        let invitation = self.regions.invitations.get(name).filter(|invitation| invitation.grant == Grant::Rollouts);
+        let invitation = invitation.ok_or_else(|| RegionRejection::UnknownInvitation(Arc::clone(name)))?;
         match rollout.filter(|id| !invitation.rollouts.contains(id)) {
             Some(id) => Err(RegionRejection::ForeignRollout(id)),
             None => Ok(invitation),
@@ -38,20 +29,12 @@ impl Fleet {
         start: &StartRollout,
     ) -> Result<Outcome, Rejection> {
         let mut invitation = self.check_rollout_grant(name, start.replaces)?.clone();
-        invitation.rollouts.retain(|id| {
-            self.rollout_record(*id)
-                .is_some_and(|record| record.is_open())
-        });
+        invitation.rollouts.retain(|id| self.rollout_record(*id).is_some_and(|record| record.is_open()));
         if invitation.rollouts.len() >= Invitation::ROLLOUTS_MAX {
-            return Err(limit_reached(
-                "open rollouts of another cluster",
-                Invitation::ROLLOUTS_MAX,
-            ));
+            return Err(limit_reached("open rollouts of another cluster", Invitation::ROLLOUTS_MAX));
         }
         let outcome = self.start_requested_rollout(cx, start)?;
-        invitation
-            .rollouts
-            .extend(self.open_rollout(&start.group).map(|record| record.id));
+        invitation.rollouts.extend(self.open_rollout(&start.group).map(|record| record.id));
         let mut regions = Regions::clone(&self.regions);
         regions.invitations.insert(Arc::clone(name), invitation);
         self.put_regions(cx, regions);
@@ -70,11 +53,7 @@ impl Fleet {
     }
 
     /// Cancels each rollout of a removed invitation, unless the rollout has already made an offer.
-    pub(in crate::fleet) fn cancel_invited_rollouts(
-        &mut self,
-        cx: &mut Context<'_>,
-        invitation: &Invitation,
-    ) {
+    pub(in crate::fleet) fn cancel_invited_rollouts(&mut self, cx: &mut Context<'_>, invitation: &Invitation) {
         for id in &invitation.rollouts {
             drop(self.steer_rollout(cx, *id, RolloutCommand::Cancel));
         }

@@ -38,11 +38,7 @@ impl Fleet {
                 self.mark_disconnected(cx, &agent);
                 continue;
             };
-            let retention_ms = if is_bare(&agent) {
-                bare_after_ms
-            } else {
-                after_ms
-            };
+            let retention_ms = if is_bare(&agent) { bare_after_ms } else { after_ms };
             if !has_elapsed(released.at_ms, retention_ms, cx.time_ms) {
                 continue;
             }
@@ -66,10 +62,7 @@ impl Fleet {
         }));
         let uid = agent.uid;
         self.put_agent(cx, agent);
-        cx.effect(Effect::AgentChanged {
-            uid,
-            may_change_group: false,
-        });
+        cx.effect(Effect::AgentChanged { uid, may_change_group: false });
     }
 }
 

@@ -44,9 +44,7 @@ impl Fleet {
 /// Returns `true` if a dispatch has reached the end of its retention.
 pub fn is_past_retention(dispatch: &Dispatch, now_ms: u64) -> bool {
     match dispatch.state {
-        DispatchState::Done { finished_at_ms, .. } => {
-            has_elapsed(finished_at_ms, DISPATCH_KEPT_MS, now_ms)
-        }
+        DispatchState::Done { finished_at_ms, .. } => has_elapsed(finished_at_ms, DISPATCH_KEPT_MS, now_ms),
         DispatchState::Expanding { .. } | DispatchState::Active => false,
     }
 }

@@ -75,11 +75,9 @@ impl Command for Retention {
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
         match self {
-            Retention::ForgetAgents {
-                agents,
-                after_ms,
-                bare_after_ms,
-            } => fleet.forget_agents(cx, agents, *after_ms, *bare_after_ms),
+            Retention::ForgetAgents { agents, after_ms, bare_after_ms } => {
+                fleet.forget_agents(cx, agents, *after_ms, *bare_after_ms)
+            }
             Retention::TrimVersions { configuration } => fleet.trim_versions(cx, configuration),
             Retention::RetireDispatches { dispatches } => fleet.retire_dispatches(cx, dispatches),
             Retention::ExpireKeys => Ok(fleet.expire_idempotency_keys(cx)),
@@ -91,10 +89,7 @@ impl Command for Retention {
 impl Fleet {
     fn expire_idempotency_keys(&mut self, cx: &mut Context<'_>) -> Outcome {
         let mut count = 0;
-        while self
-            .oldest_key_ms()
-            .is_some_and(|at_ms| has_elapsed(at_ms, KEY_KEPT_MS, cx.time_ms))
-        {
+        while self.oldest_key_ms().is_some_and(|at_ms| has_elapsed(at_ms, KEY_KEPT_MS, cx.time_ms)) {
             if cx.rows_left() == 0 {
                 return Outcome::Removed { count, more: true };
             }

@@ -12,11 +12,7 @@ use crate::outcome::{Outcome, Rejection};
 use crate::records::{BodyMeta, Configuration};
 
 impl Fleet {
-    pub(super) fn trim_versions(
-        &mut self,
-        cx: &mut Context<'_>,
-        name: &Arc<str>,
-    ) -> Result<Outcome, Rejection> {
+    pub(super) fn trim_versions(&mut self, cx: &mut Context<'_>, name: &Arc<str>) -> Result<Outcome, Rejection> {
         let stored = self.configurations.get(name).cloned();
         let stored = stored.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
         let removable = self.removable_versions(&stored);
@@ -34,9 +30,7 @@ impl Fleet {
         }
         if !removed.is_empty() {
             let mut remaining = Arc::unwrap_or_clone(stored);
-            remaining
-                .versions
-                .retain(|version| !removed.contains(&version.number));
+            remaining.versions.retain(|version| !removed.contains(&version.number));
             self.put_configuration(cx, remaining);
         }
         Ok(Outcome::Removed {
@@ -54,10 +48,7 @@ impl Fleet {
             self.remove_body(cx, hash);
             return;
         }
-        let body = BodyMeta {
-            references: body.references - 1,
-            ..(**body).clone()
-        };
+        let body = BodyMeta { references: body.references - 1, ..(**body).clone() };
         self.put_body(cx, hash, body);
     }
 
@@ -74,15 +65,12 @@ impl Fleet {
             return removable;
         }
         for group in self.groups(None) {
-            let assigned = group
-                .assignment
-                .iter()
-                .flat_map(|assignment| assignment.settled.iter().chain(&assignment.next));
+            let assigned =
+                group.assignment.iter().flat_map(|assignment| assignment.settled.iter().chain(&assignment.next));
             let rollout = self.rollouts.get(&group.name);
             let previous = rollout.and_then(|rollout| rollout.previous.as_ref());
             let referenced = assigned.chain(previous);
-            for version in referenced.filter(|version| version.configuration == configuration.name)
-            {
+            for version in referenced.filter(|version| version.configuration == configuration.name) {
                 removable.remove(&version.version);
             }
         }

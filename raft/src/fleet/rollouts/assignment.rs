@@ -37,27 +37,17 @@ pub(in crate::fleet) fn plan_assignment(
         rollout.candidate = None;
         return None;
     };
-    let is_already_settled = settled
-        .as_ref()
-        .is_some_and(|settled| settled.hash == version.hash);
+    let is_already_settled = settled.as_ref().is_some_and(|settled| settled.hash == version.hash);
     if is_already_settled {
         if next.is_some() {
             rollout.candidate = None;
         }
-        return Some(Assignment {
-            settled: Some(version),
-            next: None,
-            threshold: 0,
-        });
+        return Some(Assignment { settled: Some(version), next: None, threshold: 0 });
     }
     let is_next = next.is_some_and(|next| next.hash == version.hash);
     if is_quarantined(rollout, &version) {
         rollout.candidate = None;
-        return Some(Assignment {
-            settled,
-            next: Some(version),
-            threshold: 0,
-        });
+        return Some(Assignment { settled, next: Some(version), threshold: 0 });
     }
     let mut candidate = rollout.candidate.take().filter(|_| is_next);
     match desired.pace {
@@ -67,27 +57,17 @@ pub(in crate::fleet) fn plan_assignment(
             candidate.settled_at_ms = Some(desired.now_ms.0);
             rollout.candidate = Some(candidate);
             rollout.previous = settled.or(rollout.previous.take());
-            Some(Assignment {
-                settled: Some(version),
-                next: None,
-                threshold: 0,
-            })
+            Some(Assignment { settled: Some(version), next: None, threshold: 0 })
         }
         Pace::AllAtOnce | Pace::SlowStart => {
             let mut threshold = old.filter(|_| is_next).map_or(0, |old| old.threshold);
             if desired.restarts_rollout && !desired.is_staged {
                 threshold = 0;
-                candidate = candidate.map(|candidate| Candidate {
-                    failed: candidate.failed,
-                    ..Candidate::new(version.hash)
-                });
+                candidate =
+                    candidate.map(|candidate| Candidate { failed: candidate.failed, ..Candidate::new(version.hash) });
             }
             rollout.candidate = Some(candidate.unwrap_or_else(|| Candidate::new(version.hash)));
-            Some(Assignment {
-                settled,
-                next: Some(version),
-                threshold,
-            })
+            Some(Assignment { settled, next: Some(version), threshold })
         }
     }
 }

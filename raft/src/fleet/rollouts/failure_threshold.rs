@@ -13,9 +13,7 @@ use std::sync::Arc;
 use crate::fleet::limits::{FAILURES_MAX, SETTLED_FAILURES_DIVISOR};
 use crate::fleet::{Fleet, SAFETY_LEVEL};
 use crate::ids::InstanceUid;
-use crate::records::{
-    Candidate, Gate, GateAction, Gates, Group, OpenedStage, RolloutRecord, RolloutRules,
-};
+use crate::records::{Candidate, Gate, GateAction, Gates, Group, OpenedStage, RolloutRecord, RolloutRules};
 
 /// The count and the limit of a gate. A gate counts failed, unhealthy or disconnected agents, and stops the rollout
 /// when the count reaches the limit.
@@ -30,24 +28,14 @@ pub struct GateReading {
 impl GateReading {
     /// Computes the count and limit of a gate over the opened `stages`. The last stage is the current one.
     pub fn of(gate: Gate, gates: Gates, stages: &[OpenedStage], rules: RolloutRules) -> Self {
-        let covered: u64 = stages
-            .iter()
-            .map(|stage| u64::from(stage.counts.agents))
-            .sum();
+        let covered: u64 = stages.iter().map(|stage| u64::from(stage.counts.agents)).sum();
         let counts = stages.iter().map(|stage| stage.counted.get(gate));
         let count = counts.fold(0, u32::saturating_add);
-        let share = covered
-            .saturating_mul(gates.percent.get(gate).into())
-            .div_ceil(100);
-        let limit = share
-            .max(rules.quarantine_failures.into())
-            .clamp(1, FAILURES_MAX as u64);
+        let share = covered.saturating_mul(gates.percent.get(gate).into()).div_ceil(100);
+        let limit = share.max(rules.quarantine_failures.into()).clamp(1, FAILURES_MAX as u64);
         let mut limit = u32::try_from(limit).unwrap_or(u32::MAX);
         // In a stage with few agents, the first agent that counts toward the gate reaches the limit.
-        if let Some(small_stage) = stages
-            .last()
-            .filter(|stage| stage.counts.agents < gates.min_agents)
-        {
+        if let Some(small_stage) = stages.last().filter(|stage| stage.counts.agents < gates.min_agents) {
             let earlier_count = count.saturating_sub(small_stage.counted.get(gate));
             limit = limit.min(earlier_count.saturating_add(1));
         }
@@ -63,11 +51,7 @@ impl GateReading {
 impl RolloutRecord {
     /// The gate that most of the failed agents count toward.
     pub(in crate::fleet) fn prevailing_gate(&self) -> Gate {
-        if self.counts.unhealthy > self.counts.failed {
-            Gate::Unhealthy
-        } else {
-            Gate::Failed
-        }
+        if self.counts.unhealthy > self.counts.failed { Gate::Unhealthy } else { Gate::Failed }
     }
 }
 
@@ -77,20 +61,11 @@ impl Fleet {
     /// `members` is the number of connected agents in the group.
     ///
     /// A rollout without stages has one limit for failed and unhealthy agents together.
-    pub fn exceeded_gate(
-        &self,
-        group: &Group,
-        candidate: &Candidate,
-        members: u32,
-    ) -> Option<Gate> {
+    pub fn exceeded_gate(&self, group: &Group, candidate: &Candidate, members: u32) -> Option<Gate> {
         let rules = self.rollout_rules();
         let Some(open) = self.staged_rollout(&group.name, candidate.hash) else {
-            let gate = self
-                .open_rollout(&group.name)
-                .map_or(Gate::Failed, |open| open.prevailing_gate());
-            return self
-                .has_enough_votes(group, candidate, votes_needed(rules, candidate, members))
-                .then_some(gate);
+            let gate = self.open_rollout(&group.name).map_or(Gate::Failed, |open| open.prevailing_gate());
+            return self.has_enough_votes(group, candidate, votes_needed(rules, candidate, members)).then_some(gate);
         };
         let plan = open.staged_plan()?;
         // A rollout cannot be paused if a gate has already stopped it, or if its version has settled.
@@ -102,14 +77,12 @@ impl Fleet {
             let reading = GateReading::of(*gate, plan.gates, &open.stages, rules);
             let has_enough_votes = || {
                 self.has_enough_votes(group, candidate, reading.limit as usize)
-                    && (reading.limit >= rules.quarantine_failures
-                        || self.has_non_guest_failure(group, candidate))
+                    && (reading.limit >= rules.quarantine_failures || self.has_non_guest_failure(group, candidate))
             };
             reading.is_exceeded() && (*gate == Gate::Disconnected || has_enough_votes())
         });
         // A full list of failures stops the rollout too, because further failures could not be counted.
-        exceeded
-            .or_else(|| (candidate.failed.len() >= FAILURES_MAX).then(|| open.prevailing_gate()))
+        exceeded.or_else(|| (candidate.failed.len() >= FAILURES_MAX).then(|| open.prevailing_gate()))
     }
 
     /// Returns `true` if at least one failed agent is not a guest.
@@ -142,12 +115,7 @@ impl Fleet {
 
     /// Returns `true` if an agent's failure should be added to the candidate's list of failures. Each agent counts
     /// once, and guests can only fill half of the list.
-    pub fn should_count_failure(
-        &self,
-        group: &Group,
-        candidate: &Candidate,
-        uid: InstanceUid,
-    ) -> bool {
+    pub fn should_count_failure(&self, group: &Group, candidate: &Candidate, uid: InstanceUid) -> bool {
         let failures = candidate.failed.len();
         let guest_limit = FAILURES_MAX / 2;
         let guest_limit = guest_limit.max(self.rollout_rules().quarantine_failures as usize);
@@ -179,8 +147,6 @@ impl Fleet {
 
 /// The number of votes needed to quarantine a version in a group with this number of connected members.
 fn votes_needed(rules: RolloutRules, candidate: &Candidate, members: u32) -> usize {
-    let share = candidate
-        .settled_at_ms
-        .map_or(0, |_| members.div_ceil(SETTLED_FAILURES_DIVISOR));
+    let share = candidate.settled_at_ms.map_or(0, |_| members.div_ceil(SETTLED_FAILURES_DIVISOR));
     (rules.quarantine_failures.max(share) as usize).clamp(1, FAILURES_MAX)
 }

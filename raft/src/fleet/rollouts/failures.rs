@@ -23,25 +23,13 @@ pub(in crate::fleet) struct CountedFailure<'a> {
 
 impl Fleet {
     /// Adds a failure to the open rollout of a group, if that rollout is for the version that failed.
-    pub(in crate::fleet) fn add_failure(
-        &mut self,
-        cx: &mut Context<'_>,
-        group: &str,
-        failure: &CountedFailure<'_>,
-    ) {
+    pub(in crate::fleet) fn add_failure(&mut self, cx: &mut Context<'_>, group: &str, failure: &CountedFailure<'_>) {
         let Some(open) = self.open_rollout_to(group, failure.hash) else {
             return;
         };
         let mut record = (**open).clone();
-        let gate = if failure.is_unhealthy {
-            Gate::Unhealthy
-        } else {
-            Gate::Failed
-        };
-        let stage = self
-            .agents
-            .get(&failure.agent)
-            .and_then(|agent| record.stage_of(agent));
+        let gate = if failure.is_unhealthy { Gate::Unhealthy } else { Gate::Failed };
+        let stage = self.agents.get(&failure.agent).and_then(|agent| record.stage_of(agent));
         record.count(failure.agent, stage, gate);
         count_message(&mut record.failures, failure.agent, failure.text);
         self.put_rollout_record(cx, record);
@@ -64,15 +52,11 @@ impl RolloutRecord {
     /// Decrements the counters that the agent's failure incremented, even if the agent has since moved to another
     /// stage.
     pub(in crate::fleet) fn uncount(&mut self, uid: InstanceUid) {
-        let found = self
-            .stages
-            .iter_mut()
-            .enumerate()
-            .find_map(|(index, stage)| {
-                let agents = &mut stage.counted_agents;
-                let position = agents.iter().position(|(counted, _)| *counted == uid)?;
-                Some((index, agents.remove(position).1))
-            });
+        let found = self.stages.iter_mut().enumerate().find_map(|(index, stage)| {
+            let agents = &mut stage.counted_agents;
+            let position = agents.iter().position(|(counted, _)| *counted == uid)?;
+            Some((index, agents.remove(position).1))
+        });
         let (stage, gate) = found.unzip();
         self.adjust_failures(stage, gate.unwrap_or(Gate::Failed), -1);
     }
@@ -80,11 +64,7 @@ impl RolloutRecord {
     /// Changes the failure counters of the rollout and of a stage by `delta`.
     fn adjust_failures(&mut self, stage: Option<usize>, gate: Gate, delta: i32) {
         let adjust = |failed: &mut u32, unhealthy: &mut u32| {
-            let count = if gate == Gate::Unhealthy {
-                unhealthy
-            } else {
-                failed
-            };
+            let count = if gate == Gate::Unhealthy { unhealthy } else { failed };
             *count = count.saturating_add_signed(delta);
         };
         adjust(&mut self.counts.failed, &mut self.counts.unhealthy);
@@ -99,9 +79,7 @@ impl RolloutRecord {
 /// Counts an error message. The last slot of the list is an overflow bucket with an empty message, which counts all
 /// messages that have no slot of their own.
 fn count_message(failures: &mut Vec<RolloutFailure>, agent: InstanceUid, text: &Arc<str>) {
-    let matching = failures
-        .iter()
-        .position(|failure| normalized_words(&failure.message).eq(normalized_words(text)));
+    let matching = failures.iter().position(|failure| normalized_words(&failure.message).eq(normalized_words(text)));
     let position = match matching {
         Some(position) => position,
         None if failures.len() < FAILURE_MESSAGES_MAX => {
@@ -127,13 +105,11 @@ fn count_message(failures: &mut Vec<RolloutFailure>, agent: InstanceUid, text: &
 fn normalized_words(text: &str) -> impl Iterator<Item = &str> {
     let is_word_char = |c: char| c.is_alphanumeric() || matches!(c, '.' | ':' | '-' | '_');
     let words = text.split(move |c| !is_word_char(c));
-    words.filter(|word| !word.is_empty()).map(|word| {
-        if word.bytes().any(|byte| byte.is_ascii_digit()) {
-            "0"
-        } else {
-            word
-        }
-    })
+    words.filter(|word| !word.is_empty()).map(
+        |word| {
+            if word.bytes().any(|byte| byte.is_ascii_digit()) { "0" } else { word }
+        },
+    )
 }
 
 #[cfg(test)]
@@ -147,15 +123,7 @@ mod tests {
             count_message(&mut failures, agent, &Arc::from(*text));
         }
         let failures = failures.into_iter();
-        failures
-            .map(|failure| {
-                (
-                    failure.message.to_string(),
-                    failure.agents,
-                    failure.examples.len(),
-                )
-            })
-            .collect()
+        failures.map(|failure| (failure.message.to_string(), failure.agents, failure.examples.len())).collect()
     }
 
     #[test]

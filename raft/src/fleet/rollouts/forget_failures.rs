@@ -40,22 +40,15 @@ impl Command for ForgetFailures {
         }
         for uid in &self.agents {
             let stored = fleet.agents.get(uid);
-            let Some(stored) = stored.filter(|stored| stored.config.failed_hash == Some(self.hash))
-            else {
+            let Some(stored) = stored.filter(|stored| stored.config.failed_hash == Some(self.hash)) else {
                 continue;
             };
             let mut agent = (**stored).clone();
             agent.config.failed_hash = None;
             agent.config.error = "".into();
             fleet.put_agent(cx, agent);
-            cx.effect(Effect::AgentChanged {
-                uid: *uid,
-                may_change_group: false,
-            });
-            cx.effect(Effect::FailureForgotten {
-                uid: *uid,
-                hash: self.hash,
-            });
+            cx.effect(Effect::AgentChanged { uid: *uid, may_change_group: false });
+            cx.effect(Effect::FailureForgotten { uid: *uid, hash: self.hash });
         }
         Ok(Outcome::Done)
     }

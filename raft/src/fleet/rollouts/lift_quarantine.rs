@@ -57,10 +57,7 @@ impl Command for LiftQuarantine {
         let group = fleet.record_operator_change(cx, "group.lift", &stored, (*stored).clone());
         fleet.put_rollout(cx, rollout);
         fleet.record_target_change(cx, Some(&stored), old_target, &group);
-        Ok(Outcome::Group {
-            group,
-            created: false,
-        })
+        Ok(Outcome::Group { group, created: false })
     }
 }
 
@@ -73,12 +70,8 @@ impl Fleet {
         before: &Group,
         group: Group,
     ) -> Arc<Group> {
-        let group = Arc::new(Group {
-            revision: cx.index,
-            changed_ms: cx.wall_ms,
-            changed_by: Arc::clone(cx.actor),
-            ..group
-        });
+        let group =
+            Arc::new(Group { revision: cx.index, changed_ms: cx.wall_ms, changed_by: Arc::clone(cx.actor), ..group });
         cx.audit(action, &group.name, Json::from(before), Json::from(&*group));
         self.put_group_record(cx, Arc::clone(&group));
         group

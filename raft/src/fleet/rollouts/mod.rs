@@ -29,9 +29,7 @@ use super::{Fleet, SAFETY_LEVEL, SCALE_LEVEL};
 use crate::effect::Effect;
 use crate::ids::{ConfigHash, RolloutId};
 use crate::mutants::{self, Mutant};
-use crate::records::{
-    Group, Pace, RolloutCounts, RolloutPlan, RolloutRecord, RolloutState, VersionRef,
-};
+use crate::records::{Group, Pace, RolloutCounts, RolloutPlan, RolloutRecord, RolloutState, VersionRef};
 use crate::rows::RowKey;
 
 /// The actor in audit records for events that no operator caused, such as the end of a rollout.
@@ -47,15 +45,9 @@ impl Fleet {
     }
 
     /// Iterates over the rollouts, newest first. If `before` is set, only lower ids are included.
-    pub fn rollout_records(
-        &self,
-        before: Option<RolloutId>,
-    ) -> impl Iterator<Item = &Arc<RolloutRecord>> {
+    pub fn rollout_records(&self, before: Option<RolloutId>) -> impl Iterator<Item = &Arc<RolloutRecord>> {
         let to = before.map_or(Unbounded, Excluded);
-        self.rollout_records
-            .range::<RolloutId, _>((Unbounded, to))
-            .rev()
-            .map(|(_, record)| record)
+        self.rollout_records.range::<RolloutId, _>((Unbounded, to)).rev().map(|(_, record)| record)
     }
 
     /// Returns the open rollout of a group.
@@ -84,8 +76,7 @@ impl Fleet {
     /// Returns `true` if the group's rollout is paused, or its schedule allows no offers.
     pub(super) fn are_offers_stopped(&self, group: &str) -> bool {
         self.open_rollout(group).is_some_and(|open| {
-            let is_paused =
-                open.state == RolloutState::Paused && !mutants::is_active(Mutant::PauseIgnored);
+            let is_paused = open.state == RolloutState::Paused && !mutants::is_active(Mutant::PauseIgnored);
             is_paused || open.held_until_ms.is_some()
         })
     }
@@ -93,8 +84,7 @@ impl Fleet {
     /// Returns `true` if a version is being rolled out to the group in steps.
     fn is_in_progress(&self, group: &Group) -> bool {
         let assignment = group.assignment.as_ref();
-        assignment.is_some_and(|assignment| assignment.next.is_some())
-            && !self.is_next_quarantined(group)
+        assignment.is_some_and(|assignment| assignment.next.is_some()) && !self.is_next_quarantined(group)
     }
 
     /// Returns `true` if all agents of the group should run the version of the rollout.
@@ -114,18 +104,13 @@ impl Fleet {
         self.meta.feature_level >= SCALE_LEVEL
             && assignment.is_some_and(|assignment| assignment.next.is_none())
             && self.open_rollout(&group.name).is_some_and(|open| {
-                open.state == RolloutState::Running
-                    && open.counts.confirmed >= open.counts.agents.max(1)
+                open.state == RolloutState::Running && open.counts.confirmed >= open.counts.agents.max(1)
             })
     }
 
     /// Ends the open rollout of a group because another one starts. `before` is the group before that change.
     fn end_for_successor(&mut self, cx: &mut Context<'_>, before: &Group) {
-        let state = if self.is_fully_confirmed(before) {
-            RolloutState::Succeeded
-        } else {
-            RolloutState::Replaced
-        };
+        let state = if self.is_fully_confirmed(before) { RolloutState::Succeeded } else { RolloutState::Replaced };
         self.end_rollout(cx, &before.name, state, "");
     }
 
@@ -155,35 +140,22 @@ impl Fleet {
         }
         let assignment = before.and_then(|before| before.assignment.as_ref());
         let settled = assignment.and_then(|assignment| assignment.settled.clone());
-        let from = settled
-            .filter(|settled| settled.hash != to.hash)
-            .or(old_target);
+        let from = settled.filter(|settled| settled.hash != to.hash).or(old_target);
         self.start_rollout(cx, group, from, to);
     }
 
     /// If the pace changed to `AllAtOnce`, changes the plan of the open rollout to match. The rollout can then no
     /// longer be paused.
-    fn record_pace_change(
-        &mut self,
-        cx: &mut Context<'_>,
-        group: &Group,
-        hash: Option<ConfigHash>,
-    ) {
+    fn record_pace_change(&mut self, cx: &mut Context<'_>, group: &Group, hash: Option<ConfigHash>) {
         let open = self.open_rollout(&group.name);
-        let open = open.filter(|open| {
-            Some(open.to.hash) == hash
-                && group.pace == Pace::AllAtOnce
-                && open.staged_plan().is_none()
-        });
+        let open = open
+            .filter(|open| Some(open.to.hash) == hash && group.pace == Pace::AllAtOnce && open.staged_plan().is_none());
         let Some(open) = open.filter(|_| !self.is_in_progress(group)).cloned() else {
             return;
         };
         if open.plan != RolloutPlan::AllAtOnce || open.state != RolloutState::Running {
             let plan = RolloutPlan::AllAtOnce;
-            let record = RolloutRecord {
-                plan,
-                ..(*open).clone()
-            };
+            let record = RolloutRecord { plan, ..(*open).clone() };
             self.set_rollout_state(cx, &record, RolloutState::Running, "");
         }
     }
@@ -206,18 +178,8 @@ impl Fleet {
     }
 
     /// Returns the record of a rollout that starts now with a default plan.
-    fn new_rollout(
-        &self,
-        cx: &Context<'_>,
-        group: &Group,
-        from: Option<VersionRef>,
-        to: VersionRef,
-    ) -> RolloutRecord {
-        let plan = if self.is_in_progress(group) {
-            RolloutPlan::SlowStart
-        } else {
-            RolloutPlan::AllAtOnce
-        };
+    fn new_rollout(&self, cx: &Context<'_>, group: &Group, from: Option<VersionRef>, to: VersionRef) -> RolloutRecord {
+        let plan = if self.is_in_progress(group) { RolloutPlan::SlowStart } else { RolloutPlan::AllAtOnce };
         RolloutRecord {
             id: RolloutId(cx.index),
             group: Arc::clone(&group.name),
@@ -241,13 +203,7 @@ impl Fleet {
     }
 
     /// Ends the open rollout of a group, if there is one. A rollback ends as `RolledBack`, regardless of `state`.
-    pub(super) fn end_rollout(
-        &mut self,
-        cx: &mut Context<'_>,
-        group: &str,
-        state: RolloutState,
-        reason: &str,
-    ) {
+    pub(super) fn end_rollout(&mut self, cx: &mut Context<'_>, group: &str, state: RolloutState, reason: &str) {
         let Some(open) = self.open_rollout(group).cloned() else {
             return;
         };
@@ -305,17 +261,12 @@ impl Fleet {
         self.put_rollout_record(cx, record)
     }
 
-    pub(super) fn put_rollout_record(
-        &mut self,
-        cx: &mut Context<'_>,
-        record: RolloutRecord,
-    ) -> Arc<RolloutRecord> {
+    pub(super) fn put_rollout_record(&mut self, cx: &mut Context<'_>, record: RolloutRecord) -> Arc<RolloutRecord> {
         cx.dirty(RowKey::RolloutRecord(record.id));
         cx.effect(Effect::RolloutChanged { rollout: record.id });
         let record = Arc::new(record);
         self.derived.index_rollout_record(&record);
-        self.rollout_records
-            .insert_cow(record.id, Arc::clone(&record));
+        self.rollout_records.insert_cow(record.id, Arc::clone(&record));
         record
     }
 
@@ -368,12 +319,7 @@ impl Fleet {
             return;
         }
         let end = target.floor_char_boundary(TEXT_BYTES_MAX.min(target.len()));
-        let change = AuditedChange {
-            action,
-            target: target[..end].into(),
-            before: Json::Null,
-            after,
-        };
+        let change = AuditedChange { action, target: target[..end].into(), before: Json::Null, after };
         self.append_to_audit_chain(cx, actor.into(), "".into(), change);
     }
 }
@@ -381,8 +327,7 @@ impl Fleet {
 impl super::Derived {
     pub(super) fn index_rollout_record(&mut self, record: &RolloutRecord) {
         if record.is_open() {
-            self.open_rollouts
-                .insert_cow(Arc::clone(&record.group), Arc::new(record.id));
+            self.open_rollouts.insert_cow(Arc::clone(&record.group), Arc::new(record.id));
         } else if self.open_rollouts.get(&record.group).map(|id| **id) == Some(record.id) {
             self.open_rollouts.remove_cow(&record.group);
         }

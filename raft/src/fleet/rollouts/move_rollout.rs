@@ -84,10 +84,9 @@ impl Command for MoveRollout {
     fn level(&self) -> u16 {
         match self.to {
             RolloutMove::Window { .. } | RolloutMove::Settle => 1,
-            RolloutMove::Count { .. }
-            | RolloutMove::FirstBatch(_)
-            | RolloutMove::Stage(_)
-            | RolloutMove::Fail => SAFETY_LEVEL,
+            RolloutMove::Count { .. } | RolloutMove::FirstBatch(_) | RolloutMove::Stage(_) | RolloutMove::Fail => {
+                SAFETY_LEVEL
+            }
         }
     }
 
@@ -118,43 +117,30 @@ impl Command for MoveRollout {
         }
         let assignment = match self.to {
             RolloutMove::Count { .. } | RolloutMove::Fail => return Err(stale()),
-            RolloutMove::Stage(ref step) => fleet
-                .move_stage(cx, &group.name, assignment, candidate, step)
-                .ok_or_else(stale)?,
+            RolloutMove::Stage(ref step) => {
+                fleet.move_stage(cx, &group.name, assignment, candidate, step).ok_or_else(stale)?
+            }
             RolloutMove::FirstBatch(ref agents) => {
                 if assignment.threshold > FIRST_BATCH_THRESHOLD {
                     return Err(stale());
                 }
                 fleet.set_first_batch(cx, &group.name, candidate, agents)?;
-                Assignment {
-                    threshold: FIRST_BATCH_THRESHOLD,
-                    ..assignment.clone()
-                }
+                Assignment { threshold: FIRST_BATCH_THRESHOLD, ..assignment.clone() }
             }
             RolloutMove::Window { threshold, size } => {
                 if threshold < assignment.threshold {
                     return Err(stale());
                 }
                 candidate.open_batch(assignment.threshold, size, (cx.time_ms, cx.wall_ms));
-                Assignment {
-                    threshold,
-                    ..assignment.clone()
-                }
+                Assignment { threshold, ..assignment.clone() }
             }
             RolloutMove::Settle => {
                 candidate.settled_at_ms = Some(cx.time_ms);
                 rollout.previous = assignment.settled.clone().or(rollout.previous.take());
-                Assignment {
-                    settled: assignment.next.clone(),
-                    next: None,
-                    threshold: 0,
-                }
+                Assignment { settled: assignment.next.clone(), next: None, threshold: 0 }
             }
         };
-        let group = Group {
-            assignment: Some(assignment),
-            ..(*group).clone()
-        };
+        let group = Group { assignment: Some(assignment), ..(*group).clone() };
         fleet.put_group_record(cx, Arc::new(group));
         fleet.put_rollout(cx, rollout);
         Ok(Outcome::Done)
@@ -168,12 +154,8 @@ impl Fleet {
         let staged = self.staged_rollout(&request.group, candidate.hash);
         let may_offer = !self.are_offers_stopped(&request.group);
         match request.to {
-            RolloutMove::Window { .. } | RolloutMove::FirstBatch(_) => {
-                may_offer && staged.is_none()
-            }
-            RolloutMove::Settle => {
-                may_offer && staged.is_none_or(|open| open.has_passed_all_stages())
-            }
+            RolloutMove::Window { .. } | RolloutMove::FirstBatch(_) => may_offer && staged.is_none(),
+            RolloutMove::Settle => may_offer && staged.is_none_or(|open| open.has_passed_all_stages()),
             RolloutMove::Stage(StageMove::Open { .. }) => may_offer,
             RolloutMove::Stage(_) | RolloutMove::Count { .. } | RolloutMove::Fail => true,
         }
@@ -200,10 +182,7 @@ impl Fleet {
         first_batch.sort_unstable();
         first_batch.dedup();
         candidate.size = u32::try_from(first_batch.len()).unwrap_or(u32::MAX);
-        let record = RolloutRecord {
-            first_batch,
-            ..(**open).clone()
-        };
+        let record = RolloutRecord { first_batch, ..(**open).clone() };
         self.put_rollout_record(cx, record);
         Ok(())
     }

@@ -90,20 +90,14 @@ impl Command for NoteRollouts {
 /// Copies the counters that the background task `rollout` maintains. `failed` and `unhealthy` keep their values,
 /// because they are updated as soon as a failure is recorded.
 fn update_counts(stored: &mut RolloutCounts, reported: RolloutCounts) {
-    *stored = RolloutCounts {
-        failed: stored.failed,
-        unhealthy: stored.unhealthy,
-        ..reported
-    };
+    *stored = RolloutCounts { failed: stored.failed, unhealthy: stored.unhealthy, ..reported };
 }
 
 impl Fleet {
     /// Returns the final state and audit action of a finished rollout; `None` if it has not settled or is paused.
     fn final_state(&self, stored: &RolloutRecord) -> Option<(RolloutState, &'static str)> {
         match stored.state {
-            RolloutState::Running if self.has_settled(stored) => {
-                Some((RolloutState::Succeeded, "rollout.succeeded"))
-            }
+            RolloutState::Running if self.has_settled(stored) => Some((RolloutState::Succeeded, "rollout.succeeded")),
             RolloutState::RollingBack => Some((RolloutState::RolledBack, "rollout.rolled_back")),
             RolloutState::Running
             | RolloutState::Paused

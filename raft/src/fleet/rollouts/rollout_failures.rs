@@ -16,15 +16,12 @@ use std::sync::Arc;
 use super::{CountedFailure, ROLLOUT_ACTOR};
 use crate::fleet::audit::{AuditedChange, Json};
 use crate::fleet::context::Context;
-use crate::fleet::limits::{
-    AUDIT_ROWS, DETAIL_BYTES_MAX, FAILURES_MAX, FORGET_MAX, QUARANTINED_MAX,
-};
+use crate::fleet::limits::{AUDIT_ROWS, DETAIL_BYTES_MAX, FAILURES_MAX, FORGET_MAX, QUARANTINED_MAX};
 use crate::fleet::{Fleet, SAFETY_LEVEL};
 use crate::ids::{ConfigHash, InstanceUid};
 use crate::outcome::{Outcome, Rejection};
 use crate::records::{
-    AgentRecord, Assignment, ConfigStatus, Gate, GateAction, Group, Quarantined, Rollout,
-    RolloutRecord, RolloutState,
+    AgentRecord, Assignment, ConfigStatus, Gate, GateAction, Group, Quarantined, Rollout, RolloutRecord, RolloutState,
 };
 
 /// The number of rows that one failure may change: the group, its [`Rollout`], and the audit record of a quarantine.
@@ -62,21 +59,14 @@ impl Fleet {
         };
         let rules = self.rollout_rules();
         let mut rollout = self.rollout_of(&group.name);
-        let Some(candidate) = rollout
-            .candidate
-            .as_mut()
-            .filter(|candidate| candidate.hash == hash)
-        else {
+        let Some(candidate) = rollout.candidate.as_mut().filter(|candidate| candidate.hash == hash) else {
             return;
         };
-        let is_too_late = candidate.settled_at_ms.is_some_and(|settled_at_ms| {
-            cx.time_ms > settled_at_ms.saturating_add(rules.confirm_timeout_ms)
-        });
+        let is_too_late = candidate
+            .settled_at_ms
+            .is_some_and(|settled_at_ms| cx.time_ms > settled_at_ms.saturating_add(rules.confirm_timeout_ms));
         let rows_needed = ROWS_PER_FAILURE + usize::from(self.meta.feature_level >= SAFETY_LEVEL);
-        if is_too_late
-            || !self.should_count_failure(&group, candidate, uid)
-            || cx.rows_left() < rows_needed
-        {
+        if is_too_late || !self.should_count_failure(&group, candidate, uid) || cx.rows_left() < rows_needed {
             return;
         }
         candidate.failed.push(uid);
@@ -91,24 +81,13 @@ impl Fleet {
 
     /// Adds a failure to a rollout that is already rolling back. Such failures come from offers that were in flight
     /// when the rollout was stopped.
-    fn record_failure_during_rollback(
-        &mut self,
-        cx: &mut Context<'_>,
-        uid: InstanceUid,
-        failure: &ReportedFailure,
-    ) {
-        if !failure.is_first
-            || self.open_rollouts().next().is_none()
-            || cx.rows_left() < ROWS_PER_FAILURE
-        {
+    fn record_failure_during_rollback(&mut self, cx: &mut Context<'_>, uid: InstanceUid, failure: &ReportedFailure) {
+        if !failure.is_first || self.open_rollouts().next().is_none() || cx.rows_left() < ROWS_PER_FAILURE {
             return;
         }
         let group = self.agents.get(&uid).and_then(|agent| self.group_of(agent));
         let open = group.and_then(|group| self.open_rollout(&group.name));
-        if let Some(open) = open
-            .filter(|open| open.state == RolloutState::RollingBack)
-            .cloned()
-        {
+        if let Some(open) = open.filter(|open| open.state == RolloutState::RollingBack).cloned() {
             self.add_failure(cx, &open.group, &failure.to_counted(uid));
         }
     }
@@ -117,20 +96,11 @@ impl Fleet {
     ///
     /// This happens, for example, if a collector starts only after its supervisor has timed out. The rollout record
     /// keeps the error message.
-    pub(in crate::fleet) fn withdraw_failure(
-        &mut self,
-        cx: &mut Context<'_>,
-        uid: InstanceUid,
-        hash: ConfigHash,
-    ) {
+    pub(in crate::fleet) fn withdraw_failure(&mut self, cx: &mut Context<'_>, uid: InstanceUid, hash: ConfigHash) {
         if self.meta.feature_level < SAFETY_LEVEL || cx.rows_left() < ROWS_PER_FAILURE {
             return;
         }
-        let Some(group) = self
-            .agents
-            .get(&uid)
-            .and_then(|agent| self.desired(agent).group)
-        else {
+        let Some(group) = self.agents.get(&uid).and_then(|agent| self.desired(agent).group) else {
             return;
         };
         let Some(mut record) = self.open_rollout(&group.name).map(|open| (**open).clone()) else {
@@ -138,11 +108,7 @@ impl Fleet {
         };
         // Each withdrawal wakes all nodes, so withdrawals stop after `FAILURES_MAX` reported failures. Otherwise, an
         // agent that keeps failing and recovering could wake them forever.
-        let reported_failures: u64 = record
-            .failures
-            .iter()
-            .map(|failure| u64::from(failure.agents))
-            .sum();
+        let reported_failures: u64 = record.failures.iter().map(|failure| u64::from(failure.agents)).sum();
         if record.to.hash != hash || reported_failures > FAILURES_MAX as u64 {
             return;
         }
@@ -185,12 +151,7 @@ impl Fleet {
         let last_failed = candidate.failed.last().copied();
         for uid in newly_failed {
             let text = &self.error_text(Some(uid), hash);
-            let counted = CountedFailure {
-                hash,
-                agent: uid,
-                text,
-                is_unhealthy: true,
-            };
+            let counted = CountedFailure { hash, agent: uid, text, is_unhealthy: true };
             self.add_failure(cx, &group.name, &counted);
         }
         if let Some(gate) = self.exceeded_gate(group, candidate, members) {
@@ -210,9 +171,7 @@ impl Fleet {
         mut rollout: Rollout,
     ) -> Option<Outcome> {
         let candidate = rollout.candidate.as_ref()?;
-        let open = self
-            .open_rollout(&group.name)
-            .filter(|open| open.state == RolloutState::Running)?;
+        let open = self.open_rollout(&group.name).filter(|open| open.state == RolloutState::Running)?;
         let gate = open.prevailing_gate();
         let text = self.error_text(Some(*candidate.failed.last()?), candidate.hash);
         self.stop_at_gate(cx, group, &mut rollout, gate, &text);
@@ -222,48 +181,24 @@ impl Fleet {
 
     /// Pauses the rollout or quarantines its version, depending on the rollout's plan. `text` is the most recent error
     /// message.
-    fn stop_at_gate(
-        &mut self,
-        cx: &mut Context<'_>,
-        group: &Group,
-        rollout: &mut Rollout,
-        gate: Gate,
-        text: &str,
-    ) {
+    fn stop_at_gate(&mut self, cx: &mut Context<'_>, group: &Group, rollout: &mut Rollout, gate: Gate, text: &str) {
         let Some(candidate) = &rollout.candidate else {
             return;
         };
         let open = self.open_rollout_to(&group.name, candidate.hash);
-        let record = open.map(|open| RolloutRecord {
-            gate: Some(gate),
-            ..(**open).clone()
-        });
+        let record = open.map(|open| RolloutRecord { gate: Some(gate), ..(**open).clone() });
         let (failures, text) = if gate == Gate::Disconnected {
             let stages = record.iter().flat_map(|record| &record.stages);
             let counts = stages.map(|stage| stage.counted.disconnected);
-            (
-                counts.fold(0, u32::saturating_add),
-                "the agent disconnected and did not return",
-            )
+            (counts.fold(0, u32::saturating_add), "the agent disconnected and did not return")
         } else {
-            (
-                u32::try_from(candidate.failed.len()).unwrap_or(u32::MAX),
-                text,
-            )
+            (u32::try_from(candidate.failed.len()).unwrap_or(u32::MAX), text)
         };
         let reason = failure_reason(failures, text);
         if let Some(record) = record {
-            if record
-                .staged_plan()
-                .is_some_and(|plan| plan.on_gate == GateAction::Pause)
-            {
+            if record.staged_plan().is_some_and(|plan| plan.on_gate == GateAction::Pause) {
                 self.set_rollout_state(cx, &record, RolloutState::Paused, &reason);
-                self.record_rollout_event(
-                    cx,
-                    "rollout.gate_paused",
-                    &record,
-                    ("reason", Json::from(&reason)),
-                );
+                self.record_rollout_event(cx, "rollout.gate_paused", &record, ("reason", Json::from(&reason)));
                 return;
             }
             self.put_rollout_record(cx, record);
@@ -289,10 +224,7 @@ impl Fleet {
     /// Returns `true` if the version with this hash is the candidate of any group.
     fn is_candidate(&self, hash: ConfigHash) -> bool {
         let from = (hash, Arc::<str>::from(""));
-        let mut found = self
-            .derived
-            .candidates
-            .range::<(ConfigHash, Arc<str>), _>(from..);
+        let mut found = self.derived.candidates.range::<(ConfigHash, Arc<str>), _>(from..);
         found.next().is_some_and(|(found, _)| *found == hash)
     }
 
@@ -317,9 +249,10 @@ impl Fleet {
             (assignment.settled, assignment.next)
         } else if assignment.settled.as_ref().is_some_and(is_candidate) {
             // `previous` can be the candidate itself, if that version was quarantined and then assigned again.
-            let previous = rollout.previous.take().filter(|previous| {
-                previous.hash != candidate.hash && self.can_offer(&group.name, previous)
-            });
+            let previous = rollout
+                .previous
+                .take()
+                .filter(|previous| previous.hash != candidate.hash && self.can_offer(&group.name, previous));
             (previous, assignment.settled)
         } else {
             return;
@@ -327,36 +260,22 @@ impl Fleet {
         let Some(version) = failed_version else {
             return;
         };
-        rollout
-            .quarantined
-            .retain(|quarantine| quarantine.version.hash != candidate.hash);
+        rollout.quarantined.retain(|quarantine| quarantine.version.hash != candidate.hash);
         if rollout.quarantined.len() >= QUARANTINED_MAX {
             rollout.quarantined.remove(0);
         }
         let new_group = Group {
-            assignment: Some(Assignment {
-                settled,
-                next: Some(version.clone()),
-                threshold: 0,
-            }),
+            assignment: Some(Assignment { settled, next: Some(version.clone()), threshold: 0 }),
             ..group.clone()
         };
         let change = AuditedChange {
             action: "group.quarantine",
             target: Arc::clone(&group.name),
             before: Json::from(group),
-            after: Json::object([
-                ("group", Json::from(&new_group)),
-                ("reason", Json::from(&reason)),
-            ]),
+            after: Json::object([("group", Json::from(&new_group)), ("reason", Json::from(&reason))]),
         };
         self.append_to_audit_chain(cx, ROLLOUT_ACTOR.into(), "".into(), change);
-        rollout.quarantined.push(Quarantined {
-            version,
-            reason: Arc::clone(&reason),
-            failures,
-            since_ms: cx.wall_ms,
-        });
+        rollout.quarantined.push(Quarantined { version, reason: Arc::clone(&reason), failures, since_ms: cx.wall_ms });
         let new_group = Arc::new(new_group);
         self.put_group_record(cx, Arc::clone(&new_group));
         self.start_rollback(cx, &new_group, candidate.hash, &reason);
@@ -381,12 +300,7 @@ impl ReportedFailure {
     }
 
     fn to_counted(&self, agent: InstanceUid) -> CountedFailure<'_> {
-        CountedFailure {
-            hash: self.hash,
-            agent,
-            text: &self.text,
-            is_unhealthy: false,
-        }
+        CountedFailure { hash: self.hash, agent, text: &self.text, is_unhealthy: false }
     }
 }
 

@@ -10,24 +10,17 @@ use crate::fleet::context::Context;
 use crate::fleet::limits::STAGE_NAMED_MAX;
 use crate::fleet::{FIRST_BATCH_THRESHOLD, Fleet};
 use crate::proposal::StageMove;
-use crate::records::{
-    Assignment, Candidate, OpenedStage, RolloutCounts, RolloutRecord, StageState,
-};
+use crate::records::{Assignment, Candidate, OpenedStage, RolloutCounts, RolloutRecord, StageState};
 
 impl RolloutRecord {
     /// Returns `true` if no stage is in progress, so that the next one may open.
     pub fn is_between_stages(&self) -> bool {
-        self.stages
-            .last()
-            .is_none_or(|stage| matches!(stage.state, StageState::Closed { .. }))
+        self.stages.last().is_none_or(|stage| matches!(stage.state, StageState::Closed { .. }))
     }
 
     /// Returns `true` if all planned stages are closed.
     pub(in crate::fleet) fn has_passed_all_stages(&self) -> bool {
-        self.is_between_stages()
-            && self
-                .staged_plan()
-                .is_none_or(|plan| plan.stages.len() == self.stages.len())
+        self.is_between_stages() && self.staged_plan().is_none_or(|plan| plan.stages.len() == self.stages.len())
     }
 }
 
@@ -47,30 +40,18 @@ impl Fleet {
         let (mut record, mut assignment) = ((*stored).clone(), assignment.clone());
         match *step {
             StageMove::Open { ref named, .. } if named.len() > STAGE_NAMED_MAX => return None,
-            StageMove::Open {
-                threshold,
-                agents,
-                ref named,
-            } => {
-                let stage = planned_stages
-                    .get(stored.stages.len())
-                    .filter(|_| stored.is_between_stages())?;
+            StageMove::Open { threshold, agents, ref named } => {
+                let stage = planned_stages.get(stored.stages.len()).filter(|_| stored.is_between_stages())?;
                 let size = candidate.size.saturating_add(agents);
                 candidate.open_batch(assignment.threshold, size, (cx.time_ms, cx.wall_ms));
                 // The proposed threshold only applies to a stage that is defined by a percentage.
                 let threshold = stage.percent().map_or(0, |_| threshold);
-                assignment.threshold = assignment
-                    .threshold
-                    .max(threshold)
-                    .max(FIRST_BATCH_THRESHOLD);
+                assignment.threshold = assignment.threshold.max(threshold).max(FIRST_BATCH_THRESHOLD);
                 record.stages.push(OpenedStage {
                     threshold: assignment.threshold,
                     named: named.clone(),
                     opened_ms: cx.wall_ms,
-                    counts: RolloutCounts {
-                        agents,
-                        ..RolloutCounts::default()
-                    },
+                    counts: RolloutCounts { agents, ..RolloutCounts::default() },
                     counted_since_at_ms: cx.time_ms,
                     counted_since_ms: cx.wall_ms,
                     may_reopen: true,
@@ -79,21 +60,14 @@ impl Fleet {
                 self.audit_stage_opened(cx, &record, planned_stages.len());
             }
             StageMove::Soak => {
-                let stage = record
-                    .stages
-                    .last_mut()
-                    .filter(|stage| stage.state == StageState::Running)?;
-                stage.state = StageState::Soaking {
-                    since_at_ms: cx.time_ms,
-                };
+                let stage = record.stages.last_mut().filter(|stage| stage.state == StageState::Running)?;
+                stage.state = StageState::Soaking { since_at_ms: cx.time_ms };
             }
             StageMove::EndSoak => {
                 let (stage, plan) = record.stages.iter_mut().zip(planned_stages).next_back()?;
                 stage.state = match stage.state {
                     StageState::Soaking { .. } if plan.is_manual => StageState::Waiting,
-                    StageState::Soaking { .. } => StageState::Closed {
-                        closed_ms: cx.wall_ms,
-                    },
+                    StageState::Soaking { .. } => StageState::Closed { closed_ms: cx.wall_ms },
                     StageState::Running | StageState::Waiting | StageState::Closed { .. } => {
                         return None;
                     }
@@ -106,12 +80,7 @@ impl Fleet {
         Some(assignment)
     }
 
-    fn audit_stage_opened(
-        &mut self,
-        cx: &mut Context<'_>,
-        record: &RolloutRecord,
-        stage_count: usize,
-    ) {
+    fn audit_stage_opened(&mut self, cx: &mut Context<'_>, record: &RolloutRecord, stage_count: usize) {
         let text = Json::Text(format!("stage {} of {stage_count}", record.stages.len()));
         self.record_rollout_event(cx, "rollout.stage_opened", record, ("reason", text));
     }
@@ -126,12 +95,7 @@ fn reopen(stage: &mut OpenedStage) -> Option<()> {
 ///
 /// When offers resume, the time limit for confirming the version restarts. Bad health that began while offers were
 /// suspended does not count as a failure.
-fn set_held_until(
-    cx: &Context<'_>,
-    record: &mut RolloutRecord,
-    candidate: &mut Candidate,
-    until_ms: Option<u64>,
-) {
+fn set_held_until(cx: &Context<'_>, record: &mut RolloutRecord, candidate: &mut Candidate, until_ms: Option<u64>) {
     record.held_until_ms = until_ms;
     if until_ms.is_none() && !record.stages.is_empty() {
         (candidate.opened_at_ms, candidate.opened_ms) = (cx.time_ms, cx.wall_ms);

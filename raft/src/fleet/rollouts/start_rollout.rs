@@ -41,10 +41,7 @@ impl StartRollout {
             revision: None,
             selector: None,
             priority: None,
-            assign: Assign::Version {
-                configuration: Arc::clone(&self.configuration),
-                version: self.version,
-            },
+            assign: Assign::Version { configuration: Arc::clone(&self.configuration), version: self.version },
             pace: None,
         }
     }
@@ -66,15 +63,9 @@ impl Command for StartRollout {
                 stage.name.as_deref().map_or(0, text_bytes) + scope + NUMBER + 3
             });
             let window = plan.window.as_ref();
-            stages.sum::<usize>()
-                + 7 * NUMBER
-                + window.map_or(0, |window| 3 * NUMBER + text_bytes(&window.time_zone))
+            stages.sum::<usize>() + 7 * NUMBER + window.map_or(0, |window| 3 * NUMBER + text_bytes(&window.time_zone))
         });
-        text_bytes(&self.group)
-            + text_bytes(&self.configuration)
-            + rendered_bytes(&self.rendered)
-            + plan
-            + 4 * NUMBER
+        text_bytes(&self.group) + text_bytes(&self.configuration) + rendered_bytes(&self.rendered) + plan + 4 * NUMBER
     }
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
@@ -93,21 +84,14 @@ impl Fleet {
         request.plan.as_deref().map_or(Ok(()), StagedPlan::check)?;
         let to = self.rendered_version(&request.group_change(), &request.rendered)?;
         let to = to.ok_or_else(|| Rejection::RenderingOutdated(Arc::clone(name)))?;
-        let from = stored
-            .assignment
-            .as_ref()
-            .and_then(|assignment| assignment.settled.clone());
+        let from = stored.assignment.as_ref().and_then(|assignment| assignment.settled.clone());
         self.check_can_start(&stored, from.as_ref(), &to, request.replaces)?;
-        let inherits_offers = self.open_rollout_to(name, to.hash).is_some_and(|open| {
-            open.state != RolloutState::RollingBack && self.may_have_offered(open)
-        });
+        let inherits_offers = self
+            .open_rollout_to(name, to.hash)
+            .is_some_and(|open| open.state != RolloutState::RollingBack && self.may_have_offered(open));
 
         // The new rollout inherits neither the threshold nor the failures of the replaced rollout.
-        let clean_assignment = Assignment {
-            settled: from.clone(),
-            next: None,
-            threshold: 0,
-        };
+        let clean_assignment = Assignment { settled: from.clone(), next: None, threshold: 0 };
         let desired = DesiredAssignment {
             version: Some(to.clone()),
             pace: stored.pace,
@@ -116,10 +100,8 @@ impl Fleet {
             now_ms: (cx.time_ms, cx.wall_ms),
         };
         let mut rollout = self.rollout_of(name);
-        let group = Group {
-            assignment: plan_assignment(Some(&clean_assignment), &mut rollout, desired),
-            ..(*stored).clone()
-        };
+        let group =
+            Group { assignment: plan_assignment(Some(&clean_assignment), &mut rollout, desired), ..(*stored).clone() };
         let variables = self.variables_after_change(&group, &rollout, Some(&request.rendered));
         self.put_variables(cx, name, variables);
         let group = self.record_operator_change(cx, "rollout.start", &stored, group);
@@ -155,10 +137,7 @@ impl Fleet {
             }
         });
         if let Some(open) = blocking_rollout {
-            Err(Rejection::RolloutOpen {
-                rollout: open.id,
-                started_by: Arc::clone(&open.started_by),
-            })
+            Err(Rejection::RolloutOpen { rollout: open.id, started_by: Arc::clone(&open.started_by) })
         } else if is_settled {
             Err(Rejection::NoChange(Arc::clone(&group.name)))
         } else if is_quarantined(&self.rollout_of(&group.name), to) {

@@ -55,18 +55,10 @@ impl Command for SteerRollout {
 
     /// Applies a local operator's command. A pause or a rollback takes control away from an invited cluster.
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
-        let Self {
-            rollout: id,
-            to: command,
-        } = *self;
+        let Self { rollout: id, to: command } = *self;
         let mut regions = Regions::clone(&fleet.regions);
         let is_stop_command = matches!(command, RolloutCommand::Pause | RolloutCommand::RollBack);
-        if is_stop_command
-            && regions
-                .invitations
-                .values_mut()
-                .any(|invitation| invitation.rollouts.remove(&id))
-        {
+        if is_stop_command && regions.invitations.values_mut().any(|invitation| invitation.rollouts.remove(&id)) {
             // If the other cluster has already given the same command, `steer_rollout` changes nothing, and this
             // audit record remains. Otherwise the record of `steer_rollout` replaces it.
             cx.audit("rollout.take_over", &id, Json::Null, Json::Null);
@@ -108,11 +100,7 @@ impl Fleet {
         Ok(Outcome::Rollout(record))
     }
 
-    fn pause_rollout(
-        &mut self,
-        cx: &mut Context<'_>,
-        stored: &RolloutRecord,
-    ) -> Result<Arc<RolloutRecord>, Rejection> {
+    fn pause_rollout(&mut self, cx: &mut Context<'_>, stored: &RolloutRecord) -> Result<Arc<RolloutRecord>, Rejection> {
         let group = self.groups.get(&stored.group);
         if !group.is_some_and(|group| self.is_in_progress(group)) {
             return Err(Rejection::RolloutSettled(stored.id));
@@ -129,22 +117,14 @@ impl Fleet {
 
     /// Resumes a rollout. The current batch restarts, so that earlier failures do not count. If the rollout is still in
     /// its first batch, disconnected agents are removed from that batch.
-    fn resume_rollout(
-        &mut self,
-        cx: &mut Context<'_>,
-        stored: &RolloutRecord,
-    ) -> Arc<RolloutRecord> {
+    fn resume_rollout(&mut self, cx: &mut Context<'_>, stored: &RolloutRecord) -> Arc<RolloutRecord> {
         audit_rollout(cx, "rollout.resume", stored);
         let mut rollout = self.rollout_of(&stored.group);
         let mut first_batch = stored.first_batch.clone();
         if let Some(candidate) = &mut rollout.candidate {
             // `base` is 0 as long as there is no earlier batch.
             if candidate.base == 0 {
-                first_batch.retain(|uid| {
-                    self.agents
-                        .get(uid)
-                        .is_some_and(|agent| self.valid_session(agent).is_some())
-                });
+                first_batch.retain(|uid| self.agents.get(uid).is_some_and(|agent| self.valid_session(agent).is_some()));
             }
             candidate.failed.clear();
             if candidate.size > 0 || !stored.stages.is_empty() {
@@ -152,11 +132,7 @@ impl Fleet {
             }
         }
         self.put_rollout(cx, rollout);
-        let mut resumed = RolloutRecord {
-            first_batch,
-            gate: None,
-            ..stored.clone()
-        };
+        let mut resumed = RolloutRecord { first_batch, gate: None, ..stored.clone() };
         for stage in &mut resumed.stages {
             stage.counted = PerGate::default();
             stage.counted_agents.clear();
@@ -189,8 +165,7 @@ impl Fleet {
             return Err(Rejection::GateExceeded(stored.id));
         } else if stored.state == RolloutState::Paused {
             return Err(Rejection::RolloutPaused(stored.id));
-        } else if expected_stage
-            .is_some_and(|stage| usize::try_from(stage).ok() != stored.stages.len().checked_sub(1))
+        } else if expected_stage.is_some_and(|stage| usize::try_from(stage).ok() != stored.stages.len().checked_sub(1))
         {
             return Ok(stored);
         } else if self.has_settled(&stored) {
@@ -199,9 +174,7 @@ impl Fleet {
         match record.stages.last_mut() {
             Some(stage) if !stored.is_between_stages() => {
                 stage.may_reopen = false;
-                stage.state = StageState::Closed {
-                    closed_ms: cx.wall_ms,
-                }
+                stage.state = StageState::Closed { closed_ms: cx.wall_ms }
             }
             None if plan.start_ms.is_some() => {
                 Arc::make_mut(plan).start_ms = None;
@@ -217,18 +190,12 @@ impl Fleet {
 
     /// Returns `true` if an open rollout may already have reached an agent.
     pub(super) fn may_have_offered(&self, record: &RolloutRecord) -> bool {
-        let assignment = self
-            .groups
-            .get(&record.group)
-            .and_then(|group| group.assignment.as_ref());
-        let awaits_first_batch = assignment
-            .is_some_and(|assignment| assignment.next.is_some() && assignment.threshold == 0);
+        let assignment = self.groups.get(&record.group).and_then(|group| group.assignment.as_ref());
+        let awaits_first_batch =
+            assignment.is_some_and(|assignment| assignment.next.is_some() && assignment.threshold == 0);
         // Agents without a configuration get a group's first version before any batch opens.
         let offers_first_version = record.from.is_none() && record.held_until_ms.is_none();
-        !awaits_first_batch
-            || offers_first_version
-            || record.inherits_offers
-            || !record.first_batch.is_empty()
+        !awaits_first_batch || offers_first_version || record.inherits_offers || !record.first_batch.is_empty()
     }
 
     fn cancel_rollout(
@@ -253,10 +220,7 @@ impl Fleet {
     ) -> Result<Arc<RolloutRecord>, Rejection> {
         let group = self.groups.get(&stored.group).cloned();
         let group = group.ok_or(Rejection::RolloutOver(stored.id))?;
-        let previous_hash = self
-            .rollout_of(&stored.group)
-            .previous
-            .map(|previous| previous.hash);
+        let previous_hash = self.rollout_of(&stored.group).previous.map(|previous| previous.hash);
         match &stored.from {
             None => self.revert_to(cx, action, &group, self.rollout_of(&stored.group), None),
             // The rollout started from a version that had never settled, so the group cannot return to it.
@@ -271,9 +235,6 @@ impl Fleet {
 }
 
 pub(super) fn audit_rollout(cx: &mut Context<'_>, action: &'static str, record: &RolloutRecord) {
-    let after = Json::object([
-        ("rollout", Json::text(record.id)),
-        ("version", Json::from(&record.to)),
-    ]);
+    let after = Json::object([("rollout", Json::text(record.id)), ("version", Json::from(&record.to))]);
     cx.audit(action, &record.group, Json::Null, after);
 }

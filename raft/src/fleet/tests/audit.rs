@@ -4,9 +4,7 @@ use super::labels::set_labels;
 use super::*;
 use crate::fleet::limits::{AUDIT_RECORDS_MAX, TEXT_BYTES_MAX};
 use crate::outcome::Rejection;
-use crate::proposal::{
-    DeleteGroup, ForgetAgent, Initialize, NoteRead, PutToken, RawBody, TrimAudit,
-};
+use crate::proposal::{DeleteGroup, ForgetAgent, Initialize, NoteRead, PutToken, RawBody, TrimAudit};
 use crate::records::{AuditHead, AuditRecord, Role, Token};
 use crate::rows::{Row, RowKey};
 
@@ -38,14 +36,9 @@ fn put_group(priority: i32) -> Proposal {
 
 #[test]
 fn a_record_contains_actor_address_action_and_both_states() {
-    let mut log = Log {
-        time_ms: 9,
-        ..Log::default()
-    };
-    let created = written_record(&apply_as_operator(&mut log, put_group(5)))
-        .expect("a record should be written");
-    let changed = written_record(&apply_as_operator(&mut log, put_group(6)))
-        .expect("a record should be written");
+    let mut log = Log { time_ms: 9, ..Log::default() };
+    let created = written_record(&apply_as_operator(&mut log, put_group(5))).expect("a record should be written");
+    let changed = written_record(&apply_as_operator(&mut log, put_group(6))).expect("a record should be written");
     let group_json = |priority: i32, revision: u64| {
         format!(
             "{{\"assignment\":null,\"pace\":\"all-at-once\",\"priority\":{priority},\
@@ -69,15 +62,8 @@ fn a_record_contains_actor_address_action_and_both_states() {
     };
     expected.hash = expected.digest();
     assert_eq!(*changed, expected);
-    assert_eq!(
-        (created.seq, created.previous, &*created.before),
-        (1, [0; 32], "null")
-    );
-    let head = AuditHead {
-        last: 2,
-        hash: changed.hash,
-        first: 1,
-    };
+    assert_eq!((created.seq, created.previous, &*created.before), (1, [0; 32], "null"));
+    let head = AuditHead { last: 2, hash: changed.hash, first: 1 };
     assert_eq!(*log.fleet.audit(), head);
 }
 
@@ -88,35 +74,18 @@ fn setting_labels_and_removing_agents_leave_a_record() {
     let proposal = set_labels(1, &[("team", "core"), ("env", "x\"y")]);
     let applied = apply_as_operator(&mut log, proposal.clone());
     let audit_record = written_record(&applied).expect("a record should be written");
-    assert_eq!(
-        (&*audit_record.action, &*audit_record.target),
-        ("agent.label", &*uid(1).to_string())
-    );
-    assert_eq!(
-        (&*audit_record.before, &*audit_record.after),
-        ("[]", "[\"env=x\\\"y\",\"team=core\"]")
-    );
-    assert_eq!(
-        written_record(&apply_as_operator(&mut log, proposal)),
-        None,
-        "nothing changed"
-    );
+    assert_eq!((&*audit_record.action, &*audit_record.target), ("agent.label", &*uid(1).to_string()));
+    assert_eq!((&*audit_record.before, &*audit_record.after), ("[]", "[\"env=x\\\"y\",\"team=core\"]"));
+    assert_eq!(written_record(&apply_as_operator(&mut log, proposal)), None, "nothing changed");
     log.create_restart(Target::Agent(uid(1)));
-    let forget = Proposal::ForgetAgent(ForgetAgent {
-        agent: uid(1),
-        fence: None,
-    });
+    let forget = Proposal::ForgetAgent(ForgetAgent { agent: uid(1), fence: None });
     let refused = apply_as_operator(&mut log, forget.clone());
     assert!(matches!(refused.outcome, Outcome::Rejected(_)));
     assert_eq!(written_record(&refused), None);
     // Registering the node again ends the agent's session, so the agent can now be removed.
     log.register(NODE);
-    let audit_record =
-        written_record(&apply_as_operator(&mut log, forget)).expect("a record should be written");
-    assert_eq!(
-        (&*audit_record.action, &*audit_record.after),
-        ("agent.forget", "null")
-    );
+    let audit_record = written_record(&apply_as_operator(&mut log, forget)).expect("a record should be written");
+    assert_eq!((&*audit_record.action, &*audit_record.after), ("agent.forget", "null"));
     let before = "{\"agent_type\":\"\",\"labels\":[\"env=x\\\"y\",\"team=core\"],\"name\":\"web-1\",\"queued\":1}";
     assert_eq!(&*audit_record.before, before);
 }
@@ -140,24 +109,15 @@ fn the_digest_of_a_record_never_changes() {
         hash: [0; 32],
     };
     let digest = crate::ids::BodyHash(record.digest());
-    assert_eq!(
-        digest.to_string(),
-        "0e6e44814a471e4469fdfd05bf9c9c49072feb4f2c75f4c449094206cf7a175c"
-    );
+    assert_eq!(digest.to_string(), "0e6e44814a471e4469fdfd05bf9c9c49072feb4f2c75f4c449094206cf7a175c");
 }
 
 #[test]
 fn entries_without_effect_leave_no_record() {
     let mut log = Log::default();
     assert!(written_record(&apply_as_operator(&mut log, put_group(5))).is_some());
-    assert_eq!(
-        written_record(&apply_as_operator(&mut log, put_group(5))),
-        None
-    );
-    let missing = Proposal::DeleteGroup(DeleteGroup {
-        name: "none".into(),
-        revision: None,
-    });
+    assert_eq!(written_record(&apply_as_operator(&mut log, put_group(5))), None);
+    let missing = Proposal::DeleteGroup(DeleteGroup { name: "none".into(), revision: None });
     let refused = apply_as_operator(&mut log, missing);
     assert!(matches!(refused.outcome, Outcome::Rejected(_)));
     let proposal = put_group(6).by_operator("".into());
@@ -181,10 +141,7 @@ fn system_proposals_are_not_audited_and_operators_cannot_make_them() {
     assert_eq!(apply_as_operator(&mut log, nested).outcome, not_allowed);
     let long_address: Arc<str> = "x".repeat(TEXT_BYTES_MAX + 1).into();
     let refused = log.outcome(put_group(6).by_operator(long_address));
-    assert_eq!(
-        refused,
-        Outcome::Rejected(Rejection::TooLarge("address".into()))
-    );
+    assert_eq!(refused, Outcome::Rejected(Rejection::TooLarge("address".into())));
     assert_eq!(*log.fleet.audit(), AuditHead::default());
 }
 
@@ -199,61 +156,31 @@ fn records_contain_neither_token_hashes_nor_message_data() {
         created_ms: 1,
         expires_at_ms: Some(2),
     };
-    let audit_record = written_record(&apply_as_operator(
-        &mut log,
-        Proposal::PutToken(PutToken { token }),
-    ))
-    .expect("a record should be written");
+    let audit_record = written_record(&apply_as_operator(&mut log, Proposal::PutToken(PutToken { token })))
+        .expect("a record should be written");
     let after = r#"{"expires_at_ms":2,"name":"ann","role":"operator"}"#;
-    assert_eq!(
-        (&*audit_record.action, &*audit_record.after),
-        ("token.put", after)
-    );
+    assert_eq!((&*audit_record.action, &*audit_record.after), ("token.put", after));
     let message = Proposal::CreateDispatch(CreateDispatch {
-        action: Action::CustomMessage {
-            capability: "c".into(),
-            message_type: "t".into(),
-            data: b"password".to_vec(),
-        },
+        action: Action::CustomMessage { capability: "c".into(), message_type: "t".into(), data: b"password".to_vec() },
         target: Target::Selector(selector("*")),
         requires: 0,
         expires_in_ms: 5_000,
     });
-    let audit_record =
-        written_record(&apply_as_operator(&mut log, message)).expect("a record should be written");
-    assert!(
-        audit_record
-            .after
-            .contains(r#""data":{"bytes":8,"sha256":"5e884898"#),
-        "{}",
-        audit_record.after
-    );
+    let audit_record = written_record(&apply_as_operator(&mut log, message)).expect("a record should be written");
+    assert!(audit_record.after.contains(r#""data":{"bytes":8,"sha256":"5e884898"#), "{}", audit_record.after);
 }
 
 #[test]
 fn the_oldest_record_is_removed_when_there_are_too_many() {
-    let head = |first| AuditHead {
-        last: AUDIT_RECORDS_MAX,
-        hash: [1; 32],
-        first,
-    };
+    let head = |first| AuditHead { last: AUDIT_RECORDS_MAX, hash: [1; 32], first };
     let load_fleet = |head| {
-        let rows = [
-            (RowKey::Meta, Row::Meta(Arc::default())),
-            (RowKey::AuditHead, Row::AuditHead(Arc::new(head))),
-        ];
+        let rows = [(RowKey::Meta, Row::Meta(Arc::default())), (RowKey::AuditHead, Row::AuditHead(Arc::new(head)))];
         Fleet::load(rows.into_iter())
     };
-    let mut log = Log {
-        fleet: load_fleet(head(1)).expect("the rows should load"),
-        ..Log::default()
-    };
+    let mut log = Log { fleet: load_fleet(head(1)).expect("the rows should load"), ..Log::default() };
     let applied = apply_as_operator(&mut log, put_group(5));
     assert!(applied.puts.contains(&(RowKey::Audit(1), None)));
-    assert_eq!(
-        (log.fleet.audit().first, log.fleet.audit().last),
-        (2, AUDIT_RECORDS_MAX + 1)
-    );
+    assert_eq!((log.fleet.audit().first, log.fleet.audit().last), (2, AUDIT_RECORDS_MAX + 1));
     assert!(load_fleet(head(0)).is_err() && load_fleet(head(AUDIT_RECORDS_MAX + 2)).is_err());
 }
 
@@ -266,9 +193,7 @@ fn old_records_are_removed_in_steps_and_the_chain_continues() {
         apply_as_operator(&mut log, put_group(priority));
     }
     let oldest_seq = |log: &Log| log.fleet.audit().first;
-    let removals = |from: u64, to: u64| -> Vec<_> {
-        (from..to).map(|seq| (RowKey::Audit(seq), None)).collect()
-    };
+    let removals = |from: u64, to: u64| -> Vec<_> { (from..to).map(|seq| (RowKey::Audit(seq), None)).collect() };
     assert_eq!(log.apply(trim(1, 2)).puts, removals(1, 3));
     // A repeated proposal finds these records already removed and does nothing.
     assert!(log.apply(trim(1, 2)).puts.is_empty());
@@ -277,8 +202,7 @@ fn old_records_are_removed_in_steps_and_the_chain_continues() {
     assert_eq!(log.apply(trim(259, 256)).puts, removals(259, 301));
     assert_eq!(oldest_seq(&log), 301);
     let head = log.fleet.audit().clone();
-    let next = written_record(&apply_as_operator(&mut log, put_group(1)))
-        .expect("a record should be written");
+    let next = written_record(&apply_as_operator(&mut log, put_group(1))).expect("a record should be written");
     assert_eq!((next.seq, next.previous), (301, head.hash));
     assert_eq!(oldest_seq(&log), 301);
 }
@@ -294,20 +218,10 @@ fn reading_unredacted_data_writes_an_audit_record() {
             hash: Some(crate::ids::BodyHash([5; 32])),
         })
     };
-    let audit_record =
-        written_record(&apply_as_operator(&mut log, read(1))).expect("a record should be written");
-    assert_eq!(
-        (&*audit_record.action, &*audit_record.target),
-        ("agent.read_raw", &*uid(1).to_string())
-    );
-    let after = format!(
-        "{{\"body\":\"effective-config\",\"hash\":\"{}\"}}",
-        "05".repeat(32)
-    );
-    assert_eq!(
-        (&*audit_record.before, &*audit_record.after),
-        ("null", &*after)
-    );
+    let audit_record = written_record(&apply_as_operator(&mut log, read(1))).expect("a record should be written");
+    assert_eq!((&*audit_record.action, &*audit_record.target), ("agent.read_raw", &*uid(1).to_string()));
+    let after = format!("{{\"body\":\"effective-config\",\"hash\":\"{}\"}}", "05".repeat(32));
+    assert_eq!((&*audit_record.before, &*audit_record.after), ("null", &*after));
     let unknown = apply_as_operator(&mut log, read(2)).outcome;
     assert_eq!(unknown, Outcome::Rejected(Rejection::UnknownAgent(uid(2))));
 }

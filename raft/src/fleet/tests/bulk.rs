@@ -9,8 +9,7 @@ use crate::bulk::{INCOMPLETE_MS, RECONNECT_MS, SETTLE_MS, plan};
 use crate::outcome::Rejection;
 use crate::proposal::{CancelDispatch, DispatchMove, ExpandDispatch, MoveDispatch};
 use crate::records::{
-    Bulk, BulkProgress, DeliveryError, Dispatch, DispatchState, Health, ReleaseReason, Selection,
-    StopReason,
+    Bulk, BulkProgress, DeliveryError, Dispatch, DispatchState, Health, ReleaseReason, Selection, StopReason,
 };
 
 /// Builds the target of a restart in batches that covers `eligible` agents.
@@ -26,20 +25,11 @@ pub(super) fn target(selector: Option<Selector>, eligible: u32) -> Target {
 }
 
 /// Generates a random step of a bulk action, whose agents come from `agent`.
-pub(super) fn any_move(
-    agent: impl Strategy<Value = InstanceUid>,
-) -> impl Strategy<Value = DispatchMove> {
+pub(super) fn any_move(agent: impl Strategy<Value = InstanceUid>) -> impl Strategy<Value = DispatchMove> {
     (0..8_u32, proptest::collection::vec(agent, 0..4)).prop_map(|(kind, agents)| match kind {
-        0..3 => DispatchMove::Release {
-            batch: kind,
-            agents,
-            unhealthy: Vec::new(),
-        },
+        0..3 => DispatchMove::Release { batch: kind, agents, unhealthy: Vec::new() },
         3 => DispatchMove::Skip(agents),
-        4 => DispatchMove::Stop {
-            reason: StopReason::Unhealthy,
-            unhealthy: agents,
-        },
+        4 => DispatchMove::Stop { reason: StopReason::Unhealthy, unhealthy: agents },
         _ => DispatchMove::Add(agents),
     })
 }
@@ -82,26 +72,15 @@ impl BulkRestart {
     }
 
     fn apply(&mut self, to: DispatchMove) -> Outcome {
-        self.log.outcome(Proposal::MoveDispatch(MoveDispatch {
-            dispatch: self.id,
-            to,
-        }))
+        self.log.outcome(Proposal::MoveDispatch(MoveDispatch { dispatch: self.id, to }))
     }
 
     fn dispatch_record(&self) -> &Dispatch {
-        self.log
-            .fleet
-            .dispatch(self.id)
-            .expect("dispatch should exist")
+        self.log.fleet.dispatch(self.id).expect("dispatch should exist")
     }
 
     fn progress(&self) -> &BulkProgress {
-        &self
-            .dispatch_record()
-            .target
-            .bulk()
-            .expect("the target should be bulk")
-            .progress
+        &self.dispatch_record().target.bulk().expect("the target should be bulk").progress
     }
 
     /// Applies the planner's next step, if there is one. Returns the delay before that step in milliseconds.
@@ -123,9 +102,7 @@ impl BulkRestart {
         let agents = 0..self.log.fleet.agents_len() as u64;
         agents
             .filter(|n| {
-                let sent = self
-                    .fence(*n)
-                    .map(|fence| MarkTo::Sent { fence, hash: None });
+                let sent = self.fence(*n).map(|fence| MarkTo::Sent { fence, hash: None });
                 sent.is_some_and(|sent| self.log.mark(self.id, *n, sent))
                     && self.log.mark(self.id, *n, MarkTo::Succeeded)
             })
@@ -141,23 +118,12 @@ impl BulkRestart {
             since_ms: 0,
             body: None,
         });
-        self.log.apply_batch(vec![report(
-            n,
-            AgentUpdate {
-                health,
-                ..AgentUpdate::default()
-            },
-        )]);
+        self.log.apply_batch(vec![report(n, AgentUpdate { health, ..AgentUpdate::default() })]);
     }
 
     fn disconnect(&mut self, n: u64, reason: ReleaseReason) {
         let fence = self.fence(n).expect("agent should be connected");
-        self.log.apply_batch(vec![SessionOp::Release {
-            uid: uid(n),
-            fence,
-            reason,
-            last_sequence: None,
-        }]);
+        self.log.apply_batch(vec![SessionOp::Release { uid: uid(n), fence, reason, last_sequence: None }]);
     }
 
     fn pass_confirm_timeout(&mut self) {
@@ -225,10 +191,7 @@ fn an_agent_that_disconnects_before_its_restart_is_skipped() {
     assert_eq!(restart.step(), Some(RECONNECT_MS));
     let offline = Some(DeliveryState::Failed(DeliveryError::Offline));
     assert_eq!(restart.log.delivery_state(restart.id, 0), offline);
-    assert!(matches!(
-        restart.dispatch_record().state,
-        DispatchState::Done { .. }
-    ));
+    assert!(matches!(restart.dispatch_record().state, DispatchState::Done { .. }));
 }
 
 #[test]
@@ -237,10 +200,7 @@ fn a_restart_by_selector_waits_for_disconnected_agents_and_uses_batches() {
     for n in 0..30 {
         restart.disconnect(n, ReleaseReason::Lost);
     }
-    restart.log.apply(Proposal::ExpandDispatch(ExpandDispatch {
-        dispatch: restart.id,
-        cursor: None,
-    }));
+    restart.log.apply(Proposal::ExpandDispatch(ExpandDispatch { dispatch: restart.id, cursor: None }));
     assert_eq!(restart.step(), None);
     for n in 0..30 {
         restart.log.claim(n);
@@ -254,11 +214,7 @@ fn no_agent_is_restarted_if_the_list_of_agents_is_incomplete() {
     let mut restart = BulkRestart::create(12, None);
     restart.add(0..11);
     restart.add(0..11);
-    let release = DispatchMove::Release {
-        batch: 1,
-        agents: vec![uid(0)],
-        unhealthy: Vec::new(),
-    };
+    let release = DispatchMove::Release { batch: 1, agents: vec![uid(0)], unhealthy: Vec::new() };
     let rejected = Outcome::Rejected(Rejection::CursorMoved);
     assert_eq!(restart.apply(release), rejected);
     assert_eq!(restart.step(), Some(INCOMPLETE_MS));
@@ -271,9 +227,7 @@ fn no_agent_is_restarted_if_the_list_of_agents_is_incomplete() {
 fn an_interrupted_cancellation_is_completed() {
     // One entry cancels at most 256 deliveries, so the planner has to cancel the rest.
     let mut restart = BulkRestart::with_agents(300);
-    restart.log.apply(Proposal::CancelDispatch(CancelDispatch {
-        dispatch: restart.id,
-    }));
+    restart.log.apply(Proposal::CancelDispatch(CancelDispatch { dispatch: restart.id }));
     restart.step();
     assert_eq!(restart.dispatch_record().counts.cancelled, 300);
     assert_eq!(restart.progress().stopped, Some(StopReason::Cancelled));

@@ -13,10 +13,7 @@ fn sent(fence: Fence) -> MarkTo {
 }
 
 fn counts(log: &Log, id: DispatchId) -> Counts {
-    log.fleet
-        .dispatch(id)
-        .expect("dispatch should exist")
-        .counts
+    log.fleet.dispatch(id).expect("dispatch should exist").counts
 }
 
 /// Applies the next step that creates deliveries for the agents that the dispatch's selector matches.
@@ -25,10 +22,7 @@ fn expand(log: &mut Log, id: DispatchId) -> Applied {
         DispatchState::Expanding { cursor } => cursor,
         other => panic!("{other:?}"),
     };
-    log.apply(Proposal::ExpandDispatch(ExpandDispatch {
-        dispatch: id,
-        cursor,
-    }))
+    log.apply(Proposal::ExpandDispatch(ExpandDispatch { dispatch: id, cursor }))
 }
 
 #[test]
@@ -36,15 +30,9 @@ fn a_delivery_finishes_once() {
     let mut log = Log::with_node();
     let fence = log.add_agent(1, "prod");
     let id = log.create_restart(Target::Agent(uid(1)));
-    assert!(
-        !log.mark(id, 1, MarkTo::Succeeded),
-        "the delivery was not sent yet"
-    );
+    assert!(!log.mark(id, 1, MarkTo::Succeeded), "the delivery was not sent yet");
     assert!(log.mark(id, 1, sent(fence)));
-    assert!(
-        !log.mark(id, 1, sent(fence)),
-        "a delivery is sent only once"
-    );
+    assert!(!log.mark(id, 1, sent(fence)), "a delivery is sent only once");
     assert!(log.mark(id, 1, MarkTo::Succeeded));
     let unknown = MarkTo::Failed(DeliveryError::OutcomeUnknown);
     for late in [sent(fence), MarkTo::Succeeded, unknown] {
@@ -72,15 +60,9 @@ fn an_old_fence_cannot_mark_a_delivery_as_sent() {
     let from_non_owner = Proposal::MarkDeliveries(MarkDeliveries {
         node: other_node,
         epoch,
-        marks: vec![Mark {
-            dispatch: id,
-            agent: uid(1),
-            to: sent(new_fence),
-        }],
+        marks: vec![Mark { dispatch: id, agent: uid(1), to: sent(new_fence) }],
     });
-    assert!(
-        matches!(log.outcome(from_non_owner), Outcome::Deliveries { taken, .. } if taken.is_empty())
-    );
+    assert!(matches!(log.outcome(from_non_owner), Outcome::Deliveries { taken, .. } if taken.is_empty()));
     assert!(log.mark(id, 1, sent(new_fence)));
 }
 
@@ -93,16 +75,8 @@ fn another_node_finishes_a_delivery_only_after_its_sender_died() {
     let other_node = NodeId(2);
     let epoch = log.register(other_node);
     let fail_from_other_node = |log: &mut Log| {
-        let marks = vec![Mark {
-            dispatch: id,
-            agent: uid(1),
-            to: MarkTo::Failed(DeliveryError::OutcomeUnknown),
-        }];
-        let proposal = MarkDeliveries {
-            node: other_node,
-            epoch,
-            marks,
-        };
+        let marks = vec![Mark { dispatch: id, agent: uid(1), to: MarkTo::Failed(DeliveryError::OutcomeUnknown) }];
+        let proposal = MarkDeliveries { node: other_node, epoch, marks };
         match log.outcome(Proposal::MarkDeliveries(proposal)) {
             Outcome::Deliveries { taken, .. } => taken.len(),
             other => panic!("{other:?}"),
@@ -122,29 +96,18 @@ fn a_selector_is_expanded_in_the_order_of_uids() {
     for n in 0..agents {
         log.add_agent(n, if n == 5 { "dev" } else { "prod" });
     }
-    let incapable = AgentUpdate {
-        capabilities: None,
-        ..env_update("prod")
-    };
+    let incapable = AgentUpdate { capabilities: None, ..env_update("prod") };
     log.apply_batch(vec![claim_described(agents, incapable)]);
     log.claim(agents + 1);
     let id = log.create_restart(Target::Selector(selector("env!=dev")));
     assert_eq!(counts(&log, id), Counts::default());
     let step = expand(&mut log, id);
-    assert!(
-        matches!(&step.outcome, Outcome::Deliveries { taken, more: true } if taken.len() == DELIVERIES_STEP)
-    );
-    let repeated = log.outcome(Proposal::ExpandDispatch(ExpandDispatch {
-        dispatch: id,
-        cursor: None,
-    }));
+    assert!(matches!(&step.outcome, Outcome::Deliveries { taken, more: true } if taken.len() == DELIVERIES_STEP));
+    let repeated = log.outcome(Proposal::ExpandDispatch(ExpandDispatch { dispatch: id, cursor: None }));
     assert_eq!(repeated, Outcome::Rejected(Rejection::CursorMoved));
     // An agent that is added during the expansion gets a delivery only if its uid follows the cursor.
     log.add_agent(agents + 5, "prod");
-    assert!(matches!(
-        expand(&mut log, id).outcome,
-        Outcome::Deliveries { more: false, .. }
-    ));
+    assert!(matches!(expand(&mut log, id).outcome, Outcome::Deliveries { more: false, .. }));
     let totals = counts(&log, id);
     assert_eq!(
         (totals.queued, totals.failed),
@@ -152,19 +115,9 @@ fn a_selector_is_expanded_in_the_order_of_uids() {
         "one agent lacks the capability"
     );
     assert_eq!(log.delivery_state(id, 5), None);
-    assert_eq!(
-        log.delivery_state(id, agents),
-        Some(DeliveryState::Failed(DeliveryError::LacksCapability))
-    );
-    assert_eq!(
-        log.delivery_state(id, agents + 1),
-        None,
-        "agent is undescribed"
-    );
-    assert_eq!(
-        log.fleet.dispatch(id).expect("dispatch should exist").state,
-        DispatchState::Active
-    );
+    assert_eq!(log.delivery_state(id, agents), Some(DeliveryState::Failed(DeliveryError::LacksCapability)));
+    assert_eq!(log.delivery_state(id, agents + 1), None, "agent is undescribed");
+    assert_eq!(log.fleet.dispatch(id).expect("dispatch should exist").state, DispatchState::Active);
 }
 
 #[test]
@@ -172,19 +125,12 @@ fn an_expansion_without_matches_proceeds_in_steps_and_finishes() {
     let mut log = Log::with_node();
     let agent_count = EXPAND_SCAN_MAX as u64 + 100;
     for first in (0..agent_count).step_by(500) {
-        let ops =
-            (first..agent_count.min(first + 500)).map(|n| claim_described(n, env_update("prod")));
+        let ops = (first..agent_count.min(first + 500)).map(|n| claim_described(n, env_update("prod")));
         log.apply_batch(ops.collect());
     }
     let id = log.create_restart(Target::Selector(selector("env=none")));
-    assert!(matches!(
-        expand(&mut log, id).outcome,
-        Outcome::Deliveries { more: true, .. }
-    ));
-    assert!(matches!(
-        expand(&mut log, id).outcome,
-        Outcome::Deliveries { more: false, .. }
-    ));
+    assert!(matches!(expand(&mut log, id).outcome, Outcome::Deliveries { more: true, .. }));
+    assert!(matches!(expand(&mut log, id).outcome, Outcome::Deliveries { more: false, .. }));
     let state = log.fleet.dispatch(id).expect("dispatch should exist").state;
     assert!(matches!(state, DispatchState::Done { .. }));
 }
@@ -238,10 +184,7 @@ fn a_cancellation_proceeds_in_steps_and_keeps_sent_deliveries() {
     let totals = counts(&log, id);
     // Two expansion steps created 512 deliveries, and one of them was already sent.
     assert_eq!((totals.queued, totals.sent, totals.cancelled), (0, 1, 511));
-    assert_eq!(
-        log.fleet.dispatch(id).expect("dispatch should exist").state,
-        DispatchState::Active
-    );
+    assert_eq!(log.fleet.dispatch(id).expect("dispatch should exist").state, DispatchState::Active);
     assert!(log.mark(id, 0, MarkTo::Succeeded));
 }
 
@@ -251,12 +194,7 @@ fn a_node_must_own_the_agent_to_fail_a_queued_delivery() {
     let fence = log.add_agent(1, "prod");
     let id = log.create_restart(Target::Agent(uid(1)));
     let failed = MarkTo::Failed(DeliveryError::MailboxFull);
-    let release = SessionOp::Release {
-        uid: uid(1),
-        fence,
-        reason: ReleaseReason::Lost,
-        last_sequence: None,
-    };
+    let release = SessionOp::Release { uid: uid(1), fence, reason: ReleaseReason::Lost, last_sequence: None };
     log.apply_batch(vec![release]);
     assert!(!log.mark(id, 1, failed.clone()), "no node owns the agent");
     log.claim(1);
@@ -275,20 +213,10 @@ fn only_finished_dispatches_are_removed_at_the_limit() {
     }
     let applied = log.apply(dispatch(Target::Agent(uid(1)), 1));
     assert!(matches!(applied.outcome, Outcome::Dispatch(_)));
-    assert!(
-        log.fleet.dispatch(first).is_none(),
-        "the oldest finished dispatch is removed"
-    );
-    assert!(
-        applied
-            .effects
-            .contains(&Effect::DispatchChanged { dispatch: first })
-    );
+    assert!(log.fleet.dispatch(first).is_none(), "the oldest finished dispatch is removed");
+    assert!(applied.effects.contains(&Effect::DispatchChanged { dispatch: first }));
     let refused = log.outcome(dispatch(Target::Agent(uid(1)), 1));
-    assert!(matches!(
-        refused,
-        Outcome::Rejected(Rejection::LimitReached { .. })
-    ));
+    assert!(matches!(refused, Outcome::Rejected(Rejection::LimitReached { .. })));
     let rows = log.fleet.row_keys().filter_map(|key| {
         let row = log.fleet.row(&key)?;
         Some((key, row))

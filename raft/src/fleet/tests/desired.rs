@@ -8,22 +8,15 @@ use crate::proposal::DeleteGroup;
 use crate::records::{Assignment, VersionRef};
 
 fn group_and_version(log: &Log, n: u64) -> (Option<String>, Option<(String, u32)>) {
-    let desired = log
-        .fleet
-        .desired(log.fleet.agent_record(uid(n)).expect("agent should exist"));
+    let desired = log.fleet.desired(log.fleet.agent_record(uid(n)).expect("agent should exist"));
     (
         desired.group.map(|group| group.name.to_string()),
-        desired
-            .version
-            .map(|version| (version.configuration.to_string(), version.version)),
+        desired.version.map(|version| (version.configuration.to_string(), version.version)),
     )
 }
 
 fn assign_newest(name: &str) -> Assign {
-    Assign::Version {
-        configuration: name.into(),
-        version: None,
-    }
+    Assign::Version { configuration: name.into(), version: None }
 }
 
 #[test]
@@ -35,29 +28,16 @@ fn groups_are_matched_by_priority_then_by_name() {
     log.add_version("core", 3);
     assert_eq!(group_and_version(&log, 1), (None, None));
     log.put_group("m", 0, "*", assign_newest("edge"));
-    assert_eq!(
-        group_and_version(&log, 1),
-        (Some("m".into()), Some(("edge".into(), 2)))
-    );
+    assert_eq!(group_and_version(&log, 1), (Some("m".into()), Some(("edge".into(), 2))));
     log.put_group("z", 1, "env=prod", assign_newest("core"));
     assert_eq!(group_and_version(&log, 1).0, Some("z".into()));
     log.put_group("a", 1, "env=prod", Assign::Nothing);
-    assert_eq!(
-        group_and_version(&log, 1),
-        (Some("a".into()), None),
-        "groups of lower priority do not apply"
-    );
+    assert_eq!(group_and_version(&log, 1), (Some("a".into()), None), "groups of lower priority do not apply");
     log.put_group("a", -1, "env=prod", Assign::Keep);
-    assert_eq!(
-        group_and_version(&log, 1),
-        (Some("z".into()), Some(("core".into(), 1)))
-    );
+    assert_eq!(group_and_version(&log, 1), (Some("z".into()), Some(("core".into(), 1))));
     log.put_group("z", 1, "env=dev", Assign::Keep);
     assert_eq!(group_and_version(&log, 1).0, Some("m".into()));
-    let deleted = log.outcome(Proposal::DeleteGroup(DeleteGroup {
-        name: "m".into(),
-        revision: None,
-    }));
+    let deleted = log.outcome(Proposal::DeleteGroup(DeleteGroup { name: "m".into(), revision: None }));
     assert_eq!(deleted, Outcome::Done);
     assert_eq!(group_and_version(&log, 1), (Some("a".into()), None));
 }
@@ -68,36 +48,17 @@ fn at_equal_priority_a_group_with_conditions_wins_over_a_match_all_group() {
     log.add_agent(1, "prod");
     for match_all in ["*", "* || env=dev", "!!*", "*, *"] {
         log.put_group("a", 0, match_all, Assign::Nothing);
-        assert_eq!(
-            group_and_version(&log, 1).0,
-            Some("a".into()),
-            "{match_all}"
-        );
+        assert_eq!(group_and_version(&log, 1).0, Some("a".into()), "{match_all}");
         log.put_group("prod", 0, "env=prod", Assign::Nothing);
-        assert_eq!(
-            group_and_version(&log, 1).0,
-            Some("prod".into()),
-            "{match_all}"
-        );
+        assert_eq!(group_and_version(&log, 1).0, Some("prod".into()), "{match_all}");
         log.put_group("a", 1, match_all, Assign::Nothing);
-        assert_eq!(
-            group_and_version(&log, 1).0,
-            Some("a".into()),
-            "the priority comes first"
-        );
+        assert_eq!(group_and_version(&log, 1).0, Some("a".into()), "the priority comes first");
         // Adding or removing conditions changes the rank of a group among those of equal priority.
         log.put_group("a", 0, "env!=dev", Assign::Nothing);
-        assert_eq!(
-            group_and_version(&log, 1).0,
-            Some("a".into()),
-            "ties are broken by name"
-        );
+        assert_eq!(group_and_version(&log, 1).0, Some("a".into()), "ties are broken by name");
         log.put_group("prod", 0, "*", Assign::Nothing);
         assert_eq!(group_and_version(&log, 1).0, Some("a".into()));
-        log.outcome(Proposal::DeleteGroup(DeleteGroup {
-            name: "a".into(),
-            revision: None,
-        }));
+        log.outcome(Proposal::DeleteGroup(DeleteGroup { name: "a".into(), revision: None }));
         assert_eq!(group_and_version(&log, 1).0, Some("prod".into()));
     }
     let rows = log.fleet.row_keys();
@@ -122,31 +83,16 @@ fn omitted_fields_of_a_group_keep_their_values() {
     };
     let put = log.apply(Proposal::PutGroup(no_change.clone()));
     assert!(put.effects.is_empty() && log.fleet.group("g") == Some(&original));
-    let stale = PutGroup {
-        revision: Some(original.revision - 1),
-        priority: Some(1),
-        ..no_change
-    };
+    let stale = PutGroup { revision: Some(original.revision - 1), priority: Some(1), ..no_change };
     let refused = log.outcome(Proposal::PutGroup(stale));
-    assert!(matches!(
-        refused,
-        Outcome::Rejected(crate::outcome::Rejection::RevisionMismatch { .. })
-    ));
+    assert!(matches!(refused, Outcome::Rejected(crate::outcome::Rejection::RevisionMismatch { .. })));
 }
 
 #[test]
 fn raising_the_threshold_moves_more_agents_to_the_next_version() {
-    let version = |n: u8| VersionRef {
-        configuration: "c".into(),
-        version: u32::from(n),
-        hash: hash(n),
-    };
+    let version = |n: u8| VersionRef { configuration: "c".into(), version: u32::from(n), hash: hash(n) };
     let mut log = Log::with_node();
-    let mut assignment = Assignment {
-        settled: Some(version(1)),
-        next: Some(version(2)),
-        threshold: 0,
-    };
+    let mut assignment = Assignment { settled: Some(version(1)), next: Some(version(2)), threshold: 0 };
     log.put_group("g", 0, "*", Assign::Nothing);
     let agents = 400;
     for n in 0..agents {
@@ -156,54 +102,32 @@ fn raising_the_threshold_moves_more_agents_to_the_next_version() {
         let mut group = (**log.fleet.group("g").expect("group should exist")).clone();
         group.assignment = Some(assignment.clone());
         log.fleet.derived.groups.insert(&Arc::new(group));
-        (0..agents)
-            .filter(|n| group_and_version(log, *n).1 == Some(("c".into(), 2)))
-            .collect::<Vec<_>>()
+        (0..agents).filter(|n| group_and_version(log, *n).1 == Some(("c".into(), 2))).collect::<Vec<_>>()
     };
     assert_eq!(agents_on_next(&mut log, &assignment), Vec::<u64>::new());
     let mut previous = Vec::new();
     for quarters in 1..=4_u64 {
         assignment.threshold = quarters * (u64::MAX / 4);
         let current = agents_on_next(&mut log, &assignment);
-        assert!(
-            previous.iter().all(|n| current.contains(n)),
-            "no agent returns to the old version"
-        );
+        assert!(previous.iter().all(|n| current.contains(n)), "no agent returns to the old version");
         let expected = usize::try_from(agents * quarters / 4).expect("count should fit");
-        assert!(
-            current.len().abs_diff(expected) < 50,
-            "{quarters}: {}",
-            current.len()
-        );
+        assert!(current.len().abs_diff(expected) < 50, "{quarters}: {}", current.len());
         previous = current;
     }
     assignment.settled = None;
     assignment.threshold = 0;
     let next_count = agents_on_next(&mut log, &assignment).len() as u64;
-    assert_eq!(
-        next_count, agents,
-        "unconfigured agents get the next version"
-    );
+    assert_eq!(next_count, agents, "unconfigured agents get the next version");
 }
 
 /// These values must not change, because all Ampora versions that apply the same log must order agents identically.
 #[test]
 fn placement_never_changes() {
     let place = |n: u64, h: u8| super::super::placement(uid(n), hash(h));
-    let placements = [
-        place(0, 0),
-        place(1, 0),
-        place(0, 1),
-        place(u64::MAX - 1, 255),
-    ];
+    let placements = [place(0, 0), place(1, 0), place(0, 1), place(u64::MAX - 1, 255)];
     assert_eq!(
         placements,
-        [
-            5_604_704_593_066_371_132,
-            14_019_366_298_663_682_474,
-            13_219_966_064_991_771_204,
-            1_796_934_845_461_431_812,
-        ]
+        [5_604_704_593_066_371_132, 14_019_366_298_663_682_474, 13_219_966_064_991_771_204, 1_796_934_845_461_431_812,]
     );
 }
 

@@ -12,13 +12,7 @@ const WALL_MS: u64 = 1_700_000_000_000;
 /// Records the leader's wall clock in the log. Returns the total downtime, which is the difference between deadline
 /// time and fleet time.
 fn record_clock(log: &mut Log, is_new_leader: bool, fleet_ms: u64, wall_ms: u64) -> u64 {
-    let mut entry = stamped(
-        fleet_ms,
-        None,
-        Proposal::NoteWallTime(NoteWallTime {
-            begins: is_new_leader,
-        }),
-    );
+    let mut entry = stamped(fleet_ms, None, Proposal::NoteWallTime(NoteWallTime { begins: is_new_leader }));
     entry.wall_ms = wall_ms;
     log.time_ms = fleet_ms;
     assert_eq!(log.apply_entry(entry).outcome, Outcome::Done);
@@ -46,10 +40,7 @@ fn a_dispatch_expires_while_there_is_no_leader() {
     log.time_ms = 5_000;
     log.outcome(Proposal::ExpireDeliveries(ExpireDeliveries { limit: 9 }));
     assert_eq!(log.delivery_state(ids[0], 1), Some(DeliveryState::Queued));
-    assert_eq!(
-        record_clock(&mut log, true, 5_000, WALL_MS + 5_000 + HOUR_MS),
-        HOUR_MS
-    );
+    assert_eq!(record_clock(&mut log, true, 5_000, WALL_MS + 5_000 + HOUR_MS), HOUR_MS);
     log.outcome(Proposal::ExpireDeliveries(ExpireDeliveries { limit: 9 }));
     assert_eq!(log.delivery_state(ids[0], 1), Some(DeliveryState::Expired));
     assert_eq!(log.delivery_state(ids[1], 1), Some(DeliveryState::Queued));
@@ -81,17 +72,8 @@ fn a_wall_clock_that_moved_backwards_adds_nothing() {
 fn a_clock_jump_adds_limited_downtime_and_only_for_a_new_leader() {
     let mut log = stopped_at(0);
     let future_ms = WALL_MS + 400 * 24 * HOUR_MS;
-    assert_eq!(
-        record_clock(&mut log.clone(), true, 0, future_ms),
-        DOWNTIME_MAX_MS
-    );
-    assert_eq!(
-        record_clock(&mut log.clone(), true, 0, u64::MAX),
-        DOWNTIME_MAX_MS
-    );
+    assert_eq!(record_clock(&mut log.clone(), true, 0, future_ms), DOWNTIME_MAX_MS);
+    assert_eq!(record_clock(&mut log.clone(), true, 0, u64::MAX), DOWNTIME_MAX_MS);
     assert_eq!(record_clock(&mut log, false, 0, future_ms), 0);
-    assert_eq!(
-        record_clock(&mut log, true, 0, future_ms + HOUR_MS),
-        HOUR_MS
-    );
+    assert_eq!(record_clock(&mut log, true, 0, future_ms + HOUR_MS), HOUR_MS);
 }

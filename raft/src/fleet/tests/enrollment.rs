@@ -7,21 +7,15 @@ use crate::fleet::limits::{OPS_MAX, ROWS_MAX, SWEEP_STEP};
 use crate::fleet::{EnrollmentCheck, EnrollmentLimits, SAFETY_LEVEL};
 use crate::outcome::{EnrollmentRefusal, Rejection};
 use crate::proposal::{
-    CreateEnrollmentToken, CreateToken, DeleteEnrollmentToken, DeleteToken, Initialize,
-    SetFeatureLevel, SweepTokens,
+    CreateEnrollmentToken, CreateToken, DeleteEnrollmentToken, DeleteToken, Initialize, SetFeatureLevel, SweepTokens,
 };
 use crate::records::{EnrollmentToken, Role, Token};
 
-const LIMITS: EnrollmentLimits = EnrollmentLimits {
-    agents: 250_000,
-    per_token: None,
-};
+const LIMITS: EnrollmentLimits = EnrollmentLimits { agents: 250_000, per_token: None };
 
 fn labels(pairs: &[(&str, &str)]) -> Vec<(Arc<str>, Arc<str>)> {
     let pairs = pairs.iter();
-    pairs
-        .map(|(key, value)| (Arc::from(*key), Arc::from(*value)))
-        .collect()
+    pairs.map(|(key, value)| (Arc::from(*key), Arc::from(*value))).collect()
 }
 
 fn token(id: &str, uses: Option<u32>, expires_at_ms: Option<u64>) -> EnrollmentToken {
@@ -39,22 +33,13 @@ fn token(id: &str, uses: Option<u32>, expires_at_ms: Option<u64>) -> EnrollmentT
 }
 
 fn enroll(n: u64, token: &str) -> SessionOp {
-    SessionOp::Enroll {
-        uid: uid(n),
-        token: token.into(),
-        per_token_max: None,
-    }
+    SessionOp::Enroll { uid: uid(n), token: token.into(), per_token_max: None }
 }
 
 impl Log {
     fn add_enrollment_token(&mut self, token: EnrollmentToken) {
-        let outcome = self.outcome(Proposal::CreateEnrollmentToken(CreateEnrollmentToken {
-            token,
-        }));
-        assert!(
-            matches!(outcome, Outcome::EnrollmentToken(_)),
-            "{outcome:?}"
-        );
+        let outcome = self.outcome(Proposal::CreateEnrollmentToken(CreateEnrollmentToken { token }));
+        assert!(matches!(outcome, Outcome::EnrollmentToken(_)), "{outcome:?}");
     }
 
     fn try_enroll(&mut self, n: u64, token: &str) -> OpOutcome {
@@ -62,17 +47,11 @@ impl Log {
     }
 
     fn revoke(&mut self, id: &str) -> Applied {
-        self.apply(Proposal::DeleteEnrollmentToken(DeleteEnrollmentToken {
-            id: id.into(),
-        }))
+        self.apply(Proposal::DeleteEnrollmentToken(DeleteEnrollmentToken { id: id.into() }))
     }
 
     fn server_labels(&self, n: u64) -> Vec<(Arc<str>, Arc<str>)> {
-        self.fleet
-            .agent_record(uid(n))
-            .expect("agent should exist")
-            .server_labels
-            .clone()
+        self.fleet.agent_record(uid(n)).expect("agent should exist").server_labels.clone()
     }
 }
 
@@ -116,40 +95,22 @@ fn an_agent_is_bound_to_its_token_until_the_token_is_revoked() {
     assert_eq!(log.try_enroll(1, "a"), refused(EnrollmentRefusal::Revoked));
     assert_eq!(log.try_enroll(1, "b"), OpOutcome::Done);
     assert_eq!(log.server_labels(1), labels(&[("env", "b")]));
-    let again = log.outcome(Proposal::DeleteEnrollmentToken(DeleteEnrollmentToken {
-        id: "a".into(),
-    }));
-    assert_eq!(
-        again,
-        Outcome::Rejected(Rejection::UnknownToken("a".into()))
-    );
+    let again = log.outcome(Proposal::DeleteEnrollmentToken(DeleteEnrollmentToken { id: "a".into() }));
+    assert_eq!(again, Outcome::Rejected(Rejection::UnknownToken("a".into())));
 }
 
 #[test]
 fn enrollment_respects_the_agent_limits_of_the_cluster_and_the_token() {
     let mut log = Log::with_node();
     log.add_enrollment_token(token("a", None, None));
-    let enroll_limited = |n| SessionOp::Enroll {
-        uid: uid(n),
-        token: "a".into(),
-        per_token_max: Some(1),
-    };
+    let enroll_limited = |n| SessionOp::Enroll { uid: uid(n), token: "a".into(), per_token_max: Some(1) };
     assert_eq!(log.apply_batch(vec![enroll_limited(1)]), [OpOutcome::Done]);
     let second = log.apply_batch(vec![enroll_limited(2), enroll_limited(1)]);
-    assert_eq!(
-        second,
-        [refused(EnrollmentRefusal::TokenLimit), OpOutcome::Done]
-    );
-    let one_agent = EnrollmentLimits {
-        agents: 1,
-        per_token: None,
-    };
+    assert_eq!(second, [refused(EnrollmentRefusal::TokenLimit), OpOutcome::Done]);
+    let one_agent = EnrollmentLimits { agents: 1, per_token: None };
     let check = |n| log.fleet.check_enrollment(uid(n), "a", 0, one_agent);
     assert_eq!(check(1), EnrollmentCheck::Enrolled);
-    assert_eq!(
-        check(2),
-        EnrollmentCheck::Refused(EnrollmentRefusal::AgentLimit)
-    );
+    assert_eq!(check(2), EnrollmentCheck::Refused(EnrollmentRefusal::AgentLimit));
 }
 
 #[test]
@@ -169,24 +130,12 @@ fn a_removed_agent_keeps_its_enrollment_and_its_uid() {
     assert_eq!(log.try_enroll(1, "b"), refused(EnrollmentRefusal::Foreign));
     log.add_enrollment_token(token("c", None, None));
     assert_eq!(log.try_enroll(2, "c"), refused(EnrollmentRefusal::Foreign));
-    let enroll_limited = |n| SessionOp::Enroll {
-        uid: uid(n),
-        token: "b".into(),
-        per_token_max: Some(1),
-    };
-    let outcomes = log.apply_batch(vec![
-        enroll_limited(4),
-        enroll_limited(5),
-        enroll_limited(2),
-    ]);
+    let enroll_limited = |n| SessionOp::Enroll { uid: uid(n), token: "b".into(), per_token_max: Some(1) };
+    let outcomes = log.apply_batch(vec![enroll_limited(4), enroll_limited(5), enroll_limited(2)]);
     let full = refused(EnrollmentRefusal::TokenLimit);
     assert_eq!(
         outcomes,
-        [
-            OpOutcome::Done,
-            full,
-            refused(EnrollmentRefusal::TokenLimit)
-        ],
+        [OpOutcome::Done, full, refused(EnrollmentRefusal::TokenLimit)],
         "removed agents do not count"
     );
     assert_eq!(log.try_enroll(3, "a"), refused(EnrollmentRefusal::Spent));
@@ -199,10 +148,7 @@ fn a_change_of_uid_moves_the_enrollment() {
     let mut log = Log::with_node();
     log.add_enrollment_token(token("a", Some(1), None));
     log.apply_batch(vec![enroll(1, "a"), claim(1, None)]);
-    let rename = SessionOp::Rename {
-        from: uid(1),
-        to: uid(2),
-    };
+    let rename = SessionOp::Rename { from: uid(1), to: uid(2) };
     assert_eq!(log.apply_batch(vec![rename]), [OpOutcome::Done]);
     let check = |n| log.fleet.check_enrollment(uid(n), "a", 0, LIMITS);
     assert_eq!(check(2), EnrollmentCheck::Enrolled);
@@ -240,23 +186,13 @@ fn revoking_a_token_removes_its_agents_unless_labeled_or_configured() {
     log.apply_batch((1..=3).map(|n| enroll(n, "a")).chain(claims).collect());
     log.apply_batch((1..=3).map(|n| report(n, env_update("dev"))).collect());
     let labels = [("env", "a"), ("team", "core")];
-    log.outcome(Proposal::SetLabels(SetLabels {
-        agent: uid(2),
-        labels: self::labels(&labels),
-    }));
-    let update = AgentUpdate {
-        sent_hash: Some(hash(1)),
-        ..AgentUpdate::default()
-    };
+    log.outcome(Proposal::SetLabels(SetLabels { agent: uid(2), labels: self::labels(&labels) }));
+    let update = AgentUpdate { sent_hash: Some(hash(1)), ..AgentUpdate::default() };
     log.apply_batch(vec![report(3, update)]);
     let session = log.fleet.agent(uid(1)).and_then(|agent| agent.session);
     let session = session.expect("the agent should have a session");
     let revoked = log.revoke("a");
-    let moved = Effect::SessionMoved {
-        uid: uid(1),
-        from: session.node,
-        fence: session.fence,
-    };
+    let moved = Effect::SessionMoved { uid: uid(1), from: session.node, fence: session.fence };
     assert!(revoked.effects.contains(&moved), "{:?}", revoked.effects);
     let remaining: Vec<_> = log.fleet.agents(None).map(|agent| agent.uid).collect();
     assert_eq!(remaining, [uid(2), uid(3)]);
@@ -279,33 +215,20 @@ fn create_api_token(id: &str, role: Role, expires_at_ms: Option<u64>) -> Proposa
 #[test]
 fn the_last_admin_token_is_kept_and_expired_tokens_are_removed() {
     let mut log = Log::default();
-    for (id, role, expires) in [
-        ("a", Role::Admin, None),
-        ("b", Role::Admin, Some(100)),
-        ("v", Role::Viewer, Some(50)),
-    ] {
+    for (id, role, expires) in [("a", Role::Admin, None), ("b", Role::Admin, Some(100)), ("v", Role::Viewer, Some(50))]
+    {
         let outcome = log.outcome(create_api_token(id, role, expires));
         assert!(matches!(outcome, Outcome::Token(_)), "{outcome:?}");
     }
     let duplicate = log.outcome(create_api_token("a", Role::Viewer, None));
-    assert_eq!(
-        duplicate,
-        Outcome::Rejected(Rejection::TokenExists("a".into()))
-    );
+    assert_eq!(duplicate, Outcome::Rejected(Rejection::TokenExists("a".into())));
     let delete = |id: &str| Proposal::DeleteToken(DeleteToken { id: id.into() });
     let deletion = log.outcome(delete("a"));
-    assert_eq!(
-        deletion,
-        Outcome::Rejected(Rejection::LastAdminToken),
-        "token b expires soon"
-    );
+    assert_eq!(deletion, Outcome::Rejected(Rejection::LastAdminToken), "token b expires soon");
     log.time_ms = 100;
     let deletion = log.outcome(delete("a"));
     assert_eq!(deletion, Outcome::Rejected(Rejection::LastAdminToken));
-    assert_eq!(
-        log.fleet.token_note("v").map(|note| &*note.created_by),
-        Some("somebody")
-    );
+    assert_eq!(log.fleet.token_note("v").map(|note| &*note.created_by), Some("somebody"));
     assert!(log.fleet.has_tokens_to_sweep(100));
     log.outcome(Proposal::SweepTokens(SweepTokens { limit: 100 }));
     let remaining: Vec<_> = log.fleet.tokens().map(|token| &*token.id).collect();
@@ -325,13 +248,8 @@ fn labels_of_a_token_take_precedence_if_not_all_fit() {
             ..token(id, None, None)
         });
     }
-    let large = EnrollmentToken {
-        labels: labels(&[("k", &"v".repeat(129))]),
-        ..token("c", None, None)
-    };
-    let refused = log.outcome(Proposal::CreateEnrollmentToken(CreateEnrollmentToken {
-        token: large,
-    }));
+    let large = EnrollmentToken { labels: labels(&[("k", &"v".repeat(129))]), ..token("c", None, None) };
+    let refused = log.outcome(Proposal::CreateEnrollmentToken(CreateEnrollmentToken { token: large }));
     assert!(matches!(refused, Outcome::Rejected(Rejection::TooLarge(_))));
     assert_eq!(log.try_enroll(1, "a"), OpOutcome::Done);
     // These operator labels take 390 of the 512 bytes allowed, which leaves no room for the label of token `b`.
@@ -354,10 +272,7 @@ fn operators_cannot_remove_the_labels_of_a_token() {
     log.apply_batch(vec![claim_described(1, env_update("dev"))]);
     let token_label = ("env", "a");
     for (operator_labels, kept) in [
-        (
-            &[("team", "core")][..],
-            &[token_label, ("team", "core")][..],
-        ),
+        (&[("team", "core")][..], &[token_label, ("team", "core")][..]),
         (&[("env", "b")], &[token_label]),
         (&[], &[token_label]),
     ] {
@@ -381,10 +296,7 @@ fn enrolling_with_a_new_token_removes_the_labels_of_the_revoked_token() {
         log.outcome(Proposal::SetFeatureLevel(SetFeatureLevel { level }));
     }
     let zone = labels(&[("zone", "secret")]);
-    let first_token = EnrollmentToken {
-        labels: zone,
-        ..token("a", None, None)
-    };
+    let first_token = EnrollmentToken { labels: zone, ..token("a", None, None) };
     log.add_enrollment_token(first_token);
     log.add_enrollment_token(token("b", None, None));
     log.apply_batch(vec![enroll(1, "a"), claim(1, None)]);
@@ -396,10 +308,7 @@ fn enrolling_with_a_new_token_removes_the_labels_of_the_revoked_token() {
     let before = labels(&[("team", "core"), ("zone", "secret")]);
     assert_eq!(log.server_labels(1), before, "revoking keeps the labels");
     assert_eq!(log.fleet.token_labels(uid(1)), []);
-    let rename = SessionOp::Rename {
-        from: uid(1),
-        to: uid(2),
-    };
+    let rename = SessionOp::Rename { from: uid(1), to: uid(2) };
     assert_eq!(log.apply_batch(vec![rename]), [OpOutcome::Done]);
     assert_eq!(log.try_enroll(2, "b"), OpOutcome::Done);
     let after = labels(&[("env", "b"), ("team", "core")]);

@@ -11,17 +11,15 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::proposal::{
-    CancelDispatch, ChangeBrowserSessions, CreateEnrollmentToken, CreateToken, CreateVersionAfter,
-    DeleteConfiguration, DeleteEnrollmentToken, DeleteGroup, DeleteToken, ExpandDispatch,
-    ExpireDeliveries, ForgetAgent, ForgetFailures, Initialize, LiftQuarantine, MoveDispatch,
-    MoveRollout, NoteRead, NoteRollouts, NoteSnapshot, NoteVersionRead, NoteWallTime, ProposerKind,
-    PutRolloutRules, PutToken, RawBody, RevertGroup, RolloutCommand, RolloutMove, RolloutNote,
-    SnapshotStep, SteerRollout, SweepTokens, TrimAudit,
+    CancelDispatch, ChangeBrowserSessions, CreateEnrollmentToken, CreateToken, CreateVersionAfter, DeleteConfiguration,
+    DeleteEnrollmentToken, DeleteGroup, DeleteToken, ExpandDispatch, ExpireDeliveries, ForgetAgent, ForgetFailures,
+    Initialize, LiftQuarantine, MoveDispatch, MoveRollout, NoteRead, NoteRollouts, NoteSnapshot, NoteVersionRead,
+    NoteWallTime, ProposerKind, PutRolloutRules, PutToken, RawBody, RevertGroup, RolloutCommand, RolloutMove,
+    RolloutNote, SnapshotStep, SteerRollout, SweepTokens, TrimAudit,
 };
 use crate::records::{
-    BrowserChange, BrowserSession, ConfigReport, ConfigStatus, DeliveryError, EnrollmentToken,
-    FileMeta, Health, Pace, PackageAggregate, ReleaseReason, Role, RolloutCounts, RolloutRules,
-    RolloutState, Token,
+    BrowserChange, BrowserSession, ConfigReport, ConfigStatus, DeliveryError, EnrollmentToken, FileMeta, Health, Pace,
+    PackageAggregate, ReleaseReason, Role, RolloutCounts, RolloutRules, RolloutState, Token,
 };
 
 /// Generates mostly small numbers, so that random ids and fences often match existing ones.
@@ -50,29 +48,15 @@ fn config_hash() -> impl Strategy<Value = ConfigHash> {
 }
 
 fn status() -> impl Strategy<Value = ConfigStatus> {
-    prop::sample::select(vec![
-        ConfigStatus::Unset,
-        ConfigStatus::Applied,
-        ConfigStatus::Applying,
-        ConfigStatus::Failed,
-    ])
+    prop::sample::select(vec![ConfigStatus::Unset, ConfigStatus::Applied, ConfigStatus::Applying, ConfigStatus::Failed])
 }
 
 fn update() -> impl Strategy<Value = AgentUpdate> {
-    let description =
-        (text(), text(), vec((text(), text()), 0..4)).prop_map(|(kind, env, more)| {
-            let label = |(key, value)| Label {
-                key,
-                value,
-                scalar: true,
-            };
-            let labels = [(Arc::from("env"), env)].into_iter().chain(more);
-            Arc::new(Description {
-                agent_type: kind,
-                labels: labels.map(label).collect(),
-                ..web_description()
-            })
-        });
+    let description = (text(), text(), vec((text(), text()), 0..4)).prop_map(|(kind, env, more)| {
+        let label = |(key, value)| Label { key, value, scalar: true };
+        let labels = [(Arc::from("env"), env)].into_iter().chain(more);
+        Arc::new(Description { agent_type: kind, labels: labels.map(label).collect(), ..web_description() })
+    });
     let health = (any::<bool>(), text()).prop_map(|(healthy, status)| Health {
         healthy,
         precedes_offer: false,
@@ -81,14 +65,9 @@ fn update() -> impl Strategy<Value = AgentUpdate> {
         since_ms: 7,
         body: None,
     });
-    let report =
-        (config_hash(), status(), text(), 0..70_usize).prop_map(|(hash, status, error, length)| {
-            ConfigReport {
-                hash: hash.0.iter().cycle().take(length).copied().collect(),
-                status,
-                error,
-            }
-        });
+    let report = (config_hash(), status(), text(), 0..70_usize).prop_map(|(hash, status, error, length)| {
+        ConfigReport { hash: hash.0.iter().cycle().take(length).copied().collect(), status, error }
+    });
     let packages = vec(any::<u8>(), 0..70).prop_map(|offered_hash| PackageAggregate {
         offered_hash,
         installed: 1,
@@ -105,20 +84,18 @@ fn update() -> impl Strategy<Value = AgentUpdate> {
         hash_bytes,
         option::of(packages),
     )
-        .prop_map(
-            |(description, capabilities, health, config, sent_hash, components_hash, packages)| {
-                AgentUpdate {
-                    description,
-                    capabilities,
-                    health,
-                    config,
-                    sent_hash,
-                    components_hash,
-                    packages,
-                    ..AgentUpdate::default()
-                }
-            },
-        )
+        .prop_map(|(description, capabilities, health, config, sent_hash, components_hash, packages)| {
+            AgentUpdate {
+                description,
+                capabilities,
+                health,
+                config,
+                sent_hash,
+                components_hash,
+                packages,
+                ..AgentUpdate::default()
+            }
+        })
 }
 
 fn op() -> impl Strategy<Value = SessionOp> {
@@ -148,57 +125,36 @@ fn op() -> impl Strategy<Value = SessionOp> {
 
 fn mark() -> impl Strategy<Value = Mark> {
     let to = prop_oneof![
-        (number(), option::of(config_hash())).prop_map(|(fence, hash)| MarkTo::Sent {
-            fence: Fence(fence),
-            hash
-        }),
+        (number(), option::of(config_hash())).prop_map(|(fence, hash)| MarkTo::Sent { fence: Fence(fence), hash }),
         Just(MarkTo::Succeeded),
         text().prop_map(|text| MarkTo::Failed(DeliveryError::AgentFailed(text))),
         Just(MarkTo::Failed(DeliveryError::OutcomeUnknown)),
     ];
-    (number(), agent(), to).prop_map(|(dispatch, agent, to)| Mark {
-        dispatch: DispatchId(dispatch),
-        agent,
-        to,
-    })
+    (number(), agent(), to).prop_map(|(dispatch, agent, to)| Mark { dispatch: DispatchId(dispatch), agent, to })
 }
 
 fn assign() -> impl Strategy<Value = Assign> {
     prop_oneof![
         Just(Assign::Keep),
         Just(Assign::Nothing),
-        (text(), option::of(0..4_u32)).prop_map(|(configuration, version)| Assign::Version {
-            configuration,
-            version
-        }),
+        (text(), option::of(0..4_u32)).prop_map(|(configuration, version)| Assign::Version { configuration, version }),
     ]
 }
 
 fn configurations() -> impl Strategy<Value = Proposal> {
     prop_oneof![
         (config_hash(), 0..3_u16, 0..3_u16, 0..300_usize).prop_map(|(hash, part, parts, bytes)| {
-            Proposal::StageBody(StageBody {
+            Proposal::StageBody(StageBody { hash, part, parts, bytes: vec![1; bytes].into() })
+        }),
+        (text(), config_hash(), text(), vec(text(), 0..3)).prop_map(|(configuration, hash, comment, files)| {
+            let file = |name: Arc<str>| FileMeta { content_type: name.clone(), name, size: 3 };
+            Proposal::CreateVersion(CreateVersion {
+                configuration,
                 hash,
-                part,
-                parts,
-                bytes: vec![1; bytes].into(),
+                files: files.into_iter().map(file).collect(),
+                comment,
             })
         }),
-        (text(), config_hash(), text(), vec(text(), 0..3)).prop_map(
-            |(configuration, hash, comment, files)| {
-                let file = |name: Arc<str>| FileMeta {
-                    content_type: name.clone(),
-                    name,
-                    size: 3,
-                };
-                Proposal::CreateVersion(CreateVersion {
-                    configuration,
-                    hash,
-                    files: files.into_iter().map(file).collect(),
-                    comment,
-                })
-            }
-        ),
     ]
 }
 
@@ -206,26 +162,12 @@ fn groups() -> impl Strategy<Value = Proposal> {
     let revision = || option::weighted(0.2, number());
     let pace = prop::sample::select(vec![None, Some(Pace::SlowStart), Some(Pace::AllAtOnce)]);
     prop_oneof![
-        (
-            text(),
-            revision(),
-            option::of(any_selector()),
-            option::of(any::<i32>()),
-            assign(),
-            pace
-        )
-            .prop_map(|(name, revision, selector, priority, assign, pace)| {
-                Proposal::PutGroup(PutGroup {
-                    name,
-                    revision,
-                    selector,
-                    priority,
-                    assign,
-                    pace,
-                })
-            }),
-        (text(), revision())
-            .prop_map(|(name, revision)| Proposal::DeleteGroup(DeleteGroup { name, revision })),
+        (text(), revision(), option::of(any_selector()), option::of(any::<i32>()), assign(), pace).prop_map(
+            |(name, revision, selector, priority, assign, pace)| {
+                Proposal::PutGroup(PutGroup { name, revision, selector, priority, assign, pace })
+            }
+        ),
+        (text(), revision()).prop_map(|(name, revision)| Proposal::DeleteGroup(DeleteGroup { name, revision })),
     ]
 }
 
@@ -240,12 +182,7 @@ fn rollouts() -> BoxedStrategy<Proposal> {
             .prop_map(|(unhealthy, members)| RolloutMove::Count { unhealthy, members }),
     ];
     let rules = (0..3_u32, number()).prop_map(|(quarantine_failures, confirm_timeout_ms)| {
-        Proposal::PutRolloutRules(PutRolloutRules {
-            rules: RolloutRules {
-                quarantine_failures,
-                confirm_timeout_ms,
-            },
-        })
+        Proposal::PutRolloutRules(PutRolloutRules { rules: RolloutRules { quarantine_failures, confirm_timeout_ms } })
     });
     prop_oneof![
         4 => (text(), number(), to).prop_map(|(group, seen, to)| {
@@ -266,23 +203,10 @@ fn rollouts() -> BoxedStrategy<Proposal> {
 /// Generates changes of rollout records and configurations.
 fn rollout_changes() -> impl Strategy<Value = Proposal> {
     let id = || number().prop_map(RolloutId);
-    let command = prop::sample::select(vec![
-        RolloutCommand::Pause,
-        RolloutCommand::Resume,
-        RolloutCommand::RollBack,
-    ]);
+    let command = prop::sample::select(vec![RolloutCommand::Pause, RolloutCommand::Resume, RolloutCommand::RollBack]);
     let note = (id(), any::<bool>(), any::<u32>()).prop_map(|(rollout, is_over, confirmed)| {
-        let counts = RolloutCounts {
-            confirmed,
-            ..RolloutCounts::default()
-        };
-        RolloutNote {
-            rollout,
-            seen: RolloutState::Running,
-            counts,
-            is_over,
-            stages: Vec::new(),
-        }
+        let counts = RolloutCounts { confirmed, ..RolloutCounts::default() };
+        RolloutNote { rollout, seen: RolloutState::Running, counts, is_over, stages: Vec::new() }
     });
     prop_oneof![
         2 => vec(note, 0..3).prop_map(|notes| Proposal::NoteRollouts(NoteRollouts { notes })),
@@ -304,8 +228,7 @@ fn dispatches() -> impl Strategy<Value = Proposal> {
     let target = prop_oneof![
         agent().prop_map(Target::Agent),
         any_selector().prop_map(Target::Selector),
-        (option::of(any_selector()), 0..3_u32)
-            .prop_map(|(selector, count)| super::bulk::target(selector, count)),
+        (option::of(any_selector()), 0..3_u32).prop_map(|(selector, count)| super::bulk::target(selector, count)),
     ];
     let id = || number().prop_map(DispatchId);
     prop_oneof![
@@ -453,8 +376,8 @@ pub(super) fn entry() -> impl Strategy<Value = Entry> {
         1 => cluster::under_lease(dispatches()).boxed(),
         1 => cluster::under_lease(cluster::under_lease(rollouts())).boxed(),
     ];
-    let idempotency = option::weighted(0.2, ("[kl]", 0..2_u8))
-        .prop_map(|pair| pair.map(|(name, digest)| key(&name, digest)));
+    let idempotency =
+        option::weighted(0.2, ("[kl]", 0..2_u8)).prop_map(|pair| pair.map(|(name, digest)| key(&name, digest)));
     let time = prop_oneof![99 => 0..5_000_u64, 1 => any::<u64>()];
     (proposal, any::<u8>(), idempotency, time).prop_map(|(proposal, roll, idempotency, time_ms)| {
         // Half of the operators' proposals are wrapped as such. So are a few system proposals, which is invalid.
@@ -462,11 +385,7 @@ pub(super) fn entry() -> impl Strategy<Value = Entry> {
             ProposerKind::Operator | ProposerKind::Preparation => roll < 128,
             ProposerKind::System => roll < 8,
         };
-        let proposal = if is_by_operator {
-            proposal.by_operator("192.0.2.7".into())
-        } else {
-            proposal
-        };
+        let proposal = if is_by_operator { proposal.by_operator("192.0.2.7".into()) } else { proposal };
         stamped(time_ms / 2, idempotency, proposal)
     })
 }

@@ -8,8 +8,7 @@ use proptest::prelude::*;
 use super::*;
 
 fn any_selector() -> impl Strategy<Value = String> {
-    let term =
-        r"(env|team|server\.env|reported\.env|name)(=a|=b|!=a|=web-1| in \(a,b,c,d,e\)| =~ a\*|)";
+    let term = r"(env|team|server\.env|reported\.env|name)(=a|=b|!=a|=web-1| in \(a,b,c,d,e\)| =~ a\*|)";
     term.prop_recursive(3, 12, 2, |inner| {
         prop_oneof![
             3 => (inner.clone(), inner.clone()).prop_map(|(a, b)| format!("({a}, {b})")),
@@ -50,8 +49,6 @@ fn the_index_narrows_800_groups_down_to_one_candidate() {
     log.add_agent(1, "t799");
     let agent = log.fleet.agent(uid(1)).expect("agent should exist");
     let candidates = log.fleet.derived.groups.candidates(agent);
-    let names: Vec<_> = candidates
-        .flat_map(|groups| groups.values().map(|group| &*group.name))
-        .collect();
+    let names: Vec<_> = candidates.flat_map(|groups| groups.values().map(|group| &*group.name)).collect();
     assert_eq!(names, ["g799"]);
 }

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::fleet::limits::{
-    BODY_PART_BYTES_MAX, BODY_PARTS_MAX, ENTRY_BYTES_MAX, ENTRY_HEAD_BYTES, IDEMPOTENCY_MAX,
-    MARKS_MAX, OPS_MAX, ROWS_MAX, SELECTOR_BYTES_MAX, STAGED_BODIES_MAX,
+    BODY_PART_BYTES_MAX, BODY_PARTS_MAX, ENTRY_BYTES_MAX, ENTRY_HEAD_BYTES, IDEMPOTENCY_MAX, MARKS_MAX, OPS_MAX,
+    ROWS_MAX, SELECTOR_BYTES_MAX, STAGED_BODIES_MAX,
 };
 use crate::fleet::sizes::entry_bytes;
 use crate::outcome::Rejection;
@@ -18,12 +18,7 @@ fn row_count(applied: &Applied) -> usize {
 fn body_part(n: u32, part: u16, parts: u16, bytes: usize) -> Proposal {
     let mut digest = [0; 32];
     digest[..4].copy_from_slice(&n.to_be_bytes());
-    Proposal::StageBody(StageBody {
-        hash: ConfigHash(digest),
-        part,
-        parts,
-        bytes: vec![1; bytes].into(),
-    })
+    Proposal::StageBody(StageBody { hash: ConfigHash(digest), part, parts, bytes: vec![1; bytes].into() })
 }
 
 #[test]
@@ -33,12 +28,7 @@ fn full_batches_stay_within_the_row_limit() {
     let claims: Vec<_> = (0..op_count).map(|n| claim(n, None)).collect();
     let applied = log.apply(batch(NODE, log.epoch(), 1, claims));
     assert!(row_count(&applied) <= ROWS_MAX, "{}", row_count(&applied));
-    let renames: Vec<_> = (0..op_count)
-        .map(|n| SessionOp::Rename {
-            from: uid(n),
-            to: uid(n + 10_000),
-        })
-        .collect();
+    let renames: Vec<_> = (0..op_count).map(|n| SessionOp::Rename { from: uid(n), to: uid(n + 10_000) }).collect();
     let applied = log.apply(batch(NODE, log.epoch(), 2, renames.clone()));
     assert!(row_count(&applied) <= ROWS_MAX, "{}", row_count(&applied));
     let half = renames.into_iter().take(OPS_MAX / 2 - 1).collect();
@@ -48,10 +38,7 @@ fn full_batches_stay_within_the_row_limit() {
     };
     assert!(outcomes.iter().all(|outcome| *outcome == OpOutcome::Done));
     let oversized = batch(NODE, log.epoch(), 4, vec![claim(1, None); OPS_MAX + 1]);
-    assert!(matches!(
-        log.outcome(oversized),
-        Outcome::Rejected(Rejection::TooLarge(_))
-    ));
+    assert!(matches!(log.outcome(oversized), Outcome::Rejected(Rejection::TooLarge(_))));
 }
 
 #[test]
@@ -62,10 +49,7 @@ fn a_change_of_uid_with_too_many_deliveries_is_rejected() {
         log.create_restart(Target::Agent(uid(1)));
     }
     let before = log.fleet.agent_record(uid(1)).cloned();
-    let rename = SessionOp::Rename {
-        from: uid(1),
-        to: uid(2),
-    };
+    let rename = SessionOp::Rename { from: uid(1), to: uid(2) };
     assert_eq!(log.apply_batch(vec![rename]), [OpOutcome::TooLarge]);
     assert_eq!(log.fleet.agent_record(uid(1)), before.as_ref());
 }
@@ -81,13 +65,7 @@ fn marks_are_applied_until_the_row_limit_is_reached() {
             to: MarkTo::Sent { fence, hash: None },
         })
         .collect();
-    let mark_deliveries = |marks| {
-        Proposal::MarkDeliveries(MarkDeliveries {
-            node: NODE,
-            epoch: Epoch(1),
-            marks,
-        })
-    };
+    let mark_deliveries = |marks| Proposal::MarkDeliveries(MarkDeliveries { node: NODE, epoch: Epoch(1), marks });
     let applied = log.apply(mark_deliveries(marks.clone()));
     assert!(row_count(&applied) <= ROWS_MAX, "{}", row_count(&applied));
     let Outcome::Deliveries { taken, more: true } = applied.outcome else {
@@ -108,18 +86,12 @@ fn parts_of_bodies_arrive_in_any_order_and_are_limited() {
         assert!(matches!(invalid, Outcome::Rejected(_)), "{part} of {parts}");
     }
     for part in (0..BODY_PARTS_MAX).rev() {
-        assert_eq!(
-            log.outcome(body_part(1, part, BODY_PARTS_MAX, 10)),
-            Outcome::Done
-        );
+        assert_eq!(log.outcome(body_part(1, part, BODY_PARTS_MAX, 10)), Outcome::Done);
     }
     let again = log.apply(body_part(1, 3, BODY_PARTS_MAX, 99));
     assert_eq!((again.outcome, again.puts.len()), (Outcome::Done, 0));
     let mismatch = log.outcome(body_part(1, 0, 2, 10));
-    assert!(matches!(
-        mismatch,
-        Outcome::Rejected(Rejection::BodyMismatch(_))
-    ));
+    assert!(matches!(mismatch, Outcome::Rejected(Rejection::BodyMismatch(_))));
     let mut parts = 0;
     while log.outcome(body_part(2, parts, BODY_PARTS_MAX, BODY_PART_BYTES_MAX)) == Outcome::Done {
         parts += 1;
@@ -154,10 +126,7 @@ fn only_content_of_the_newest_version_is_deduplicated() {
             comment: "".into(),
         })
     };
-    assert_eq!(
-        log.outcome(create(1)),
-        Outcome::Rejected(Rejection::BodyIncomplete(hash(1)))
-    );
+    assert_eq!(log.outcome(create(1)), Outcome::Rejected(Rejection::BodyIncomplete(hash(1))));
     assert_eq!(log.add_version("edge", 1), 1);
     assert_eq!(log.add_version("edge", 2), 2);
     let mut create_version = |n: u8| match log.outcome(create(n)) {
@@ -165,34 +134,17 @@ fn only_content_of_the_newest_version_is_deduplicated() {
         other => panic!("{other:?}"),
     };
     assert_eq!(create_version(2), (2, hash(2), false));
-    assert_eq!(
-        create_version(1),
-        (3, hash(1), true),
-        "earlier content creates a new version"
-    );
+    assert_eq!(create_version(1), (3, hash(1), true), "earlier content creates a new version");
     assert_eq!(create_version(1), (3, hash(1), false));
-    assert_eq!(
-        create_version(2),
-        (4, hash(2), true),
-        "switching back also creates a new version"
-    );
+    assert_eq!(create_version(2), (4, hash(2), true), "switching back also creates a new version");
     let references = |n: u8| log.fleet.body(&hash(n)).map(|body| body.references);
     assert_eq!((references(1), references(2)), (Some(2), Some(2)));
-    assert_eq!(
-        log.fleet
-            .configuration("edge")
-            .expect("configuration should exist")
-            .newest,
-        4
-    );
+    assert_eq!(log.fleet.configuration("edge").expect("configuration should exist").newest, 4);
     let rows = log.fleet.row_keys().map(|key| {
         let row = log.fleet.row(&key).expect("row should be in memory");
         (key, row)
     });
-    assert!(
-        Fleet::load(rows) == Ok(log.fleet.clone()),
-        "rows of versions that share a body can be loaded"
-    );
+    assert!(Fleet::load(rows) == Ok(log.fleet.clone()), "rows of versions that share a body can be loaded");
 }
 
 #[test]
@@ -200,28 +152,20 @@ fn an_idempotency_key_replays_its_outcome_and_rejects_other_requests() {
     let mut log = Log::with_node();
     log.add_agent(1, "prod");
     let restart_request = || dispatch(Target::Agent(uid(1)), 5_000);
-    let first = log
-        .apply_entry(stamped(0, Some(key("k", 1)), restart_request()))
-        .outcome;
+    let first = log.apply_entry(stamped(0, Some(key("k", 1)), restart_request())).outcome;
     let count_before = log.fleet.dispatches(None).count();
     let again = log.apply_entry(stamped(0, Some(key("k", 1)), restart_request()));
     assert_eq!(again.outcome, first);
     assert_eq!(again.dirty, []);
     assert_eq!(log.fleet.dispatches(None).count(), count_before);
-    let other = log
-        .apply_entry(stamped(0, Some(key("k", 2)), restart_request()))
-        .outcome;
+    let other = log.apply_entry(stamped(0, Some(key("k", 2)), restart_request())).outcome;
     assert_eq!(other, Outcome::Rejected(Rejection::KeyReused));
     // Rejections are not stored: the next attempt may succeed.
     let unknown = dispatch(Target::Agent(uid(5)), 5_000);
-    let refused = log
-        .apply_entry(stamped(0, Some(key("l", 3)), unknown.clone()))
-        .outcome;
+    let refused = log.apply_entry(stamped(0, Some(key("l", 3)), unknown.clone())).outcome;
     assert!(matches!(refused, Outcome::Rejected(_)));
     log.add_agent(5, "prod");
-    let outcome = log
-        .apply_entry(stamped(0, Some(key("l", 3)), unknown))
-        .outcome;
+    let outcome = log.apply_entry(stamped(0, Some(key("l", 3)), unknown)).outcome;
     assert!(matches!(outcome, Outcome::Dispatch(_)));
 }
 
@@ -236,9 +180,7 @@ fn the_oldest_idempotency_key_is_removed_at_the_limit() {
     assert!(last.dirty.contains(&RowKey::Idempotency("0".into())));
     // Only a stored key makes the fleet reject a different request with that key.
     let is_key_stored = |log: &mut Log, name: &str| {
-        let other = log
-            .apply_entry(stamped(0, Some(key(name, 2)), expire()))
-            .outcome;
+        let other = log.apply_entry(stamped(0, Some(key(name, 2)), expire())).outcome;
         other == Outcome::Rejected(Rejection::KeyReused)
     };
     assert!(is_key_stored(&mut log, "last") && is_key_stored(&mut log, "1"));
@@ -277,10 +219,7 @@ fn the_log_accepts_every_entry_that_the_fleet_accepts() {
 #[test]
 fn a_fleet_can_be_initialized_only_once() {
     let mut log = Log::default();
-    assert_eq!(
-        log.outcome(Proposal::Initialize(Initialize { lineage: 7 })),
-        Outcome::Done
-    );
+    assert_eq!(log.outcome(Proposal::Initialize(Initialize { lineage: 7 })), Outcome::Done);
     assert_eq!(
         log.outcome(Proposal::Initialize(Initialize { lineage: 8 })),
         Outcome::Rejected(Rejection::AlreadyFounded)

@@ -1,10 +1,7 @@
 //! Tests of the replicated state. Each test applies log entries and checks the resulting rows, effects and outcomes.
 //!
 //! Helpers take an agent as a number `n`, which stands for `uid(n)`.
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "an unexpected outcome fails the test"
-)]
+#![expect(clippy::wildcard_enum_match_arm, reason = "an unexpected outcome fails the test")]
 
 mod audit;
 mod bulk;
@@ -36,9 +33,8 @@ use super::{Applied, Fleet};
 use crate::ids::{ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId, RolloutId};
 use crate::outcome::{OpOutcome, Outcome};
 use crate::proposal::{
-    Assign, CreateDispatch, CreateVersion, Entry, Idempotency, Mark, MarkDeliveries, MarkTo,
-    NodeBatch, Origin, Proposal, PutGroup, RegisterNode, Retention, SessionOp, SetLabels,
-    StageBody,
+    Assign, CreateDispatch, CreateVersion, Entry, Idempotency, Mark, MarkDeliveries, MarkTo, NodeBatch, Origin,
+    Proposal, PutGroup, RegisterNode, Retention, SessionOp, SetLabels, StageBody,
 };
 use crate::records::{Action, AgentUpdate, DeliveryState, Description, Label, Target, Transport};
 use crate::selector::Selector;
@@ -146,12 +142,7 @@ impl Log {
 
     /// Adds a version with `hash(n)` to the configuration `name`, and returns the version number.
     fn add_version(&mut self, name: &str, n: u8) -> u32 {
-        self.outcome(Proposal::StageBody(StageBody {
-            hash: hash(n),
-            part: 0,
-            parts: 1,
-            bytes: vec![n; 10].into(),
-        }));
+        self.outcome(Proposal::StageBody(StageBody { hash: hash(n), part: 0, parts: 1, bytes: vec![n; 10].into() }));
         let outcome = self.outcome(Proposal::CreateVersion(CreateVersion {
             configuration: name.into(),
             hash: hash(n),
@@ -187,16 +178,8 @@ impl Log {
 
     /// Proposes a state change for the delivery to agent `n`. Returns `true` if the change was applied.
     fn mark(&mut self, dispatch: DispatchId, n: u64, to: MarkTo) -> bool {
-        let marks = vec![Mark {
-            dispatch,
-            agent: uid(n),
-            to,
-        }];
-        let marked = self.outcome(Proposal::MarkDeliveries(MarkDeliveries {
-            node: NODE,
-            epoch: self.epoch(),
-            marks,
-        }));
+        let marks = vec![Mark { dispatch, agent: uid(n), to }];
+        let marked = self.outcome(Proposal::MarkDeliveries(MarkDeliveries { node: NODE, epoch: self.epoch(), marks }));
         match marked {
             // `taken` lists the indices of the marks that took effect.
             Outcome::Deliveries { taken, .. } => taken == [0],
@@ -216,79 +199,44 @@ fn stamped(time_ms: u64, idempotency: Option<Idempotency>, proposal: Proposal) -
     Entry {
         time_ms,
         wall_ms: 1_000_000 + time_ms,
-        origin: Origin {
-            actor: "somebody".into(),
-            request_id: "request".into(),
-            idempotency,
-        },
+        origin: Origin { actor: "somebody".into(), request_id: "request".into(), idempotency },
         proposal,
     }
 }
 
 /// Builds an idempotency key. `digest` stands for the content of the request.
 fn key(key: &str, digest: u8) -> Idempotency {
-    Idempotency {
-        key: key.into(),
-        digest: [digest; 32],
-    }
+    Idempotency { key: key.into(), digest: [digest; 32] }
 }
 
 fn batch(node: NodeId, epoch: Epoch, number: u64, ops: Vec<SessionOp>) -> Proposal {
-    Proposal::NodeBatch(NodeBatch {
-        node,
-        epoch,
-        number,
-        agents_max: 10_000,
-        ops,
-    })
+    Proposal::NodeBatch(NodeBatch { node, epoch, number, agents_max: 10_000, ops })
 }
 
 /// Builds a claim of agent `n`.
 fn claim(n: u64, expected_fence: Option<Fence>) -> SessionOp {
-    SessionOp::Claim {
-        uid: uid(n),
-        expect: expected_fence,
-        transport: Transport::WebSocket,
-    }
+    SessionOp::Claim { uid: uid(n), expect: expected_fence, transport: Transport::WebSocket }
 }
 
 /// Builds a claim of the new agent `n` that includes `first`, the agent's first report.
 fn claim_described(n: u64, first: AgentUpdate) -> SessionOp {
-    SessionOp::ClaimDescribed {
-        uid: uid(n),
-        expect: None,
-        transport: Transport::WebSocket,
-        first: Box::new(first),
-    }
+    SessionOp::ClaimDescribed { uid: uid(n), expect: None, transport: Transport::WebSocket, first: Box::new(first) }
 }
 
 fn report(n: u64, update: AgentUpdate) -> SessionOp {
-    SessionOp::Report {
-        uid: uid(n),
-        update: Box::new(update),
-    }
+    SessionOp::Report { uid: uid(n), update: Box::new(update) }
 }
 
 /// Builds a description with the name `web-1` and no labels.
 fn web_description() -> Description {
-    Description {
-        name: "web-1".into(),
-        ..Description::default()
-    }
+    Description { name: "web-1".into(), ..Description::default() }
 }
 
 /// Builds a report with all capabilities and a description that has the label `env`.
 fn env_update(env: &str) -> AgentUpdate {
-    let label = Label {
-        key: "env".into(),
-        value: env.into(),
-        scalar: true,
-    };
+    let label = Label { key: "env".into(), value: env.into(), scalar: true };
     AgentUpdate {
-        description: Some(Arc::new(Description {
-            labels: vec![label],
-            ..web_description()
-        })),
+        description: Some(Arc::new(Description { labels: vec![label], ..web_description() })),
         capabilities: Some(u64::MAX),
         ..AgentUpdate::default()
     }
@@ -296,10 +244,5 @@ fn env_update(env: &str) -> AgentUpdate {
 
 /// Builds the proposal to restart `target`.
 fn dispatch(target: Target, expires_in_ms: u64) -> Proposal {
-    Proposal::CreateDispatch(CreateDispatch {
-        action: Action::Restart,
-        target,
-        requires: 1,
-        expires_in_ms,
-    })
+    Proposal::CreateDispatch(CreateDispatch { action: Action::Restart, target, requires: 1, expires_in_ms })
 }

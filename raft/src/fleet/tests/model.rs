@@ -15,9 +15,8 @@ use crate::effect::Effect;
 use crate::fleet::limits::ROWS_MAX;
 use crate::fleet::sizes::record_bytes;
 use crate::proposal::{
-    ByOperator, CreateVersionAfter, ExpandDispatch, ForgetAgent, LiftQuarantine, MoveDispatch,
-    NoteRollouts, ProposerKind, RevertGroup, SetMemberRole, SteerRollout, TransferLeader,
-    TrimAudit, UnderLease,
+    ByOperator, CreateVersionAfter, ExpandDispatch, ForgetAgent, LiftQuarantine, MoveDispatch, NoteRollouts,
+    ProposerKind, RevertGroup, SetMemberRole, SteerRollout, TransferLeader, TrimAudit, UnderLease,
 };
 use crate::records::{AgentRecord, Delivery};
 use crate::rows::{Row, RowKey};
@@ -40,10 +39,7 @@ impl CheckedLog {
         let applied = self.fleet.apply(self.index, entry);
         let reapplied = loaded.apply(self.index, entry);
         assert_eq!(format!("{applied:?}"), format!("{reapplied:?}"));
-        assert_eq!(
-            loaded, self.fleet,
-            "the result depends only on state and entry"
-        );
+        assert_eq!(loaded, self.fleet, "the result depends only on state and entry");
         self.check_rows(&applied);
         check_rejection(&before, &self.fleet, &applied);
         check_agents(&before, &self.fleet, &applied, entry);
@@ -90,8 +86,7 @@ fn check_rejection(before: &Fleet, after: &Fleet, applied: &Applied) {
 /// Counts the audit records that a system proposal leaves: for quarantines, for rollouts that ended, and for nodes
 /// that failed or returned.
 fn system_audit_count(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
-    let is_quarantined =
-        |f: &Fleet, name: &str| f.group(name).is_some_and(|g| f.is_next_quarantined(g));
+    let is_quarantined = |f: &Fleet, name: &str| f.group(name).is_some_and(|g| f.is_next_quarantined(g));
     let quarantines = after.groups(None).filter(|group| {
         let name = &group.name;
         is_quarantined(after, name) && !is_quarantined(before, name)
@@ -106,13 +101,11 @@ fn system_audit_count(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
         }
         Proposal::Tick(_) => {
             let live = before.nodes().filter(|node| node.live);
-            live.filter(|node| !after.node(node.id).expect("node should exist").live)
-                .count()
+            live.filter(|node| !after.node(node.id).expect("node should exist").live).count()
         }
         Proposal::RegisterNode(registration) => {
             let liveness = before.liveness(registration.node);
-            let is_lost =
-                liveness.is_some_and(|liveness| liveness.lost_ms.is_some() && !liveness.draining);
+            let is_lost = liveness.is_some_and(|liveness| liveness.lost_ms.is_some() && !liveness.draining);
             usize::from(is_lost && after.node(registration.node) != before.node(registration.node))
         }
         _ => 0,
@@ -137,11 +130,7 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
     normalized.audit = before.audit.clone();
     normalized.idempotency = before.idempotency.clone();
     normalized.derived.idempotency_order = before.derived.idempotency_order.clone();
-    let key = entry
-        .origin
-        .idempotency
-        .as_ref()
-        .map(|idempotency| &idempotency.key);
+    let key = entry.origin.idempotency.as_ref().map(|idempotency| &idempotency.key);
     let repeated = key.is_some_and(|key| before.idempotency.get(key).is_some());
     let refused = matches!(applied.outcome, Outcome::Rejected(_));
     // These proposals write an audit record without changing the fleet.
@@ -156,14 +145,8 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
         && entry.proposal.inner().proposer() == ProposerKind::Operator;
     let joined = matches!(entry.proposal, Proposal::RedeemJoinToken(_))
         && (&after.join_tokens).into_iter().ne(&before.join_tokens);
-    let system_count = if by_operator {
-        0
-    } else {
-        system_audit_count(before, after, entry)
-    };
-    let expected =
-        usize::from(by_operator && (normalized != *before || writes_audit_only) || joined)
-            + system_count;
+    let system_count = if by_operator { 0 } else { system_audit_count(before, after, entry) };
+    let expected = usize::from(by_operator && (normalized != *before || writes_audit_only) || joined) + system_count;
     assert_eq!(records.len(), expected, "{:?}", entry.proposal);
     let (old, new) = (before.audit(), after.audit());
     let mut last = (old.last, old.hash);
@@ -197,11 +180,7 @@ fn check_agents(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry)
         assert!(fence <= Some(Fence(after.meta().fence)));
         let old = before.agent_record(agent.uid);
         if old != Some(agent) {
-            assert!(
-                has_effect(agent.uid),
-                "no effect reports the change of {}",
-                agent.uid
-            );
+            assert!(has_effect(agent.uid), "no effect reports the change of {}", agent.uid);
         }
         let Some(old) = old else { continue };
         let old_fence = old.session.map(|session| session.fence);
@@ -211,15 +190,8 @@ fn check_agents(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry)
         if let (Some(lost), Some(new)) = (before.valid_session(old), agent.session)
             && lost.node != new.node
         {
-            let moved = Effect::SessionMoved {
-                uid: agent.uid,
-                from: lost.node,
-                fence: lost.fence,
-            };
-            assert!(
-                applied.effects.contains(&moved),
-                "no effect for the previous owner"
-            );
+            let moved = Effect::SessionMoved { uid: agent.uid, from: lost.node, fence: lost.fence };
+            assert!(applied.effects.contains(&moved), "no effect for the previous owner");
         }
     }
     for agent in before.agent_records(None) {
@@ -238,29 +210,16 @@ fn check_deliveries(before: &Fleet, after: &Fleet, applied: &Applied) {
             if old == Some(delivery) {
                 continue;
             }
-            assert!(
-                old.is_none_or(|old| !is_finished(old)),
-                "a finished delivery changed"
-            );
+            assert!(old.is_none_or(|old| !is_finished(old)), "a finished delivery changed");
             if delivery.state == DeliveryState::Sent {
                 let (node, epoch, fence) = delivery.sent_by.expect("sender should be recorded");
-                let agent = after
-                    .agent_record(delivery.agent)
-                    .expect("agent should exist");
+                let agent = after.agent_record(delivery.agent).expect("agent should exist");
                 let session = after.valid_session(agent).expect("agent should be owned");
-                assert_eq!(
-                    (node, epoch, fence),
-                    (session.node, session.epoch, session.fence)
-                );
+                assert_eq!((node, epoch, fence), (session.node, session.epoch, session.fence));
             }
-            let expected_effect = Effect::DeliveryChanged {
-                dispatch: delivery.dispatch,
-                agent: delivery.agent,
-            };
+            let expected_effect = Effect::DeliveryChanged { dispatch: delivery.dispatch, agent: delivery.agent };
             assert!(applied.effects.contains(&expected_effect));
-            let expected_effect = Effect::DispatchChanged {
-                dispatch: delivery.dispatch,
-            };
+            let expected_effect = Effect::DispatchChanged { dispatch: delivery.dispatch };
             let renamed = old.is_none() && before.dispatch(dispatch.id) == Some(dispatch);
             assert!(applied.effects.contains(&expected_effect) || renamed);
         }
@@ -269,22 +228,18 @@ fn check_deliveries(before: &Fleet, after: &Fleet, applied: &Applied) {
     let earlier = (&before.deliveries).into_iter();
     for (key, _) in earlier.filter(|(_, delivery)| !is_finished(delivery)) {
         let is_reported = || {
-            applied.effects.iter().any(|effect| {
-            matches!(effect, Effect::DeliveryChanged { dispatch, .. } if *dispatch == key.0)
-        })
+            applied
+                .effects
+                .iter()
+                .any(|effect| matches!(effect, Effect::DeliveryChanged { dispatch, .. } if *dispatch == key.0))
         };
-        assert!(
-            after.deliveries.get(key).is_some() || is_reported(),
-            "an open delivery was removed"
-        );
+        assert!(after.deliveries.get(key).is_some() || is_reported(), "an open delivery was removed");
     }
 }
 
 fn check_groups(before: &Fleet, after: &Fleet, applied: &Applied) {
     let has_effect = |name: &Arc<str>| {
-        let effect = Effect::GroupChanged {
-            name: Arc::clone(name),
-        };
+        let effect = Effect::GroupChanged { name: Arc::clone(name) };
         applied.effects.contains(&effect)
     };
     for group in after.groups(None) {
@@ -305,16 +260,10 @@ fn check_groups(before: &Fleet, after: &Fleet, applied: &Applied) {
         assert!(before.rollout_record(record.id) == Some(record) || has_effect(record.id));
     }
     for record in after.open_rollouts() {
-        let group = after
-            .group(&record.group)
-            .expect("an open rollout should have a group");
+        let group = after.group(&record.group).expect("an open rollout should have a group");
         let target_hash = after.target_version(group).map(|version| version.hash);
         let is_rolling_back = record.state == crate::records::RolloutState::RollingBack;
-        assert_eq!(
-            target_hash == Some(record.to.hash),
-            !is_rolling_back,
-            "{record:?}"
-        );
+        assert_eq!(target_hash == Some(record.to.hash), !is_rolling_back, "{record:?}");
     }
 }
 
@@ -343,13 +292,7 @@ fn aim_at_changes(proposal: &mut Proposal, fleet: &Fleet) {
         step.group = Arc::clone(&group.name);
         step.seen = rollout.revision;
     }
-    if let Proposal::PutGroup(PutGroup {
-        assign: Assign::Version {
-            configuration,
-            version,
-        },
-        ..
-    }) = proposal
+    if let Proposal::PutGroup(PutGroup { assign: Assign::Version { configuration, version }, .. }) = proposal
         && let Some(existing) = fleet.configurations(None).next()
     {
         *configuration = Arc::clone(&existing.name);
@@ -366,17 +309,13 @@ fn aim_at_changes(proposal: &mut Proposal, fleet: &Fleet) {
             _ => {}
         }
     }
-    let mut quarantined = fleet
-        .rollouts()
-        .filter(|rollout| !rollout.quarantined.is_empty());
+    let mut quarantined = fleet.rollouts().filter(|rollout| !rollout.quarantined.is_empty());
     if let Proposal::LiftQuarantine(LiftQuarantine { name, .. }) = proposal
         && let Some(quarantined) = quarantined.next()
     {
         *name = Arc::clone(&quarantined.group);
     }
-    let mut assigned = fleet
-        .groups(None)
-        .filter(|group| group.assignment.is_some());
+    let mut assigned = fleet.groups(None).filter(|group| group.assignment.is_some());
     if let Proposal::RevertGroup(RevertGroup { name, .. }) = proposal
         && let Some(assigned) = assigned.next()
     {
@@ -406,9 +345,7 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
         Proposal::NodeBatch(batch) => aim_batch(batch, fleet),
         Proposal::MarkDeliveries(marks) => aim_marks(marks, fleet),
         Proposal::TrimAudit(TrimAudit { first, .. }) => *first = fleet.audit().first,
-        Proposal::ExpandDispatch(ExpandDispatch { dispatch, cursor }) => {
-            aim_expansion(dispatch, cursor, fleet)
-        }
+        Proposal::ExpandDispatch(ExpandDispatch { dispatch, cursor }) => aim_expansion(dispatch, cursor, fleet),
         Proposal::MoveDispatch(MoveDispatch { dispatch, .. }) => super::bulk::aim(dispatch, fleet),
         Proposal::MoveRollout(_)
         | Proposal::LiftQuarantine(_)

@@ -23,9 +23,7 @@ fn kind(proposal: &Proposal) -> &'static str {
         Proposal::NodeBatch(_) => "batch",
         Proposal::StageBody(_) => "stage",
         Proposal::CreateVersion(_) => "version",
-        Proposal::PutGroup(_) | Proposal::PutRenderedGroup(_) | Proposal::StartRollout(_) => {
-            "put group"
-        }
+        Proposal::PutGroup(_) | Proposal::PutRenderedGroup(_) | Proposal::StartRollout(_) => "put group",
         Proposal::DeleteGroup(_) => "delete group",
         Proposal::CreateDispatch(_) => "dispatch",
         Proposal::ExpandDispatch(_) => "expand",
@@ -89,16 +87,11 @@ fn count_kind(effective: &KindCounts, audited: &KindCounts, entry: &Entry, appli
         let mut audited = audited.lock().expect("lock should be unpoisoned");
         *audited.entry(kind(&entry.proposal)).or_default() += 1;
     }
-    let changed_a_delivery =
-        matches!(&applied.outcome, Outcome::Deliveries { taken, .. } if !taken.is_empty());
+    let changed_a_delivery = matches!(&applied.outcome, Outcome::Deliveries { taken, .. } if !taken.is_empty());
     let is_no_op = matches!(&applied.outcome, Outcome::Deliveries { .. }) && !changed_a_delivery;
     let is_no_op = is_no_op || matches!(applied.outcome, Outcome::Removed { count: 0, .. });
     if !is_no_op && !matches!(applied.outcome, Outcome::Rejected(_)) {
-        *effective
-            .lock()
-            .expect("lock should be unpoisoned")
-            .entry(kind(&entry.proposal))
-            .or_default() += 1;
+        *effective.lock().expect("lock should be unpoisoned").entry(kind(&entry.proposal)).or_default() += 1;
     }
 }
 
@@ -113,25 +106,13 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
         opamp_address: text.clone(),
         admin_address: text.clone(),
     });
-    let claims = (0..3)
-        .map(|n| claim_described(n, env_update("a")))
-        .collect();
-    let rules = RolloutRules {
-        quarantine_failures: 1,
-        confirm_timeout_ms: u64::MAX,
-    };
+    let claims = (0..3).map(|n| claim_described(n, env_update("a"))).collect();
+    let rules = RolloutRules { quarantine_failures: 1, confirm_timeout_ms: u64::MAX };
     let rules = Proposal::PutRolloutRules(PutRolloutRules { rules });
-    let level = Proposal::SetFeatureLevel(SetFeatureLevel {
-        level: crate::fleet::FEATURE_LEVEL,
-    });
+    let level = Proposal::SetFeatureLevel(SetFeatureLevel { level: crate::fleet::FEATURE_LEVEL });
     let mut proposals = vec![register, level, batch(NODE, Epoch(1), 1, claims), rules];
     for n in [1, 2] {
-        proposals.push(Proposal::StageBody(StageBody {
-            hash: hash(n),
-            part: 0,
-            parts: 1,
-            bytes: vec![n].into(),
-        }));
+        proposals.push(Proposal::StageBody(StageBody { hash: hash(n), part: 0, parts: 1, bytes: vec![n].into() }));
         proposals.push(Proposal::CreateVersion(CreateVersion {
             configuration: text.clone(),
             hash: hash(n),
@@ -143,33 +124,16 @@ fn rollout_prefix(has_failure: bool) -> Vec<Entry> {
             revision: None,
             selector: Some(selector("*")),
             priority: None,
-            assign: Assign::Version {
-                configuration: text.clone(),
-                version: None,
-            },
-            pace: Some(if n == 1 {
-                Pace::AllAtOnce
-            } else {
-                Pace::SlowStart
-            }),
+            assign: Assign::Version { configuration: text.clone(), version: None },
+            pace: Some(if n == 1 { Pace::AllAtOnce } else { Pace::SlowStart }),
         }));
     }
     if has_failure {
-        let config = ConfigReport {
-            hash: hash(2).0.to_vec(),
-            status: ConfigStatus::Failed,
-            error: text,
-        };
-        let update = AgentUpdate {
-            config: Some(config),
-            ..AgentUpdate::default()
-        };
+        let config = ConfigReport { hash: hash(2).0.to_vec(), status: ConfigStatus::Failed, error: text };
+        let update = AgentUpdate { config: Some(config), ..AgentUpdate::default() };
         proposals.push(batch(NODE, Epoch(1), 2, vec![report(0, update)]));
     }
-    proposals
-        .into_iter()
-        .map(|proposal| stamped(0, None, proposal))
-        .collect()
+    proposals.into_iter().map(|proposal| stamped(0, None, proposal)).collect()
 }
 
 /// The kinds of proposals that can leave an audit record.
@@ -214,11 +178,7 @@ const AUDITED_KINDS: &[&str] = &[
 #[test]
 fn any_log_preserves_the_invariants() {
     let (effective, audited) = (KindCounts::default(), KindCounts::default());
-    let config = Config {
-        cases: 300,
-        failure_persistence: None,
-        ..Config::default()
-    };
+    let config = Config { cases: 300, failure_persistence: None, ..Config::default() };
     // Nine entries in ten are adjusted by `aim` to refer to existing objects. Otherwise most would be rejected.
     let logs = prop::collection::vec((entry(), prop::bool::weighted(0.9)), 1..120);
     // The seed is fixed, because other random logs may lack a kind of proposal by chance.
@@ -250,11 +210,7 @@ fn any_log_preserves_the_invariants() {
     assert!(effective.values().all(|count| *count >= 5), "{effective:?}");
     let audited = audited.into_inner().expect("lock should be unpoisoned");
     let kinds: BTreeSet<_> = audited.keys().copied().collect();
-    assert_eq!(
-        kinds,
-        AUDITED_KINDS.iter().copied().collect(),
-        "kinds that left a record: {audited:?}"
-    );
+    assert_eq!(kinds, AUDITED_KINDS.iter().copied().collect(), "kinds that left a record: {audited:?}");
 }
 
 proptest! {

@@ -12,12 +12,7 @@ use crate::records::{Grant, Invitation, Region, Regions, Roster};
 const EXPIRES_MS: u64 = 1_000;
 
 fn roster(lineage: u128, index: u64, key: u8) -> Roster {
-    Roster {
-        lineage,
-        index,
-        keys: vec![[key; 32]],
-        addresses: Vec::new(),
-    }
+    Roster { lineage, index, keys: vec![[key; 32]], addresses: Vec::new() }
 }
 
 fn invite(token: u8) -> RegionStep {
@@ -38,10 +33,7 @@ fn accept(token: u8, lineage: u128, key: u8) -> RegionStep {
 }
 
 fn add(lineage: u128) -> RegionStep {
-    RegionStep::Add(Region {
-        grant: Grant::Read,
-        roster: roster(lineage, 10, 1),
-    })
+    RegionStep::Add(Region { grant: Grant::Read, roster: roster(lineage, 10, 1) })
 }
 
 /// The local cluster, which is identified by the lineage 1. The invariants are checked after each entry.
@@ -54,39 +46,20 @@ struct Cluster {
 impl Cluster {
     fn new() -> Self {
         let mut log = CheckedLog::default();
-        log.apply(&stamped(
-            0,
-            None,
-            Proposal::Initialize(Initialize { lineage: 1 }),
-        ));
-        Self {
-            log,
-            own_name: "eu",
-            time_ms: 0,
-        }
+        log.apply(&stamped(0, None, Proposal::Initialize(Initialize { lineage: 1 })));
+        Self { log, own_name: "eu", time_ms: 0 }
     }
 
     /// Applies `step` to the region called `name`.
     fn change(&mut self, name: &str, step: RegionStep) -> Result<(), Rejection> {
-        let change = ChangeRegion {
-            name: name.into(),
-            own_name: Some(self.own_name.into()),
-            step,
-        };
+        let change = ChangeRegion { name: name.into(), own_name: Some(self.own_name.into()), step };
         let mut proposal = Proposal::ChangeRegion(Box::new(change));
         assert_eq!(proposal.level(), SCALE_LEVEL);
         if proposal.proposer() == ProposerKind::Operator {
             proposal = proposal.by_operator("".into());
         }
-        let outcome = self
-            .log
-            .apply(&stamped(self.time_ms, None, proposal))
-            .outcome;
-        if let Outcome::Rejected(rejection) = outcome {
-            Err(rejection)
-        } else {
-            Ok(())
-        }
+        let outcome = self.log.apply(&stamped(self.time_ms, None, proposal)).outcome;
+        if let Outcome::Rejected(rejection) = outcome { Err(rejection) } else { Ok(()) }
     }
 
     #[track_caller]
@@ -101,11 +74,7 @@ fn an_invitation_can_be_accepted_once_and_only_before_it_expires() {
     for (name, token) in [("us", 1), ("us", 2), ("ap", 3)] {
         eu.change(name, invite(token)).unwrap();
     }
-    eu.assert_rejected(
-        "us",
-        accept(1, 2, 1),
-        RegionRejection::UnknownInvitation("us".into()),
-    );
+    eu.assert_rejected("us", accept(1, 2, 1), RegionRejection::UnknownInvitation("us".into()));
     eu.assert_rejected("us", accept(2, 1, 1), RegionRejection::OwnCluster);
     eu.change("us", accept(2, 2, 1)).unwrap();
     eu.change("us", accept(2, 2, 1)).unwrap();
@@ -124,22 +93,12 @@ fn names_are_unique_and_fixed_while_a_link_exists() {
     eu.assert_rejected("us", add(3), RegionRejection::NameTaken("us".into()));
     eu.assert_rejected("ap", add(2), RegionRejection::NameTaken("us".into()));
     eu.own_name = "other";
-    eu.assert_rejected(
-        "ap",
-        add(3),
-        RegionRejection::OtherName {
-            name: "eu".into(),
-            wanted: "other".into(),
-        },
-    );
+    eu.assert_rejected("ap", add(3), RegionRejection::OtherName { name: "eu".into(), wanted: "other".into() });
     eu.own_name = "eu";
     eu.change("us", RegionStep::Remove).unwrap();
     assert_eq!(**eu.log.fleet.regions(), Regions::default());
     for n in 0..=Regions::MAX {
-        assert_eq!(
-            eu.change(&n.to_string(), invite(1)).is_ok(),
-            n < Regions::MAX
-        );
+        assert_eq!(eu.change(&n.to_string(), invite(1)).is_ok(), n < Regions::MAX);
     }
 }
 
@@ -148,11 +107,7 @@ fn a_name_means_the_same_cluster_in_both_directions() {
     let mut eu = Cluster::new();
     eu.change("us", add(2)).unwrap();
     eu.change("us", invite(1)).unwrap();
-    eu.assert_rejected(
-        "us",
-        accept(1, 3, 1),
-        RegionRejection::NameTaken("us".into()),
-    );
+    eu.assert_rejected("us", accept(1, 3, 1), RegionRejection::NameTaken("us".into()));
     eu.change("us", accept(1, 2, 1)).unwrap();
     eu.change("us", RegionStep::Remove).unwrap();
     eu.assert_rejected("us", add(3), RegionRejection::NameTaken("us".into()));
@@ -162,23 +117,12 @@ fn a_name_means_the_same_cluster_in_both_directions() {
 fn only_a_later_roster_of_the_same_cluster_replaces_the_keys() {
     let mut eu = Cluster::new();
     eu.change("us", add(2)).unwrap();
-    for (reported, expected_key) in [
-        (roster(2, 9, 2), 1),
-        (roster(3, 11, 2), 1),
-        (roster(2, 11, 2), 2),
-    ] {
+    for (reported, expected_key) in [(roster(2, 9, 2), 1), (roster(3, 11, 2), 1), (roster(2, 11, 2), 2)] {
         eu.change("us", RegionStep::UpdateRegion(reported)).unwrap();
-        assert_eq!(
-            eu.log.fleet.regions().added["us"].roster.keys,
-            [[expected_key; 32]]
-        );
+        assert_eq!(eu.log.fleet.regions().added["us"].roster.keys, [[expected_key; 32]]);
     }
-    let empty = Roster {
-        keys: Vec::new(),
-        ..roster(2, 12, 0)
-    };
-    eu.change("us", RegionStep::UpdateRegion(empty))
-        .unwrap_err();
+    let empty = Roster { keys: Vec::new(), ..roster(2, 12, 0) };
+    eu.change("us", RegionStep::UpdateRegion(empty)).unwrap_err();
 }
 
 #[test]
@@ -187,19 +131,6 @@ fn a_restore_ends_invitations() {
     eu.change("us", invite(1)).unwrap();
     eu.change("us", add(2)).unwrap();
     let mut fleet = eu.log.fleet;
-    fleet.restore(&Restore {
-        lineage: 9,
-        index: 3,
-        wall_ms: 0,
-        backup_ms: 0,
-        node: NODE,
-        source: "".into(),
-    });
-    assert_eq!(
-        (
-            fleet.regions().added.len(),
-            fleet.regions().invitations.len()
-        ),
-        (1, 0)
-    );
+    fleet.restore(&Restore { lineage: 9, index: 3, wall_ms: 0, backup_ms: 0, node: NODE, source: "".into() });
+    assert_eq!((fleet.regions().added.len(), fleet.regions().invitations.len()), (1, 0));
 }

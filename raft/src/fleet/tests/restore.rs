@@ -17,9 +17,7 @@ fn restored(fleet: &Fleet) -> (Fleet, Applied) {
         backup_ms: 4_000_000,
         source: "snap".into(),
     });
-    let rows = fleet
-        .row_keys()
-        .filter_map(|key| fleet.row(&key).map(|row| (key, row)));
+    let rows = fleet.row_keys().filter_map(|key| fleet.row(&key).map(|row| (key, row)));
     let loaded = Fleet::load(rows).expect("the rows should load");
     assert_eq!(loaded, fleet, "the indices match the rows");
     (fleet, applied)
@@ -33,13 +31,7 @@ fn a_restore_ends_sessions_and_raises_fences_and_epochs() {
     log.add_agent(2, "prod");
     let release = SessionOp::Release {
         uid: uid(2),
-        fence: log
-            .fleet
-            .agent_record(uid(2))
-            .unwrap()
-            .session
-            .unwrap()
-            .fence,
+        fence: log.fleet.agent_record(uid(2)).unwrap().session.unwrap().fence,
         reason: ReleaseReason::Goodbye,
         last_sequence: Some(9),
     };
@@ -51,32 +43,16 @@ fn a_restore_ends_sessions_and_raises_fences_and_epochs() {
     let first = fleet.agent_record(uid(1)).unwrap();
     assert_eq!(first.session, None);
     let released = first.released().unwrap();
-    assert_eq!(
-        (released.reason, released.wall_ms),
-        (ReleaseReason::OwnerDied, 4_000_000)
-    );
+    assert_eq!((released.reason, released.wall_ms), (ReleaseReason::OwnerDied, 4_000_000));
     let second = fleet.agent_record(uid(2)).unwrap().released().unwrap();
-    assert_eq!(
-        (second.reason, second.last_sequence),
-        (ReleaseReason::Goodbye, None)
-    );
-    let mut restored_log = Log {
-        fleet,
-        ..log.clone()
-    };
-    assert_eq!(
-        restored_log.register(NODE),
-        Epoch(epoch.0 + RESTORE_OFFSET + 1)
-    );
+    assert_eq!((second.reason, second.last_sequence), (ReleaseReason::Goodbye, None));
+    let mut restored_log = Log { fleet, ..log.clone() };
+    assert_eq!(restored_log.register(NODE), Epoch(epoch.0 + RESTORE_OFFSET + 1));
     let granted = restored_log.apply_batch(vec![claim(2, None)]);
     match &granted[..] {
-        [
-            OpOutcome::Granted {
-                fence,
-                last_sequence: None,
-                created: false,
-            },
-        ] => assert!(fence.0 > old_fence.0 + RESTORE_OFFSET),
+        [OpOutcome::Granted { fence, last_sequence: None, created: false }] => {
+            assert!(fence.0 > old_fence.0 + RESTORE_OFFSET)
+        }
         other => panic!("{other:?}"),
     }
 }
@@ -86,12 +62,7 @@ fn queued_pushes_are_kept_and_restarts_are_not() {
     let mut log = Log::with_node();
     log.add_agent(1, "prod");
     let mut create = |action, target| {
-        let create = CreateDispatch {
-            action,
-            target,
-            requires: 0,
-            expires_in_ms: 3_600_000,
-        };
+        let create = CreateDispatch { action, target, requires: 0, expires_in_ms: 3_600_000 };
         match log.outcome(Proposal::CreateDispatch(create)) {
             Outcome::Dispatch(dispatch) => dispatch.id,
             other => panic!("{other:?}"),
@@ -106,16 +77,8 @@ fn queued_pushes_are_kept_and_restarts_are_not() {
     assert_eq!(state(restart), Some(unknown));
     assert_eq!(state(push), Some(DeliveryState::Queued));
     assert_eq!(state(restart_all), None);
-    let is_done = |id| {
-        matches!(
-            fleet.dispatch(id).unwrap().state,
-            DispatchState::Done { .. }
-        )
-    };
-    assert_eq!(
-        [restart, push, restart_all].map(is_done),
-        [true, false, true]
-    );
+    let is_done = |id| matches!(fleet.dispatch(id).unwrap().state, DispatchState::Done { .. });
+    assert_eq!([restart, push, restart_all].map(is_done), [true, false, true]);
     assert_eq!(fleet.expanding_dispatches().count(), 0);
 }
 
@@ -123,34 +86,19 @@ fn queued_pushes_are_kept_and_restarts_are_not() {
 fn the_audit_chain_continues_with_the_change_of_lineage() {
     let mut log = Log::with_node();
     log.outcome(Proposal::Initialize(Initialize { lineage: 5 }));
-    let note = Proposal::NoteSnapshot(NoteSnapshot {
-        id: "snap".into(),
-        step: SnapshotStep::Take,
-    });
+    let note = Proposal::NoteSnapshot(NoteSnapshot { id: "snap".into(), step: SnapshotStep::Take });
     let snapshot_taken = log.apply(note.by_operator("192.0.2.7".into()));
     let Some((_, Some(Row::Audit(previous)))) = snapshot_taken.puts.first() else {
         panic!("no record");
     };
-    assert_eq!(
-        (&*previous.action, &*previous.target),
-        ("snapshot.take", "snap")
-    );
+    assert_eq!((&*previous.action, &*previous.target), ("snapshot.take", "snap"));
     let (fleet, applied) = restored(&log.fleet);
     let Some((RowKey::Audit(2), Some(Row::Audit(record)))) = applied.puts.first() else {
         panic!("{:?}", applied.puts);
     };
-    assert_eq!(
-        (&*record.action, &*record.target),
-        ("cluster.restore", "snap")
-    );
-    assert_eq!(
-        &*record.before,
-        "{\"lineage\":\"00000000000000000000000000000005\"}"
-    );
-    assert_eq!(
-        (record.previous, record.hash),
-        (previous.hash, fleet.audit().hash)
-    );
+    assert_eq!((&*record.action, &*record.target), ("cluster.restore", "snap"));
+    assert_eq!(&*record.before, "{\"lineage\":\"00000000000000000000000000000005\"}");
+    assert_eq!((record.previous, record.hash), (previous.hash, fleet.audit().hash));
     assert_eq!((record.digest(), record.index), (record.hash, 900));
 }
 

@@ -33,10 +33,7 @@ pub(super) fn assign_version(log: &mut Log, version: u32, pace: Pace) {
         revision: None,
         selector: Some(selector("*")),
         priority: None,
-        assign: Assign::Version {
-            configuration: "edge".into(),
-            version: Some(version),
-        },
+        assign: Assign::Version { configuration: "edge".into(), version: Some(version) },
         pace: Some(pace),
     }));
     assert!(matches!(outcome, Outcome::Group { .. }), "{outcome:?}");
@@ -44,11 +41,7 @@ pub(super) fn assign_version(log: &mut Log, version: u32, pace: Pace) {
 
 pub(super) fn report_config_status(log: &mut Log, n: u64, version: u8, status: ConfigStatus) {
     let update = AgentUpdate {
-        config: Some(ConfigReport {
-            hash: hash(version).0.to_vec(),
-            status,
-            error: "broken pipe".into(),
-        }),
+        config: Some(ConfigReport { hash: hash(version).0.to_vec(), status, error: "broken pipe".into() }),
         ..AgentUpdate::default()
     };
     assert_eq!(log.apply_batch(vec![report(n, update)]), [OpOutcome::Done]);
@@ -63,10 +56,7 @@ fn send_health(log: &mut Log, n: u64, healthy: bool) {
         since_ms: 0,
         body: None,
     };
-    let update = AgentUpdate {
-        health: Some(health),
-        ..AgentUpdate::default()
-    };
+    let update = AgentUpdate { health: Some(health), ..AgentUpdate::default() };
     assert_eq!(log.apply_batch(vec![report(n, update)]), [OpOutcome::Done]);
 }
 
@@ -87,21 +77,14 @@ pub(super) fn desired_versions(log: &Log) -> [Option<u32>; 4] {
 pub(super) fn step_proposal(log: &Log, to: RolloutMove) -> Proposal {
     Proposal::MoveRollout(MoveRollout {
         group: "g".into(),
-        seen: log
-            .fleet
-            .rollout("g")
-            .expect("rollout should exist")
-            .revision,
+        seen: log.fleet.rollout("g").expect("rollout should exist").revision,
         to,
     })
 }
 
 /// Returns the step that offers the next version to all four agents.
 pub(super) fn full_batch() -> RolloutMove {
-    RolloutMove::Window {
-        threshold: u64::MAX,
-        size: 4,
-    }
+    RolloutMove::Window { threshold: u64::MAX, size: 4 }
 }
 
 pub(super) fn apply_step(log: &mut Log, to: RolloutMove) {
@@ -112,23 +95,15 @@ pub(super) fn apply_step(log: &mut Log, to: RolloutMove) {
 fn quarantined_versions(log: &Log) -> Vec<u32> {
     let rollout = log.fleet.rollout("g").expect("rollout should exist");
     let quarantined = rollout.quarantined.iter();
-    quarantined
-        .map(|quarantined| quarantined.version.version)
-        .collect()
+    quarantined.map(|quarantined| quarantined.version.version).collect()
 }
 
 fn lift() -> Proposal {
-    Proposal::LiftQuarantine(LiftQuarantine {
-        name: "g".into(),
-        revision: None,
-    })
+    Proposal::LiftQuarantine(LiftQuarantine { name: "g".into(), revision: None })
 }
 
 pub(super) fn revert() -> Proposal {
-    Proposal::RevertGroup(RevertGroup {
-        name: "g".into(),
-        revision: None,
-    })
+    Proposal::RevertGroup(RevertGroup { name: "g".into(), revision: None })
 }
 
 #[test]
@@ -141,31 +116,15 @@ fn a_slow_rollout_only_advances_by_steps_that_match_its_revision() {
     apply_step(&mut log, full_batch());
     assert_eq!(desired_versions(&log), [Some(2); 4]);
     let outcome = log.outcome(stale);
-    assert_eq!(
-        outcome,
-        Outcome::Rejected(Rejection::StaleRollout("g".into()))
-    );
-    let shrink = RolloutMove::Window {
-        threshold: 5,
-        size: 1,
-    };
+    assert_eq!(outcome, Outcome::Rejected(Rejection::StaleRollout("g".into())));
+    let shrink = RolloutMove::Window { threshold: 5, size: 1 };
     let shrink = step_proposal(&log, shrink);
-    assert!(
-        matches!(log.outcome(shrink), Outcome::Rejected(_)),
-        "the threshold only grows"
-    );
+    assert!(matches!(log.outcome(shrink), Outcome::Rejected(_)), "the threshold only grows");
     apply_step(&mut log, RolloutMove::Settle);
-    let assignment = group(&log)
-        .assignment
-        .clone()
-        .expect("a version should be assigned");
+    let assignment = group(&log).assignment.clone().expect("a version should be assigned");
     assert_eq!(assignment.settled.map(|settled| settled.version), Some(2));
     assert!(assignment.next.is_none());
-    assert_eq!(
-        group(&log).revision,
-        revision,
-        "a step does not change the revision of the group"
-    );
+    assert_eq!(group(&log).revision, revision, "a step does not change the revision of the group");
     let second_settle = step_proposal(&log, RolloutMove::Settle);
     assert!(matches!(log.outcome(second_settle), Outcome::Rejected(_)));
 }
@@ -190,10 +149,7 @@ fn the_first_assignment_is_only_offered_to_open_batches() {
     );
     assert_eq!(
         log.outcome(revert()),
-        Outcome::Group {
-            group: log.fleet.group("g").expect("group should exist").clone(),
-            created: false
-        }
+        Outcome::Group { group: log.fleet.group("g").expect("group should exist").clone(), created: false }
     );
     assert!(group(&log).assignment.is_none());
 }
@@ -221,28 +177,17 @@ fn agents_without_a_configuration_get_the_first_version_immediately() {
     assign_version(&mut log, 1, Pace::SlowStart);
     assert_eq!(desired_versions(&log), [Some(1), None, None, Some(1)]);
     report_config_status(&mut log, 1, 1, ConfigStatus::Applied);
-    assert_eq!(
-        desired_versions(&log),
-        [Some(1), None, None, Some(1)],
-        "the agent keeps its version"
-    );
+    assert_eq!(desired_versions(&log), [Some(1), None, None, Some(1)], "the agent keeps its version");
     apply_step(&mut log, full_batch());
     apply_step(&mut log, RolloutMove::Settle);
     assign_version(&mut log, 2, Pace::SlowStart);
-    assert_eq!(
-        desired_versions(&log),
-        [Some(1); 4],
-        "only the first version skips the rollout"
-    );
+    assert_eq!(desired_versions(&log), [Some(1); 4], "only the first version skips the rollout");
 }
 
 #[test]
 fn the_stored_rules_set_the_failure_limit() {
     let mut log = settled_log();
-    let rules = RolloutRules {
-        quarantine_failures: 1,
-        confirm_timeout_ms: 5,
-    };
+    let rules = RolloutRules { quarantine_failures: 1, confirm_timeout_ms: 5 };
     log.outcome(Proposal::PutRolloutRules(PutRolloutRules { rules }));
     assign_version(&mut log, 2, Pace::SlowStart);
     report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
@@ -259,34 +204,17 @@ fn a_newer_version_replaces_the_one_being_rolled_out() {
     for n in 1..=4 {
         report_config_status(&mut log, n, 2, ConfigStatus::Failed);
     }
-    assert_eq!(
-        quarantined_versions(&log),
-        [0_u32; 0],
-        "failures of the replaced version do not count"
-    );
+    assert_eq!(quarantined_versions(&log), [0_u32; 0], "failures of the replaced version do not count");
     assign_version(&mut log, 1, Pace::SlowStart);
-    let assignment = group(&log)
-        .assignment
-        .clone()
-        .expect("a version should be assigned");
+    let assignment = group(&log).assignment.clone().expect("a version should be assigned");
     assert!(assignment.next.is_none() && log.fleet.running_rollouts().next().is_none());
     assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
     assign_version(&mut log, 2, Pace::SlowStart);
-    assert_eq!(
-        desired_versions(&log),
-        [Some(2); 4],
-        "repeating the change has no effect"
-    );
+    assert_eq!(desired_versions(&log), [Some(2); 4], "repeating the change has no effect");
     assign_version(&mut log, 2, Pace::AllAtOnce);
-    let assignment = group(&log)
-        .assignment
-        .clone()
-        .expect("a version should be assigned");
-    assert!(
-        assignment.next.is_none(),
-        "the change applies to all agents at once"
-    );
+    let assignment = group(&log).assignment.clone().expect("a version should be assigned");
+    assert!(assignment.next.is_none(), "the change applies to all agents at once");
 }
 
 #[test]
@@ -296,15 +224,7 @@ fn a_change_of_members_restarts_the_rollout() {
     apply_step(&mut log, full_batch());
     log.put_group("g", 0, "env=prod", Assign::Keep);
     assert_eq!(desired_versions(&log), [Some(1); 4]);
-    assert_eq!(
-        log.fleet
-            .running_rollouts()
-            .next()
-            .expect("rollout should be running")
-            .2
-            .size,
-        0
-    );
+    assert_eq!(log.fleet.running_rollouts().next().expect("rollout should be running").2.size, 0);
 }
 
 #[test]
@@ -315,32 +235,16 @@ fn a_revert_returns_to_one_previous_version() {
     assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
     log.outcome(revert());
-    assert_eq!(
-        desired_versions(&log),
-        [Some(1); 4],
-        "revert during a rollout"
-    );
+    assert_eq!(desired_versions(&log), [Some(1); 4], "revert during a rollout");
     assert_eq!(log.outcome(revert()), rejected);
     assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
     apply_step(&mut log, RolloutMove::Settle);
     log.outcome(revert());
-    assert_eq!(
-        desired_versions(&log),
-        [Some(1); 4],
-        "revert after a rollout"
-    );
-    assert_eq!(
-        log.outcome(revert()),
-        rejected,
-        "a second revert does not undo the first"
-    );
+    assert_eq!(desired_versions(&log), [Some(1); 4], "revert after a rollout");
+    assert_eq!(log.outcome(revert()), rejected, "a second revert does not undo the first");
     log.put_group("g", 0, "*", Assign::Nothing);
     assert_eq!(desired_versions(&log), [None; 4]);
     log.outcome(revert());
-    assert_eq!(
-        desired_versions(&log),
-        [Some(1); 4],
-        "revert after unassigning"
-    );
+    assert_eq!(desired_versions(&log), [Some(1); 4], "revert after unassigning");
 }

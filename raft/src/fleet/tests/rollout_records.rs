@@ -3,16 +3,15 @@
 mod stages;
 
 use super::rollout::{
-    apply_step, assign_version, desired_versions, full_batch, report_config_status, revert,
-    settled_log, step_proposal,
+    apply_step, assign_version, desired_versions, full_batch, report_config_status, revert, settled_log, step_proposal,
 };
 use super::*;
 use crate::fleet::FEATURE_LEVEL;
 use crate::fleet::limits::{ROLLOUT_KEPT_MS, ROLLOUT_RECORDS_MAX};
 use crate::outcome::Rejection;
 use crate::proposal::{
-    DeleteConfiguration, DeleteGroup, LiftQuarantine, NoteRollouts, RolloutCommand, RolloutMove,
-    RolloutNote, SetFeatureLevel, SteerRollout,
+    DeleteConfiguration, DeleteGroup, LiftQuarantine, NoteRollouts, RolloutCommand, RolloutMove, RolloutNote,
+    SetFeatureLevel, SteerRollout,
 };
 use crate::records::{ConfigStatus, Pace, RolloutCounts, RolloutPlan, RolloutRecord, RolloutState};
 
@@ -20,10 +19,7 @@ use crate::records::{ConfigStatus, Pace, RolloutCounts, RolloutPlan, RolloutReco
 fn log_with_records() -> Log {
     let mut log = settled_log();
     let level = FEATURE_LEVEL;
-    assert_eq!(
-        log.outcome(Proposal::SetFeatureLevel(SetFeatureLevel { level })),
-        Outcome::Done
-    );
+    assert_eq!(log.outcome(Proposal::SetFeatureLevel(SetFeatureLevel { level })), Outcome::Done);
     log
 }
 
@@ -57,22 +53,9 @@ fn note_end(log: &mut Log) {
 /// Records how many of four agents have confirmed.
 fn note_confirmed(log: &mut Log, confirmed: u32, is_over: bool) {
     let record = newest_record(log);
-    let counts = RolloutCounts {
-        agents: 4,
-        confirmed,
-        ..RolloutCounts::default()
-    };
-    let note = RolloutNote {
-        rollout: record.id,
-        seen: record.state,
-        counts,
-        is_over,
-        stages: Vec::new(),
-    };
-    assert_eq!(
-        log.outcome(Proposal::NoteRollouts(NoteRollouts { notes: vec![note] })),
-        Outcome::Done
-    );
+    let counts = RolloutCounts { agents: 4, confirmed, ..RolloutCounts::default() };
+    let note = RolloutNote { rollout: record.id, seen: record.state, counts, is_over, stages: Vec::new() };
+    assert_eq!(log.outcome(Proposal::NoteRollouts(NoteRollouts { notes: vec![note] })), Outcome::Done);
 }
 
 #[test]
@@ -86,19 +69,13 @@ fn rollouts_are_not_recorded_at_a_low_feature_level() {
 fn each_change_of_the_target_version_starts_one_rollout() {
     let mut log = log_with_records();
     assign_version(&mut log, 1, Pace::AllAtOnce);
-    assert!(
-        states(&log).is_empty(),
-        "the group already runs this version"
-    );
+    assert!(states(&log).is_empty(), "the group already runs this version");
     assign_version(&mut log, 2, Pace::SlowStart);
     let first = newest_record(&log);
     assert_eq!(first.id, RolloutId(log.index));
     assert_eq!((&*first.group, &*first.started_by), ("g", "somebody"));
     assert_eq!(first.from.as_ref().map(|from| from.version), Some(1));
-    assert_eq!(
-        (first.to.version, &first.plan),
-        (2, &RolloutPlan::SlowStart)
-    );
+    assert_eq!((first.to.version, &first.plan), (2, &RolloutPlan::SlowStart));
     assign_version(&mut log, 2, Pace::AllAtOnce);
     assert_eq!((newest_record(&log).id, states(&log).len()), (first.id, 1));
     assert_eq!(newest_record(&log).plan, RolloutPlan::AllAtOnce);
@@ -109,16 +86,9 @@ fn each_change_of_the_target_version_starts_one_rollout() {
     assert_eq!(newest_record(&log).state, RolloutState::Cancelled);
     assert!(log.fleet.open_rollout("g").is_none());
     assign_version(&mut log, 2, Pace::SlowStart);
-    log.outcome(Proposal::DeleteGroup(DeleteGroup {
-        name: "g".into(),
-        revision: None,
-    }));
+    log.outcome(Proposal::DeleteGroup(DeleteGroup { name: "g".into(), revision: None }));
     assert_eq!(newest_record(&log).state, RolloutState::Cancelled);
-    assert_eq!(
-        states(&log).len(),
-        3,
-        "records are kept after their group is removed"
-    );
+    assert_eq!(states(&log).len(), 3, "records are kept after their group is removed");
 }
 
 #[test]
@@ -127,11 +97,7 @@ fn a_rollout_succeeds_when_it_has_settled_and_finished() {
     assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
     note_end(&mut log);
-    assert_eq!(
-        newest_record(&log).state,
-        RolloutState::Running,
-        "the version has not settled"
-    );
+    assert_eq!(newest_record(&log).state, RolloutState::Running, "the version has not settled");
     assert_eq!(newest_record(&log).counts.confirmed, 3);
     apply_step(&mut log, RolloutMove::Settle);
     note_progress(&mut log);
@@ -139,10 +105,7 @@ fn a_rollout_succeeds_when_it_has_settled_and_finished() {
     note_end(&mut log);
     assert_eq!(newest_record(&log).state, RolloutState::Succeeded);
     let ended = newest_record(&log);
-    assert_eq!(
-        steer(&mut log, RolloutCommand::RollBack),
-        Outcome::Rejected(Rejection::RolloutOver(ended.id))
-    );
+    assert_eq!(steer(&mut log, RolloutCommand::RollBack), Outcome::Rejected(Rejection::RolloutOver(ended.id)));
 }
 
 #[test]
@@ -171,11 +134,7 @@ fn a_rolled_back_rollout_keeps_its_failures() {
     }
     let failed = newest_record(&log);
     assert_eq!(failed.state, RolloutState::RollingBack);
-    assert!(
-        failed.reason.contains("3 agents failed"),
-        "{}",
-        failed.reason
-    );
+    assert!(failed.reason.contains("3 agents failed"), "{}", failed.reason);
     for n in 1..=3 {
         report_config_status(&mut log, n, 1, ConfigStatus::Applied);
     }
@@ -188,15 +147,9 @@ fn a_rolled_back_rollout_keeps_its_failures() {
     };
     assert_eq!((&*failure.message, failure.agents), ("broken pipe", 3));
     assert_eq!(failure.examples, [uid(1), uid(2), uid(3)]);
-    log.outcome(Proposal::LiftQuarantine(LiftQuarantine {
-        name: "g".into(),
-        revision: None,
-    }));
+    log.outcome(Proposal::LiftQuarantine(LiftQuarantine { name: "g".into(), revision: None }));
     assert_eq!(newest_record(&log).state, RolloutState::Running);
-    assert!(
-        newest_record(&log).id > record.id,
-        "lifting the quarantine starts a new rollout"
-    );
+    assert!(newest_record(&log).id > record.id, "lifting the quarantine starts a new rollout");
 }
 
 #[test]
@@ -206,10 +159,7 @@ fn a_paused_rollout_reaches_only_agents_that_were_sent_the_version() {
     apply_step(&mut log, full_batch());
     report_config_status(&mut log, 2, 2, ConfigStatus::Applying);
     assert_eq!(desired_versions(&log), [Some(2); 4]);
-    assert!(matches!(
-        steer(&mut log, RolloutCommand::Pause),
-        Outcome::Rollout(_)
-    ));
+    assert!(matches!(steer(&mut log, RolloutCommand::Pause), Outcome::Rollout(_)));
     assert_eq!(desired_versions(&log), [Some(1), Some(2), Some(1), Some(1)]);
     let settle = step_proposal(&log, RolloutMove::Settle);
     assert!(matches!(log.outcome(settle), Outcome::Rejected(_)));
@@ -250,10 +200,7 @@ fn a_rollback_and_a_revert_end_the_same_rollout() {
     note_end(&mut log);
     log.outcome(revert());
     let record = newest_record(&log);
-    assert_eq!(
-        (record.to.version, record.state),
-        (1, RolloutState::Running)
-    );
+    assert_eq!((record.to.version, record.state), (1, RolloutState::Running));
     assert_eq!(states(&log).len(), 2, "the first rollout had ended");
 }
 
@@ -276,21 +223,11 @@ fn old_or_excess_rollouts_are_removed() {
 #[test]
 fn a_configuration_can_be_removed_unless_a_group_uses_it() {
     let mut log = log_with_records();
-    let delete = || {
-        Proposal::DeleteConfiguration(DeleteConfiguration {
-            name: "edge".into(),
-        })
-    };
-    let in_use = Rejection::ConfigurationInUse {
-        configuration: "edge".into(),
-        group: "g".into(),
-    };
+    let delete = || Proposal::DeleteConfiguration(DeleteConfiguration { name: "edge".into() });
+    let in_use = Rejection::ConfigurationInUse { configuration: "edge".into(), group: "g".into() };
     assert_eq!(log.outcome(delete()), Outcome::Rejected(in_use));
     log.put_group("g", 0, "*", Assign::Nothing);
-    let all_removed = Outcome::Removed {
-        count: 3,
-        more: false,
-    };
+    let all_removed = Outcome::Removed { count: 3, more: false };
     assert_eq!(log.outcome(delete()), all_removed);
     assert!(log.fleet.configuration("edge").is_none() && log.fleet.body(&hash(1)).is_none());
     assert!(matches!(log.outcome(revert()), Outcome::Rejected(_)));
@@ -301,31 +238,18 @@ fn a_configuration_can_be_removed_unless_a_group_uses_it() {
 fn only_the_named_agents_are_in_the_first_batch() {
     let mut log = log_with_records();
     assign_version(&mut log, 2, Pace::SlowStart);
-    let first_batch =
-        |numbers: &[u64]| RolloutMove::FirstBatch(numbers.iter().copied().map(uid).collect());
+    let first_batch = |numbers: &[u64]| RolloutMove::FirstBatch(numbers.iter().copied().map(uid).collect());
     apply_step(&mut log, first_batch(&[3, 1]));
     assert_eq!(desired_versions(&log), [2, 1, 2, 1].map(Some));
     apply_step(&mut log, first_batch(&[1, 2]));
     assert_eq!(desired_versions(&log), [2, 2, 1, 1].map(Some));
     // The first batch can have at most 80 agents.
     let too_many = log.outcome(step_proposal(&log, first_batch(&[1; 81])));
-    assert!(matches!(
-        too_many,
-        Outcome::Rejected(Rejection::TooLarge(_))
-    ));
+    assert!(matches!(too_many, Outcome::Rejected(Rejection::TooLarge(_))));
 
-    apply_step(
-        &mut log,
-        RolloutMove::Window {
-            threshold: 2,
-            size: 2,
-        },
-    );
+    apply_step(&mut log, RolloutMove::Window { threshold: 2, size: 2 });
     let late = log.outcome(step_proposal(&log, first_batch(&[3])));
-    assert!(matches!(
-        late,
-        Outcome::Rejected(Rejection::StaleRollout(_))
-    ));
+    assert!(matches!(late, Outcome::Rejected(Rejection::StaleRollout(_))));
     assert_eq!(desired_versions(&log), [2, 2, 1, 1].map(Some));
 }
 

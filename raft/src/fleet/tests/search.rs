@@ -38,11 +38,7 @@ fn labels() -> impl Strategy<Value = Labels> {
 fn fleet(agents: Vec<(u64, Labels, bool, Labels)>) -> Fleet {
     let mut log = Log::with_node();
     log.claim(0);
-    let base_record = (**log
-        .fleet
-        .agent_record(uid(0))
-        .expect("the claim should create a record"))
-    .clone();
+    let base_record = (**log.fleet.agent_record(uid(0)).expect("the claim should create a record")).clone();
     let mut rows = std::collections::BTreeMap::new();
     for (n, reported, scalar, server) in agents {
         let label = |(key, value)| Label { key, value, scalar };

@@ -10,8 +10,8 @@ use crate::fleet::FEATURE_LEVEL;
 use crate::fleet::limits::VARIABLES_BYTES_MAX;
 use crate::outcome::Rejection;
 use crate::proposal::{
-    DeleteGroup, LiftQuarantine, MoveRollout, PutRenderedGroup, PutRolloutRules, Rendered,
-    RevertGroup, RolloutMove, SetFeatureLevel,
+    DeleteGroup, LiftQuarantine, MoveRollout, PutRenderedGroup, PutRolloutRules, Rendered, RevertGroup, RolloutMove,
+    SetFeatureLevel,
 };
 use crate::records::{ConfigReport, ConfigStatus, Pace, RolloutRules, Variables};
 use crate::rows::{Row, RowKey};
@@ -30,10 +30,7 @@ fn assignment(version: u8, value: u8, pace: Pace) -> (PutGroup, Box<Rendered>) {
         revision: None,
         selector: Some(selector("*")),
         priority: None,
-        assign: Assign::Version {
-            configuration: "edge".into(),
-            version: Some(version.into()),
-        },
+        assign: Assign::Version { configuration: "edge".into(), version: Some(version.into()) },
         pace: Some(pace),
     };
     let rendered = Rendered {
@@ -51,36 +48,22 @@ fn a_rendering_of_outdated_inputs_is_rejected() {
     let mut put_with = |change: fn(&mut Rendered)| {
         let (group, mut rendered) = assignment(1, 1, Pace::AllAtOnce);
         change(&mut rendered);
-        log.outcome(Proposal::PutRenderedGroup(PutRenderedGroup {
-            group,
-            rendered,
-        }))
+        log.outcome(Proposal::PutRenderedGroup(PutRenderedGroup { group, rendered }))
     };
     let outdated = Outcome::Rejected(Rejection::RenderingOutdated("prod".into()));
     assert_eq!(put_with(|input| input.hashes = None), outdated);
-    assert_eq!(
-        put_with(|input| input.hashes = Some((hash(2), hash(12)))),
-        outdated
-    );
+    assert_eq!(put_with(|input| input.hashes = Some((hash(2), hash(12)))), outdated);
     assert_eq!(put_with(|input| input.sets_values = false), outdated);
     assert!(matches!(put_with(|_| ()), Outcome::Group { .. }));
-    assert!(matches!(
-        put_with(|input| input.sets_values = false),
-        Outcome::Group { .. }
-    ));
-    let large = put_with(|input| {
-        input.values = [("a".into(), "x".repeat(VARIABLES_BYTES_MAX).into())].into()
-    });
+    assert!(matches!(put_with(|input| input.sets_values = false), Outcome::Group { .. }));
+    let large = put_with(|input| input.values = [("a".into(), "x".repeat(VARIABLES_BYTES_MAX).into())].into());
     assert!(matches!(large, Outcome::Rejected(Rejection::TooLarge(_))));
 }
 
 /// Returns a log with one node, one agent and two versions. A single failure quarantines a version.
 fn log_with_two_versions() -> CheckedLog {
     let text: Arc<str> = "edge".into();
-    let rules = RolloutRules {
-        quarantine_failures: 1,
-        confirm_timeout_ms: u64::MAX,
-    };
+    let rules = RolloutRules { quarantine_failures: 1, confirm_timeout_ms: u64::MAX };
     let mut proposals = vec![
         Proposal::RegisterNode(RegisterNode {
             node: NODE,
@@ -89,20 +72,13 @@ fn log_with_two_versions() -> CheckedLog {
             opamp_address: text.clone(),
             admin_address: text.clone(),
         }),
-        Proposal::SetFeatureLevel(SetFeatureLevel {
-            level: FEATURE_LEVEL,
-        }),
+        Proposal::SetFeatureLevel(SetFeatureLevel { level: FEATURE_LEVEL }),
         Proposal::PutRolloutRules(PutRolloutRules { rules }),
         batch(NODE, Epoch(1), 1, vec![claim_described(0, env_update("a"))]),
     ];
     for hash in [1, 2].map(hash) {
         let bytes = vec![1].into();
-        proposals.push(Proposal::StageBody(StageBody {
-            hash,
-            part: 0,
-            parts: 1,
-            bytes,
-        }));
+        proposals.push(Proposal::StageBody(StageBody { hash, part: 0, parts: 1, bytes }));
         proposals.push(Proposal::CreateVersion(CreateVersion {
             configuration: text.clone(),
             hash,
@@ -118,39 +94,20 @@ fn log_with_two_versions() -> CheckedLog {
 }
 
 /// Returns the proposal that the randomly chosen `kind` selects, or `None` if the current state does not allow it.
-fn proposal_for_step(
-    fleet: &Fleet,
-    batch_count: &mut u64,
-    (kind, version, value): (u8, u8, u8),
-) -> Option<Proposal> {
+fn proposal_for_step(fleet: &Fleet, batch_count: &mut u64, (kind, version, value): (u8, u8, u8)) -> Option<Proposal> {
     let (name, revision) = ("prod".into(), None);
-    let pace = if kind < 2 {
-        Pace::SlowStart
-    } else {
-        Pace::AllAtOnce
-    };
+    let pace = if kind < 2 { Pace::SlowStart } else { Pace::AllAtOnce };
     let (group, rendered) = assignment(version, value, pace);
     let proposal = match kind {
         0..4 => Proposal::PutRenderedGroup(PutRenderedGroup { group, rendered }),
-        4 => Proposal::PutGroup(PutGroup {
-            assign: Assign::Keep,
-            priority: Some(value.into()),
-            ..group
-        }),
-        5 => Proposal::PutGroup(PutGroup {
-            assign: Assign::Nothing,
-            ..group
-        }),
+        4 => Proposal::PutGroup(PutGroup { assign: Assign::Keep, priority: Some(value.into()), ..group }),
+        5 => Proposal::PutGroup(PutGroup { assign: Assign::Nothing, ..group }),
         6 => Proposal::RevertGroup(RevertGroup { name, revision }),
         7 => Proposal::LiftQuarantine(LiftQuarantine { name, revision }),
         8 => Proposal::DeleteGroup(DeleteGroup { name, revision }),
         9 => {
             let (seen, to) = (fleet.rollout("prod")?.revision, RolloutMove::Settle);
-            return Some(Proposal::MoveRollout(MoveRollout {
-                group: name,
-                seen,
-                to,
-            }));
+            return Some(Proposal::MoveRollout(MoveRollout { group: name, seen, to }));
         }
         _ => {
             let config = Some(ConfigReport {
@@ -158,10 +115,7 @@ fn proposal_for_step(
                 status: ConfigStatus::Failed,
                 error: name,
             });
-            let update = AgentUpdate {
-                config,
-                ..AgentUpdate::default()
-            };
+            let update = AgentUpdate { config, ..AgentUpdate::default() };
             *batch_count += 1;
             return Some(batch(NODE, Epoch(1), *batch_count, vec![report(0, update)]));
         }
@@ -187,22 +141,12 @@ fn any_order_of_changes_keeps_the_needed_renderings() {
             let Some(group) = fleet.group("prod") else {
                 continue;
             };
-            let previous = fleet
-                .rollout("prod")
-                .and_then(|rollout| rollout.previous.as_ref());
-            let settled = group
-                .assignment
-                .as_ref()
-                .and_then(|assigned| assigned.settled.as_ref());
+            let previous = fleet.rollout("prod").and_then(|rollout| rollout.previous.as_ref());
+            let settled = group.assignment.as_ref().and_then(|assigned| assigned.settled.as_ref());
             for version in [group.assigned(), settled, previous].into_iter().flatten() {
                 // The tens digit of the hash is the value with which the version was rendered.
-                let expected = Some(version.hash.0[0] / 10)
-                    .filter(|value| *value > 0)
-                    .map(values);
-                let found = fleet
-                    .renderings(version.hash)
-                    .next()
-                    .map(|found| &found.values);
+                let expected = Some(version.hash.0[0] / 10).filter(|value| *value > 0).map(values);
+                let found = fleet.renderings(version.hash).next().map(|found| &found.values);
                 prop_assert_eq!(found, expected.as_ref());
                 if found.is_some() && Some(version) == group.assigned() {
                     prop_assert_eq!(found, Some(fleet.variables("prod")));

@@ -7,9 +7,7 @@
 use super::*;
 use crate::fleet::SAFETY_LEVEL;
 use crate::fleet::limits::FAILURES_MAX;
-use crate::proposal::{
-    CreateEnrollmentToken, Initialize, MoveRollout, PutRolloutRules, RolloutMove, SetFeatureLevel,
-};
+use crate::proposal::{CreateEnrollmentToken, Initialize, MoveRollout, PutRolloutRules, RolloutMove, SetFeatureLevel};
 use crate::records::{ConfigReport, ConfigStatus, EnrollmentToken, Pace, RolloutRules};
 
 /// Returns a log in which the group `g` has started a rollout of version 2.
@@ -35,9 +33,7 @@ fn log_with_rollout(token_has_label: bool, selector_text: &str) -> Log {
             created_ms: 1,
             created_by: "".into(),
         };
-        log.outcome(Proposal::CreateEnrollmentToken(CreateEnrollmentToken {
-            token,
-        }));
+        log.outcome(Proposal::CreateEnrollmentToken(CreateEnrollmentToken { token }));
     }
     for n in 1..=4 {
         enroll_agent(&mut log, n, "prod");
@@ -51,10 +47,7 @@ fn log_with_rollout(token_has_label: bool, selector_text: &str) -> Log {
             revision: None,
             selector: Some(selector(selector_text)),
             priority: None,
-            assign: Assign::Version {
-                configuration: "edge".into(),
-                version: Some(version),
-            },
+            assign: Assign::Version { configuration: "edge".into(), version: Some(version) },
             pace: Some(pace),
         }));
         assert!(matches!(put, Outcome::Group { .. }), "{put:?}");
@@ -63,11 +56,7 @@ fn log_with_rollout(token_has_label: bool, selector_text: &str) -> Log {
 }
 
 fn enroll_agent(log: &mut Log, n: u64, token: &str) {
-    let enroll = SessionOp::Enroll {
-        uid: uid(n),
-        token: token.into(),
-        per_token_max: None,
-    };
+    let enroll = SessionOp::Enroll { uid: uid(n), token: token.into(), per_token_max: None };
     assert_eq!(log.apply_batch(vec![enroll]), [OpOutcome::Done]);
     log.apply_batch(vec![claim(n, None), report(n, env_update("prod"))]);
 }
@@ -78,11 +67,7 @@ fn report_failure(log: &mut Log, n: u64) {
 
 fn report_status(log: &mut Log, n: u64, status: ConfigStatus) {
     let update = AgentUpdate {
-        config: Some(ConfigReport {
-            hash: hash(2).0.to_vec(),
-            status,
-            error: "broken pipe".into(),
-        }),
+        config: Some(ConfigReport { hash: hash(2).0.to_vec(), status, error: "broken pipe".into() }),
         ..AgentUpdate::default()
     };
     assert_eq!(log.apply_batch(vec![report(n, update)]), [OpOutcome::Done]);
@@ -98,15 +83,8 @@ fn add_unhealthy_agents(log: &mut Log, count: u64, members: u32) {
     for chunk in guests.chunks(200) {
         let step = Proposal::MoveRollout(MoveRollout {
             group: "g".into(),
-            seen: log
-                .fleet
-                .rollout("g")
-                .expect("the rollout should exist")
-                .revision,
-            to: RolloutMove::Count {
-                unhealthy: chunk.to_vec(),
-                members,
-            },
+            seen: log.fleet.rollout("g").expect("the rollout should exist").revision,
+            to: RolloutMove::Count { unhealthy: chunk.to_vec(), members },
         });
         assert_eq!(log.outcome(step), Outcome::Done);
     }
@@ -136,11 +114,7 @@ fn guests_of_one_token_have_one_vote() {
 
 #[test]
 fn all_failures_count_if_no_token_puts_agents_into_the_group() {
-    for (token_has_label, selector_text) in [
-        (false, "env=prod"),
-        (true, "*"),
-        (true, "reported.env=prod"),
-    ] {
+    for (token_has_label, selector_text) in [(false, "env=prod"), (true, "*"), (true, "reported.env=prod")] {
         let mut log = log_with_rollout(token_has_label, selector_text);
         for n in 10..13 {
             assert!(!is_quarantined(&log));
@@ -157,10 +131,7 @@ fn failures_of_guests_leave_space_for_members() {
     add_unhealthy_agents(&mut log, FAILURES_MAX as u64, 1_004);
     let failure_count = |log: &Log| {
         let rollout = log.fleet.rollout("g").expect("the rollout should exist");
-        rollout
-            .candidate
-            .as_ref()
-            .map(|candidate| candidate.failed.len())
+        rollout.candidate.as_ref().map(|candidate| candidate.failed.len())
     };
     assert_eq!(failure_count(&log), Some(FAILURES_MAX / 2));
     report_failure(&mut log, 1);
@@ -172,10 +143,7 @@ fn failures_of_guests_leave_space_for_members() {
 #[test]
 fn the_settings_determine_the_number_of_votes() {
     let mut log = log_with_rollout(true, "env=prod");
-    let rules = RolloutRules {
-        quarantine_failures: 1,
-        ..RolloutRules::default()
-    };
+    let rules = RolloutRules { quarantine_failures: 1, ..RolloutRules::default() };
     log.outcome(Proposal::PutRolloutRules(PutRolloutRules { rules }));
     enroll_agent(&mut log, 10, "other");
     report_failure(&mut log, 10);
@@ -187,11 +155,7 @@ fn a_large_group_without_its_own_token_can_quarantine_a_settled_version() {
     let mut log = log_with_rollout(false, "env=prod");
     let settle = Proposal::MoveRollout(MoveRollout {
         group: "g".into(),
-        seen: log
-            .fleet
-            .rollout("g")
-            .expect("the rollout should exist")
-            .revision,
+        seen: log.fleet.rollout("g").expect("the rollout should exist").revision,
         to: RolloutMove::Settle,
     });
     assert_eq!(log.outcome(settle), Outcome::Done);
@@ -208,14 +172,7 @@ fn agents_that_recover_no_longer_count_as_failed() {
         report_status(&mut log, n, ConfigStatus::Applied);
     }
     assert!(!is_quarantined(&log));
-    assert_eq!(
-        log.fleet
-            .open_rollout("g")
-            .expect("the rollout should be open")
-            .counts
-            .failed,
-        1
-    );
+    assert_eq!(log.fleet.open_rollout("g").expect("the rollout should be open").counts.failed, 1);
     report_failure(&mut log, 2);
     report_failure(&mut log, 3);
     assert!(is_quarantined(&log), "a new failure counts again");
@@ -228,12 +185,5 @@ fn an_agent_that_keeps_failing_and_recovering_ends_up_failed() {
         report_failure(&mut log, 1);
         report_status(&mut log, 1, ConfigStatus::Applied);
     }
-    assert_eq!(
-        log.fleet
-            .open_rollout("g")
-            .expect("the rollout should be open")
-            .counts
-            .failed,
-        1
-    );
+    assert_eq!(log.fleet.open_rollout("g").expect("the rollout should be open").counts.failed, 1);
 }

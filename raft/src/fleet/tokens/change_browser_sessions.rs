@@ -37,10 +37,7 @@ impl Command for ChangeBrowserSessions {
     }
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
-        let Self {
-            token: ref id,
-            change,
-        } = *self;
+        let Self { token: ref id, change } = *self;
         if fleet.tokens.get(id).is_none() {
             return Err(Rejection::UnknownToken(Arc::clone(id)));
         }
@@ -55,9 +52,7 @@ impl Command for ChangeBrowserSessions {
         };
         cx.audit(action, id, Json::Null, Json::Null);
         cx.dirty(RowKey::BrowserSessions(Arc::clone(id)));
-        fleet
-            .browser_sessions
-            .insert_cow(Arc::clone(id), Arc::new(after));
+        fleet.browser_sessions.insert_cow(Arc::clone(id), Arc::new(after));
         Ok(Outcome::Done)
     }
 }
@@ -74,11 +69,7 @@ impl Fleet {
     }
 
     /// Ends the sessions of a token that is removed or replaced.
-    pub(in crate::fleet) fn end_browser_sessions(
-        &mut self,
-        cx: &mut Context<'_>,
-        token_id: &Arc<str>,
-    ) {
+    pub(in crate::fleet) fn end_browser_sessions(&mut self, cx: &mut Context<'_>, token_id: &Arc<str>) {
         if self.browser_sessions.remove_cow(token_id).is_some() {
             cx.dirty(RowKey::BrowserSessions(Arc::clone(token_id)));
         }

@@ -57,10 +57,7 @@ impl Command for CreateEnrollmentToken {
         if fleet.enrollment_tokens.len() >= ENROLLMENT_TOKENS_MAX {
             return Err(limit_reached("enrollment tokens", ENROLLMENT_TOKENS_MAX));
         }
-        let token = EnrollmentToken {
-            created_by: Arc::clone(cx.actor),
-            ..token.clone()
-        };
+        let token = EnrollmentToken { created_by: Arc::clone(cx.actor), ..token.clone() };
         let after = Json::from(&token);
         cx.audit("enrollment_token.create", &token.id, Json::Null, after);
         fleet.put_enrollment_token(cx, token.clone());

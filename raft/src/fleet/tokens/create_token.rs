@@ -39,10 +39,7 @@ impl Command for CreateToken {
     }
 
     fn apply(&self, fleet: &mut Fleet, cx: &mut Context<'_>) -> Result<Outcome, Rejection> {
-        let Self {
-            ref token,
-            expires_wall_ms,
-        } = *self;
+        let Self { ref token, expires_wall_ms } = *self;
         check_length(&token.id, KEY_BYTES_MAX, "id of a token")?;
         check_length(&token.name, TEXT_BYTES_MAX, "name of a token")?;
         if fleet.tokens.get(&token.id).is_some() {
@@ -53,11 +50,7 @@ impl Command for CreateToken {
         }
         cx.audit("token.create", &token.id, Json::Null, Json::from(token));
         fleet.put_token_record(cx, token.clone());
-        let note = TokenNote {
-            token: Arc::clone(&token.id),
-            created_by: Arc::clone(cx.actor),
-            expires_wall_ms,
-        };
+        let note = TokenNote { token: Arc::clone(&token.id), created_by: Arc::clone(cx.actor), expires_wall_ms };
         fleet.put_token_note(cx, note);
         Ok(Outcome::Token(Arc::new(token.clone())))
     }

@@ -46,8 +46,7 @@ impl Command for DeleteToken {
             (Some(_), None) => false,
             (Some(other), Some(own)) => other >= own && cx.deadline_ms < other,
         };
-        let is_replacement =
-            |other: &Token| other.role == Role::Admin && other.id != *id && outlasts(other);
+        let is_replacement = |other: &Token| other.role == Role::Admin && other.id != *id && outlasts(other);
         if token.role == Role::Admin && !fleet.tokens().any(|other| is_replacement(other)) {
             return Err(Rejection::LastAdminToken);
         }
@@ -66,8 +65,7 @@ impl Fleet {
 
     pub(in crate::fleet) fn put_token_note(&mut self, cx: &mut Context<'_>, note: TokenNote) {
         cx.dirty(RowKey::TokenNote(Arc::clone(&note.token)));
-        self.token_notes
-            .insert_cow(Arc::clone(&note.token), Arc::new(note));
+        self.token_notes.insert_cow(Arc::clone(&note.token), Arc::new(note));
     }
 
     /// Removes the token that a node created for its own `admin.token`.
@@ -79,11 +77,7 @@ impl Fleet {
 
     /// Removes the tokens that nodes other than `except` created for their own `admin.token`. This is needed when
     /// the cluster of those nodes no longer exists.
-    pub(in crate::fleet) fn remove_other_node_tokens(
-        &mut self,
-        cx: &mut Context<'_>,
-        except: NodeId,
-    ) {
+    pub(in crate::fleet) fn remove_other_node_tokens(&mut self, cx: &mut Context<'_>, except: NodeId) {
         let nodes: Vec<NodeId> = self.tokens().filter_map(|token| token.node()).collect();
         for node in nodes.into_iter().filter(|node| *node != except) {
             self.remove_node_token(cx, node);

@@ -59,8 +59,7 @@ impl Fleet {
         if is_same_token && has_record {
             return EnrollmentCheck::Enrolled;
         }
-        let is_bound =
-            existing.is_some_and(|existing| self.enrollment_tokens.get(&existing.token).is_some());
+        let is_bound = existing.is_some_and(|existing| self.enrollment_tokens.get(&existing.token).is_some());
         if is_bound && !is_same_token {
             return refused(EnrollmentRefusal::Foreign);
         }
@@ -93,17 +92,13 @@ impl Fleet {
 
     /// The number of agents that are enrolled with a token and were not removed. `agents.max_per_token` limits it.
     pub fn present_agent_count(&self, token: &str) -> u32 {
-        self.enrolled_agent_count(token)
-            .saturating_sub(self.vacant_count(token))
+        self.enrolled_agent_count(token).saturating_sub(self.vacant_count(token))
     }
 
     /// Returns the enrollment token whose secret has this SHA-256.
     pub fn enrollment_token_by_hash(&self, hash: &[u8; 32]) -> Option<&Arc<EnrollmentToken>> {
         let from = Included((*hash, Arc::<str>::from("")));
-        let mut entries = self
-            .derived
-            .enrollment_hashes
-            .range::<([u8; 32], Arc<str>), _>((from, Unbounded));
+        let mut entries = self.derived.enrollment_hashes.range::<([u8; 32], Arc<str>), _>((from, Unbounded));
         let (_, id) = entries.next().filter(|(found, _)| found == hash)?;
         self.enrollment_tokens.get(id)
     }
@@ -114,14 +109,9 @@ impl Fleet {
     }
 
     /// Iterates over the enrollment tokens after `after`, sorted by id.
-    pub fn enrollment_tokens(
-        &self,
-        after: Option<&str>,
-    ) -> impl Iterator<Item = &Arc<EnrollmentToken>> {
+    pub fn enrollment_tokens(&self, after: Option<&str>) -> impl Iterator<Item = &Arc<EnrollmentToken>> {
         let from = after.map_or(Unbounded, |id| Excluded(Arc::<str>::from(id)));
-        self.enrollment_tokens
-            .range::<Arc<str>, _>((from, Unbounded))
-            .map(|(_, token)| token)
+        self.enrollment_tokens.range::<Arc<str>, _>((from, Unbounded)).map(|(_, token)| token)
     }
 
     /// Returns the token and labels of an enrolled agent.
@@ -133,17 +123,13 @@ impl Fleet {
     /// exists.
     pub fn token_labels(&self, agent: InstanceUid) -> &[(Arc<str>, Arc<str>)] {
         let binding = self.enrollments.get(&agent);
-        let binding =
-            binding.filter(|binding| self.enrollment_tokens.get(&binding.token).is_some());
+        let binding = binding.filter(|binding| self.enrollment_tokens.get(&binding.token).is_some());
         binding.map_or(&[][..], |binding| &binding.labels)
     }
 
     /// The number of enrollments of a token. Includes agents that were removed.
     pub fn enrolled_agent_count(&self, token: &str) -> u32 {
-        self.derived
-            .enrolled_agent_count
-            .get(token)
-            .map_or(0, |len| **len)
+        self.derived.enrolled_agent_count.get(token).map_or(0, |len| **len)
     }
 
     /// The number of enrollments of a token whose agents were removed.
@@ -156,35 +142,22 @@ impl Fleet {
         first(&self.derived.orphans).is_some()
     }
 
-    pub(in crate::fleet) fn put_enrollment_token(
-        &mut self,
-        cx: &mut Context<'_>,
-        token: EnrollmentToken,
-    ) {
+    pub(in crate::fleet) fn put_enrollment_token(&mut self, cx: &mut Context<'_>, token: EnrollmentToken) {
         cx.dirty(RowKey::EnrollmentToken(Arc::clone(&token.id)));
         cx.effect(Effect::TokensChanged);
-        self.derived
-            .enrollment_hashes
-            .insert_cow((token.hash, Arc::clone(&token.id)));
-        self.enrollment_tokens
-            .insert_cow(Arc::clone(&token.id), Arc::new(token));
+        self.derived.enrollment_hashes.insert_cow((token.hash, Arc::clone(&token.id)));
+        self.enrollment_tokens.insert_cow(Arc::clone(&token.id), Arc::new(token));
     }
 
     /// Revokes a token. Its enrollments become void immediately. This entry removes as many of them as its row limit
     /// allows.
-    pub(in crate::fleet) fn remove_enrollment_token(
-        &mut self,
-        cx: &mut Context<'_>,
-        id: &Arc<str>,
-    ) {
+    pub(in crate::fleet) fn remove_enrollment_token(&mut self, cx: &mut Context<'_>, id: &Arc<str>) {
         let Some(token) = self.enrollment_tokens.remove_cow(id) else {
             return;
         };
         cx.dirty(RowKey::EnrollmentToken(Arc::clone(id)));
         cx.effect(Effect::TokensChanged);
-        self.derived
-            .enrollment_hashes
-            .remove_cow(&(token.hash, Arc::clone(id)));
+        self.derived.enrollment_hashes.remove_cow(&(token.hash, Arc::clone(id)));
         if self.enrolled_agent_count(id) > 0 {
             self.derived.orphans.insert_cow(Arc::clone(id));
         }
@@ -209,15 +182,9 @@ impl Fleet {
             }
             let binding = self.take_enrollment(cx, agent);
             // From `SAFETY_LEVEL` on, a placeholder enrollment records which labels came from the revoked token.
-            let keeps_labels =
-                self.meta.feature_level >= SAFETY_LEVEL && self.agent_record(agent).is_some();
-            if let Some(binding) =
-                binding.filter(|binding| keeps_labels && !binding.labels.is_empty())
-            {
-                let binding = Enrollment {
-                    token: NO_TOKEN.into(),
-                    ..Arc::unwrap_or_clone(binding)
-                };
+            let keeps_labels = self.meta.feature_level >= SAFETY_LEVEL && self.agent_record(agent).is_some();
+            if let Some(binding) = binding.filter(|binding| keeps_labels && !binding.labels.is_empty()) {
+                let binding = Enrollment { token: NO_TOKEN.into(), ..Arc::unwrap_or_clone(binding) };
                 self.put_enrollment(cx, binding);
             }
         }
@@ -225,9 +192,7 @@ impl Fleet {
 
     /// Returns `true` if the agent never had a configuration, and all its server labels come from its enrollment token.
     fn is_unmanaged(&self, agent: InstanceUid) -> bool {
-        let (Some(record), Some(binding)) =
-            (self.agent_record(agent), self.enrollments.get(&agent))
-        else {
+        let (Some(record), Some(binding)) = (self.agent_record(agent), self.enrollments.get(&agent)) else {
             return false;
         };
         let mut labels = record.server_labels.iter();
@@ -236,40 +201,25 @@ impl Fleet {
 
     /// Removes an agent, whether it is connected or not. Returns `false` if that would exceed the entry's row limit.
     fn evict_agent(&mut self, cx: &mut Context<'_>, uid: InstanceUid) -> bool {
-        let session = self
-            .agent_record(uid)
-            .and_then(|agent| self.valid_session(agent));
+        let session = self.agent_record(uid).and_then(|agent| self.valid_session(agent));
         let is_removed = self.forget(cx, uid);
         if let Some(session) = session.filter(|_| is_removed) {
-            cx.effect(Effect::SessionMoved {
-                uid,
-                from: session.node,
-                fence: session.fence,
-            });
+            cx.effect(Effect::SessionMoved { uid, from: session.node, fence: session.fence });
         }
         is_removed
     }
 
     /// Iterates over the agents enrolled with a token, sorted by uid.
     pub fn enrolled_with(&self, token: &Arc<str>) -> impl Iterator<Item = InstanceUid> {
-        let range =
-            (Arc::clone(token), InstanceUid::nil())..=(Arc::clone(token), InstanceUid::max());
-        self.derived
-            .enrolled
-            .range::<(Arc<str>, InstanceUid), _>(range)
-            .map(|(_, agent)| *agent)
+        let range = (Arc::clone(token), InstanceUid::nil())..=(Arc::clone(token), InstanceUid::max());
+        self.derived.enrolled.range::<(Arc<str>, InstanceUid), _>(range).map(|(_, agent)| *agent)
     }
 
-    pub(in crate::fleet) fn put_enrollment(
-        &mut self,
-        cx: &mut Context<'_>,
-        enrollment: Enrollment,
-    ) {
+    pub(in crate::fleet) fn put_enrollment(&mut self, cx: &mut Context<'_>, enrollment: Enrollment) {
         self.take_enrollment(cx, enrollment.agent);
         cx.dirty(RowKey::Enrollment(enrollment.agent));
         self.index_enrollment(&enrollment);
-        self.enrollments
-            .insert_cow(enrollment.agent, Arc::new(enrollment));
+        self.enrollments.insert_cow(enrollment.agent, Arc::new(enrollment));
     }
 
     pub(in crate::fleet) fn take_enrollment(
@@ -281,17 +231,13 @@ impl Fleet {
         let enrollment = self.enrollments.remove_cow(&agent)?;
         cx.dirty(RowKey::Enrollment(agent));
         let token = &enrollment.token;
-        self.derived
-            .enrolled
-            .remove_cow(&(Arc::clone(token), agent));
+        self.derived.enrolled.remove_cow(&(Arc::clone(token), agent));
         let remaining = self.enrolled_agent_count(token).saturating_sub(1);
         if remaining == 0 {
             self.derived.enrolled_agent_count.remove_cow(token);
             self.derived.orphans.remove_cow(token);
         } else {
-            self.derived
-                .enrolled_agent_count
-                .insert_cow(Arc::clone(token), Arc::new(remaining));
+            self.derived.enrolled_agent_count.insert_cow(Arc::clone(token), Arc::new(remaining));
         }
         Some(enrollment)
     }
@@ -325,22 +271,15 @@ impl Fleet {
         let mut tokens = self.derived.vacant_count.into_iter();
         let (token, _) = tokens.find(|(token, _)| has_unlimited_uses(token))?;
         let from = Included((Arc::clone(token), InstanceUid::nil()));
-        let mut bindings = self
-            .derived
-            .vacant
-            .range::<(Arc<str>, InstanceUid), _>((from, Unbounded));
+        let mut bindings = self.derived.vacant.range::<(Arc<str>, InstanceUid), _>((from, Unbounded));
         bindings.next().map(|(_, agent)| *agent)
     }
 
     fn mark_vacant(&mut self, enrollment: &Enrollment) {
         let token = &enrollment.token;
-        self.derived
-            .vacant
-            .insert_cow((Arc::clone(token), enrollment.agent));
+        self.derived.vacant.insert_cow((Arc::clone(token), enrollment.agent));
         let len = self.vacant_count(token).saturating_add(1);
-        self.derived
-            .vacant_count
-            .insert_cow(Arc::clone(token), Arc::new(len));
+        self.derived.vacant_count.insert_cow(Arc::clone(token), Arc::new(len));
     }
 
     /// Marks an enrollment as no longer vacant, because the agent returned or the enrollment is removed.
@@ -355,11 +294,7 @@ impl Fleet {
         let token = key.0;
         match self.vacant_count(&token).saturating_sub(1) {
             0 => drop(self.derived.vacant_count.remove_cow(&token)),
-            remaining => drop(
-                self.derived
-                    .vacant_count
-                    .insert_cow(token, Arc::new(remaining)),
-            ),
+            remaining => drop(self.derived.vacant_count.insert_cow(token, Arc::new(remaining))),
         }
     }
 
@@ -376,20 +311,14 @@ impl Fleet {
     pub(in crate::fleet) fn index_enrollment(&mut self, enrollment: &Enrollment) {
         let token = &enrollment.token;
         let len = self.enrolled_agent_count(token).saturating_add(1);
-        self.derived
-            .enrolled_agent_count
-            .insert_cow(Arc::clone(token), Arc::new(len));
-        self.derived
-            .enrolled
-            .insert_cow((Arc::clone(token), enrollment.agent));
+        self.derived.enrolled_agent_count.insert_cow(Arc::clone(token), Arc::new(len));
+        self.derived.enrolled.insert_cow((Arc::clone(token), enrollment.agent));
     }
 
     /// Rebuilds the index of revoked tokens that still have enrollments.
     pub(in crate::fleet) fn index_orphans(&mut self) {
         let counts = self.derived.enrolled_agent_count.into_iter();
-        let revoked = counts.filter(|(token, _)| {
-            ***token != *NO_TOKEN && self.enrollment_tokens.get(*token).is_none()
-        });
+        let revoked = counts.filter(|(token, _)| ***token != *NO_TOKEN && self.enrollment_tokens.get(*token).is_none());
         let revoked: Vec<_> = revoked.map(|(token, _)| Arc::clone(token)).collect();
         for token in revoked {
             self.derived.orphans.insert_cow(token);

@@ -47,12 +47,7 @@ impl Command for PutToken {
             }
             Some(_) | None => {}
         }
-        cx.audit(
-            "token.put",
-            &token.id,
-            Json::or_null(stored.map(|stored| &**stored)),
-            Json::from(token),
-        );
+        cx.audit("token.put", &token.id, Json::or_null(stored.map(|stored| &**stored)), Json::from(token));
         fleet.put_token_record(cx, token.clone());
         Ok(Outcome::Done)
     }

@@ -1,14 +1,10 @@
 //! The behaviour of a node: it renews its lease, claims unowned resources, writes, and releases resources.
 
 use ampora_raft::ids::{Epoch, Fence};
-use ampora_raft::proposal::{
-    AcquireLease, NoteWallTime, Proposal, RegisterNode, ReleaseLease, SessionOp,
-};
+use ampora_raft::proposal::{AcquireLease, NoteWallTime, Proposal, RegisterNode, ReleaseLease, SessionOp};
 use ampora_raft::records::{ReleaseReason, Transport};
 
-use super::{
-    AGENTS, DisabledRule, FAULTS_END_MS, LEASES, LOCK_DELAY_MS, Message, TTL_MS, World, uid,
-};
+use super::{AGENTS, DisabledRule, FAULTS_END_MS, LEASES, LOCK_DELAY_MS, Message, TTL_MS, World, uid};
 use crate::leader::{Waiter, node_id};
 use crate::nodes::Resource;
 
@@ -51,10 +47,7 @@ impl World {
             opamp_address: "".into(),
             admin_address: "".into(),
         });
-        self.send(
-            node_index,
-            Message::Propose(register, Waiter::Registration(node_index)),
-        );
+        self.send(node_index, Message::Propose(register, Waiter::Registration(node_index)));
     }
 
     /// Releases resources that the log assigns to the node, but that the node does not consider its own. This happens
@@ -85,40 +78,26 @@ impl World {
             let agent = self.fleet.agent_record(uid(*n));
             agent.is_none_or(|agent| !self.fleet.session_valid(agent))
         });
-        let claims = unowned.map(|n| SessionOp::Claim {
-            uid: uid(n),
-            expect: None,
-            transport: Transport::WebSocket,
-        });
+        let claims = unowned.map(|n| SessionOp::Claim { uid: uid(n), expect: None, transport: Transport::WebSocket });
         let claims: Vec<_> = claims.collect();
         if !claims.is_empty() {
             self.send(node_index, Message::Claim(node_index, epoch, claims));
         }
         let name = LEASES[self.rng.pick(LEASES.len())];
-        if !self.nodes[node_index]
-            .resources
-            .contains_key(&Resource::Lease(name))
-        {
+        if !self.nodes[node_index].resources.contains_key(&Resource::Lease(name)) {
             let acquire = Proposal::AcquireLease(AcquireLease {
                 name: name.into(),
                 node: node_id(node_index),
                 epoch,
                 lock_delay_ms: LOCK_DELAY_MS,
             });
-            self.send(
-                node_index,
-                Message::Propose(acquire, Waiter::Lease(node_index, epoch, name)),
-            );
+            self.send(node_index, Message::Propose(acquire, Waiter::Lease(node_index, epoch, name)));
         }
     }
 
     /// Randomly releases resources of the node, and writes under its named leases. A write may be delayed.
     fn write_or_release(&mut self, node_index: usize, epoch: Epoch) {
-        let resources: Vec<_> = self.nodes[node_index]
-            .resources
-            .iter()
-            .map(|(k, v)| (*k, *v))
-            .collect();
+        let resources: Vec<_> = self.nodes[node_index].resources.iter().map(|(k, v)| (*k, *v)).collect();
         for (resource, fence) in resources {
             if self.now < FAULTS_END_MS && self.rng.chance(2_000) {
                 self.release(node_index, epoch, resource, fence);
@@ -137,10 +116,7 @@ impl World {
                 } else {
                     write.under_lease(name.into(), fence)
                 };
-                self.schedule_message(
-                    delay_ms,
-                    Message::Propose(write, Waiter::Write(name, fence.0)),
-                );
+                self.schedule_message(delay_ms, Message::Propose(write, Waiter::Write(name, fence.0)));
             }
         }
     }
@@ -150,12 +126,8 @@ impl World {
         self.released.insert((resource, fence));
         match resource {
             Resource::Agent(n) => {
-                let release = SessionOp::Release {
-                    uid: uid(n),
-                    fence,
-                    reason: ReleaseReason::Lost,
-                    last_sequence: None,
-                };
+                let release =
+                    SessionOp::Release { uid: uid(n), fence, reason: ReleaseReason::Lost, last_sequence: None };
                 self.send(node_index, Message::Claim(node_index, epoch, vec![release]));
             }
             Resource::Lease(name) => {

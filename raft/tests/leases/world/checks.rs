@@ -19,9 +19,7 @@ impl World {
         for node in &self.nodes {
             if node.is_awake(self.now) && node.may_act(self.disabled_rule) {
                 let resources = node.resources.keys();
-                duplicates += resources
-                    .filter(|resource| !acted_for.insert(**resource))
-                    .count();
+                duplicates += resources.filter(|resource| !acted_for.insert(**resource)).count();
             }
         }
         for _ in 0..duplicates {
@@ -48,10 +46,7 @@ impl World {
     /// Checks that no node is marked dead while its lease is valid by its own clock.
     pub(super) fn check_deaths(&mut self, before: &Fleet) {
         for node_index in 0..self.nodes.len() {
-            let (old, new) = (
-                before.node(node_id(node_index)),
-                self.fleet.node(node_id(node_index)),
-            );
+            let (old, new) = (before.node(node_id(node_index)), self.fleet.node(node_id(node_index)));
             let (Some(old), Some(new)) = (old, new) else {
                 continue;
             };
@@ -75,21 +70,12 @@ impl World {
 
     /// Checks that every node is live and every resource has an owner.
     pub(super) fn check_healed(&mut self) {
-        let acting = self
-            .nodes
-            .iter()
-            .filter(|node| node.may_act(self.disabled_rule));
-        let owned: BTreeSet<_> = acting
-            .flat_map(|node| node.resources.keys().copied())
-            .collect();
+        let acting = self.nodes.iter().filter(|node| node.may_act(self.disabled_rule));
+        let owned: BTreeSet<_> = acting.flat_map(|node| node.resources.keys().copied()).collect();
         let agents = (1..=AGENTS).map(Resource::Agent);
         let resources = agents.chain(LEASES.map(Resource::Lease));
         let live_count = self.fleet.nodes().filter(|node| node.live).count();
-        if live_count != self.nodes.len()
-            || resources
-                .into_iter()
-                .any(|resource| !owned.contains(&resource))
-        {
+        if live_count != self.nodes.len() || resources.into_iter().any(|resource| !owned.contains(&resource)) {
             self.record_violation(Violation::NotHealed);
         }
     }

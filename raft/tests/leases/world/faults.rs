@@ -56,10 +56,8 @@ impl World {
         self.nodes[node_index].registering_until = self.now + self.rng.within(500, 4_000);
         let node = node_id(node_index);
         let delay_ms = 10;
-        for proposal in [
-            Proposal::DrainNode(DrainNode { node, epoch }),
-            Proposal::LeaveNode(LeaveNode { node, epoch }),
-        ] {
+        for proposal in [Proposal::DrainNode(DrainNode { node, epoch }), Proposal::LeaveNode(LeaveNode { node, epoch })]
+        {
             self.schedule_message(delay_ms, Message::Propose(proposal, Waiter::NoCaller));
         }
     }
@@ -80,11 +78,7 @@ impl World {
                 self.rng.within(500, 1_500)
             };
             let (since, timeout_ms) = *self.election_timer.get_or_insert((self.now, timeout_ms));
-            let timeout_ms = if self.now < FAULTS_END_MS {
-                timeout_ms
-            } else {
-                500
-            };
+            let timeout_ms = if self.now < FAULTS_END_MS { timeout_ms } else { 500 };
             if self.now < since + timeout_ms {
                 return;
             }
@@ -95,10 +89,7 @@ impl World {
         let next_leader = reachable[self.rng.pick(reachable.len())];
         // The next leader commits the entries that a majority already has, but their proposers get no response. Writes
         // keep their waiter, so that their fences are still checked.
-        let mut uncommitted = self
-            .leader
-            .take()
-            .map_or(VecDeque::new(), |old| old.pending);
+        let mut uncommitted = self.leader.take().map_or(VecDeque::new(), |old| old.pending);
         let replicated_count = self.rng.pick(uncommitted.len() + 1);
         for mut pending in uncommitted.drain(..replicated_count) {
             if !matches!(pending.waiter, Waiter::Write(..)) {
@@ -108,12 +99,7 @@ impl World {
         }
         let clock_ms = self.leader_clock_ms(next_leader);
         let fleet_ms = self.fleet.meta().time_ms;
-        self.leader = Some(Leader::new(
-            next_leader,
-            fleet_ms,
-            clock_ms,
-            self.disabled_rule,
-        ));
+        self.leader = Some(Leader::new(next_leader, fleet_ms, clock_ms, self.disabled_rule));
         self.election_timer = None;
         let start = Proposal::LeaderStart(LeaderStart { grace_ms: GRACE_MS });
         self.propose(start, Waiter::NoCaller);

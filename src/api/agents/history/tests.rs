@@ -39,13 +39,8 @@ impl TestApp {
 }
 
 fn sequence_numbers(page: &Value) -> Vec<u64> {
-    let items = page["items"]
-        .as_array()
-        .expect("`items` should be an array");
-    items
-        .iter()
-        .map(|item| item["seq"].as_u64().expect("the value should be a number"))
-        .collect()
+    let items = page["items"].as_array().expect("`items` should be an array");
+    items.iter().map(|item| item["seq"].as_u64().expect("the value should be a number")).collect()
 }
 
 #[tokio::test]
@@ -80,20 +75,11 @@ async fn pagination_returns_all_items() {
 async fn items_are_filtered_by_time_and_kind() {
     let app = app();
     let time_range = "since=2023-11-14T22:13:20.001Z&until=2023-11-14T22:13:20.003Z";
-    assert_eq!(
-        sequence_numbers(&app.history_page(time_range).await),
-        [5, 4, 3, 2]
-    );
+    assert_eq!(sequence_numbers(&app.history_page(time_range).await), [5, 4, 3, 2]);
     let health = format!("{time_range}&kind=health");
-    assert_eq!(
-        sequence_numbers(&app.history_page(&health).await),
-        [5, 4, 2]
-    );
+    assert_eq!(sequence_numbers(&app.history_page(&health).await), [5, 4, 2]);
     let both = format!("{time_range}&kind=health,connected");
-    assert_eq!(
-        sequence_numbers(&app.history_page(&both).await),
-        [5, 4, 3, 2]
-    );
+    assert_eq!(sequence_numbers(&app.history_page(&both).await), [5, 4, 3, 2]);
 }
 
 #[tokio::test]
@@ -105,26 +91,17 @@ async fn invalid_queries_are_rejected_with_a_pointer() {
         ("kind=death", "/query/kind"),
         ("kind=", "/query/kind"),
         ("limit=0", "/query/limit"),
-        (
-            "since=2023-11-14T22:13:20Z&until=2023-11-14T22:13:20Z",
-            "/query/since",
-        ),
+        ("since=2023-11-14T22:13:20Z&until=2023-11-14T22:13:20Z", "/query/since"),
     ] {
         let path = format!("/agents/{FORGOTTEN_UID}/history?{query}");
         let problem = app.get(&path).await.problem(400, "invalid_parameter");
         assert_eq!(problem["errors"][0]["pointer"], pointer, "{query}");
     }
     // A continuation token is bound to the agent and the filters.
-    let next = app.history_page("limit=1").await["continue"]
-        .as_str()
-        .expect("there should be a next page")
-        .to_owned();
+    let next = app.history_page("limit=1").await["continue"].as_str().expect("there should be a next page").to_owned();
     for path in [
         format!("/agents/{FORGOTTEN_UID}/history?kind=health&continue={next}"),
-        format!(
-            "/agents/{}/history?continue={next}",
-            InstanceUid::from_u128(78)
-        ),
+        format!("/agents/{}/history?continue={next}", InstanceUid::from_u128(78)),
         format!("/agents/{FORGOTTEN_UID}/history?continue=x{next}"),
     ] {
         let response = app.get(&path).await;

@@ -11,11 +11,7 @@ const UID: InstanceUid = InstanceUid::from_u128(77);
 
 fn item(seq: u64, node: u64, fence: u64, kind: EventKind, body: &Value) -> Item {
     Item {
-        position: Position {
-            at_ms: WALL_MS + seq,
-            stream: StreamId(node.into()),
-            seq,
-        },
+        position: Position { at_ms: WALL_MS + seq, stream: StreamId(node.into()), seq },
         node: NodeId(node),
         fence: Fence(fence),
         kind,
@@ -26,8 +22,7 @@ fn item(seq: u64, node: u64, fence: u64, kind: EventKind, body: &Value) -> Item 
 fn app() -> TestApp {
     use EventKind::{Connected, Description, Disconnected, Health};
     let app = TestApp::new();
-    let description =
-        json!({"name": "a", "agent_type": "t", "agent_version": "1", "labels": {"env": "prod"}});
+    let description = json!({"name": "a", "agent_type": "t", "agent_version": "1", "labels": {"env": "prod"}});
     let items = vec![
         item(1, 1, 1, Connected, &json!({"transport": "websocket"})),
         item(2, 1, 1, Description, &description),
@@ -38,10 +33,7 @@ fn app() -> TestApp {
         item(9, 2, 2, Disconnected, &json!({"reason": "goodbye"})),
     ];
     app.set_history(UID, items);
-    app.set_history(
-        InstanceUid::from_u128(78),
-        vec![item(1, 1, 1, Health, &json!({}))],
-    );
+    app.set_history(InstanceUid::from_u128(78), vec![item(1, 1, 1, Health, &json!({}))]);
     app
 }
 
@@ -70,24 +62,16 @@ async fn agent_state_is_reconstructed_from_history() {
 async fn fences_order_events_despite_clock_skew() {
     let app = app();
     let moved = app.agents_at(6, "&limit=1").await["items"][0].take();
-    assert_eq!(
-        (&moved["state"], &moved["owner_node"]),
-        (&json!("connected"), &json!(2))
-    );
+    assert_eq!((&moved["state"], &moved["owner_node"]), (&json!("connected"), &json!(2)));
     let after_goodbye = app.agents_at(9, "&limit=1").await["items"][0].take();
-    assert_eq!(
-        (&after_goodbye["state"], &after_goodbye["owner_node"]),
-        (&json!("disconnected"), &Value::Null)
-    );
+    assert_eq!((&after_goodbye["state"], &after_goodbye["owner_node"]), (&json!("disconnected"), &Value::Null));
 }
 
 #[tokio::test]
 async fn past_agents_are_paginated() {
     let app = app();
     let first = app.agents_at(9, "&limit=1").await;
-    let next = first["continue"]
-        .as_str()
-        .expect("there should be a next page");
+    let next = first["continue"].as_str().expect("there should be a next page");
     let second = app.agents_at(9, &format!("&limit=1&continue={next}")).await;
     assert_eq!(second["items"][0]["state"], "disconnected");
     assert_eq!(second["continue"], Value::Null);

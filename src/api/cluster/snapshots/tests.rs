@@ -43,34 +43,18 @@ async fn snapshot_excludes_later_changes() {
     app.add_agent(1, &[("env", "prod")]);
     let taken = snapshot_request(&app).send().await;
     let snapshot = taken.ok(201);
-    assert_eq!(
-        taken.header("location"),
-        format!(
-            "/api/v1/cluster/snapshots/{}",
-            snapshot["id"].as_str().unwrap()
-        )
-    );
+    assert_eq!(taken.header("location"), format!("/api/v1/cluster/snapshots/{}", snapshot["id"].as_str().unwrap()));
     assert_eq!(snapshot["lineage"], format!("{:032x}", 0xa1));
-    assert_eq!(
-        (&snapshot["state"], &snapshot["agents"]),
-        (&json!("ready"), &json!(1))
-    );
+    assert_eq!((&snapshot["state"], &snapshot["agents"]), (&json!("ready"), &json!(1)));
     app.add_agent(2, &[]);
     app.upload_version("edge", "a: 2\n").await;
     let downloaded = download(&app, &snapshot["id"]).await;
-    assert_eq!(
-        downloaded.header("content-type"),
-        "application/octet-stream"
-    );
-    let header = Reader::open(&*downloaded.body)
-        .expect("the backup should open")
-        .header()
-        .clone();
+    assert_eq!(downloaded.header("content-type"), "application/octet-stream");
+    let header = Reader::open(&*downloaded.body).expect("the backup should open").header().clone();
     assert_eq!(json!(header.applied_index), snapshot["applied_index"]);
     assert_eq!((header.node, header.created_ms), (NodeId(1), WALL_MS));
     let rows = backup_rows(&downloaded);
-    let count =
-        |predicate: fn(&RowKey) -> bool| rows.iter().filter(|(key, _)| predicate(key)).count();
+    let count = |predicate: fn(&RowKey) -> bool| rows.iter().filter(|(key, _)| predicate(key)).count();
     assert_eq!(count(|key| matches!(key, RowKey::Agent(_))), 1);
     assert_eq!(count(|key| matches!(key, RowKey::BodyMeta(_))), 1);
     assert_eq!(count(|key| matches!(key, RowKey::BodyPart(..))), 1);
@@ -83,11 +67,7 @@ async fn snapshot_excludes_later_changes() {
 #[tokio::test]
 async fn snapshots_are_audited_and_idempotent() {
     let app = TestApp::new();
-    let take_with_key = || {
-        snapshot_request(&app)
-            .header("idempotency-key", "nightly")
-            .send()
-    };
+    let take_with_key = || snapshot_request(&app).header("idempotency-key", "nightly").send();
     let first = take_with_key().await.ok(201);
     assert_eq!(take_with_key().await.ok(201), first);
     download(&app, &first["id"]).await;
@@ -100,51 +80,32 @@ async fn snapshots_are_audited_and_idempotent() {
         .map(|item| (item["action"].clone(), item["target"].clone()))
         .collect();
     let record_of = |action: &str| (json!(action), first["id"].clone());
-    assert_eq!(
-        actions,
-        [record_of("snapshot.read"), record_of("snapshot.take")]
-    );
+    assert_eq!(actions, [record_of("snapshot.read"), record_of("snapshot.take")]);
 }
 
 #[tokio::test]
 async fn snapshots_are_evicted_and_expire() {
     let app = TestApp::new();
     // Only two snapshots are retained, so the third evicts the first.
-    let [one, two, three] = [
-        take_snapshot(&app).await,
-        take_snapshot(&app).await,
-        take_snapshot(&app).await,
-    ];
-    download(&app, &one["id"])
-        .await
-        .problem(404, "snapshot_not_found");
+    let [one, two, three] = [take_snapshot(&app).await, take_snapshot(&app).await, take_snapshot(&app).await];
+    download(&app, &one["id"]).await.problem(404, "snapshot_not_found");
     assert_eq!(download(&app, &two["id"]).await.status, 200);
     // A snapshot expires after exactly ten minutes.
     app.advance_boot_time(599_999);
     assert_eq!(download(&app, &three["id"]).await.status, 200);
     app.advance_boot_time(1);
-    download(&app, &three["id"])
-        .await
-        .problem(404, "snapshot_not_found");
+    download(&app, &three["id"]).await.problem(404, "snapshot_not_found");
 }
 
 #[tokio::test]
 async fn excess_downloads_and_unknown_fields_are_rejected() {
-    let app = TestApp::with(Settings {
-        limits: Limits {
-            snapshot_readers: 0,
-            ..Limits::default()
-        },
-        ..Settings::default()
-    });
+    let app =
+        TestApp::with(Settings { limits: Limits { snapshot_readers: 0, ..Limits::default() }, ..Settings::default() });
     let snapshot = take_snapshot(&app).await;
     let response = download(&app, &snapshot["id"]).await;
     response.problem(503, "overloaded");
     snapshot_request(&app).json(&json!({})).send().await.ok(201);
-    let response = snapshot_request(&app)
-        .json(&json!({"name": "x"}))
-        .send()
-        .await;
+    let response = snapshot_request(&app).json(&json!({"name": "x"})).send().await;
     response.problem(422, "validation_failed");
 }
 
@@ -155,8 +116,7 @@ async fn stalled_download_is_aborted() {
     let chunk = || super::BackupChunk::Bytes(bytes::Bytes::new());
     let timeout = Duration::from_millis(10);
     super::send_chunk(&sender, chunk(), timeout).expect("the buffer should have space");
-    let stalled =
-        super::send_chunk(&sender, chunk(), timeout).expect_err("sending should time out");
+    let stalled = super::send_chunk(&sender, chunk(), timeout).expect_err("sending should time out");
     assert!(stalled.to_string().contains("too long"), "{stalled}");
     assert!(receiver.recv().await.is_some());
     drop(receiver);
@@ -171,14 +131,7 @@ async fn missing_body_aborts_the_download() {
     app.upload_version("edge", "a: 1\n").await;
     let snapshot = take_snapshot(&app).await;
     app.clear_stored_rows();
-    let path = format!(
-        "/api/v1/cluster/snapshots/{}",
-        snapshot["id"].as_str().unwrap()
-    );
-    let result = app
-        .request(Method::GET, &path)
-        .role("admin")
-        .try_send()
-        .await;
+    let path = format!("/api/v1/cluster/snapshots/{}", snapshot["id"].as_str().unwrap());
+    let result = app.request(Method::GET, &path).role("admin").try_send().await;
     assert!(result.is_err());
 }

@@ -19,8 +19,7 @@ async fn list_includes_the_latest_comment_and_assigned_groups() {
     }
     for (name, comment) in [("edge", "first"), ("edge", "more"), ("gateway", "")] {
         let body = format!("a: {comment}1\n");
-        let request = upload_request(&app, name)
-            .json(&json!({"comment": comment, "files": [{"body": body}]}));
+        let request = upload_request(&app, name).json(&json!({"comment": comment, "files": [{"body": body}]}));
         request.send().await.ok(201);
     }
     let configuration = json!({"name": "edge", "version": 1});
@@ -34,10 +33,7 @@ async fn list_includes_the_latest_comment_and_assigned_groups() {
         {"group": "prod", "version": 1, "agents": 2},
     ]);
     let (edge, gateway) = (&list["items"][0], &list["items"][1]);
-    assert_eq!(
-        (&edge["comment"], &edge["used_by"]),
-        (&json!("more"), &used_by)
-    );
+    assert_eq!((&edge["comment"], &edge["used_by"]), (&json!("more"), &used_by));
     assert_eq!(gateway["used_by"], json!([]));
     let found = app.get("/configurations?text=WAY&limit=1").await.ok(200);
     let items: Vec<_> = found["items"].as_array().unwrap().iter().collect();

@@ -23,10 +23,7 @@ fn app() -> TestApp {
     for number in 1..=3 {
         let uid = app.add_agent(number, &[("env", "prod")]);
         let components = (number < 3).then(|| app.store_json(available.clone()));
-        let update = AgentUpdate {
-            components,
-            ..AgentUpdate::default()
-        };
+        let update = AgentUpdate { components, ..AgentUpdate::default() };
         app.report(uid, update);
     }
     app
@@ -41,9 +38,7 @@ async fn check(app: &TestApp, query: &str, body: Value) -> TestResponse {
 #[tokio::test]
 async fn check_reports_pipelines_and_missing_components() {
     let app = app();
-    put_group(&app, "prod", json!({"selector": "env=prod"}))
-        .await
-        .ok(201);
+    put_group(&app, "prod", json!({"selector": "env=prod"})).await.ok(201);
     let files = json!([{"body": KAFKA}]);
     let examples = [1, 2].map(|n| format!("00000000-0000-0000-0000-00000000000{n}"));
     let missing = json!([{"kind": "exporter", "type": "kafka", "agents": 2, "examples": examples}]);
@@ -54,10 +49,7 @@ async fn check_reports_pipelines_and_missing_components() {
     ] {
         let checked = check(&app, query, body).await.ok(200);
         assert_eq!(checked["missing_components"], missing, "{query}");
-        assert_eq!(
-            checked["available_components"]["exporters"],
-            json!(["debug"])
-        );
+        assert_eq!(checked["available_components"]["exporters"], json!(["debug"]));
         assert_eq!(checked["findings"], json!([]));
         let logs = json!({"name": "logs", "signal": "logs", "receivers": ["otlp"], "processors": [],
             "exporters": ["kafka/a"]});
@@ -65,12 +57,7 @@ async fn check_reports_pipelines_and_missing_components() {
     }
     let without_scope = check(&app, "", json!({ "files": files })).await.ok(200);
     assert_eq!(without_scope["missing_components"], json!([]));
-    let broken = check(
-        &app,
-        "",
-        json!({"files": [{"name": "a.yaml", "body": "a: ["}]}),
-    )
-    .await;
+    let broken = check(&app, "", json!({"files": [{"name": "a.yaml", "body": "a: ["}]})).await;
     let finding = &broken.ok(200)["findings"][0];
     let fields = ["severity", "rule", "file"].map(|key| finding[key].clone());
     assert_eq!(fields, ["error", "invalid_yaml", "a.yaml"]);
@@ -88,13 +75,8 @@ async fn assignment_with_missing_components_requires_allow_missing() {
     let refused = put_group(&app, "prod", body.clone()).await;
     let refused = refused.problem(409, "components_missing");
     let detail = refused["errors"][0]["detail"].as_str().unwrap();
-    assert!(
-        detail.starts_with("2 agents lack the exporter kafka"),
-        "{detail}"
-    );
-    app.get("/groups/prod")
-        .await
-        .problem(404, "group_not_found");
+    assert!(detail.starts_with("2 agents lack the exporter kafka"), "{detail}");
+    app.get("/groups/prod").await.problem(404, "group_not_found");
     body["allow_missing"] = json!(true);
     put_group(&app, "prod", body.clone()).await.ok(201);
     body["allow_missing"] = json!(false);
@@ -107,10 +89,9 @@ async fn assignment_with_missing_components_requires_allow_missing() {
 #[tokio::test]
 async fn components_can_come_from_json_files_and_aliases() {
     let (_, without_receivers) = KAFKA.split_once('\n').unwrap();
-    for (name, body) in [
-        ("a.json", r#"{"receivers": {"otlp": {}}}"#),
-        ("a.yaml", "exporters: &a {otlp: }\nreceivers: *a"),
-    ] {
+    for (name, body) in
+        [("a.json", r#"{"receivers": {"otlp": {}}}"#), ("a.yaml", "exporters: &a {otlp: }\nreceivers: *a")]
+    {
         let files = json!([{"name": name, "body": body}, {"body": format!("{without_receivers}receivers: {{}}")}]);
         let checked = check(&app(), "", json!({ "files": files })).await.ok(200);
         assert_ne!(checked["findings"][0]["severity"], "error", "{checked}");

@@ -19,9 +19,7 @@ fn variables_for(site: &str) -> Value {
 /// Creates the group `prod`, which is assigned `TEMPLATE` with the variable `site` set to `oslo`.
 async fn app() -> (TestApp, Value) {
     let app = TestApp::new();
-    app.apply(Proposal::SetFeatureLevel(SetFeatureLevel {
-        level: FEATURE_LEVEL,
-    }));
+    app.apply(Proposal::SetFeatureLevel(SetFeatureLevel { level: FEATURE_LEVEL }));
     app.upload_version("edge", TEMPLATE).await;
     let mut body = variables_for("oslo");
     body["selector"] = json!("env=prod");
@@ -34,28 +32,19 @@ async fn app() -> (TestApp, Value) {
 #[tokio::test]
 async fn the_hash_covers_the_rendered_files() {
     let (app, group) = app().await;
-    let literal = app
-        .upload_version("literal", "site: oslo\npassword: hunter22\n")
-        .await;
+    let literal = app.upload_version("literal", "site: oslo\npassword: hunter22\n").await;
     let hash = literal["hash"].as_str().unwrap();
     assert_eq!(group["configuration"]["hash"], hash);
     let path = "/configurations/edge/versions/1";
     assert_eq!(app.get(path).await.ok(200)["files"][0]["body"], TEMPLATE);
     let rendered = app.get(&format!("{path}?hash={hash}")).await.ok(200);
-    assert_eq!(
-        rendered["files"][0]["body"],
-        "site: oslo\npassword: \"[REDACTED]\"\n"
-    );
+    assert_eq!(rendered["files"][0]["body"], "site: oslo\npassword: \"[REDACTED]\"\n");
 
     let same = put_group(&app, "prod", variables_for("oslo")).await.ok(200);
     assert_eq!(same["revision"], group["revision"]);
     let mut with_unused_variable = variables_for("oslo");
     with_unused_variable["variables"]["other"] = json!("1");
-    for body in [
-        with_unused_variable,
-        json!({"priority": 3}),
-        json!({"configuration": {"name": "edge"}}),
-    ] {
+    for body in [with_unused_variable, json!({"priority": 3}), json!({"configuration": {"name": "edge"}})] {
         let changed = put_group(&app, "prod", body).await.ok(200);
         assert_eq!(changed["configuration"], group["configuration"]);
         assert_eq!(changed["variables"]["other"], "1");
@@ -79,11 +68,7 @@ async fn a_failing_value_is_quarantined_and_can_be_reverted() {
     }
     let quarantined = app.get("/groups/prod").await.ok(200);
     assert_eq!(quarantined["quarantined"]["hash"], hash);
-    let reverted = app
-        .write(Method::POST, "/groups/prod/revert")
-        .send()
-        .await
-        .ok(200);
+    let reverted = app.write(Method::POST, "/groups/prod/revert").send().await.ok(200);
     for field in ["configuration", "variables"] {
         assert_eq!(reverted[field], good[field]);
     }
@@ -93,27 +78,15 @@ async fn a_failing_value_is_quarantined_and_can_be_reverted() {
 async fn missing_and_invalid_variables_change_nothing() {
     let (app, group) = app().await;
     let lab = json!({"selector": "env=lab", "configuration": {"name": "edge"}});
-    let refused = put_group(&app, "lab", lab)
-        .await
-        .problem(409, "variables_missing");
-    assert_eq!(
-        refused["detail"],
-        "group lab lacks variables that edge@1 uses: site, word"
-    );
+    let refused = put_group(&app, "lab", lab).await.problem(409, "variables_missing");
+    assert_eq!(refused["detail"], "group lab lacks variables that edge@1 uses: site, word");
     let preview = app.get("/groups/lab/preview?selector=*&configuration=edge");
     preview.await.problem(409, "variables_missing");
-    put_group(&app, "prod", json!({"variables": {}}))
-        .await
-        .problem(409, "variables_missing");
+    put_group(&app, "prod", json!({"variables": {}})).await.problem(409, "variables_missing");
     for value in ["${ampora:site}", "a: b", "[REDACTED]"] {
-        put_group(&app, "prod", variables_for(value))
-            .await
-            .problem(422, "validation_failed");
+        put_group(&app, "prod", variables_for(value)).await.problem(422, "validation_failed");
     }
-    assert_eq!(
-        app.get("/groups/prod").await.ok(200)["revision"],
-        group["revision"]
-    );
+    assert_eq!(app.get("/groups/prod").await.ok(200)["revision"], group["revision"]);
 
     let check = app.write(Method::POST, "/configurations/check?group=prod");
     let check = check.raw("text/yaml", "a: ${ampora:site}\nb: ${ampora:zone}");
@@ -126,11 +99,7 @@ async fn missing_and_invalid_variables_change_nothing() {
 async fn an_assignment_is_rendered_again_if_a_version_is_created_meanwhile() {
     let (app, _) = app().await;
     app.upload_version("edge", "second: ${ampora:site}").await;
-    let mut pending_request = Box::pin(put_group(
-        &app,
-        "prod",
-        json!({"configuration": {"name": "edge"}}),
-    ));
+    let mut pending_request = Box::pin(put_group(&app, "prod", json!({"configuration": {"name": "edge"}})));
     // Poll the request once. It is almost always pending afterwards, because another thread checks the files. The test
     // also passes if the request finishes before the third version is created.
     let early_response = pending_request.as_mut().now_or_never();
@@ -139,15 +108,8 @@ async fn an_assignment_is_rendered_again_if_a_version_is_created_meanwhile() {
         Some(response) => response.ok(200),
         None => pending_request.await.ok(200),
     };
-    let text = if group["configuration"]["version"] == 2 {
-        "second: oslo"
-    } else {
-        "third: oslo"
-    };
-    assert_eq!(
-        group["configuration"]["hash"],
-        app.upload_version("literal", text).await["hash"]
-    );
+    let text = if group["configuration"]["version"] == 2 { "second: oslo" } else { "third: oslo" };
+    assert_eq!(group["configuration"]["hash"], app.upload_version("literal", text).await["hash"]);
 }
 
 #[tokio::test]
@@ -158,9 +120,6 @@ async fn a_secret_that_looks_like_syntax_is_redacted() {
         let group = put_group(&app, "prod", body).await.ok(200);
         let hash = group["configuration"]["hash"].as_str().unwrap();
         let path = format!("/configurations/edge/versions/1?hash={hash}");
-        assert_eq!(
-            app.get(&path).await.ok(200)["files"][0]["body"],
-            "site: oslo:1\npassword: \"[REDACTED]\"\n"
-        );
+        assert_eq!(app.get(&path).await.ok(200)["files"][0]["body"], "site: oslo:1\npassword: \"[REDACTED]\"\n");
     }
 }

@@ -16,43 +16,26 @@ async fn dns_rebinding_is_rejected() {
             let request = app.request(Method::GET, path).role("viewer");
             request.header("host", host).send()
         };
-        call_api("evil.example:4321")
-            .await
-            .problem(421, "host_not_allowed");
+        call_api("evil.example:4321").await.problem(421, "host_not_allowed");
         assert_eq!(call_api("localhost:4321").await.status, 200, "{path}");
     }
 }
 
 #[tokio::test]
 async fn requiring_a_token_for_metrics_leaves_probes_public() {
-    let app = TestApp::with(Settings {
-        metrics_need_token: true,
-        ..Settings::default()
-    });
+    let app = TestApp::with(Settings { metrics_need_token: true, ..Settings::default() });
     let call_api = |path: &'static str| app.request(Method::GET, path);
-    call_api("/metrics")
-        .send()
-        .await
-        .problem(401, "unauthenticated");
+    call_api("/metrics").send().await.problem(401, "unauthenticated");
     assert_eq!(call_api("/metrics").role("viewer").send().await.status, 200);
     assert_eq!(call_api("/health/live").send().await.status, 200);
 }
 
 #[tokio::test]
 async fn stalled_bodies_do_not_block_other_requests() {
-    let app = TestApp::with(Settings {
-        limits: Limits {
-            concurrent_calls: 1,
-            ..Limits::default()
-        },
-        ..Settings::default()
-    });
-    let endless_body =
-        axum::body::Body::from_stream(futures_util::stream::pending::<Result<Bytes, Infallible>>());
-    let stalled = app
-        .write(Method::POST, "/configurations/edge/versions")
-        .raw("text/yaml", endless_body)
-        .send();
+    let app =
+        TestApp::with(Settings { limits: Limits { concurrent_calls: 1, ..Limits::default() }, ..Settings::default() });
+    let endless_body = axum::body::Body::from_stream(futures_util::stream::pending::<Result<Bytes, Infallible>>());
+    let stalled = app.write(Method::POST, "/configurations/edge/versions").raw("text/yaml", endless_body).send();
     let mut stalled = std::pin::pin!(stalled);
     assert!(futures_util::poll!(&mut stalled).is_pending());
     assert_eq!(app.get("/cluster").await.status, 200);
@@ -77,9 +60,6 @@ async fn refusals_are_counted_by_reason_and_logged_at_a_limited_rate() {
     for _ in 0..19 {
         request().role("viewer").send().await;
     }
-    let suppressed = app
-        .api
-        .refusal_log_limiter
-        .admit(app.api.backend.now().boot_ms + 3_600_000);
+    let suppressed = app.api.refusal_log_limiter.admit(app.api.backend.now().boot_ms + 3_600_000);
     assert_eq!(suppressed, Some(2), "20 of 22 refusals are logged");
 }

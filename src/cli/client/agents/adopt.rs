@@ -36,12 +36,7 @@ const DRAFT: Renderers = Renderers {
         [file] => escape_lines(file["body"].as_str().unwrap_or_default()),
         _ => files_text(draft),
     },
-    names: |draft| {
-        items(draft, "files")
-            .iter()
-            .map(|file| cell(file, "/name"))
-            .collect()
-    },
+    names: |draft| items(draft, "files").iter().map(|file| cell(file, "/name")).collect(),
 };
 
 const CREATED: Renderers = Renderers {
@@ -58,10 +53,7 @@ const CREATED: Renderers = Renderers {
 
 pub(super) async fn run(context: &CommandContext, args: AdoptArgs) -> Result<(), CliError> {
     let uid = args.agent.uid(context).await?;
-    let draft = context
-        .client
-        .get(Call::get(&["agents", &uid, "adoption"]))
-        .await?;
+    let draft = context.client.get(Call::get(&["agents", &uid, "adoption"])).await?;
     print_notes(&draft);
     if args.dry_run {
         return context.show(&draft, DRAFT);
@@ -69,7 +61,8 @@ pub(super) async fn run(context: &CommandContext, args: AdoptArgs) -> Result<(),
     if !items(&draft, "gaps").is_empty() {
         return Err(CliError::Failed(
             "the agent's report is incomplete, so nothing was created\n\
-             hint: set `reports_raw_config: true` in its opamp extension, or complete the output of --dry-run".to_owned(),
+             hint: set `reports_raw_config: true` in its opamp extension, or complete the output of --dry-run"
+                .to_owned(),
         ));
     }
     let body = json!({"files": draft["files"], "comment": format!("adopted from agent {uid}")});
@@ -79,10 +72,7 @@ pub(super) async fn run(context: &CommandContext, args: AdoptArgs) -> Result<(),
         .body(Body::Json(body));
     match context.client.get(call).await {
         Err(ClientError::Refused(problem)) if problem.code == "precondition_failed" => {
-            Err(CliError::Failed(format!(
-                "the configuration {} exists: --force adds a version",
-                args.name
-            )))
+            Err(CliError::Failed(format!("the configuration {} exists: --force adds a version", args.name)))
         }
         response => context.show(&response?, CREATED),
     }
@@ -95,10 +85,7 @@ fn print_notes(draft: &Value) {
             print_note(&format!("{prefix}: {}", cell(text, "")));
         }
     }
-    if let Some(secrets) = draft["secrets"]
-        .as_object()
-        .filter(|secrets| !secrets.is_empty())
-    {
+    if let Some(secrets) = draft["secrets"].as_object().filter(|secrets| !secrets.is_empty()) {
         print_note("set these variables for the collectors before you assign it:");
         for (variable, setting) in secrets {
             print_note(&format!("  {} for {}", escape(variable), cell(setting, "")));

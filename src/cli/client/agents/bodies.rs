@@ -9,12 +9,7 @@ use crate::cli::client::text::{RenderOptions, age, cell, escape, escape_lines, i
 /// The view of an effective configuration.
 pub(super) const EFFECTIVE_CONFIG: Renderers = Renderers {
     text: |response, _| format!("hash {}\n{}", cell(response, "/hash"), files_text(response)),
-    names: |response| {
-        items(response, "files")
-            .iter()
-            .map(|file| cell(file, "/name"))
-            .collect()
-    },
+    names: |response| items(response, "files").iter().map(|file| cell(file, "/name")).collect(),
 };
 
 /// The view of a health tree.
@@ -31,11 +26,7 @@ pub(super) const HEALTH: Renderers = Renderers {
 pub(super) const COMPONENTS: Renderers = Renderers {
     text: |response, _| {
         let mut text = format!("hash {}\n", cell(response, "/hash"));
-        append_tree(
-            response.get("components").unwrap_or(&Value::Null),
-            0,
-            &mut text,
-        );
+        append_tree(response.get("components").unwrap_or(&Value::Null), 0, &mut text);
         text
     },
     names: |response| component_names(response.get("components")),
@@ -51,32 +42,18 @@ fn component_names(components: Option<&Value>) -> Vec<String> {
 }
 
 /// Appends a component and its indented children to `text`.
-fn append_health(
-    name: &str,
-    health: &Value,
-    depth: usize,
-    options: &RenderOptions,
-    text: &mut String,
-) {
+fn append_health(name: &str, health: &Value, depth: usize, options: &RenderOptions, text: &mut String) {
     let health_text = match health.get("healthy").and_then(Value::as_bool) {
         Some(true) => "healthy",
         Some(false) => "unhealthy",
         None => "-",
     };
-    text.push_str(&format!(
-        "{:1$}{2} {health_text}",
-        "",
-        depth * 2,
-        escape(name)
-    ));
+    text.push_str(&format!("{:1$}{2} {health_text}", "", depth * 2, escape(name)));
     if let Some(status) = text_at(health, "/status") {
         text.push_str(&format!(", {status}"));
     }
     if text_at(health, "/status_time").is_some() {
-        text.push_str(&format!(
-            ", {}",
-            age(health, "/status_time", options.now_ms)
-        ));
+        text.push_str(&format!(", {}", age(health, "/status_time", options.now_ms)));
     }
     let error = health.get("last_error").and_then(Value::as_str);
     if let Some(error) = error.map(str::trim).filter(|error| !error.is_empty()) {
@@ -87,11 +64,7 @@ fn append_health(
     }
     text.push('\n');
     let children = health.get("components").and_then(Value::as_object);
-    for (name, health) in children
-        .into_iter()
-        .flatten()
-        .take_while(|_| depth < DEPTH_MAX)
-    {
+    for (name, health) in children.into_iter().flatten().take_while(|_| depth < DEPTH_MAX) {
         append_health(name, health, depth + 1, options, text);
     }
 }
@@ -108,10 +81,7 @@ fn append_tree(value: &Value, depth: usize, text: &mut String) {
                 append_tree(child, depth + 1, text);
             }
             None if child.as_array().is_some_and(|list| !list.is_empty()) => {
-                text.push_str(&format!(
-                    "{indented_name}: {}\n",
-                    escape(&child.to_string())
-                ));
+                text.push_str(&format!("{indented_name}: {}\n", escape(&child.to_string())));
             }
             None => {}
         }
@@ -124,10 +94,7 @@ mod tests {
 
     use super::*;
 
-    const OPTIONS: RenderOptions = RenderOptions {
-        is_wide: false,
-        now_ms: 60_000,
-    };
+    const OPTIONS: RenderOptions = RenderOptions { is_wide: false, now_ms: 60_000 };
 
     #[test]
     fn health_is_rendered_as_a_tree_with_errors() {
@@ -161,10 +128,7 @@ mod tests {
     #[test]
     fn effective_configuration_is_shown_file_by_file() {
         let response = json!({"hash": "h", "files": [{"name": "a.yaml", "content_type": "", "body": "a: 1\n"}]});
-        assert_eq!(
-            (EFFECTIVE_CONFIG.text)(&response, &OPTIONS),
-            "hash h\n\n# file a.yaml\na: 1\n"
-        );
+        assert_eq!((EFFECTIVE_CONFIG.text)(&response, &OPTIONS), "hash h\n\n# file a.yaml\na: 1\n");
         assert_eq!((EFFECTIVE_CONFIG.names)(&response), ["a.yaml"]);
     }
 }

@@ -5,15 +5,11 @@ use serde_json::Value;
 use super::{list, manage};
 use crate::cli::client::output::Renderers;
 use crate::cli::client::text::{
-    RenderOptions, age, card, cell, escape, escape_lines, items, number, short_hash, text_at,
-    version,
+    RenderOptions, age, card, cell, escape, escape_lines, items, number, short_hash, text_at, version,
 };
 
 /// The view of one agent.
-pub(super) const VIEW: Renderers = Renderers {
-    text,
-    names: |agent| vec![cell(agent, "/instance_uid")],
-};
+pub(super) const VIEW: Renderers = Renderers { text, names: |agent| vec![cell(agent, "/instance_uid")] };
 
 /// The lines of a detail view, each with a title and a value.
 type CardLines = Vec<(&'static str, String)>;
@@ -22,14 +18,7 @@ fn text(agent: &Value, options: &RenderOptions) -> String {
     let mut lines: CardLines = vec![
         ("uid", cell(agent, "/instance_uid")),
         ("name", cell(agent, "/name")),
-        (
-            "type",
-            format!(
-                "{} {}",
-                cell(agent, "/agent_type"),
-                cell(agent, "/agent_version")
-            ),
-        ),
+        ("type", format!("{} {}", cell(agent, "/agent_type"), cell(agent, "/agent_version"))),
         ("state", state_text(agent, options)),
         ("group", cell(agent, "/group")),
     ];
@@ -40,10 +29,7 @@ fn text(agent: &Value, options: &RenderOptions) -> String {
     lines.extend(labels_text(agent, "/labels").map(|text| ("labels", text)));
     lines.extend(omitted_labels_text(agent).map(|text| ("labels cut", text)));
     lines.extend(server_labels_text(agent).map(|text| ("server labels", text)));
-    let capabilities: Vec<String> = items(agent, "capabilities")
-        .iter()
-        .filter_map(|name| text_at(name, ""))
-        .collect();
+    let capabilities: Vec<String> = items(agent, "capabilities").iter().filter_map(|name| text_at(name, "")).collect();
     lines.push(("capabilities", capabilities.join("\n")));
     lines.push(("first seen", age(agent, "/first_seen", options.now_ms)));
     lines.push(("changed", age(agent, "/last_change", options.now_ms)));
@@ -58,10 +44,7 @@ fn state_text(agent: &Value, options: &RenderOptions) -> String {
     if let Some(node) = text_at(agent, "/owner_node") {
         text.push_str(&format!(" to node {node}"));
     }
-    text.push_str(&format!(
-        ", last seen {}",
-        list::last_seen_text(agent, options)
-    ));
+    text.push_str(&format!(", last seen {}", list::last_seen_text(agent, options)));
     text
 }
 
@@ -69,13 +52,9 @@ fn health_lines(agent: &Value, options: &RenderOptions) -> CardLines {
     if agent.get("health").is_none_or(Value::is_null) {
         return vec![("health", "not reported".to_owned())];
     }
-    let status =
-        text_at(agent, "/health/status").map_or(String::new(), |status| format!(", {status}"));
+    let status = text_at(agent, "/health/status").map_or(String::new(), |status| format!(", {status}"));
     let since = age(agent, "/health/since", options.now_ms);
-    let mut lines = vec![(
-        "health",
-        format!("{}{status}, since {since}", list::health_text(agent)),
-    )];
+    let mut lines = vec![("health", format!("{}{status}, since {since}", list::health_text(agent)))];
     lines.extend(multiline_text_at(agent, "/health/last_error").map(|error| ("last error", error)));
     lines.extend(text_at(agent, "/health/hint").map(|hint| ("where to look", hint)));
     lines
@@ -84,23 +63,13 @@ fn health_lines(agent: &Value, options: &RenderOptions) -> CardLines {
 fn config_lines(agent: &Value, options: &RenderOptions) -> CardLines {
     let desired = match version(agent, "/config/desired").as_str() {
         "-" => "nothing is assigned".to_owned(),
-        version => format!(
-            "{version}, hash {}",
-            hash_text(agent, "/config/desired_hash", options)
-        ),
+        version => format!("{version}, hash {}", hash_text(agent, "/config/desired_hash", options)),
     };
     let drifted = agent.pointer("/config/drifted").and_then(Value::as_bool);
-    let drift_suffix = if drifted == Some(true) {
-        ", drifted"
-    } else {
-        ""
-    };
+    let drift_suffix = if drifted == Some(true) { ", drifted" } else { "" };
     let mut lines = vec![
         ("desired config", desired),
-        (
-            "config status",
-            format!("{}{drift_suffix}", list::config_status_text(agent)),
-        ),
+        ("config status", format!("{}{drift_suffix}", list::config_status_text(agent))),
         (
             "reported",
             format!(
@@ -116,11 +85,7 @@ fn config_lines(agent: &Value, options: &RenderOptions) -> CardLines {
 }
 
 fn hash_text(agent: &Value, pointer: &str, options: &RenderOptions) -> String {
-    if options.is_wide {
-        cell(agent, pointer)
-    } else {
-        short_hash(agent, pointer)
-    }
+    if options.is_wide { cell(agent, pointer) } else { short_hash(agent, pointer) }
 }
 
 fn package_lines(agent: &Value) -> CardLines {
@@ -128,12 +93,7 @@ fn package_lines(agent: &Value) -> CardLines {
         return Vec::new();
     }
     let count = |state: &str| number(agent, &format!("/packages/{state}"));
-    let text = format!(
-        "{} installed, {} pending, {} failed",
-        count("installed"),
-        count("pending"),
-        count("failed")
-    );
+    let text = format!("{} installed, {} pending, {} failed", count("installed"), count("pending"), count("failed"));
     vec![("packages", text)]
 }
 
@@ -149,9 +109,7 @@ fn labels_text(agent: &Value, pointer: &str) -> Option<String> {
 /// Formats the labels set by operators and by the enrollment token.
 fn server_labels_text(agent: &Value) -> Option<String> {
     let labels = agent.get("server_labels")?.as_object()?.iter();
-    let lines: Vec<String> = labels
-        .map(|(key, value)| manage::server_label_text(agent, key, value))
-        .collect();
+    let lines: Vec<String> = labels.map(|(key, value)| manage::server_label_text(agent, key, value)).collect();
     (!lines.is_empty()).then(|| lines.join("\n"))
 }
 
@@ -163,10 +121,7 @@ fn omitted_labels_text(agent: &Value) -> Option<String> {
     }
     let omitted_keys = items(agent, "labels_cut").iter();
     let mut lines: Vec<String> = omitted_keys.filter_map(|key| text_at(key, "")).collect();
-    lines.push(
-        "(and possibly others: `!=`, `notin` and `!` do not match this agent on a missing label)"
-            .to_owned(),
-    );
+    lines.push("(and possibly others: `!=`, `notin` and `!` do not match this agent on a missing label)".to_owned());
     Some(lines.join("\n"))
 }
 
@@ -182,10 +137,7 @@ mod tests {
 
     use super::*;
 
-    const OPTIONS: RenderOptions = RenderOptions {
-        is_wide: false,
-        now_ms: 60_000,
-    };
+    const OPTIONS: RenderOptions = RenderOptions { is_wide: false, now_ms: 60_000 };
 
     #[test]
     fn card_shows_errors_and_hints() {
@@ -233,18 +185,9 @@ mod tests {
 
     #[test]
     fn card_tolerates_missing_fields() {
-        let text = text(
-            &json!({"instance_uid": "u1", "health": null, "config": {}}),
-            &OPTIONS,
-        );
+        let text = text(&json!({"instance_uid": "u1", "health": null, "config": {}}), &OPTIONS);
         assert!(text.contains("health          not reported\n"), "{text}");
-        assert!(
-            text.contains("desired config  nothing is assigned\n"),
-            "{text}"
-        );
-        assert!(
-            !text.contains("what to do") && !text.contains("labels"),
-            "{text}"
-        );
+        assert!(text.contains("desired config  nothing is assigned\n"), "{text}");
+        assert!(!text.contains("what to do") && !text.contains("labels"), "{text}");
     }
 }

@@ -40,10 +40,7 @@ pub(super) async fn run(context: &CommandContext, args: HistoryArgs) -> Result<(
     let uid = args.agent.uid(context).await?;
     let call = Call::get(&["agents", &uid, "history"]).with("kind", args.kind);
     let call = args.span.add_to_query(call);
-    let response = context
-        .client
-        .pages(call, "items", Some(args.limit))
-        .await?;
+    let response = context.client.pages(call, "items", Some(args.limit)).await?;
     context.show_list(&response, VIEW)?;
     if response["complete"] == false {
         print_note("the result may be incomplete: a node or Postgres did not respond");
@@ -58,9 +55,7 @@ fn text(response: &Value, options: &RenderOptions) -> String {
     }
     let rows = items(response, "items").iter().map(|item| {
         if options.is_wide {
-            let mut row: Vec<_> = ["/at", "/node", "/seq", "/kind"]
-                .map(|pointer| cell(item, pointer))
-                .into();
+            let mut row: Vec<_> = ["/at", "/node", "/seq", "/kind"].map(|pointer| cell(item, pointer)).into();
             // JSON escapes ASCII control characters, but not those beyond ASCII.
             row.push(escape(&item["body"].to_string()).into_owned());
             return row;

@@ -9,26 +9,11 @@ use crate::cli::client::text::{RenderOptions, age, cell, items, short_hash, text
 /// The view of a list of agents.
 pub(super) const VIEW: Renderers = Renderers {
     text: table_text,
-    names: |response| {
-        items(response, "items")
-            .iter()
-            .map(|agent| cell(agent, "/instance_uid"))
-            .collect()
-    },
+    names: |response| items(response, "items").iter().map(|agent| cell(agent, "/instance_uid")).collect(),
 };
 
 fn table_text(response: &Value, options: &RenderOptions) -> String {
-    let mut headers = vec![
-        "UID",
-        "NAME",
-        "TYPE",
-        "VERSION",
-        "STATE",
-        "HEALTH",
-        "CONFIG",
-        "GROUP",
-        "LAST SEEN",
-    ];
+    let mut headers = vec!["UID", "NAME", "TYPE", "VERSION", "STATE", "HEALTH", "CONFIG", "GROUP", "LAST SEEN"];
     if options.is_wide {
         headers.extend(["DESIRED", "EFFECTIVE", "TRANSPORT", "NODE", "FIRST SEEN"]);
     }
@@ -91,11 +76,7 @@ pub(super) fn config_status_text(agent: &Value) -> String {
 pub(super) fn last_seen_text(agent: &Value, options: &RenderOptions) -> String {
     let seen = age(agent, "/last_seen", options.now_ms);
     let is_exact = agent.get("last_seen_exact").and_then(Value::as_bool);
-    if is_exact == Some(false) {
-        format!("~{seen}")
-    } else {
-        seen
-    }
+    if is_exact == Some(false) { format!("~{seen}") } else { seen }
 }
 
 #[cfg(test)]
@@ -118,10 +99,7 @@ mod tests {
             {"instance_uid": "u2", "name": "\u{1b}[2J", "state": "stale", "last_seen": "1970-01-01T00:00:00.000Z",
                 "last_seen_exact": false, "config": {"status": "failed", "why": "failed"}},
         ]});
-        let options = |is_wide| RenderOptions {
-            is_wide,
-            now_ms: 60_000,
-        };
+        let options = |is_wide| RenderOptions { is_wide, now_ms: 60_000 };
         assert_eq!(
             table_text(&response, &options(false)),
             "UID  NAME       TYPE     VERSION  STATE      HEALTH     CONFIG              GROUP  LAST SEEN\n\
@@ -129,30 +107,19 @@ mod tests {
              u2   \\u{1b}[2J  -        -        stale      -          failed              -      ~60s ago\n"
         );
         let wide = table_text(&response, &options(true));
-        assert!(
-            wide.contains("edge@2   0123456789ab  websocket  1     60s ago"),
-            "{wide}"
-        );
+        assert!(wide.contains("edge@2   0123456789ab  websocket  1     60s ago"), "{wide}");
         assert_eq!((VIEW.names)(&response), ["u1", "u2"]);
-        assert_eq!(
-            table_text(&json!({"items": []}), &options(false)),
-            "no agents\n"
-        );
+        assert_eq!(table_text(&json!({"items": []}), &options(false)), "no agents\n");
     }
 
     #[test]
     fn reason_is_omitted_if_it_repeats_the_status() {
-        let text_for =
-            |status, why| config_status_text(&json!({"config": {"status": status, "why": why}}));
+        let text_for = |status, why| config_status_text(&json!({"config": {"status": status, "why": why}}));
         assert_eq!(text_for("unset", "no_capability"), "unset (no capability)");
         assert_eq!(text_for("applied", "current"), "applied");
         let desired = json!({"name": "edge", "version": 6});
-        let quarantined =
-            json!({"config": {"status": "applied", "why": "quarantined", "desired": desired}});
-        assert_eq!(
-            config_status_text(&quarantined),
-            "applied (edge@6, next one quarantined)"
-        );
+        let quarantined = json!({"config": {"status": "applied", "why": "quarantined", "desired": desired}});
+        assert_eq!(config_status_text(&quarantined), "applied (edge@6, next one quarantined)");
         assert_eq!(text_for("applying", "applying"), "applying");
         assert_eq!(config_status_text(&json!({})), "-");
     }

@@ -48,19 +48,14 @@ fn parse_change(text: &str) -> Result<LabelChange, String> {
     if let Some((key, value)) = text.split_once('=').filter(|(key, _)| !key.is_empty()) {
         return Ok(LabelChange::Set(key.to_owned(), value.to_owned()));
     }
-    match text
-        .strip_suffix('-')
-        .filter(|key| !key.is_empty() && !key.contains('='))
-    {
+    match text.strip_suffix('-').filter(|key| !key.is_empty() && !key.contains('=')) {
         Some(key) => Ok(LabelChange::Remove(key.to_owned())),
         None => Err("expected KEY=VALUE, or KEY- to remove a label".to_owned()),
     }
 }
 
-const LABEL_RESULT: Renderers = Renderers {
-    text: |agent, _| label_result_text(agent),
-    names: |agent| vec![cell(agent, "/instance_uid")],
-};
+const LABEL_RESULT: Renderers =
+    Renderers { text: |agent, _| label_result_text(agent), names: |agent| vec![cell(agent, "/instance_uid")] };
 
 const FORGOTTEN: Renderers = Renderers {
     text: |response, _| format!("{} forgotten\n", cell(response, "/instance_uid")),
@@ -82,10 +77,7 @@ pub(super) async fn label(context: &CommandContext, args: LabelArgs) -> Result<(
 
 /// Returns the agent's server labels with the changes applied. Fails if a change would alter a label that comes from
 /// the enrollment token.
-fn apply_changes(
-    agent: &Value,
-    changes: Vec<LabelChange>,
-) -> Result<Map<String, Value>, ClientError> {
+fn apply_changes(agent: &Value, changes: Vec<LabelChange>) -> Result<Map<String, Value>, ClientError> {
     let current = agent.get("server_labels").and_then(Value::as_object);
     let mut labels = current.cloned().unwrap_or_default();
     for change in changes {
@@ -164,10 +156,7 @@ mod tests {
         assert_eq!(parse_change("team="), set("team", ""));
         assert_eq!(parse_change("a=b=c-"), set("a", "b=c-"));
         assert_eq!(parse_change("a-="), set("a-", ""));
-        assert_eq!(
-            parse_change("zone-"),
-            Ok(LabelChange::Remove("zone".to_owned()))
-        );
+        assert_eq!(parse_change("zone-"), Ok(LabelChange::Remove("zone".to_owned())));
         for invalid in ["", "-", "=", "=v", "team", "=v-"] {
             assert!(parse_change(invalid).is_err(), "{invalid}");
         }
@@ -181,10 +170,7 @@ mod tests {
             LabelChange::Remove("b".to_owned()),
             LabelChange::Remove("x".to_owned()),
         ];
-        assert_eq!(
-            apply_changes(&agent, changes).map(Value::Object).unwrap(),
-            json!({"a": "9", "c": "3"})
-        );
+        assert_eq!(apply_changes(&agent, changes).map(Value::Object).unwrap(), json!({"a": "9", "c": "3"}));
     }
 
     #[test]
@@ -200,14 +186,10 @@ mod tests {
 
     #[test]
     fn output_shows_labels_and_dry_run_effect() {
-        let mut agent =
-            json!({"instance_uid": "u", "group": "g", "server_labels": {"a": "1", "b": ""}});
+        let mut agent = json!({"instance_uid": "u", "group": "g", "server_labels": {"a": "1", "b": ""}});
         assert_eq!(label_result_text(&agent), "u has a=1, b=, group g\n");
         agent["token_labels"] = json!({"a": "1"});
-        assert_eq!(
-            label_result_text(&agent),
-            "u has a=1 (from its token), b=, group g\n"
-        );
+        assert_eq!(label_result_text(&agent), "u has a=1 (from its token), b=, group g\n");
         agent["dry_run"] = json!(true);
         agent["would_change"] = json!({"count": 1});
         assert!(label_result_text(&agent).starts_with("u would be offered another"));

@@ -186,26 +186,15 @@ struct PartArgs {
 
 pub(super) async fn run(context: &CommandContext, command: AgentsCommand) -> Result<(), CliError> {
     match command {
-        AgentsCommand::List(ListArgs {
-            filter,
-            at: Some(at),
-            ..
-        }) => past::run(context, &at, filter.limit.limit).await,
+        AgentsCommand::List(ListArgs { filter, at: Some(at), .. }) => past::run(context, &at, filter.limit.limit).await,
         AgentsCommand::List(args) => list(context, args.filter, args.watch).await,
         AgentsCommand::Watch(filter) => list(context, filter, WatchArgs { watch: true }).await,
         AgentsCommand::Show(args) => show(context, args).await,
         AgentsCommand::History(args) => history::run(context, args).await,
         AgentsCommand::Restart(args) => {
-            instruct::run(
-                context,
-                RequestedAction::Restart { pace: args.pace },
-                args.instruct,
-            )
-            .await
+            instruct::run(context, RequestedAction::Restart { pace: args.pace }, args.instruct).await
         }
-        AgentsCommand::Push(args) => {
-            instruct::run(context, RequestedAction::PushConfig, args).await
-        }
+        AgentsCommand::Push(args) => instruct::run(context, RequestedAction::PushConfig, args).await,
         AgentsCommand::Message(args) => {
             let action = RequestedAction::Message {
                 capability: args.capability,
@@ -221,11 +210,7 @@ pub(super) async fn run(context: &CommandContext, command: AgentsCommand) -> Res
     }
 }
 
-async fn list(
-    context: &CommandContext,
-    filter: FilterArgs,
-    watch: WatchArgs,
-) -> Result<(), CliError> {
+async fn list(context: &CommandContext, filter: FilterArgs, watch: WatchArgs) -> Result<(), CliError> {
     let state = filter.state.map(|state| match state {
         AgentStateArg::Connected => "connected",
         AgentStateArg::Stale => "stale",
@@ -239,8 +224,7 @@ async fn list(
         .with("sort", filter.sort.as_ref())
         .with("state", state)
         .with("group", filter.group.as_ref());
-    let is_filtered =
-        filter.expression.is_some() || selector.is_some() || text.is_some() || state.is_some();
+    let is_filtered = filter.expression.is_some() || selector.is_some() || text.is_some() || state.is_some();
     let fetch = async || {
         let call = call.clone();
         let request = context.client.pages(call, "items", filter.limit.limit);
@@ -262,23 +246,15 @@ async fn list(
 }
 
 /// Returns a hint that explains an empty list.
-async fn empty_list_hint(
-    context: &CommandContext,
-    selector: Option<&str>,
-    is_filtered: bool,
-) -> String {
-    let is_bare_word = |text: &str| {
-        text.bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
-    };
+async fn empty_list_hint(context: &CommandContext, selector: Option<&str>, is_filtered: bool) -> String {
+    let is_bare_word = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
     if let Some(word) = selector.filter(|selector| is_bare_word(selector)) {
         return format!(
             "`{word}` selects agents that have a label named {word}, with any value; use \
              `env={word}` to match a value"
         );
     }
-    if selector.is_some_and(|text| text.contains('=') && text.contains('*') && !text.contains("=~"))
-    {
+    if selector.is_some_and(|text| text.contains('=') && text.contains('*') && !text.contains("=~")) {
         return "`=` compares exactly; use `=~` for a pattern, as in `env=~prod*`".to_owned();
     }
     if selector.is_some_and(|text| text.starts_with("server.")) {
@@ -291,9 +267,7 @@ async fn empty_list_hint(
     }
     let cluster = context.client.get(Call::get(&["cluster"])).await;
     let cluster = cluster.unwrap_or_default();
-    let address = items(&cluster, "nodes")
-        .iter()
-        .find_map(|node| text_at(node, "/opamp_address"));
+    let address = items(&cluster, "nodes").iter().find_map(|node| text_at(node, "/opamp_address"));
     let address = address.unwrap_or_else(|| "`opamp.listen`".to_owned());
     format!("agents connect to {address}; see docs/clients.md, or try `ampora simulate agents`")
 }
@@ -301,11 +275,7 @@ async fn empty_list_hint(
 async fn show(context: &CommandContext, args: ShowArgs) -> Result<(), CliError> {
     let uid = args.agent.uid(context).await?;
     let mut path = vec!["agents", &uid];
-    let PartArgs {
-        effective_config,
-        health,
-        components,
-    } = args.part;
+    let PartArgs { effective_config, health, components } = args.part;
     let view = if effective_config {
         path.push("effective-config");
         bodies::EFFECTIVE_CONFIG

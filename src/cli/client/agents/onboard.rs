@@ -32,28 +32,21 @@ pub struct OnboardArgs {
     no_wait: bool,
 }
 
-const INSTRUCTIONS: Renderers = Renderers {
-    text,
-    names: |response| vec![cell(response, "/endpoint")],
-};
+const INSTRUCTIONS: Renderers = Renderers { text, names: |response| vec![cell(response, "/endpoint")] };
 
 pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(), CliError> {
     let labels = json!(args.labels.into_iter().collect::<BTreeMap<_, _>>());
     let call = Call::get(&["onboarding", &args.kind]).with("labels", Some(&labels));
     let mut response = context.client.get(call).await?;
     if response["needs_token"] == true {
-        let body = json!({"name": format!("onboard {}", args.kind), "ttl_seconds": TOKEN_TTL_SECONDS, "labels": labels});
+        let body =
+            json!({"name": format!("onboard {}", args.kind), "ttl_seconds": TOKEN_TTL_SECONDS, "labels": labels});
         let call = Call::new(Method::POST, &["enrollment-tokens"]).body(Body::Json(body));
         let token = text_at(&context.client.call(call).await?.body, "/token");
-        let token = token.ok_or_else(|| {
-            CliError::Failed("the answer with the token was lost; try again".to_owned())
-        })?;
+        let token =
+            token.ok_or_else(|| CliError::Failed("the answer with the token was lost; try again".to_owned()))?;
         for step in response["steps"].as_array_mut().into_iter().flatten() {
-            step["text"] = json!(
-                step["text"]
-                    .as_str()
-                    .map(|text| text.replace("{{token}}", &token))
-            );
+            step["text"] = json!(step["text"].as_str().map(|text| text.replace("{{token}}", &token)));
         }
         print_note("Created an enrollment token. New agents can use it for 24 hours.");
     }
@@ -68,11 +61,7 @@ pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(
         // `at` is the time at which the node created the instructions. These timestamps can be compared as text.
         let is_new = |agent: &&Value| agent["first_seen"].as_str() >= response["at"].as_str();
         if let Some(agent) = items(&recent_agents, "items").iter().find(is_new) {
-            print_note(&format!(
-                "{} connected as {}.",
-                cell(agent, "/name"),
-                cell(agent, "/instance_uid")
-            ));
+            print_note(&format!("{} connected as {}.", cell(agent, "/name"), cell(agent, "/instance_uid")));
             return Ok(());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -83,9 +72,7 @@ fn text(response: &Value, _: &RenderOptions) -> String {
     let mut parts = vec![cell(response, "/about")];
     for (step, number) in items(response, "steps").iter().zip(1..) {
         parts.push(format!("# {number}. {}", cell(step, "/title")));
-        parts.push(escape_lines(
-            step["text"].as_str().unwrap_or_default().trim_end(),
-        ));
+        parts.push(escape_lines(step["text"].as_str().unwrap_or_default().trim_end()));
     }
     parts.extend(text_at(response, "/note"));
     parts.join("\n\n") + "\n"

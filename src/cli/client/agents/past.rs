@@ -16,33 +16,18 @@ const VIEW: Renderers = Renderers {
     },
 };
 
-pub(super) async fn run(
-    context: &CommandContext,
-    at: &str,
-    limit: Option<u32>,
-) -> Result<(), CliError> {
+pub(super) async fn run(context: &CommandContext, at: &str, limit: Option<u32>) -> Result<(), CliError> {
     let call = Call::get(&["agents"]).with("at", Some(at));
     let response = context.client.pages(call, "items", limit).await?;
     context.show_list(&response, VIEW)?;
     if response["complete"] == false {
-        print_note(
-            "the result may be incomplete: it comes from a replica whose primary is unavailable",
-        );
+        print_note("the result may be incomplete: it comes from a replica whose primary is unavailable");
     }
     Ok(())
 }
 
 fn text(response: &Value, options: &RenderOptions) -> String {
-    let mut headers = vec![
-        "UID",
-        "NAME",
-        "TYPE",
-        "VERSION",
-        "STATE",
-        "HEALTHY",
-        "CONFIG",
-        "LAST CHANGE",
-    ];
+    let mut headers = vec!["UID", "NAME", "TYPE", "VERSION", "STATE", "HEALTHY", "CONFIG", "LAST CHANGE"];
     if options.is_wide {
         headers.extend(["EFFECTIVE", "TRANSPORT", "NODE"]);
     }
@@ -68,9 +53,5 @@ fn text(response: &Value, options: &RenderOptions) -> String {
         }
         row
     });
-    table(
-        &headers,
-        rows.collect(),
-        "no agents were known at that time",
-    )
+    table(&headers, rows.collect(), "no agents were known at that time")
 }

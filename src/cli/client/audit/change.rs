@@ -21,9 +21,7 @@ pub(super) fn summarize(record: &Value) -> String {
     let state_object = |side| record.get(side).and_then(Value::as_object);
     let formatted_fields = |side| -> BTreeMap<String, String> {
         let fields = state_object(side).into_iter().flatten();
-        fields
-            .filter_map(|(name, value)| format_field(name, value))
-            .collect()
+        fields.filter_map(|(name, value)| format_field(name, value)).collect()
     };
     let (before, after) = (formatted_fields("before"), formatted_fields("after"));
     let join_fields = |fields: &BTreeMap<String, String>| {
@@ -39,18 +37,11 @@ pub(super) fn summarize(record: &Value) -> String {
         },
         (Some(_), Some(_)) => format_differences(&before, &after),
     };
-    if text.is_empty() {
-        "-".to_owned()
-    } else {
-        text
-    }
+    if text.is_empty() { "-".to_owned() } else { text }
 }
 
 /// Lists each changed field as `name old -> new`.
-fn format_differences(
-    before: &BTreeMap<String, String>,
-    after: &BTreeMap<String, String>,
-) -> String {
+fn format_differences(before: &BTreeMap<String, String>, after: &BTreeMap<String, String>) -> String {
     let mut names: Vec<&String> = before.keys().chain(after.keys()).collect();
     names.sort();
     names.dedup();
@@ -72,11 +63,7 @@ fn format_field(name: &str, value: &Value) -> Option<(String, String)> {
     if name == "assignment" {
         let next = value.get("next").filter(|next| !next.is_null());
         let version = next.or_else(|| value.get("settled"))?;
-        let text = format!(
-            "{}@{}",
-            text_at(version, "/configuration")?,
-            text_at(version, "/version")?
-        );
+        let text = format!("{}@{}", text_at(version, "/configuration")?, text_at(version, "/version")?);
         return Some(("configuration".to_owned(), text));
     }
     let text = match value {
@@ -86,11 +73,7 @@ fn format_field(name: &str, value: &Value) -> Option<(String, String)> {
         Value::Array(_) | Value::Object(_) => escape(&value.to_string()).into_owned(),
         Value::String(_) | Value::Number(_) | Value::Bool(_) => text_at(value, "")?,
     };
-    let text = if name == "hash" {
-        text.chars().take(HASH_CHARS).collect()
-    } else {
-        text
-    };
+    let text = if name == "hash" { text.chars().take(HASH_CHARS).collect() } else { text };
     Some((name.replace('_', " "), text))
 }
 
@@ -109,24 +92,14 @@ mod tests {
 
     #[test]
     fn summary_shows_only_changed_fields() {
-        let change =
-            |before: Value, after: Value| summarize(&json!({"before": before, "after": after}));
-        assert_eq!(
-            change(group_json(6, 0), group_json(7, 0)),
-            "configuration edge@6 -> edge@7"
-        );
-        assert_eq!(
-            change(group_json(6, 0), group_json(6, 5)),
-            "priority 0 -> 5"
-        );
+        let change = |before: Value, after: Value| summarize(&json!({"before": before, "after": after}));
+        assert_eq!(change(group_json(6, 0), group_json(7, 0)), "configuration edge@6 -> edge@7");
+        assert_eq!(change(group_json(6, 0), group_json(6, 5)), "priority 0 -> 5");
         assert_eq!(
             change(Value::Null, group_json(6, 0)),
             "configuration edge@6, pace slow-start, priority 0, selector env=prod"
         );
-        assert_eq!(
-            change(json!({"name": "ci", "role": "viewer"}), Value::Null),
-            "was name ci, role viewer"
-        );
+        assert_eq!(change(json!({"name": "ci", "role": "viewer"}), Value::Null), "was name ci, role viewer");
         assert_eq!(change(Value::Null, Value::Null), "-");
         assert_eq!(change(group_json(1, 0), group_json(1, 0)), "-");
     }

@@ -20,16 +20,12 @@ const PAGE_ITEMS: u32 = 500;
 const ERRORS_MAX: usize = 20;
 
 /// Exports the records one page at a time, so that a long chain is never held in memory.
-pub(super) async fn run(
-    context: &CommandContext,
-    time_range: &TimeRangeArgs,
-) -> Result<(), CliError> {
+pub(super) async fn run(context: &CommandContext, time_range: &TimeRangeArgs) -> Result<(), CliError> {
     let mut verifier = ChainVerifier::default();
     let mut continue_token: Option<String> = None;
     loop {
-        let call = super::list_call(time_range)
-            .with("limit", Some(PAGE_ITEMS))
-            .with("continue", continue_token.as_ref());
+        let call =
+            super::list_call(time_range).with("limit", Some(PAGE_ITEMS)).with("continue", continue_token.as_ref());
         let response = context.client.get(call).await?;
         let mut lines = Vec::new();
         for item in items(&response, "items") {
@@ -38,9 +34,7 @@ pub(super) async fn run(
         }
         print_bytes(&lines)?;
         match response.get("continue").and_then(Value::as_str) {
-            Some(next) if continue_token.as_deref() != Some(next) => {
-                continue_token = Some(next.to_owned())
-            }
+            Some(next) if continue_token.as_deref() != Some(next) => continue_token = Some(next.to_owned()),
             Some(_) | None => break,
         }
     }
@@ -64,19 +58,14 @@ impl ChainVerifier {
             return self.add_error(format!("record {seq} cannot be read: {reason}"));
         };
         if record.digest() != record.hash {
-            self.add_error(format!(
-                "record {}: the content does not match its hash",
-                record.seq
-            ));
+            self.add_error(format!("record {}: the content does not match its hash", record.seq));
         }
         // A filter may leave gaps, so only adjacent records are compared.
         if let Some((newer_seq, expected_hash)) = self.last_checked
             && record.seq.checked_add(1) == Some(newer_seq)
             && expected_hash != record.hash
         {
-            self.add_error(format!(
-                "record {newer_seq} does not follow the record before it"
-            ));
+            self.add_error(format!("record {newer_seq} does not follow the record before it"));
         }
         self.last_checked = Some((record.seq, record.previous));
     }
@@ -176,31 +165,19 @@ mod tests {
     #[test]
     fn verifier_accepts_valid_records_and_detects_tampering() {
         let text = Json::object([
-            (
-                "z",
-                Json::from("\u{0}\u{8}\u{c}\n\r\t\"\\/\u{7f}\u{2028}é😀"),
-            ),
-            (
-                "a",
-                Json::List(vec![Json::Null, Json::from(true), Json::from(u64::MAX)]),
-            ),
+            ("z", Json::from("\u{0}\u{8}\u{c}\n\r\t\"\\/\u{7f}\u{2028}é😀")),
+            ("a", Json::List(vec![Json::Null, Json::from(true), Json::from(u64::MAX)])),
             ("n", Json::from(i32::MIN)),
         ]);
         let first = record_json(1, [0; 32], &text.canonical());
         let second = record_json(2, hash_of(&first), "{}");
         assert_eq!(verify(&[second.clone(), first.clone()]), Ok(()));
         // Records that are not adjacent are not compared.
-        assert_eq!(
-            verify(&[record_json(9, [1; 32], "{}"), first.clone()]),
-            Ok(())
-        );
+        assert_eq!(verify(&[record_json(9, [1; 32], "{}"), first.clone()]), Ok(()));
         let mut tampered = second.clone();
         tampered["actor"] = json!("bob");
         let error = verify(&[tampered, first.clone()]).unwrap_err();
-        assert!(
-            error.starts_with("record 2: the content does not match"),
-            "{error}"
-        );
+        assert!(error.starts_with("record 2: the content does not match"), "{error}");
         let error = verify(&[second, record_json(1, [0; 32], "[]")]).unwrap_err();
         assert_eq!(error, "record 2 does not follow the record before it");
         let damaged = json!({"seq": 3, "damaged": "it is missing"});

@@ -71,15 +71,7 @@ const LIST: Renderers = Renderers {
 const VERIFIED: Renderers = Renderers {
     text: |response, _| {
         card(&[
-            (
-                "chain",
-                if is_intact(response) {
-                    "intact"
-                } else {
-                    "broken"
-                }
-                .to_owned(),
-            ),
+            ("chain", if is_intact(response) { "intact" } else { "broken" }.to_owned()),
             ("records", cell(response, "/records")),
             ("first", cell(response, "/first")),
             ("last", cell(response, "/last")),
@@ -92,14 +84,9 @@ const VERIFIED: Renderers = Renderers {
 pub(super) async fn run(context: &CommandContext, command: AuditCommand) -> Result<(), CliError> {
     match command {
         AuditCommand::List(args) => {
-            let call = list_call(&args.span)
-                .with("actor", args.actor)
-                .with("action", args.action)
-                .with("target", args.target);
-            let response = context
-                .client
-                .pages(call, "items", Some(args.limit))
-                .await?;
+            let call =
+                list_call(&args.span).with("actor", args.actor).with("action", args.action).with("target", args.target);
+            let response = context.client.pages(call, "items", Some(args.limit)).await?;
             context.show_list(&response, LIST)
         }
         AuditCommand::Verify => verify(context).await,
@@ -155,9 +142,7 @@ async fn verify(context: &CommandContext) -> Result<(), CliError> {
         let mut response = context.client.get(call).await?;
         record_count += number(&response, "/records");
         match response.get("continue").and_then(Value::as_str) {
-            Some(next) if continue_token.as_deref() != Some(next) => {
-                continue_token = Some(next.to_owned())
-            }
+            Some(next) if continue_token.as_deref() != Some(next) => continue_token = Some(next.to_owned()),
             Some(_) | None => {
                 response["records"] = json!(record_count);
                 break response;
@@ -169,8 +154,5 @@ async fn verify(context: &CommandContext) -> Result<(), CliError> {
         return Ok(());
     }
     let (broken_seq, reason) = (cell(&response, "/broken_at"), cell(&response, "/why"));
-    Err(ClientError::Audit(format!(
-        "the audit chain is broken at record {broken_seq}: {reason}"
-    ))
-    .into())
+    Err(ClientError::Audit(format!("the audit chain is broken at record {broken_seq}: {reason}")).into())
 }

@@ -14,17 +14,10 @@ use crate::clock::SystemClock;
 
 pub(super) fn run(args: &BackupFileArgs, output: Output) -> Result<(), CliError> {
     let path = &args.file;
-    let file = File::open(path).map_err(|source| ClientError::File {
-        path: path.clone(),
-        source,
-    })?;
+    let file = File::open(path).map_err(|source| ClientError::File { path: path.clone(), source })?;
     let backup_error = |error| ClientError::backup("use", path, error);
     let reader = Reader::open(BufReader::new(file)).map_err(backup_error)?;
     let header = reader.header().clone();
     let summary = reader.summary().map_err(backup_error)?;
-    output.show(
-        &backup_json(path, &header, &summary),
-        BACKUP_VIEW,
-        SystemClock.wall_ms(),
-    )
+    output.show(&backup_json(path, &header, &summary), BACKUP_VIEW, SystemClock.wall_ms())
 }

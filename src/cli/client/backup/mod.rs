@@ -81,9 +81,7 @@ pub(super) fn run_offline(
     process: &ProcessContext,
 ) -> Option<Result<(), CliError>> {
     match command {
-        BackupCommand::Save(args) if args.offline => {
-            Some(save::run_offline(args, source, output, process))
-        }
+        BackupCommand::Save(args) if args.offline => Some(save::run_offline(args, source, output, process)),
         BackupCommand::Save(_) => None,
         BackupCommand::Inspect(args) => Some(inspect::run(args, output)),
         BackupCommand::Restore(args) => Some(restore::run(args, source, output, process)),
@@ -93,9 +91,7 @@ pub(super) fn run_offline(
 /// Describes a backup as JSON.
 fn backup_json(file: &std::path::Path, header: &Header, summary: &Summary) -> Value {
     let rows = summary.rows.iter();
-    let rows: Map<String, Value> = rows
-        .map(|(name, count)| ((*name).to_owned(), json!(count)))
-        .collect();
+    let rows: Map<String, Value> = rows.map(|(name, count)| ((*name).to_owned(), json!(count))).collect();
     json!({
         "file": file.display().to_string(),
         "id": header.id,
@@ -113,10 +109,8 @@ fn backup_json(file: &std::path::Path, header: &Header, summary: &Summary) -> Va
     })
 }
 
-const BACKUP_VIEW: Renderers = Renderers {
-    text: |response, _| card(&detail_lines(response)),
-    names: |response| vec![cell(response, "/id")],
-};
+const BACKUP_VIEW: Renderers =
+    Renderers { text: |response, _| card(&detail_lines(response)), names: |response| vec![cell(response, "/id")] };
 
 /// Returns the lines of a backup's detail view.
 fn detail_lines(response: &Value) -> Vec<(&'static str, String)> {
@@ -125,14 +119,7 @@ fn detail_lines(response: &Value) -> Vec<(&'static str, String)> {
         ("created", cell(response, "/created_at")),
         ("lineage", cell(response, "/lineage")),
         ("index", cell(response, "/applied_index")),
-        (
-            "by",
-            format!(
-                "node {}, ampora {}",
-                cell(response, "/node_id"),
-                cell(response, "/version")
-            ),
-        ),
+        ("by", format!("node {}, ampora {}", cell(response, "/node_id"), cell(response, "/version"))),
         ("rows", format_row_counts(response)),
         ("bytes", cell(response, "/size_bytes")),
         ("sha256", cell(response, "/sha256")),
@@ -141,14 +128,7 @@ fn detail_lines(response: &Value) -> Vec<(&'static str, String)> {
 
 /// Formats how many agents, groups and other objects a backup contains. Internal rows are omitted.
 fn format_row_counts(response: &Value) -> String {
-    let kinds = [
-        "agents",
-        "configurations",
-        "groups",
-        "dispatches",
-        "tokens",
-        "audit_records",
-    ];
+    let kinds = ["agents", "configurations", "groups", "dispatches", "tokens", "audit_records"];
     let counts = kinds.map(|name| {
         let count = response["rows"].get(name).and_then(Value::as_u64);
         format!("{} {}", count.unwrap_or_default(), name.replace('_', " "))

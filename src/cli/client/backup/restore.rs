@@ -21,14 +21,7 @@ const RESTORED: Renderers = Renderers {
             ("restored", format_row_counts(description)),
             ("created", cell(description, "/created_at")),
             ("index", cell(description, "/applied_index")),
-            (
-                "lineage",
-                format!(
-                    "{}, was {}",
-                    cell(description, "/lineage"),
-                    cell(description, "/previous_lineage")
-                ),
-            ),
+            ("lineage", format!("{}, was {}", cell(description, "/lineage"), cell(description, "/previous_lineage"))),
             ("node", cell(description, "/node_id")),
             ("into", cell(description, "/data_dir")),
         ]);
@@ -57,10 +50,7 @@ pub(super) fn run(
     files::restrict_umask();
     let config = config::load(&sources(source.clone(), process))?.config;
     let path = &args.file;
-    let file = File::open(path).map_err(|source| ClientError::File {
-        path: path.clone(),
-        source,
-    })?;
+    let file = File::open(path).map_err(|source| ClientError::File { path: path.clone(), source })?;
     let restored = node::restore(file, &config.node.data_dir, config.node.id, &SystemClock)
         .map_err(|error| ClientError::backup("restore", path, error))?;
     let mut description = backup_json(path, &restored.header, &restored.summary);

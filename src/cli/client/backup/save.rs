@@ -57,20 +57,14 @@ pub(super) fn run_offline(
     check_overwrite_allowed(args)?;
     files::restrict_umask();
     let config = config::load(&sources(source.clone(), process))?.config;
-    let node =
-        StoppedNode::open(&config).map_err(|error| CliError::Failed(format!("{error:#}")))?;
+    let node = StoppedNode::open(&config).map_err(|error| CliError::Failed(format!("{error:#}")))?;
     let partial = PartialFile::create(&args.file)?;
-    node.save(&partial.file, SystemClock.wall_ms())
-        .map_err(to_write_error(&args.file))?;
+    node.save(&partial.file, SystemClock.wall_ms()).map_err(to_write_error(&args.file))?;
     verify_and_persist(partial, args, output)
 }
 
 /// Verifies the temporary file, renames it and prints its summary.
-fn verify_and_persist(
-    partial: PartialFile,
-    args: &SaveArgs,
-    output: Output,
-) -> Result<(), CliError> {
+fn verify_and_persist(partial: PartialFile, args: &SaveArgs, output: Output) -> Result<(), CliError> {
     let path = &args.file;
     let file = File::open(&partial.path).map_err(to_write_error(path))?;
     let backup_error = |error| ClientError::backup("verify", path, error);
@@ -80,11 +74,7 @@ fn verify_and_persist(
     // Check again, because the destination may have been created in the meantime.
     check_overwrite_allowed(args)?;
     partial.persist(path)?;
-    output.show(
-        &backup_json(path, &header, &summary),
-        BACKUP_VIEW,
-        SystemClock.wall_ms(),
-    )
+    output.show(&backup_json(path, &header, &summary), BACKUP_VIEW, SystemClock.wall_ms())
 }
 
 /// Fails if the destination exists and `--force` was not given.
@@ -103,10 +93,7 @@ fn is_retryable(error: &ClientError) -> bool {
 }
 
 /// Creates a snapshot and downloads it to a temporary file.
-async fn download_snapshot(
-    context: &CommandContext,
-    path: &Path,
-) -> Result<PartialFile, ClientError> {
+async fn download_snapshot(context: &CommandContext, path: &Path) -> Result<PartialFile, ClientError> {
     let call = Call::new(Method::POST, &["cluster", "snapshots"]);
     let snapshot = context.client.call(call).await?.body;
     let id = cell(&snapshot, "/id");
@@ -146,26 +133,18 @@ struct PartialFile {
 
 impl PartialFile {
     fn create(destination: &Path) -> Result<Self, ClientError> {
-        let name = destination.file_name().ok_or_else(|| {
-            ClientError::Usage(format!(
-                "{} is not the name of a file",
-                destination.display()
-            ))
-        })?;
+        let name = destination
+            .file_name()
+            .ok_or_else(|| ClientError::Usage(format!("{} is not the name of a file", destination.display())))?;
         let random_suffix = hex::encode(entropy::bytes::<4>());
-        let path =
-            destination.with_file_name(format!(".{}.{random_suffix}.new", name.to_string_lossy()));
+        let path = destination.with_file_name(format!(".{}.{random_suffix}.new", name.to_string_lossy()));
         let file = OpenOptions::new()
             .write(true)
             .create_new(true)
             .mode(0o600)
             .open(&path)
             .map_err(to_write_error(destination))?;
-        Ok(Self {
-            path,
-            file,
-            is_persisted: false,
-        })
+        Ok(Self { path, file, is_persisted: false })
     }
 
     /// Renames the file to `destination`, and syncs the directory so that the new name survives a crash.
@@ -176,9 +155,7 @@ impl PartialFile {
             Some(dir) if !dir.as_os_str().is_empty() => dir,
             Some(_) | None => Path::new("."),
         };
-        File::open(dir)
-            .and_then(|dir| dir.sync_all())
-            .map_err(to_write_error(destination))
+        File::open(dir).and_then(|dir| dir.sync_all()).map_err(to_write_error(destination))
     }
 }
 
@@ -193,8 +170,5 @@ impl Drop for PartialFile {
 /// Returns a function that converts an I/O error into a [`ClientError::Write`] for `path`.
 fn to_write_error(path: &Path) -> impl Fn(io::Error) -> ClientError {
     let path = path.to_owned();
-    move |source| ClientError::Write {
-        path: path.clone(),
-        source,
-    }
+    move |source| ClientError::Write { path: path.clone(), source }
 }

@@ -53,11 +53,7 @@ const JOIN_TOKEN: Renderers = Renderers {
         Some(command) => {
             let lines = items(response, "commands").iter();
             let lines: Vec<&str> = lines.filter_map(Value::as_str).collect();
-            if lines.len() > 1 {
-                format!("{}\n", lines.join("\n"))
-            } else {
-                format!("{command}\n")
-            }
+            if lines.len() > 1 { format!("{}\n", lines.join("\n")) } else { format!("{command}\n") }
         }
         None => "the token was only shown in the first response; create a new one\n".to_owned(),
     },
@@ -65,10 +61,7 @@ const JOIN_TOKEN: Renderers = Renderers {
 };
 
 const JOIN_ACCEPTED: Renderers = Renderers {
-    text: |_, _| {
-        "accepted: this node restarts and catches up; `ampora cluster status` shows its progress\n"
-            .to_owned()
-    },
+    text: |_, _| "accepted: this node restarts and catches up; `ampora cluster status` shows its progress\n".to_owned(),
     names: |response| vec![cell(response, "/state")],
 };
 
@@ -77,11 +70,7 @@ const MEMBERSHIP: Renderers = Renderers {
         let node_list = |field: &str| {
             let nodes = items(response, field).iter().map(Value::to_string);
             let nodes: Vec<String> = nodes.collect();
-            if nodes.is_empty() {
-                "-".to_owned()
-            } else {
-                nodes.join(", ")
-            }
+            if nodes.is_empty() { "-".to_owned() } else { nodes.join(", ") }
         };
         card(&[
             ("voters", node_list("voters")),
@@ -89,12 +78,7 @@ const MEMBERSHIP: Renderers = Renderers {
             ("leader", cell(response, "/leader_id")),
         ])
     },
-    names: |response| {
-        items(response, "voters")
-            .iter()
-            .map(Value::to_string)
-            .collect()
-    },
+    names: |response| items(response, "voters").iter().map(Value::to_string).collect(),
 };
 
 const LEADER: Renderers = Renderers {
@@ -110,11 +94,7 @@ const FEATURE_LEVEL: Renderers = Renderers {
         if changes.is_empty() {
             return format!("the feature level is {level}, the highest that every node supports\n");
         }
-        let verb = if response["dry_run"] == true {
-            "would rise"
-        } else {
-            "has risen"
-        };
+        let verb = if response["dry_run"] == true { "would rise" } else { "has risen" };
         format!(
             "the feature level {verb} from {} to {level}; this cannot be undone:\n  {}\n",
             cell(response, "/previous_level"),
@@ -124,10 +104,7 @@ const FEATURE_LEVEL: Renderers = Renderers {
     names: |response| vec![cell(response, "/feature_level")],
 };
 
-pub(super) async fn create_join_token(
-    context: &CommandContext,
-    args: &TokenArgs,
-) -> Result<(), CliError> {
+pub(super) async fn create_join_token(context: &CommandContext, args: &TokenArgs) -> Result<(), CliError> {
     let mut body = Map::new();
     body.extend(args.uses.map(|uses| ("uses".to_owned(), json!(uses))));
     body.extend(args.ttl.map(|ttl| ("ttl_seconds".to_owned(), json!(ttl))));
@@ -154,20 +131,14 @@ fn read_token(args: &JoinArgs) -> Result<String, CliError> {
         } else {
             Box::new(std::fs::File::open(&args.token_file)?)
         };
-        source
-            .take(TOKEN_FILE_BYTES_MAX as u64)
-            .read_to_string(&mut text)?;
+        source.take(TOKEN_FILE_BYTES_MAX as u64).read_to_string(&mut text)?;
         Ok(text)
     };
     let path = args.token_file.clone();
     read().map_err(|source| ClientError::File { path, source }.into())
 }
 
-pub(super) async fn set_role(
-    context: &CommandContext,
-    args: &NodeArgs,
-    role: &str,
-) -> Result<(), CliError> {
+pub(super) async fn set_role(context: &CommandContext, args: &NodeArgs, role: &str) -> Result<(), CliError> {
     let call = Call::new(Method::POST, &["cluster", "members"]);
     let node = node_id(context, &args.node).await?;
     let body = json!({"node_id": node, "role": role});
@@ -190,10 +161,7 @@ pub(super) async fn remove(context: &CommandContext, args: &NodeArgs) -> Result<
     context.show(&response, MEMBERSHIP)
 }
 
-pub(super) async fn transfer_leader(
-    context: &CommandContext,
-    node: Option<String>,
-) -> Result<(), CliError> {
+pub(super) async fn transfer_leader(context: &CommandContext, node: Option<String>) -> Result<(), CliError> {
     let node = match node {
         Some(node) => Some(node_id(context, &node).await?),
         None => None,
@@ -203,21 +171,13 @@ pub(super) async fn transfer_leader(
     send_and_show(context, call, body, LEADER).await
 }
 
-pub(super) async fn finalize_upgrade(
-    context: &CommandContext,
-    dry_run: bool,
-) -> Result<(), CliError> {
+pub(super) async fn finalize_upgrade(context: &CommandContext, dry_run: bool) -> Result<(), CliError> {
     let call = Call::new(Method::POST, &["cluster", "feature-level"]);
     let call = call.with("dry_run", dry_run.then_some(true));
     send_and_show(context, call, json!({}), FEATURE_LEVEL).await
 }
 
-async fn send_and_show(
-    context: &CommandContext,
-    call: Call<'_>,
-    body: Value,
-    view: Renderers,
-) -> Result<(), CliError> {
+async fn send_and_show(context: &CommandContext, call: Call<'_>, body: Value, view: Renderers) -> Result<(), CliError> {
     let response = context.client.call(call.body(Body::Json(body))).await?;
     context.show(&response.body, view)
 }

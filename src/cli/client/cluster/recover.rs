@@ -35,10 +35,7 @@ const POSSIBLE_LOSSES: [&str; 5] = [
     "History that only the other nodes have.",
 ];
 
-const VIEW: Renderers = Renderers {
-    text: report_text,
-    names: |report| vec![cell(report, "/cluster_id")],
-};
+const VIEW: Renderers = Renderers { text: report_text, names: |report| vec![cell(report, "/cluster_id")] };
 
 pub(in crate::cli::client) fn run(
     args: RecoverArgs,
@@ -46,9 +43,7 @@ pub(in crate::cli::client) fn run(
     process: &ProcessContext,
 ) -> Result<(), CliError> {
     if connection.client.url.is_some() || connection.client.region.is_some() {
-        return Err(CliError::Usage(
-            "`cluster recover` works on a local data directory: leave out --url and --region",
-        ));
+        return Err(CliError::Usage("`cluster recover` works on a local data directory: leave out --url and --region"));
     }
     files::restrict_umask();
     let output = output_settings(&connection, process);
@@ -94,27 +89,10 @@ fn report_text(report: &Value, _: &RenderOptions) -> String {
         .iter()
         .map(|node| format!("node {} at {}", cell(node, "/id"), cell(node, "/address")));
     let details = card(&[
-        (
-            "survivor",
-            format!(
-                "node {} of {}",
-                field("/node_id"),
-                field("/previous_cluster_id")
-            ),
-        ),
-        (
-            "log",
-            format!(
-                "term {}, index {}",
-                field("/term"),
-                field("/last_log_index")
-            ),
-        ),
+        ("survivor", format!("node {} of {}", field("/node_id"), field("/previous_cluster_id"))),
+        ("log", format!("term {}, index {}", field("/term"), field("/last_log_index"))),
         ("last entry", field("/last_entry_at")),
-        (
-            "unconfirmed",
-            format!("{} entries, which are kept", field("/unconfirmed_entries")),
-        ),
+        ("unconfirmed", format!("{} entries, which are kept", field("/unconfirmed_entries"))),
         ("agents", field("/agents")),
         ("removes", Vec::from_iter(other_members).join("\n")),
         ("may be lost", POSSIBLE_LOSSES.join("\n")),
@@ -126,8 +104,6 @@ fn report_text(report: &Value, _: &RenderOptions) -> String {
              Start it as before, and add nodes with empty data directories.\n",
             field("/set_aside")
         ),
-        None => format!(
-            "{details}\nNothing was changed. Keep the other nodes off, and repeat with --yes.\n"
-        ),
+        None => format!("{details}\nNothing was changed. Keep the other nodes off, and repeat with --yes.\n"),
     }
 }

@@ -36,9 +36,7 @@ fn parse_version(text: &str) -> Result<String, String> {
 const DIFF: Renderers = Renderers {
     text: |response, _| diff_text(response),
     names: |response| {
-        let changed = items(response, "files")
-            .iter()
-            .filter(|file| !is_unchanged(file));
+        let changed = items(response, "files").iter().filter(|file| !is_unchanged(file));
         changed.map(|file| cell(file, "/name")).collect()
     },
 };
@@ -59,17 +57,14 @@ pub(super) async fn run(context: &CommandContext, args: DiffArgs) -> Result<(), 
 
 /// Concatenates the diffs of all changed files.
 fn diff_text(response: &Value) -> String {
-    let files = items(response, "files")
-        .iter()
-        .filter(|file| !is_unchanged(file));
+    let files = items(response, "files").iter().filter(|file| !is_unchanged(file));
     files.map(file_text).collect()
 }
 
 /// Formats the diff of one file, or a line that explains why there is no diff.
 fn file_text(file: &Value) -> String {
     let title = || {
-        let name =
-            text_at(file, "/name").map_or("unnamed file".to_owned(), |name| format!("file {name}"));
+        let name = text_at(file, "/name").map_or("unnamed file".to_owned(), |name| format!("file {name}"));
         format!("{name} {}", cell(file, "/change"))
     };
     if let Some(reason_code) = text_at(file, "/omitted") {

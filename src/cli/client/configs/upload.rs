@@ -34,9 +34,7 @@ pub(super) fn body(files: &[PathBuf], file_name: Option<&str>) -> Result<Body, C
             for file in files {
                 let name = file.file_name().and_then(|name| name.to_str());
                 let Some(name) = name.filter(|name| *name != "-") else {
-                    return usage_error(
-                        "several files need names: put standard input alone, with --as",
-                    );
+                    return usage_error("several files need names: put standard input alone, with --as");
                 };
                 entries.push(file_json(name, file, &read(file)?));
             }
@@ -68,10 +66,7 @@ pub(in crate::cli::client) fn content_type(name: &str, path: &Path, bytes: &[u8]
 
 /// Reads a file, or standard input for `-`.
 pub(in crate::cli::client) fn read(path: &Path) -> Result<Vec<u8>, ClientError> {
-    let read_error = |source| ClientError::File {
-        path: path.to_owned(),
-        source,
-    };
+    let read_error = |source| ClientError::File { path: path.to_owned(), source };
     let mut bytes = Vec::new();
     let reader: Box<dyn Read> = if path == Path::new("-") {
         Box::new(std::io::stdin().lock())
@@ -82,10 +77,7 @@ pub(in crate::cli::client) fn read(path: &Path) -> Result<Vec<u8>, ClientError> 
     reader.read_to_end(&mut bytes).map_err(read_error)?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
         let message = format!("it has more than {FILE_BYTES_MAX} bytes");
-        return Err(read_error(std::io::Error::new(
-            std::io::ErrorKind::FileTooLarge,
-            message,
-        )));
+        return Err(read_error(std::io::Error::new(std::io::ErrorKind::FileTooLarge, message)));
     }
     Ok(bytes)
 }
@@ -97,9 +89,7 @@ mod tests {
     #[test]
     fn file_that_is_too_large_is_not_read_to_its_end() {
         let error = read(Path::new("/dev/zero")).expect_err("the file should exceed the limit");
-        assert!(
-            matches!(&error, ClientError::File { source, .. } if source.to_string().contains("more than"))
-        );
+        assert!(matches!(&error, ClientError::File { source, .. } if source.to_string().contains("more than")));
         assert!(read(Path::new("/nowhere")).is_err());
     }
 
@@ -119,14 +109,9 @@ mod tests {
                 other => panic!("{other:?}"),
             }
         };
-        assert!(
-            matches!(body(std::slice::from_ref(&yaml), None), Ok(Body::Yaml(bytes)) if bytes == "a: 1")
-        );
+        assert!(matches!(body(std::slice::from_ref(&yaml), None), Ok(Body::Yaml(bytes)) if bytes == "a: 1"));
         let json = "application/json";
-        assert_eq!(
-            uploaded_files(&[&json_file], None),
-            json!([{"name": "", "content_type": json, "body": "{}"}])
-        );
+        assert_eq!(uploaded_files(&[&json_file], None), json!([{"name": "", "content_type": json, "body": "{}"}]));
         assert_eq!(
             uploaded_files(&[&json_file], Some("telemetry")),
             json!([{"name": "telemetry", "content_type": json, "body": "{}"}])

@@ -11,28 +11,16 @@ fn process(environment: &[(&str, &str)]) -> ProcessContext {
     ProcessContext {
         environment: environment.iter().map(owned).collect::<BTreeMap<_, _>>(),
         host_name: None,
-        stderr: StderrInfo {
-            is_terminal: false,
-            allows_color: false,
-        },
+        stderr: StderrInfo { is_terminal: false, allows_color: false },
         is_input_terminal: false,
         is_output_terminal: false,
         dashboard: Default::default(),
     }
 }
 
-fn connection_args(
-    url: Option<&str>,
-    token: Option<&str>,
-    data_dir: &Path,
-    set: &[&str],
-) -> ConnectionArgs {
+fn connection_args(url: Option<&str>, token: Option<&str>, data_dir: &Path, set: &[&str]) -> ConnectionArgs {
     ConnectionArgs {
-        client: ClientArgs {
-            url: url.map(str::to_owned),
-            token: token.map(str::to_owned),
-            ..ClientArgs::default()
-        },
+        client: ClientArgs { url: url.map(str::to_owned), token: token.map(str::to_owned), ..ClientArgs::default() },
         source: SourceArgs {
             config: None,
             data_dir: Some(data_dir.to_owned()),
@@ -64,16 +52,8 @@ fn data_dir_with_token() -> tempfile::TempDir {
 #[test]
 fn options_override_environment_which_overrides_files() {
     let dir = data_dir_with_token();
-    let environment = process(&[
-        ("AMPORA_URL", "http://localhost:2"),
-        ("AMPORA_TOKEN", "amp_env"),
-    ]);
-    let explicit = connection_args(
-        Some("http://127.0.0.1:1"),
-        Some("amp_typed"),
-        dir.path(),
-        &[],
-    );
+    let environment = process(&[("AMPORA_URL", "http://localhost:2"), ("AMPORA_TOKEN", "amp_env")]);
+    let explicit = connection_args(Some("http://127.0.0.1:1"), Some("amp_typed"), dir.path(), &[]);
     let settings = find(explicit, &environment).unwrap();
     assert_eq!(settings.url.as_str(), "http://127.0.0.1:1/");
     assert_eq!(found_token(&settings), ("amp_typed", "--token"));
@@ -106,8 +86,7 @@ fn remote_node_needs_no_local_configuration() {
     let with_token = connection_args(Some("http://127.0.0.1:1"), Some("amp_x"), dir.path(), &[]);
     assert!(find(with_token, &invalid_env).is_ok());
     let local_without_token = connection_args(Some("http://127.0.0.1:1"), None, dir.path(), &[]);
-    let error =
-        find(local_without_token, &invalid_env).expect_err("the configuration should be invalid");
+    let error = find(local_without_token, &invalid_env).expect_err("the configuration should be invalid");
     assert!(matches!(error, CliError::Config(_)), "{error}");
 }
 
@@ -145,12 +124,7 @@ fn data_dir_without_a_running_node_is_an_error() {
     let stopped = || connection_args(None, None, dir.path(), &[]);
     let error = find(stopped(), &process(&[])).expect_err("a stopped node should be an error");
     let path = dir.path().display().to_string();
-    assert!(
-        error
-            .to_string()
-            .starts_with(&format!("no node runs on {path}\n")),
-        "{error}"
-    );
+    assert!(error.to_string().starts_with(&format!("no node runs on {path}\n")), "{error}");
     let mut remote = stopped();
     remote.client.url = Some("http://127.0.0.1:39001".to_owned());
     assert!(find(remote, &process(&[])).is_ok());
@@ -172,19 +146,10 @@ fn server_is_verified_with_the_ca_file_or_the_local_certificate() {
     let explicit = |url| connection_args(Some(url), Some("amp_x"), dir.path(), &[]);
     let trust_of = |connection| find(connection, &no_env).unwrap().trust;
     assert_eq!(trust_of(explicit("https://localhost:39001")), pinned);
-    assert_eq!(
-        trust_of(explicit("https://localhost:1")),
-        ServerTrust::System
-    );
-    assert_eq!(
-        trust_of(explicit("https://node.example:39001")),
-        ServerTrust::System
-    );
+    assert_eq!(trust_of(explicit("https://localhost:1")), ServerTrust::System);
+    assert_eq!(trust_of(explicit("https://node.example:39001")), ServerTrust::System);
 
-    let env_with_files = process(&[
-        ("AMPORA_CA_FILE", "env.pem"),
-        ("AMPORA_CLIENT_CERT", "me.pem"),
-    ]);
+    let env_with_files = process(&[("AMPORA_CA_FILE", "env.pem"), ("AMPORA_CLIENT_CERT", "me.pem")]);
     let settings = find(explicit("https://localhost:39001"), &env_with_files).unwrap();
     assert_eq!(settings.trust, ServerTrust::Authorities("env.pem".into()));
     assert_eq!(settings.identity, Some("me.pem".into()));
@@ -198,16 +163,10 @@ fn server_is_verified_with_the_ca_file_or_the_local_certificate() {
 fn missing_and_invalid_token_files_are_reported() {
     let dir = tempfile::tempdir().unwrap();
     let settings = find(connection_args(None, None, dir.path(), &[]), &process(&[])).unwrap();
-    assert!(
-        searched_sources(&settings)[2].contains("admin.token: No such file"),
-        "{settings:?}"
-    );
+    assert!(searched_sources(&settings)[2].contains("admin.token: No such file"), "{settings:?}");
     std::fs::write(dir.path().join("admin.token"), "two words\n").unwrap();
     let settings = find(connection_args(None, None, dir.path(), &[]), &process(&[])).unwrap();
-    assert!(
-        searched_sources(&settings)[2].ends_with("does not hold a token"),
-        "{settings:?}"
-    );
+    assert!(searched_sources(&settings)[2].ends_with("does not hold a token"), "{settings:?}");
 }
 
 #[test]
@@ -224,22 +183,11 @@ fn invalid_urls_and_tokens_are_rejected() {
         "http://",
     ] {
         let error = parse_url(bad, "--url").expect_err(bad);
-        assert!(
-            error.is_usage() && error.to_string().starts_with("--url: "),
-            "{error}"
-        );
+        assert!(error.is_usage() && error.to_string().starts_with("--url: "), "{error}");
     }
-    assert!(
-        !parse_url("http://:secret@h", "--url")
-            .unwrap_err()
-            .to_string()
-            .contains("secret")
-    );
+    assert!(!parse_url("http://:secret@h", "--url").unwrap_err().to_string().contains("secret"));
     assert!(parse_url("http://h:1/behind/a/proxy/", "--url").is_ok());
     for bad in ["", "a b", "a\nb", "tokén"] {
-        assert!(
-            parse_token(bad, "--token").is_err_and(|error| error.is_usage()),
-            "{bad:?}"
-        );
+        assert!(parse_token(bad, "--token").is_err_and(|error| error.is_usage()), "{bad:?}");
     }
 }

@@ -38,10 +38,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const POLLS_MAX: u32 = 600;
 
 /// Creates the configurations, agents and groups, and starts the rollouts. Returns a handle for each set of agents.
-pub(super) async fn create(
-    client: &Client,
-    endpoint: &str,
-) -> Result<Vec<SimulatedFleet>, CliError> {
+pub(super) async fn create(client: &Client, endpoint: &str) -> Result<Vec<SimulatedFleet>, CliError> {
     for name in ["node-agent", "gateway"] {
         create_version(client, name, "First version", COLLECTOR_YAML.to_owned()).await?;
     }
@@ -53,16 +50,8 @@ pub(super) async fn create(
     wait_for_agents(client, |agent| agent["config"]["status"] == "applied").await?;
     // A second version for each of the first two groups, as (comment, text to replace, replacement).
     let changes = [
-        (
-            "Scrape hosts every 15 s",
-            "30s",
-            format!("15s # {BAD_MARKER}: agents in ap-south never confirm this"),
-        ),
-        (
-            "Lower the memory limit",
-            "512",
-            format!("16 # {BAD_MARKER}: gateways refuse this"),
-        ),
+        ("Scrape hosts every 15 s", "30s", format!("15s # {BAD_MARKER}: agents in ap-south never confirm this")),
+        ("Lower the memory limit", "512", format!("16 # {BAD_MARKER}: gateways refuse this")),
     ];
     for ((_, _, configuration), (comment, old, new)) in GROUPS.into_iter().zip(changes) {
         let yaml = COLLECTOR_YAML.replace(old, &new);
@@ -75,10 +64,7 @@ pub(super) async fn create(
 }
 
 /// Starts a rollout that stays in its second stage until an operator advances it.
-async fn start_staged_rollout(
-    client: &Client,
-    (group, _, configuration): (&str, &str, &str),
-) -> Result<(), CliError> {
+async fn start_staged_rollout(client: &Client, (group, _, configuration): (&str, &str, &str)) -> Result<(), CliError> {
     let body = json!({
         "group": group,
         "configuration": {"name": configuration},
@@ -89,9 +75,7 @@ async fn start_staged_rollout(
             {"name": "everywhere", "percent": 100},
         ],
     });
-    client
-        .call(Call::new(Method::POST, &["rollouts"]).body(Body::Json(body)))
-        .await?;
+    client.call(Call::new(Method::POST, &["rollouts"]).body(Body::Json(body))).await?;
     Ok(())
 }
 
@@ -99,12 +83,7 @@ async fn start_agents(endpoint: &str) -> io::Result<Vec<SimulatedFleet>> {
     let mut fleets = Vec::new();
     for ((role, env, region, agents, profile), seed) in AGENT_SETS.into_iter().zip(1..) {
         let host_name = format!("{env}-{role}-{region}-{{#}}");
-        let labels = [
-            ("role", role),
-            ("env", env),
-            ("region", region),
-            ("host.name", &host_name),
-        ];
+        let labels = [("role", role), ("env", env), ("region", region), ("host.name", &host_name)];
         let plan = SimulationPlan {
             urls: vec![endpoint.parse().map_err(io::Error::other)?],
             agents,
@@ -115,9 +94,7 @@ async fn start_agents(endpoint: &str) -> io::Result<Vec<SimulatedFleet>> {
             in_flight: 1,
             effective_bytes: 0,
             resume: false,
-            labels: labels
-                .map(|(key, value)| (key.to_owned(), value.to_owned()))
-                .into(),
+            labels: labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
             seed,
         };
         fleets.push(SimulatedFleet::start(plan).await?);
@@ -125,14 +102,8 @@ async fn start_agents(endpoint: &str) -> io::Result<Vec<SimulatedFleet>> {
     Ok(fleets)
 }
 
-async fn create_version(
-    client: &Client,
-    name: &str,
-    comment: &str,
-    yaml: String,
-) -> Result<(), CliError> {
-    let call = Call::new(Method::POST, &["configurations", name, "versions"])
-        .with("comment", Some(comment));
+async fn create_version(client: &Client, name: &str, comment: &str, yaml: String) -> Result<(), CliError> {
+    let call = Call::new(Method::POST, &["configurations", name, "versions"]).with("comment", Some(comment));
     client.call(call.body(Body::Yaml(yaml.into()))).await?;
     Ok(())
 }
@@ -143,11 +114,8 @@ async fn assign(
     (name, selector, configuration): (&str, &str, &str),
     pace: &str,
 ) -> Result<(), CliError> {
-    let body =
-        json!({"selector": selector, "configuration": {"name": configuration}, "pace": pace});
-    client
-        .call(Call::new(Method::PUT, &["groups", name]).body(Body::Json(body)))
-        .await?;
+    let body = json!({"selector": selector, "configuration": {"name": configuration}, "pace": pace});
+    client.call(Call::new(Method::PUT, &["groups", name]).body(Body::Json(body))).await?;
     Ok(())
 }
 
@@ -156,17 +124,10 @@ async fn wait_for_agents(client: &Client, is_ready: fn(&Value) -> bool) -> Resul
     let total: usize = AGENT_SETS.iter().map(|(.., agents, _)| agents).sum();
     for _ in 0..POLLS_MAX {
         let list = client.pages(Call::get(&["agents"]), "items", None).await?;
-        if items(&list, "items")
-            .iter()
-            .filter(|agent| is_ready(agent))
-            .count()
-            >= total
-        {
+        if items(&list, "items").iter().filter(|agent| is_ready(agent)).count() >= total {
             return Ok(());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    Err(CliError::Simulate(io::Error::other(
-        "the agents were not ready in time",
-    )))
+    Err(CliError::Simulate(io::Error::other("the agents were not ready in time")))
 }

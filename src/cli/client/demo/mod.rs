@@ -44,9 +44,7 @@ pub(in crate::cli) fn demo(args: OpenArgs, process: &ProcessContext) -> Result<(
     print_note("Starting a node with simulated agents…");
     let (address_sender, address_receiver) = oneshot::channel();
     let node_task = node::run(config, process.dashboard, |running, _| {
-        address_sender
-            .send((running.opamp_address, running.admin_address))
-            .ok();
+        address_sender.send((running.opamp_address, running.admin_address)).ok();
     });
     let fleet_task = async {
         match address_receiver.await {
@@ -71,8 +69,7 @@ async fn run_fleet(
     args: OpenArgs,
     process: &ProcessContext,
 ) -> Result<Infallible, CliError> {
-    let token = std::fs::read_to_string(crate::access::admin_token::path(directory))
-        .map_err(CliError::Simulate)?;
+    let token = std::fs::read_to_string(crate::access::admin_token::path(directory)).map_err(CliError::Simulate)?;
     let mut connection = ConnectionArgs::default();
     connection.client.url = Some(format!("http://{admin}"));
     connection.client.token = Some(token.trim().to_owned());

@@ -62,30 +62,17 @@ const RESULT: Renderers = Renderers {
     },
     names: |result| {
         let changes = items(result, "changes").iter();
-        changes
-            .map(|change| format!("{}/{}", cell(change, "/kind"), cell(change, "/name")))
-            .collect()
+        changes.map(|change| format!("{}/{}", cell(change, "/kind"), cell(change, "/name"))).collect()
     },
 };
 
-pub(in crate::cli::client) async fn run(
-    context: &CommandContext,
-    args: ApplyArgs,
-) -> Result<(), CliError> {
+pub(in crate::cli::client) async fn run(context: &CommandContext, args: ApplyArgs) -> Result<(), CliError> {
     let layout = Layout::read(&args.directory)?;
     let mut body = request_body(&layout, &args)?;
     let call = Call::new(Method::POST, &["apply"]);
     // Plan without `--max-affected`, so that even a plan that exceeds the limit is printed.
-    let dry_run_call = call
-        .clone()
-        .with("dry_run", Some(true))
-        .body(Body::Json(body.clone()));
-    let mut plan = context
-        .client
-        .call(dry_run_call)
-        .await
-        .map_err(|error| with_source_paths(error, &layout))?
-        .body;
+    let dry_run_call = call.clone().with("dry_run", Some(true)).body(Body::Json(body.clone()));
+    let mut plan = context.client.call(dry_run_call).await.map_err(|error| with_source_paths(error, &layout))?.body;
     if context.output.is_human_readable() {
         print(&plan_text(&plan, &layout))?;
     }
@@ -109,14 +96,13 @@ pub(in crate::cli::client) async fn run(
     }
     // With these ids, the node rejects the request if it needs any change that was not in the plan.
     body["planned"] = changes.iter().map(|change| change["id"].clone()).collect();
-    let call = call
-        .with("max_affected", args.max_affected)
-        .body(Body::Json(body));
+    let call = call.with("max_affected", args.max_affected).body(Body::Json(body));
     // If the request fails, part of the plan may still have been applied, for example by an earlier attempt.
-    let response =
-        context.client.call(call).await.inspect_err(|_| {
-            print_note("the plan was not completed: --dry-run shows what remains")
-        })?;
+    let response = context
+        .client
+        .call(call)
+        .await
+        .inspect_err(|_| print_note("the plan was not completed: --dry-run shows what remains"))?;
     context.show(&response.body, RESULT)
 }
 
@@ -133,10 +119,7 @@ fn request_body(layout: &Layout, args: &ApplyArgs) -> Result<Value, ClientError>
             let bytes = upload::read(path)?;
             version_bytes += bytes.len();
             if version_bytes > BODY_BYTES_MAX {
-                return Err(invalid(
-                    &paths.path,
-                    format!("a version must not exceed {BODY_BYTES_MAX} bytes"),
-                ));
+                return Err(invalid(&paths.path, format!("a version must not exceed {BODY_BYTES_MAX} bytes")));
             }
             files.push(upload::file_json(file_name, path, &bytes));
         }
@@ -144,10 +127,7 @@ fn request_body(layout: &Layout, args: &ApplyArgs) -> Result<Value, ClientError>
         let version = json!({"files": files, "comment": comment, "allow_empty": args.allow_empty});
         request_bytes += version.to_string().len();
         if request_bytes > REQUEST_BYTES_MAX {
-            return Err(invalid(
-                &args.directory,
-                format!("the files exceed {REQUEST_BYTES_MAX} bytes as JSON"),
-            ));
+            return Err(invalid(&args.directory, format!("the files exceed {REQUEST_BYTES_MAX} bytes as JSON")));
         }
         configurations.insert(name.clone(), version);
     }
@@ -167,11 +147,7 @@ fn with_source_paths(error: ClientError, layout: &Layout) -> ClientError {
     let ClientError::Refused(problem) = &error else {
         return error;
     };
-    let lines: Vec<_> = problem
-        .errors
-        .iter()
-        .filter_map(|error| field_error_text(error, layout))
-        .collect();
+    let lines: Vec<_> = problem.errors.iter().filter_map(|error| field_error_text(error, layout)).collect();
     if lines.is_empty() {
         return error;
     }
@@ -194,20 +170,12 @@ fn field_error_text(error: &FieldError, layout: &Layout) -> Option<String> {
     let (path, position) = match parts[..] {
         [CONFIGURATIONS, name, "files", index, ..] => {
             let mut files = layout.configurations.get(name)?.files.values();
-            (
-                files.nth(index.parse().ok()?)?,
-                error.line.map(|line| (line, error.column.unwrap_or(1))),
-            )
+            (files.nth(index.parse().ok()?)?, error.line.map(|line| (line, error.column.unwrap_or(1))))
         }
         [CONFIGURATIONS, name, ..] => (&layout.configurations.get(name)?.path, None),
         [GROUPS, name, ref fields @ ..] => {
             let path = layout.groups.get(name)?;
-            (
-                path,
-                fields
-                    .first()
-                    .map(|field| group_file::position(path, field)),
-            )
+            (path, fields.first().map(|field| group_file::position(path, field)))
         }
         _ => return None,
     };
@@ -216,15 +184,8 @@ fn field_error_text(error: &FieldError, layout: &Layout) -> Option<String> {
 
 fn plan_text(plan: &Value, layout: &Layout) -> String {
     let changes = items(plan, "changes");
-    let mut lines: Vec<_> = changes
-        .iter()
-        .flat_map(|change| change_lines(change, layout))
-        .collect();
-    lines.extend(
-        items(plan, "warnings")
-            .iter()
-            .map(|warning| format!("warning: {}", cell(warning, ""))),
-    );
+    let mut lines: Vec<_> = changes.iter().flat_map(|change| change_lines(change, layout)).collect();
+    lines.extend(items(plan, "warnings").iter().map(|warning| format!("warning: {}", cell(warning, ""))));
     let unchanged = number(plan, "/unchanged");
     lines.push(match changes.len() {
         0 => format!("nothing to change: {unchanged} unchanged"),
@@ -235,9 +196,7 @@ fn plan_text(plan: &Value, layout: &Layout) -> String {
         ),
     });
     if let offline @ 1.. = number(plan, "/disconnected") {
-        lines.push(format!(
-            "{offline} more are offline and change when they return"
-        ));
+        lines.push(format!("{offline} more are offline and change when they return"));
     }
     lines.join("\n") + "\n"
 }
@@ -247,28 +206,13 @@ fn change_lines(change: &Value, layout: &Layout) -> Vec<String> {
     let [action, kind, name] = ["/action", "/kind", "/name"].map(|field| cell(change, field));
     let mut lines = vec![match number(change, "/affected") {
         0 => format!("{action} {kind} {name}"),
-        agents => format!(
-            "{action} {kind} {name} ({})",
-            counted(agents, "agent", "agents")
-        ),
+        agents => format!("{action} {kind} {name} ({})", counted(agents, "agent", "agents")),
     }];
-    lines.extend(
-        items(change, "details")
-            .iter()
-            .map(|detail| format!("  {}", cell(detail, ""))),
-    );
+    lines.extend(items(change, "details").iter().map(|detail| format!("  {}", cell(detail, ""))));
     lines.extend(items(change, "findings").iter().filter_map(|finding| {
-        let path = layout
-            .configurations
-            .get(&name)?
-            .files
-            .get(finding["file"].as_str()?)?;
+        let path = layout.configurations.get(&name)?.files.get(finding["file"].as_str()?)?;
         let position = (number(finding, "/line"), number(finding, "/column"));
-        let message = format!(
-            "{}: {}",
-            cell(finding, "/severity"),
-            cell(finding, "/message")
-        );
+        let message = format!("{}: {}", cell(finding, "/severity"), cell(finding, "/message"));
         Some(format!("  {}", error_at(path, Some(position), message)))
     }));
     lines

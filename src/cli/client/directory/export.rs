@@ -39,22 +39,13 @@ const RESULT: Renderers = Renderers {
     text: |result, _| {
         format!(
             "exported {} and {}: {} written, {} removed\n",
-            counted(
-                number(result, "/configurations"),
-                "configuration",
-                "configurations"
-            ),
+            counted(number(result, "/configurations"), "configuration", "configurations"),
             counted(number(result, "/groups"), "group", "groups"),
             counted(items(result, "written").len() as u64, "file", "files"),
             items(result, "removed").len(),
         )
     },
-    names: |result| {
-        items(result, "written")
-            .iter()
-            .map(|path| cell(path, ""))
-            .collect()
-    },
+    names: |result| items(result, "written").iter().map(|path| cell(path, "")).collect(),
 };
 
 /// The existing and the desired files of the target directory.
@@ -65,27 +56,17 @@ struct Export<'a> {
     desired: BTreeMap<PathBuf, Vec<u8>>,
 }
 
-pub(in crate::cli::client) async fn run(
-    context: &CommandContext,
-    args: ExportArgs,
-) -> Result<(), CliError> {
+pub(in crate::cli::client) async fn run(context: &CommandContext, args: ExportArgs) -> Result<(), CliError> {
     let client = &context.client;
     let groups = client.pages(Call::get(&["groups"]), "items", None).await?;
-    let configurations = client
-        .pages(Call::get(&["configurations"]), "items", None)
-        .await?;
+    let configurations = client.pages(Call::get(&["configurations"]), "items", None).await?;
     let directory = &*args.directory;
     fs::create_dir_all(directory).map_err(write_error(directory))?;
-    let mut export = Export {
-        directory,
-        existing: Layout::read(directory)?,
-        desired: BTreeMap::new(),
-    };
+    let mut export = Export { directory, existing: Layout::read(directory)?, desired: BTreeMap::new() };
     let mut newest_versions = BTreeMap::new();
     for configuration in items(&configurations, "items") {
         let name = export.validated_name(configuration)?;
-        let call =
-            Call::get(&["configurations", &name, "versions", "newest"]).with("raw", Some(true));
+        let call = Call::get(&["configurations", &name, "versions", "newest"]).with("raw", Some(true));
         let version = client.get(call).await?;
         export.add_configuration(&name, items(&version, "files"))?;
         newest_versions.insert(name, number(&version, "/version"));
@@ -109,48 +90,27 @@ impl Export<'_> {
     fn add_configuration(&mut self, name: &str, files: &[Value]) -> Result<(), ClientError> {
         let folder = self.directory.join(CONFIGURATIONS).join(name);
         if files.is_empty() {
-            return Err(invalid(
-                &folder,
-                "a version without files cannot be exported",
-            ));
+            return Err(invalid(&folder, "a version without files cannot be exported"));
         }
-        let old_unnamed_path = self
-            .existing
-            .configurations
-            .get(name)
-            .and_then(|paths| paths.files.get(""));
+        let old_unnamed_path = self.existing.configurations.get(name).and_then(|paths| paths.files.get(""));
         let mut paths = Vec::new();
         for file in files {
             let (file_name, bytes) = (file["name"].as_str().unwrap_or_default(), file_bytes(file));
-            let implies_type =
-                |path: &Path| file["content_type"] == upload::content_type(file_name, path, &bytes);
+            let implies_type = |path: &Path| file["content_type"] == upload::content_type(file_name, path, &bytes);
             let path = if file_name.is_empty() {
-                let stem = if files.len() == 1 {
-                    folder.clone()
-                } else {
-                    folder.join(UNNAMED_STEM)
-                };
+                let stem = if files.len() == 1 { folder.clone() } else { folder.join(UNNAMED_STEM) };
                 let choices = EXTENSIONS.map(|extension| stem.with_added_extension(extension));
                 let existing = old_unnamed_path.filter(|path| choices.contains(path));
                 // Choose an extension that implies the content type, and prefer that of the existing file.
-                let matching = existing
-                    .into_iter()
-                    .chain(&choices)
-                    .find(|path| implies_type(path));
+                let matching = existing.into_iter().chain(&choices).find(|path| implies_type(path));
                 matching.unwrap_or(&choices[0]).clone()
             } else if layout::is_exportable_name(file_name) {
                 folder.join(file_name)
             } else {
-                return Err(invalid(
-                    &folder,
-                    format!("{file_name:?} cannot be the name of a file"),
-                ));
+                return Err(invalid(&folder, format!("{file_name:?} cannot be the name of a file")));
             };
             if !implies_type(&path) {
-                warn(
-                    &path,
-                    "new versions will get their content type from the extension",
-                );
+                warn(&path, "new versions will get their content type from the extension");
             }
             paths.push((file_name.to_owned(), path.clone()));
             self.desired.insert(path, bytes);
@@ -160,16 +120,10 @@ impl Export<'_> {
     }
 
     /// Adds a group's file to the desired files. `newest_versions` has the newest version number of each configuration.
-    fn add_group(
-        &mut self,
-        group: &Value,
-        newest_versions: &BTreeMap<String, u64>,
-    ) -> Result<(), ClientError> {
+    fn add_group(&mut self, group: &Value, newest_versions: &BTreeMap<String, u64>) -> Result<(), ClientError> {
         let name = self.validated_name(group)?;
         let existing = self.existing.groups.get(&name);
-        let path = existing
-            .cloned()
-            .unwrap_or_else(|| self.directory.join(GROUPS).join(format!("{name}.yaml")));
+        let path = existing.cloned().unwrap_or_else(|| self.directory.join(GROUPS).join(format!("{name}.yaml")));
         let old_file = existing.and_then(|path| GroupFile::read(path).ok());
         // The cluster does not store `max_affected` and `allow_missing`, so keep them from the old file.
         let mut file = json!(old_file);
@@ -191,20 +145,14 @@ impl Export<'_> {
                 assigned.remove("version");
             }
         }
-        let file: GroupFile =
-            serde_json::from_value(file).map_err(|error| invalid(&path, error))?;
+        let file: GroupFile = serde_json::from_value(file).map_err(|error| invalid(&path, error))?;
         let bytes = if old_file.as_ref() == Some(&file) {
             // The group is unchanged, so keep the file's comments and layout.
             upload::read(&path)?
-        } else if path
-            .extension()
-            .is_some_and(|extension| extension == "json")
-        {
+        } else if path.extension().is_some_and(|extension| extension == "json") {
             format!("{:#}\n", json!(file)).into_bytes()
         } else {
-            yaml_serde::to_string(&file)
-                .map_err(|error| invalid(&path, error))?
-                .into_bytes()
+            yaml_serde::to_string(&file).map_err(|error| invalid(&path, error))?.into_bytes()
         };
         self.desired.insert(path, bytes);
         Ok(())
@@ -213,49 +161,29 @@ impl Export<'_> {
     /// Fails if an existing file is reached through a symlink. Two configurations or groups could then share the file,
     /// and writing one would overwrite the other.
     fn reject_symlinks(&self) -> Result<(), ClientError> {
-        let mut paths = self
-            .existing
-            .files()
-            .flat_map(|path| path.ancestors().take_while(|part| *part != self.directory));
+        let mut paths =
+            self.existing.files().flat_map(|path| path.ancestors().take_while(|part| *part != self.directory));
         match paths.find(|path| path.is_symlink()) {
-            Some(link) => Err(invalid(
-                link,
-                "a directory with links cannot be updated: export to a new one",
-            )),
+            Some(link) => Err(invalid(link, "a directory with links cannot be updated: export to a new one")),
             None => Ok(()),
         }
     }
 
     /// Writes the changed files and removes the obsolete ones. Without `force`, fails if an existing file would change.
     fn write(mut self, force: bool) -> Result<Value, ClientError> {
-        let obsolete: Vec<_> = self
-            .existing
-            .files()
-            .filter(|path| !self.desired.contains_key(*path))
-            .collect();
+        let obsolete: Vec<_> = self.existing.files().filter(|path| !self.desired.contains_key(*path)).collect();
         // Skip the files that already have the desired content.
-        self.desired
-            .retain(|path, bytes| !upload::read(path).is_ok_and(|old| old == *bytes));
-        let outdated = self
-            .existing
-            .files()
-            .find(|path| self.desired.contains_key(*path));
+        self.desired.retain(|path, bytes| !upload::read(path).is_ok_and(|old| old == *bytes));
+        let outdated = self.existing.files().find(|path| self.desired.contains_key(*path));
         if !force && let Some(path) = outdated.or(obsolete.first().copied()) {
-            return Err(invalid(
-                path,
-                "differs from the cluster: --force replaces or removes it",
-            ));
+            return Err(invalid(path, "differs from the cluster: --force replaces or removes it"));
         }
         if !obsolete.is_empty() || !self.desired.is_empty() {
             self.reject_symlinks()?;
         }
         for path in &obsolete {
             fs::remove_file(path).map_err(write_error(path))?;
-            for folder in path
-                .ancestors()
-                .skip(1)
-                .take_while(|folder| *folder != self.directory)
-            {
+            for folder in path.ancestors().skip(1).take_while(|folder| *folder != self.directory) {
                 // This fails unless the folder has become empty.
                 drop(fs::remove_dir(folder));
             }
@@ -263,10 +191,7 @@ impl Export<'_> {
         for (path, bytes) in &self.desired {
             replace_file(path, bytes).map_err(write_error(path))?;
             if redact::body(bytes) != String::from_utf8_lossy(bytes) {
-                warn(
-                    path,
-                    "seems to contain a secret: use ${env:NAME} before you commit it",
-                );
+                warn(path, "seems to contain a secret: use ${env:NAME} before you commit it");
             }
         }
         let text = |path: &PathBuf| path.display().to_string();
@@ -291,8 +216,5 @@ fn warn(path: &Path, message: &str) {
 }
 
 fn write_error(path: &Path) -> impl FnOnce(io::Error) -> ClientError {
-    move |source| ClientError::Write {
-        path: path.to_owned(),
-        source,
-    }
+    move |source| ClientError::Write { path: path.to_owned(), source }
 }

@@ -50,16 +50,10 @@ fn slow_start() -> String {
 }
 
 /// Reads a small YAML file. `what` describes the content in error messages, such as "a group".
-pub(in crate::cli::client) fn read_yaml<T: DeserializeOwned>(
-    path: &Path,
-    what: &str,
-) -> Result<T, ClientError> {
+pub(in crate::cli::client) fn read_yaml<T: DeserializeOwned>(path: &Path, what: &str) -> Result<T, ClientError> {
     let bytes = upload::read(path)?;
     if bytes.len() > FILE_BYTES_MAX {
-        return Err(invalid(
-            path,
-            format!("{what} must not exceed {FILE_BYTES_MAX} bytes"),
-        ));
+        return Err(invalid(path, format!("{what} must not exceed {FILE_BYTES_MAX} bytes")));
     }
     let to_client_error = |error: SyntaxError| {
         let position = (error.line as u64, error.column as u64);
@@ -75,11 +69,7 @@ impl GroupFile {
         let file: GroupFile = read_yaml(path, "a group")?;
         if let Some((name, _)) = file.variables.iter().find(|(_, value)| value.is_none()) {
             let message = format!("the variable {name} has no value: write \"\" for an empty one");
-            return Err(ClientError::InvalidFiles(error_at(
-                path,
-                Some(position(path, name)),
-                message,
-            )));
+            return Err(ClientError::InvalidFiles(error_at(path, Some(position(path, name)), message)));
         }
         Ok(file)
     }

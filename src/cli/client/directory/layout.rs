@@ -61,28 +61,20 @@ impl Layout {
             }
         }
         let groups = list_objects(&root, &directory.join(GROUPS), &GROUP_EXTENSIONS)?;
-        Ok(Layout {
-            configurations,
-            groups,
-        })
+        Ok(Layout { configurations, groups })
     }
 
     /// Returns the paths of all configuration files and group files.
     pub(super) fn files(&self) -> impl Iterator<Item = &PathBuf> {
         let configurations = self.configurations.values();
-        configurations
-            .flat_map(|paths| paths.files.values())
-            .chain(self.groups.values())
+        configurations.flat_map(|paths| paths.files.values()).chain(self.groups.values())
     }
 }
 
 /// Returns `true` if a file exported under this name keeps the name when it is read back.
 pub(super) fn is_exportable_name(name: &str) -> bool {
-    let is_plain =
-        |part: &str| !part.is_empty() && !part.starts_with('.') && !part.contains(char::is_control);
-    name.split('/').all(is_plain)
-        && stem(name, &EXTENSIONS) != Some(UNNAMED_STEM)
-        && !is_note_or_backup(name)
+    let is_plain = |part: &str| !part.is_empty() && !part.starts_with('.') && !part.contains(char::is_control);
+    name.split('/').all(is_plain) && stem(name, &EXTENSIONS) != Some(UNNAMED_STEM) && !is_note_or_backup(name)
 }
 
 /// Returns `true` for Markdown notes, backup files and leftovers of merges.
@@ -98,10 +90,7 @@ fn stem<'a>(name: &'a str, extensions: &[&str]) -> Option<&'a str> {
 
 /// Lists the configurations or groups in `folder`, keyed by name.
 fn list_objects(root: &Path, folder: &Path, extensions: &[&str]) -> Result<Paths, ClientError> {
-    if folder
-        .symlink_metadata()
-        .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
-    {
+    if folder.symlink_metadata().is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
         return Ok(Paths::new());
     }
     let mut paths = Vec::new();
@@ -111,10 +100,7 @@ fn list_objects(root: &Path, folder: &Path, extensions: &[&str]) -> Result<Paths
         } else if let Some(stem) = stem(&name, extensions) {
             paths.push((stem.to_owned(), path));
         } else if stem(&name, &["md"]).is_none() {
-            return Err(invalid(
-                &path,
-                format!("expected one of the extensions {}", extensions.join(", ")),
-            ));
+            return Err(invalid(&path, format!("expected one of the extensions {}", extensions.join(", "))));
         }
     }
     let paths = collect_unique(paths)?;
@@ -136,20 +122,14 @@ fn list_files_recursively(root: &Path, folder: &Path) -> Result<Paths, ClientErr
             let children = list_entries(root, &path)?.into_iter();
             pending.extend(children.map(|(child, path)| (format!("{name}/{child}"), path)));
         } else if is_note_or_backup(&name) {
-            return Err(invalid(
-                &path,
-                "this backup or note would be sent to agents: move it elsewhere",
-            ));
+            return Err(invalid(&path, "this backup or note would be sent to agents: move it elsewhere"));
         } else if stem(&name, &EXTENSIONS) == Some(UNNAMED_STEM) {
             files.push((String::new(), path));
         } else {
             files.push((name, path));
         }
     }
-    Err(invalid(
-        folder,
-        format!("more than {ENTRIES_MAX} files and folders"),
-    ))
+    Err(invalid(folder, format!("more than {ENTRIES_MAX} files and folders")))
 }
 
 /// Collects named paths into a map, and fails if a name occurs twice. Names that differ only in case count as equal,
@@ -177,10 +157,7 @@ fn list_entries(root: &Path, folder: &Path) -> Result<Paths, ClientError> {
     for entry in fs::read_dir(folder).map_err(read_error(folder))? {
         let entry = entry.map_err(read_error(folder))?;
         let path = entry.path();
-        let name = entry
-            .file_name()
-            .into_string()
-            .map_err(|_| invalid(&path, "the name is not UTF-8"))?;
+        let name = entry.file_name().into_string().map_err(|_| invalid(&path, "the name is not UTF-8"))?;
         if !name.starts_with('.') {
             check_inside(root, &path)?;
             paths.insert(name, path);
@@ -194,10 +171,7 @@ fn list_entries(root: &Path, folder: &Path) -> Result<Paths, ClientError> {
 fn check_inside(root: &Path, path: &Path) -> Result<(), ClientError> {
     let target = path.canonicalize().map_err(read_error(path))?;
     // Treat `.git` as outside of `root`, because it may contain credentials.
-    if !target
-        .strip_prefix(root)
-        .is_ok_and(|inside| !inside.starts_with(".git"))
-    {
+    if !target.strip_prefix(root).is_ok_and(|inside| !inside.starts_with(".git")) {
         return Err(invalid(path, "the link leads out of the directory"));
     }
     if !target.is_dir() && !target.is_file() {
@@ -207,8 +181,5 @@ fn check_inside(root: &Path, path: &Path) -> Result<(), ClientError> {
 }
 
 fn read_error(path: &Path) -> impl FnOnce(io::Error) -> ClientError {
-    move |source| ClientError::File {
-        path: path.to_owned(),
-        source,
-    }
+    move |source| ClientError::File { path: path.to_owned(), source }
 }

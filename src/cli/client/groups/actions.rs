@@ -77,11 +77,7 @@ pub(super) async fn preview(context: &CommandContext, args: PreviewArgs) -> Resu
 }
 
 /// Lifts a quarantine or reverts a group. `action` holds the path segments that follow `/groups/{name}`.
-pub(super) async fn post_action(
-    context: &CommandContext,
-    args: ActionArgs,
-    action: &[&str],
-) -> Result<(), CliError> {
+pub(super) async fn post_action(context: &CommandContext, args: ActionArgs, action: &[&str]) -> Result<(), CliError> {
     let path = [&["groups", args.name.as_str()], action].concat();
     let call = Call::new(Method::POST, &path)
         .with("dry_run", args.dry_run.then_some(true))
@@ -135,17 +131,11 @@ fn preview_text(response: &Value) -> String {
         ]
     });
     let agents = items(response, "items").iter();
-    let diff_hints: BTreeSet<_> = agents
-        .filter_map(|item| diff_hint(&item["from"], &item["to"]))
-        .collect();
+    let diff_hints: BTreeSet<_> = agents.filter_map(|item| diff_hint(&item["from"], &item["to"])).collect();
     let head = ["UID", "NAME", "GROUP", "MATCHES", "CHANGES", "FROM", "TO"];
     format!(
         "{}{} would match {}, {} would change\n{}{}{}",
-        table(
-            &head,
-            rows.collect(),
-            "no agent would belong to it or change"
-        ),
+        table(&head, rows.collect(), "no agent would belong to it or change"),
         cell(response, "/name"),
         counted(number(response, "/matched"), "agent", "agents"),
         counted(number(response, "/would_change"), "agent", "agents"),

@@ -9,11 +9,7 @@ use crate::cli::client::text::{cell, counted, number, text_at};
 pub(super) fn affected_uids(response: &Value) -> Vec<String> {
     let agents = response.pointer("/would_change/agents");
     let agents = agents.and_then(Value::as_array);
-    agents
-        .into_iter()
-        .flatten()
-        .filter_map(|uid| text_at(uid, ""))
-        .collect()
+    agents.into_iter().flatten().filter_map(|uid| text_at(uid, "")).collect()
 }
 
 /// Returns a hint with the `configs diff` command, if `from` and `to` are different versions of the same configuration.
@@ -39,9 +35,7 @@ pub(super) fn dry_run_text(response: &Value) -> String {
         counted(count, "agent", "agents"),
     );
     if let disconnected @ 1.. = number(response, "/would_change/disconnected") {
-        text.push_str(&format!(
-            "{disconnected} more are offline and would change when they return\n"
-        ));
+        text.push_str(&format!("{disconnected} more are offline and would change when they return\n"));
     }
     for uid in &agents {
         text.push_str(&format!("  {uid}\n"));

@@ -16,19 +16,9 @@ pub(super) fn reason(response: &Value) -> Option<String> {
         let reason = "no agent has these labels yet; agents get the configuration when they connect with them";
         return Some(reason.to_owned());
     }
-    let names: Vec<String> = other_groups
-        .iter()
-        .map(|other| cell(other, "/name"))
-        .collect();
-    let (have, noun) = if names.len() == 1 {
-        ("has", "group")
-    } else {
-        ("have", "groups")
-    };
-    let count = other_groups
-        .iter()
-        .map(|other| number(other, "/agents"))
-        .sum();
+    let names: Vec<String> = other_groups.iter().map(|other| cell(other, "/name")).collect();
+    let (have, noun) = if names.len() == 1 { ("has", "group") } else { ("have", "groups") };
+    let count = other_groups.iter().map(|other| number(other, "/agents")).sum();
     let (agents_match, them, them_members) = match count {
         1_u64 => ("1 agent matches".to_owned(), "it", "it a member"),
         count => (format!("{count} agents match"), "them", "them members"),

@@ -20,34 +20,19 @@ fn parse(options: &[&str]) -> Result<Value, String> {
     request_body(&args).map_err(|error| error.to_string())
 }
 
-const OPTIONS: RenderOptions = RenderOptions {
-    is_wide: false,
-    now_ms: 0,
-};
+const OPTIONS: RenderOptions = RenderOptions { is_wide: false, now_ms: 0 };
 
 #[test]
 fn body_contains_only_the_given_options() {
     assert_eq!(parse(&["--selector", "*"]), Ok(json!({"selector": "*"})));
     assert_eq!(
-        parse(&[
-            "--priority",
-            "-3",
-            "--config",
-            "edge@2",
-            "--pace",
-            "all-at-once",
-            "--max-affected",
-            "0",
-        ]),
+        parse(&["--priority", "-3", "--config", "edge@2", "--pace", "all-at-once", "--max-affected", "0",]),
         Ok(json!({
             "priority": -3, "configuration": {"name": "edge", "version": 2}, "pace": "all-at-once",
             "max_affected": 0,
         }))
     );
-    assert_eq!(
-        parse(&["--config", "edge"]),
-        Ok(json!({"configuration": {"name": "edge"}}))
-    );
+    assert_eq!(parse(&["--config", "edge"]), Ok(json!({"configuration": {"name": "edge"}})));
     assert_eq!(parse(&["--no-config"]), Ok(json!({"configuration": null})));
 }
 
@@ -94,11 +79,9 @@ fn put_reports_how_many_agents_match_and_change() {
 fn warnings_come_last() {
     let mut with_warnings = group();
     with_warnings["warnings"] = json!(["agents decide"]);
-    for text in [
-        put_text(&with_warnings, "changed"),
-        details_text(&with_warnings, &OPTIONS),
-        dry_run_text(&with_warnings),
-    ] {
+    for text in
+        [put_text(&with_warnings, "changed"), details_text(&with_warnings, &OPTIONS), dry_run_text(&with_warnings)]
+    {
         assert!(text.ends_with("warning: agents decide\n"), "{text}");
     }
 }
@@ -124,10 +107,7 @@ fn quarantined_versions_and_offline_agents_are_marked() {
     quarantined["quarantined"] = json!({"name": "edge", "version": 3, "hash": "i", "reason": "no"});
     quarantined["disconnected"] = json!(2);
     let list = list_text(&json!({"items": [quarantined]}), &OPTIONS);
-    assert!(
-        list.contains("edge@2 (edge@3 quarantined)  1 (+2 offline)"),
-        "{list}"
-    );
+    assert!(list.contains("edge@2 (edge@3 quarantined)  1 (+2 offline)"), "{list}");
     let details = details_text(&quarantined, &OPTIONS);
     assert!(details.contains("1 agent, 1 confirmed"), "{details}");
     assert!(details.contains("2 more are offline"), "{details}");
@@ -161,10 +141,6 @@ fn dry_run_names_the_command_that_compares_the_versions() {
 
 #[test]
 fn version_is_rejected_as_node_config_file() {
-    assert!(
-        parse_config_path("edge@6")
-            .unwrap_err()
-            .contains("groups put")
-    );
+    assert!(parse_config_path("edge@6").unwrap_err().contains("groups put"));
     assert!(parse_config_path("ampora.yaml").is_ok());
 }

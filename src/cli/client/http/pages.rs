@@ -42,13 +42,8 @@ impl Client {
         let mut is_complete = true;
         for _ in 0..PAGES_MAX {
             let fetched = u32::try_from(items.len()).unwrap_or(u32::MAX);
-            let page_size = limit.map_or(PAGE_ITEMS_MAX, |limit| {
-                limit.saturating_sub(fetched).min(PAGE_ITEMS_MAX)
-            });
-            let page_call = call
-                .clone()
-                .with("limit", Some(page_size))
-                .with("continue", continue_token.as_ref());
+            let page_size = limit.map_or(PAGE_ITEMS_MAX, |limit| limit.saturating_sub(fetched).min(PAGE_ITEMS_MAX));
+            let page_call = call.clone().with("limit", Some(page_size)).with("continue", continue_token.as_ref());
             let mut response = self.fetch_page(page_call, continue_token.is_some()).await?;
             let Some(Value::Array(page)) = response.get_mut(field).map(Value::take) else {
                 return Err(self.invalid_list(format!("the list has no `{field}`")));
@@ -62,10 +57,7 @@ impl Client {
             let is_limit_reached = limit.is_some_and(|limit| items.len() >= limit as usize);
             match next {
                 // A page can be empty if the node reached its scan limit. Continue as long as the token advances.
-                Some(next)
-                    if !is_limit_reached
-                        && (!is_empty || continue_token.as_deref() != Some(next)) =>
-                {
+                Some(next) if !is_limit_reached && (!is_empty || continue_token.as_deref() != Some(next)) => {
                     continue_token = Some(next.to_owned());
                 }
                 Some(_) | None => {
@@ -81,10 +73,6 @@ impl Client {
     }
 
     fn invalid_list(&self, reason: String) -> ClientError {
-        ClientError::UnexpectedResponse {
-            url: self.base_url().to_owned(),
-            status: StatusCode::OK.as_u16(),
-            reason,
-        }
+        ClientError::UnexpectedResponse { url: self.base_url().to_owned(), status: StatusCode::OK.as_u16(), reason }
     }
 }

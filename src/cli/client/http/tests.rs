@@ -37,21 +37,12 @@ impl ScriptedServer {
                 socket.write_all(response.as_bytes()).await.unwrap();
             }
         });
-        ScriptedServer {
-            url: Url::parse(&format!("http://{address}/behind/")).unwrap(),
-            requests,
-            _tasks: tasks,
-        }
+        ScriptedServer { url: Url::parse(&format!("http://{address}/behind/")).unwrap(), requests, _tasks: tasks }
     }
 
     fn client(&self, token: TokenLookup) -> Client {
         let url = self.url.clone();
-        let settings = ClientSettings {
-            url,
-            token,
-            trust: trust::ServerTrust::System,
-            identity: None,
-        };
+        let settings = ClientSettings { url, token, trust: trust::ServerTrust::System, identity: None };
         Client::new(settings).unwrap()
     }
 
@@ -78,17 +69,13 @@ fn is_complete(request: &[u8]) -> bool {
     let Some((head, body)) = text.split_once("\r\n\r\n") else {
         return false;
     };
-    let mut lengths = head
-        .lines()
-        .filter_map(|line| line.strip_prefix("content-length: "));
+    let mut lengths = head.lines().filter_map(|line| line.strip_prefix("content-length: "));
     body.len() >= lengths.next().map_or(0, |length| length.parse().unwrap())
 }
 
 fn response(status: u16, headers: &str, body: &str) -> String {
     let length = body.len();
-    format!(
-        "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {length}\r\n{headers}\r\n{body}"
-    )
+    format!("HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {length}\r\n{headers}\r\n{body}")
 }
 
 fn ok(body: &Value) -> String {
@@ -104,10 +91,7 @@ fn problem(status: u16, code: &str, retryable: bool, may_have_taken_effect: &str
 }
 
 fn found_token() -> TokenLookup {
-    TokenLookup::Found {
-        text: Secret::new("amp_x".to_owned()),
-        from: "--token".to_owned(),
-    }
+    TokenLookup::Found { text: Secret::new("amp_x".to_owned()), from: "--token".to_owned() }
 }
 
 fn expect_problem_code(result: Result<RestResponse, ClientError>) -> String {
@@ -121,25 +105,14 @@ fn expect_problem_code(result: Result<RestResponse, ClientError>) -> String {
 async fn retries_send_the_same_idempotency_key_and_token() {
     let retryable = || problem(503, "not_leader", true, "no");
     let outcome_unknown = problem(504, "outcome_unknown", true, "unknown");
-    let node = ScriptedServer::start(vec![
-        retryable(),
-        outcome_unknown,
-        ok(&json!({"done": true})),
-    ])
-    .await;
+    let node = ScriptedServer::start(vec![retryable(), outcome_unknown, ok(&json!({"done": true}))]).await;
     let client = node.client(found_token());
     let call = Call::new(Method::PUT, &["groups", "a b/c"]).body(Body::Json(json!({"x": 1})));
     let result = client.call(call.clone()).await.unwrap();
     assert_eq!(result.body, json!({"done": true}));
-    assert_eq!(
-        node.request_lines(),
-        ["PUT /behind/api/v1/groups/a%20b%2Fc HTTP/1.1"; 3]
-    );
+    assert_eq!(node.request_lines(), ["PUT /behind/api/v1/groups/a%20b%2Fc HTTP/1.1"; 3]);
     let keys = node.headers("idempotency-key");
-    assert!(
-        keys[0].as_ref().is_some_and(|key| key.len() > 32),
-        "{keys:?}"
-    );
+    assert!(keys[0].as_ref().is_some_and(|key| key.len() > 32), "{keys:?}");
     assert!(keys.iter().all(|key| *key == keys[0]), "{keys:?}");
     let token = Some("Bearer amp_x".to_owned());
     assert_eq!(node.headers("authorization"), vec![token; 3]);
@@ -152,12 +125,8 @@ async fn retries_send_the_same_idempotency_key_and_token() {
 #[tokio::test]
 async fn retries_are_limited_and_require_a_retryable_error() {
     let retryable = || problem(503, "overloaded", true, "no");
-    let node =
-        ScriptedServer::start(vec![retryable(), retryable(), retryable(), ok(&json!({}))]).await;
-    let result = node
-        .client(found_token())
-        .call(Call::get(&["agents"]))
-        .await;
+    let node = ScriptedServer::start(vec![retryable(), retryable(), retryable(), ok(&json!({}))]).await;
+    let result = node.client(found_token()).call(Call::get(&["agents"])).await;
     assert_eq!(expect_problem_code(result), "overloaded");
     assert_eq!(node.request_lines().len(), 3);
     assert_eq!(node.headers("idempotency-key"), [None, None, None]);
@@ -185,10 +154,7 @@ async fn pages_are_merged_up_to_the_last_page_or_the_limit() {
     let call = Call::get(&["agents"]).with("q", Some("a&b"));
     let client = node.client(found_token());
     let merged = client.pages(call.clone(), "items", None).await.unwrap();
-    assert_eq!(
-        merged,
-        json!({"items": [1, 2, 3], "continue": null, "applied_index": 7})
-    );
+    assert_eq!(merged, json!({"items": [1, 2, 3], "continue": null, "applied_index": 7}));
     assert_eq!(
         node.request_lines(),
         [
@@ -200,18 +166,12 @@ async fn pages_are_merged_up_to_the_last_page_or_the_limit() {
     let node = ScriptedServer::start(vec![page(&[1, 2], Some("t1")), page(&[3], Some("t2"))]).await;
     let client = node.client(found_token());
     let limited = client.pages(call.clone(), "items", Some(3)).await.unwrap();
-    assert_eq!(
-        limited,
-        json!({"items": [1, 2, 3], "continue": "t2", "applied_index": 7})
-    );
+    assert_eq!(limited, json!({"items": [1, 2, 3], "continue": "t2", "applied_index": 7}));
     assert!(node.request_lines()[1].contains("limit=1&continue=t1"));
 
     let node = ScriptedServer::start(vec![ok(&json!({"other": []}))]).await;
     let result = node.client(found_token()).pages(call, "items", None).await;
-    assert!(
-        matches!(result, Err(ClientError::UnexpectedResponse { .. })),
-        "{result:?}"
-    );
+    assert!(matches!(result, Err(ClientError::UnexpectedResponse { .. })), "{result:?}");
 }
 
 #[tokio::test]
@@ -222,20 +182,10 @@ async fn missing_and_rejected_tokens_give_different_errors() {
     let anonymous = node.client(TokenLookup::Missing { searched });
     let error = anonymous.call(Call::get(&["agents"])).await.unwrap_err();
     assert!(matches!(error, ClientError::NoToken { .. }), "{error}");
-    assert!(
-        error.to_string().contains("AMPORA_TOKEN is not set"),
-        "{error}"
-    );
+    assert!(error.to_string().contains("AMPORA_TOKEN is not set"), "{error}");
     assert_eq!(node.headers("authorization"), [None]);
-    let error = node
-        .client(found_token())
-        .call(Call::get(&["agents"]))
-        .await
-        .unwrap_err();
-    assert!(
-        error.to_string().contains("the token from --token"),
-        "{error}"
-    );
+    let error = node.client(found_token()).call(Call::get(&["agents"])).await.unwrap_err();
+    assert!(error.to_string().contains("the token from --token"), "{error}");
 }
 
 #[tokio::test]
@@ -248,31 +198,19 @@ async fn responses_of_other_servers_are_rejected() {
         response(302, redirect_header, ""),
     ] {
         let node = ScriptedServer::start(vec![foreign_response]).await;
-        let result = node
-            .client(found_token())
-            .call(Call::get(&["agents"]))
-            .await;
-        assert!(
-            matches!(result, Err(ClientError::UnexpectedResponse { .. })),
-            "{result:?}"
-        );
+        let result = node.client(found_token()).call(Call::get(&["agents"])).await;
+        assert!(matches!(result, Err(ClientError::UnexpectedResponse { .. })), "{result:?}");
     }
     let node = ScriptedServer::start(vec![response(204, "", "")]).await;
     let call = Call::new(Method::DELETE, &["groups", "g"]);
-    assert_eq!(
-        node.client(found_token()).call(call).await.unwrap().body,
-        Value::Null
-    );
+    assert_eq!(node.client(found_token()).call(call).await.unwrap().body, Value::Null);
 }
 
 #[tokio::test]
 async fn probe_returns_a_failing_report_or_none_if_not_found() {
     let report = json!({"status": "failed", "parts": {}});
     let content_type = "content-type: application/json\r\n";
-    let responses = vec![
-        response(503, content_type, &report.to_string()),
-        problem(404, "not_found", false, "no"),
-    ];
+    let responses = vec![response(503, content_type, &report.to_string()), problem(404, "not_found", false, "no")];
     let node = ScriptedServer::start(responses).await;
     let client = node.client(found_token());
     let probe = client.probe(&["health", "ready"]).await.unwrap().unwrap();
@@ -283,26 +221,10 @@ async fn probe_returns_a_failing_report_or_none_if_not_found() {
 
 #[tokio::test]
 async fn refused_connection_differs_from_truncated_response() {
-    let node = ScriptedServer::start(vec![
-        "HTTP/1.1 200 X\r\ncontent-length: 9\r\n\r\n{".to_owned(),
-    ])
-    .await;
+    let node = ScriptedServer::start(vec!["HTTP/1.1 200 X\r\ncontent-length: 9\r\n\r\n{".to_owned()]).await;
     let call = Call::new(Method::POST, &["dispatches"]);
-    let error = node
-        .client(found_token())
-        .call(call.clone())
-        .await
-        .unwrap_err();
-    assert!(
-        matches!(
-            error,
-            ClientError::NoResponse {
-                is_change: true,
-                ..
-            }
-        ),
-        "{error}"
-    );
+    let error = node.client(found_token()).call(call.clone()).await.unwrap_err();
+    assert!(matches!(error, ClientError::NoResponse { is_change: true, .. }), "{error}");
     assert!(error.to_string().contains("may have been made"), "{error}");
     let error = node.client(found_token()).call(call).await.unwrap_err();
     assert!(matches!(error, ClientError::Unreachable { .. }), "{error}");

@@ -83,26 +83,14 @@ fn parse_cluster_name(text: &str) -> Result<String, &'static str> {
 }
 
 fn names(list: &Value) -> Vec<String> {
-    items(list, "items")
-        .iter()
-        .map(|item| cell(item, "/name"))
-        .collect()
+    items(list, "items").iter().map(|item| cell(item, "/name")).collect()
 }
 
 const INVITED: Renderers = Renderers {
     text: |invitation, _| {
-        let (expiry, command) = (
-            cell(invitation, "/expires_at"),
-            cell(invitation, "/command"),
-        );
-        let name_hint = if command.contains(" NAME ") {
-            "\nReplace NAME with a name for this cluster.\n"
-        } else {
-            ""
-        };
-        format!(
-            "Run this in the other cluster. It works once, until {expiry}.\n\n{command}\n{name_hint}"
-        )
+        let (expiry, command) = (cell(invitation, "/expires_at"), cell(invitation, "/command"));
+        let name_hint = if command.contains(" NAME ") { "\nReplace NAME with a name for this cluster.\n" } else { "" };
+        format!("Run this in the other cluster. It works once, until {expiry}.\n\n{command}\n{name_hint}")
     },
     names: |invitation| vec![cell(invitation, "/token")],
 };
@@ -110,9 +98,7 @@ const INVITED: Renderers = Renderers {
 const ADDED: Renderers = Renderers {
     text: |region, _| {
         let (name, grant) = (cell(region, "/name"), cell(region, "/grant"));
-        format!(
-            "region {name} added, with the grant `{grant}`\ntry: ampora agents list --region {name}\n"
-        )
+        format!("region {name} added, with the grant `{grant}`\ntry: ampora agents list --region {name}\n")
     },
     names: |region| vec![cell(region, "/name")],
 };
@@ -131,41 +117,18 @@ pub(super) async fn run(context: &CommandContext, command: RegionsCommand) -> Re
     match command {
         RegionsCommand::Invite(args) => invite(context, args).await,
         RegionsCommand::Add { name, token_file } => {
-            let token = read_token(&token_file).map_err(|source| ClientError::File {
-                path: token_file,
-                source,
-            })?;
-            let call = Call::new(Method::POST, &["regions"])
-                .body(Body::Json(json!({"name": name, "token": token})));
+            let token = read_token(&token_file).map_err(|source| ClientError::File { path: token_file, source })?;
+            let call = Call::new(Method::POST, &["regions"]).body(Body::Json(json!({"name": name, "token": token})));
             context.show(&context.client.get(call).await?, ADDED)
         }
         RegionsCommand::List(args) => {
             let events = Call::get(&["events"]).with("kinds", Some("region.*"));
             let fetch = async || context.client.get(Call::get(&["regions"])).await;
-            watch::show_on_events(
-                context,
-                args,
-                events,
-                Renderers {
-                    text: list_text,
-                    names,
-                },
-                fetch,
-            )
-            .await
+            watch::show_on_events(context, args, events, Renderers { text: list_text, names }, fetch).await
         }
         RegionsCommand::Invitations => {
-            let list = context
-                .client
-                .get(Call::get(&["regions", "invitations"]))
-                .await?;
-            context.show(
-                &list,
-                Renderers {
-                    text: invitations_text,
-                    names,
-                },
-            )
+            let list = context.client.get(Call::get(&["regions", "invitations"])).await?;
+            context.show(&list, Renderers { text: invitations_text, names })
         }
         RegionsCommand::Remove { name, only } => remove(context, &name, only.as_deref()).await,
     }
@@ -179,23 +142,14 @@ async fn invite(context: &CommandContext, args: InviteArgs) -> Result<(), CliErr
         "max_affected": args.max_affected,
         "ttl_seconds": args.ttl,
     });
-    let invitation = context
-        .client
-        .get(Call::new(Method::POST, &["regions", "invitations"]).body(Body::Json(body)))
-        .await?;
+    let invitation =
+        context.client.get(Call::new(Method::POST, &["regions", "invitations"]).body(Body::Json(body))).await?;
     if invitation["token"].is_null() {
-        return Err(CliError::Failed(
-            "the answer with the token was lost: invite the cluster again".to_owned(),
-        ));
+        return Err(CliError::Failed("the answer with the token was lost: invite the cluster again".to_owned()));
     }
     let address = cell(&invitation, "/addresses/0");
-    if address
-        .parse()
-        .is_ok_and(|address: SocketAddr| address.ip().is_loopback())
-    {
-        print_note(&format!(
-            "note: only this machine can reach {address}; for a cluster elsewhere, set `peer.listen`"
-        ));
+    if address.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback()) {
+        print_note(&format!("note: only this machine can reach {address}; for a cluster elsewhere, set `peer.listen`"));
     }
     context.show(&invitation, INVITED)
 }
@@ -209,10 +163,7 @@ fn read_token(path: &Path) -> io::Result<String> {
 
 async fn remove(context: &CommandContext, name: &str, only: Option<&str>) -> Result<(), CliError> {
     let mut removed = Vec::new();
-    for (kind, path) in [
-        ("invitation", &["regions", "invitations", name][..]),
-        ("region", &["regions", name]),
-    ] {
+    for (kind, path) in [("invitation", &["regions", "invitations", name][..]), ("region", &["regions", name])] {
         if only.is_none_or(|only| only == kind) {
             match context.client.call(Call::new(Method::DELETE, path)).await {
                 Ok(_) => removed.push(json!({"kind": kind, "name": name})),
@@ -222,25 +173,13 @@ async fn remove(context: &CommandContext, name: &str, only: Option<&str>) -> Res
         }
     }
     if removed.is_empty() {
-        return Err(CliError::Failed(format!(
-            "there is no {} named {name}",
-            only.unwrap_or("region or invitation")
-        )));
+        return Err(CliError::Failed(format!("there is no {} named {name}", only.unwrap_or("region or invitation"))));
     }
     context.show(&json!({"items": removed}), REMOVED)
 }
 
 fn list_text(list: &Value, options: &RenderOptions) -> String {
-    let mut head = vec![
-        "NAME",
-        "STATE",
-        "SINCE",
-        "GRANT",
-        "VERSION",
-        "NODES",
-        "AGENTS",
-        "UNHEALTHY",
-    ];
+    let mut head = vec!["NAME", "STATE", "SINCE", "GRANT", "VERSION", "NODES", "AGENTS", "UNHEALTHY"];
     head.extend(options.is_wide.then_some("ADDRESSES"));
     let (mut rows, mut reasons) = (Vec::new(), String::new());
     for region in items(list, "items") {
@@ -255,42 +194,19 @@ fn list_text(list: &Value, options: &RenderOptions) -> String {
         ];
         let mut row = fields.map(|pointer| cell(region, pointer)).to_vec();
         row.insert(2, age(region, "/since", options.now_ms));
-        let addresses: Vec<_> = items(region, "addresses")
-            .iter()
-            .map(|address| cell(address, ""))
-            .collect();
+        let addresses: Vec<_> = items(region, "addresses").iter().map(|address| cell(address, "")).collect();
         row.extend(options.is_wide.then(|| addresses.join(",")));
         reasons.extend(text_at(region, "/reason").map(|reason| format!("{}: {reason}\n", row[0])));
         rows.push(row);
     }
-    table(
-        &head,
-        rows,
-        "no regions: run `ampora regions invite NAME` in the other cluster",
-    ) + &reasons
+    table(&head, rows, "no regions: run `ampora regions invite NAME` in the other cluster") + &reasons
 }
 
 fn invitations_text(list: &Value, _: &RenderOptions) -> String {
-    let fields = [
-        "/name",
-        "/state",
-        "/grant",
-        "/nodes",
-        "/selector",
-        "/max_affected",
-    ];
-    let rows = items(list, "items")
-        .iter()
-        .map(|item| fields.map(|pointer| cell(item, pointer)).to_vec());
+    let fields = ["/name", "/state", "/grant", "/nodes", "/selector", "/max_affected"];
+    let rows = items(list, "items").iter().map(|item| fields.map(|pointer| cell(item, pointer)).to_vec());
     table(
-        &[
-            "NAME",
-            "STATE",
-            "GRANT",
-            "NODES",
-            "SELECTOR",
-            "MAX AFFECTED",
-        ],
+        &["NAME", "STATE", "GRANT", "NODES", "SELECTOR", "MAX AFFECTED"],
         rows.collect(),
         "no other cluster may call this one",
     )

@@ -13,28 +13,17 @@ use crate::cli::client::text::{card, cell, items, number, table};
 pub(in crate::cli::client) const SUMMARY: Renderers = Renderers {
     text: |summary, _| {
         let counts_text = |field: &str, keys: &[&str]| {
-            let counts = keys
-                .iter()
-                .map(|key| format!("{} {key}", number(summary, &format!("/{field}/{key}"))));
+            let counts = keys.iter().map(|key| format!("{} {key}", number(summary, &format!("/{field}/{key}"))));
             counts.collect::<Vec<_>>().join(", ")
         };
         let mut lines = vec![
-            (
-                "agents",
-                counts_text(
-                    "agents",
-                    &["total", "healthy", "unhealthy", "stale", "disconnected"],
-                ),
-            ),
+            ("agents", counts_text("agents", &["total", "healthy", "unhealthy", "stale", "disconnected"])),
             ("rollouts", counts_text("rollouts", &["running", "paused"])),
         ];
         let concerns = items(summary, "attention").iter();
-        lines.extend(concerns.map(|concern| {
-            (
-                "attention",
-                format!("{}: {}", cell(concern, "/region"), cell(concern, "/text")),
-            )
-        }));
+        lines.extend(
+            concerns.map(|concern| ("attention", format!("{}: {}", cell(concern, "/region"), cell(concern, "/text")))),
+        );
         card(&lines) + &missing_regions_text(summary)
     },
     names: |summary| vec![cell(summary, "/cluster/name")],
@@ -42,19 +31,12 @@ pub(in crate::cli::client) const SUMMARY: Renderers = Renderers {
 
 impl CommandContext {
     /// Directs all further calls to a region. The node rejects calls that do not support regions.
-    pub(in crate::cli::client) async fn enter_region(
-        &mut self,
-        region: String,
-    ) -> Result<(), CliError> {
+    pub(in crate::cli::client) async fn enter_region(&mut self, region: String) -> Result<(), CliError> {
         // Check that the node supports regions. An older node would ignore the region in some calls and apply the
         // change to its own cluster.
         self.client.get(Call::get(&["regions"])).await?;
         // The API uses `*` for all regions.
-        self.client.region = Some(if region == "all" {
-            "*".to_owned()
-        } else {
-            region
-        });
+        self.client.region = Some(if region == "all" { "*".to_owned() } else { region });
         Ok(())
     }
 }
@@ -62,8 +44,7 @@ impl CommandContext {
 /// Returns one line for each region whose data is missing from a response.
 pub(in crate::cli::client) fn missing_regions_text(response: &Value) -> String {
     let lines = items(response, "incomplete").iter().map(|missing| {
-        let [region, since, reason] =
-            ["/region", "/since", "/reason"].map(|pointer| cell(missing, pointer));
+        let [region, since, reason] = ["/region", "/since", "/reason"].map(|pointer| cell(missing, pointer));
         format!("incomplete: {region} has been unreachable since {since}: {reason}\n")
     });
     lines.collect()

@@ -13,10 +13,8 @@ const EXAMPLES_MAX: usize = 3;
 
 /// Returns the first two cells of a stage's row: its number and name, and its selector or percentage.
 fn leading_cells(position: usize, stage: &Value) -> Vec<String> {
-    let name = text_at(stage, "/name")
-        .map_or_else(|| position.to_string(), |name| format!("{position} {name}"));
-    let coverage =
-        text_at(stage, "/selector").unwrap_or_else(|| format!("{}%", number(stage, "/percent")));
+    let name = text_at(stage, "/name").map_or_else(|| position.to_string(), |name| format!("{position} {name}"));
+    let coverage = text_at(stage, "/selector").unwrap_or_else(|| format!("{}%", number(stage, "/percent")));
     vec![name, coverage]
 }
 
@@ -28,100 +26,56 @@ pub(super) fn plan_lines(rollout: &Value) -> Vec<(&'static str, String)> {
     let mut lines = Vec::new();
     let window = &rollout["window"];
     if window.is_object() {
-        let days: Vec<_> = items(window, "days")
-            .iter()
-            .map(|day| cell(day, ""))
-            .collect();
+        let days: Vec<_> = items(window, "days").iter().map(|day| cell(day, "")).collect();
         let [from, to, zone] = ["/from", "/to", "/time_zone"].map(|pointer| cell(window, pointer));
         lines.push(("window", format!("{} {from}-{to} {zone}", days.join(","))));
     }
-    if let Some(stage) = items(rollout, "stages")
-        .iter()
-        .rfind(|stage| stage["gates"].is_object())
-    {
+    if let Some(stage) = items(rollout, "stages").iter().rfind(|stage| stage["gates"].is_object()) {
         let gates = Gate::ALL.map(Gate::as_str).map(|name| {
             let gate = &stage["gates"][name];
-            format!(
-                "{name} {}/{}",
-                number(gate, "/count"),
-                number(gate, "/limit")
-            )
+            format!("{name} {}/{}", number(gate, "/count"), number(gate, "/limit"))
         });
-        lines.push((
-            "gates",
-            format!("{}; then {}", gates.join(", "), cell(rollout, "/on_gate")),
-        ));
+        lines.push(("gates", format!("{}; then {}", gates.join(", "), cell(rollout, "/on_gate"))));
     }
     lines
 }
 
 /// Formats the progress of all stages, if there are any.
 pub(super) fn progress_table(rollout: &Value) -> String {
-    let rows = (1..)
-        .zip(items(rollout, "stages"))
-        .map(|(position, stage)| {
-            let (confirmed, agents) = (number(stage, "/confirmed"), number(stage, "/agents"));
-            let filled_width = confirmed.saturating_mul(BAR_WIDTH) / agents.max(1);
-            let bar: String = (0..BAR_WIDTH)
-                .map(|at| if at < filled_width { '#' } else { '.' })
-                .collect();
-            let counts = [
-                format!("{bar} {confirmed} of {agents}"),
-                cell(stage, "/failed"),
-                cell(stage, "/unhealthy"),
-                cell(stage, "/silent"),
-            ];
-            let mut row = leading_cells(position, stage);
-            row.push(cell(stage, "/state"));
-            row.extend(counts.map(|count| {
-                if stage["state"] == "pending" {
-                    "-".to_owned()
-                } else {
-                    count
-                }
-            }));
-            row
-        });
-    optional_table(
-        &[
-            "STAGE",
-            "COVERS",
-            "STATE",
-            "CONFIRMED",
-            "FAILED",
-            "UNHEALTHY",
-            "SILENT",
-        ],
-        rows.collect(),
-    )
+    let rows = (1..).zip(items(rollout, "stages")).map(|(position, stage)| {
+        let (confirmed, agents) = (number(stage, "/confirmed"), number(stage, "/agents"));
+        let filled_width = confirmed.saturating_mul(BAR_WIDTH) / agents.max(1);
+        let bar: String = (0..BAR_WIDTH).map(|at| if at < filled_width { '#' } else { '.' }).collect();
+        let counts = [
+            format!("{bar} {confirmed} of {agents}"),
+            cell(stage, "/failed"),
+            cell(stage, "/unhealthy"),
+            cell(stage, "/silent"),
+        ];
+        let mut row = leading_cells(position, stage);
+        row.push(cell(stage, "/state"));
+        row.extend(counts.map(|count| if stage["state"] == "pending" { "-".to_owned() } else { count }));
+        row
+    });
+    optional_table(&["STAGE", "COVERS", "STATE", "CONFIRMED", "FAILED", "UNHEALTHY", "SILENT"], rows.collect())
 }
 
 /// Formats the response to a dry run.
 pub(super) fn preview_text(response: &Value) -> String {
-    let rows = (1..)
-        .zip(items(response, "stages"))
-        .map(|(position, stage)| {
-            let examples = items(stage, "examples").iter().take(EXAMPLES_MAX);
-            let names: Vec<_> = examples.map(|agent| cell(agent, "/name")).collect();
-            let mut row = leading_cells(position, stage);
-            row.extend([
-                cell(stage, "/agents"),
-                cell(stage, "/disconnected"),
-                format!("{}s", number(stage, "/soak_seconds")),
-                cell(stage, "/advance"),
-                names.join(", "),
-            ]);
-            row
-        });
-    let head = [
-        "STAGE",
-        "COVERS",
-        "AGENTS",
-        "DISCONNECTED",
-        "SOAK",
-        "ADVANCE",
-        "EXAMPLES",
-    ];
+    let rows = (1..).zip(items(response, "stages")).map(|(position, stage)| {
+        let examples = items(stage, "examples").iter().take(EXAMPLES_MAX);
+        let names: Vec<_> = examples.map(|agent| cell(agent, "/name")).collect();
+        let mut row = leading_cells(position, stage);
+        row.extend([
+            cell(stage, "/agents"),
+            cell(stage, "/disconnected"),
+            format!("{}s", number(stage, "/soak_seconds")),
+            cell(stage, "/advance"),
+            names.join(", "),
+        ]);
+        row
+    });
+    let head = ["STAGE", "COVERS", "AGENTS", "DISCONNECTED", "SOAK", "ADVANCE", "EXAMPLES"];
     format!(
         "{} of {} would change to {}, starting {}\n{}",
         counted(number(response, "/would_change/count"), "agent", "agents"),
@@ -134,9 +88,5 @@ pub(super) fn preview_text(response: &Value) -> String {
 
 /// Formats a table after a blank line, or returns an empty string if there are no rows.
 fn optional_table(head: &[&str], rows: Vec<Vec<String>>) -> String {
-    if rows.is_empty() {
-        String::new()
-    } else {
-        format!("\n{}", table(head, rows, ""))
-    }
+    if rows.is_empty() { String::new() } else { format!("\n{}", table(head, rows, "")) }
 }

@@ -52,9 +52,7 @@ pub struct StartArgs {
 const PREVIEW: Renderers = Renderers {
     text: |response, _| stages::preview_text(response),
     names: |response| {
-        let uids = items(response, "stages")
-            .iter()
-            .flat_map(|stage| items(stage, "uids"));
+        let uids = items(response, "stages").iter().flat_map(|stage| items(stage, "uids"));
         uids.map(|uid| cell(uid, "")).collect()
     },
 };
@@ -71,10 +69,7 @@ pub(super) async fn run(context: &CommandContext, args: StartArgs) -> Result<(),
         }
         None if args.stages.is_empty() => json!({}),
         None => {
-            let stages = args
-                .stages
-                .iter()
-                .map(|percent| json!({"percent": percent, "soak_seconds": args.soak}));
+            let stages = args.stages.iter().map(|percent| json!({"percent": percent, "soak_seconds": args.soak}));
             json!({"stages": stages.collect::<Value>()})
         }
     };

@@ -9,21 +9,12 @@ use serde_json::json;
 use super::*;
 
 fn position() -> Position {
-    Position {
-        at_ms: 300,
-        stream: StreamId(7),
-        seq: 1,
-    }
+    Position { at_ms: 300, stream: StreamId(7), seq: 1 }
 }
 
 fn sample_calls() -> [PeerCall; 10] {
     let raft = serde_json::from_value(json!("ReadIndex")).expect("the request should parse");
-    let hello = Hello {
-        version: "1.2".into(),
-        level: 2,
-        cluster_id: Some(3),
-        node: None,
-    };
+    let hello = Hello { version: "1.2".into(), level: 2, cluster_id: Some(3), node: None };
     let legacy_join = LegacyJoinRequest {
         secret: [1; 32],
         peer_address: "a:1".into(),
@@ -69,48 +60,18 @@ fn sample_calls() -> [PeerCall; 10] {
 }
 
 fn usage() -> NodeUsage {
-    NodeUsage {
-        wall_ms: 7,
-        readings: vec![super::super::Reading::new("a", 1, 2)],
-    }
+    NodeUsage { wall_ms: 7, readings: vec![super::super::Reading::new("a", 1, 2)] }
 }
 
 fn sample_answers() -> [PeerAnswer; 18] {
-    let raft =
-        serde_json::from_value(json!({"ReadIndex": {"Ok": 5}})).expect("the response should parse");
-    let hello = Hello {
-        version: "1.2".into(),
-        level: 2,
-        cluster_id: None,
-        node: Some(NodeId(1)),
-    };
-    let member = MemberAddress {
-        node: NodeId(1),
-        key: [2; 32],
-        address: "a:1".into(),
-    };
-    let joined = JoinAccepted {
-        node: NodeId(4),
-        cluster_id: 3,
-        members: vec![member.clone()],
-    };
-    let refused = JoinResponse::Refused {
-        code: "c".into(),
-        text: "t".into(),
-    };
-    let poll_reply = ForwardedReply {
-        status: 200,
-        headers: vec![],
-        body: Bytes::from_static(b"body"),
-    };
-    let removed = RemovalNotice {
-        cluster_id: 3,
-        node: NodeId(4),
-    };
-    let activity = AgentActivity {
-        seen_wall_ms: 300,
-        silent_ms: 4,
-    };
+    let raft = serde_json::from_value(json!({"ReadIndex": {"Ok": 5}})).expect("the response should parse");
+    let hello = Hello { version: "1.2".into(), level: 2, cluster_id: None, node: Some(NodeId(1)) };
+    let member = MemberAddress { node: NodeId(1), key: [2; 32], address: "a:1".into() };
+    let joined = JoinAccepted { node: NodeId(4), cluster_id: 3, members: vec![member.clone()] };
+    let refused = JoinResponse::Refused { code: "c".into(), text: "t".into() };
+    let poll_reply = ForwardedReply { status: 200, headers: vec![], body: Bytes::from_static(b"body") };
+    let removed = RemovalNotice { cluster_id: 3, node: NodeId(4) };
+    let activity = AgentActivity { seen_wall_ms: 300, silent_ms: 4 };
     [
         PeerAnswer::Raft(raft),
         PeerAnswer::Hello(hello),

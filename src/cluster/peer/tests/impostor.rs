@@ -59,17 +59,11 @@ impl Drop for Impostor {
 
 impl Impostor {
     async fn start(settings: ServerConfig) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0")
-            .await
-            .expect("a port should be free");
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port should be free");
         let address = listener.local_addr().expect("the socket should be bound");
-        let (fault, connections) = (
-            Arc::new(Mutex::new(ResponseFault::None)),
-            Arc::new(AtomicUsize::new(0)),
-        );
+        let (fault, connections) = (Arc::new(Mutex::new(ResponseFault::None)), Arc::new(AtomicUsize::new(0)));
         let (tasks, acceptor) = (Tasks::new(), TlsAcceptor::from(Arc::new(settings)));
-        let (current_fault, accepted, spawner) =
-            (fault.clone(), connections.clone(), tasks.clone());
+        let (current_fault, accepted, spawner) = (fault.clone(), connections.clone(), tasks.clone());
         net::accept(
             listener,
             &tasks,
@@ -102,35 +96,23 @@ impl Impostor {
                 });
             },
         );
-        Self {
-            address,
-            fault,
-            connections,
-            tasks,
-        }
+        Self { address, fault, connections, tasks }
     }
 }
 
 impl ResponseFault {
     /// Returns the frame that answers the poll with this call number, with the fault applied.
     async fn frame(self, number: u64) -> Vec<u8> {
-        let exchanged = PeerAnswer::Exchanged(ForwardedReply {
-            status: 200,
-            headers: vec![],
-            body: "poll".into(),
-        });
-        let answer =
-            encode_message(EnvelopeKind::PeerAnswer, &exchanged).expect("the frame should fit");
-        let wrong_type = encode_message(EnvelopeKind::PeerAnswer, &PeerAnswer::Body(None))
-            .expect("the frame should fit");
+        let exchanged = PeerAnswer::Exchanged(ForwardedReply { status: 200, headers: vec![], body: "poll".into() });
+        let answer = encode_message(EnvelopeKind::PeerAnswer, &exchanged).expect("the frame should fit");
+        let wrong_type =
+            encode_message(EnvelopeKind::PeerAnswer, &PeerAnswer::Body(None)).expect("the frame should fit");
         let (number, kind, body) = match self {
             Self::WrongNumber => (number + 1, FrameKind::Answer, answer),
             Self::Call => (number, FrameKind::Call, answer),
             Self::Garbage => (number, FrameKind::Answer, b"garbage".to_vec()),
             Self::WrongType => (number, FrameKind::Answer, wrong_type),
-            Self::None | Self::Truncated | Self::Oversize | Self::BadKind => {
-                (number, FrameKind::Answer, answer)
-            }
+            Self::None | Self::Truncated | Self::Oversize | Self::BadKind => (number, FrameKind::Answer, answer),
         };
         let mut frame = Vec::new();
         let written = frames::write(&mut frame, number, Duration::ZERO, kind, &body).await;
@@ -149,11 +131,9 @@ impl ResponseFault {
 #[tokio::test]
 async fn an_invalid_response_fails_only_its_call() {
     let (one, two) = connected_pair().await;
-    let settings =
-        server_settings(&two.key, two.trust.clone()).expect("the TLS settings should be valid");
+    let settings = server_settings(&two.key, two.trust.clone()).expect("the TLS settings should be valid");
     let impostor = Impostor::start(settings).await;
-    one.book
-        .set(address_map([(two.id, two.endpoint_at(impostor.address))]));
+    one.book.set(address_map([(two.id, two.endpoint_at(impostor.address))]));
     for (fault, closes_connection) in [
         (ResponseFault::WrongNumber, true),
         (ResponseFault::Oversize, true),
@@ -164,23 +144,16 @@ async fn an_invalid_response_fails_only_its_call() {
         (ResponseFault::WrongType, false),
     ] {
         *impostor.fault.lock() = ResponseFault::None;
-        one.poll(&two, "poll")
-            .await
-            .expect("the call should succeed");
+        one.poll(&two, "poll").await.expect("the call should succeed");
         let connections_before = impostor.connections.load(Ordering::Relaxed);
         *impostor.fault.lock() = fault;
         let error_kind = kind(one.poll(&two, "poll").await);
         assert!(
-            !matches!(
-                error_kind,
-                io::ErrorKind::TimedOut | io::ErrorKind::NotConnected
-            ),
+            !matches!(error_kind, io::ErrorKind::TimedOut | io::ErrorKind::NotConnected),
             "{fault:?}: {error_kind}"
         );
         *impostor.fault.lock() = ResponseFault::None;
-        one.poll(&two, "poll")
-            .await
-            .expect("the next call should succeed");
+        one.poll(&two, "poll").await.expect("the next call should succeed");
         let reconnects = impostor.connections.load(Ordering::Relaxed) - connections_before;
         assert_eq!(reconnects, usize::from(closes_connection), "{fault:?}");
     }
@@ -190,10 +163,7 @@ async fn an_invalid_response_fails_only_its_call() {
 async fn a_certificate_without_its_private_key_is_rejected() {
     let (one, two) = connected_pair().await;
     let thief = node(3).await;
-    let forged = CertifiedKey::new(
-        two.key.certified().cert.clone(),
-        thief.key.certified().key.clone(),
-    );
+    let forged = CertifiedKey::new(two.key.certified().cert.clone(), thief.key.certified().key.clone());
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut settings = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
@@ -202,21 +172,12 @@ async fn a_certificate_without_its_private_key_is_rejected() {
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(forged)));
     settings.alpn_protocols = vec![b"ampora-peer/1".to_vec()];
     let impostor = Impostor::start(settings).await;
-    one.book
-        .set(address_map([(two.id, two.endpoint_at(impostor.address))]));
+    one.book.set(address_map([(two.id, two.endpoint_at(impostor.address))]));
     let refused = one.poll(&two, "poll").await;
     assert_eq!(kind(refused), io::ErrorKind::NotConnected);
     let address = impostor.address.to_string();
     let keys = [two.key.key_hash()];
     let token_key = NodeKey::from_join_secret(&[3; 32]).expect("the key should be created");
-    let joining = join(
-        &address,
-        &keys,
-        &token_key,
-        &one.key,
-        super::join_request(),
-        LONG,
-    )
-    .await;
+    let joining = join(&address, &keys, &token_key, &one.key, super::join_request(), LONG).await;
     assert_eq!(kind(joining), io::ErrorKind::InvalidData);
 }

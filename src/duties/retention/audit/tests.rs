@@ -51,30 +51,16 @@ impl Clock for SettableClock {
 async fn start(kv: &CrashKv, wall_ms: u64) -> Consensus {
     let kv: Arc<dyn Kv> = Arc::new(kv.clone());
     let flusher = Flusher::start(kv.clone(), untimed()).expect("the flusher should start");
-    let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {}))
-        .expect("the row store should start");
+    let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).expect("the row store should start");
     let config = ConsensusConfig::alone(NODE, "a:1".to_owned(), 7, LogLimits::default());
     let clock = Arc::new(SettableClock::default());
     clock.wall_ms.store(wall_ms, Ordering::Relaxed);
     let log = Log::new(kv, flusher);
-    let started = Consensus::start(
-        config,
-        log,
-        rows,
-        clock,
-        Arc::new(NullSink),
-        Arc::new(NullSink),
-    );
+    let started = Consensus::start(config, log, rows, clock, Arc::new(NullSink), Arc::new(NullSink));
     let consensus = started.await.expect("consensus should start");
-    let correction_ms = consensus
-        .clocks()
-        .await
-        .correction_ms
-        .expect("a single node should agree with its own clock");
+    let correction_ms = consensus.clocks().await.correction_ms.expect("a single node should agree with its own clock");
     let note = consensus.clock_proposal(true, correction_ms);
-    let committed = consensus
-        .propose(crate::cluster::origin::of_node(NODE), note)
-        .await;
+    let committed = consensus.propose(crate::cluster::origin::of_node(NODE), note).await;
     committed.expect("the downtime should be committed");
     consensus
 }
@@ -109,9 +95,7 @@ async fn verify_chain(consensus: &Consensus) -> (u64, u64) {
     let head = consensus.view().fleet.audit().clone();
     let mut previous = None;
     for read in consensus.read_audit(head.first..=head.last).await {
-        let record = read
-            .expect("the record should be readable")
-            .expect("the record should exist");
+        let record = read.expect("the record should be readable").expect("the record should exist");
         assert!(previous.is_none_or(|hash| hash == record.previous));
         assert_eq!(record.hash, record.digest());
         previous = Some(record.hash);
@@ -121,14 +105,8 @@ async fn verify_chain(consensus: &Consensus) -> (u64, u64) {
 }
 
 /// Performs one retention step. Returns whether it removed the maximum number of records.
-async fn trim(
-    consensus: &Consensus,
-    node: NodeId,
-    retention_ms: u64,
-) -> Result<bool, ProposeError> {
-    let Some((first, count)) =
-        next_expired(consensus, retention_ms, &ExportProgress::default()).await
-    else {
+async fn trim(consensus: &Consensus, node: NodeId, retention_ms: u64) -> Result<bool, ProposeError> {
+    let Some((first, count)) = next_expired(consensus, retention_ms, &ExportProgress::default()).await else {
         return Ok(false);
     };
     let proposal = Proposal::TrimAudit(TrimAudit { first, count });
@@ -163,11 +141,7 @@ fn expired_records_are_removed_and_the_hash_chain_survives_restarts() {
         assert_eq!(trim(&third, NODE, 30 * DAY_MS).await, Ok(false));
         assert_eq!(verify_chain(&third).await, (301, 301));
         let removed = third.read_audit(1..=300).await;
-        assert!(
-            removed
-                .into_iter()
-                .all(|read| read.expect("the record should be readable").is_none())
-        );
+        assert!(removed.into_iter().all(|read| read.expect("the record should be readable").is_none()));
         third.shutdown().await;
     });
 }
@@ -219,9 +193,6 @@ fn an_unreadable_record_expires_when_a_later_record_does() {
     let damaged = || Err(io::Error::other("damaged"));
     assert_eq!(count_expired(&[], 100), 0);
     assert_eq!(count_expired(&[record(99), record(100)], 100), 1);
-    assert_eq!(
-        count_expired(&[damaged(), Ok(None), record(99), damaged()], 100),
-        3
-    );
+    assert_eq!(count_expired(&[damaged(), Ok(None), record(99), damaged()], 100), 3);
     assert_eq!(count_expired(&[damaged(), record(100)], 100), 0);
 }

@@ -24,11 +24,7 @@ use crate::telemetry::history::DropReason;
 const ENTRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Performs the duty while the lease is held.
-pub(crate) async fn perform(
-    lease: LeaseGuard,
-    rules: RetentionRules,
-    export_progress: ExportProgress,
-) {
+pub(crate) async fn perform(lease: LeaseGuard, rules: RetentionRules, export_progress: ExportProgress) {
     let mut planner = RetentionPlanner::new(rules, export_progress);
     let mut tick = tokio::time::interval(rules.period());
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

@@ -48,10 +48,7 @@ impl RetentionRules {
             Some(0) => None,
             Some(after_ms) => Some((after_ms, after_ms.min(BARE_AGENT_RETENTION_MAX_MS))),
         };
-        Self {
-            forget_after_ms,
-            liveness_ttl_ms: ms(liveness_ttl),
-        }
+        Self { forget_after_ms, liveness_ttl_ms: ms(liveness_ttl) }
     }
 
     /// Returns how long the agents of a dead node may take to reconnect.
@@ -61,9 +58,7 @@ impl RetentionRules {
 
     /// Returns the interval between passes: one minute, or less for short retention periods.
     pub(crate) fn period(self) -> Duration {
-        let shortest_ms = self
-            .forget_after_ms
-            .map_or(u64::MAX, |(_, bare_ms)| bare_ms / 4);
+        let shortest_ms = self.forget_after_ms.map_or(u64::MAX, |(_, bare_ms)| bare_ms / 4);
         Duration::from_millis(shortest_ms.clamp(1_000, 60_000))
     }
 }
@@ -136,12 +131,7 @@ impl RetentionPlanner {
     }
 
     /// Counts the finished deliveries that a proposal removed although their export had not been confirmed.
-    pub(super) fn unexported_removals(
-        &self,
-        before: &Fleet,
-        after: &Fleet,
-        removal: &Retention,
-    ) -> u64 {
+    pub(super) fn unexported_removals(&self, before: &Fleet, after: &Fleet, removal: &Retention) -> u64 {
         let Retention::RetireDispatches { dispatches } = removal else {
             return 0;
         };
@@ -149,12 +139,10 @@ impl RetentionPlanner {
             let is_unexported = !self.export_progress.may_delete_dispatch(**id);
             is_unexported && after.dispatch(**id).is_none()
         });
-        let finished = removed
-            .filter_map(|id| before.dispatch(*id))
-            .map(|dispatch| {
-                let counts = &dispatch.counts;
-                u64::from(counts.succeeded + counts.failed + counts.expired + counts.cancelled)
-            });
+        let finished = removed.filter_map(|id| before.dispatch(*id)).map(|dispatch| {
+            let counts = &dispatch.counts;
+            u64::from(counts.succeeded + counts.failed + counts.expired + counts.cancelled)
+        });
         finished.sum()
     }
 
@@ -172,16 +160,12 @@ impl RetentionPlanner {
                 if dispatches.len() == DISPATCHES_STEP {
                     self.phase = PassPhase::Dispatches;
                 }
-                propose_if(!dispatches.is_empty(), || Retention::RetireDispatches {
-                    dispatches,
-                })
+                propose_if(!dispatches.is_empty(), || Retention::RetireDispatches { dispatches })
             }
             PassPhase::IdempotencyKeys => {
                 self.phase = PassPhase::Uploads;
                 let is_due = |at_ms: u64| at_ms.saturating_add(KEY_KEPT_MS) <= now_ms;
-                propose_if(fleet.oldest_key_ms().is_some_and(is_due), || {
-                    Retention::ExpireKeys
-                })
+                propose_if(fleet.oldest_key_ms().is_some_and(is_due), || Retention::ExpireKeys)
             }
             PassPhase::Uploads => self.scan_uploads(fleet, index, now_ms),
             PassPhase::Over => RetentionStep::Done,
@@ -209,12 +193,7 @@ impl RetentionPlanner {
         due
     }
 
-    fn scan_agents(
-        &mut self,
-        fleet: &Fleet,
-        after: Option<InstanceUid>,
-        now_ms: u64,
-    ) -> RetentionStep {
+    fn scan_agents(&mut self, fleet: &Fleet, after: Option<InstanceUid>, now_ms: u64) -> RetentionStep {
         self.phase = PassPhase::Versions(None);
         // Even if agents are never forgotten, those of a failed node are marked as disconnected.
         let (after_ms, bare_after_ms) = self.rules.forget_after_ms.unwrap_or((u64::MAX, u64::MAX));
@@ -226,11 +205,7 @@ impl RetentionPlanner {
             }
             scanned += 1;
             self.phase = PassPhase::Agents(Some(record.uid));
-            let retention_ms = if is_bare(record) {
-                bare_after_ms
-            } else {
-                after_ms
-            };
+            let retention_ms = if is_bare(record) { bare_after_ms } else { after_ms };
             if self.is_expired(fleet, record, retention_ms, now_ms) {
                 agents.push(record.uid);
             }
@@ -238,27 +213,15 @@ impl RetentionPlanner {
         if scanned == 0 {
             self.phase = PassPhase::Versions(None);
         }
-        propose_if(!agents.is_empty(), || Retention::ForgetAgents {
-            agents,
-            after_ms,
-            bare_after_ms,
-        })
+        propose_if(!agents.is_empty(), || Retention::ForgetAgents { agents, after_ms, bare_after_ms })
     }
 
     /// Returns whether an agent has been disconnected for `retention_ms`, or has not reconnected in time after its node
     /// failed.
-    fn is_expired(
-        &mut self,
-        fleet: &Fleet,
-        record: &AgentRecord,
-        retention_ms: u64,
-        now_ms: u64,
-    ) -> bool {
+    fn is_expired(&mut self, fleet: &Fleet, record: &AgentRecord, retention_ms: u64, now_ms: u64) -> bool {
         match (record.session, record.released()) {
             (Some(_), _) if fleet.session_valid(record) => false,
-            (Some(session), _) => {
-                self.ms_since_epoch_ended(session, now_ms) >= self.rules.reconnect_grace_ms()
-            }
+            (Some(session), _) => self.ms_since_epoch_ended(session, now_ms) >= self.rules.reconnect_grace_ms(),
             (None, Some(released)) => released.at_ms.saturating_add(retention_ms) <= now_ms,
             (None, None) => true,
         }
@@ -269,10 +232,7 @@ impl RetentionPlanner {
     fn ms_since_epoch_ended(&mut self, session: Session, now_ms: u64) -> u64 {
         let node_epoch = (session.node, session.epoch);
         let before = self.previously_ended_epochs.get(&node_epoch).copied();
-        let noticed_ms = self
-            .ended_epochs
-            .entry(node_epoch)
-            .or_insert(before.unwrap_or(now_ms));
+        let noticed_ms = self.ended_epochs.entry(node_epoch).or_insert(before.unwrap_or(now_ms));
         now_ms.saturating_sub(*noticed_ms)
     }
 
@@ -300,14 +260,10 @@ impl RetentionPlanner {
             return RetentionStep::Continue;
         };
         match self.upload_checkpoint {
-            Some((since_ms, _)) if now_ms < since_ms.saturating_add(UPLOAD_RETENTION_MS) => {
-                RetentionStep::Continue
-            }
+            Some((since_ms, _)) if now_ms < since_ms.saturating_add(UPLOAD_RETENTION_MS) => RetentionStep::Continue,
             Some((_, until_index)) => {
                 self.upload_checkpoint = Some((now_ms, index));
-                propose_if(oldest <= until_index, || Retention::DropStaged {
-                    until_index,
-                })
+                propose_if(oldest <= until_index, || Retention::DropStaged { until_index })
             }
             None => {
                 self.upload_checkpoint = Some((now_ms, index));
@@ -318,9 +274,5 @@ impl RetentionPlanner {
 }
 
 fn propose_if(is_due: bool, removal: impl FnOnce() -> Retention) -> RetentionStep {
-    if is_due {
-        RetentionStep::Propose(removal())
-    } else {
-        RetentionStep::Continue
-    }
+    if is_due { RetentionStep::Propose(removal()) } else { RetentionStep::Continue }
 }

@@ -7,8 +7,8 @@ use ampora_raft::fleet::limits::{DISPATCH_KEPT_MS, KEY_KEPT_MS, VERSIONS_KEPT};
 use ampora_raft::ids::{ConfigHash, Epoch, InstanceUid, NodeId};
 use ampora_raft::outcome::{OpOutcome, Outcome};
 use ampora_raft::proposal::{
-    CreateDispatch, CreateVersion, Entry, ExpireDeliveries, Idempotency, NodeBatch, Proposal,
-    RegisterNode, SessionOp, SetLabels, StageBody,
+    CreateDispatch, CreateVersion, Entry, ExpireDeliveries, Idempotency, NodeBatch, Proposal, RegisterNode, SessionOp,
+    SetLabels, StageBody,
 };
 use ampora_raft::records::{Action, AgentUpdate, Description, ReleaseReason, Target, Transport};
 
@@ -41,10 +41,7 @@ struct TestFleet {
 
 impl TestFleet {
     fn new(forget_after_seconds: Option<u64>) -> TestFleet {
-        let rules = RetentionRules::new(
-            forget_after_seconds.map(Duration::from_secs),
-            Duration::from_secs(10),
-        );
+        let rules = RetentionRules::new(forget_after_seconds.map(Duration::from_secs), Duration::from_secs(10));
         let mut fixture = TestFleet {
             fleet: Fleet::default(),
             index: 0,
@@ -77,16 +74,8 @@ impl TestFleet {
     fn apply_with_key(&mut self, key: Option<u64>, proposal: Proposal) -> Outcome {
         self.index += 1;
         let mut origin = origin::of_node(NODE);
-        origin.idempotency = key.map(|key| Idempotency {
-            key: key.to_string().into(),
-            digest: [0; 32],
-        });
-        let entry = Entry {
-            time_ms: self.now_ms,
-            wall_ms: self.now_ms,
-            origin,
-            proposal,
-        };
+        origin.idempotency = key.map(|key| Idempotency { key: key.to_string().into(), digest: [0; 32] });
+        let entry = Entry { time_ms: self.now_ms, wall_ms: self.now_ms, origin, proposal };
         let outcome = self.fleet.apply(self.index, &entry).outcome;
         assert!(!matches!(outcome, Outcome::Rejected(_)), "{outcome:?}");
         outcome
@@ -109,18 +98,12 @@ impl TestFleet {
     }
 
     fn connect(&mut self, n: u128) {
-        let description = Description {
-            name: "web-1".into(),
-            ..Description::default()
-        };
+        let description = Description { name: "web-1".into(), ..Description::default() };
         let granted = self.batch(SessionOp::ClaimDescribed {
             uid: uid(n),
             expect: None,
             transport: Transport::WebSocket,
-            first: Box::new(AgentUpdate {
-                description: Some(description.into()),
-                ..AgentUpdate::default()
-            }),
+            first: Box::new(AgentUpdate { description: Some(description.into()), ..AgentUpdate::default() }),
         });
         assert!(matches!(granted, OpOutcome::Granted { .. }), "{granted:?}");
     }
@@ -152,12 +135,7 @@ impl TestFleet {
     fn upload(&mut self, n: u32) -> ConfigHash {
         let mut hash = [0; 32];
         hash[..4].copy_from_slice(&n.to_be_bytes());
-        self.apply(Proposal::StageBody(StageBody {
-            hash: ConfigHash(hash),
-            part: 0,
-            parts: 1,
-            bytes: vec![1].into(),
-        }));
+        self.apply(Proposal::StageBody(StageBody { hash: ConfigHash(hash), part: 0, parts: 1, bytes: vec![1].into() }));
         ConfigHash(hash)
     }
 
@@ -175,9 +153,7 @@ impl TestFleet {
                     let Outcome::Removed { more, .. } = outcome else {
                         panic!("{outcome:?}");
                     };
-                    self.unexported_removals +=
-                        self.planner
-                            .unexported_removals(&before, &self.fleet, &removal);
+                    self.unexported_removals += self.planner.unexported_removals(&before, &self.fleet, &removal);
                     self.planner.record_applied(removal, more);
                 }
             }
@@ -211,10 +187,7 @@ fn abandoned_uids_are_forgotten() {
     assert_eq!(fixture.fleet.agent_records_len(), 10_000);
     fixture.run_for(DAY_MS, HOUR_MS);
     assert_eq!(fixture.fleet.agent_records_len(), 1);
-    assert!(
-        fixture.fleet.agent_record(uid(10_000)).is_some(),
-        "the connected agent should be kept"
-    );
+    assert!(fixture.fleet.agent_record(uid(10_000)).is_some(), "the connected agent should be kept");
     assert!(fixture.entry_count < 100, "{} entries", fixture.entry_count);
 }
 
@@ -225,10 +198,7 @@ fn labeled_agents_stay_a_week_and_agents_of_a_dead_node_get_time_to_reconnect() 
         fixture.connect(n);
     }
     let label = ("team".into(), "core".into());
-    fixture.apply(Proposal::SetLabels(SetLabels {
-        agent: uid(1),
-        labels: vec![label],
-    }));
+    fixture.apply(Proposal::SetLabels(SetLabels { agent: uid(1), labels: vec![label] }));
     fixture.disconnect(1);
     // The duty has been running for a while when the node dies. Registering again ends its sessions.
     fixture.run_for(HOUR_MS, MINUTE_MS);
@@ -236,10 +206,7 @@ fn labeled_agents_stay_a_week_and_agents_of_a_dead_node_get_time_to_reconnect() 
     fixture.connect(3);
     // The grace period is 40 s: the liveness TTL of 10 s plus 30 s.
     fixture.run_for(40_000, 1_000);
-    assert_eq!(
-        fixture.entry_count, 0,
-        "the grace period should not be over"
-    );
+    assert_eq!(fixture.entry_count, 0, "the grace period should not be over");
     fixture.run_for(1_000, 1_000);
     assert_eq!(fixture.entry_count, 1, "the grace period should be over");
     fixture.run_for(DAY_MS - MINUTE_MS, MINUTE_MS);
@@ -247,11 +214,7 @@ fn labeled_agents_stay_a_week_and_agents_of_a_dead_node_get_time_to_reconnect() 
     fixture.run_for(2 * MINUTE_MS, MINUTE_MS);
     assert_eq!(fixture.fleet.agent_records_len(), 2);
     fixture.run_for(6 * DAY_MS, HOUR_MS);
-    let remaining: Vec<_> = fixture
-        .fleet
-        .agent_records(None)
-        .map(|agent| agent.uid)
-        .collect();
+    let remaining: Vec<_> = fixture.fleet.agent_records(None).map(|agent| agent.uid).collect();
     assert_eq!(remaining, [uid(3)]);
 }
 
@@ -261,13 +224,8 @@ fn forget_after_sets_agent_retention_and_zero_disables_it() {
     fixture.connect(1);
     fixture.disconnect(1);
     fixture.run_for(365 * DAY_MS, DAY_MS);
-    assert_eq!(
-        (fixture.fleet.agent_records_len(), fixture.entry_count),
-        (1, 0)
-    );
-    let rules = |seconds: u64| {
-        RetentionRules::new(Some(Duration::from_secs(seconds)), Duration::from_secs(10))
-    };
+    assert_eq!((fixture.fleet.agent_records_len(), fixture.entry_count), (1, 0));
+    let rules = |seconds: u64| RetentionRules::new(Some(Duration::from_secs(seconds)), Duration::from_secs(10));
     assert_eq!(rules(2).period(), Duration::from_secs(1));
     assert_eq!(rules(40).period(), Duration::from_secs(10));
     assert_eq!(rules(0).period(), Duration::from_secs(60));
@@ -301,15 +259,8 @@ fn the_number_of_versions_is_bounded() {
         }
     }
     // The first byte of a row key is the kind of the row. Kind 4 is the metadata of an uploaded body.
-    let bodies = fixture
-        .fleet
-        .row_keys()
-        .filter(|key| key.to_bytes()[0] == 4);
-    assert_eq!(
-        bodies.count(),
-        2 * VERSIONS_KEPT,
-        "only the bodies of the retained versions should remain"
-    );
+    let bodies = fixture.fleet.row_keys().filter(|key| key.to_bytes()[0] == 4);
+    assert_eq!(bodies.count(), 2 * VERSIONS_KEPT, "only the bodies of the retained versions should remain");
 }
 
 #[test]
@@ -324,41 +275,21 @@ fn finished_dispatches_and_keys_are_removed() {
     }
     let per_day = usize::try_from(DAY_MS / (10 * MINUTE_MS)).unwrap();
     let dispatches = fixture.fleet.dispatches(None).count();
-    assert!(
-        (7 * per_day..=7 * per_day + 8).contains(&dispatches),
-        "{dispatches}"
-    );
+    assert!((7 * per_day..=7 * per_day + 8).contains(&dispatches), "{dispatches}");
     // The first byte of a row key is its kind: 7 for dispatches, 8 for deliveries, 10 for idempotency keys.
-    let count_rows = |fixture: &TestFleet, kind| {
-        fixture
-            .fleet
-            .row_keys()
-            .filter(|key| key.to_bytes()[0] == kind)
-            .count()
-    };
-    assert_eq!(
-        count_rows(&fixture, 8),
-        dispatches,
-        "one delivery per dispatch"
-    );
+    let count_rows =
+        |fixture: &TestFleet, kind| fixture.fleet.row_keys().filter(|key| key.to_bytes()[0] == kind).count();
+    assert_eq!(count_rows(&fixture, 8), dispatches, "one delivery per dispatch");
     let keys = count_rows(&fixture, 10);
     assert!((per_day..=per_day + 8).contains(&keys), "{keys}");
     fixture.run_for(DISPATCH_KEPT_MS.max(KEY_KEPT_MS), HOUR_MS);
-    assert_eq!(
-        (
-            count_rows(&fixture, 7),
-            count_rows(&fixture, 8),
-            count_rows(&fixture, 10)
-        ),
-        (0, 0, 0)
-    );
+    assert_eq!((count_rows(&fixture, 7), count_rows(&fixture, 8), count_rows(&fixture, 10)), (0, 0, 0));
 }
 
 #[test]
 fn deliveries_wait_for_export_up_to_a_limit_and_losses_are_counted() {
     let mut fixture = TestFleet::new(None);
-    fixture.planner =
-        RetentionPlanner::new(RetentionRules::new(None, TTL), ExportProgress::new(true));
+    fixture.planner = RetentionPlanner::new(RetentionRules::new(None, TTL), ExportProgress::new(true));
     fixture.connect(1);
     // Unexported dispatches are retained up to a limit of 5 000.
     for n in 0..5_001 {
@@ -373,16 +304,8 @@ fn deliveries_wait_for_export_up_to_a_limit_and_losses_are_counted() {
     }
     assert_eq!(fixture.fleet.dispatches(None).count(), 5_000);
     assert_eq!(fixture.unexported_removals, 11);
-    let oldest = fixture
-        .fleet
-        .dispatches(None)
-        .last()
-        .map(|dispatch| dispatch.id.0);
-    let newest = fixture
-        .fleet
-        .dispatches(None)
-        .next()
-        .map(|dispatch| dispatch.id.0);
+    let oldest = fixture.fleet.dispatches(None).last().map(|dispatch| dispatch.id.0);
+    let newest = fixture.fleet.dispatches(None).next().map(|dispatch| dispatch.id.0);
     assert_eq!((oldest, newest), (Some(12), Some(5_011)));
 }
 
@@ -396,18 +319,11 @@ fn unused_uploads_are_removed_after_an_hour() {
         for recent in first..=n {
             let mut hash = [0; 32];
             hash[..4].copy_from_slice(&recent.to_be_bytes());
-            assert!(
-                fixture.fleet.body(&ConfigHash(hash)).is_some(),
-                "{recent} at {n}"
-            );
+            assert!(fixture.fleet.body(&ConfigHash(hash)).is_some(), "{recent} at {n}");
         }
     }
     // Kind 4, the first byte of a row key, is the metadata of an uploaded body.
-    let staged = fixture
-        .fleet
-        .row_keys()
-        .filter(|key| key.to_bytes()[0] == 4)
-        .count();
+    let staged = fixture.fleet.row_keys().filter(|key| key.to_bytes()[0] == 4).count();
     assert!(staged <= 122, "{staged}");
     fixture.run_for(2 * HOUR_MS + 2 * MINUTE_MS, MINUTE_MS);
     assert_eq!(fixture.fleet.oldest_staged_index(), None);
@@ -439,36 +355,27 @@ fn retention_records_the_disconnect_of_agents_whose_owner_died() {
         nodes.expire_lease(2).await;
         let (server, tasks) = (nodes.node(1), Tasks::new());
         let rules = RetentionRules::new(None, TTL);
-        let duty = leases::hold(
-            server.clone(),
-            leases::RETENTION,
-            TTL,
-            tasks.stopping(),
-            move |lease| async move {
-                let now_ms = lease.server().consensus.fleet_time_ms();
-                let mut planner = RetentionPlanner::new(rules, ExportProgress::default());
-                lease.server().history.take_all();
-                let view = lease.server().consensus.view();
-                planner.begin();
-                // The grace period starts when a pass first sees the dead owner.
-                while planner.next(&view.fleet, 1, now_ms) != RetentionStep::Done {}
-                let later_ms = now_ms + DAY_MS;
-                planner.begin();
-                if let RetentionStep::Propose(removal) = planner.next(&view.fleet, 1, later_ms) {
-                    propose(&lease, removal).await;
-                }
-                std::future::pending::<()>().await;
-            },
-        );
+        let duty = leases::hold(server.clone(), leases::RETENTION, TTL, tasks.stopping(), move |lease| async move {
+            let now_ms = lease.server().consensus.fleet_time_ms();
+            let mut planner = RetentionPlanner::new(rules, ExportProgress::default());
+            lease.server().history.take_all();
+            let view = lease.server().consensus.view();
+            planner.begin();
+            // The grace period starts when a pass first sees the dead owner.
+            while planner.next(&view.fleet, 1, now_ms) != RetentionStep::Done {}
+            let later_ms = now_ms + DAY_MS;
+            planner.begin();
+            if let RetentionStep::Propose(removal) = planner.next(&view.fleet, 1, later_ms) {
+                propose(&lease, removal).await;
+            }
+            std::future::pending::<()>().await;
+        });
         tasks.spawn(duty);
         until(|| server.history.len() > 0).await;
         tasks.stop();
         let events = server.history.take_all();
         assert_eq!(events.len(), 1);
         assert_eq!(events[0].agent, agent.uid);
-        assert!(matches!(
-            events[0].event,
-            AgentEvent::Disconnected(DisconnectReason::OwnerDied(NodeId(2)))
-        ));
+        assert!(matches!(events[0].event, AgentEvent::Disconnected(DisconnectReason::OwnerDied(NodeId(2)))));
     });
 }

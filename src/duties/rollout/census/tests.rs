@@ -5,9 +5,8 @@ use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::{ConfigHash, NodeId};
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{
-    Assign, CreateVersion, Entry, MoveRollout, NodeBatch, Proposal, PutGroup, RegisterNode,
-    Rendered, RolloutCommand, RolloutMove, SessionOp, SetFeatureLevel, SetLabels, StageBody,
-    StageMove, StartRollout, SteerRollout,
+    Assign, CreateVersion, Entry, MoveRollout, NodeBatch, Proposal, PutGroup, RegisterNode, Rendered, RolloutCommand,
+    RolloutMove, SessionOp, SetFeatureLevel, SetLabels, StageBody, StageMove, StartRollout, SteerRollout,
 };
 use ampora_raft::records::{
     AgentUpdate, ConfigReport, ConfigStatus, Description, Health, Stage, StageScope, StagedPlan,
@@ -29,16 +28,8 @@ struct TestRollout {
 
 impl TestRollout {
     fn new() -> Self {
-        let scopes = [
-            StageScope::Selector(Selector::parse("ring=canary").unwrap()),
-            StageScope::Percent(100),
-        ];
-        let stages = scopes.map(|scope| Stage {
-            name: None,
-            scope,
-            soak_seconds: 0,
-            is_manual: false,
-        });
+        let scopes = [StageScope::Selector(Selector::parse("ring=canary").unwrap()), StageScope::Percent(100)];
+        let stages = scopes.map(|scope| Stage { name: None, scope, soak_seconds: 0, is_manual: false });
         let mut fixture = Self::default();
         for proposal in [
             Proposal::RegisterNode(RegisterNode {
@@ -48,15 +39,8 @@ impl TestRollout {
                 opamp_address: "a".into(),
                 admin_address: "b".into(),
             }),
-            Proposal::SetFeatureLevel(SetFeatureLevel {
-                level: FEATURE_LEVEL,
-            }),
-            Proposal::StageBody(StageBody {
-                hash: HASH,
-                part: 0,
-                parts: 1,
-                bytes: vec![1].into(),
-            }),
+            Proposal::SetFeatureLevel(SetFeatureLevel { level: FEATURE_LEVEL }),
+            Proposal::StageBody(StageBody { hash: HASH, part: 0, parts: 1, bytes: vec![1].into() }),
             Proposal::CreateVersion(CreateVersion {
                 configuration: "edge".into(),
                 hash: HASH,
@@ -75,14 +59,8 @@ impl TestRollout {
                 group: "g".into(),
                 configuration: "edge".into(),
                 version: Some(1),
-                rendered: Rendered {
-                    hashes: Some((HASH, HASH)),
-                    ..Rendered::default()
-                },
-                plan: Some(Arc::new(StagedPlan {
-                    stages: stages.into(),
-                    ..StagedPlan::default()
-                })),
+                rendered: Rendered { hashes: Some((HASH, HASH)), ..Rendered::default() },
+                plan: Some(Arc::new(StagedPlan { stages: stages.into(), ..StagedPlan::default() })),
                 held_until_ms: None,
                 replaces: None,
             })),
@@ -94,64 +72,33 @@ impl TestRollout {
 
     fn apply(&mut self, proposal: Proposal) {
         self.now_ms += 1;
-        let entry = Entry {
-            time_ms: self.now_ms,
-            wall_ms: self.now_ms,
-            origin: origin::of_node(NODE),
-            proposal,
-        };
+        let entry = Entry { time_ms: self.now_ms, wall_ms: self.now_ms, origin: origin::of_node(NODE), proposal };
         let outcome = self.fleet.apply(self.now_ms, &entry).outcome;
         assert!(!matches!(outcome, Outcome::Rejected(_)), "{outcome:?}");
     }
 
     fn batch(&mut self, op: SessionOp) {
         let node = self.fleet.node(NODE).unwrap();
-        let batch = NodeBatch {
-            node: NODE,
-            epoch: node.epoch,
-            number: node.batch + 1,
-            agents_max: 10,
-            ops: vec![op],
-        };
+        let batch = NodeBatch { node: NODE, epoch: node.epoch, number: node.batch + 1, agents_max: 10, ops: vec![op] };
         self.apply(Proposal::NodeBatch(batch));
     }
 
     fn open_stage(&mut self) {
         let seen = self.fleet.rollout("g").unwrap().revision;
-        let to = RolloutMove::Stage(StageMove::Open {
-            threshold: 0,
-            agents: 2,
-            named: Vec::new(),
-        });
-        self.apply(Proposal::MoveRollout(MoveRollout {
-            group: "g".into(),
-            seen,
-            to,
-        }));
+        let to = RolloutMove::Stage(StageMove::Open { threshold: 0, agents: 2, named: Vec::new() });
+        self.apply(Proposal::MoveRollout(MoveRollout { group: "g".into(), seen, to }));
     }
 
     /// Adds an agent. As with enrollment, its record is older than its first report.
     fn connect(&mut self, number: u128, ring: &str, healthy: bool) {
         let (uid, expect, transport) = (InstanceUid::from_u128(number), None, Transport::WebSocket);
-        self.batch(SessionOp::Claim {
-            uid,
-            expect,
-            transport,
-        });
+        self.batch(SessionOp::Claim { uid, expect, transport });
         let first = Box::new(AgentUpdate {
-            description: Some(Arc::new(Description {
-                name: "web".into(),
-                ..Description::default()
-            })),
+            description: Some(Arc::new(Description { name: "web".into(), ..Description::default() })),
             capabilities: Some(ACCEPTS_REMOTE_CONFIG | REPORTS_REMOTE_CONFIG),
             ..health_update(healthy)
         });
-        self.batch(SessionOp::ClaimDescribed {
-            uid,
-            expect,
-            transport,
-            first,
-        });
+        self.batch(SessionOp::ClaimDescribed { uid, expect, transport, first });
         let labels = vec![("ring".into(), ring.into())];
         self.apply(Proposal::SetLabels(SetLabels { agent: uid, labels }));
     }
@@ -159,11 +106,7 @@ impl TestRollout {
     fn report_applied(&mut self, number: u128, healthy: bool) {
         let update = Box::new(AgentUpdate {
             sent_hash: Some(HASH),
-            config: Some(ConfigReport {
-                hash: HASH.0.to_vec(),
-                status: ConfigStatus::Applied,
-                error: "".into(),
-            }),
+            config: Some(ConfigReport { hash: HASH.0.to_vec(), status: ConfigStatus::Applied, error: "".into() }),
             ..health_update(healthy)
         });
         let uid = InstanceUid::from_u128(number);
@@ -173,12 +116,7 @@ impl TestRollout {
     fn disconnect(&mut self, number: u128) {
         let uid = InstanceUid::from_u128(number);
         let fence = self.fleet.agent_record(uid).unwrap().session.unwrap().fence;
-        self.batch(SessionOp::Release {
-            uid,
-            fence,
-            reason: ReleaseReason::Goodbye,
-            last_sequence: None,
-        });
+        self.batch(SessionOp::Release { uid, fence, reason: ReleaseReason::Goodbye, last_sequence: None });
     }
 
     async fn census(&self) -> Census {
@@ -214,10 +152,7 @@ async fn a_new_agent_counts_as_unhealthy_only_if_it_has_been_healthy() {
     let unhealthy = census.unhealthy.iter().map(|(uid, _)| uid.as_u128());
     assert_eq!(Vec::from_iter(unhealthy), [2, 3]);
     let stage = census.staged.stages[0];
-    assert_eq!(
-        (stage.newly_unhealthy, stage.outstanding, stage.running),
-        (2, 2, 0)
-    );
+    assert_eq!((stage.newly_unhealthy, stage.outstanding, stage.running), (2, 2, 0));
 }
 
 #[tokio::test]
@@ -226,10 +161,7 @@ async fn bad_health_counts_only_if_it_began_after_the_offer() {
     fixture.connect(1, "canary", true);
     fixture.connect(2, "canary", true);
     fixture.open_stage();
-    fixture.batch(SessionOp::Report {
-        uid: InstanceUid::from_u128(1),
-        update: Box::new(health_update(false)),
-    });
+    fixture.batch(SessionOp::Report { uid: InstanceUid::from_u128(1), update: Box::new(health_update(false)) });
     // Agent 2 is offered the version again after it became unhealthy. It must still count as unhealthy.
     for number in [1, 2, 2] {
         fixture.report_applied(number, false);
@@ -265,10 +197,7 @@ async fn stage_counts_exclude_disconnected_agents_and_non_members() {
     fixture.connect(5, "canary", true);
     fixture.open_stage();
     let stage = fixture.census().await.staged.stages[0];
-    assert_eq!(
-        (stage.tally.agents, stage.tally.confirmed, stage.running),
-        (2, 0, 0)
-    );
+    assert_eq!((stage.tally.agents, stage.tally.confirmed, stage.running), (2, 0, 0));
 }
 
 #[tokio::test]
@@ -282,10 +211,7 @@ async fn unhealthy_agent_does_not_count_as_confirmed_after_a_resume() {
         fixture.apply(Proposal::SteerRollout(SteerRollout { rollout, to }));
     }
     let census = fixture.census().await;
-    assert!(
-        census.unhealthy.is_empty(),
-        "resuming should reset the count"
-    );
+    assert!(census.unhealthy.is_empty(), "resuming should reset the count");
     assert_eq!(census.staged.stages[0].running, 0);
     fixture.report_applied(1, true);
     assert_eq!(fixture.census().await.staged.stages[0].running, 1);

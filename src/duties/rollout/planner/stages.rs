@@ -5,9 +5,7 @@
 
 use ampora_raft::fleet::GateReading;
 use ampora_raft::proposal::{RolloutMove, StageMove};
-use ampora_raft::records::{
-    Gate, RolloutRecord, RolloutRules, RolloutState, StageState, StagedPlan,
-};
+use ampora_raft::records::{Gate, RolloutRecord, RolloutRules, RolloutState, StageState, StagedPlan};
 
 use super::super::stage_census::StageCensus;
 use super::{Decision, wait};
@@ -43,15 +41,10 @@ pub(crate) fn plan(input: &StagedInput<'_>) -> Decision {
     if schedule.held_until_ms() != input.record.held_until_ms {
         return step(StageMove::Hold(schedule.held_until_ms()));
     }
-    let remaining_ms = schedule
-        .next_change_ms()
-        .map(|next_change_ms| next_change_ms.saturating_sub(input.wall_ms));
-    let schedule_check_ms =
-        remaining_ms.map(|remaining_ms| input.now_ms + remaining_ms.min(SCHEDULE_CHECK_MS));
+    let remaining_ms = schedule.next_change_ms().map(|next_change_ms| next_change_ms.saturating_sub(input.wall_ms));
+    let schedule_check_ms = remaining_ms.map(|remaining_ms| input.now_ms + remaining_ms.min(SCHEDULE_CHECK_MS));
     match plan_stage(input) {
-        Decision::Wait { until_ms, .. } => {
-            wait(until_ms.into_iter().chain(schedule_check_ms).min(), false)
-        }
+        Decision::Wait { until_ms, .. } => wait(until_ms.into_iter().chain(schedule_check_ms).min(), false),
         due @ Decision::Move(_) => due,
     }
 }
@@ -64,15 +57,11 @@ fn plan_stage(input: &StagedInput<'_>) -> Decision {
     if record.state == RolloutState::Paused {
         return wait(None, false);
     }
-    let deadline_ms = input
-        .since_ms
-        .saturating_add(input.rules.confirm_timeout_ms);
+    let deadline_ms = input.since_ms.saturating_add(input.rules.confirm_timeout_ms);
     let may_offer = record.held_until_ms.is_none();
     match record.stages.last().map(|stage| stage.state) {
         // Before the next stage opens, wait for agents that were held back by a pause or the change window.
-        Some(StageState::Closed { closed_ms })
-            if may_offer && closed_ms < input.offering_since_ms =>
-        {
+        Some(StageState::Closed { closed_ms }) if may_offer && closed_ms < input.offering_since_ms => {
             wait_for_gates(input, deadline_ms).unwrap_or_else(|| plan_next_stage(input))
         }
         None | Some(StageState::Closed { .. }) if may_offer => plan_next_stage(input),
@@ -103,9 +92,7 @@ fn must_reopen(input: &StagedInput<'_>) -> bool {
 /// to count as unhealthy or disconnected.
 fn wait_for_gates(input: &StagedInput<'_>, deadline_ms: u64) -> Option<Decision> {
     let mut stages = input.census.stages.iter();
-    if input.now_ms < deadline_ms
-        && stages.any(|stage| stage.displaced > 0 || stage.outstanding > 0)
-    {
+    if input.now_ms < deadline_ms && stages.any(|stage| stage.displaced > 0 || stage.outstanding > 0) {
         return Some(wait(Some(deadline_ms), false));
     }
     may_exceed_gate(input).then(|| wait(None, false))
@@ -123,15 +110,8 @@ fn plan_next_stage(input: &StagedInput<'_>) -> Decision {
     }
     let (threshold, mut added) = input.census.coverage.clone().open(index, stage);
     let connected = added.iter().filter(|agent| agent.is_connected).count();
-    let (threshold, named) = stage
-        .percent()
-        .map(|percent| tighten(percent, threshold, &mut added))
-        .unwrap_or_default();
-    step(StageMove::Open {
-        named,
-        threshold,
-        agents: u32::try_from(connected).unwrap_or(u32::MAX),
-    })
+    let (threshold, named) = stage.percent().map(|percent| tighten(percent, threshold, &mut added)).unwrap_or_default();
+    step(StageMove::Open { named, threshold, agents: u32::try_from(connected).unwrap_or(u32::MAX) })
 }
 
 /// Waits for the results of the current stage, then plans the start of its soak time.
@@ -160,8 +140,7 @@ fn may_exceed_gate(input: &StagedInput<'_>) -> bool {
         stage.counted.disconnected = observed.lost;
         at_risk += observed.newly_unhealthy + observed.lost;
     }
-    let is_exceeded =
-        |gate| GateReading::of(gate, input.plan.gates, &stages, input.rules).is_exceeded();
+    let is_exceeded = |gate| GateReading::of(gate, input.plan.gates, &stages, input.rules).is_exceeded();
     at_risk > 0 && (is_exceeded(Gate::Unhealthy) || is_exceeded(Gate::Disconnected))
 }
 

@@ -8,11 +8,7 @@ use super::*;
 const TIMEOUT_MS: u64 = 60_000;
 
 fn candidate(base: u64, size: u32) -> Candidate {
-    Candidate {
-        base,
-        size,
-        ..Candidate::new(ConfigHash([1; 32]))
-    }
+    Candidate { base, size, ..Candidate::new(ConfigHash([1; 32])) }
 }
 
 /// Returns members with these statuses, at the placements 10, 20, 30 and so on.
@@ -49,10 +45,7 @@ fn decide(statuses: &[MemberStatus], earlier: u64, covered: u64, now_ms: u64) ->
 
 /// Returns the decision that extends the rollout to the first `size` members.
 fn grow_to(size: u32) -> Decision {
-    Decision::Move(RolloutMove::Window {
-        threshold: u64::from(size) * 10 + 1,
-        size,
-    })
+    Decision::Move(RolloutMove::Window { threshold: u64::from(size) * 10 + 1, size })
 }
 
 const AFTER_PAUSE: u64 = PAUSE_MS;
@@ -63,17 +56,12 @@ const NOT_POLLED: MemberStatus = MemberStatus::NotPolled;
 /// Returns a list in which each status is repeated the given number of times.
 fn repeated(parts: &[(MemberStatus, usize)]) -> Vec<MemberStatus> {
     let parts = parts.iter();
-    parts
-        .flat_map(|(status, count)| vec![*status; *count])
-        .collect()
+    parts.flat_map(|(status, count)| vec![*status; *count]).collect()
 }
 
 #[test]
 fn starts_with_ten_agents_and_doubles_when_all_confirm() {
-    assert_eq!(
-        decide(&repeated(&[(WAITING, 400)]), 0, 0, AFTER_PAUSE),
-        grow_to(10)
-    );
+    assert_eq!(decide(&repeated(&[(WAITING, 400)]), 0, 0, AFTER_PAUSE), grow_to(10));
     let confirmed = |n| repeated(&[(CONFIRMED, n), (WAITING, 400 - n)]);
     assert_eq!(decide(&confirmed(10), 0, 10, AFTER_PAUSE), grow_to(20));
     assert_eq!(decide(&confirmed(20), 10, 20, AFTER_PAUSE), grow_to(40));
@@ -85,21 +73,10 @@ fn starts_with_ten_agents_and_doubles_when_all_confirm() {
 #[test]
 fn waits_for_outstanding_agents_and_for_the_pause() {
     let one_waiting = repeated(&[(CONFIRMED, 9), (WAITING, 391)]);
-    let waiting = Decision::Wait {
-        until_ms: Some(TIMEOUT_MS),
-        is_complete: false,
-    };
+    let waiting = Decision::Wait { until_ms: Some(TIMEOUT_MS), is_complete: false };
     assert_eq!(decide(&one_waiting, 0, 10, AFTER_PAUSE), waiting);
-    let during_pause = decide(
-        &repeated(&[(CONFIRMED, 10), (WAITING, 390)]),
-        0,
-        10,
-        AFTER_PAUSE - 1,
-    );
-    let pause = Decision::Wait {
-        until_ms: Some(PAUSE_MS),
-        is_complete: true,
-    };
+    let during_pause = decide(&repeated(&[(CONFIRMED, 10), (WAITING, 390)]), 0, 10, AFTER_PAUSE - 1);
+    let pause = Decision::Wait { until_ms: Some(PAUSE_MS), is_complete: true };
     assert_eq!(during_pause, pause);
 }
 
@@ -110,10 +87,7 @@ fn silent_agents_do_not_grow_the_batch() {
     let half_confirmed = repeated(&[(CONFIRMED, 5), (WAITING, 395)]);
     assert_eq!(decide(&half_confirmed, 0, 10, TIMEOUT_MS), grow_to(15));
     let died = repeated(&[(MemberStatus::Gone, 10), (WAITING, 390)]);
-    assert!(matches!(
-        decide(&died, 0, 10, TIMEOUT_MS),
-        Decision::Wait { .. }
-    ));
+    assert!(matches!(decide(&died, 0, 10, TIMEOUT_MS), Decision::Wait { .. }));
 }
 
 /// An agent that has not polled may have been dead for minutes. The rollout therefore does not wait for it once another
@@ -123,31 +97,15 @@ fn agents_that_have_not_polled_are_not_awaited() {
     let one_confirmed = repeated(&[(NOT_POLLED, 9), (CONFIRMED, 1), (NOT_POLLED, 390)]);
     assert_eq!(decide(&one_confirmed, 0, 10, AFTER_PAUSE), grow_to(20));
     let one_polled = repeated(&[(NOT_POLLED, 9), (WAITING, 1), (NOT_POLLED, 390)]);
-    assert!(matches!(
-        decide(&one_polled, 0, 10, AFTER_PAUSE),
-        Decision::Wait { .. }
-    ));
-    let one_failed = repeated(&[
-        (NOT_POLLED, 9),
-        (MemberStatus::Failed, 1),
-        (NOT_POLLED, 390),
-    ]);
-    assert!(matches!(
-        decide(&one_failed, 0, 10, POLL_WAIT_MS),
-        Decision::Wait { .. }
-    ));
+    assert!(matches!(decide(&one_polled, 0, 10, AFTER_PAUSE), Decision::Wait { .. }));
+    let one_failed = repeated(&[(NOT_POLLED, 9), (MemberStatus::Failed, 1), (NOT_POLLED, 390)]);
+    assert!(matches!(decide(&one_failed, 0, 10, POLL_WAIT_MS), Decision::Wait { .. }));
     let none_polled = repeated(&[(NOT_POLLED, 400)]);
-    let waiting = Decision::Wait {
-        until_ms: Some(POLL_WAIT_MS),
-        is_complete: false,
-    };
+    let waiting = Decision::Wait { until_ms: Some(POLL_WAIT_MS), is_complete: false };
     assert_eq!(decide(&none_polled, 0, 10, AFTER_PAUSE), waiting);
     assert_eq!(decide(&none_polled, 0, 10, POLL_WAIT_MS), grow_to(20));
     let last_not_polled = repeated(&[(CONFIRMED, 399), (NOT_POLLED, 1)]);
-    assert!(matches!(
-        decide(&last_not_polled, 320, 400, AFTER_PAUSE),
-        Decision::Wait { .. }
-    ));
+    assert!(matches!(decide(&last_not_polled, 320, 400, AFTER_PAUSE), Decision::Wait { .. }));
     let settled = decide(&last_not_polled, 320, 400, TIMEOUT_MS);
     assert_eq!(settled, Decision::Move(RolloutMove::Settle));
 }
@@ -156,25 +114,16 @@ fn agents_that_have_not_polled_are_not_awaited() {
 #[test]
 fn a_small_group_begins_with_one_agent() {
     for total in [1, 2, 6, 19] {
-        assert_eq!(
-            decide(&repeated(&[(WAITING, total)]), 0, 0, AFTER_PAUSE),
-            grow_to(1)
-        );
+        assert_eq!(decide(&repeated(&[(WAITING, total)]), 0, 0, AFTER_PAUSE), grow_to(1));
     }
-    assert_eq!(
-        decide(&repeated(&[(WAITING, 20)]), 0, 0, AFTER_PAUSE),
-        grow_to(10)
-    );
+    assert_eq!(decide(&repeated(&[(WAITING, 20)]), 0, 0, AFTER_PAUSE), grow_to(10));
     let confirmed = repeated(&[(CONFIRMED, 1), (WAITING, 5)]);
     assert_eq!(decide(&confirmed, 0, 1, AFTER_PAUSE), grow_to(6));
     let confirmed = repeated(&[(CONFIRMED, 1), (WAITING, 18)]);
     assert_eq!(decide(&confirmed, 0, 1, AFTER_PAUSE), grow_to(10));
     // A failure blocks the rollout until the timeout; then the next agent is offered the version.
     let one_failed = repeated(&[(MemberStatus::Failed, 1), (WAITING, 5)]);
-    assert!(matches!(
-        decide(&one_failed, 0, 1, AFTER_PAUSE),
-        Decision::Wait { .. }
-    ));
+    assert!(matches!(decide(&one_failed, 0, 1, AFTER_PAUSE), Decision::Wait { .. }));
     assert_eq!(decide(&one_failed, 0, 1, TIMEOUT_MS), grow_to(2));
     let alone = decide(&[CONFIRMED], 0, 1, AFTER_PAUSE);
     assert_eq!(alone, Decision::Move(RolloutMove::Settle));
@@ -191,25 +140,12 @@ fn single_failure_does_not_block_after_earlier_confirmations() {
 
 #[test]
 fn version_that_no_agent_runs_does_not_settle() {
-    for status in [
-        NOT_POLLED,
-        MemberStatus::Gone,
-        MemberStatus::Failed,
-        WAITING,
-    ] {
+    for status in [NOT_POLLED, MemberStatus::Gone, MemberStatus::Failed, WAITING] {
         let decision = decide(&[status; 3], 0, 3, TIMEOUT_MS);
         assert!(matches!(decision, Decision::Wait { .. }), "{status:?}");
     }
-    assert!(matches!(
-        decide(&[], 0, 0, AFTER_PAUSE),
-        Decision::Wait { .. }
-    ));
-    let mixed = decide(
-        &[CONFIRMED, MemberStatus::Gone, MemberStatus::Failed],
-        0,
-        3,
-        0,
-    );
+    assert!(matches!(decide(&[], 0, 0, AFTER_PAUSE), Decision::Wait { .. }));
+    let mixed = decide(&[CONFIRMED, MemberStatus::Gone, MemberStatus::Failed], 0, 3, 0);
     assert_eq!(mixed, Decision::Move(RolloutMove::Settle));
 }
 
@@ -239,29 +175,17 @@ fn first_batch(numbers: impl Iterator<Item = u128>) -> Decision {
 #[test]
 fn the_first_batch_is_an_explicit_list_until_an_agent_confirms() {
     assert_eq!(decide_first(&[WAITING; 400], 0, 0), first_batch(1..=10));
-    assert_eq!(
-        decide_first(&[WAITING; 5], 1, TIMEOUT_MS),
-        first_batch(1..=2)
-    );
+    assert_eq!(decide_first(&[WAITING; 5], 1, TIMEOUT_MS), first_batch(1..=2));
     let confirmed = repeated(&[(CONFIRMED, 10), (WAITING, 390)]);
     assert_eq!(decide_first(&confirmed, 10, AFTER_PAUSE), grow_to(20));
 }
 
 #[test]
 fn the_first_batch_exceeds_ten_agents_only_until_one_polls() {
-    assert_eq!(
-        decide_first(&[NOT_POLLED; 400], 10, POLL_WAIT_MS),
-        first_batch(1..=20)
-    );
-    assert_eq!(
-        decide_first(&[NOT_POLLED; 400], 80, POLL_WAIT_MS),
-        wait(None, true)
-    );
+    assert_eq!(decide_first(&[NOT_POLLED; 400], 10, POLL_WAIT_MS), first_batch(1..=20));
+    assert_eq!(decide_first(&[NOT_POLLED; 400], 80, POLL_WAIT_MS), wait(None, true));
     let one_polled = repeated(&[(NOT_POLLED, 14), (WAITING, 1), (NOT_POLLED, 385)]);
-    assert_eq!(
-        decide_first(&one_polled, 20, 0),
-        first_batch([15].into_iter().chain(1..=9))
-    );
+    assert_eq!(decide_first(&one_polled, 20, 0), first_batch([15].into_iter().chain(1..=9)));
 }
 
 fn status() -> impl Strategy<Value = MemberStatus> {

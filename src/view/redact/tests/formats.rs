@@ -106,11 +106,7 @@ fn json_keys_arguments_and_nested_attributes_are_redacted() {
 
 #[test]
 fn a_value_with_many_aliases_is_redacted_only_once() {
-    let document = format!(
-        "a: &a [{}]\ntokens: [{}]",
-        "x, ".repeat(100),
-        "*a, ".repeat(100)
-    );
+    let document = format!("a: &a [{}]\ntokens: [{}]", "x, ".repeat(100), "*a, ".repeat(100));
     assert_eq!(find_edits(&document).len(), 100);
 }
 

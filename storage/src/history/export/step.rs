@@ -34,12 +34,7 @@ pub struct ExportLimits {
 
 impl Default for ExportLimits {
     fn default() -> Self {
-        Self {
-            events: 10_000,
-            bytes: 8 * 1024 * 1024,
-            latest_events: 100_000,
-            lagging_steps_max: 8,
-        }
+        Self { events: 10_000, bytes: 8 * 1024 * 1024, latest_events: 100_000, lagging_steps_max: 8 }
     }
 }
 
@@ -133,10 +128,8 @@ impl Exporter {
     /// Returns whether there may be more to do.
     async fn try_step(&mut self, spool: &Spool, sink: &dyn Sink) -> Result<bool, SinkError> {
         let streams = spool.streams(STREAMS_MAX);
-        self.stream_states
-            .retain(|id, _| streams.iter().any(|stream| stream.id == *id));
-        self.last_cursors
-            .retain(|id, _| streams.iter().any(|stream| stream.id == *id));
+        self.stream_states.retain(|id, _| streams.iter().any(|stream| stream.id == *id));
+        self.last_cursors.retain(|id, _| streams.iter().any(|stream| stream.id == *id));
         for stream in streams {
             let mut state = self.stream_state(spool, sink, stream).await?;
             let more = self.step_stream(spool, sink, stream, &mut state).await?;
@@ -149,12 +142,7 @@ impl Exporter {
     }
 
     /// Returns the cached state of a stream, or reads its cursors from the sink.
-    async fn stream_state(
-        &mut self,
-        spool: &Spool,
-        sink: &dyn Sink,
-        stream: Stream,
-    ) -> Result<StreamState, SinkError> {
+    async fn stream_state(&mut self, spool: &Spool, sink: &dyn Sink, stream: Stream) -> Result<StreamState, SinkError> {
         if let Some(state) = self.stream_states.get(&stream.id) {
             return Ok(*state);
         }
@@ -165,10 +153,7 @@ impl Exporter {
         }
         self.record_cursor(spool, stream, cursors.events)?;
         spool.confirm_sent(stream.id, cursors.events)?;
-        Ok(StreamState {
-            cursors,
-            lagging_steps: 0,
-        })
+        Ok(StreamState { cursors, lagging_steps: 0 })
     }
 
     /// Sends the next events of a stream and, if it is due, its latest state. Then trims the stream. Returns whether
@@ -224,13 +209,7 @@ impl Exporter {
             page = read()?;
             page.events.retain(|spooled| spooled.seq <= upto);
         }
-        let batch = Batch {
-            stream,
-            from,
-            upto,
-            events: &page.events,
-            documents: &page.documents,
-        };
+        let batch = Batch { stream, from, upto, events: &page.events, documents: &page.documents };
         let numbers = page.events.iter().map(|event| event.seq);
         let cursor = match sink.write_events(batch).await {
             Ok(cursor) => cursor,
@@ -256,10 +235,7 @@ impl Exporter {
         };
         if cursor < last_cursor {
             let next_page = spool.read_with_documents(stream.id, cursor, 1, 0)?;
-            let first_spooled_seq = next_page
-                .events
-                .first()
-                .map_or(last_cursor + 1, |event| event.seq);
+            let first_spooled_seq = next_page.events.first().map_or(last_cursor + 1, |event| event.seq);
             self.unreported_lost += first_spooled_seq.min(last_cursor + 1) - (cursor + 1);
         }
         Ok(())
@@ -275,13 +251,7 @@ impl Exporter {
     ) -> Result<(), SinkError> {
         let from = state.cursors.latest;
         let (upto, events) = self.latest_events_after(spool, stream, state.cursors)?;
-        let batch = Batch {
-            stream,
-            from,
-            upto,
-            events: &events,
-            documents: &[],
-        };
+        let batch = Batch { stream, from, upto, events: &events, documents: &[] };
         state.cursors.latest = sink.write_latest(batch).await?;
         ensure_cursor_moved(from, state.cursors.latest)
     }
@@ -322,10 +292,7 @@ impl Exporter {
 }
 
 /// Keeps the newer event of an agent and kind. Returns by how many bytes the map grew.
-fn insert_if_newer(
-    latest: &mut BTreeMap<(InstanceUid, EventKind), SpooledEvent>,
-    spooled: SpooledEvent,
-) -> usize {
+fn insert_if_newer(latest: &mut BTreeMap<(InstanceUid, EventKind), SpooledEvent>, spooled: SpooledEvent) -> usize {
     let rank = |spooled: &SpooledEvent| (spooled.event.fence, spooled.event.at_ms, spooled.seq);
     let key = (spooled.event.agent, spooled.event.kind);
     let current = latest.get(&key);

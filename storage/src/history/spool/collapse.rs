@@ -73,19 +73,9 @@ impl Source {
 impl Search {
     /// Starts a search of the sealed segments.
     pub(super) fn new(spool: &Spool) -> Self {
-        let source = |name| Source {
-            name,
-            next_row: 0,
-            buffer: Vec::new(),
-            superseded: Vec::new(),
-        };
+        let source = |name| Source { name, next_row: 0, buffer: Vec::new(), superseded: Vec::new() };
         let names = spool.names(&|segment| segment.draft.is_none());
-        Self {
-            sources: names.into_iter().map(source).collect(),
-            started: 0,
-            heads: BinaryHeap::new(),
-            latest: None,
-        }
+        Self { sources: names.into_iter().map(source).collect(), started: 0, heads: BinaryHeap::new(), latest: None }
     }
 
     /// Compares up to `step_events` events. Returns whether the search is complete.
@@ -110,11 +100,7 @@ impl Search {
     fn compare(&mut self, found: Found) {
         let key = |(entry, ..): &Found| (entry.agent, entry.kind);
         let rank = |(entry, source, _): &Found| (entry.fence, entry.at_ms, *source, entry.seq);
-        let Some(mut older) = self
-            .latest
-            .replace(found)
-            .filter(|it| key(it) == key(&found))
-        else {
+        let Some(mut older) = self.latest.replace(found).filter(|it| key(it) == key(&found)) else {
             return;
         };
         if rank(&older) > rank(&found) {

@@ -76,9 +76,7 @@ impl DiskDirectory {
 
 impl Directory for DiskDirectory {
     fn list(&self) -> io::Result<Vec<String>> {
-        fs::read_dir(&self.path)?
-            .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
-            .collect()
+        fs::read_dir(&self.path)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
     }
 
     fn open(&self, name: &str, create: bool) -> io::Result<Arc<dyn SpoolFile>> {

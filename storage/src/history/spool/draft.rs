@@ -38,11 +38,7 @@ pub(super) struct Index {
 
 impl Draft {
     fn new(file: Arc<dyn SpoolFile>, has_tail: bool) -> Self {
-        Self {
-            file,
-            index: RwLock::default(),
-            has_tail: AtomicBool::new(has_tail),
-        }
+        Self { file, index: RwLock::default(), has_tail: AtomicBool::new(has_tail) }
     }
 
     /// Creates an empty draft. It replaces any file with that name.

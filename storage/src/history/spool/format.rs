@@ -53,10 +53,7 @@ impl Name {
         let name = Self {
             ordinal: next()?.try_into().ok()?,
             first_seq: next()?.try_into().ok()?,
-            stream: Stream {
-                id: StreamId(next()?),
-                node: NodeId(next()?.try_into().ok()?),
-            },
+            stream: Stream { id: StreamId(next()?), node: NodeId(next()?.try_into().ok()?) },
         };
         (name.file_name() == text).then_some(name)
     }
@@ -82,14 +79,7 @@ pub(super) struct Entry {
 
 impl Entry {
     pub(super) fn new(seq: u64, event: &Event, span: Span) -> Self {
-        Self {
-            agent: event.agent,
-            kind: event.kind,
-            at_ms: event.at_ms,
-            seq,
-            fence: event.fence,
-            span,
-        }
+        Self { agent: event.agent, kind: event.kind, at_ms: event.at_ms, seq, fence: event.fence, span }
     }
 
     fn put_key(&self, out: &mut Vec<u8>) {
@@ -155,13 +145,7 @@ pub(super) fn put_document(out: &mut Vec<u8>, base: u32, document: &Document) ->
     end_record(out, base, start, Some(document.hash), &document.body)
 }
 
-fn end_record(
-    out: &mut Vec<u8>,
-    base: u32,
-    start: usize,
-    hash: Option<BodyHash>,
-    text: &str,
-) -> io::Result<Span> {
+fn end_record(out: &mut Vec<u8>, base: u32, start: usize, hash: Option<BodyHash>, text: &str) -> io::Result<Span> {
     if let Some(hash) = hash {
         out.extend_from_slice(&hash.0);
     }
@@ -230,14 +214,7 @@ pub(super) struct Summary {
 
 impl Default for Summary {
     fn default() -> Self {
-        Self {
-            record_bytes: 0,
-            events: 0,
-            documents: 0,
-            last_seq: 0,
-            oldest_ms: u64::MAX,
-            newest_ms: 0,
-        }
+        Self { record_bytes: 0, events: 0, documents: 0, last_seq: 0, oldest_ms: u64::MAX, newest_ms: 0 }
     }
 }
 

@@ -28,11 +28,7 @@ use crate::parts;
 ///
 /// # Errors
 /// Fails in the same cases as [`import`], or if the files cannot be deleted. The call can then be repeated.
-pub fn import_sled(
-    path: &Path,
-    directory: Arc<dyn Directory>,
-    limits: SpoolLimits,
-) -> io::Result<u64> {
+pub fn import_sled(path: &Path, directory: Arc<dyn Directory>, limits: SpoolLimits) -> io::Result<u64> {
     let database = path.join("db");
     let mut damaged = 0;
     if database.try_exists()? {
@@ -74,8 +70,7 @@ pub fn import(kv: &dyn Kv, directory: Arc<dyn Directory>, limits: SpoolLimits) -
         let Some(ordinal) = key.get(1..5) else {
             return Ok(());
         };
-        let stream: Option<Stream> =
-            read(kv, key, |value| decode(EnvelopeKind::HistoryStream, value))?;
+        let stream: Option<Stream> = read(kv, key, |value| decode(EnvelopeKind::HistoryStream, value))?;
         let Some(stream) = stream else {
             // events cannot be stored without the ID of their stream
             return walk_events(kv, ordinal, 1, |_| {
@@ -110,10 +105,8 @@ impl Spool {
         if let Some(value) = kv.get(&[b"x", ordinal].concat())? {
             let (mut fields, known) = (Fields(&value), writer.sent(self.current.id));
             if let (Some(confirmed), Some(attempted)) = (fields.u64(), fields.u64()) {
-                let sent = SentCursor {
-                    confirmed: confirmed.max(known.confirmed),
-                    attempted: attempted.max(known.attempted),
-                };
+                let sent =
+                    SentCursor { confirmed: confirmed.max(known.confirmed), attempted: attempted.max(known.attempted) };
                 writer.set_sent(self.current.id, sent);
                 self.save_marks(&mut writer, true)?;
             } else {
@@ -123,8 +116,7 @@ impl Spool {
         let mut damaged = 0;
         walk_events(kv, ordinal, self.flushed() + 1, |key| {
             let seq = key.get(5..).and_then(|seq| Fields(seq).u64());
-            let event: Option<Event> =
-                read(kv, key, |value| decode(EnvelopeKind::SpooledEvent, value))?;
+            let event: Option<Event> = read(kv, key, |value| decode(EnvelopeKind::SpooledEvent, value))?;
             let (Some(seq), Some(event)) = (seq, event) else {
                 damaged += 1;
                 return Ok(());
@@ -162,11 +154,7 @@ fn document(kv: &dyn Kv, hash: BodyHash) -> io::Result<Option<Document>> {
 }
 
 /// Reads and parses a value. Returns `None` if it is missing or damaged.
-fn read<T>(
-    kv: &dyn Kv,
-    key: &[u8],
-    parse: impl FnOnce(&[u8]) -> io::Result<T>,
-) -> io::Result<Option<T>> {
+fn read<T>(kv: &dyn Kv, key: &[u8], parse: impl FnOnce(&[u8]) -> io::Result<T>) -> io::Result<Option<T>> {
     match parts::get(kv, key).and_then(|value| value.as_deref().map(parse).transpose()) {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
             tracing::warn!(%error, "skipping a damaged history record of an earlier version");

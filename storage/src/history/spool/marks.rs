@@ -84,11 +84,7 @@ impl MarkFiles {
         hidden: Vec<(StreamId, u64, Hidden)>,
     ) -> io::Result<()> {
         self.generation += 1;
-        let marks = Marks {
-            generation: self.generation,
-            sent,
-            hidden,
-        };
+        let marks = Marks { generation: self.generation, sent, hidden };
         let encoded = encode(EnvelopeKind::SpoolMarks, &marks)?;
         let length = u32::try_from(encoded.len()).map_err(io::Error::other)?;
         self.files[1].write(0, &[&length.to_be_bytes(), &encoded[..]].concat())

@@ -271,11 +271,7 @@ impl Spool {
     /// Returns the highest event number that may be read from a stream. The current stream is readable up to its last
     /// flush; earlier streams have no limit.
     pub(super) fn last_readable_seq(&self, stream: StreamId) -> u64 {
-        if stream == self.current.id {
-            self.flushed()
-        } else {
-            u64::MAX
-        }
+        if stream == self.current.id { self.flushed() } else { u64::MAX }
     }
 
     /// Returns the names of the segments that `select` accepts, oldest first.
@@ -293,9 +289,7 @@ impl Spool {
             return Ok(None);
         };
         if !segment.is_loaded {
-            return Err(io::Error::other(
-                "the file has been unreadable since startup",
-            ));
+            return Err(io::Error::other("the file has been unreadable since startup"));
         }
         let file = match &segment.draft {
             Some(draft) => Some(draft.file.clone()),
@@ -356,11 +350,7 @@ fn read_segment(opened: Arc<dyn SpoolFile>, name: Name) -> io::Result<Segment> {
     let summary = draft.summary();
     let bytes = draft.file.size()? - u64::from(summary.record_bytes);
     if bytes > 0 {
-        tracing::warn!(
-            file,
-            bytes,
-            "discarding the incomplete or damaged end of a history file"
-        );
+        tracing::warn!(file, bytes, "discarding the incomplete or damaged end of a history file");
     }
     draft.cut_tail()?;
     // The records are durable now. If the disk is too full to seal the draft, its index stays in memory.

@@ -42,11 +42,7 @@ impl Newest {
         let stream = reader.segment.name.stream;
         for entry in entries.iter().rev() {
             let mut item = Item {
-                position: Position {
-                    at_ms: entry.at_ms,
-                    stream: stream.id,
-                    seq: entry.seq,
-                },
+                position: Position { at_ms: entry.at_ms, stream: stream.id, seq: entry.seq },
                 node: stream.node,
                 fence: entry.fence,
                 kind: entry.kind,
@@ -71,16 +67,10 @@ impl Spool {
     /// # Errors
     /// Fails if a segment cannot be opened.
     pub fn query(&self, query: &Query) -> io::Result<PartialPage> {
-        let mut newest = Newest {
-            items: Vec::new(),
-            bytes: 0,
-            limit: usize::from(query.limit).clamp(1, PAGE_MAX),
-        };
+        let mut newest = Newest { items: Vec::new(), bytes: 0, limit: usize::from(query.limit).clamp(1, PAGE_MAX) };
         let kinds = EventKind::ALL.into_iter();
         let kinds = kinds.filter(|kind| query.kinds.contains(kind)).map(Some);
-        let kinds: Vec<_> = kinds
-            .chain(query.kinds.is_empty().then_some(None))
-            .collect();
+        let kinds: Vec<_> = kinds.chain(query.kinds.is_empty().then_some(None)).collect();
         let flushed = self.flushed();
         let names = self.names(&|segment| {
             let (oldest_ms, newest_ms) = (segment.live_oldest_ms, segment.summary.newest_ms);

@@ -31,8 +31,7 @@ struct PageReader {
 impl PageReader {
     /// Adds the events of a segment after the number `after` and up to `upto`. Returns whether any are damaged.
     fn add(&mut self, reader: &Reader, after: u64, upto: u64) -> io::Result<bool> {
-        let (entries, mut damaged) =
-            reader.select(&mut |_, it| it.seq > after && it.seq <= upto)?;
+        let (entries, mut damaged) = reader.select(&mut |_, it| it.seq > after && it.seq <= upto)?;
         for entry in entries {
             let Some(event) = reader.event(&entry)? else {
                 damaged += 1;
@@ -78,9 +77,7 @@ impl Spool {
         events_max: usize,
         bytes_max: usize,
     ) -> io::Result<Vec<SpooledEvent>> {
-        Ok(self
-            .page(stream, after, events_max, bytes_max, false)?
-            .events)
+        Ok(self.page(stream, after, events_max, bytes_max, false)?.events)
     }
 
     /// Like [`Spool::read`], but also returns the documents. Their size counts towards `bytes_max`.
@@ -119,10 +116,7 @@ impl Spool {
             }
             let with_name = |error: io::Error| {
                 let file = name.file_name();
-                io::Error::new(
-                    error.kind(),
-                    format!("cannot read the history file {file}: {error}"),
-                )
+                io::Error::new(error.kind(), format!("cannot read the history file {file}: {error}"))
             };
             if let Some(reader) = self.reader(name).map_err(with_name)?
                 && page.add(&reader, after, upto).map_err(with_name)?

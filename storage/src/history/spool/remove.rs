@@ -45,9 +45,8 @@ impl Spool {
     /// Fails if the disk fails.
     pub fn trim(&self, stream: StreamId, upto: u64) -> io::Result<RemovalResult> {
         let upto = upto.min(self.last_readable_seq(stream));
-        let names = self.names(&|it| {
-            it.name.stream.id == stream && it.name.first_seq <= upto && it.hidden.upto_seq < upto
-        });
+        let names =
+            self.names(&|it| it.name.stream.id == stream && it.name.first_seq <= upto && it.hidden.upto_seq < upto);
         let mut removed = RemovalResult::default();
         if names.is_empty() {
             return Ok(removed);
@@ -124,11 +123,7 @@ impl Spool {
         self.update(name, |segment| {
             (segment.live_events, segment.live_oldest_ms) = (live.events, live.oldest_ms);
         });
-        Ok(reader
-            .segment
-            .live_events
-            .saturating_sub(live.events)
-            .into())
+        Ok(reader.segment.live_events.saturating_sub(live.events).into())
     }
 
     pub(super) fn delete(&self, writer: &mut WriteState, name: Name) -> io::Result<()> {
@@ -172,11 +167,7 @@ impl Spool {
         }
         if damaged > 0 {
             let file = name.file_name();
-            tracing::warn!(
-                file,
-                events = damaged,
-                "removed damaged events from history"
-            );
+            tracing::warn!(file, events = damaged, "removed damaged events from history");
             writer.unreported.damaged += damaged;
         }
         Ok(Some(removed))
@@ -196,10 +187,7 @@ impl Spool {
         self.directory.rename(REWRITE_FILE, &name.file_name())?;
         if let Some(at) = position(&segments, name) {
             // The marks stay, because a crash may still bring the old file back.
-            segments[at] = Segment {
-                hidden: reader.segment.hidden,
-                ..Segment::new(name, summary, None)
-            };
+            segments[at] = Segment { hidden: reader.segment.hidden, ..Segment::new(name, summary, None) };
         }
         self.removals.fetch_add(1, Ordering::AcqRel);
         // a collapse in progress refers to the rows of the old file
@@ -222,8 +210,7 @@ impl Spool {
             }
             // A document is written at once with the last event, so that only one is in memory.
             if document.is_some() || events.len() == EVENTS_PER_COPY || at + 1 == entries.len() {
-                let mut numbered: Vec<Numbered<'_>> =
-                    events.iter().map(|(seq, it)| (*seq, it, None)).collect();
+                let mut numbered: Vec<Numbered<'_>> = events.iter().map(|(seq, it)| (*seq, it, None)).collect();
                 if let Some(last) = numbered.last_mut() {
                     last.2 = document.as_ref();
                 }

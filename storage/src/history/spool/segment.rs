@@ -9,9 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::directory::SpoolFile;
 use super::draft::Draft;
-use super::format::{
-    self, DOCUMENT_ROW_BYTES, EVENT_ROW_BYTES, Entry, Fields, Name, Record, Summary,
-};
+use super::format::{self, DOCUMENT_ROW_BYTES, EVENT_ROW_BYTES, Entry, Fields, Name, Record, Summary};
 use crate::history::event::{Document, Event, EventKind};
 
 /// Number of rows that are read at a time. They fit into 4 KiB.
@@ -56,15 +54,8 @@ impl Segment {
 
     /// Returns a segment whose file has not been read yet. None of its events has a number above `last_seq_max`.
     pub(super) fn unloaded(name: Name, hidden: Hidden, last_seq_max: u64) -> Self {
-        let summary = Summary {
-            last_seq: last_seq_max,
-            ..Summary::default()
-        };
-        Self {
-            hidden,
-            is_loaded: false,
-            ..Self::new(name, summary, None)
-        }
+        let summary = Summary { last_seq: last_seq_max, ..Summary::default() };
+        Self { hidden, is_loaded: false, ..Self::new(name, summary, None) }
     }
 
     pub(super) fn is_live(&self, entry: &Entry) -> bool {
@@ -131,10 +122,7 @@ impl Reader {
     }
 
     /// Returns the live events that `select` accepts, sorted by number, and the number of damaged rows.
-    pub(super) fn select(
-        &self,
-        select: &mut dyn FnMut(u32, &Entry) -> bool,
-    ) -> io::Result<(Vec<Entry>, u64)> {
+    pub(super) fn select(&self, select: &mut dyn FnMut(u32, &Entry) -> bool) -> io::Result<(Vec<Entry>, u64)> {
         let mut entries = Vec::new();
         let damaged = self.for_each(&mut |row, entry| {
             entries.extend(select(row, entry).then_some(*entry));
@@ -144,11 +132,7 @@ impl Reader {
     }
 
     /// Returns the live events of an agent, sorted by kind and time. With `kind`, returns only those of that kind.
-    pub(super) fn find(
-        &self,
-        agent: InstanceUid,
-        kind: Option<EventKind>,
-    ) -> io::Result<Vec<Entry>> {
+    pub(super) fn find(&self, agent: InstanceUid, kind: Option<EventKind>) -> io::Result<Vec<Entry>> {
         let (wanted, mut found) = ((agent, kind), Vec::new());
         let key = |entry: &Entry| (entry.agent, kind.map(|_| entry.kind));
         if self.segment.draft.is_some() {
@@ -175,13 +159,7 @@ impl Reader {
     }
 
     /// Returns the rows of a table from the first one that may be `key` or greater. A damaged row may be anything.
-    fn search(
-        &self,
-        offset: u64,
-        row_bytes: usize,
-        rows: u32,
-        key: &[u8],
-    ) -> io::Result<Range<u32>> {
+    fn search(&self, offset: u64, row_bytes: usize, rows: u32, key: &[u8]) -> io::Result<Range<u32>> {
         let (mut low, mut high) = (0, rows);
         while low < high {
             let middle = low.midpoint(high);
@@ -202,11 +180,7 @@ impl Reader {
         let record = Record::read(&**file, span)?;
         if record.is_none() {
             let file = self.segment.name.file_name();
-            tracing::warn!(
-                file,
-                span.offset,
-                "a record of the history spool is damaged"
-            );
+            tracing::warn!(file, span.offset, "a record of the history spool is damaged");
         }
         Ok(record)
     }

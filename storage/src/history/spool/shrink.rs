@@ -84,10 +84,7 @@ impl Spool {
     /// Fails if the disk fails.
     pub fn confirm_sent(&self, stream: StreamId, upto: u64) -> io::Result<()> {
         let mut writer = self.writer.lock();
-        let sent = SentCursor {
-            confirmed: upto,
-            attempted: upto,
-        };
+        let sent = SentCursor { confirmed: upto, attempted: upto };
         if writer.sent(stream) == sent {
             return Ok(());
         }
@@ -173,9 +170,7 @@ impl Spool {
                     return Ok(ShrinkState::Dropping(None));
                 };
                 let keep = |row, _: &_| !source.is_superseded(row);
-                let removed = self
-                    .rewrite(writer, source.name, &keep)?
-                    .unwrap_or_default();
+                let removed = self.rewrite(writer, source.name, &keep)?.unwrap_or_default();
                 writer.unreported.exported += removed.exported;
                 writer.unreported.collapsed += removed.lost;
                 ShrinkState::Collapsing(sources)
@@ -188,16 +183,14 @@ impl Spool {
     fn drop_next(&self, writer: &mut WriteState, after: Option<Name>) -> io::Result<ShrinkState> {
         let names = self.names(&|segment| {
             let sent = writer.sent(segment.name.stream.id);
-            let is_all_in_flight = sent.is_in_flight(segment.name.first_seq)
-                && sent.is_in_flight(segment.summary.last_seq);
+            let is_all_in_flight =
+                sent.is_in_flight(segment.name.first_seq) && sent.is_in_flight(segment.summary.last_seq);
             Some(segment.name) > after && !is_all_in_flight
         });
         let Some(&name) = names.first() else {
             return Ok(ShrinkState::Idle);
         };
-        let removed = self
-            .rewrite(writer, name, &|_, _| false)?
-            .unwrap_or_default();
+        let removed = self.rewrite(writer, name, &|_, _| false)?.unwrap_or_default();
         writer.unreported.exported += removed.exported;
         writer.unreported.dropped += removed.lost;
         Ok(ShrinkState::Dropping(Some(name)))
@@ -226,10 +219,7 @@ impl Spool {
                     tracing::warn!(file, %error, "deleted a history file that cannot be read");
                     let live = u64::from(segment.live_events);
                     let lost = live.min(last_seq.saturating_sub(sent.confirmed));
-                    Removed {
-                        exported: live - lost,
-                        lost,
-                    }
+                    Removed { exported: live - lost, lost }
                 }
             };
             writer.unreported.exported += removed.exported;

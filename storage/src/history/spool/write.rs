@@ -30,19 +30,13 @@ impl Spool {
         by_hash.extend(documents.iter().map(|document| (document.hash, document)));
         let document = |event: &Event| by_hash.get(&event.document?).copied();
         let mut writer = self.writer.lock();
-        let numbered: Vec<Numbered<'_>> = (writer.last_appended_seq + 1..)
-            .zip(events)
-            .map(|(seq, event)| (seq, event, document(event)))
-            .collect();
+        let numbered: Vec<Numbered<'_>> =
+            (writer.last_appended_seq + 1..).zip(events).map(|(seq, event)| (seq, event, document(event))).collect();
         self.append_numbered(&mut writer, &numbered)
     }
 
     /// Appends events whose numbers increase and are above those of all earlier events.
-    pub(super) fn append_numbered(
-        &self,
-        writer: &mut WriteState,
-        events: &[Numbered<'_>],
-    ) -> io::Result<()> {
+    pub(super) fn append_numbered(&self, writer: &mut WriteState, events: &[Numbered<'_>]) -> io::Result<()> {
         let (Some(first), Some(last)) = (events.first(), events.last()) else {
             return Ok(());
         };
@@ -67,25 +61,16 @@ impl Spool {
     }
 
     /// Returns the draft to append to. Starts a new one if there is none or if it is full.
-    fn draft_with_room(
-        &self,
-        writer: &mut WriteState,
-        first_seq: u64,
-    ) -> io::Result<(Name, Arc<Draft>)> {
+    fn draft_with_room(&self, writer: &mut WriteState, first_seq: u64) -> io::Result<(Name, Arc<Draft>)> {
         if let Some((name, draft)) = self.current_draft() {
             let summary = draft.summary();
-            let is_full = summary.file_bytes() >= self.limits.segment_bytes
-                || summary.events >= SEGMENT_EVENTS;
+            let is_full = summary.file_bytes() >= self.limits.segment_bytes || summary.events >= SEGMENT_EVENTS;
             if !is_full || summary.events == 0 {
                 return Ok((name, draft));
             }
             self.seal(writer)?;
         }
-        let name = Name {
-            ordinal: self.current_ordinal,
-            first_seq,
-            stream: self.current,
-        };
+        let name = Name { ordinal: self.current_ordinal, first_seq, stream: self.current };
         writer.is_directory_changed = true;
         let draft = Arc::new(Draft::create(&*self.directory, &name.file_name())?);
         let mut segments = self.segments.write();

@@ -1,26 +1,15 @@
 //! Sample proposals that manage tokens, and proposals that record a read of data that may contain secrets.
 
-use ampora_raft::proposal::{
-    CreateEnrollmentToken, CreateToken, DeleteEnrollmentToken, DeleteToken, SweepTokens,
-};
+use ampora_raft::proposal::{CreateEnrollmentToken, CreateToken, DeleteEnrollmentToken, DeleteToken, SweepTokens};
 
 use super::*;
 
 pub(super) fn tokens() -> Vec<Proposal> {
-    let enroll = |per_token_max| SessionOp::Enroll {
-        uid: uid(1),
-        token: "id".into(),
-        per_token_max,
-    };
+    let enroll = |per_token_max| SessionOp::Enroll { uid: uid(1), token: "id".into(), per_token_max };
     vec![
-        Proposal::CreateToken(CreateToken {
-            token: token(Role::Operator),
-            expires_wall_ms: Some(7),
-        }),
+        Proposal::CreateToken(CreateToken { token: token(Role::Operator), expires_wall_ms: Some(7) }),
         Proposal::DeleteToken(DeleteToken { id: "id".into() }),
-        Proposal::CreateEnrollmentToken(CreateEnrollmentToken {
-            token: enrollment_token(),
-        }),
+        Proposal::CreateEnrollmentToken(CreateEnrollmentToken { token: enrollment_token() }),
         Proposal::DeleteEnrollmentToken(DeleteEnrollmentToken { id: "id".into() }),
         Proposal::SweepTokens(SweepTokens { limit: 128 }),
         Proposal::NodeBatch(NodeBatch {
@@ -50,11 +39,7 @@ pub(super) fn tokens() -> Vec<Proposal> {
 }
 
 pub(super) fn sensitive_reads() -> [Proposal; 3] {
-    let bodies = [
-        RawBody::EffectiveConfig,
-        RawBody::Health,
-        RawBody::Components,
-    ];
+    let bodies = [RawBody::EffectiveConfig, RawBody::Health, RawBody::Components];
     bodies.map(|body| {
         Proposal::NoteRead(NoteRead {
             agent: uid(1),

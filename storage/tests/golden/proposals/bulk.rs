@@ -7,30 +7,15 @@ use ampora_raft::records::{Action, Bulk, BulkProgress, Selection, StopReason, Ta
 use super::{selector, uid};
 
 pub(super) fn proposals() -> Vec<Proposal> {
-    let filter = Selection::Filter {
-        text: "state=unhealthy".into(),
-        excepted: 2,
-    };
+    let filter = Selection::Filter { text: "state=unhealthy".into(), excepted: 2 };
     let selections = [
         (Selection::Selector(selector()), StopReason::Cancelled),
         (Selection::Agents, StopReason::Unhealthy),
         (filter, StopReason::Incomplete),
     ];
     let creations = selections.map(|(selection, reason)| {
-        let progress = BulkProgress {
-            batch: 5,
-            opened_at_ms: 6,
-            unhealthy: vec![uid(7)],
-            stopped: Some(reason),
-        };
-        let bulk = Bulk {
-            selection,
-            eligible: 300,
-            offline: 3,
-            incapable: 4,
-            in_batches: true,
-            progress,
-        };
+        let progress = BulkProgress { batch: 5, opened_at_ms: 6, unhealthy: vec![uid(7)], stopped: Some(reason) };
+        let bulk = Bulk { selection, eligible: 300, offline: 3, incapable: 4, in_batches: true, progress };
         Proposal::CreateDispatch(CreateDispatch {
             action: Action::Restart,
             target: Target::Bulk(Box::new(bulk)),
@@ -40,16 +25,9 @@ pub(super) fn proposals() -> Vec<Proposal> {
     });
     let moves = [
         DispatchMove::Add(vec![uid(1)]),
-        DispatchMove::Release {
-            batch: 2,
-            agents: vec![uid(3)],
-            unhealthy: vec![uid(4)],
-        },
+        DispatchMove::Release { batch: 2, agents: vec![uid(3)], unhealthy: vec![uid(4)] },
         DispatchMove::Skip(vec![uid(5)]),
-        DispatchMove::Stop {
-            reason: StopReason::Unhealthy,
-            unhealthy: vec![uid(6)],
-        },
+        DispatchMove::Stop { reason: StopReason::Unhealthy, unhealthy: vec![uid(6)] },
     ];
     let dispatch = DispatchId(7);
     let moves = moves.map(|to| Proposal::MoveDispatch(MoveDispatch { dispatch, to }));

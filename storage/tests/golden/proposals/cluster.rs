@@ -2,10 +2,9 @@
 
 use ampora_raft::ids::{DispatchId, Epoch, Fence, NodeId};
 use ampora_raft::proposal::{
-    AcquireLease, CancelDispatch, CreateJoinToken, DeleteJoinToken, DrainNode, Entry,
-    ExpandDispatch, LeaderStart, LeaveNode, NoteClock, NoteProgress, NoteVersionRead, Proposal,
-    PutPeer, RedeemJoinToken, ReleaseLease, RemoveNode, SetFeatureLevel, SetMemberRole, Tick,
-    TransferLeader,
+    AcquireLease, CancelDispatch, CreateJoinToken, DeleteJoinToken, DrainNode, Entry, ExpandDispatch, LeaderStart,
+    LeaveNode, NoteClock, NoteProgress, NoteVersionRead, Proposal, PutPeer, RedeemJoinToken, ReleaseLease, RemoveNode,
+    SetFeatureLevel, SetMemberRole, Tick, TransferLeader,
 };
 use ampora_raft::records::{JoinToken, MemberRole, Peer};
 use ampora_storage::codec::{EnvelopeKind, decode, encode};
@@ -13,12 +12,7 @@ use ampora_storage::codec::{EnvelopeKind, decode, encode};
 use super::entry;
 
 pub(crate) fn peer(id: u64) -> Peer {
-    Peer {
-        id: NodeId(id),
-        key: [7; 32],
-        address: "a:4322".into(),
-        level: 2,
-    }
+    Peer { id: NodeId(id), key: [7; 32], address: "a:4322".into(), level: 2 }
 }
 
 pub(crate) fn join_token() -> JoinToken {
@@ -35,51 +29,25 @@ pub(crate) fn join_token() -> JoinToken {
 
 pub(super) fn proposals() -> Vec<Proposal> {
     let (node, epoch) = (NodeId(2), Epoch(300));
-    let expand = Proposal::ExpandDispatch(ExpandDispatch {
-        dispatch: DispatchId(7),
-        cursor: None,
-    });
+    let expand = Proposal::ExpandDispatch(ExpandDispatch { dispatch: DispatchId(7), cursor: None });
     let mut samples = vec![
         Proposal::LeaderStart(LeaderStart { grace_ms: 2_000 }),
-        Proposal::Tick(Tick {
-            ttl_ms: 10_000,
-            renewals: Vec::new(),
-        }),
-        Proposal::Tick(Tick {
-            ttl_ms: u64::MAX,
-            renewals: vec![(NodeId(1), Epoch(2)), (node, epoch)],
-        }),
+        Proposal::Tick(Tick { ttl_ms: 10_000, renewals: Vec::new() }),
+        Proposal::Tick(Tick { ttl_ms: u64::MAX, renewals: vec![(NodeId(1), Epoch(2)), (node, epoch)] }),
         Proposal::DrainNode(DrainNode { node, epoch }),
         Proposal::LeaveNode(LeaveNode { node, epoch }),
-        Proposal::AcquireLease(AcquireLease {
-            name: "rollout".into(),
-            node,
-            epoch,
-            lock_delay_ms: 5_000,
-        }),
-        Proposal::ReleaseLease(ReleaseLease {
-            name: "rollout".into(),
-            fence: Fence(301),
-        }),
+        Proposal::AcquireLease(AcquireLease { name: "rollout".into(), node, epoch, lock_delay_ms: 5_000 }),
+        Proposal::ReleaseLease(ReleaseLease { name: "rollout".into(), fence: Fence(301) }),
         expand.under_lease("expand".into(), Fence(302)),
         Proposal::PutPeer(PutPeer { peer: peer(2) }),
-        Proposal::CreateJoinToken(CreateJoinToken {
-            token: join_token(),
-        }),
-        Proposal::RedeemJoinToken(RedeemJoinToken {
-            hash: [8; 32],
-            peer: peer(0),
-            name: "host".into(),
-        }),
+        Proposal::CreateJoinToken(CreateJoinToken { token: join_token() }),
+        Proposal::RedeemJoinToken(RedeemJoinToken { hash: [8; 32], peer: peer(0), name: "host".into() }),
         Proposal::RemoveNode(RemoveNode { node }),
         Proposal::SetFeatureLevel(SetFeatureLevel { level: 2 }),
     ];
     samples.extend(operator_requests());
     samples.extend([
-        Proposal::NoteClock(NoteClock {
-            begins: true,
-            wall_ms: 1_700_000_000_000,
-        }),
+        Proposal::NoteClock(NoteClock { begins: true, wall_ms: 1_700_000_000_000 }),
         Proposal::NoteProgress(NoteProgress::default()),
         Proposal::NoteProgress(NoteProgress {
             confirmed: vec![(node, 300), (NodeId(300), 0)],
@@ -96,14 +64,9 @@ fn operator_requests() -> Vec<Proposal> {
     let (node, term) = (NodeId(2), 300);
     let (voter, learner) = (MemberRole::Voter, MemberRole::Learner);
     let set_role = |before, role| Proposal::SetMemberRole(SetMemberRole { node, before, role });
-    let transfer_leader =
-        |before, to| Proposal::TransferLeader(TransferLeader { before, to, term });
+    let transfer_leader = |before, to| Proposal::TransferLeader(TransferLeader { before, to, term });
     let note_read = |compared_with| {
-        Proposal::NoteVersionRead(NoteVersionRead {
-            configuration: "edge".into(),
-            version: 7,
-            compared_with,
-        })
+        Proposal::NoteVersionRead(NoteVersionRead { configuration: "edge".into(), version: 7, compared_with })
     };
     vec![
         note_read(None),
@@ -122,17 +85,13 @@ fn operator_requests() -> Vec<Proposal> {
 fn a_wrapped_proposal_inside_another_is_rejected() {
     let by_operator = |proposal: Proposal| proposal.by_operator("".into());
     let under_lease = |proposal: Proposal| proposal.under_lease("expand".into(), Fence(7));
-    let cancel = Proposal::CancelDispatch(CancelDispatch {
-        dispatch: DispatchId(7),
-    });
+    let cancel = Proposal::CancelDispatch(CancelDispatch { dispatch: DispatchId(7) });
     for wrapped in [by_operator(cancel.clone()), under_lease(cancel)] {
-        let bytes = encode(EnvelopeKind::LogEntry, &entry(wrapped.clone()))
-            .expect("the value should encode");
+        let bytes = encode(EnvelopeKind::LogEntry, &entry(wrapped.clone())).expect("the value should encode");
         let decoded = decode::<Entry>(EnvelopeKind::LogEntry, &bytes).expect("it should decode");
         assert_eq!(decoded.proposal, wrapped);
         for wrapped_twice in [by_operator(wrapped.clone()), under_lease(wrapped.clone())] {
-            let bytes = encode(EnvelopeKind::LogEntry, &entry(wrapped_twice))
-                .expect("the value should encode");
+            let bytes = encode(EnvelopeKind::LogEntry, &entry(wrapped_twice)).expect("the value should encode");
             assert!(decode::<Entry>(EnvelopeKind::LogEntry, &bytes).is_err());
         }
         // a rejected entry does not affect the next one

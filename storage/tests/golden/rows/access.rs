@@ -9,19 +9,9 @@ use ampora_raft::rows::{IdempotencyRow, Row};
 use crate::proposals::{enrollment_token, token, uid};
 
 pub(crate) const BROWSER_CHANGES: [BrowserChange; 4] = [
-    BrowserChange::SignIn(BrowserSession {
-        hash: [1; 32],
-        expires_at_ms: 2,
-    }),
-    BrowserChange::CreateLink(LoginLink {
-        hash: [3; 32],
-        expires_at_ms: 4,
-        session_expires_at_ms: 5,
-    }),
-    BrowserChange::RedeemLink {
-        link: [6; 32],
-        session: [7; 32],
-    },
+    BrowserChange::SignIn(BrowserSession { hash: [1; 32], expires_at_ms: 2 }),
+    BrowserChange::CreateLink(LoginLink { hash: [3; 32], expires_at_ms: 4, session_expires_at_ms: 5 }),
+    BrowserChange::RedeemLink { link: [6; 32], session: [7; 32] },
     BrowserChange::SignOut([8; 32]),
 ];
 
@@ -45,14 +35,9 @@ fn outcomes() -> Vec<Outcome> {
 }
 
 pub(super) fn rows() -> Vec<Row> {
-    let outcome_rows = outcomes().into_iter().map(|outcome| {
-        Row::Idempotency(Arc::new(IdempotencyRow {
-            digest: [1; 32],
-            outcome,
-            index: 2,
-            at_ms: 3,
-        }))
-    });
+    let outcome_rows = outcomes()
+        .into_iter()
+        .map(|outcome| Row::Idempotency(Arc::new(IdempotencyRow { digest: [1; 32], outcome, index: 2, at_ms: 3 })));
     let mut rows: Vec<_> = outcome_rows.collect();
     rows.push(Row::EnrollmentToken(Arc::new(enrollment_token())));
     rows.push(Row::Enrollment(Arc::new(Enrollment {
@@ -68,9 +53,7 @@ pub(super) fn rows() -> Vec<Row> {
     })));
     let sessions = BROWSER_CHANGES[..2]
         .iter()
-        .try_fold(BrowserSessions::default(), |sessions, change| {
-            sessions.with_change(*change, 0)
-        });
+        .try_fold(BrowserSessions::default(), |sessions, change| sessions.with_change(*change, 0));
     rows.extend(sessions.map(Arc::new).map(Row::BrowserSessions));
     rows
 }

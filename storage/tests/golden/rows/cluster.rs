@@ -28,47 +28,25 @@ fn outcomes() -> Vec<Outcome> {
         Rejection::JoinTokenSpent,
         Rejection::NodeIdTaken(node),
         Rejection::PeerKeyTaken(node),
-        Rejection::LevelTooHigh {
-            level: 300,
-            highest: 2,
-        },
-        Rejection::LevelTooLow {
-            level: 1,
-            current: 2,
-        },
+        Rejection::LevelTooHigh { level: 300, highest: 2 },
+        Rejection::LevelTooLow { level: 1, current: 2 },
     ];
     let mut samples = vec![
-        Outcome::Ticked {
-            fenced: vec![node, NodeId(300)],
-        },
+        Outcome::Ticked { fenced: vec![node, NodeId(300)] },
         Outcome::Lease { fence },
         Outcome::JoinToken("id".into()),
-        Outcome::Joined {
-            node,
-            lineage: u128::MAX - 1,
-        },
+        Outcome::Joined { node, lineage: u128::MAX - 1 },
     ];
     samples.extend(rejections.map(Outcome::Rejected));
     samples
 }
 
 pub(super) fn rows() -> Vec<Row> {
-    let outcome_rows = outcomes().into_iter().map(|outcome| {
-        Row::Idempotency(Arc::new(IdempotencyRow {
-            digest: [1; 32],
-            outcome,
-            index: 2,
-            at_ms: 3,
-        }))
-    });
-    let liveness = |draining, lost_ms| {
-        Row::Liveness(Arc::new(Liveness {
-            ttl_ms: 10_000,
-            expires_ms: 300,
-            draining,
-            lost_ms,
-        }))
-    };
+    let outcome_rows = outcomes()
+        .into_iter()
+        .map(|outcome| Row::Idempotency(Arc::new(IdempotencyRow { digest: [1; 32], outcome, index: 2, at_ms: 3 })));
+    let liveness =
+        |draining, lost_ms| Row::Liveness(Arc::new(Liveness { ttl_ms: 10_000, expires_ms: 300, draining, lost_ms }));
     let mut rows: Vec<_> = outcome_rows.collect();
     rows.extend([liveness(false, None), liveness(true, Some(301))]);
     rows.push(Row::Lease(Arc::new(Lease {
@@ -93,28 +71,18 @@ pub(super) fn rows() -> Vec<Row> {
 
 /// Returns rows that feature level 3 introduced.
 pub(super) fn level_3_rows() -> Vec<Row> {
-    let transfer_outcome = IdempotencyRow {
-        digest: [1; 32],
-        outcome: Outcome::LeaderAsked { term: 300 },
-        index: 2,
-        at_ms: 3,
-    };
+    let transfer_outcome =
+        IdempotencyRow { digest: [1; 32], outcome: Outcome::LeaderAsked { term: 300 }, index: 2, at_ms: 3 };
     vec![
         Row::Idempotency(Arc::new(transfer_outcome)),
         Row::MemberNote(Arc::new(MemberNote::Held)),
-        Row::MemberNote(Arc::new(MemberNote::Removed {
-            key: [7; 32],
-            name: "host".into(),
-            removed_ms: 70_000,
-        })),
+        Row::MemberNote(Arc::new(MemberNote::Removed { key: [7; 32], name: "host".into(), removed_ms: 70_000 })),
     ]
 }
 
 /// Returns rows that feature level 4 introduced.
 pub(super) fn level_4_rows() -> Vec<Row> {
-    vec![Row::LogProgress(Arc::new(LogProgress {
-        confirmed: vec![(NodeId(2), 300), (NodeId(301), 1)],
-    }))]
+    vec![Row::LogProgress(Arc::new(LogProgress { confirmed: vec![(NodeId(2), 300), (NodeId(301), 1)] }))]
 }
 
 /// `storage::rows` assumes that writing one of these rows takes one store operation, so each must fit into one value.
@@ -130,14 +98,8 @@ fn the_largest_rows_of_a_cluster_fit_into_one_stored_value() {
         removed: vec![NodeId(NODE_ID_MAX); REMOVED_MAX],
         removed_below: u64::MAX,
     };
-    let removed = MemberNote::Removed {
-        key: [255; 32],
-        name: "x".repeat(TEXT_BYTES_MAX).into(),
-        removed_ms: u64::MAX,
-    };
-    let progress = LogProgress {
-        confirmed: vec![(NodeId(NODE_ID_MAX), u64::MAX); CONFIRMED_MAX],
-    };
+    let removed = MemberNote::Removed { key: [255; 32], name: "x".repeat(TEXT_BYTES_MAX).into(), removed_ms: u64::MAX };
+    let progress = LogProgress { confirmed: vec![(NodeId(NODE_ID_MAX), u64::MAX); CONFIRMED_MAX] };
     for row in [
         Row::LogProgress(Arc::new(progress)),
         Row::MemberNote(Arc::new(removed)),

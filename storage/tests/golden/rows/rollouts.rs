@@ -11,11 +11,7 @@ use super::{hash, uid};
 
 /// Returns the rollout state of a group, once filled in and once empty, and the rollout rules.
 pub(super) fn group_states_and_rules() -> [Row; 3] {
-    let reference = VersionRef {
-        configuration: "conf".into(),
-        version: 3,
-        hash: hash(2),
-    };
+    let reference = VersionRef { configuration: "conf".into(), version: 3, hash: hash(2) };
     let candidate = Candidate {
         base: 1 << 40,
         size: 10,
@@ -25,12 +21,7 @@ pub(super) fn group_states_and_rules() -> [Row; 3] {
         failed: vec![uid(1), uid(2)],
         ..Candidate::new(hash(2))
     };
-    let quarantined = Quarantined {
-        version: reference.clone(),
-        reason: "no".into(),
-        failures: 3,
-        since_ms: 5,
-    };
+    let quarantined = Quarantined { version: reference.clone(), reason: "no".into(), failures: 3, since_ms: 5 };
     let rollout = Rollout {
         group: "edge".into(),
         revision: 12,
@@ -38,19 +29,11 @@ pub(super) fn group_states_and_rules() -> [Row; 3] {
         candidate: Some(candidate),
         quarantined: vec![quarantined],
     };
-    let empty = Rollout {
-        previous: None,
-        candidate: None,
-        quarantined: Vec::new(),
-        ..rollout.clone()
-    };
+    let empty = Rollout { previous: None, candidate: None, quarantined: Vec::new(), ..rollout.clone() };
     [
         Row::Rollout(Arc::new(rollout)),
         Row::Rollout(Arc::new(empty)),
-        Row::RolloutRules(RolloutRules {
-            quarantine_failures: 3,
-            confirm_timeout_ms: 60_000,
-        }),
+        Row::RolloutRules(RolloutRules { quarantine_failures: 3, confirm_timeout_ms: 60_000 }),
     ]
 }
 
@@ -66,11 +49,7 @@ pub(crate) const ROLLOUT_STATES: [RolloutState; 7] = [
 
 /// Returns a rollout record in every state, and idempotency rows with the outcomes of requests about rollouts.
 pub(crate) fn records_and_outcomes() -> Vec<Row> {
-    let version = |version| VersionRef {
-        configuration: "conf".into(),
-        version,
-        hash: hash(2),
-    };
+    let version = |version| VersionRef { configuration: "conf".into(), version, hash: hash(2) };
     let records = ROLLOUT_STATES.map(|state| {
         let is_slow_start = state == RolloutState::Running;
         Arc::new(RolloutRecord {
@@ -78,24 +57,14 @@ pub(crate) fn records_and_outcomes() -> Vec<Row> {
             group: "edge".into(),
             from: is_slow_start.then(|| version(1)),
             to: version(2),
-            plan: if is_slow_start {
-                RolloutPlan::SlowStart
-            } else {
-                RolloutPlan::AllAtOnce
-            },
+            plan: if is_slow_start { RolloutPlan::SlowStart } else { RolloutPlan::AllAtOnce },
             started_by: "admin".into(),
             started_ms: 5,
             state,
             reason: "why".into(),
             changed_ms: 6,
             changed_at_ms: 7,
-            counts: RolloutCounts {
-                agents: 70_000,
-                confirmed: 300,
-                failed: 3,
-                unhealthy: 2,
-                silent: 1,
-            },
+            counts: RolloutCounts { agents: 70_000, confirmed: 300, failed: 3, unhealthy: 2, silent: 1 },
             failures: vec![RolloutFailure {
                 message: "no such exporter".into(),
                 agents: 3,
@@ -113,19 +82,10 @@ pub(crate) fn records_and_outcomes() -> Vec<Row> {
         Outcome::Rejected(Rejection::UnknownRollout(RolloutId(300))),
         Outcome::Rejected(Rejection::RolloutOver(RolloutId(300))),
         Outcome::Rejected(Rejection::RolloutSettled(RolloutId(300))),
-        Outcome::Rejected(Rejection::ConfigurationInUse {
-            configuration: "conf".into(),
-            group: "edge".into(),
-        }),
+        Outcome::Rejected(Rejection::ConfigurationInUse { configuration: "conf".into(), group: "edge".into() }),
     ];
-    let outcomes = outcomes.map(|outcome| {
-        Row::Idempotency(Arc::new(IdempotencyRow {
-            digest: [1; 32],
-            outcome,
-            index: 2,
-            at_ms: 3,
-        }))
-    });
+    let outcomes = outcomes
+        .map(|outcome| Row::Idempotency(Arc::new(IdempotencyRow { digest: [1; 32], outcome, index: 2, at_ms: 3 })));
     let records = records.into_iter().map(Row::RolloutRecord);
     records.chain(outcomes).collect()
 }

@@ -44,11 +44,7 @@ impl Fleet {
                     if !owner.owns(agent) && expected_fence != Some(current.fence) {
                         return OpOutcome::Conflict(current);
                     }
-                    cx.effect(Effect::SessionMoved {
-                        uid,
-                        from: current.node,
-                        fence: current.fence,
-                    });
+                    cx.effect(Effect::SessionMoved { uid, from: current.node, fence: current.fence });
                 } else if agent.session.is_none() {
                     last_sequence = agent.released().and_then(|released| released.last_sequence);
                 }
@@ -56,16 +52,10 @@ impl Fleet {
         }
         let fence = self.next_fence();
         let mut agent = stored.map_or_else(|| new_record(cx, owner, uid), Arc::unwrap_or_clone);
-        agent.session = Some(Session {
-            node: owner.node,
-            epoch: owner.epoch,
-            fence,
-            transport,
-        });
+        agent.session = Some(Session { node: owner.node, epoch: owner.epoch, fence, transport });
         agent.released = None;
         let first_report = first_report.filter(|_| !agent.is_described());
-        let mut updated =
-            first_report.and_then(|report| with_report(&agent, owner, report, cx.wall_ms));
+        let mut updated = first_report.and_then(|report| with_report(&agent, owner, report, cx.wall_ms));
         if let Some(health) = updated.as_mut().and_then(|updated| updated.health.as_mut())
             && !health.healthy
             && agent.health.is_none()
@@ -73,23 +63,14 @@ impl Fleet {
         {
             health.since_ms = agent.first_seen_ms;
         }
-        let failure = updated
-            .as_ref()
-            .and_then(|updated| ReportedFailure::of(&agent, updated));
+        let failure = updated.as_ref().and_then(|updated| ReportedFailure::of(&agent, updated));
         let may_change_group = created || updated.is_some();
         self.put_agent(cx, updated.unwrap_or(agent));
-        cx.effect(Effect::AgentChanged {
-            uid,
-            may_change_group,
-        });
+        cx.effect(Effect::AgentChanged { uid, may_change_group });
         if let Some(failure) = failure {
             self.record_failure(cx, uid, &failure);
         }
-        OpOutcome::Granted {
-            fence,
-            last_sequence,
-            created,
-        }
+        OpOutcome::Granted { fence, last_sequence, created }
     }
 
     /// Allocates a fence that is higher than all earlier ones.
@@ -102,12 +83,7 @@ impl Fleet {
 
 /// Returns a copy of the record with the first report applied. Returns `None` if the record would be too large; the
 /// session is then granted without the report.
-fn with_report(
-    agent: &AgentRecord,
-    owner: Owner,
-    first_report: &AgentUpdate,
-    wall_ms: u64,
-) -> Option<AgentRecord> {
+fn with_report(agent: &AgentRecord, owner: Owner, first_report: &AgentUpdate, wall_ms: u64) -> Option<AgentRecord> {
     let mut updated = agent.clone();
     apply_update(&mut updated, first_report, wall_ms);
     updated.home = owner.node;

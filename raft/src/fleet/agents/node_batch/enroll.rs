@@ -28,10 +28,7 @@ impl Fleet {
         token_id: &Arc<str>,
         per_token_max: Option<u32>,
     ) -> OpOutcome {
-        let limits = EnrollmentLimits {
-            agents: owner.agents_max,
-            per_token: per_token_max,
-        };
+        let limits = EnrollmentLimits { agents: owner.agents_max, per_token: per_token_max };
         match self.check_enrollment(agent, token_id, cx.deadline_ms, limits) {
             EnrollmentCheck::Enrolled => return OpOutcome::Done,
             EnrollmentCheck::Refused(refusal) => return OpOutcome::NotEnrolled(refusal),
@@ -50,17 +47,10 @@ impl Fleet {
             return OpOutcome::TooLarge;
         }
         self.put_agent(cx, record);
-        let enrollment = Enrollment {
-            agent,
-            token: Arc::clone(&token.id),
-            labels: token.labels.clone(),
-            enrolled_ms: cx.wall_ms,
-        };
+        let enrollment =
+            Enrollment { agent, token: Arc::clone(&token.id), labels: token.labels.clone(), enrolled_ms: cx.wall_ms };
         self.put_enrollment(cx, enrollment);
-        cx.effect(Effect::AgentChanged {
-            uid: agent,
-            may_change_group: true,
-        });
+        cx.effect(Effect::AgentChanged { uid: agent, may_change_group: true });
         OpOutcome::Done
     }
 }
@@ -74,9 +64,9 @@ fn replace_token_labels(
     old_labels: &[(Arc<str>, Arc<str>)],
     new_labels: &[(Arc<str>, Arc<str>)],
 ) {
-    record.server_labels.retain(|label| {
-        !old_labels.contains(label) && !new_labels.iter().any(|(key, _)| *key == label.0)
-    });
+    record
+        .server_labels
+        .retain(|label| !old_labels.contains(label) && !new_labels.iter().any(|(key, _)| *key == label.0));
     record.server_labels.extend(new_labels.iter().cloned());
     if !labels_fit(&record.server_labels) {
         record.server_labels = new_labels.to_vec();

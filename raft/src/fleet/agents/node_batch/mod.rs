@@ -113,11 +113,7 @@ impl Command for NodeBatch {
 
     fn level(&self) -> u16 {
         let is_described_claim = |op: &SessionOp| matches!(op, SessionOp::ClaimDescribed { .. });
-        if self.ops.iter().any(is_described_claim) {
-            SAFETY_LEVEL
-        } else {
-            1
-        }
+        if self.ops.iter().any(is_described_claim) { SAFETY_LEVEL } else { 1 }
     }
 
     fn size(&self) -> usize {
@@ -142,11 +138,7 @@ impl Command for NodeBatch {
         let mut node = (**node).clone();
         node.batch = self.number;
         fleet.put_node(cx, node);
-        let owner = Owner {
-            node: self.node,
-            epoch: self.epoch,
-            agents_max: self.agents_max,
-        };
+        let owner = Owner { node: self.node, epoch: self.epoch, agents_max: self.agents_max };
         // An entry may only change a limited number of rows. A rename also moves deliveries, and must leave enough rows
         // for the operations that follow it.
         let mut reserved_rows: usize = self.ops.iter().map(min_rows).sum();
@@ -154,32 +146,18 @@ impl Command for NodeBatch {
         for op in &self.ops {
             reserved_rows -= min_rows(op);
             outcomes.push(match op {
-                SessionOp::Claim {
-                    uid,
-                    expect,
-                    transport,
-                } => fleet.claim(cx, owner, *uid, *expect, (*transport, None)),
-                SessionOp::Release {
-                    uid,
-                    fence,
-                    reason,
-                    last_sequence,
-                } => fleet.release(cx, owner, *uid, *fence, (*reason, *last_sequence)),
-                SessionOp::Report { uid, update } => fleet.report(cx, owner, *uid, update),
-                SessionOp::Rename { from, to } => {
-                    fleet.rename(cx, owner, *from, *to, reserved_rows)
+                SessionOp::Claim { uid, expect, transport } => {
+                    fleet.claim(cx, owner, *uid, *expect, (*transport, None))
                 }
-                SessionOp::Enroll {
-                    uid,
-                    token,
-                    per_token_max,
-                } => fleet.enroll(cx, owner, *uid, token, *per_token_max),
-                SessionOp::ClaimDescribed {
-                    uid,
-                    expect,
-                    transport,
-                    first,
-                } => fleet.claim(cx, owner, *uid, *expect, (*transport, Some(first))),
+                SessionOp::Release { uid, fence, reason, last_sequence } => {
+                    fleet.release(cx, owner, *uid, *fence, (*reason, *last_sequence))
+                }
+                SessionOp::Report { uid, update } => fleet.report(cx, owner, *uid, update),
+                SessionOp::Rename { from, to } => fleet.rename(cx, owner, *from, *to, reserved_rows),
+                SessionOp::Enroll { uid, token, per_token_max } => fleet.enroll(cx, owner, *uid, token, *per_token_max),
+                SessionOp::ClaimDescribed { uid, expect, transport, first } => {
+                    fleet.claim(cx, owner, *uid, *expect, (*transport, Some(first)))
+                }
             });
         }
         Ok(Outcome::Batch(outcomes))
@@ -198,9 +176,7 @@ struct Owner {
 impl Owner {
     /// Returns `true` if this node owns the agent in this epoch. `NodeBatch::apply` has checked that the epoch is live.
     fn owns(self, agent: &AgentRecord) -> bool {
-        agent
-            .session
-            .is_some_and(|session| session.node == self.node && session.epoch == self.epoch)
+        agent.session.is_some_and(|session| session.node == self.node && session.epoch == self.epoch)
     }
 }
 

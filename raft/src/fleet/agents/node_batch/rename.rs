@@ -45,10 +45,7 @@ impl Fleet {
         };
         // Three rows are budgeted per delivery: its old row, its new row and, if it cannot be moved, its dispatch.
         let max_deliveries = spare_rows / 3;
-        let queued: Vec<_> = self
-            .queued_dispatches(from)
-            .take(max_deliveries + 1)
-            .collect();
+        let queued: Vec<_> = self.queued_dispatches(from).take(max_deliveries + 1).collect();
         if queued.len() > max_deliveries {
             return OpOutcome::TooLarge;
         }
@@ -59,11 +56,7 @@ impl Fleet {
                 // The dispatch already has a delivery for the new uid, so this one cannot be moved.
                 let state = DeliveryState::Failed(DeliveryError::AgentForgotten);
                 let finished_ms = Some(cx.wall_ms);
-                let delivery = Delivery {
-                    state,
-                    finished_ms,
-                    ..(**delivery).clone()
-                };
+                let delivery = Delivery { state, finished_ms, ..(**delivery).clone() };
                 self.put_delivery(cx, delivery);
             }
         }
@@ -76,10 +69,7 @@ impl Fleet {
         agent.uid = to;
         self.put_agent(cx, agent);
         for uid in [from, to] {
-            cx.effect(Effect::AgentChanged {
-                uid,
-                may_change_group: true,
-            });
+            cx.effect(Effect::AgentChanged { uid, may_change_group: true });
         }
         OpOutcome::Done
     }

@@ -33,9 +33,7 @@ impl Fleet {
         // If the agent is already unhealthy when it is offered a new configuration, record that the offer is not the
         // cause. Lower feature levels do not record this.
         if self.meta.feature_level >= SCALE_LEVEL
-            && update
-                .sent_hash
-                .is_some_and(|hash| !stored.config.has_seen(hash))
+            && update.sent_hash.is_some_and(|hash| !stored.config.has_seen(hash))
             && let Some(health) = &mut agent.health
         {
             health.precedes_offer = !health.healthy;
@@ -51,15 +49,9 @@ impl Fleet {
         let may_change_group = agent.description != stored.description;
         agent.last_change_ms = cx.wall_ms;
         let failure = ReportedFailure::of(stored, &agent);
-        let recovered_hash = stored
-            .config
-            .failed_hash
-            .filter(|_| agent.config.failed_hash.is_none());
+        let recovered_hash = stored.config.failed_hash.filter(|_| agent.config.failed_hash.is_none());
         self.put_agent(cx, agent);
-        cx.effect(Effect::AgentChanged {
-            uid,
-            may_change_group,
-        });
+        cx.effect(Effect::AgentChanged { uid, may_change_group });
         if let Some(failure) = failure {
             self.record_failure(cx, uid, &failure);
         }
@@ -136,9 +128,7 @@ fn apply_config_report(config: &mut ConfigState, report: &ConfigReport, is_unhea
         ConfigStatus::Failed => Arc::clone(&report.error),
         // A supervisor reports APPLIED for an unchanged hash, even while its collector crashes.
         ConfigStatus::Applied
-            if is_unhealthy
-                && previous_status == ConfigStatus::Failed
-                && previous_hash == Some(hash) =>
+            if is_unhealthy && previous_status == ConfigStatus::Failed && previous_hash == Some(hash) =>
         {
             if config.failed_hash == Some(hash) {
                 return;
@@ -176,24 +166,12 @@ pub(super) fn is_within_limits(agent: &AgentRecord) -> bool {
     let opaque_hashes = [
         agent.config.reported_hash.as_deref(),
         agent.components_hash.as_deref(),
-        agent
-            .packages
-            .as_ref()
-            .map(|packages| packages.offered_hash.as_slice()),
+        agent.packages.as_ref().map(|packages| packages.offered_hash.as_slice()),
     ];
     let health = agent.health.as_ref();
-    let texts = [
-        health.map(|health| &health.status),
-        health.map(|health| &health.last_error),
-        Some(&agent.config.error),
-    ];
-    opaque_hashes
-        .into_iter()
-        .flatten()
-        .all(|hash| hash.len() <= OPAQUE_HASH_BYTES_MAX)
-        && texts
-            .into_iter()
-            .flatten()
-            .all(|text| text.len() <= DETAIL_BYTES_MAX)
+    let texts =
+        [health.map(|health| &health.status), health.map(|health| &health.last_error), Some(&agent.config.error)];
+    opaque_hashes.into_iter().flatten().all(|hash| hash.len() <= OPAQUE_HASH_BYTES_MAX)
+        && texts.into_iter().flatten().all(|text| text.len() <= DETAIL_BYTES_MAX)
         && record_bytes(agent) <= AgentRecord::BYTES_MAX
 }

@@ -5,18 +5,13 @@ use crate::effect::Effect;
 use crate::fleet::limits::{JOIN_TOKENS_MAX, JOIN_USES_MAX, NODE_ID_MAX, REMOVED_MAX};
 use crate::fleet::{RESTORE_OFFSET, Restore};
 use crate::proposal::{
-    CreateJoinToken, Initialize, LeaderStart, NoteWallTime, PutPeer, RedeemJoinToken, RemoveNode,
-    SetFeatureLevel,
+    CreateJoinToken, Initialize, LeaderStart, NoteWallTime, PutPeer, RedeemJoinToken, RemoveNode, SetFeatureLevel,
 };
 use crate::rows::{Row, RowKey};
 
 /// Builds the proposal with which `peer` joins, using the token with the id `token`.
 pub(super) fn redeem(token: &str, peer: Peer) -> Proposal {
-    Proposal::RedeemJoinToken(RedeemJoinToken {
-        hash: [token.as_bytes()[0]; 32],
-        peer,
-        name: "new".into(),
-    })
+    Proposal::RedeemJoinToken(RedeemJoinToken { hash: [token.as_bytes()[0]; 32], peer, name: "new".into() })
 }
 
 /// Returns the outcome of a successful join that assigned the id `node`.
@@ -31,9 +26,7 @@ impl Log {
         let mut log = Self::with_node();
         for proposal in [
             Proposal::Initialize(Initialize { lineage: 5 }),
-            Proposal::SetFeatureLevel(SetFeatureLevel {
-                level: FEATURE_LEVEL,
-            }),
+            Proposal::SetFeatureLevel(SetFeatureLevel { level: FEATURE_LEVEL }),
             Proposal::PutPeer(PutPeer { peer: peer(1, 1) }),
         ] {
             assert_eq!(log.outcome(proposal), Outcome::Done);
@@ -54,31 +47,14 @@ impl Log {
 fn joining_again_with_the_same_key_has_no_further_effect() {
     let mut log = Log::with_token(2, 1_000);
     assert_eq!(log.outcome(redeem("a", peer(0, 2))), joined(2));
-    let moved = Peer {
-        address: "other:1".into(),
-        ..peer(0, 2)
-    };
+    let moved = Peer { address: "other:1".into(), ..peer(0, 2) };
     assert_eq!(log.outcome(redeem("a", moved)), joined(2));
-    assert_eq!(
-        &*log.fleet.peer(SECOND).expect("peer should exist").address,
-        "other:1"
-    );
+    assert_eq!(&*log.fleet.peer(SECOND).expect("peer should exist").address, "other:1");
     assert_eq!(log.fleet.cluster_head().next_node, 3);
-    assert_eq!(
-        log.outcome(redeem("a", peer(0, 3))),
-        joined(3),
-        "one use was left"
-    );
-    assert_eq!(
-        log.outcome(redeem("a", peer(0, 4))),
-        rejected(Rejection::JoinTokenSpent)
-    );
+    assert_eq!(log.outcome(redeem("a", peer(0, 3))), joined(3), "one use was left");
+    assert_eq!(log.outcome(redeem("a", peer(0, 4))), rejected(Rejection::JoinTokenSpent));
     log.at(1_000);
-    assert_eq!(
-        log.outcome(redeem("a", peer(0, 2))),
-        joined(2),
-        "a member can repeat its request"
-    );
+    assert_eq!(log.outcome(redeem("a", peer(0, 2))), joined(2), "a member can repeat its request");
     let token = log.fleet.join_tokens().next().expect("token should remain");
     assert_eq!(token.redeemed, [([2; 32], NodeId(2)), ([3; 32], NodeId(3))]);
     assert_eq!(&*token.created_by, "somebody");
@@ -90,19 +66,9 @@ fn an_unknown_or_expired_token_changes_nothing() {
     let before = log.fleet.clone();
     let unknown = rejected(Rejection::JoinTokenUnknown);
     assert_eq!(log.outcome(redeem("b", peer(0, 2))), unknown);
-    assert_eq!(
-        log.outcome(redeem("b", peer(0, 1))),
-        unknown,
-        "the key of a node is not a token"
-    );
-    let old_peer = Peer {
-        level: 1,
-        ..peer(0, 2)
-    };
-    let too_low = Rejection::LevelTooLow {
-        level: 1,
-        current: FEATURE_LEVEL,
-    };
+    assert_eq!(log.outcome(redeem("b", peer(0, 1))), unknown, "the key of a node is not a token");
+    let old_peer = Peer { level: 1, ..peer(0, 2) };
+    let too_low = Rejection::LevelTooLow { level: 1, current: FEATURE_LEVEL };
     assert_eq!(log.outcome(redeem("a", old_peer)), rejected(too_low));
     for id in [1, 9] {
         let conflict = rejected(Rejection::PeerKeyTaken(NODE));
@@ -112,60 +78,33 @@ fn an_unknown_or_expired_token_changes_nothing() {
     let conflict = rejected(Rejection::NodeIdTaken(NODE));
     assert_eq!(log.outcome(redeem("a", peer(1, 2))), conflict);
     let id_too_high = log.outcome(redeem("a", peer(NODE_ID_MAX + 1, 2)));
-    assert!(matches!(
-        id_too_high,
-        Outcome::Rejected(Rejection::TooLarge(_))
-    ));
+    assert!(matches!(id_too_high, Outcome::Rejected(Rejection::TooLarge(_))));
     assert_eq!(log.fleet, before);
     log.at(1_000);
-    assert_eq!(
-        log.outcome(redeem("a", peer(0, 2))),
-        rejected(Rejection::JoinTokenExpired)
-    );
+    assert_eq!(log.outcome(redeem("a", peer(0, 2))), rejected(Rejection::JoinTokenExpired));
 }
 
 #[test]
 fn a_join_token_expires_while_there_is_no_leader() {
     let mut log = Log::with_token(1, 10_000);
-    let mut leader_start = stamped(
-        0,
-        None,
-        Proposal::NoteWallTime(NoteWallTime { begins: true }),
-    );
+    let mut leader_start = stamped(0, None, Proposal::NoteWallTime(NoteWallTime { begins: true }));
     log.apply_entry(leader_start.clone());
     leader_start.wall_ms += 10_000;
     log.apply_entry(leader_start);
     assert_eq!(log.fleet.meta().time_ms, 0);
-    assert_eq!(
-        log.outcome(redeem("a", peer(0, 2))),
-        rejected(Rejection::JoinTokenExpired)
-    );
+    assert_eq!(log.outcome(redeem("a", peer(0, 2))), rejected(Rejection::JoinTokenExpired));
 }
 
 #[test]
 fn a_requested_id_is_assigned_only_once() {
     let mut log = Log::with_token(5, 1_000);
     assert_eq!(log.outcome(redeem("a", peer(3, 3))), joined(3));
-    assert_eq!(
-        log.outcome(redeem("a", peer(2, 2))),
-        joined(2),
-        "a lower free id is accepted"
-    );
-    assert_eq!(
-        log.outcome(redeem("a", peer(3, 4))),
-        rejected(Rejection::NodeIdTaken(NodeId(3)))
-    );
+    assert_eq!(log.outcome(redeem("a", peer(2, 2))), joined(2), "a lower free id is accepted");
+    assert_eq!(log.outcome(redeem("a", peer(3, 4))), rejected(Rejection::NodeIdTaken(NodeId(3))));
     assert_eq!(log.outcome(redeem("a", peer(0, 4))), joined(4));
     assert_eq!(log.remove_node(4), Outcome::Done);
-    assert_eq!(
-        log.outcome(redeem("a", peer(0, 4))),
-        joined(5),
-        "a new join gets another id"
-    );
-    assert_eq!(
-        log.outcome(redeem("a", peer(4, 6))),
-        rejected(Rejection::NodeIdTaken(NodeId(4)))
-    );
+    assert_eq!(log.outcome(redeem("a", peer(0, 4))), joined(5), "a new join gets another id");
+    assert_eq!(log.outcome(redeem("a", peer(4, 6))), rejected(Rejection::NodeIdTaken(NodeId(4))));
 }
 
 #[test]
@@ -182,15 +121,8 @@ fn a_removed_node_loses_its_sessions_and_leases_and_cannot_register() {
     assert!(agent.session.is_some() && !log.fleet.session_valid(agent));
     assert!(log.fleet.liveness(SECOND).is_none() && log.fleet.peer(SECOND).is_none());
     assert!(!log.fleet.holds("rollout", fence));
-    let busy = Rejection::LeaseBusy {
-        node: SECOND,
-        fence,
-    };
-    assert_eq!(
-        log.acquire("rollout", NODE),
-        rejected(busy),
-        "the lock delay still applies"
-    );
+    let busy = Rejection::LeaseBusy { node: SECOND, fence };
+    assert_eq!(log.acquire("rollout", NODE), rejected(busy), "the lock delay still applies");
     let unknown_node = rejected(Rejection::UnknownNode(SECOND));
     let text: Arc<str> = "node".into();
     let again = Proposal::RegisterNode(RegisterNode {
@@ -201,10 +133,7 @@ fn a_removed_node_loses_its_sessions_and_leases_and_cannot_register() {
         admin_address: text,
     });
     assert_eq!(log.outcome(again), unknown_node);
-    assert_eq!(
-        log.outcome(Proposal::PutPeer(PutPeer { peer: peer(2, 2) })),
-        unknown_node
-    );
+    assert_eq!(log.outcome(Proposal::PutPeer(PutPeer { peer: peer(2, 2) })), unknown_node);
     assert_eq!(log.remove_node(2), unknown_node);
     let rows = log.fleet.row_keys();
     let rows = rows.filter_map(|key| log.fleet.row(&key).map(|row| (key, row)));
@@ -225,10 +154,7 @@ fn removed_ids_stay_reserved() {
         let conflict = rejected(Rejection::NodeIdTaken(NodeId(node)));
         assert_eq!(log.outcome(redeem("a", peer(node, 2))), conflict);
     }
-    assert!(
-        !log.fleet.is_removed(NODE),
-        "a current node stays a member even if its id is below `removed_below`"
-    );
+    assert!(!log.fleet.is_removed(NODE), "a current node stays a member even if its id is below `removed_below`");
     assert_eq!(log.outcome(redeem("a", peer(0, 2))), joined(2 + node_count));
 }
 
@@ -237,21 +163,14 @@ fn node_keys_can_be_rotated_and_are_unique() {
     let mut log = Log::with_token(1, 1_000);
     log.outcome(redeem("a", peer(0, 2)));
     let put = |peer| Proposal::PutPeer(PutPeer { peer });
-    assert_eq!(
-        log.outcome(put(peer(2, 1))),
-        rejected(Rejection::PeerKeyTaken(NODE))
-    );
+    assert_eq!(log.outcome(put(peer(2, 1))), rejected(Rejection::PeerKeyTaken(NODE)));
     let applied = log.apply(put(peer(2, 7)));
     assert_eq!(applied.effects, [Effect::PeersChanged]);
     assert_eq!(log.fleet.peer_with_key(&[7; 32]), Some(SECOND));
     assert_eq!(log.fleet.peer_with_key(&[2; 32]), None);
     assert_eq!(log.apply(put(peer(2, 7))).effects, [], "nothing changed");
     let spent = rejected(Rejection::JoinTokenSpent);
-    assert_eq!(
-        log.outcome(redeem("a", peer(0, 2))),
-        spent,
-        "the old key is no longer valid"
-    );
+    assert_eq!(log.outcome(redeem("a", peer(0, 2))), spent, "the old key is no longer valid");
 }
 
 #[test]
@@ -268,28 +187,16 @@ fn the_oldest_expired_join_token_is_replaced_at_the_limit() {
         assert!(matches!(outcome, Outcome::JoinToken(_)), "{outcome:?}");
     }
     let full = log.outcome(create("more", 1));
-    assert!(matches!(
-        full,
-        Outcome::Rejected(Rejection::LimitReached { .. })
-    ));
+    assert!(matches!(full, Outcome::Rejected(Rejection::LimitReached { .. })));
     for uses in [0, JOIN_USES_MAX + 1] {
         let refusal = log.outcome(create("more", uses));
         assert!(matches!(refusal, Outcome::Rejected(Rejection::TooLarge(_))));
     }
     log.at(1_000);
-    assert_eq!(
-        log.outcome(create("t1", 1)),
-        rejected(Rejection::TokenExists("t1".into()))
-    );
-    assert_eq!(
-        log.outcome(create("more", 1)),
-        Outcome::JoinToken("more".into())
-    );
+    assert_eq!(log.outcome(create("t1", 1)), rejected(Rejection::TokenExists("t1".into())));
+    assert_eq!(log.outcome(create("more", 1)), Outcome::JoinToken("more".into()));
     assert_eq!(log.fleet.join_tokens().count(), JOIN_TOKENS_MAX);
-    assert_eq!(
-        log.outcome(redeem("a", peer(0, 2))),
-        rejected(Rejection::JoinTokenUnknown)
-    );
+    assert_eq!(log.outcome(redeem("a", peer(0, 2))), rejected(Rejection::JoinTokenUnknown));
 }
 
 #[test]
@@ -301,45 +208,17 @@ fn joins_and_removals_write_audit_records() {
     };
     let by_operator = |proposal: Proposal| proposal.by_operator("192.0.2.7".into());
     let token = token("b", 1, 1_000);
-    let created = record_of(
-        log.apply(by_operator(Proposal::CreateJoinToken(CreateJoinToken {
-            token,
-        }))),
-    );
-    assert_eq!(
-        (&*created.action, &*created.target),
-        ("join_token.create", "b")
-    );
-    assert_eq!(
-        &*created.after, "{\"expires_at_ms\":1000,\"uses\":1}",
-        "the record contains no hash"
-    );
+    let created = record_of(log.apply(by_operator(Proposal::CreateJoinToken(CreateJoinToken { token }))));
+    assert_eq!((&*created.action, &*created.target), ("join_token.create", "b"));
+    assert_eq!(&*created.after, "{\"expires_at_ms\":1000,\"uses\":1}", "the record contains no hash");
     let join_record = record_of(log.apply(redeem("a", peer(0, 2))));
-    assert_eq!(
-        (&*join_record.actor, &*join_record.from),
-        ("join-token:a", "host:4322")
-    );
-    assert_eq!(
-        (&*join_record.action, &*join_record.target),
-        ("node.join", "2")
-    );
-    assert_eq!(
-        log.apply(redeem("a", peer(0, 2))).puts,
-        [],
-        "a repeated join leaves no record"
-    );
+    assert_eq!((&*join_record.actor, &*join_record.from), ("join-token:a", "host:4322"));
+    assert_eq!((&*join_record.action, &*join_record.target), ("node.join", "2"));
+    assert_eq!(log.apply(redeem("a", peer(0, 2))).puts, [], "a repeated join leaves no record");
     log.register(SECOND);
-    let removal = record_of(log.apply(by_operator(Proposal::RemoveNode(RemoveNode {
-        node: SECOND,
-    }))));
-    assert_eq!(
-        (&*removal.action, &*removal.actor),
-        ("node.remove", "somebody")
-    );
-    assert_eq!(
-        &*removal.before,
-        "{\"address\":\"host:4322\",\"name\":\"node\"}"
-    );
+    let removal = record_of(log.apply(by_operator(Proposal::RemoveNode(RemoveNode { node: SECOND }))));
+    assert_eq!((&*removal.action, &*removal.actor), ("node.remove", "somebody"));
+    assert_eq!(&*removal.before, "{\"address\":\"host:4322\",\"name\":\"node\"}");
     assert_eq!(removal.previous, join_record.hash);
 }
 
@@ -347,43 +226,23 @@ fn joins_and_removals_write_audit_records() {
 fn the_feature_level_is_limited_by_the_oldest_peer_and_never_decreases() {
     let mut log = Log::with_node();
     log.outcome(Proposal::Initialize(Initialize { lineage: 5 }));
-    assert_eq!(
-        log.fleet.meta().feature_level,
-        1,
-        "a new log always starts at level 1"
-    );
-    let old_peer = Peer {
-        level: 1,
-        ..peer(1, 1)
-    };
+    assert_eq!(log.fleet.meta().feature_level, 1, "a new log always starts at level 1");
+    let old_peer = Peer { level: 1, ..peer(1, 1) };
     log.outcome(Proposal::PutPeer(PutPeer { peer: old_peer }));
-    let set_level =
-        |level| Proposal::SetFeatureLevel(SetFeatureLevel { level }).by_operator("".into());
+    let set_level = |level| Proposal::SetFeatureLevel(SetFeatureLevel { level }).by_operator("".into());
     let too_high = |level, highest| rejected(Rejection::LevelTooHigh { level, highest });
     assert_eq!(log.outcome(set_level(2)), too_high(2, 1));
     log.outcome(Proposal::PutPeer(PutPeer { peer: peer(1, 1) }));
     let raised = log.apply(set_level(2));
     assert_eq!((raised.outcome, raised.puts.len()), (Outcome::Done, 1));
     let unchanged = log.apply(set_level(2));
-    assert_eq!(
-        (unchanged.outcome, unchanged.puts.len()),
-        (Outcome::Done, 0)
-    );
-    let too_low = Rejection::LevelTooLow {
-        level: 1,
-        current: 2,
-    };
+    assert_eq!((unchanged.outcome, unchanged.puts.len()), (Outcome::Done, 0));
+    let too_low = Rejection::LevelTooLow { level: 1, current: 2 };
     assert_eq!(log.outcome(set_level(1)), rejected(too_low));
-    let newer_peer = Peer {
-        level: 9,
-        ..peer(1, 1)
-    };
+    let newer_peer = Peer { level: 9, ..peer(1, 1) };
     log.outcome(Proposal::PutPeer(PutPeer { peer: newer_peer }));
     let beyond = FEATURE_LEVEL + 1;
-    assert_eq!(
-        log.outcome(set_level(beyond)),
-        too_high(beyond, FEATURE_LEVEL)
-    );
+    assert_eq!(log.outcome(set_level(beyond)), too_high(beyond, FEATURE_LEVEL));
 }
 
 #[test]
@@ -391,23 +250,11 @@ fn a_member_cannot_return_to_a_build_below_the_feature_level() {
     let mut log = Log::with_node();
     log.outcome(Proposal::Initialize(Initialize { lineage: 5 }));
     let current = crate::fleet::FEATURE_LEVEL;
-    log.outcome(
-        Proposal::SetFeatureLevel(SetFeatureLevel { level: current }).by_operator("".into()),
-    );
-    let announce = |level| {
-        Proposal::PutPeer(PutPeer {
-            peer: Peer {
-                level,
-                ..peer(1, 1)
-            },
-        })
-    };
+    log.outcome(Proposal::SetFeatureLevel(SetFeatureLevel { level: current }).by_operator("".into()));
+    let announce = |level| Proposal::PutPeer(PutPeer { peer: Peer { level, ..peer(1, 1) } });
     assert_eq!(log.outcome(announce(current)), Outcome::Done);
     let level = current - 1;
-    assert_eq!(
-        log.outcome(announce(level)),
-        rejected(Rejection::LevelTooLow { level, current })
-    );
+    assert_eq!(log.outcome(announce(level)), rejected(Rejection::LevelTooLow { level, current }));
 }
 
 #[test]
@@ -416,17 +263,8 @@ fn each_proposal_reports_the_feature_level_it_requires() {
     assert_eq!(note.level(), 1);
     assert_eq!(note.clone().by_operator("".into()).level(), 1);
     assert_eq!(note.under_lease("a".into(), Fence(1)).level(), 2);
-    assert_eq!(
-        Proposal::RemoveNode(RemoveNode { node: NODE })
-            .by_operator("".into())
-            .level(),
-        2
-    );
-    assert_eq!(
-        Proposal::SetFeatureLevel(SetFeatureLevel { level: 2 }).level(),
-        1,
-        "a new fleet starts at level 1"
-    );
+    assert_eq!(Proposal::RemoveNode(RemoveNode { node: NODE }).by_operator("".into()).level(), 2);
+    assert_eq!(Proposal::SetFeatureLevel(SetFeatureLevel { level: 2 }).level(), 1, "a new fleet starts at level 1");
 }
 
 #[test]
@@ -437,51 +275,27 @@ fn a_restore_creates_a_single_node_cluster() {
     log.tick(&[]);
     log.acquire_ok("rollout", SECOND);
     log.outcome(Proposal::LeaderStart(LeaderStart { grace_ms: 500 }));
-    let restore = Restore {
-        node: NODE,
-        lineage: 77,
-        index: 900,
-        wall_ms: 5_000,
-        backup_ms: 4_000,
-        source: "snap".into(),
-    };
+    let restore =
+        Restore { node: NODE, lineage: 77, index: 900, wall_ms: 5_000, backup_ms: 4_000, source: "snap".into() };
     let mut standalone = Log::with_node().fleet;
     standalone.restore(&restore);
-    assert!(
-        standalone.row(&RowKey::ClusterHead).is_none(),
-        "there were no cluster rows"
-    );
+    assert!(standalone.row(&RowKey::ClusterHead).is_none(), "there were no cluster rows");
     let applied = log.fleet.restore(&restore);
     let fleet = &log.fleet;
     let remaining = [
         fleet.peers().count(),
         fleet.join_tokens().count(),
         fleet.leases().count(),
-        fleet
-            .nodes()
-            .filter(|node| node.live || fleet.liveness(node.id).is_some())
-            .count(),
+        fleet.nodes().filter(|node| node.live || fleet.liveness(node.id).is_some()).count(),
     ];
     assert_eq!(remaining, [0; 4]);
     let head = fleet.cluster_head();
     assert_eq!((head.next_node, head.floor_ms), (3 + RESTORE_OFFSET, 0));
-    for key in [
-        RowKey::Peer(SECOND),
-        RowKey::Lease("rollout".into()),
-        RowKey::JoinToken("a".into()),
-    ] {
-        assert!(
-            applied.dirty.contains(&key),
-            "{key:?} should be removed from disk"
-        );
+    for key in [RowKey::Peer(SECOND), RowKey::Lease("rollout".into()), RowKey::JoinToken("a".into())] {
+        assert!(applied.dirty.contains(&key), "{key:?} should be removed from disk");
     }
     log.register(NODE);
-    log.outcome(Proposal::CreateJoinToken(CreateJoinToken {
-        token: token("a", 1, 9_000),
-    }));
+    log.outcome(Proposal::CreateJoinToken(CreateJoinToken { token: token("a", 1, 9_000) }));
     let (node, lineage) = (NodeId(3 + RESTORE_OFFSET), 77);
-    assert_eq!(
-        log.outcome(redeem("a", peer(0, 2))),
-        Outcome::Joined { node, lineage }
-    );
+    assert_eq!(log.outcome(redeem("a", peer(0, 2))), Outcome::Joined { node, lineage });
 }

@@ -5,9 +5,7 @@
 
 use super::*;
 use crate::fleet::limits::LEASES_MAX;
-use crate::proposal::{
-    CancelDispatch, DrainNode, LeaveNode, MoveRollout, NoteWallTime, ReleaseLease, RolloutMove,
-};
+use crate::proposal::{CancelDispatch, DrainNode, LeaveNode, MoveRollout, NoteWallTime, ReleaseLease, RolloutMove};
 
 fn busy(node: NodeId, fence: Fence) -> Outcome {
     rejected(Rejection::LeaseBusy { node, fence })
@@ -21,18 +19,9 @@ fn a_holder_can_repeat_its_request_and_others_are_rejected() {
     assert_eq!(log.acquire("rollout", SECOND), busy(NODE, fence));
     let retention_fence = log.acquire_ok("retention", SECOND);
     assert!(retention_fence > fence && log.fleet.leases().count() == 2);
-    let release = |fence| {
-        Proposal::ReleaseLease(ReleaseLease {
-            name: "rollout".into(),
-            fence,
-        })
-    };
+    let release = |fence| Proposal::ReleaseLease(ReleaseLease { name: "rollout".into(), fence });
     assert_eq!(log.outcome(release(retention_fence)), Outcome::Done);
-    assert_eq!(
-        log.acquire("rollout", SECOND),
-        busy(NODE, fence),
-        "a release with an old fence has no effect"
-    );
+    assert_eq!(log.acquire("rollout", SECOND), busy(NODE, fence), "a release with an old fence has no effect");
     assert_eq!(log.outcome(release(fence)), Outcome::Done);
     assert!(log.acquire_ok("rollout", SECOND) > retention_fence);
 }
@@ -40,20 +29,14 @@ fn a_holder_can_repeat_its_request_and_others_are_rejected() {
 #[test]
 fn after_a_failure_only_other_nodes_wait_for_the_lock_delay() {
     let mut log = Log::with_two_live_nodes();
-    let (rollout_fence, retention_fence) = (
-        log.acquire_ok("rollout", NODE),
-        log.acquire_ok("retention", NODE),
-    );
+    let (rollout_fence, retention_fence) = (log.acquire_ok("rollout", NODE), log.acquire_ok("retention", NODE));
     log.at(TTL_MS).tick(&[(SECOND, Epoch(1))]);
     assert!(!log.is_live(NODE));
     assert_eq!(log.acquire("rollout", SECOND), busy(NODE, rollout_fence));
     log.at(TTL_MS + 4_999);
     assert_eq!(log.acquire("rollout", SECOND), busy(NODE, rollout_fence));
     log.register(NODE);
-    assert_eq!(
-        log.acquire("retention", SECOND),
-        busy(NODE, retention_fence)
-    );
+    assert_eq!(log.acquire("retention", SECOND), busy(NODE, retention_fence));
     assert!(log.acquire_ok("retention", NODE) > retention_fence);
     log.at(TTL_MS + 5_000);
     assert!(log.acquire_ok("rollout", SECOND) > rollout_fence);
@@ -74,18 +57,12 @@ fn a_restart_ends_the_leases_of_the_previous_epoch() {
 fn an_orderly_shutdown_releases_leases_immediately() {
     let mut log = Log::with_two_live_nodes();
     let fence = log.acquire_ok("rollout", NODE);
-    log.outcome(Proposal::DrainNode(DrainNode {
-        node: NODE,
-        epoch: Epoch(1),
-    }));
+    log.outcome(Proposal::DrainNode(DrainNode { node: NODE, epoch: Epoch(1) }));
     assert!(!log.fleet.holds("rollout", fence));
     let draining = rejected(Rejection::NodeDraining(NODE));
     assert_eq!(log.acquire("rollout", NODE), draining);
     let fence = log.acquire_ok("rollout", SECOND);
-    log.outcome(Proposal::LeaveNode(LeaveNode {
-        node: SECOND,
-        epoch: Epoch(1),
-    }));
+    log.outcome(Proposal::LeaveNode(LeaveNode { node: SECOND, epoch: Epoch(1) }));
     assert!(!log.fleet.holds("rollout", fence));
     let fenced = rejected(Rejection::Fenced(Epoch(1)));
     assert_eq!(log.acquire("rollout", SECOND), fenced);
@@ -98,28 +75,16 @@ fn proposals_under_a_lease_need_its_fence_and_a_live_holder() {
     let mut log = Log::with_two_live_nodes();
     let fence = log.acquire_ok("rollout", NODE);
     let note = Proposal::NoteWallTime(NoteWallTime { begins: false });
-    let propose = |log: &mut Log, proposal: &Proposal, fence| {
-        log.outcome(proposal.clone().under_lease("rollout".into(), fence))
-    };
+    let propose =
+        |log: &mut Log, proposal: &Proposal, fence| log.outcome(proposal.clone().under_lease("rollout".into(), fence));
     let stale = rejected(Rejection::StaleLease("rollout".into()));
     assert_eq!(propose(&mut log, &note, fence), Outcome::Done);
     assert_eq!(propose(&mut log, &note, Fence(fence.0 + 1)), stale);
     let unknown = note.clone().under_lease("expand".into(), fence);
-    assert_eq!(
-        log.outcome(unknown),
-        rejected(Rejection::StaleLease("expand".into()))
-    );
-    let step = Proposal::MoveRollout(MoveRollout {
-        group: "edge".into(),
-        seen: 1,
-        to: RolloutMove::Settle,
-    });
+    assert_eq!(log.outcome(unknown), rejected(Rejection::StaleLease("expand".into())));
+    let step = Proposal::MoveRollout(MoveRollout { group: "edge".into(), seen: 1, to: RolloutMove::Settle });
     let outcome = propose(&mut log, &step, fence);
-    assert_eq!(
-        outcome,
-        log.outcome(step),
-        "the inner rejection is returned"
-    );
+    assert_eq!(outcome, log.outcome(step), "the inner rejection is returned");
     log.at(TTL_MS).tick(&[(SECOND, Epoch(1))]);
     assert_eq!(propose(&mut log, &note, fence), stale);
     log.at(TTL_MS + 5_000);
@@ -133,20 +98,12 @@ fn operator_and_wrapped_proposals_are_rejected_under_a_lease() {
     let mut log = Log::with_two_live_nodes();
     let fence = log.acquire_ok("rollout", NODE);
     let note = Proposal::NoteWallTime(NoteWallTime { begins: false });
-    let cancel = Proposal::CancelDispatch(CancelDispatch {
-        dispatch: DispatchId(1),
-    });
-    for inner in [
-        note.clone().under_lease("rollout".into(), fence),
-        note.clone().by_operator("".into()),
-        cancel,
-    ] {
+    let cancel = Proposal::CancelDispatch(CancelDispatch { dispatch: DispatchId(1) });
+    for inner in [note.clone().under_lease("rollout".into(), fence), note.clone().by_operator("".into()), cancel] {
         let outcome = log.outcome(inner.under_lease("rollout".into(), fence));
         assert_eq!(outcome, rejected(Rejection::NotUnderLease));
     }
-    let audited = note
-        .under_lease("rollout".into(), fence)
-        .by_operator("".into());
+    let audited = note.under_lease("rollout".into(), fence).by_operator("".into());
     assert_eq!(log.outcome(audited), rejected(Rejection::NotForOperators));
 }
 
@@ -157,14 +114,8 @@ fn the_number_of_leases_and_their_name_length_are_limited() {
         log.acquire_ok(&n.to_string(), NODE);
     }
     let too_many = log.acquire("more", NODE);
-    assert!(matches!(
-        too_many,
-        Outcome::Rejected(Rejection::LimitReached { .. })
-    ));
+    assert!(matches!(too_many, Outcome::Rejected(Rejection::LimitReached { .. })));
     log.acquire_ok("7", NODE);
     let name_too_long = log.acquire(&"x".repeat(129), NODE);
-    assert!(matches!(
-        name_too_long,
-        Outcome::Rejected(Rejection::TooLarge(_))
-    ));
+    assert!(matches!(name_too_long, Outcome::Rejected(Rejection::TooLarge(_))));
 }

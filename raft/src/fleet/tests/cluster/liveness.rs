@@ -20,33 +20,15 @@ fn a_node_that_does_not_renew_is_dead_and_loses_its_sessions() {
     log.at(TTL_MS - 1).tick(&[(SECOND, FIRST_EPOCH)]);
     assert!(is_owned(&log) && log.is_live(NODE));
     log.at(TTL_MS);
-    let applied = log.apply(Proposal::Tick(Tick {
-        ttl_ms: TTL_MS,
-        renewals: Vec::new(),
-    }));
+    let applied = log.apply(Proposal::Tick(Tick { ttl_ms: TTL_MS, renewals: Vec::new() }));
     assert!(!is_owned(&log) && !log.is_live(NODE) && log.is_live(SECOND));
     assert_eq!(applied.effects, [Effect::NodeChanged { node: NODE }]);
-    assert_eq!(
-        applied.dirty.len(),
-        3,
-        "only the rows of the metadata, the node and its liveness should change"
-    );
-    let lost_ms = log
-        .fleet
-        .liveness(NODE)
-        .expect("node should have a lease")
-        .lost_ms;
+    assert_eq!(applied.dirty.len(), 3, "only the rows of the metadata, the node and its liveness should change");
+    let lost_ms = log.fleet.liveness(NODE).expect("node should have a lease").lost_ms;
     assert_eq!(lost_ms, Some(TTL_MS));
-    assert_eq!(
-        log.tick(&[(NODE, FIRST_EPOCH)]),
-        [NODE],
-        "a late renewal is fenced"
-    );
+    assert_eq!(log.tick(&[(NODE, FIRST_EPOCH)]), [NODE], "a late renewal is fenced");
     let late_batch = batch(NODE, FIRST_EPOCH, 3, vec![claim(2, None)]);
-    assert_eq!(
-        log.outcome(late_batch),
-        rejected(Rejection::Fenced(FIRST_EPOCH))
-    );
+    assert_eq!(log.outcome(late_batch), rejected(Rejection::Fenced(FIRST_EPOCH)));
 }
 
 #[test]
@@ -61,21 +43,11 @@ fn a_tick_applies_renewals_before_it_expires_leases() {
 fn an_ended_epoch_cannot_renew() {
     let mut log = Log::with_two_live_nodes();
     assert_eq!(log.at(5_000).register(SECOND), Epoch(2));
-    assert_eq!(
-        log.at(9_000)
-            .tick(&[(SECOND, FIRST_EPOCH), (NODE, FIRST_EPOCH)]),
-        [SECOND]
-    );
+    assert_eq!(log.at(9_000).tick(&[(SECOND, FIRST_EPOCH), (NODE, FIRST_EPOCH)]), [SECOND]);
     log.at(15_000).tick(&[(NODE, FIRST_EPOCH)]);
-    assert!(
-        !log.is_live(SECOND),
-        "it registered at 5 s and has not renewed"
-    );
+    assert!(!log.is_live(SECOND), "it registered at 5 s and has not renewed");
     let unknown = NodeId(9);
-    assert_eq!(
-        log.tick(&[(unknown, FIRST_EPOCH), (unknown, FIRST_EPOCH)]),
-        [unknown]
-    );
+    assert_eq!(log.tick(&[(unknown, FIRST_EPOCH), (unknown, FIRST_EPOCH)]), [unknown]);
 }
 
 #[test]
@@ -86,10 +58,7 @@ fn a_new_leader_grants_a_grace_period() {
     assert_eq!(log.outcome(leader_start(2_000)), Outcome::Done);
     assert_eq!(log.outcome(leader_start(0)), Outcome::Done);
     log.at(TTL_MS + 999).tick(&[]);
-    assert!(
-        log.is_live(NODE),
-        "no lease expires during the grace period"
-    );
+    assert!(log.is_live(NODE), "no lease expires during the grace period");
     log.at(TTL_MS + 1_000).tick(&[]);
     assert!(!log.is_live(NODE));
 }
@@ -97,10 +66,7 @@ fn a_new_leader_grants_a_grace_period() {
 #[test]
 fn a_shorter_ttl_does_not_shorten_granted_leases() {
     let mut log = Log::with_two_live_nodes();
-    let ticked = log.outcome(Proposal::Tick(Tick {
-        ttl_ms: 1_000,
-        renewals: vec![(NODE, FIRST_EPOCH)],
-    }));
+    let ticked = log.outcome(Proposal::Tick(Tick { ttl_ms: 1_000, renewals: vec![(NODE, FIRST_EPOCH)] }));
     assert_eq!(ticked, Outcome::Ticked { fenced: Vec::new() });
     let liveness = log.fleet.liveness(NODE).expect("node should have a lease");
     assert_eq!((liveness.ttl_ms, liveness.expires_ms), (1_000, TTL_MS));
@@ -111,41 +77,25 @@ fn a_draining_node_keeps_its_sessions_and_must_renew() {
     let mut log = Log::with_two_live_nodes();
     log.add_agent(1, "prod");
     let drain = |epoch| Proposal::DrainNode(DrainNode { node: NODE, epoch });
-    assert_eq!(
-        log.outcome(drain(Epoch(2))),
-        rejected(Rejection::Fenced(Epoch(2)))
-    );
+    assert_eq!(log.outcome(drain(Epoch(2))), rejected(Rejection::Fenced(Epoch(2))));
     assert_eq!(log.outcome(drain(FIRST_EPOCH)), Outcome::Done);
     assert!(log.fleet.is_draining(NODE) && log.is_live(NODE));
-    log.at(TTL_MS - 1)
-        .tick(&[(NODE, FIRST_EPOCH), (SECOND, FIRST_EPOCH)]);
+    log.at(TTL_MS - 1).tick(&[(NODE, FIRST_EPOCH), (SECOND, FIRST_EPOCH)]);
     log.at(TTL_MS + 1).tick(&[]);
     assert!(log.is_live(NODE) && log.fleet.is_draining(NODE));
-    let leave = Proposal::LeaveNode(LeaveNode {
-        node: NODE,
-        epoch: FIRST_EPOCH,
-    });
+    let leave = Proposal::LeaveNode(LeaveNode { node: NODE, epoch: FIRST_EPOCH });
     assert_eq!(log.outcome(leave.clone()), Outcome::Done);
     assert!(!log.is_live(NODE), "the lease ends immediately");
     assert_eq!(log.outcome(leave), rejected(Rejection::Fenced(FIRST_EPOCH)));
     log.register(NODE);
     assert!(!log.fleet.is_draining(NODE) && log.is_live(NODE));
-    assert_eq!(
-        log.fleet
-            .liveness(NODE)
-            .expect("node should have a lease")
-            .lost_ms,
-        None
-    );
+    assert_eq!(log.fleet.liveness(NODE).expect("node should have a lease").lost_ms, None);
 }
 
 #[test]
 fn a_draining_node_has_no_deadline_before_the_first_tick() {
     let mut log = Log::with_node();
-    let drain = Proposal::DrainNode(DrainNode {
-        node: NODE,
-        epoch: FIRST_EPOCH,
-    });
+    let drain = Proposal::DrainNode(DrainNode { node: NODE, epoch: FIRST_EPOCH });
     assert_eq!(log.outcome(drain), Outcome::Done);
     log.at(10 * TTL_MS);
     log.register(SECOND);
@@ -165,10 +115,7 @@ fn many_dead_nodes_are_marked_in_several_entries() {
     let mut live_after_ticks = |time_ms, tick_count: usize| {
         for _ in 0..tick_count {
             log.at(time_ms);
-            let applied = log.apply(Proposal::Tick(Tick {
-                ttl_ms: TTL_MS,
-                renewals: Vec::new(),
-            }));
+            let applied = log.apply(Proposal::Tick(Tick { ttl_ms: TTL_MS, renewals: Vec::new() }));
             assert!(applied.dirty.len() <= ROWS_MAX);
         }
         let live = log.fleet.nodes().filter(|node| node.live);
@@ -178,9 +125,6 @@ fn many_dead_nodes_are_marked_in_several_entries() {
     assert!(live_after_ticks(TTL_MS, 1) > 300);
     assert_eq!(live_after_ticks(TTL_MS, 2), 0);
     let renewals = vec![(NODE, FIRST_EPOCH); RENEWALS_MAX + 1];
-    let refusal = log.outcome(Proposal::Tick(Tick {
-        ttl_ms: TTL_MS,
-        renewals,
-    }));
+    let refusal = log.outcome(Proposal::Tick(Tick { ttl_ms: TTL_MS, renewals }));
     assert!(matches!(refusal, Outcome::Rejected(Rejection::TooLarge(_))));
 }

@@ -6,8 +6,8 @@ use crate::effect::Effect;
 use crate::fleet::MEMBERS_LEVEL;
 use crate::fleet::limits::REMOVED_MAX;
 use crate::proposal::{
-    DeleteJoinToken, Initialize, LeaderStart, PutPeer, PutToken, RemoveNode, SetFeatureLevel,
-    SetMemberRole, TransferLeader,
+    DeleteJoinToken, Initialize, LeaderStart, PutPeer, PutToken, RemoveNode, SetFeatureLevel, SetMemberRole,
+    TransferLeader,
 };
 use crate::records::{AuditRecord, MemberNote, MemberRole, Role, Token};
 use crate::rows::{Row, RowKey};
@@ -60,25 +60,14 @@ fn a_demoted_node_stays_demoted_until_an_operator_promotes_it() {
     assert_eq!(log.reloaded(), log.fleet);
     log.outcome(Proposal::LeaderStart(LeaderStart { grace_ms: 1 }));
     log.register(SECOND);
-    assert!(
-        log.fleet.is_demoted(SECOND),
-        "a restart does not promote it"
-    );
+    assert!(log.fleet.is_demoted(SECOND), "a restart does not promote it");
     let again = log.apply(set_role(SECOND, Learner, Learner));
     assert_eq!(audit_record(&again), None, "nothing changed");
     let promoted = log.apply(set_role(SECOND, Learner, Voter));
-    assert_eq!(
-        &*audit_record(&promoted)
-            .expect("a record should be written")
-            .action,
-        "node.promote"
-    );
+    assert_eq!(&*audit_record(&promoted).expect("a record should be written").action, "node.promote");
     assert!(!log.fleet.is_demoted(SECOND));
     assert!(log.fleet.row(&RowKey::MemberNote(SECOND)).is_none());
-    assert_eq!(
-        audit_record(&log.apply(set_role(SECOND, Voter, Voter))),
-        None
-    );
+    assert_eq!(audit_record(&log.apply(set_role(SECOND, Voter, Voter))), None);
 }
 
 #[test]
@@ -87,16 +76,9 @@ fn unknown_nodes_get_neither_a_role_nor_leadership() {
     let before = log.fleet.clone();
     let unknown = rejected(Rejection::UnknownNode(NodeId(9)));
     for wanted in ROLES {
-        assert_eq!(
-            log.outcome(set_role(NodeId(9), MemberRole::Voter, wanted)),
-            unknown
-        );
+        assert_eq!(log.outcome(set_role(NodeId(9), MemberRole::Voter, wanted)), unknown);
     }
-    let transfer = Proposal::TransferLeader(TransferLeader {
-        before: Some(NODE),
-        to: Some(NodeId(9)),
-        term: 1,
-    });
+    let transfer = Proposal::TransferLeader(TransferLeader { before: Some(NODE), to: Some(NodeId(9)), term: 1 });
     assert_eq!(log.outcome(transfer.by_operator("".into())), unknown);
     assert_eq!(log.fleet, before);
 }
@@ -106,28 +88,17 @@ fn a_transfer_leaves_a_record_and_returns_its_term() {
     let mut log = Log::with_two_nodes();
     let transfer = |to| {
         let (before, term) = (Some(NODE), 7);
-        Proposal::TransferLeader(TransferLeader { before, to, term })
-            .by_operator("192.0.2.7".into())
+        Proposal::TransferLeader(TransferLeader { before, to, term }).by_operator("192.0.2.7".into())
     };
     let transferred = log.apply(transfer(Some(SECOND)));
     assert_eq!(transferred.outcome, Outcome::LeaderAsked { term: 7 });
     let record = audit_record(&transferred).expect("a record should be written");
     assert_eq!((&*record.action, &*record.target), ("leader.transfer", "2"));
-    assert_eq!(
-        (&*record.before, &*record.after),
-        ("{\"leader\":1}", "{\"leader\":2}")
-    );
+    assert_eq!((&*record.before, &*record.after), ("{\"leader\":1}", "{\"leader\":2}"));
     let to_any_node = log.apply(transfer(None));
     let record = audit_record(&to_any_node).expect("a record should be written");
-    assert_eq!(
-        (&*record.target, &*record.after),
-        ("any", "{\"leader\":null}")
-    );
-    assert_eq!(
-        audit_record(&log.apply(transfer(Some(NODE)))),
-        None,
-        "a transfer to the current leader is not audited"
-    );
+    assert_eq!((&*record.target, &*record.after), ("any", "{\"leader\":null}"));
+    assert_eq!(audit_record(&log.apply(transfer(Some(NODE)))), None, "a transfer to the current leader is not audited");
 }
 
 #[test]
@@ -137,11 +108,7 @@ fn a_removed_node_is_recognized_by_its_key_until_it_joins_again() {
     assert_eq!(log.remove_node(2), Outcome::Done);
     assert!(!log.fleet.is_demoted(SECOND));
     assert_eq!(log.fleet.removed_peer(&[2; 32]), Some(SECOND));
-    assert_eq!(
-        log.fleet.removed_peer(&[1; 32]),
-        None,
-        "it is a current node"
-    );
+    assert_eq!(log.fleet.removed_peer(&[1; 32]), None, "it is a current node");
     assert!(log.fleet.removed_peers().eq([(SECOND, [2; 32])]));
     match log.fleet.row(&RowKey::MemberNote(SECOND)) {
         Some(Row::MemberNote(note)) => {
@@ -151,11 +118,7 @@ fn a_removed_node_is_recognized_by_its_key_until_it_joins_again() {
     }
     assert_eq!(log.reloaded(), log.fleet);
     assert_eq!(log.outcome(redeem("a", peer(0, 2))), joined(3));
-    assert_eq!(
-        log.fleet.removed_peer(&[2; 32]),
-        None,
-        "it joined again as node 3"
-    );
+    assert_eq!(log.fleet.removed_peer(&[2; 32]), None, "it joined again as node 3");
     assert_eq!(log.remove_node(3), Outcome::Done);
     assert_eq!(log.fleet.removed_peer(&[2; 32]), Some(NodeId(3)));
 }
@@ -176,12 +139,7 @@ fn keys_and_ids_of_removed_nodes_are_retained_up_to_the_same_limit() {
     }
     let removed_ids = log.fleet.cluster_head().removed.clone();
     assert_eq!(removed_ids.len(), REMOVED_MAX);
-    assert!(
-        log.fleet
-            .removed_peers()
-            .map(|(node, _)| node)
-            .eq(removed_ids)
-    );
+    assert!(log.fleet.removed_peers().map(|(node, _)| node).eq(removed_ids));
     for node in 2..2 + node_count {
         assert!(log.fleet.is_removed(NodeId(node)), "{node} could be reused");
     }
@@ -200,11 +158,7 @@ fn member_notes_are_not_written_below_their_feature_level() {
     assert_eq!(log.fleet.removed_peer(&[2; 32]), None);
     for wanted in ROLES {
         let set = set_role(NODE, MemberRole::Voter, wanted);
-        assert_eq!(
-            set.level(),
-            MEMBERS_LEVEL,
-            "setting a role requires this level"
-        );
+        assert_eq!(set.level(), MEMBERS_LEVEL, "setting a role requires this level");
     }
 }
 
@@ -226,8 +180,7 @@ fn removing_a_node_removes_its_token() {
     for node in [NODE, SECOND] {
         assert_eq!(log.outcome(put_token(node)), Outcome::Done);
     }
-    let removed = log
-        .apply(Proposal::RemoveNode(RemoveNode { node: SECOND }).by_operator("192.0.2.7".into()));
+    let removed = log.apply(Proposal::RemoveNode(RemoveNode { node: SECOND }).by_operator("192.0.2.7".into()));
     assert_eq!(removed.outcome, Outcome::Done);
     assert!(removed.effects.contains(&Effect::TokensChanged));
     assert!(log.fleet.token(&[2; 32]).is_none() && log.fleet.token(&[1; 32]).is_some());
@@ -241,20 +194,9 @@ fn a_revoked_join_token_admits_no_nodes() {
     assert_eq!(log.outcome(redeem("a", peer(0, 2))), joined(2));
     let delete = Proposal::DeleteJoinToken(DeleteJoinToken { id: "a".into() });
     let applied = log.apply(delete.clone().by_operator("192.0.2.7".into()));
-    assert_eq!(
-        &*audit_record(&applied)
-            .expect("a record should be written")
-            .action,
-        "join_token.delete"
-    );
+    assert_eq!(&*audit_record(&applied).expect("a record should be written").action, "join_token.delete");
     let late = log.outcome(redeem("a", peer(0, 3)));
     assert_eq!(late, rejected(Rejection::JoinTokenUnknown));
-    assert!(
-        log.fleet.peer(SECOND).is_some(),
-        "nodes that joined stay members"
-    );
-    assert_eq!(
-        log.outcome(delete),
-        rejected(Rejection::UnknownToken("a".into()))
-    );
+    assert!(log.fleet.peer(SECOND).is_some(), "nodes that joined stay members");
+    assert_eq!(log.outcome(delete), rejected(Rejection::UnknownToken("a".into())));
 }

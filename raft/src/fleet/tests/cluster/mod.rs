@@ -39,10 +39,7 @@ impl Log {
     /// Applies a tick, the entry that renews and expires liveness leases. Returns the nodes whose renewals were
     /// rejected because their epoch has ended.
     fn tick(&mut self, renewals: &[(NodeId, Epoch)]) -> Vec<NodeId> {
-        let ticked = self.outcome(Proposal::Tick(Tick {
-            ttl_ms: TTL_MS,
-            renewals: renewals.to_vec(),
-        }));
+        let ticked = self.outcome(Proposal::Tick(Tick { ttl_ms: TTL_MS, renewals: renewals.to_vec() }));
         match ticked {
             Outcome::Ticked { fenced } => fenced,
             other => panic!("{other:?}"),
@@ -51,12 +48,7 @@ impl Log {
 
     fn acquire(&mut self, name: &str, node: NodeId) -> Outcome {
         let epoch = self.fleet.node(node).map_or(Epoch(1), |node| node.epoch);
-        self.outcome(Proposal::AcquireLease(AcquireLease {
-            name: name.into(),
-            node,
-            epoch,
-            lock_delay_ms: 5_000,
-        }))
+        self.outcome(Proposal::AcquireLease(AcquireLease { name: name.into(), node, epoch, lock_delay_ms: 5_000 }))
     }
 
     /// Acquires a lease and returns its fence. Panics if the request is rejected.
@@ -87,10 +79,5 @@ fn token(id: &str, uses: u32, expires_ms: u64) -> JoinToken {
 
 /// Builds a peer whose key repeats the byte `key`. In a join request, the id 0 lets the cluster choose the id.
 fn peer(id: u64, key: u8) -> Peer {
-    Peer {
-        id: NodeId(id),
-        key: [key; 32],
-        address: "host:4322".into(),
-        level: FEATURE_LEVEL,
-    }
+    Peer { id: NodeId(id), key: [key; 32], address: "host:4322".into(), level: FEATURE_LEVEL }
 }

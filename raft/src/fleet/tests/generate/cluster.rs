@@ -6,9 +6,8 @@ use proptest::prelude::*;
 use super::super::*;
 use super::number;
 use crate::proposal::{
-    AcquireLease, CreateJoinToken, DeleteJoinToken, DrainNode, LeaderStart, LeaveNode, NoteClock,
-    NoteProgress, PutPeer, RedeemJoinToken, ReleaseLease, RemoveNode, SetFeatureLevel,
-    SetMemberRole, Tick, TransferLeader,
+    AcquireLease, CreateJoinToken, DeleteJoinToken, DrainNode, LeaderStart, LeaveNode, NoteClock, NoteProgress,
+    PutPeer, RedeemJoinToken, ReleaseLease, RemoveNode, SetFeatureLevel, SetMemberRole, Tick, TransferLeader,
 };
 use crate::records::{JoinToken, MemberRole, Peer};
 
@@ -55,47 +54,25 @@ fn create_join_token() -> impl Strategy<Value = Proposal> {
 }
 
 /// Wraps the proposals of `inner` in `UnderLease`, with a random lease name and fence that may be invalid.
-pub(super) fn under_lease(
-    inner: impl Strategy<Value = Proposal>,
-) -> impl Strategy<Value = Proposal> {
+pub(super) fn under_lease(inner: impl Strategy<Value = Proposal>) -> impl Strategy<Value = Proposal> {
     (name(), number(), inner).prop_map(|(name, fence, inner)| inner.under_lease(name, Fence(fence)))
 }
 
 pub(super) fn proposals() -> impl Strategy<Value = Proposal> {
     let renewals = vec((node(), epoch()), 0..4);
-    let drain =
-        (node(), epoch()).prop_map(|(node, epoch)| Proposal::DrainNode(DrainNode { node, epoch }));
-    let leave =
-        (node(), epoch()).prop_map(|(node, epoch)| Proposal::LeaveNode(LeaveNode { node, epoch }));
-    let acquire =
-        (name(), node(), epoch(), 0..900_u64).prop_map(|(name, node, epoch, lock_delay_ms)| {
-            Proposal::AcquireLease(AcquireLease {
-                name,
-                node,
-                epoch,
-                lock_delay_ms,
-            })
-        });
-    let release = (name(), number()).prop_map(|(name, fence)| {
-        Proposal::ReleaseLease(ReleaseLease {
-            name,
-            fence: Fence(fence),
-        })
+    let drain = (node(), epoch()).prop_map(|(node, epoch)| Proposal::DrainNode(DrainNode { node, epoch }));
+    let leave = (node(), epoch()).prop_map(|(node, epoch)| Proposal::LeaveNode(LeaveNode { node, epoch }));
+    let acquire = (name(), node(), epoch(), 0..900_u64).prop_map(|(name, node, epoch, lock_delay_ms)| {
+        Proposal::AcquireLease(AcquireLease { name, node, epoch, lock_delay_ms })
     });
+    let release =
+        (name(), number()).prop_map(|(name, fence)| Proposal::ReleaseLease(ReleaseLease { name, fence: Fence(fence) }));
     let redeem = ("[jk]", peer(), name()).prop_map(|(id, peer, name)| {
-        Proposal::RedeemJoinToken(RedeemJoinToken {
-            hash: [id.as_bytes()[0]; 32],
-            peer,
-            name,
-        })
+        Proposal::RedeemJoinToken(RedeemJoinToken { hash: [id.as_bytes()[0]; 32], peer, name })
     });
     let confirmed = vec((node(), 0..9_u64), 0..4);
     let progress = (confirmed, any::<bool>()).prop_map(|(confirmed, takes_digest)| {
-        Proposal::NoteProgress(NoteProgress {
-            confirmed,
-            digest: None,
-            takes_digest,
-        })
+        Proposal::NoteProgress(NoteProgress { confirmed, digest: None, takes_digest })
     });
     prop_oneof![
         1 => progress,

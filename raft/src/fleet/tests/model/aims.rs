@@ -29,8 +29,9 @@ pub(super) fn aim_batch(batch: &mut NodeBatch, fleet: &Fleet) {
     }
     for op in &mut batch.ops {
         match op {
-            SessionOp::Claim { uid, expect, .. }
-            | SessionOp::ClaimDescribed { uid, expect, .. } => *expect = fence_of(*uid),
+            SessionOp::Claim { uid, expect, .. } | SessionOp::ClaimDescribed { uid, expect, .. } => {
+                *expect = fence_of(*uid)
+            }
             SessionOp::Release { uid, fence, .. } => {
                 *fence = fence_of(*uid).unwrap_or(*fence);
             }
@@ -41,11 +42,7 @@ pub(super) fn aim_batch(batch: &mut NodeBatch, fleet: &Fleet) {
 }
 
 /// Sets `dispatch` and `cursor` to the id and cursor of the oldest dispatch that is being expanded.
-pub(super) fn aim_expansion(
-    dispatch: &mut DispatchId,
-    cursor: &mut Option<InstanceUid>,
-    fleet: &Fleet,
-) {
+pub(super) fn aim_expansion(dispatch: &mut DispatchId, cursor: &mut Option<InstanceUid>, fleet: &Fleet) {
     let Some(next) = fleet.expanding_dispatches().next() else {
         return;
     };

@@ -2,9 +2,7 @@
 
 use super::super::*;
 use crate::effect::Effect;
-use crate::proposal::{
-    AcquireLease, DrainNode, LeaveNode, PutPeer, RedeemJoinToken, ReleaseLease, Tick, UnderLease,
-};
+use crate::proposal::{AcquireLease, DrainNode, LeaveNode, PutPeer, RedeemJoinToken, ReleaseLease, Tick, UnderLease};
 use crate::records::Lease;
 
 pub(super) fn check(before: &Fleet, after: &Fleet, applied: &Applied) {
@@ -44,10 +42,7 @@ fn check_nodes(before: &Fleet, after: &Fleet, applied: &Applied) {
         let old = before.node(node.id);
         if old.map(|old| (old.live, old.epoch)) != Some((node.live, node.epoch)) {
             let effect = Effect::NodeChanged { node: node.id };
-            assert!(
-                applied.effects.contains(&effect),
-                "no effect reports {node:?}"
-            );
+            assert!(applied.effects.contains(&effect), "no effect reports {node:?}");
             assert!(old.is_none_or(|old| old.epoch <= node.epoch));
         }
     }
@@ -71,10 +66,7 @@ fn check_leases(before: &Fleet, after: &Fleet, applied: &Applied) {
         let Some(old) = old.filter(|old| old.fence != lease.fence) else {
             continue;
         };
-        assert!(
-            lease.fence.0 > before.meta().fence,
-            "a new holder should get a new fence"
-        );
+        assert!(lease.fence.0 > before.meta().fence, "a new holder should get a new fence");
         assert_valid_takeover(before, after, old, lease);
     }
     for lease in before.leases() {

@@ -12,18 +12,10 @@ fn the_entry_that_reaches_the_failure_limit_quarantines_the_version() {
     assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
     for n in [1, 1, 2] {
-        for status in [
-            ConfigStatus::Failed,
-            ConfigStatus::Applying,
-            ConfigStatus::Failed,
-        ] {
+        for status in [ConfigStatus::Failed, ConfigStatus::Applying, ConfigStatus::Failed] {
             report_config_status(&mut log, n, 2, status);
         }
-        assert_eq!(
-            desired_versions(&log),
-            [Some(2); 4],
-            "{n}: each agent counts once"
-        );
+        assert_eq!(desired_versions(&log), [Some(2); 4], "{n}: each agent counts once");
     }
     log.last_batch += 1;
     let update = AgentUpdate {
@@ -34,18 +26,9 @@ fn the_entry_that_reaches_the_failure_limit_quarantines_the_version() {
         }),
         ..AgentUpdate::default()
     };
-    let third_failure = log.apply(batch(
-        NODE,
-        log.epoch(),
-        log.last_batch,
-        vec![report(3, update)],
-    ));
+    let third_failure = log.apply(batch(NODE, log.epoch(), log.last_batch, vec![report(3, update)]));
     assert_eq!(desired_versions(&log), [Some(1); 4]);
-    assert!(
-        third_failure
-            .effects
-            .contains(&Effect::GroupChanged { name: "g".into() })
-    );
+    assert!(third_failure.effects.contains(&Effect::GroupChanged { name: "g".into() }));
     let rollout = log.fleet.rollout("g").expect("rollout should exist");
     let quarantined = &rollout.quarantined[0];
     assert_eq!(quarantined.failures, 3);
@@ -53,25 +36,15 @@ fn the_entry_that_reaches_the_failure_limit_quarantines_the_version() {
     assert!(log.fleet.is_next_quarantined(group(&log)));
     assert!(rollout.candidate.is_none() && log.fleet.running_rollouts().next().is_none());
     assign_version(&mut log, 2, Pace::AllAtOnce);
-    assert_eq!(
-        desired_versions(&log),
-        [Some(1); 4],
-        "the pace does not matter"
-    );
+    assert_eq!(desired_versions(&log), [Some(1); 4], "the pace does not matter");
     assign_version(&mut log, 1, Pace::AllAtOnce);
     assign_version(&mut log, 2, Pace::AllAtOnce);
-    assert_eq!(
-        (quarantined_versions(&log), desired_versions(&log)),
-        (vec![2], [Some(1); 4])
-    );
+    assert_eq!((quarantined_versions(&log), desired_versions(&log)), (vec![2], [Some(1); 4]));
 }
 
 /// Builds the step that counts these agents as unhealthy in a group with `members` connected agents.
 fn count_step(unhealthy: &[u64], members: u32) -> RolloutMove {
-    RolloutMove::Count {
-        unhealthy: unhealthy.iter().map(|n| uid(*n)).collect(),
-        members,
-    }
+    RolloutMove::Count { unhealthy: unhealthy.iter().map(|n| uid(*n)).collect(), members }
 }
 
 /// A health report alone does not count as a failure. Agents that stay unhealthy count once the background task
@@ -88,17 +61,10 @@ fn unhealthy_agents_fail_only_when_a_count_step_lists_them() {
     assert_eq!(quarantined_versions(&log), [0_u32; 0]);
     apply_step(&mut log, count_step(&[1, 2, 1], 4));
     apply_step(&mut log, count_step(&[2], 4));
-    assert_eq!(
-        quarantined_versions(&log),
-        [0_u32; 0],
-        "each agent counts once"
-    );
+    assert_eq!(quarantined_versions(&log), [0_u32; 0], "each agent counts once");
     let stale = step_proposal(&log, count_step(&[3], 4));
     apply_step(&mut log, count_step(&[3], 4));
-    assert_eq!(
-        (quarantined_versions(&log), desired_versions(&log)),
-        (vec![2], [Some(1); 4])
-    );
+    assert_eq!((quarantined_versions(&log), desired_versions(&log)), (vec![2], [Some(1); 4]));
     assert!(matches!(log.outcome(stale), Outcome::Rejected(_)));
     let rollout = log.fleet.rollout("g").expect("rollout should exist");
     let reason = &rollout.quarantined[0].reason;
@@ -119,22 +85,11 @@ fn the_failure_limit_of_a_settled_version_grows_with_the_group() {
         for n in 1..=3 {
             report_config_status(&mut log, n, 2, ConfigStatus::Failed);
         }
-        assert_eq!(
-            quarantined_versions(&log),
-            [0_u32; 0],
-            "a single report does not reveal the size of the group"
-        );
+        assert_eq!(quarantined_versions(&log), [0_u32; 0], "a single report does not reveal the size of the group");
         apply_step(&mut log, count_step(&[], 61));
-        assert_eq!(
-            quarantined_versions(&log),
-            [0_u32; 0],
-            "three of 61 are less than 5 %"
-        );
+        assert_eq!(quarantined_versions(&log), [0_u32; 0], "three of 61 are less than 5 %");
         apply_step(&mut log, count_step(&[], 60));
-        assert_eq!(
-            (quarantined_versions(&log), desired_versions(&log)),
-            (vec![2], [Some(1); 4])
-        );
+        assert_eq!((quarantined_versions(&log), desired_versions(&log)), (vec![2], [Some(1); 4]));
     }
 }
 
@@ -149,14 +104,7 @@ fn failures_of_a_settled_version_are_counted_for_a_limited_time() {
     log.time_ms = ends_ms + 1;
     report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
     let rollout = log.fleet.rollout("g").expect("rollout should exist");
-    assert!(
-        rollout
-            .candidate
-            .as_ref()
-            .expect("candidate should exist")
-            .failed
-            .is_empty()
-    );
+    assert!(rollout.candidate.as_ref().expect("candidate should exist").failed.is_empty());
 }
 
 /// The audit record explains why the version changed, although no operator changed it.
@@ -195,10 +143,7 @@ fn the_status_applied_clears_a_failure_only_if_the_agent_is_healthy() {
     for _ in 0..2 {
         report_config_status(&mut log, 1, 2, ConfigStatus::Applied);
         assert_eq!(failed_hash(&log), Some(hash(2)));
-        log.apply(Proposal::ForgetFailures(ForgetFailures {
-            hash: hash(2),
-            agents: vec![uid(1)],
-        }));
+        log.apply(Proposal::ForgetFailures(ForgetFailures { hash: hash(2), agents: vec![uid(1)] }));
         assert_eq!(failed_hash(&log), None);
         report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
     }
@@ -214,10 +159,7 @@ fn the_status_applied_clears_a_failure_only_if_the_agent_is_healthy() {
 #[test]
 fn an_agent_that_returns_to_the_previous_version_has_failed() {
     let record_offer = |log: &mut Log, version: u8| {
-        let update = AgentUpdate {
-            sent_hash: Some(hash(version)),
-            ..AgentUpdate::default()
-        };
+        let update = AgentUpdate { sent_hash: Some(hash(version)), ..AgentUpdate::default() };
         assert_eq!(log.apply_batch(vec![report(1, update)]), [OpOutcome::Done]);
     };
     let failed_hash = |log: &Log| {
@@ -233,14 +175,7 @@ fn an_agent_that_returns_to_the_previous_version_has_failed() {
     report_config_status(&mut log, 1, 1, ConfigStatus::Applied);
     assert_eq!(failed_hash(&log), Some(hash(2)));
     let rollout = log.fleet.rollout("g").expect("rollout should exist");
-    assert_eq!(
-        rollout
-            .candidate
-            .as_ref()
-            .expect("candidate should exist")
-            .failed,
-        [uid(1)]
-    );
+    assert_eq!(rollout.candidate.as_ref().expect("candidate should exist").failed, [uid(1)]);
     record_offer(&mut reverted, 1);
     report_config_status(&mut reverted, 1, 1, ConfigStatus::Applied);
     assert_eq!(failed_hash(&reverted), None, "the server offered version 1");
@@ -257,31 +192,15 @@ fn lifting_a_quarantine_restarts_the_rollout_at_the_first_batch() {
     }
     let old_revision = group(&log).revision;
     assert!(matches!(log.outcome(lift()), Outcome::Group { .. }));
-    assert!(
-        group(&log).revision > old_revision,
-        "a lift changes the revision"
-    );
+    assert!(group(&log).revision > old_revision, "a lift changes the revision");
     assert_eq!(desired_versions(&log), [Some(1); 4], "no batch is open yet");
-    let (_, _, candidate) = log
-        .fleet
-        .running_rollouts()
-        .next()
-        .expect("rollout should be running");
+    let (_, _, candidate) = log.fleet.running_rollouts().next().expect("rollout should be running");
     assert_eq!((candidate.size, candidate.failed.len()), (0, 0));
-    let forgotten = log.apply(Proposal::ForgetFailures(ForgetFailures {
-        hash: hash(2),
-        agents: vec![uid(1), uid(4), uid(77)],
-    }));
+    let forgotten =
+        log.apply(Proposal::ForgetFailures(ForgetFailures { hash: hash(2), agents: vec![uid(1), uid(4), uid(77)] }));
     let effects: Vec<_> = forgotten.effects.iter().collect();
     assert_eq!(effects.len(), 2, "{effects:?}");
-    assert_eq!(
-        log.fleet
-            .agent_record(uid(1))
-            .expect("agent should exist")
-            .config
-            .failed_hash,
-        None
-    );
+    assert_eq!(log.fleet.agent_record(uid(1)).expect("agent should exist").config.failed_hash, None);
     apply_step(&mut log, full_batch());
     assert_eq!(desired_versions(&log), [Some(2); 4]);
     for n in 1..=3 {
@@ -289,10 +208,7 @@ fn lifting_a_quarantine_restarts_the_rollout_at_the_first_batch() {
         report_config_status(&mut log, n, 2, ConfigStatus::Applying);
         report_config_status(&mut log, n, 2, ConfigStatus::Failed);
     }
-    assert_eq!(
-        (quarantined_versions(&log), desired_versions(&log)),
-        (vec![2], [Some(1); 4])
-    );
+    assert_eq!((quarantined_versions(&log), desired_versions(&log)), (vec![2], [Some(1); 4]));
 }
 
 #[test]
@@ -307,9 +223,6 @@ fn quarantined_versions_and_failures_are_limited() {
         assert_eq!(desired_versions(&log), [Some(1); 4]);
     }
     assert_eq!(quarantined_versions(&log).len(), QUARANTINED_MAX);
-    log.outcome(Proposal::DeleteGroup(DeleteGroup {
-        name: "g".into(),
-        revision: None,
-    }));
+    log.outcome(Proposal::DeleteGroup(DeleteGroup { name: "g".into(), revision: None }));
     assert!(log.fleet.rollout("g").is_none());
 }

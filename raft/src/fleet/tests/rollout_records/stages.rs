@@ -5,38 +5,22 @@ use proptest::prelude::*;
 use super::*;
 use crate::fleet::GateReading;
 use crate::proposal::{Rendered, StageMove, StartRollout, SteerRollout};
-use crate::records::{
-    Gate, GateAction, Gates, OpenedStage, RolloutRules, Stage, StageScope, StagedPlan,
-};
+use crate::records::{Gate, GateAction, Gates, OpenedStage, RolloutRules, Stage, StageScope, StagedPlan};
 
 /// The command that ends the current stage.
 const ADVANCE: RolloutCommand = RolloutCommand::Advance { stage: None };
 
 /// Returns a request for a rollout in two stages: a manual one for `env=canary`, then one for all agents.
 fn canary_request(version: u8, on_gate: GateAction) -> StartRollout {
-    let scopes = [
-        StageScope::Selector(selector("env=canary")),
-        StageScope::Percent(100),
-    ];
-    let stages = scopes.map(|scope| Stage {
-        name: None,
-        is_manual: scope != StageScope::Percent(100),
-        scope,
-        soak_seconds: 0,
-    });
+    let scopes = [StageScope::Selector(selector("env=canary")), StageScope::Percent(100)];
+    let stages =
+        scopes.map(|scope| Stage { name: None, is_manual: scope != StageScope::Percent(100), scope, soak_seconds: 0 });
     StartRollout {
         group: "g".into(),
         configuration: "edge".into(),
         version: Some(version.into()),
-        rendered: Rendered {
-            hashes: Some((hash(version), hash(version))),
-            ..Rendered::default()
-        },
-        plan: Some(Arc::new(StagedPlan {
-            stages: stages.into(),
-            on_gate,
-            ..StagedPlan::default()
-        })),
+        rendered: Rendered { hashes: Some((hash(version), hash(version))), ..Rendered::default() },
+        plan: Some(Arc::new(StagedPlan { stages: stages.into(), on_gate, ..StagedPlan::default() })),
         held_until_ms: None,
         replaces: None,
     }
@@ -44,11 +28,7 @@ fn canary_request(version: u8, on_gate: GateAction) -> StartRollout {
 
 /// Returns the step that opens the next stage, which covers this number of agents.
 fn open_stage(agents: u32) -> RolloutMove {
-    RolloutMove::Stage(StageMove::Open {
-        threshold: u64::MAX,
-        named: Vec::new(),
-        agents,
-    })
+    RolloutMove::Stage(StageMove::Open { threshold: u64::MAX, named: Vec::new(), agents })
 }
 
 fn relabel(log: &mut Log, n: u64, env: &str) {
@@ -69,16 +49,8 @@ fn log_in_canary_stage(on_gate: GateAction) -> Log {
 
 /// Asserts that no step can extend the rollout beyond the first stage.
 fn assert_contained(log: &mut Log) {
-    for to in [
-        open_stage(2),
-        full_batch(),
-        RolloutMove::FirstBatch(vec![uid(3)]),
-        RolloutMove::Settle,
-    ] {
-        assert!(matches!(
-            log.outcome(step_proposal(log, to)),
-            Outcome::Rejected(_)
-        ));
+    for to in [open_stage(2), full_batch(), RolloutMove::FirstBatch(vec![uid(3)]), RolloutMove::Settle] {
+        assert!(matches!(log.outcome(step_proposal(log, to)), Outcome::Rejected(_)));
     }
     assert_eq!(desired_versions(log)[2..], [Some(1); 2]);
 }
@@ -97,10 +69,7 @@ fn only_an_operator_ends_a_manual_stage() {
     apply_step(&mut log, open_stage(2));
     assert_eq!(desired_versions(&log), [Some(2); 4]);
     steer(&mut log, end_first_stage);
-    assert!(
-        !newest_record(&log).is_between_stages(),
-        "repeating the command should not end the next stage"
-    );
+    assert!(!newest_record(&log).is_between_stages(), "repeating the command should not end the next stage");
     steer(&mut log, ADVANCE);
     apply_step(&mut log, RolloutMove::Settle);
 }
@@ -119,26 +88,13 @@ fn one_failure_rolls_back_a_small_stage_and_later_failures_are_recorded() {
     let mut log = log_in_canary_stage(GateAction::RollBack);
     report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
     assert_eq!(desired_versions(&log), [Some(1); 4]);
-    for status in [
-        ConfigStatus::Failed,
-        ConfigStatus::Applying,
-        ConfigStatus::Failed,
-    ] {
+    for status in [ConfigStatus::Failed, ConfigStatus::Applying, ConfigStatus::Failed] {
         report_config_status(&mut log, 2, 2, status);
     }
     let record = newest_record(&log);
-    assert_eq!(
-        (record.state, record.gate),
-        (RolloutState::RollingBack, Some(Gate::Failed))
-    );
-    assert_eq!(
-        (record.counts.failed, record.stages[0].counts.failed),
-        (2, 2)
-    );
-    let again = StartRollout {
-        replaces: Some(record.id),
-        ..canary_request(2, GateAction::RollBack)
-    };
+    assert_eq!((record.state, record.gate), (RolloutState::RollingBack, Some(Gate::Failed)));
+    assert_eq!((record.counts.failed, record.stages[0].counts.failed), (2, 2));
+    let again = StartRollout { replaces: Some(record.id), ..canary_request(2, GateAction::RollBack) };
     assert_eq!(
         log.outcome(Proposal::StartRollout(Box::new(again))),
         Outcome::Rejected(Rejection::VersionQuarantined("g".into()))
@@ -150,21 +106,12 @@ fn resuming_resets_the_counters_of_a_gate_that_paused_the_rollout() {
     let mut log = log_in_canary_stage(GateAction::Pause);
     report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
     assert_eq!(desired_versions(&log), [2, 1, 1, 1].map(Some));
-    assert_eq!(
-        steer(&mut log, ADVANCE),
-        Outcome::Rejected(Rejection::GateExceeded(newest_record(&log).id))
-    );
+    assert_eq!(steer(&mut log, ADVANCE), Outcome::Rejected(Rejection::GateExceeded(newest_record(&log).id)));
     steer(&mut log, RolloutCommand::Resume);
     // `counted` holds the failures that count toward the gates, whereas `counts` holds the progress of the stage.
     let stage = newest_record(&log).stages.remove(0);
     assert_eq!((stage.counted.failed, stage.counts.failed), (0, 1));
-    apply_step(
-        &mut log,
-        RolloutMove::Count {
-            unhealthy: vec![uid(2)],
-            members: 4,
-        },
-    );
+    apply_step(&mut log, RolloutMove::Count { unhealthy: vec![uid(2)], members: 4 });
     assert_eq!(newest_record(&log).gate, Some(Gate::Unhealthy));
 }
 
@@ -194,13 +141,7 @@ fn the_limit_of_a_gate_grows_with_the_covered_agents() {
         for (stage, size) in stages.iter_mut().zip(sizes) {
             (stage.counts.agents, stage.counted.failed) = (*size, 1);
         }
-        GateReading::of(
-            Gate::Failed,
-            Gates::default(),
-            &stages,
-            RolloutRules::default(),
-        )
-        .limit
+        GateReading::of(Gate::Failed, Gates::default(), &stages, RolloutRules::default()).limit
     };
     // Each case lists the number of agents in each opened stage. The default gate is 5 % of the covered agents.
     let sizes: [&[u32]; 5] = [&[2], &[3], &[100, 101], &[100, 2], &[50_000]];
@@ -223,10 +164,7 @@ fn a_new_plan_for_the_same_version_inherits_offers_unless_they_were_rolled_back(
         log.outcome(Proposal::StartRollout(Box::new(again)));
         assert_eq!(desired_versions(&log)[0] == Some(1), is_rolled_back);
         steer(&mut log, RolloutCommand::Cancel);
-        assert_eq!(
-            newest_record(&log).state == RolloutState::Cancelled,
-            is_rolled_back
-        );
+        assert_eq!(newest_record(&log).state == RolloutState::Cancelled, is_rolled_back);
     }
 }
 
@@ -250,25 +188,17 @@ fn a_revert_during_a_rollback_changes_nothing() {
     assign_version(&mut log, 2, Pace::AllAtOnce);
     assign_version(&mut log, 3, Pace::SlowStart);
     steer(&mut log, RolloutCommand::RollBack);
-    assert_eq!(
-        log.outcome(revert()),
-        Outcome::Rejected(Rejection::NothingToRevert("g".into()))
-    );
+    assert_eq!(log.outcome(revert()), Outcome::Rejected(Rejection::NothingToRevert("g".into())));
     assert_eq!(desired_versions(&log), [Some(2); 4]);
     note_end(&mut log);
     log.outcome(revert());
-    assert_eq!(
-        desired_versions(&log),
-        [Some(1); 4],
-        "the rollback has ended"
-    );
+    assert_eq!(desired_versions(&log), [Some(1); 4], "the rollback has ended");
 }
 
 #[test]
 fn a_stage_can_reopen_once_and_again_after_each_pause_until_an_operator_ends_it() {
-    let try_reopen = |log: &mut Log| {
-        log.outcome(step_proposal(log, RolloutMove::Stage(StageMove::Reopen))) == Outcome::Done
-    };
+    let try_reopen =
+        |log: &mut Log| log.outcome(step_proposal(log, RolloutMove::Stage(StageMove::Reopen))) == Outcome::Done;
     let mut log = log_in_canary_stage(GateAction::RollBack);
     for _ in 0..2 {
         assert!(try_reopen(&mut log));
@@ -289,21 +219,10 @@ fn a_recovered_agent_is_subtracted_from_the_gate_and_stage_that_counted_it() {
     apply_step(&mut log, open_stage(20));
     report_config_status(&mut log, 3, 2, ConfigStatus::Failed);
     let unhealthy = vec![uid(1)];
-    apply_step(
-        &mut log,
-        RolloutMove::Count {
-            unhealthy,
-            members: 4,
-        },
-    );
+    apply_step(&mut log, RolloutMove::Count { unhealthy, members: 4 });
     let gate_counts = |log: &Log| {
         let stages = newest_record(log).stages;
-        [0, 1].map(|index| {
-            (
-                stages[index].counted.failed,
-                stages[index].counted.unhealthy,
-            )
-        })
+        [0, 1].map(|index| (stages[index].counted.failed, stages[index].counted.unhealthy))
     };
     assert_eq!(gate_counts(&log), [(0, 1), (1, 0)]);
     relabel(&mut log, 1, "prod");
@@ -319,32 +238,15 @@ fn a_recovered_agent_is_subtracted_from_the_gate_and_stage_that_counted_it() {
 ///
 /// Depending on the action, `n` is a version, the number of an agent, or the size of a stage.
 fn apply_action(log: &mut Log, action: usize, n: u8) {
-    let moves = [
-        StageMove::Soak,
-        StageMove::EndSoak,
-        StageMove::Hold(Some(1)),
-        StageMove::Hold(None),
-    ]
-    .map(RolloutMove::Stage);
-    let moves = [
-        &moves[..],
-        &[open_stage(n.into()), RolloutMove::Settle, RolloutMove::Fail],
-    ]
-    .concat();
-    let commands = [
-        RolloutCommand::Pause,
-        RolloutCommand::Resume,
-        RolloutCommand::RollBack,
-        RolloutCommand::Cancel,
-        ADVANCE,
-    ];
+    let moves =
+        [StageMove::Soak, StageMove::EndSoak, StageMove::Hold(Some(1)), StageMove::Hold(None)].map(RolloutMove::Stage);
+    let moves = [&moves[..], &[open_stage(n.into()), RolloutMove::Settle, RolloutMove::Fail]].concat();
+    let commands =
+        [RolloutCommand::Pause, RolloutCommand::Resume, RolloutCommand::RollBack, RolloutCommand::Cancel, ADVANCE];
     let rollout = newest_record(log).id;
     let proposal = match action {
         0..7 => step_proposal(log, moves[action].clone()),
-        7..12 => Proposal::SteerRollout(SteerRollout {
-            rollout,
-            to: commands[action - 7],
-        }),
+        7..12 => Proposal::SteerRollout(SteerRollout { rollout, to: commands[action - 7] }),
         12 | 13 => Proposal::StartRollout(Box::new(StartRollout {
             replaces: Some(rollout),
             ..canary_request(n, [GateAction::RollBack, GateAction::Pause][action - 12])

@@ -8,10 +8,7 @@ use super::*;
 use crate::duties::rollout::progress::tests::record;
 use crate::duties::rollout::stage_census::StageTally;
 
-const IDLE: Decision = Decision::Wait {
-    until_ms: None,
-    is_complete: false,
-};
+const IDLE: Decision = Decision::Wait { until_ms: None, is_complete: false };
 const CLOSED: StageState = StageState::Closed { closed_ms: 0 };
 
 /// A rollout in three stages that starts at wall time 1000. Each stage soaks for 10 s, and each opened stage has 20
@@ -24,12 +21,8 @@ struct TestRollout {
 impl TestRollout {
     /// Opens one stage for each of the `states`.
     fn new(states: &[StageState]) -> Self {
-        let stage = |percent| Stage {
-            name: None,
-            scope: StageScope::Percent(percent),
-            soak_seconds: 10,
-            is_manual: false,
-        };
+        let stage =
+            |percent| Stage { name: None, scope: StageScope::Percent(percent), soak_seconds: 10, is_manual: false };
         let (mut record, mut census) = (record(RolloutState::Running), StageCensus::default());
         record.plan = RolloutPlan::Staged(Arc::new(StagedPlan {
             stages: [10, 50, 100].map(stage).into(),
@@ -37,20 +30,9 @@ impl TestRollout {
             ..StagedPlan::default()
         }));
         for &state in states {
-            let mut opened = OpenedStage {
-                state,
-                ..OpenedStage::default()
-            };
-            let mut observed = StageTally {
-                members: 20,
-                running: 20,
-                ..StageTally::default()
-            };
-            (
-                opened.counts.agents,
-                observed.tally.agents,
-                observed.tally.confirmed,
-            ) = (20, 20, 20);
+            let mut opened = OpenedStage { state, ..OpenedStage::default() };
+            let mut observed = StageTally { members: 20, running: 20, ..StageTally::default() };
+            (opened.counts.agents, observed.tally.agents, observed.tally.confirmed) = (20, 20, 20);
             record.stages.push(opened);
             census.stages.push(observed);
         }
@@ -60,10 +42,7 @@ impl TestRollout {
     fn plan_at(&self, now_ms: u64) -> Decision {
         plan(&StagedInput {
             record: &self.record,
-            plan: self
-                .record
-                .staged_plan()
-                .expect("the rollout should have stages"),
+            plan: self.record.staged_plan().expect("the rollout should have stages"),
             census: &self.census,
             rules: RolloutRules::default(),
             since_ms: 0,
@@ -88,17 +67,11 @@ fn a_stage_soaks_when_its_agents_have_answered_or_timed_out_and_one_has_confirme
 
 #[test]
 fn a_stage_of_disconnected_agents_waits_unless_it_is_the_last() {
-    for (index, members, expected) in [
-        (0, 0, IDLE),
-        (1, 5, IDLE),
-        (1, 0, step(StageMove::Soak)),
-        (2, 5, step(StageMove::Soak)),
-    ] {
+    for (index, members, expected) in
+        [(0, 0, IDLE), (1, 5, IDLE), (1, 0, step(StageMove::Soak)), (2, 5, step(StageMove::Soak))]
+    {
         let mut fixture = TestRollout::new(&[CLOSED, CLOSED, StageState::Running][2 - index..]);
-        fixture.census.stages[index] = StageTally {
-            members,
-            ..StageTally::default()
-        };
+        fixture.census.stages[index] = StageTally { members, ..StageTally::default() };
         assert_eq!(fixture.plan_at(1_000), expected, "{index} {members}");
     }
 }
@@ -107,9 +80,7 @@ fn a_stage_of_disconnected_agents_waits_unless_it_is_the_last() {
 fn the_soak_time_does_not_end_while_a_gate_is_about_to_fire() {
     let mut fixture = TestRollout::new(&[StageState::Soaking { since_at_ms: 5_000 }]);
     assert_eq!(fixture.plan_at(14_999), wait(Some(15_000), false));
-    for (unhealthy, lost, expected) in
-        [(2, 3, step(StageMove::EndSoak)), (3, 0, IDLE), (0, 4, IDLE)]
-    {
+    for (unhealthy, lost, expected) in [(2, 3, step(StageMove::EndSoak)), (3, 0, IDLE), (0, 4, IDLE)] {
         let stage = &mut fixture.census.stages[0];
         (stage.newly_unhealthy, stage.lost) = (unhealthy, lost);
         assert_eq!(fixture.plan_at(15_000), expected, "{unhealthy} {lost}");
@@ -157,14 +128,8 @@ fn the_rollout_waits_for_agents_that_were_held_back() {
 #[test]
 fn a_stage_reopens_only_if_some_of_its_agents_are_held_back() {
     let reopen = step(StageMove::Reopen);
-    for state in [
-        StageState::Soaking { since_at_ms: 0 },
-        StageState::Waiting,
-        CLOSED,
-    ] {
-        for (unsent, may_reopen, should_reopen) in
-            [(1, true, true), (0, true, false), (1, false, false)]
-        {
+    for state in [StageState::Soaking { since_at_ms: 0 }, StageState::Waiting, CLOSED] {
+        for (unsent, may_reopen, should_reopen) in [(1, true, true), (0, true, false), (1, false, false)] {
             let mut fixture = TestRollout::new(&[state]);
             fixture.census.stages[0].unsent = unsent;
             fixture.record.stages[0].may_reopen = may_reopen;
