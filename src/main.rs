@@ -1,5 +1,5 @@
 //! The `ampora` binary: passes arguments, environment, host name and terminal properties to the
-//! `cli` module. No other module reads the environment.
+//! command line. No other module reads the environment.
 
 use std::{
     collections::BTreeMap,
@@ -7,13 +7,12 @@ use std::{
     process::ExitCode,
 };
 
-use ampora::{
-    api::Dashboard,
-    cli::{
-        self, ProcessContext,
-        args::{self, Cli},
-    },
-    telemetry::logs::StderrInfo,
+use ampora::serve::LocalServer;
+use ampora_api::Dashboard;
+use ampora_base::telemetry::logs::StderrInfo;
+use ampora_cli::{
+    ProcessContext,
+    args::{self, Cli},
 };
 use clap::FromArgMatches;
 
@@ -24,7 +23,8 @@ use clap::FromArgMatches;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
-    let Err(error) = cli::run(parse_args(), &process_context()) else {
+    let server = LocalServer { dashboard: Dashboard(ampora_dashboard::FILES) };
+    let Err(error) = ampora_cli::run(parse_args(), &process_context(), &server) else {
         return ExitCode::SUCCESS;
     };
     let code = error.exit_code();
@@ -55,7 +55,6 @@ fn process_context() -> ProcessContext {
         stderr: StderrInfo { is_terminal, allows_color },
         is_input_terminal: std::io::stdin().is_terminal(),
         is_output_terminal: std::io::stdout().is_terminal(),
-        dashboard: Dashboard(ampora_dashboard::FILES),
     }
 }
 

@@ -6,8 +6,8 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use ampora::clock::SystemClock;
-use ampora::simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan};
+use ampora_base::clock::SystemClock;
+use ampora_simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan};
 use anyhow::ensure;
 use clap::Args;
 use reqwest::Method;

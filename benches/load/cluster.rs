@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
-use ampora::simulate::{Profile, SimulatedFleet, SimulationPlan};
+use ampora_simulate::{Profile, SimulatedFleet, SimulationPlan};
 use anyhow::Context;
 use reqwest::Method;
 use serde_json::{Value, json};

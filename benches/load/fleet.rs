@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ampora::clock::SystemClock;
+use ampora_base::clock::SystemClock;
 use ampora_raft::consensus::RowStore;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};

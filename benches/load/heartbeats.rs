@@ -7,7 +7,7 @@ use std::io::Cursor;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ampora::tasks::Tasks;
+use ampora_base::tasks::Tasks;
 use ampora_proto::capabilities::agent::{ACCEPTS_REMOTE_CONFIG, REPORTS_HEARTBEAT, REPORTS_STATUS};
 use ampora_proto::wire;
 use anyhow::{Context, ensure};

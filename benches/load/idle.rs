@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use ampora::simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan, SimulationSummary};
+use ampora_simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan, SimulationSummary};
 use clap::Args;
 use serde_json::{Value, json};
 

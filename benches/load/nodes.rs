@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ampora::clock::SystemClock;
+use ampora_base::clock::SystemClock;
 use clap::Args;
 use reqwest::Method;
 use serde_json::{Value, json};

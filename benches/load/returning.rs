@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use ampora::clock::SystemClock;
-use ampora::simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan};
+use ampora_base::clock::SystemClock;
+use ampora_simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan};
 use clap::Args;
 use serde_json::{Value, json};
 

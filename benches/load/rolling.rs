@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ampora::clock::SystemClock;
-use ampora::simulate::SimulatedFleet;
+use ampora_base::clock::SystemClock;
+use ampora_simulate::SimulatedFleet;
 use anyhow::{Context, ensure};
 use clap::Args;
 use reqwest::Method;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ampora::simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan};
+use ampora_simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan};
 use anyhow::Context;
 use clap::Args;
 use serde_json::{Value, json};

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use ampora::simulate::{Profile, SimulatedFleet, SimulationPlan};
+use ampora_simulate::{Profile, SimulatedFleet, SimulationPlan};
 
 use crate::lab;
 

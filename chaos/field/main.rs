@@ -25,10 +25,9 @@ use std::process::Command;
 
 use anyhow::{Context, bail, ensure};
 use clap::{Parser, ValueEnum};
-use tokio::signal::unix::{SignalKind, signal};
-
 use report::Report;
 use testbed::Testbed;
+use tokio::signal::unix::{SignalKind, signal};
 
 /// Number of nodes in the test network.
 const NODES: u64 = 8;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ampora::simulate::SimulatedFleet;
+use ampora_simulate::SimulatedFleet;
 use anyhow::Context;
 use reqwest::Method;
 use serde_json::json;
@@ -118,7 +118,7 @@ impl Testbed {
     }
 
     /// Returns the sum of a counter over all crowds.
-    pub(crate) fn total(&self, counter: impl Fn(&ampora::simulate::SimulationSummary) -> u64) -> u64 {
+    pub(crate) fn total(&self, counter: impl Fn(&ampora_simulate::SimulationSummary) -> u64) -> u64 {
         let crowds = self.crowd.iter();
         let crowds = crowds.chain(self.witnesses.iter().map(|(_, crowd)| crowd));
         crowds.map(|crowd| counter(&crowd.summary())).sum()

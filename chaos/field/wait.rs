@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ampora::clock::SystemClock;
+use ampora_base::clock::SystemClock;
 use anyhow::bail;
 
 /// Interval between checks of a condition. It limits the precision of measured times.

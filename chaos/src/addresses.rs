@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-use ampora::cluster::peer::{KeyHash, MemberAddress};
-use ampora::cluster::rendezvous::{Directory, Recipient};
+use ampora_cluster::peer::{KeyHash, MemberAddress};
+use ampora_cluster::rendezvous::{Directory, Recipient};
 use ampora_raft::ids::NodeId;
 use parking_lot::Mutex;
 

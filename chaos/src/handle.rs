@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use ampora::agents::server::AgentServer;
-use ampora::duties::leases::LeaseGuard;
+use ampora_agents::duties::leases::LeaseGuard;
+use ampora_agents::server::AgentServer;
 use ampora_raft::consensus::{Committed, Consensus, MemberStep, ProposeError, View};
 use ampora_raft::ids::{InstanceUid, NodeId};
 use ampora_raft::proposal::{Origin, Proposal};

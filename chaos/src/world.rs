@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ampora::cluster::origin;
-use ampora::tasks::Tasks;
+use ampora_base::tasks::Tasks;
+use ampora_cluster::origin;
 use ampora_raft::consensus::{BootstrapMode, MemberStep};
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::NodeId;

@@ -12,9 +12,7 @@ use std::borrow::Borrow;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-
-use crate::fleet::{Context, Fleet};
-use crate::outcome::{Outcome, Rejection};
+pub(crate) use wrapped::deserialize_inner;
 
 pub use crate::fleet::agents::node_batch::SessionOp;
 pub use crate::fleet::agents::note_read::RawBody;
@@ -28,7 +26,8 @@ pub use crate::fleet::regions::change_region::RegionStep;
 pub use crate::fleet::rollouts::move_rollout::{RolloutMove, StageMove};
 pub use crate::fleet::rollouts::note_rollouts::{RolloutNote, StageNote};
 pub use crate::fleet::rollouts::steer_rollout::RolloutCommand;
-pub(crate) use wrapped::deserialize_inner;
+use crate::fleet::{Context, Fleet};
+use crate::outcome::{Outcome, Rejection};
 
 /// A log entry: a proposal with its time and origin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::{Duration, SystemTime};
 
+use ampora_base::telemetry::names;
 use ampora_raft::ids::{BodyHash, InstanceUid};
 use ampora_storage::bodies::{Bodies, BodySweep};
 use ampora_storage::disk::Disk;
@@ -21,7 +22,6 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 
 use self::tracker::BodyTracker;
 pub use self::tracker::{BodyKind, BodyReporter};
-use crate::telemetry::names;
 
 /// The capacity of the job queue. A first report has three bodies, and thousands of agents may
 /// connect at once.

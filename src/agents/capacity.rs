@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use ampora_cluster::origin;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::outcome::Outcome;
@@ -15,7 +16,6 @@ use ampora_raft::proposal::{Proposal, Retention};
 use ampora_raft::records::ReleaseReason;
 
 use super::server::AgentServer;
-use crate::cluster::origin;
 
 /// The maximum number of eviction candidates cached from one pass over the fleet.
 const CANDIDATES_MAX: usize = 4_096;

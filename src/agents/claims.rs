@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::telemetry::names;
 use ampora_raft::ids::{Fence, InstanceUid};
 use ampora_raft::outcome::OpOutcome;
 use ampora_raft::records::{AgentUpdate, Session, Transport};
@@ -20,7 +21,6 @@ use super::ownership::{Grant, OwnershipEvent, SessionEnd, Takeover};
 use super::server::AgentServer;
 use super::source::MessageSource;
 use super::{capacity, transitions};
-use crate::telemetry::names;
 
 /// How long the first reply on a connection waits for the claim. Some clients give up after a second.
 pub(super) const CLAIM_WAIT: Duration = Duration::from_millis(250);

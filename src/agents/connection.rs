@@ -7,6 +7,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
+use ampora_base::telemetry::frames::{RejectReason, count_rejected};
+use ampora_opamp::{
+    AgentConnection, AgentHandler, AuthFailure, ClientInfo, CloseReason, MessageReply, Push, RetryAfter,
+};
 use ampora_proto::frame::{self, Malformed, MalformedReason};
 use ampora_proto::session::{ConnectionKey, full_state_request};
 use ampora_proto::wire;
@@ -25,11 +30,6 @@ use super::server::AgentServer;
 use super::source::{Channel, MessageSource};
 use super::wake::{SocketWakeup, Wakeup};
 use super::{identity, last_seen, transitions};
-use crate::clock::SystemClock;
-use crate::opamp::{
-    AgentConnection, AgentHandler, AuthFailure, ClientInfo, CloseReason, MessageReply, Push, RetryAfter,
-};
-use crate::telemetry::frames::{RejectReason, count_rejected};
 
 /// The maximum number of agents on one socket. Gateways typically carry hundreds.
 const AGENTS_PER_SOCKET_MAX: usize = 4096;

@@ -14,12 +14,12 @@ use ampora_raft::records::{
     AgentRecord, AgentUpdate, ConfigReport, ConfigStatus, Description, Health, PackageAggregate,
 };
 use ampora_storage::bodies::Bodies;
+use ampora_view::redact;
 use bytes::Bytes;
 use prost::Message;
 
 use super::bodies::{BodyKind, BodyReporter, ReportedBodies};
 use super::labels;
-use crate::view::redact;
 
 /// The size to which a long error is shortened before redaction.
 ///

@@ -5,6 +5,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::access::secrets;
+use ampora_base::telemetry::frames::{RejectReason, count_rejected};
 use ampora_proto::capabilities::server::ANNOUNCED;
 use ampora_proto::frame;
 use ampora_proto::wire;
@@ -21,8 +23,6 @@ use super::claims::CLAIM_WAIT;
 use super::server::AgentServer;
 use super::source::MessageSource;
 use super::{capacity, outgoing, transitions};
-use crate::access::secrets;
-use crate::telemetry::frames::{RejectReason, count_rejected};
 
 /// `ServerToAgent.flags`: asks the agent to report its full state.
 const REPORT_FULL_STATE: u64 = 0x1;

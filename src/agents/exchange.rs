@@ -8,6 +8,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
+use ampora_base::telemetry::frames::{self, MessageKind, RejectReason};
+use ampora_base::telemetry::names;
 use ampora_proto::frame::{Incoming, Malformed};
 use ampora_proto::session::{self, MessageContext, MessageOutcome, Report};
 use ampora_proto::wire;
@@ -26,9 +29,6 @@ use super::outgoing::{self, AGENT_LIMIT_ERROR, EncodedMessage, acknowledgement, 
 use super::server::AgentServer;
 use super::source::MessageSource;
 use super::{convert, delivery, desired, last_seen, recorder, shared_uid, transitions};
-use crate::clock::SystemClock;
-use crate::telemetry::frames::{self, MessageKind, RejectReason};
-use crate::telemetry::names;
 
 /// The reply to a message, and its effect on the connection.
 pub type ExchangeResult = (EncodedMessage, Attachment);

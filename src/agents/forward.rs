@@ -7,6 +7,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::telemetry::names;
+use ampora_cluster::peer::{AgentActivity, ForwardedPoll, ForwardedReply, Peers};
+use ampora_opamp::ClientInfo;
 use ampora_proto::frame;
 use ampora_raft::ids::{InstanceUid, NodeId};
 use ampora_raft::records::Session;
@@ -16,9 +19,6 @@ use futures_util::future::BoxFuture;
 use super::server::AgentServer;
 use super::source::{Channel, MessageSource};
 use super::{exchange, outgoing};
-use crate::cluster::peer::{AgentActivity, ForwardedPoll, ForwardedReply, Peers};
-use crate::opamp::ClientInfo;
-use crate::telemetry::names;
 
 /// The time that the owner has to answer a forwarded poll.
 const FORWARD_TIMEOUT: Duration = Duration::from_millis(400);

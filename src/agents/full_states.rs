@@ -2,10 +2,10 @@
 //!
 //! The size of a response is estimated at the time of the request and corrected when it arrives.
 
+use ampora_base::telemetry::names;
 use parking_lot::Mutex;
 
 use super::budget::TokenBucket;
-use crate::telemetry::names;
 
 /// The initial estimate of the size of a full state.
 const FIRST_ESTIMATE_KIB: u16 = 32;

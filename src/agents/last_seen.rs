@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ampora_base::telemetry::frames::MessageKind;
 use ampora_proto::capabilities::agent::REPORTS_HEARTBEAT;
 use ampora_proto::session::ConnectionKey;
 use ampora_raft::ids::InstanceUid;
@@ -10,7 +11,6 @@ use ampora_raft::records::{ReleaseReason, Transport};
 use super::agent::{Agent, ConnectionState};
 use super::server::AgentServer;
 use super::source::MessageSource;
-use crate::telemetry::frames::MessageKind;
 
 /// Records the arrival of a message and updates whether heartbeats are expected.
 ///

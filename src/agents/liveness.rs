@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use ampora_cluster::origin;
 use ampora_raft::consensus::{Consensus, ProposeError, RaftStatus};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{Epoch, NodeId};
@@ -23,7 +24,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::claims;
 use super::server::AgentServer;
-use crate::cluster::origin;
 
 /// The lease expiry time of a standalone node, which no other node could declare dead.
 const NEVER_EXPIRES: u64 = u64::MAX;
@@ -312,8 +312,8 @@ mod tests {
     use futures_util::FutureExt as _;
 
     use super::*;
-    use crate::agents::changes::AgentSet;
-    use crate::agents::testing::{TTL, TestNodes, run, until};
+    use crate::changes::AgentSet;
+    use crate::testing::{TTL, TestNodes, run, until};
 
     /// Takes the pending changes, and returns whether they ask for a check of all agents.
     fn take_full_check(server: &AgentServer) -> bool {

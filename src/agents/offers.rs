@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
+use ampora_collector::variables;
 use ampora_proto::config::{self, decode_files};
 use ampora_proto::frame::encode_offer;
 use ampora_raft::consensus::Consensus;
@@ -12,8 +13,6 @@ use ampora_raft::ids::ConfigHash;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
-
-use crate::collector::variables;
 
 /// The size of the cache: 64 versions of the largest size (1 MiB). Fleets run far fewer at a time.
 const CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::telemetry::names;
 use ampora_proto::capabilities::server::ANNOUNCED;
 use ampora_proto::session::{InstructionId, Outgoing};
 use ampora_proto::{frame, wire};
@@ -12,7 +13,6 @@ use bytes::Bytes;
 
 use super::agent::Agent;
 use super::server::AgentServer;
-use crate::telemetry::names;
 
 /// The shortest retry delay for an agent that is refused because of a limit: the protocol's recommended minimum
 /// (C-304 in `docs/conformance.md`).

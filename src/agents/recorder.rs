@@ -14,6 +14,9 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::num::NonZeroU64;
 
+use ampora_base::telemetry::history::DropReason;
+use ampora_history::event::{AgentEvent, DisconnectReason};
+use ampora_history::queue::{EventReservation, PendingEvent};
 use ampora_proto::session::Report;
 use ampora_proto::wire;
 use ampora_raft::fleet::Fleet;
@@ -28,9 +31,6 @@ use prost::Message;
 use super::agent::{Agent, ConnectionState};
 use super::convert::LargeParts;
 use super::server::AgentServer;
-use crate::history::event::{AgentEvent, DisconnectReason};
-use crate::history::queue::{EventReservation, PendingEvent};
-use crate::telemetry::history::DropReason;
 
 /// The number of event kinds that come from reports.
 const REPORT_KINDS: usize = 5;

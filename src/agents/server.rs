@@ -6,6 +6,10 @@ use std::collections::BTreeSet;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
+use ampora_base::access::attempts::FailedAttempts;
+use ampora_base::entropy::Entropy;
+use ampora_base::tasks::Tasks;
+use ampora_history::queue::HistoryQueue;
 use ampora_proto::identity::Aliases;
 use ampora_proto::session::{StoredState, still_unhealthy};
 use ampora_proto::wire;
@@ -30,10 +34,6 @@ use super::offers::OfferCache;
 use super::registry::{Presence, Registry};
 use super::sockets::SocketsByToken;
 use super::takeovers::Takeovers;
-use crate::access::attempts::FailedAttempts;
-use crate::entropy::Entropy;
-use crate::history::queue::HistoryQueue;
-use crate::tasks::Tasks;
 
 /// The settings for serving agents.
 #[derive(Clone, Copy, Debug)]

@@ -7,12 +7,12 @@
 use ampora_proto::session::Report;
 use ampora_proto::wire;
 use ampora_raft::ids::InstanceUid;
+use ampora_view::redact;
 
 use super::agent::ConnectionState;
 use super::convert;
 use super::server::AgentServer;
 use super::source::MessageSource;
-use crate::view::redact;
 
 /// How long after a uid conflict a failed configuration is attributed to that conflict.
 const RECENT_CONFLICT_MS: u64 = 600_000;

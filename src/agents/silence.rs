@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_cluster::origin;
 use ampora_raft::fleet::limits::OPS_MAX;
 use ampora_raft::fleet::{Fleet, SAFETY_LEVEL};
 use ampora_raft::ids::InstanceUid;
@@ -13,7 +14,6 @@ use ampora_raft::records::Silence;
 use tokio_util::sync::CancellationToken;
 
 use super::server::AgentServer;
-use crate::cluster::origin;
 
 /// The interval between checks of the agents that are already recorded as silent.
 const TICK_MS: u64 = 250;

@@ -49,7 +49,7 @@ impl SocketsByToken {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::agents::wake::Wakeup;
+    use crate::wake::Wakeup;
 
     #[test]
     fn sockets_of_a_revoked_token_are_woken_once() {

@@ -3,12 +3,12 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use ampora_base::telemetry::refusals::log_refusal_with;
 use ampora_proto::identity::POLLS;
 use ampora_proto::session::ConnectionKey;
 use ampora_raft::records::Transport;
 
 use super::wake::SocketWakeup;
-use crate::telemetry::refusals::log_refusal_with;
 
 /// The sender of a message.
 #[derive(Clone, Debug)]

@@ -5,6 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
+use ampora_base::entropy::Entropy;
+use ampora_base::tasks::Tasks;
+use ampora_cluster::origin;
+use ampora_history::queue::HistoryQueue;
 use ampora_proto::frame;
 use ampora_proto::session::ConnectionKey;
 use ampora_proto::wire;
@@ -36,11 +41,6 @@ use super::server::{AgentServer, AgentSettings, ServerParts};
 use super::source::{Channel, MessageSource};
 use super::wake::{SocketWakeup, Wakeup};
 use super::{batches, delivery, exchange, liveness, reconcile};
-use crate::clock::SystemClock;
-use crate::cluster::origin;
-use crate::entropy::Entropy;
-use crate::history::queue::HistoryQueue;
-use crate::tasks::Tasks;
 
 /// The TTL of liveness leases in tests.
 pub(crate) const TTL: Duration = Duration::from_secs(10);

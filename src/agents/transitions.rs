@@ -2,6 +2,7 @@
 //!
 //! The caller holds the agent's lock. Actions only change that agent and add to queues, so they never wait.
 
+use ampora_history::event::DisconnectReason;
 use ampora_proto::identity::Sender;
 use ampora_proto::session::ConnectionKey;
 use ampora_raft::ids::{Fence, InstanceUid};
@@ -11,7 +12,6 @@ use super::agent::{Agent, ConnectionState, OTHER_NODE, POLLS};
 use super::ownership::{OwnershipAction as Action, OwnershipEvent, SessionEnd};
 use super::server::AgentServer;
 use super::{delivery, desired, identity, recorder};
-use crate::history::event::DisconnectReason;
 
 /// The interval between checks whether a release has been committed.
 const RELEASE_CHECK_MS: u64 = 500;

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use ampora_base::telemetry::names;
 use ampora_raft::ids::InstanceUid;
 
 use super::server::AgentServer;
-use crate::telemetry::names;
 
 /// The time that an agent has to send its description. It normally takes milliseconds.
 const GRACE_MS: u64 = 10_000;

@@ -120,8 +120,9 @@ impl SocketWakeup {
 mod tests {
     use std::sync::Arc;
 
+    use ampora_base::tasks::Tasks;
+
     use super::*;
-    use crate::tasks::Tasks;
 
     #[tokio::test]
     async fn wakeups_are_merged_and_detachments_come_first() {

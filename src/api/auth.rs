@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ampora_base::access::secrets;
 use ampora_raft::records::{Role, Token};
 use http::{HeaderMap, HeaderValue, header};
 
@@ -12,7 +13,6 @@ use super::extract::ClientAddr;
 use super::problem::{Code, Problem};
 use super::regions::{self, RegionKey};
 use super::session::{self, SessionScope, Ticket};
-use crate::access::secrets;
 
 /// Maximum length of a token. A generated one has 47 characters: `amp_` and 256 bits in base64.
 const TOKEN_BYTES_MAX: usize = 256;

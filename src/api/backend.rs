@@ -8,6 +8,8 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use ampora_cluster::peer::Reading;
+use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 pub use ampora_raft::consensus::{Committed, MemberStep, Progress, RaftStatus, View};
 use ampora_raft::ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, NodeId};
 use ampora_raft::proposal::{Origin, Proposal};
@@ -17,9 +19,6 @@ use ampora_storage::history::query::Query;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
-
-use crate::cluster::peer::Reading;
-use crate::history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 
 /// The operations that the REST handlers need from a node.
 pub trait Backend: Send + Sync + 'static {

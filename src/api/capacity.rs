@@ -1,5 +1,6 @@
 //! `GET /capacity`: reports the usage and limit of each resource, for the node that is closest to the limit.
 
+use ampora_cluster::peer::Reading;
 use axum::Json;
 use axum::extract::State;
 use serde::Serialize;
@@ -12,7 +13,6 @@ use super::cluster::NoQuery;
 use super::extract::QueryParams;
 use super::openapi::Operation;
 use super::problem::{Code, Problem};
-use crate::cluster::peer::Reading;
 
 /// A limited resource; see [`CapacityItem`].
 struct Resource {

@@ -17,6 +17,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ampora_live::state::AgentState;
 use ampora_raft::ids::NodeId;
 use ampora_raft::records::{self, AgentRecord, ConfigStatus};
 use axum::Json;
@@ -30,7 +31,6 @@ use super::backend::{Progress, RaftStatus, View};
 use super::extract::QueryParams;
 use super::openapi::Operation;
 use super::problem::Problem;
-use crate::live::state::AgentState;
 
 /// The query of an endpoint that has no parameters. Any parameter is rejected.
 #[derive(Debug, serde::Deserialize, IntoParams)]

@@ -116,7 +116,7 @@ mod tests {
     use http::Method;
 
     use super::*;
-    use crate::api::{settings::Settings, testing::TestApp};
+    use crate::{settings::Settings, testing::TestApp};
 
     /// Creates a node with a dashboard in which each file contains its own path.
     fn app() -> TestApp {

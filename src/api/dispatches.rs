@@ -26,10 +26,9 @@ use http::{StatusCode, header};
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
-pub(crate) use self::spec::operations;
-
 use self::recipients::Recipients;
 use self::response::{DispatchBody, DispatchList, DispatchSummary, describe_dispatch};
+pub(crate) use self::spec::operations;
 use self::target::NewTarget;
 use super::Api;
 use super::agents::STRIDE;
@@ -187,7 +186,7 @@ pub(crate) async fn create(
         let view = api.backend.view();
         let session = view.fleet.agent(*uid).and_then(|record| view.fleet.valid_session(record));
         let owner = session.map(|session| session.node);
-        crate::telemetry::dispatches::count_accepted(owner, api.backend.status().node);
+        ampora_base::telemetry::dispatches::count_accepted(owner, api.backend.status().node);
     } else {
         api.backend.dispatch_accepted(dispatch.id);
     }

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ampora_base::access::secrets;
+use ampora_base::timestamp::rfc3339;
 use ampora_raft::fleet::limits::{
     SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX, SERVER_LABELS_MAX,
     TOKEN_USES_MAX,
@@ -26,8 +28,6 @@ use super::paging::{ListKind, PageRequest, take};
 use super::problem::{Code, Problem};
 use super::reject::outcome_error;
 use super::tokens::{TokenExpiry, TokenListQuery, decode_after_id, generate_secret, validate_token_name};
-use crate::access::secrets;
-use crate::view::timestamp::rfc3339;
 
 /// Labels as they are stored: pairs of key and value, sorted by key.
 type Labels = Vec<(Arc<str>, Arc<str>)>;

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::timestamp::parse_rfc3339;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{Idempotency, Origin, Proposal};
@@ -24,7 +25,6 @@ use super::backend::Committed;
 use super::idempotency::{self, idempotency};
 use super::problem::{Code, Problem, ProblemDetail};
 use super::request_layer::RequestPermit;
-use crate::view::timestamp::parse_rfc3339;
 
 /// The request ID, set by the outermost middleware.
 #[derive(Clone, Debug)]

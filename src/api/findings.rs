@@ -1,12 +1,12 @@
 //! The API representation of findings: the errors and warnings that a check of a collector configuration reports.
 
+use ampora_collector::check;
 use ampora_proto::config::Files;
+use ampora_view::redact;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::problem::ProblemDetail;
-use crate::collector::check;
-use crate::view::redact;
 
 /// An issue found by a configuration check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]

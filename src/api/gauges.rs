@@ -5,18 +5,18 @@
 
 use std::collections::BTreeMap;
 
+use ampora_base::telemetry::names;
+use ampora_live::state::{AgentState, ConfigCondition};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::NodeId;
 use ampora_raft::records::{AgentRecord, ConfigStatus, Transport};
+use ampora_rollouts::phase;
 
 use super::Api;
 use super::agents::response::AgentPresenter;
 use super::backend::RaftStatus;
 use super::backend::{SubsystemHealth, SubsystemState};
 use super::backup_age::BackupAge;
-use crate::live::state::{AgentState, ConfigCondition};
-use crate::rollouts::phase;
-use crate::telemetry::names;
 
 /// Number of records to scan before yielding. Each one is matched against the group selectors.
 const STRIDE: usize = 64;
@@ -222,7 +222,7 @@ fn to_gauge(number: u64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::STRIDE;
-    use crate::api::testing::TestApp;
+    use crate::testing::TestApp;
 
     #[tokio::test]
     async fn a_scrape_yields_after_each_stride() {

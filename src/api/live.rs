@@ -2,19 +2,18 @@
 
 use std::sync::Arc;
 
+use ampora_base::tasks::Tasks;
+use ampora_live::index::AgentIndex;
+use ampora_live::state::StateContext;
+use ampora_live::trend::Trend;
 use futures_util::future::OptionFuture;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::Api;
 use super::agents::faults::FaultCache;
-use super::backend::View;
 use super::events::EventBus;
 use super::problem::{Code, Problem};
-use crate::live::index::AgentIndex;
-use crate::live::state::StateContext;
-use crate::live::trend::Trend;
-use crate::tasks::Tasks;
 
 /// The maximum number of queries that scan the index at the same time. This leaves the other cores for serving agents.
 const SCANS_MAX: usize = 2;
@@ -101,10 +100,4 @@ impl Api {
 pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
     let result = Tasks::new().spawn_blocking(work).await;
     result.map_err(|error| Problem::new(Code::Internal, error))
-}
-
-impl From<&AgentIndex> for View {
-    fn from(index: &AgentIndex) -> Self {
-        Self { fleet: index.fleet.clone(), applied_index: index.applied_index }
-    }
 }

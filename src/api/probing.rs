@@ -7,10 +7,10 @@
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{AgentRecord, Role};
 use ampora_raft::selector::{Expr, Field, Key, Term, Test};
+use ampora_view::redact;
 
 use super::agents::{authorize_selector, parse_selector};
 use super::problem::{Code, Problem};
-use crate::view::redact;
 
 /// The number of records that are checked before the task yields to the runtime.
 const RECORDS_PER_YIELD: usize = 64;

@@ -1,10 +1,10 @@
 //! Counts requests that the admin listener rejects, by reason, and logs them at a limited rate.
 
+use ampora_base::telemetry::names;
 use http::StatusCode;
 
 use super::Api;
 use super::extract::ClientAddr;
-use crate::telemetry::names;
 
 /// The `reason` label for each status.
 const REASONS: [(StatusCode, &str); 5] = [

@@ -1,5 +1,6 @@
 //! The route table, with the role that each route requires, and the middleware stack.
 
+use Access::{Needs, Open};
 use ampora_raft::records::Role;
 use axum::Router;
 use axum::extract::{Request, State};
@@ -16,8 +17,6 @@ use super::{
     Api, activity, agents, apply, audit, capacity, cluster, configurations, dispatches, enrollment_tokens, events,
     groups, onboarding, openapi, probes, regions, request_layer, rollouts, session, summary, tokens,
 };
-
-use Access::{Needs, Open};
 
 /// An HTTP method and path, with its handler and access rule.
 pub(crate) struct Route {

@@ -6,6 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use ampora_base::net::limits::{ConnectionSlot, ConnectionSlots, CutReason, count_cut};
+use ampora_base::net::{self, ConnectionAcceptor, HttpLimits};
+use ampora_base::tasks::Tasks;
 use axum::Router;
 use axum::body::Body;
 use axum::response::Response;
@@ -20,9 +23,6 @@ use super::browser::Ingress;
 use super::extract::ClientAddr;
 use super::request_layer::Authenticated;
 use super::{events, refusals};
-use crate::net::limits::{ConnectionSlot, ConnectionSlots, CutReason, count_cut};
-use crate::net::{self, ConnectionAcceptor, HttpLimits};
-use crate::tasks::Tasks;
 
 /// Maximum number of connections: enough for 1000 event streams and as many other clients. Above this limit, the
 /// connection that has been idle longest is closed.

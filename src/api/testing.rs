@@ -13,6 +13,7 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{BodyHash, ConfigHash, Epoch, InstanceUid, NodeId};
 use ampora_raft::outcome::{OpOutcome, Outcome};
@@ -30,10 +31,9 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::Method;
 use parking_lot::Mutex;
+pub(crate) use request::{TestRequest, TestResponse};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
-
-pub(crate) use request::{TestRequest, TestResponse};
 
 use super::Api;
 use super::backend::{
@@ -41,7 +41,6 @@ use super::backend::{
     ReportedBodyRef, ReportedFile, ReportedKind, SubsystemHealth, View,
 };
 use super::settings::Settings;
-use crate::history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 
 /// The wall time at which every test starts.
 pub(crate) const WALL_MS: u64 = 1_700_000_000_000;
@@ -59,7 +58,7 @@ struct MemoryState {
     presence: BTreeMap<InstanceUid, Presence>,
     last_batch: u64,
     random_calls: u8,
-    journals: Vec<Arc<crate::live::Journal>>,
+    journals: Vec<Arc<ampora_live::Journal>>,
     injected_error: Option<ProposeError>,
     health: Option<NodeHealth>,
     cluster: cluster::FakeCluster,

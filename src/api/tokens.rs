@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use ampora_base::access::secrets;
+use ampora_base::timestamp::rfc3339;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{CreateToken, DeleteToken, Proposal};
 use ampora_raft::records::{Role, Token};
@@ -21,8 +23,6 @@ use super::openapi::Operation;
 use super::paging::{ListKind, PageRequest, take};
 use super::problem::{Code, Problem};
 use super::reject::outcome_error;
-use crate::access::secrets;
-use crate::view::timestamp::rfc3339;
 
 /// Maximum token lifetime: ten years.
 pub(super) const TTL_SECONDS_MAX: u64 = 315_360_000;

@@ -3,11 +3,11 @@
 //! Nodes normally do this themselves. The command is for setups in which the migration needs another database user, or
 //! a connection that bypasses a connection pooler.
 
+use ampora_base::config::{self, Sources};
+use ampora_history::postgres::options;
 use ampora_storage::postgres::Postgres;
 
 use super::{CliError, print};
-use crate::config::{self, Sources};
-use crate::history::postgres::options;
 
 pub(super) fn migrate(sources: &Sources) -> Result<(), CliError> {
     let loaded = config::load(sources)?;

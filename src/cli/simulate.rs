@@ -3,12 +3,12 @@
 use std::io::IsTerminal;
 use std::time::Duration;
 
+use ampora_base::net::trust::ServerTrust;
+use ampora_simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan, SimulationSummary};
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{CliError, print};
-use crate::net::trust::ServerTrust;
-use crate::simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan, SimulationSummary};
 
 /// The subcommands of `ampora simulate`.
 #[derive(Debug, Subcommand)]

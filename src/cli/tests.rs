@@ -4,6 +4,23 @@ use clap::{CommandFactory, Parser};
 
 use super::*;
 
+/// For commands that must not start a node.
+struct NoServer;
+
+impl Server for NoServer {
+    fn serve(&self, _: Sources, _: StderrInfo) -> Result<(), CliError> {
+        panic!("the command started a node");
+    }
+
+    fn run_node(
+        &self,
+        _: Config,
+        _: oneshot::Sender<(SocketAddr, SocketAddr)>,
+    ) -> LocalBoxFuture<'_, Result<(), CliError>> {
+        panic!("the command started a node");
+    }
+}
+
 #[test]
 fn argument_definitions_are_consistent() {
     Cli::command().debug_assert();
@@ -41,7 +58,6 @@ fn serve_takes_its_sources_from_flags() {
         stderr: StderrInfo { is_terminal: false, allows_color: false },
         is_input_terminal: false,
         is_output_terminal: false,
-        dashboard: Default::default(),
     };
     let sources = sources(source_args, &process);
     assert_eq!(sources.file.as_deref(), Some("a.yaml".as_ref()));
@@ -86,9 +102,8 @@ fn exit_code_and_error(argv: &[&str]) -> String {
         stderr: StderrInfo { is_terminal: false, allows_color: false },
         is_input_terminal: false,
         is_output_terminal: false,
-        dashboard: Default::default(),
     };
-    let error = run(cli, &process).expect_err("the command should fail");
+    let error = run(cli, &process, &NoServer).expect_err("the command should fail");
     format!("{:?} {error}", error.exit_code())
 }
 

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::config::{Config, JoinBy};
 use ampora_raft::consensus::BootstrapMode;
 use ampora_raft::ids::NodeId;
 
@@ -14,10 +15,9 @@ use super::join::{JoinError, JoiningNode, TOKEN_FILE_BYTES_MAX, request_join};
 use super::peering::{Peering, PeeringError};
 use super::token::DecodedJoinToken;
 use super::{rebuild, seeds};
-use crate::cluster::identity::{IdentityError, NodeIdentity};
-use crate::cluster::peer::PeerHandler;
-use crate::cluster::peer::{JoinAccepted, PeerEndpoint};
-use crate::config::{Config, JoinBy};
+use crate::identity::{IdentityError, NodeIdentity};
+use crate::peer::PeerHandler;
+use crate::peer::{JoinAccepted, PeerEndpoint};
 
 /// The time for which a starting node retries joining, so that nodes can start in any order.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);

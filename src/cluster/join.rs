@@ -4,13 +4,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::NodeId;
 use bytes::Bytes;
 
 use super::token::{DecodedJoinToken, JoinTokenError};
-use crate::clock::SystemClock;
-use crate::cluster::peer::{
+use crate::peer::{
     CallRefusal, Hello, JoinAccepted, JoinRequest, JoinResponse, KeyError, KeyRejected, NodeKey, hello_at, join,
 };
 

@@ -8,6 +8,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::config::Config;
+use ampora_base::entropy::Entropy;
+use ampora_base::tasks::Tasks;
 use ampora_raft::consensus::Consensus;
 use ampora_raft::fleet::{FEATURE_LEVEL, Fleet};
 use ampora_raft::ids::NodeId;
@@ -16,14 +19,11 @@ use tokio::runtime::Handle;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::peer::PeerHandler;
-use crate::cluster::peer::{
+use crate::peer::PeerHandler;
+use crate::peer::{
     AddressBook, AddressBookError, KeyError, KeyHash, MemberAddress, NodeKey, PeerEndpoint, PeerListener, Peers,
     RegionHandler, RemovalNotice, TrustedKeys,
 };
-use crate::config::Config;
-use crate::entropy::Entropy;
-use crate::tasks::Tasks;
 
 /// The interval at which peers are synchronized with the fleet.
 const SYNC_INTERVAL: Duration = Duration::from_millis(100);

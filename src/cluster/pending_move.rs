@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use super::bootstrap::member_endpoints;
 use super::join::JoiningNode;
-use crate::cluster::identity::{IdentityError, NodeIdentity, replace_file};
-use crate::cluster::peer::{AddressBook, AddressBookError, JoinAccepted, KeyHash, PeerEndpoint};
+use crate::identity::{IdentityError, NodeIdentity, replace_file};
+use crate::peer::{AddressBook, AddressBookError, JoinAccepted, KeyHash, PeerEndpoint};
 
 /// The file that holds a pending move.
 const MOVE_FILE: &str = "moving.json";
@@ -131,7 +131,7 @@ impl PendingMove {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::peer::{MemberAddress, NodeKey};
+    use crate::peer::{MemberAddress, NodeKey};
 
     fn path_exists(path: &Path) -> bool {
         path.try_exists().unwrap()

@@ -15,7 +15,7 @@ use ampora_storage::store::{OpenError, check_empty};
 use serde::{Deserialize, Serialize};
 
 use super::peering::Peering;
-use crate::cluster::identity::replace_file;
+use crate::identity::replace_file;
 
 /// The marker file that declares the store unusable until the leader has removed this node from the membership.
 const SCHEDULED_FILE: &str = "begin-again.json";

@@ -12,8 +12,8 @@ use futures_util::future::join_all;
 use super::join::hello_request;
 use super::peering::Peering;
 use super::superseded::Superseded;
-use crate::cluster::identity::NodeIdentity;
-use crate::cluster::peer::{PeerAnswer, PeerCall, RemovalNotice};
+use crate::identity::NodeIdentity;
+use crate::peer::{PeerAnswer, PeerCall, RemovalNotice};
 
 /// The interval between rounds, and the timeout of each call.
 const ROUND_INTERVAL: Duration = Duration::from_secs(2);

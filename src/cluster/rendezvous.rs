@@ -8,6 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::config::{Config, JoinBy};
 use ampora_raft::consensus::Consensus;
 use ampora_raft::ids::NodeId;
 use ampora_raft::mutants::{self, Mutant};
@@ -15,8 +16,7 @@ use futures_util::future::join_all;
 
 use super::peering::Peering;
 use super::token::DecodedJoinToken;
-use crate::cluster::peer::{KeyHash, MemberAddress, announce_address};
-use crate::config::{Config, JoinBy};
+use crate::peer::{KeyHash, MemberAddress, announce_address};
 
 /// The interval between rounds, and the timeout of each call.
 const ROUND_INTERVAL: Duration = Duration::from_secs(2);

@@ -7,6 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
 use ampora_raft::consensus::{MemberState, PeerNetwork, RaftRequest};
 use ampora_raft::ids::NodeId;
 use ampora_raft::mutants::{self, Mutant};
@@ -15,9 +16,8 @@ use futures_util::future::join_all;
 
 use super::join::hello_request;
 use super::peering::Peering;
-use crate::clock::SystemClock;
-use crate::cluster::identity::NodeIdentity;
-use crate::cluster::peer::hello_at;
+use crate::identity::NodeIdentity;
+use crate::peer::hello_at;
 
 /// How long one member may take to answer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);

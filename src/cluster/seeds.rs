@@ -7,6 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
+use ampora_base::entropy;
 use ampora_raft::consensus::Consensus;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{CreateJoinToken, Proposal, RemoveNode, SetMemberRole};
@@ -17,8 +19,6 @@ use futures_util::future::join_all;
 use super::join::{self, JoinError, JoiningNode};
 use super::peer::{self, Hello, JoinAccepted, JoinResponse, KeyHash, NodeKey};
 use super::{origin, voters, wait_for_role};
-use crate::clock::SystemClock;
-use crate::entropy;
 
 /// The pause between two rounds of requests to the other seeds.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

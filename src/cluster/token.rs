@@ -5,15 +5,15 @@
 
 use std::sync::Arc;
 
+use ampora_base::config::Secret;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use sha2::{Digest, Sha256};
 
-use crate::cluster::peer::{KeyError, NodeKey};
-use crate::config::Secret;
+use crate::peer::{KeyError, NodeKey};
 
 /// The prefix of every join token, by which people and secret scanners recognize it.
-const PREFIX: &str = crate::config::JOIN_TOKEN_PREFIX;
+const PREFIX: &str = ampora_base::config::JOIN_TOKEN_PREFIX;
 /// The prefix of an invitation for another cluster, which has the same encoding.
 const INVITATION_PREFIX: &str = "ampr_";
 

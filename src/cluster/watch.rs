@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
 use ampora_raft::consensus::Consensus;
 use ampora_raft::time::Clock;
 use tokio_util::sync::CancellationToken;
 
 use super::quorum::explain_no_leader;
-use crate::clock::SystemClock;
-use crate::cluster::peer::Peers;
+use crate::peer::Peers;
 
 /// The interval between checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -115,7 +115,7 @@ fn is_remote_host(endpoint: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crate::collector::check::{SourceFile, check};
+    use crate::check::{SourceFile, check};
 
     fn findings_in(text: &str) -> Vec<(&'static str, String, usize)> {
         let body = text.as_bytes();

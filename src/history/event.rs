@@ -12,14 +12,14 @@ use ampora_proto::wire;
 use ampora_raft::ids::{BodyHash, NodeId};
 use ampora_raft::records::{ConfigStatus, Description, ReleaseReason, Transport};
 use ampora_storage::history::event::{DOCUMENT_BYTES_MAX, Document, EVENT_BYTES_MAX, Event, EventKind};
+use ampora_view::names::{status_name, transport_name};
+use ampora_view::redact;
+use ampora_view::reported;
 use bytes::Bytes;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::queue::PendingEvent;
-use crate::view::names::{status_name, transport_name};
-use crate::view::redact;
-use crate::view::reported;
 
 /// An event in the life of an agent. Bodies are encoded protobuf, shared with the body store.
 #[derive(Clone, Debug)]

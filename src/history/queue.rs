@@ -6,12 +6,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::telemetry::history::DropReason;
 use ampora_raft::ids::{Fence, InstanceUid};
 use parking_lot::{Condvar, Mutex};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::event::AgentEvent;
-use crate::telemetry::history::DropReason;
 
 /// The maximum number of queued events: enough for a few seconds in which many agents reconnect at once.
 const EVENTS_MAX: usize = 16_384;
@@ -164,7 +164,7 @@ impl HistoryQueue {
     }
 
     /// Takes up to `max` events, oldest first.
-    pub(super) fn take(&self, max: usize) -> Vec<PendingEvent> {
+    pub fn take(&self, max: usize) -> Vec<PendingEvent> {
         let Some(shared) = &self.0 else {
             return Vec::new();
         };
@@ -183,22 +183,14 @@ impl HistoryQueue {
     }
 
     /// Returns the number of queued events.
-    #[cfg(test)]
-    pub(crate) fn len(&self) -> usize {
+    pub fn event_count(&self) -> usize {
         let shared = self.0.as_ref();
         shared.map_or(0, |shared| shared.state.lock().events.len())
     }
 
     /// Returns the bytes reserved for events outside the queue.
-    #[cfg(test)]
-    pub(crate) fn reserved_bytes(&self) -> usize {
+    pub fn reserved_bytes(&self) -> usize {
         self.0.as_ref().map_or(0, |shared| *shared.reserved_bytes.lock())
-    }
-
-    /// Takes all queued events.
-    #[cfg(test)]
-    pub(crate) fn take_all(&self) -> Vec<PendingEvent> {
-        self.take(usize::MAX)
     }
 }
 
@@ -233,9 +225,9 @@ mod tests {
         for _ in 0..10 {
             queue.push(pending(BYTES_MAX / 4));
         }
-        assert_eq!(queue.take_all().len(), 3);
+        assert_eq!(queue.take(usize::MAX).len(), 3);
         queue.push(pending(1));
-        assert_eq!(queue.take_all().len(), 1);
+        assert_eq!(queue.take(usize::MAX).len(), 1);
     }
 
     #[test]
@@ -256,7 +248,7 @@ mod tests {
         queue.close();
         queue.push(pending(1));
         assert!(queue.wait(Duration::ZERO));
-        assert_eq!(queue.take_all().len(), 1);
+        assert_eq!(queue.take(usize::MAX).len(), 1);
         assert!(!queue.wait(Duration::from_secs(60)));
     }
 
@@ -264,6 +256,6 @@ mod tests {
     fn queue_without_a_writer_discards_events() {
         let queue = HistoryQueue::default();
         queue.push(pending(1));
-        assert!(queue.take_all().is_empty() && queue.reserve(&health(1)).is_none());
+        assert!(queue.take(usize::MAX).is_empty() && queue.reserve(&health(1)).is_none());
     }
 }

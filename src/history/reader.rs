@@ -6,6 +6,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
+use ampora_base::telemetry::names;
+use ampora_cluster::peer::Peers;
 use ampora_raft::consensus::Consensus;
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use ampora_storage::history::query::{AgentSnapshot, PartialPage, Query};
@@ -14,9 +17,6 @@ use ampora_storage::postgres::read;
 use futures_util::future::join_all;
 
 use super::postgres::PostgresHandle;
-use crate::clock::SystemClock;
-use crate::cluster::peer::Peers;
-use crate::telemetry::names;
 
 /// A page of an agent's history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -9,6 +9,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::telemetry::history::{self as history_metrics, DropReason};
+use ampora_base::telemetry::names;
 use ampora_raft::ids::BodyHash;
 use ampora_raft::time::Clock;
 use ampora_storage::history::event::{Document, Event};
@@ -16,8 +18,6 @@ use tokio::sync::watch;
 
 use super::event;
 use super::queue::{HistoryQueue, PendingEvent};
-use crate::telemetry::history::{self as history_metrics, DropReason};
-use crate::telemetry::names;
 
 /// The maximum number of events per flush. After the first event, the writer waits up to [`BATCH_WAIT`] for more.
 const BATCH_EVENTS_MAX: usize = 1_000;

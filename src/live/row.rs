@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ampora_base::timestamp::rfc3339;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{Role, VersionRef};
 use serde::Serialize;
@@ -10,12 +11,11 @@ use utoipa::ToSchema;
 
 use super::index::IndexedAgent;
 use super::state::{AgentState, ConfigCondition};
-use crate::view::timestamp::rfc3339;
 
 /// An agent as a row of a table.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct AgentRow {
+pub struct AgentRow {
     #[schema(value_type = String, format = "uuid")]
     instance_uid: InstanceUid,
     name: Arc<str>,
@@ -26,12 +26,12 @@ pub(crate) struct AgentRow {
     config: RowConfig,
     group: Option<Arc<str>>,
     /// The labels requested with the `labels` parameter. A server label overrides a reported label with the same key.
-    pub(crate) labels: BTreeMap<String, String>,
+    pub labels: BTreeMap<String, String>,
     last_change: String,
     /// The time of the agent's last message. Absent in events.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    pub(crate) last_seen: Option<String>,
+    pub last_seen: Option<String>,
     /// Only in events: false if the agent no longer matches the filter of the stream.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -59,20 +59,20 @@ struct RowConfig {
 
 /// A version by name and number.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct DesiredVersion {
+pub struct DesiredVersion {
     name: Arc<str>,
     version: u32,
 }
 
 impl DesiredVersion {
-    pub(crate) fn of(version: &VersionRef) -> Self {
+    pub fn of(version: &VersionRef) -> Self {
         Self { name: Arc::clone(&version.configuration), version: version.version }
     }
 }
 
 impl AgentRow {
     /// Returns the row as a role may see it, without labels. `component` is the failing component.
-    pub(crate) fn of(agent: &IndexedAgent, role: Role, component: Option<Arc<str>>) -> Self {
+    pub fn of(agent: &IndexedAgent, role: Role, component: Option<Arc<str>>) -> Self {
         let description = &agent.visible_to(role).description;
         let has_failed = agent.config == ConfigCondition::Failed;
         Self {

@@ -3,10 +3,9 @@
 use ampora_raft::fleet::{Desired, Fleet};
 use ampora_raft::ids::NodeId;
 use ampora_raft::records::{AgentRecord, ReleaseReason, Session};
+use ampora_view::confirmed::{accepts_config, is_confirmed};
 use serde::Serialize;
 use utoipa::ToSchema;
-
-use crate::view::confirmed::{accepts_config, is_confirmed};
 
 /// The grace period, in addition to the liveness TTL, in which the agents of a stopped node may reconnect.
 const RECONNECT_GRACE_MS: u64 = 30_000;
@@ -16,16 +15,16 @@ macro_rules! named_enum {
     ($(#[$meta:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident = $text:tt,)* }) => {
         $(#[$meta])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
-        pub(crate) enum $name {
+        pub enum $name {
             $($(#[$doc])* #[serde(rename = $text)] $variant,)*
         }
 
         impl $name {
             /// All variants, in order.
-            pub(crate) const ALL: &[Self] = &[$(Self::$variant,)*];
+            pub const ALL: &[Self] = &[$(Self::$variant,)*];
 
             /// The name in the API.
-            pub(crate) fn as_str(self) -> &'static str {
+            pub fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $text,)* }
             }
         }
@@ -82,24 +81,24 @@ named_enum! {
 
 /// The values, other than the fleet, from which an agent's state is computed.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct StateContext {
-    pub(crate) fleet_ms: u64,
-    pub(crate) wall_ms: u64,
+pub struct StateContext {
+    pub fleet_ms: u64,
+    pub wall_ms: u64,
     /// The duration of a node's liveness lease.
-    pub(crate) ttl_ms: u64,
+    pub ttl_ms: u64,
     /// This node's ID while it is starting. Its sessions are then ignored, because those of its previous process look
     /// valid until the node registers.
-    pub(crate) starting_node: Option<NodeId>,
+    pub starting_node: Option<NodeId>,
 }
 
 impl StateContext {
     /// Returns the agent's session if a running node owns it.
-    pub(crate) fn session(self, fleet: &Fleet, record: &AgentRecord) -> Option<Session> {
+    pub fn session(self, fleet: &Fleet, record: &AgentRecord) -> Option<Session> {
         fleet.valid_session(record).filter(|session| Some(session.node) != self.starting_node)
     }
 
     /// Returns the state of an agent.
-    pub(crate) fn state(self, fleet: &Fleet, record: &AgentRecord) -> AgentState {
+    pub fn state(self, fleet: &Fleet, record: &AgentRecord) -> AgentState {
         if self.session(fleet, record).is_some() {
             return match fleet.silence(record) {
                 None => AgentState::Connected,
@@ -131,7 +130,7 @@ impl StateContext {
 }
 
 impl Condition {
-    pub(crate) fn of(record: &AgentRecord, state: AgentState) -> Self {
+    pub fn of(record: &AgentRecord, state: AgentState) -> Self {
         match (state, &record.health) {
             (AgentState::Connected, Some(health)) if health.healthy => Self::Healthy,
             (AgentState::Connected, Some(_)) => Self::Unhealthy,
@@ -143,7 +142,7 @@ impl Condition {
 }
 
 impl ConfigCondition {
-    pub(crate) fn of(record: &AgentRecord, desired: &Desired, fleet: &Fleet, state: AgentState) -> Self {
+    pub fn of(record: &AgentRecord, desired: &Desired, fleet: &Fleet, state: AgentState) -> Self {
         match (&desired.version, Self::why_next_is_withheld(desired, fleet)) {
             (None, None) => Self::Unmanaged,
             _ if !accepts_config(record) => Self::NoCapability,
@@ -169,7 +168,7 @@ impl ConfigCondition {
     }
 
     /// Returns `true` if the agent accepts configuration and has not confirmed the desired version.
-    pub(crate) fn is_drifted(self) -> bool {
+    pub fn is_drifted(self) -> bool {
         matches!(self, Self::Failed | Self::Applying | Self::Offline)
     }
 }

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use ampora_base::timestamp::rfc3339;
 use serde::Serialize;
 use utoipa::ToSchema;
-
-use crate::view::timestamp::rfc3339;
 
 const MINUTE_MS: u64 = 60_000;
 const MINUTES_KEPT: u64 = 24 * 60;
@@ -14,15 +13,15 @@ const POINTS_PER_DAY: u64 = 96;
 
 /// The number of agents in each condition at one point in time.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct HealthSample {
-    pub(crate) healthy: usize,
-    pub(crate) unhealthy: usize,
-    pub(crate) disconnected: usize,
+pub struct HealthSample {
+    pub healthy: usize,
+    pub unhealthy: usize,
+    pub disconnected: usize,
 }
 
 /// The agent counts for a period, taken from the minute with the most unhealthy and disconnected agents.
 #[derive(Debug, PartialEq, Eq, Serialize, ToSchema)]
-pub(crate) struct TrendPoint {
+pub struct TrendPoint {
     /// The beginning of the period.
     at: String,
     healthy: usize,
@@ -32,10 +31,10 @@ pub(crate) struct TrendPoint {
 
 /// The last sample of each minute, keyed by minutes since the Unix epoch.
 #[derive(Debug, Default)]
-pub(crate) struct Trend(BTreeMap<u64, HealthSample>);
+pub struct Trend(BTreeMap<u64, HealthSample>);
 
 impl Trend {
-    pub(crate) fn record(&mut self, wall_ms: u64, sample: HealthSample) {
+    pub fn record(&mut self, wall_ms: u64, sample: HealthSample) {
         let now_minute = wall_ms / MINUTE_MS;
         if self.0.insert(now_minute, sample).is_none() {
             // Remove expired samples, and samples from the future, which exist if the clock was set back.
@@ -44,7 +43,7 @@ impl Trend {
     }
 
     /// Returns at most 97 points, oldest first. The interval grows from 1 to 15 minutes during the first day.
-    pub(crate) fn points(&self) -> Vec<TrendPoint> {
+    pub fn points(&self) -> Vec<TrendPoint> {
         let samples: Vec<_> = self.0.iter().collect();
         let span_minutes = samples.first().zip(samples.last()).map_or(0, |(first, last)| last.0 - first.0);
         let period_minutes = span_minutes / POINTS_PER_DAY + 1;

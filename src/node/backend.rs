@@ -8,6 +8,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ampora_agents::server::AgentServer;
+use ampora_api::backend::{
+    Backend, ClusterError, ClusterUsage, Committed, LastSeen, MemberStep, NodeHealth, Now, Presence, Progress,
+    ProposeError, RaftStatus, ReportedBodyRef, ReportedFile, ReportedKind, View,
+};
+use ampora_base::config::Config;
+use ampora_base::entropy;
+use ampora_base::tasks::heavy;
+use ampora_base::telemetry::metrics::Metrics;
+use ampora_cluster::token::DecodedJoinToken;
+use ampora_cluster::{JoinError, JoiningNode, Peering, PendingMove};
+use ampora_history::reader::HistoryReader;
+use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_proto::wire;
 use ampora_raft::consensus::{self, Consensus, RowStore};
 use ampora_raft::ids::{BodyHash, ConfigHash, DispatchId, InstanceUid, NodeId};
@@ -18,6 +31,7 @@ use ampora_raft::time::Clock;
 use ampora_storage::bodies::Bodies;
 use ampora_storage::history::query::Query;
 use ampora_storage::store::Store;
+use ampora_view::reported;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use serde_json::Value;
@@ -27,20 +41,6 @@ use super::catch_up::LagStatus;
 use super::listeners::ListenerCertificates;
 use super::peer_service::PeerService;
 use super::{health, startup};
-use crate::agents::server::AgentServer;
-use crate::api::backend::{
-    Backend, ClusterError, ClusterUsage, Committed, LastSeen, MemberStep, NodeHealth, Now, Presence, Progress,
-    ProposeError, RaftStatus, ReportedBodyRef, ReportedFile, ReportedKind, View,
-};
-use crate::cluster::token::DecodedJoinToken;
-use crate::cluster::{self, JoinError, JoiningNode, Peering, PendingMove};
-use crate::config::Config;
-use crate::entropy;
-use crate::history::reader::HistoryReader;
-use crate::history::reader::{FleetSnapshot, HistoryError, HistorySlice};
-use crate::tasks::heavy;
-use crate::telemetry::metrics::Metrics;
-use crate::view::reported;
 
 /// The timeout for fetching last-seen times from the nodes that agents are connected to.
 const LAST_SEEN_TIMEOUT: Duration = Duration::from_millis(100);
@@ -139,7 +139,7 @@ impl NodeBackend {
     fn explain_error(&self, error: consensus::ProposeError) -> ProposeError {
         let mut refusal = convert_error(error);
         if let ProposeError::NotLeader { why, .. } = &mut refusal {
-            *why = cluster::explain_no_leader(&self.consensus().status(), &self.unreachable());
+            *why = ampora_cluster::explain_no_leader(&self.consensus().status(), &self.unreachable());
         }
         refusal
     }
@@ -212,10 +212,10 @@ impl NodeBackend {
         let joining_node = JoiningNode {
             key: parts.peering.key.clone(),
             address: own_address,
-            name: cluster::node_name(&parts.config),
+            name: ampora_cluster::node_name(&parts.config),
             requested_id: parts.config.node.id.map(NodeId),
         };
-        let joined = cluster::request_join(&token, given_address, &joining_node, Duration::ZERO).await;
+        let joined = ampora_cluster::request_join(&token, given_address, &joining_node, Duration::ZERO).await;
         let joined = joined.map_err(|error| match error {
             JoinError::Unreachable { .. } => ClusterError::Unreachable(error_chain(&error)),
             JoinError::Token(_)
@@ -400,7 +400,7 @@ impl Backend for NodeBackend {
     }
 
     fn wait_for_role(&self, node: NodeId, role: MemberRole) -> BoxFuture<'_, bool> {
-        cluster::wait_for_role(self.consensus(), node, role).boxed()
+        ampora_cluster::wait_for_role(self.consensus(), node, role).boxed()
     }
 
     fn progress(&self) -> BoxFuture<'_, Option<Progress>> {

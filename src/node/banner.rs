@@ -1,7 +1,7 @@
 //! The startup banner: the node's addresses and a suggested next command.
 
-use crate::cluster::identity::RunningNode;
-use crate::config::Config;
+use ampora_base::config::Config;
+use ampora_cluster::identity::RunningNode;
 
 /// Returns the command line for `command`. It includes `--data-dir` unless the node uses the default directory.
 fn command_line(config: &Config, command: &str) -> String {
@@ -39,7 +39,7 @@ pub fn print(running: &RunningNode, config: &Config) {
         node = running.node_id,
         opamp = running.opamp_address,
         data = data_dir.display(),
-        token = crate::access::admin_token::path(data_dir).display(),
+        token = ampora_base::access::admin_token::path(data_dir).display(),
         dashboard = command_line(config, "dashboard"),
         onboard = command_line(config, "agents onboard"),
     );

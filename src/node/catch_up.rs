@@ -4,12 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
 use ampora_raft::consensus::{Consensus, ProposeError};
 use ampora_raft::time::Clock;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
-
-use crate::clock::SystemClock;
 
 /// The interval between checks during startup.
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(100);

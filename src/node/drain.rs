@@ -6,6 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_agents::agent::POLLS;
+use ampora_agents::server::AgentServer;
+use ampora_agents::transitions;
+use ampora_base::config::Config;
+use ampora_cluster::origin;
 use ampora_raft::consensus::{Consensus, MemberStep};
 use ampora_raft::proposal::{DrainNode, LeaveNode, Proposal};
 use ampora_raft::records::{ReleaseReason, Transport};
@@ -13,11 +18,6 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::backend::NodeBackend;
 use super::run::NodeTasks;
-use crate::agents::agent::POLLS;
-use crate::agents::server::AgentServer;
-use crate::agents::transitions;
-use crate::cluster::origin;
-use crate::config::Config;
 
 /// The share of the drain time that is allowed for closing sockets. The remainder is for the last writes to the log.
 const SOCKET_TIME_SHARE: f64 = 0.8;

@@ -3,25 +3,25 @@
 
 use std::sync::Arc;
 
+use ampora_agents::duties::backup::BackupDuty;
+use ampora_agents::duties::deliveries;
+use ampora_agents::duties::export;
+use ampora_agents::duties::leases::{self, LeaseGuard};
+use ampora_agents::duties::retention::exported::ExportProgress;
+use ampora_agents::duties::retention::postgres;
+use ampora_agents::duties::retention::tokens;
+use ampora_agents::duties::retention::{audit, fleet};
+use ampora_agents::duties::rollout;
+use ampora_agents::server::AgentServer;
+use ampora_agents::wall_time;
+use ampora_agents::{batches, delivery, enrollment, liveness, reconcile, silence, sweep, timers};
+use ampora_base::config::Config;
+use ampora_base::tasks::Tasks;
+use ampora_history::postgres::PostgresHandle;
 use ampora_storage::store::Store;
 use tokio::runtime::Handle;
 
 use super::history::HistoryParts;
-use super::wall_time;
-use crate::agents::server::AgentServer;
-use crate::agents::{batches, delivery, enrollment, liveness, reconcile, silence, sweep, timers};
-use crate::config::Config;
-use crate::duties::backup::BackupDuty;
-use crate::duties::deliveries;
-use crate::duties::export;
-use crate::duties::leases::{self, LeaseGuard};
-use crate::duties::retention::exported::ExportProgress;
-use crate::duties::retention::postgres;
-use crate::duties::retention::tokens;
-use crate::duties::retention::{audit, fleet};
-use crate::duties::rollout;
-use crate::history::postgres::PostgresHandle;
-use crate::tasks::Tasks;
 
 /// Starts all background tasks. Returns the task group that contains the duties, because a drain stops that group
 /// first.

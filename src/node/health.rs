@@ -3,15 +3,14 @@
 use std::collections::BTreeSet;
 use std::io;
 
+use ampora_agents::capacity;
+use ampora_agents::server::AgentServer;
+use ampora_api::backend::{NodeHealth, SubsystemHealth, SubsystemState};
+use ampora_base::net::DateProblem;
+use ampora_cluster::explain_no_leader;
 use ampora_raft::consensus::RaftStatus;
 use ampora_raft::ids::NodeId;
 use ampora_storage::disk::DiskState;
-
-use crate::agents::capacity;
-use crate::agents::server::AgentServer;
-use crate::api::backend::{NodeHealth, SubsystemHealth, SubsystemState};
-use crate::cluster::explain_no_leader;
-use crate::net::DateProblem;
 
 /// Computes the node's health from the state of its parts.
 pub(super) fn of(

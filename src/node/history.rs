@@ -5,24 +5,23 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_agents::server::AgentServer;
+use ampora_base::config::Config;
+use ampora_base::entropy::Entropy;
+use ampora_base::tasks::Tasks;
+use ampora_base::telemetry::history::DropReason;
+use ampora_cluster::peer::Peers;
+use ampora_history::postgres::PostgresHandle;
+use ampora_history::postgres::exporter::{self, ExportContext};
+use ampora_history::postgres::watcher;
+use ampora_history::queue::HistoryQueue;
+use ampora_history::reader::HistoryReader;
+use ampora_history::writer::{self, EventSink, FlushWatch, TrimResult};
 use ampora_raft::ids::NodeId;
 use ampora_raft::time::Clock;
 use ampora_storage::disk::Disk;
 use ampora_storage::history::event::{Document, Event, StreamId};
 use ampora_storage::history::spool::{self, DiskDirectory, ShrinkPolicy, Spool, SpoolLimits};
-
-use crate::agents::server::AgentServer;
-use crate::cluster::peer::Peers;
-use crate::config::Config;
-use crate::entropy::Entropy;
-use crate::history::postgres::PostgresHandle;
-use crate::history::postgres::exporter::{self, ExportContext};
-use crate::history::postgres::watcher;
-use crate::history::queue::HistoryQueue;
-use crate::history::reader::HistoryReader;
-use crate::history::writer::{self, EventSink, FlushWatch, TrimResult};
-use crate::tasks::Tasks;
-use crate::telemetry::history::DropReason;
 
 const DAY: Duration = Duration::from_secs(86_400);
 

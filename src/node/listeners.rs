@@ -6,12 +6,12 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ampora_base::config::{Config, TlsSection};
+use ampora_base::net::{Certificates, ConnectionAcceptor, DateProblem, TlsError};
+use ampora_base::tasks::Tasks;
 use tokio::net::{TcpListener, TcpSocket};
 
 use super::run::RunError;
-use crate::config::{Config, TlsSection};
-use crate::net::{Certificates, ConnectionAcceptor, DateProblem, TlsError};
-use crate::tasks::Tasks;
 
 /// The length of the accept queue, set to the kernel's default maximum (`somaxconn`). If the queue is full, a client is
 /// delayed by a second, until it retries its SYN.

@@ -13,17 +13,13 @@ mod health;
 mod history;
 mod listeners;
 pub mod peer_service;
-pub mod recover;
-mod restore;
 mod resume;
 mod run;
 mod runtime;
 mod startup;
 mod usage;
-pub mod wall_time;
 
 pub use backend::NodeBackend;
-pub use restore::{RestoreError, RestoreReport, restore};
 pub use run::{RunError, RunOutcome, run};
 
 /// Exits the process, because continuing could corrupt acknowledged data. The next start recovers

@@ -2,6 +2,16 @@
 
 use std::sync::{Arc, OnceLock};
 
+use ampora_agents::forward;
+use ampora_agents::server::AgentServer;
+use ampora_api::backend::ClusterUsage;
+use ampora_cluster::Peering;
+use ampora_cluster::peer::{
+    AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinAccepted, JoinRequest, JoinResponse, KeyHash,
+    MemberAddress, NodeUsage, PeerHandler, PeerIdentity,
+};
+use ampora_cluster::{origin, seeds};
+use ampora_history::reader::HistoryReader;
 use ampora_raft::consensus::{Consensus, ProposeError, RaftRequest, RaftResponse};
 use ampora_raft::fleet::{FEATURE_LEVEL, Fleet};
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
@@ -15,16 +25,6 @@ use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 use super::usage::UsageMeter;
-use crate::agents::forward;
-use crate::agents::server::AgentServer;
-use crate::api::backend::ClusterUsage;
-use crate::cluster::Peering;
-use crate::cluster::peer::{
-    AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinAccepted, JoinRequest, JoinResponse, KeyHash,
-    MemberAddress, NodeUsage, PeerHandler, PeerIdentity,
-};
-use crate::cluster::{origin, seeds};
-use crate::history::reader::HistoryReader;
 
 /// The HTTP status returned for a forwarded poll that this node cannot serve. The agent retries.
 const UNAVAILABLE: u16 = 503;

@@ -6,18 +6,17 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use ampora_base::clock::SystemClock;
+use ampora_base::config::Config;
+use ampora_cluster::identity::NodeIdentity;
+use ampora_cluster::{Peering, PendingMove, RestartCheck, Superseded, rebuild, rendezvous};
 use ampora_raft::consensus::{Consensus, last_index};
 use ampora_raft::time::Clock;
 use ampora_storage::store::Store;
 
 use super::catch_up::LagStatus;
 use super::peer_service::PeerService;
-use super::recover;
 use super::run::RunError;
-use crate::clock::SystemClock;
-use crate::cluster::identity::NodeIdentity;
-use crate::cluster::{self, Peering, PendingMove, RestartCheck, Superseded, rebuild, rendezvous};
-use crate::config::Config;
 
 /// The state of the log at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +36,8 @@ pub(super) enum LogState {
 /// Fails if the directory cannot be changed.
 pub(super) fn set_aside(data_dir: &Path) -> Result<LogState, RunError> {
     Superseded::check_marker(data_dir)?;
-    recover::finish_interrupted(data_dir).map_err(|source| RunError::File { what: "the recovered cluster", source })?;
+    ampora_cluster::recover::finish_interrupted(data_dir)
+        .map_err(|source| RunError::File { what: "the recovered cluster", source })?;
     if let Some(set_aside_dir) = PendingMove::finish(data_dir)? {
         tracing::warn!("the data that this node had before it joined was set aside in {}", set_aside_dir.display());
     }
@@ -66,7 +66,7 @@ pub(super) async fn may_use_log(
     };
     let file_error = |what| move |source| RunError::File { what, source };
     let last_log_index = last_index(store.log(), &*store.rows()).await.map_err(file_error("the log"))?;
-    let checking = async { Ok(cluster::check_restart(peering.clone(), identity, last_log_index).await) };
+    let checking = async { Ok(ampora_cluster::check_restart(peering.clone(), identity, last_log_index).await) };
     // Also ask all peers whether the cluster was recovered without this node.
     let (check, ()) = tokio::try_join!(checking, Superseded::check_peers(peering, identity, |_| true))?;
     match check {

@@ -6,6 +6,24 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
+use ampora_agents::batches::Proposer;
+use ampora_agents::bodies::ReportedBodies;
+use ampora_agents::changes::Changes;
+use ampora_agents::connection::AgentEndpoint;
+use ampora_agents::full_states::FullStateLimiter;
+use ampora_agents::liveness::LocalLiveness;
+use ampora_agents::server::{AgentServer, AgentSettings, ServerParts};
+use ampora_api::{Api, Dashboard};
+use ampora_base::clock::SystemClock;
+use ampora_base::config::{Auth, Config};
+use ampora_base::entropy::Entropy;
+use ampora_base::net::{ConnectionAcceptor, TlsError};
+use ampora_base::tasks::Tasks;
+use ampora_base::telemetry::metrics::{Metrics, UPKEEP_PERIOD};
+use ampora_base::telemetry::names;
+use ampora_cluster::identity::{IdentityError, NodeIdentity, RunningNode};
+use ampora_cluster::{Bootstrap, BootstrapError, MoveError, Peering, PeeringError};
+use ampora_live::Journal;
 use ampora_raft::consensus::{Consensus, ProposeError, StartError};
 use ampora_raft::ids::{Epoch, NodeId};
 use ampora_raft::outcome::Outcome;
@@ -24,24 +42,6 @@ use super::runtime::DedicatedRuntime;
 use super::startup::{self, RunningLog};
 use super::usage::UsageMeter;
 use super::{drain, duties, resume};
-use crate::agents::batches::Proposer;
-use crate::agents::bodies::ReportedBodies;
-use crate::agents::changes::Changes;
-use crate::agents::connection::AgentEndpoint;
-use crate::agents::full_states::FullStateLimiter;
-use crate::agents::liveness::LocalLiveness;
-use crate::agents::server::{AgentServer, AgentSettings, ServerParts};
-use crate::api::{Api, Dashboard};
-use crate::clock::SystemClock;
-use crate::cluster::identity::{IdentityError, NodeIdentity, RunningNode};
-use crate::cluster::{self, Bootstrap, BootstrapError, MoveError, Peering, PeeringError};
-use crate::config::{Auth, Config};
-use crate::entropy::Entropy;
-use crate::live::Journal;
-use crate::net::{ConnectionAcceptor, TlsError};
-use crate::tasks::Tasks;
-use crate::telemetry::metrics::{Metrics, UPKEEP_PERIOD};
-use crate::telemetry::names;
 
 /// An error that prevents a node from running.
 #[derive(Debug, thiserror::Error)]
@@ -79,7 +79,7 @@ pub enum RunError {
     Removed(NodeId),
     /// The cluster was recovered without this node.
     #[error(transparent)]
-    Superseded(#[from] cluster::Superseded),
+    Superseded(#[from] ampora_cluster::Superseded),
     /// The data directory was copied from a node that is still running.
     #[error(
         "node {node} already runs at {address}, and this data directory is a copy of that node's directory: stop that process first, or start this one with an empty directory and let it join as a new node"
@@ -165,7 +165,7 @@ pub async fn run(
         return Ok(RunOutcome::Restart);
     }
     let peer_service = PeerService::new(stored.map(|identity| identity.node));
-    let bootstrap = cluster::resolve_identity(&config, stored, &peering, &peer_service).await?;
+    let bootstrap = ampora_cluster::resolve_identity(&config, stored, &peering, &peer_service).await?;
     let node = bootstrap.identity.node;
     let (changes, lag) = (Changes::new(node), LagStatus::default());
     let settings = startup::consensus_config(&config, bootstrap, &listeners, &peering);
@@ -187,7 +187,7 @@ pub async fn run(
     let api = Api::new(backend.clone(), api_settings(&config, dashboard), journal);
     let admin = serve_operators(&config, operator_listeners, &certificates, api, &peering);
 
-    let removal = cluster::wait_for_removal(&peering, &log.consensus, bootstrap.identity);
+    let removal = ampora_cluster::wait_for_removal(&peering, &log.consensus, bootstrap.identity);
     let registering = async {
         let raft = &log.consensus;
         resume::serve_raft(log_state, &config, raft, &peering, &peer_service, &lag).await?;
@@ -214,7 +214,7 @@ pub async fn run(
     backend.set_started();
     info.write(&data_dir).map_err(setup_error("node.json"))?;
     on_ready(&info, &config);
-    let removal = cluster::wait_for_removal(&peering, &log.consensus, bootstrap.identity);
+    let removal = ampora_cluster::wait_for_removal(&peering, &log.consensus, bootstrap.identity);
     let why = drain::wait_and_drain(&config, &server, &backend, tasks, removal, signals).await;
     log.stop().await;
     peering.stop();
@@ -246,7 +246,7 @@ fn outcome_of(why: ShutdownReason, node: NodeId, data_dir: &Path) -> Result<RunO
             Ok(RunOutcome::Restart)
         }
         ShutdownReason::Removed => {
-            cluster::Superseded::check_marker(data_dir)?;
+            ampora_cluster::Superseded::check_marker(data_dir)?;
             Err(RunError::Removed(node))
         }
     }
@@ -289,9 +289,10 @@ fn start_cluster_tasks(
     background.spawn(lag_task);
     let peering_task = peering.clone().drive(consensus.clone(), background.stopping());
     background.spawn(peering_task);
-    let membership_task = cluster::drive_members(consensus.clone(), config.cluster.voters, background.stopping());
+    let membership_task =
+        ampora_cluster::drive_members(consensus.clone(), config.cluster.voters, background.stopping());
     background.spawn(membership_task);
-    background.spawn(cluster::watch_quorum(consensus.clone(), peering.peers.clone(), background.stopping()));
+    background.spawn(ampora_cluster::watch_quorum(consensus.clone(), peering.peers.clone(), background.stopping()));
 }
 
 /// Returns store options that exit the process on a disk failure and measure each flush.
@@ -409,7 +410,7 @@ fn serve(
     let acceptor = certificates.opamp_acceptor(config);
     {
         let _spawn_on_opamp_runtime = opamp_runtime.handle().enter();
-        crate::opamp::serve(listeners.opamp, acceptor, agents, config, &opamp);
+        ampora_opamp::serve(listeners.opamp, acceptor, agents, config, &opamp);
     }
     Ok(NodeTasks {
         opamp,
@@ -439,15 +440,15 @@ fn serve_operators(
     tasks.spawn(api.clone().sweep_snapshots(tasks.stopping()));
     let acceptor = certificates.admin_acceptor(config);
     let router = match listeners.metrics {
-        None => crate::api::admin(api),
+        None => ampora_api::admin(api),
         Some(listener) => {
-            let (admin, metrics) = crate::api::admin_and_metrics(api);
+            let (admin, metrics) = ampora_api::admin_and_metrics(api);
             let plaintext = ConnectionAcceptor::new("metrics", None, &[]);
-            crate::api::serve(listener, plaintext, metrics, &tasks);
+            ampora_api::serve(listener, plaintext, metrics, &tasks);
             admin
         }
     };
-    crate::api::serve(listeners.admin, acceptor, router, &tasks);
+    ampora_api::serve(listeners.admin, acceptor, router, &tasks);
     tasks
 }
 

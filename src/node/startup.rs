@@ -7,6 +7,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::access::admin_token;
+use ampora_base::config::Config;
+use ampora_base::entropy;
+use ampora_base::telemetry::names;
+use ampora_cluster::identity::NodeIdentity;
+use ampora_cluster::origin;
+use ampora_cluster::{Bootstrap, Peering};
 use ampora_raft::consensus::{Consensus, ConsensusConfig, EffectSink, ProposeError, Timings};
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::{Epoch, NodeId};
@@ -21,13 +28,6 @@ use ampora_storage::store::Store;
 use super::listeners::BoundListeners;
 use super::run::RunError;
 use super::runtime::DedicatedRuntime;
-use crate::access::admin_token;
-use crate::cluster::identity::NodeIdentity;
-use crate::cluster::origin;
-use crate::cluster::{Bootstrap, Peering};
-use crate::config::Config;
-use crate::entropy;
-use crate::telemetry::names;
 
 /// The number of times that a cluster's only voter retries a startup proposal. It may not have elected itself yet.
 const STARTUP_RETRIES_MAX: u32 = 50;
@@ -188,7 +188,7 @@ pub(super) async fn register(
     }
     let proposal = Proposal::RegisterNode(RegisterNode {
         node,
-        name: crate::cluster::node_name(config),
+        name: ampora_cluster::node_name(config),
         version: env!("CARGO_PKG_VERSION").into(),
         opamp_address: advertised_address(config.opamp.advertise.as_deref(), listeners.opamp_address),
         admin_address: listeners.admin_address.to_string().into(),

@@ -5,6 +5,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_agents::server::AgentServer;
+use ampora_api::backend::ClusterUsage;
+use ampora_base::config::Config;
+use ampora_base::tasks::Tasks;
+use ampora_cluster::peer::{NodeUsage, PeerAnswer, PeerCall, Reading};
+use ampora_history::reader::HistoryReader;
 use ampora_raft::consensus::RaftStatus;
 use ampora_raft::fleet::SCALE_LEVEL;
 use ampora_raft::records::Peer;
@@ -12,13 +18,6 @@ use ampora_storage::disk::Disk;
 use futures_util::future::join_all;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
-
-use crate::agents::server::AgentServer;
-use crate::api::backend::ClusterUsage;
-use crate::cluster::peer::{NodeUsage, PeerAnswer, PeerCall, Reading};
-use crate::config::Config;
-use crate::history::reader::HistoryReader;
-use crate::tasks::Tasks;
 
 /// The time limit for measuring one member.
 const NODE_TIMEOUT: Duration = Duration::from_secs(4);

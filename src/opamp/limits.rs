@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::config::Config;
+use ampora_base::config::Config;
 
 /// The maximum size of the request line and headers. Larger requests get a 431.
 pub(super) const HEADER_BYTES_MAX: usize = 64 * 1024;

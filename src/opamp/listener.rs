@@ -6,6 +6,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
+use ampora_base::config::Config;
+use ampora_base::entropy;
+use ampora_base::net::limits::{ConnectionSlot, ConnectionSlots, CutReason, count_cut};
+use ampora_base::net::{self, AcceptError, ConnectionAcceptor, HttpLimits};
+use ampora_base::tasks::Tasks;
+use ampora_base::telemetry::frames::{RejectReason, count_rejected};
+use ampora_base::telemetry::names;
+use ampora_base::telemetry::refusals::{log_refusal, log_refusal_with};
 use ampora_raft::time::Clock;
 use http::HeaderMap;
 use parking_lot::Mutex;
@@ -19,15 +28,6 @@ use super::limits::{
 };
 use super::malformed::{MalformedLimiter, PerClientLimiter};
 use super::{memory, route};
-use crate::clock::SystemClock;
-use crate::config::Config;
-use crate::entropy;
-use crate::net::limits::{ConnectionSlot, ConnectionSlots, CutReason, count_cut};
-use crate::net::{self, AcceptError, ConnectionAcceptor, HttpLimits};
-use crate::tasks::Tasks;
-use crate::telemetry::frames::{RejectReason, count_rejected};
-use crate::telemetry::names;
-use crate::telemetry::refusals::{log_refusal, log_refusal_with};
 
 /// The name of this listener in metrics.
 const LISTENER: &str = "opamp";

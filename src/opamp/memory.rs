@@ -4,9 +4,8 @@
 
 use std::time::Duration;
 
+use ampora_base::tasks::Tasks;
 use tokio::time::MissedTickBehavior;
-
-use crate::tasks::Tasks;
 
 /// The interval between measurements. At the default accept rate, 1 000 agents connect in this time.
 const SAMPLE_PERIOD: Duration = Duration::from_millis(500);

@@ -2,6 +2,7 @@
 //!
 //! This module reads and decompresses the request body, enforces its size and time limits, and encodes the reply.
 
+use ampora_base::telemetry::frames::{RejectReason, count_rejected};
 use bytes::{Bytes, BytesMut};
 use http::header::CONTENT_LENGTH;
 use http::{HeaderMap, Request, Response, StatusCode};
@@ -13,7 +14,6 @@ use super::coding::{self, Coding, GunzipError};
 use super::exchange::{AgentHandler, ClientInfo, RetryAfter};
 use super::listener::OpampListener;
 use super::reply;
-use crate::telemetry::frames::{RejectReason, count_rejected};
 
 /// Larger compressed bodies are decompressed on a blocking thread. Gzip expands data by a factor of at most 1032, so
 /// smaller bodies take about 2 ms at worst.

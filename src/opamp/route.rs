@@ -4,6 +4,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::telemetry::frames::{RejectReason, count_rejected};
+use ampora_base::telemetry::refusals::{log_refusal, log_refusal_with};
 use ampora_proto::excerpt::excerpt;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN};
@@ -15,8 +17,6 @@ use super::admission::Overloaded;
 use super::exchange::{AgentHandler, AuthFailure, ClientInfo};
 use super::listener::HttpConnection;
 use super::{handshake, poll, reply, socket};
-use crate::telemetry::frames::{RejectReason, count_rejected};
-use crate::telemetry::refusals::{log_refusal, log_refusal_with};
 
 /// A header that only browsers send.
 const SEC_FETCH_SITE: &str = "sec-fetch-site";

@@ -7,6 +7,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
+use ampora_base::net::UpgradableStream;
+use ampora_base::telemetry::frames::{RejectReason, count_rejected};
+use ampora_base::telemetry::names;
 use ampora_raft::time::Clock;
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -28,10 +32,6 @@ use super::malformed::MalformedLimiter;
 use super::route;
 use super::wakeup_filter::WakeupFilter;
 use super::websocket::WebSocket;
-use crate::clock::SystemClock;
-use crate::net::UpgradableStream;
-use crate::telemetry::frames::{RejectReason, count_rejected};
-use crate::telemetry::names;
 
 /// Larger messages are fragmented to this size, and this many queued bytes are written at once.
 const FRAME_BYTES: usize = 4096;

@@ -6,16 +6,17 @@ use std::fmt;
 use ampora_raft::records::Regions;
 
 /// The separator between the parts of a cursor. It occurs neither in region names nor in positions, and is URL-safe.
-pub(crate) const SEPARATOR: char = '~';
+pub const SEPARATOR: char = '~';
 const PART_BYTES_MAX: usize = 256;
 
 /// A map from region names to positions. A position is a `continue` token or an event id that only its region
 /// interprets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Cursor(BTreeMap<String, String>);
+pub struct Cursor(BTreeMap<String, String>);
 
 impl Cursor {
-    pub(crate) fn parse(text: &str) -> Option<Self> {
+    /// Parses the text form. Returns `None` if it is malformed or names too many regions.
+    pub fn parse(text: &str) -> Option<Self> {
         let mut cursor = Self::default();
         let mut parts = text.split(SEPARATOR);
         while let Some(region) = parts.next() {
@@ -28,11 +29,13 @@ impl Cursor {
         Some(cursor)
     }
 
-    pub(crate) fn get(&self, region: &str) -> Option<&str> {
+    /// Returns the position of a region.
+    pub fn get(&self, region: &str) -> Option<&str> {
         self.0.get(region).map(String::as_str)
     }
 
-    pub(crate) fn set(&mut self, region: &str, position: &str) {
+    /// Sets the position of a region.
+    pub fn set(&mut self, region: &str, position: &str) {
         self.0.insert(region.to_owned(), position.to_owned());
     }
 }

@@ -73,12 +73,13 @@ impl CallError {
         }
     }
 
-    pub(crate) fn invalid(why: impl std::fmt::Display) -> Self {
+    /// Returns the error for an answer that cannot be understood.
+    pub fn invalid(why: impl std::fmt::Display) -> Self {
         Self::Invalid(printable(&why.to_string()))
     }
 
     /// Returns `true` if the region may have carried out the request.
-    pub(crate) fn is_in_doubt(&self) -> bool {
+    pub fn is_in_doubt(&self) -> bool {
         matches!(self, Self::Timeout(_) | Self::Broken | Self::TooLarge(_) | Self::Invalid(_))
     }
 
@@ -95,6 +96,6 @@ impl CallError {
 }
 
 /// Truncates a text from another region and removes its control characters.
-pub(crate) fn printable(text: &str) -> String {
+pub fn printable(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(QUOTED_CHARS_MAX).collect()
 }

@@ -11,29 +11,34 @@ use super::{CallError, wire};
 const FRAME_BYTES_MAX: usize = 1024 * 1024;
 
 /// Returns `true` if events of this kind are shared with other regions.
-pub(crate) fn is_shared(kind: &str) -> bool {
+pub fn is_shared(kind: &str) -> bool {
     matches!(kind.split('.').next(), Some("agent" | "group" | "rollout" | "summary" | "resync"))
 }
 
 /// The `data` of an event.
 #[derive(Debug, Deserialize)]
-pub(crate) struct EventData {
-    pub(crate) at: String,
-    pub(crate) kind: String,
-    pub(crate) object: Box<RawValue>,
+pub struct EventData {
+    /// The time of the event, in RFC 3339 format.
+    pub at: String,
+    /// The kind of the event, such as `agent.changed`.
+    pub kind: String,
+    /// The object that the event is about, unparsed.
+    pub object: Box<RawValue>,
 }
 
 /// One frame of an event stream. It holds an event, an id, both, or only a comment.
 #[derive(Debug, Default)]
-pub(crate) struct Frame {
-    pub(crate) data: Option<EventData>,
-    pub(crate) id: Option<String>,
+pub struct Frame {
+    /// The event, unless the frame only carries an ID.
+    pub data: Option<EventData>,
+    /// The position from which the stream can resume.
+    pub id: Option<String>,
 }
 
 impl Frame {
     /// Appends the frame to `text`, a stream that merges the events of several regions. If the frame has an id, it
     /// becomes the position of `region` in `cursor`, and the whole cursor is written as the id.
-    pub(crate) fn write(self, region: &str, cursor: &mut Cursor, text: &mut String) {
+    pub fn write(self, region: &str, cursor: &mut Cursor, text: &mut String) {
         match self.data {
             Some(data) => {
                 // A carriage return is white space in JSON, but ends a line of the stream.
@@ -54,14 +59,14 @@ impl Frame {
 
 /// A parser that buffers the chunks of a stream until they form complete frames.
 #[derive(Debug, Default)]
-pub(crate) struct FrameParser {
+pub struct FrameParser {
     line: Vec<u8>,
     frame: Frame,
 }
 
 impl FrameParser {
     /// Returns the frames that end in this chunk.
-    pub(crate) fn push(&mut self, chunk: &[u8]) -> Result<Vec<Frame>, CallError> {
+    pub fn push(&mut self, chunk: &[u8]) -> Result<Vec<Frame>, CallError> {
         let mut frames = Vec::new();
         for part in chunk.split_inclusive(|byte| *byte == b'\n') {
             self.line.extend_from_slice(part);

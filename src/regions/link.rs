@@ -4,6 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
+use ampora_base::net::TaskExecutor;
+use ampora_base::tasks::Tasks;
+use ampora_base::telemetry;
+use ampora_cluster::peer::{NodeKey, connect_region};
 use ampora_raft::records::Roster;
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -19,11 +24,6 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::CallError;
-use crate::clock::SystemClock;
-use crate::cluster::peer::{NodeKey, connect_region};
-use crate::net::TaskExecutor;
-use crate::tasks::Tasks;
-use crate::telemetry;
 
 /// The maximum number of event streams. This leaves half of a connection's 128 concurrent requests for other calls.
 const STREAMS_MAX: usize = 64;
@@ -71,7 +71,7 @@ impl LinkState {
 }
 
 /// The body of an event stream.
-pub(crate) struct RegionEvents {
+pub struct RegionEvents {
     body: Incoming,
     disconnected: CancellationToken,
     _permit: OwnedSemaphorePermit,
@@ -80,7 +80,7 @@ pub(crate) struct RegionEvents {
 impl RegionEvents {
     /// Returns the next chunk. The stream ends when the link disconnects, because the node that sends it may have
     /// been removed from the region.
-    pub(crate) async fn chunk(&mut self) -> Option<Bytes> {
+    pub async fn chunk(&mut self) -> Option<Bytes> {
         let frame = self.disconnected.run_until_cancelled(self.body.frame()).await;
         frame??.ok()?.into_data().ok()
     }
@@ -106,13 +106,13 @@ impl Link {
     }
 
     /// Returns the latest known keys and addresses.
-    pub(crate) fn roster(&self) -> Roster {
+    pub fn roster(&self) -> Roster {
         self.state.lock().roster.clone()
     }
 
     /// Replaces the roster (the region's keys and addresses) if `roster` is newer. The next call connects again,
     /// because the connected node may have been removed.
-    pub(crate) fn update_roster(&self, roster: &Roster) {
+    pub fn update_roster(&self, roster: &Roster) {
         let mut state = self.state.lock();
         if roster.supersedes(&state.roster) {
             state.roster.clone_from(roster);
@@ -121,7 +121,7 @@ impl Link {
     }
 
     /// Makes the next call connect again, preferably to another node. Returns `true` if there was a connection.
-    pub(crate) fn disconnect(&self) -> bool {
+    pub fn disconnect(&self) -> bool {
         self.state.lock().disconnect()
     }
 
@@ -143,7 +143,7 @@ impl Link {
     }
 
     /// Opens an event stream.
-    pub(crate) async fn open(&self, request: Request<Bytes>, time_limit: Duration) -> Result<RegionEvents, CallError> {
+    pub async fn open(&self, request: Request<Bytes>, time_limit: Duration) -> Result<RegionEvents, CallError> {
         self.run_with_timeout(time_limit, async {
             let permit = Arc::clone(&self.stream_permits).try_acquire_owned().map_err(|_| CallError::Busy)?;
             let disconnected = self.state.lock().disconnected.clone();

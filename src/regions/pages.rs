@@ -14,20 +14,22 @@ use super::cursor::{Cursor, is_valid_part};
 
 /// The position of an item: its sort key, and the token that continues the list after it.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Position(pub(crate) String, pub(crate) String);
+pub struct Position(pub String, pub String);
 
 /// A page of one region. Its items are not interpreted, so fields unknown to this version pass through.
 #[derive(Debug, Deserialize)]
-pub(crate) struct RegionPage<'a> {
+pub struct RegionPage<'a> {
     #[serde(borrow)]
     items: Vec<&'a RawValue>,
     positions: Vec<Position>,
     r#continue: Option<String>,
-    pub(crate) total: Option<u64>,
+    /// The number of items in the whole list, if the region reports it.
+    pub total: Option<u64>,
 }
 
 impl<'a> RegionPage<'a> {
-    pub(crate) fn parse(body: &'a [u8], limit: usize) -> Result<Self, CallError> {
+    /// Parses a region's answer. Fails if it is malformed or has more than `limit` items.
+    pub fn parse(body: &'a [u8], limit: usize) -> Result<Self, CallError> {
         let page: Self = serde_json::from_slice(body).map_err(CallError::invalid)?;
         let is_valid = page.items.len() <= limit
             && page.items.len() == page.positions.len()
@@ -41,7 +43,7 @@ impl<'a> RegionPage<'a> {
 /// Returns the first `limit` items as a JSON array, and whether more follow. Moves `cursor` past them.
 ///
 /// Items with equal sort keys are ordered by the name of their region.
-pub(crate) fn merge(pages: &[(Arc<str>, RegionPage<'_>)], limit: usize, cursor: &mut Cursor) -> (String, bool) {
+pub fn merge(pages: &[(Arc<str>, RegionPage<'_>)], limit: usize, cursor: &mut Cursor) -> (String, bool) {
     let mut merged_counts = vec![0; pages.len()];
     let mut items = Vec::new();
     while items.len() < limit {
@@ -67,7 +69,7 @@ pub(crate) fn with_region(object: &str, region: &str) -> String {
 }
 
 /// Appends a field to the text of a JSON object. The new field comes last, so it overrides any field of the same name.
-pub(crate) fn with_field(object: &str, name: &str, json: &str) -> String {
+pub fn with_field(object: &str, name: &str, json: &str) -> String {
     let unclosed = object.strip_suffix('}').unwrap_or(object).trim_end();
     let comma = if unclosed == "{" { "" } else { "," };
     format!("{unclosed}{comma}\"{name}\":{json}}}")

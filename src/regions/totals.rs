@@ -22,7 +22,7 @@ fn add_counts(sum: &mut Counts, numbers: impl IntoIterator<Item = (String, u64)>
 
 /// The answer of `GET /agents/counts`.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct CountTotals {
+pub struct CountTotals {
     total: u64,
     /// For each key by which agents are counted, the number of agents per value.
     by: BTreeMap<String, Counts>,
@@ -31,7 +31,7 @@ pub(crate) struct CountTotals {
 impl CountTotals {
     /// Adds up counts. Agents that a region counted under `others` stay there, even if another region lists their
     /// value.
-    pub(crate) fn sum(parts: impl Iterator<Item = Self>) -> Self {
+    pub fn sum(parts: impl Iterator<Item = Self>) -> Self {
         let mut sum = Self::default();
         for part in parts {
             sum.total = sum.total.saturating_add(part.total);
@@ -53,7 +53,7 @@ impl CountTotals {
 
 /// The answer of `GET /summary`.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct SummaryTotals {
+pub struct SummaryTotals {
     agents: Counts,
     config: Counts,
     rollouts: Counts,
@@ -68,7 +68,7 @@ impl SummaryTotals {
     ///
     /// `cluster` is taken from the first summary. The trend is omitted if there are several summaries, because their
     /// sample times differ.
-    pub(crate) fn sum(parts: impl Iterator<Item = (impl AsRef<str>, Self)>) -> Self {
+    pub fn sum(parts: impl Iterator<Item = (impl AsRef<str>, Self)>) -> Self {
         let mut sum = Self::default();
         for (index, (region, part)) in parts.enumerate() {
             add_counts(&mut sum.agents, part.agents);

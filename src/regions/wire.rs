@@ -16,23 +16,23 @@ use utoipa::ToSchema;
 use super::CallError;
 
 /// `POST` accepts an invitation. The caller authenticates with the key derived from the invitation's token.
-pub(crate) const ACCEPT_PATH: &str = "/region/v1/accept";
+pub const ACCEPT_PATH: &str = "/region/v1/accept";
 /// `POST` exchanges rosters, and `DELETE` gives up the invitation.
-pub(crate) const CONTACT_PATH: &str = "/region/v1/contact";
+pub const CONTACT_PATH: &str = "/region/v1/contact";
 /// `POST` starts a rollout, or stores the version that a rollout needs.
-pub(crate) const ROLLOUT_PATH: &str = "/region/v1/rollouts";
+pub const ROLLOUT_PATH: &str = "/region/v1/rollouts";
 
 /// The header with the name of the calling cluster. That cluster's invitation must list the connection's key.
-pub(crate) const REGION_HEADER: &str = "ampora-region";
+pub const REGION_HEADER: &str = "ampora-region";
 /// The header with the percent-encoded name of the operator who makes a change.
-pub(crate) const OPERATOR_HEADER: &str = "ampora-operator";
+pub const OPERATOR_HEADER: &str = "ampora-operator";
 
 /// The maximum size of an [`Acceptance`], a [`Contact`] or a [`WireRoster`].
-pub(crate) const MESSAGE_BYTES_MAX: usize = 32 * 1024;
+pub const MESSAGE_BYTES_MAX: usize = 32 * 1024;
 
 /// A [`Roster`] as JSON.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct WireRoster {
+pub struct WireRoster {
     cluster_id: String,
     index: u64,
     keys: Vec<String>,
@@ -52,7 +52,7 @@ impl From<Roster> for WireRoster {
 
 impl WireRoster {
     /// Converts this to a [`Roster`]. Returns `None` if it is malformed or exceeds a limit.
-    pub(crate) fn to_roster(&self) -> Option<Roster> {
+    pub fn to_roster(&self) -> Option<Roster> {
         let roster = Roster {
             lineage: u128::from_str_radix(&self.cluster_id, 16).ok()?,
             index: self.index,
@@ -65,29 +65,33 @@ impl WireRoster {
 
 /// The request that accepts an invitation.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Acceptance {
+pub struct Acceptance {
     /// The name under which the caller adds the inviting cluster.
-    pub(crate) region: Arc<str>,
+    pub region: Arc<str>,
     /// The name of the caller, if it has one.
-    pub(crate) invited: Option<Arc<str>>,
-    pub(crate) roster: WireRoster,
+    pub invited: Option<Arc<str>>,
+    /// The nodes of the caller.
+    pub roster: WireRoster,
 }
 
 /// The response to an [`Acceptance`] and to the periodic call that exchanges rosters.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Contact {
+pub struct Contact {
     /// The name of the caller.
-    pub(crate) invited: Arc<str>,
-    pub(crate) grant: Grant,
-    pub(crate) roster: WireRoster,
+    pub invited: Arc<str>,
+    /// What the caller may do.
+    pub grant: Grant,
+    /// The nodes of the responding cluster.
+    pub roster: WireRoster,
     /// The version of Ampora that the responding node runs.
-    pub(crate) version: String,
-    pub(crate) summary: RegionSummary,
+    pub version: String,
+    /// The main numbers of the responding cluster.
+    pub summary: RegionSummary,
 }
 
 impl Contact {
     /// Returns the roster. Fails if it is malformed, has no addresses, or belongs to a cluster with another lineage.
-    pub(crate) fn roster_of(&self, lineage: u128) -> Result<Roster, CallError> {
+    pub fn roster_of(&self, lineage: u128) -> Result<Roster, CallError> {
         let roster = self.roster.to_roster().filter(|roster| roster.lineage == lineage && !roster.addresses.is_empty());
         roster.ok_or_else(|| CallError::invalid("it lacks the keys and addresses of this region"))
     }
@@ -95,35 +99,37 @@ impl Contact {
 
 /// The main numbers of the summary of a region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub(crate) struct RegionSummary {
+pub struct RegionSummary {
     /// The total, and the numbers by state.
     agents: BTreeMap<String, u64>,
     /// The numbers of running and paused rollouts.
     rollouts: BTreeMap<String, u64>,
-    pub(crate) cluster: RegionNodes,
+    /// The state of the region's nodes.
+    pub cluster: RegionNodes,
 }
 
 /// The nodes of a region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub(crate) struct RegionNodes {
-    pub(crate) quorum: bool,
+pub struct RegionNodes {
+    /// Whether the region has a quorum.
+    pub quorum: bool,
     pub(crate) nodes: u64,
     live: u64,
 }
 
 /// A rollout for another region.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct ExportedRollout<T> {
+pub struct ExportedRollout<T> {
     /// The body of `POST /rollouts`.
-    pub(crate) rollout: T,
+    pub rollout: T,
     /// The hash of the version.
-    pub(crate) hash: String,
+    pub hash: String,
     /// The canonical bytes of the version in base64. If present, the call only stores the version and does not start
     /// the rollout.
-    pub(crate) files: Option<String>,
+    pub files: Option<String>,
 }
 
 /// Parses the answer of a region.
-pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, CallError> {
+pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, CallError> {
     serde_json::from_slice(body).map_err(CallError::invalid)
 }

@@ -10,9 +10,11 @@ use ampora_raft::records::{AgentRecord, Stage};
 
 /// A group member that accepts remote configuration and is not yet covered by any stage.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct UncoveredAgent {
-    pub(crate) uid: InstanceUid,
-    pub(crate) is_connected: bool,
+pub struct UncoveredAgent {
+    /// The agent's instance UID.
+    pub uid: InstanceUid,
+    /// Whether the agent is connected.
+    pub is_connected: bool,
     placement: u64,
     /// For each stage, whether its selector matches the agent.
     matches_stage: [bool; STAGES_MAX],
@@ -23,25 +25,19 @@ pub(crate) struct UncoveredAgent {
 /// Percentages include disconnected members. A threshold taken from the few agents that are connected after an outage
 /// could cover any share of the disconnected agents.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Coverage {
+pub struct Coverage {
     covered: usize,
     uncovered: Vec<UncoveredAgent>,
 }
 
 impl Coverage {
     /// Adds a member of an opened stage.
-    pub(crate) fn add_covered(&mut self) {
+    pub fn add_covered(&mut self) {
         self.covered += 1;
     }
 
     /// Adds a member that is not covered by any opened stage. `hash` identifies the version that is rolled out.
-    pub(crate) fn add_uncovered(
-        &mut self,
-        stages: &[Stage],
-        hash: ConfigHash,
-        record: &AgentRecord,
-        is_connected: bool,
-    ) {
+    pub fn add_uncovered(&mut self, stages: &[Stage], hash: ConfigHash, record: &AgentRecord, is_connected: bool) {
         self.uncovered.push(UncoveredAgent {
             uid: record.uid,
             is_connected,
@@ -54,7 +50,7 @@ impl Coverage {
     }
 
     /// Opens the stage with this index. Returns its threshold (0 if it needs none) and the agents that it adds.
-    pub(crate) fn open(&mut self, index: usize, stage: &Stage) -> (u64, Vec<UncoveredAgent>) {
+    pub fn open(&mut self, index: usize, stage: &Stage) -> (u64, Vec<UncoveredAgent>) {
         let threshold = stage.percent().map_or(0, |percent| self.threshold(percent));
         let added: Vec<_> = self
             .uncovered
@@ -65,7 +61,7 @@ impl Coverage {
     }
 
     /// Returns whether the group has no members.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.covered == 0 && self.uncovered.is_empty()
     }
 
@@ -88,7 +84,7 @@ impl Coverage {
 ///
 /// In a small group the highest placement among the added agents can be far above `percent` of the range. A threshold
 /// at that placement would cover too many of the agents that join later.
-pub(crate) fn tighten(percent: u32, threshold: u64, added: &mut [UncoveredAgent]) -> (u64, Vec<InstanceUid>) {
+pub fn tighten(percent: u32, threshold: u64, added: &mut [UncoveredAgent]) -> (u64, Vec<InstanceUid>) {
     let nominal_threshold = u64::MAX.div_ceil(100).saturating_mul(percent.into());
     added.sort_unstable_by_key(|agent| std::cmp::Reverse(agent.placement));
     // A stage can list only `STAGE_NAMED_MAX` agents, so the threshold must cover the rest.

@@ -4,7 +4,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{RolloutCounts, RolloutRecord, RolloutState, StageState};
 
 /// The names of all states.
-pub(crate) const STATES: [&str; 10] = [
+pub const STATES: [&str; 10] = [
     "scheduled",
     "running",
     "soaking",
@@ -18,7 +18,7 @@ pub(crate) const STATES: [&str; 10] = [
 ];
 
 /// Returns the state of a rollout, one of [`STATES`].
-pub(crate) fn state(fleet: &Fleet, record: &RolloutRecord) -> &'static str {
+pub fn state(fleet: &Fleet, record: &RolloutRecord) -> &'static str {
     match record.state {
         RolloutState::Running => running_state(fleet, record),
         RolloutState::Paused => "paused",
@@ -49,7 +49,7 @@ fn have_all_answered(counts: RolloutCounts) -> bool {
 }
 
 /// Returns the fleet time until which failures still count against a version that is fully rolled out (settled).
-pub(crate) fn watched_until_ms(fleet: &Fleet, record: &RolloutRecord) -> Option<u64> {
+pub fn watched_until_ms(fleet: &Fleet, record: &RolloutRecord) -> Option<u64> {
     let candidate = fleet.rollout(&record.group)?.candidate.as_ref()?;
     let settled_ms = candidate.settled_at_ms.filter(|_| candidate.hash == record.to.hash)?;
     Some(settled_ms.saturating_add(fleet.rollout_rules().confirm_timeout_ms))
@@ -57,10 +57,10 @@ pub(crate) fn watched_until_ms(fleet: &Fleet, record: &RolloutRecord) -> Option<
 
 /// The pause after a complete batch, and the shortest soak time. It leaves time to notice agents that fail right
 /// after they have applied the version.
-pub(crate) const PAUSE_MS: u64 = 2_000;
+pub const PAUSE_MS: u64 = 2_000;
 
 /// Returns the fleet time at which the soak time (observation period) of the current stage ends.
-pub(crate) fn soaks_until_ms(record: &RolloutRecord) -> Option<u64> {
+pub fn soaks_until_ms(record: &RolloutRecord) -> Option<u64> {
     let (opened_stage, planned_stage) = record.stages.iter().zip(&record.staged_plan()?.stages).next_back()?;
     let StageState::Soaking { since_at_ms } = opened_stage.state else {
         return None;

@@ -14,16 +14,22 @@ const SEARCHED_DAYS: usize = 17;
 
 /// Whether a plan allows offers. Times are wall times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Schedule {
+pub enum Schedule {
     /// Offers are allowed until the change window closes; `None` without a window.
-    Open { until_ms: Option<u64> },
+    Open {
+        /// The end of the window, if there is one.
+        until_ms: Option<u64>,
+    },
     /// Offers are held back until this time, which is `u64::MAX` if the window cannot be evaluated.
-    Closed { until_ms: u64 },
+    Closed {
+        /// The time at which the schedule opens.
+        until_ms: u64,
+    },
 }
 
 impl Schedule {
     /// Evaluates a plan at a wall time.
-    pub(crate) fn of(plan: &StagedPlan, wall_ms: u64) -> Self {
+    pub fn of(plan: &StagedPlan, wall_ms: u64) -> Self {
         let earliest_ms = wall_ms.max(plan.start_ms.unwrap_or(0));
         let (from_ms, until_ms) = match plan.window.as_ref().map(|window| next_occurrence(window, earliest_ms)) {
             None => (earliest_ms, None),
@@ -34,7 +40,7 @@ impl Schedule {
     }
 
     /// Returns the time until which offers are held back.
-    pub(crate) fn held_until_ms(self) -> Option<u64> {
+    pub fn held_until_ms(self) -> Option<u64> {
         match self {
             Self::Open { .. } => None,
             Self::Closed { until_ms } => Some(until_ms),
@@ -42,7 +48,7 @@ impl Schedule {
     }
 
     /// Returns the time at which the schedule next opens or closes.
-    pub(crate) fn next_change_ms(self) -> Option<u64> {
+    pub fn next_change_ms(self) -> Option<u64> {
         match self {
             Self::Open { until_ms } => until_ms,
             Self::Closed { until_ms } => Some(until_ms),
@@ -51,7 +57,7 @@ impl Schedule {
 }
 
 /// Returns whether this is the IANA name of a time zone.
-pub(crate) fn is_time_zone(name: &str) -> bool {
+pub fn is_time_zone(name: &str) -> bool {
     TimeZone::get(name).is_ok_and(|zone| !zone.is_unknown())
 }
 
@@ -76,8 +82,9 @@ fn next_occurrence(window: &ChangeWindow, wall_ms: u64) -> Option<(u64, u64)> {
 
 #[cfg(test)]
 mod tests {
+    use ampora_base::timestamp::{parse_rfc3339, rfc3339};
+
     use super::*;
-    use crate::view::timestamp::{parse_rfc3339, rfc3339};
 
     fn parse_ms(time: &str) -> u64 {
         parse_rfc3339(&format!("2027-{time}:00Z")).expect(time)

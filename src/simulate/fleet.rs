@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
+use ampora_base::net::trust::ServerTrust;
+use ampora_base::tasks::Tasks;
 use url::Url;
 
 use super::plan::SimulationPlan;
 use super::socket::{self, ServerEndpoint};
 use super::stats::{RunStats, SimulationSummary};
-use crate::clock::SystemClock;
-use crate::net::trust::ServerTrust;
-use crate::tasks::Tasks;
 
 /// The interval between batches of new sockets.
 const OPENING_PERIOD: Duration = Duration::from_millis(20);

@@ -7,6 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
+use ampora_base::entropy;
+use ampora_base::net::trust::{self, ServerTrust};
 use ampora_proto::wire;
 use ampora_raft::time::Clock;
 use bytes::Bytes;
@@ -29,9 +32,6 @@ use uuid::Uuid;
 use super::agent::SimulatedAgent;
 use super::plan::{Profile, SimulationPlan};
 use super::stats::{RunStats, increment};
-use crate::clock::SystemClock;
-use crate::entropy;
-use crate::net::trust::{self, ServerTrust};
 
 /// The size of the WebSocket read and write buffers.
 const BUFFER_BYTES: usize = 4096;

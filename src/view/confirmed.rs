@@ -6,7 +6,7 @@ use ampora_raft::records::{AgentRecord, ConfigStatus};
 
 /// Returns the hash of the configuration that the agent reports as applied. If the agent lacks the capability to report
 /// it, returns the last hash that was sent to the agent.
-pub(crate) fn running_hash(record: &AgentRecord) -> Option<ConfigHash> {
+pub fn running_hash(record: &AgentRecord) -> Option<ConfigHash> {
     let config = &record.config;
     if record.capabilities & agent::REPORTS_REMOTE_CONFIG == 0 {
         return config.sent_hash;
@@ -19,11 +19,11 @@ pub(crate) fn running_hash(record: &AgentRecord) -> Option<ConfigHash> {
 }
 
 /// Returns whether the agent runs the configuration with this hash.
-pub(crate) fn is_confirmed(record: &AgentRecord, hash: ConfigHash) -> bool {
+pub fn is_confirmed(record: &AgentRecord, hash: ConfigHash) -> bool {
     running_hash(record) == Some(hash)
 }
 
 /// Returns whether the agent accepts remote configuration.
-pub(crate) fn accepts_config(record: &AgentRecord) -> bool {
+pub fn accepts_config(record: &AgentRecord) -> bool {
     record.capabilities & agent::ACCEPTS_REMOTE_CONFIG != 0
 }

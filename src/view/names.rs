@@ -5,7 +5,7 @@ use ampora_raft::records::{ConfigStatus, DeliveryError, DeliveryState, Transport
 use super::redact;
 
 /// Returns the name of a transport.
-pub(crate) fn transport_name(transport: Transport) -> &'static str {
+pub fn transport_name(transport: Transport) -> &'static str {
     match transport {
         Transport::WebSocket => "websocket",
         Transport::Http => "http",
@@ -13,7 +13,7 @@ pub(crate) fn transport_name(transport: Transport) -> &'static str {
 }
 
 /// Returns the name of a configuration status.
-pub(crate) fn status_name(status: ConfigStatus) -> &'static str {
+pub fn status_name(status: ConfigStatus) -> &'static str {
     match status {
         ConfigStatus::Unset => "unset",
         ConfigStatus::Applied => "applied",
@@ -23,7 +23,7 @@ pub(crate) fn status_name(status: ConfigStatus) -> &'static str {
 }
 
 /// Returns the name of a delivery state.
-pub(crate) fn delivery_state(state: &DeliveryState) -> &'static str {
+pub fn delivery_state(state: &DeliveryState) -> &'static str {
     match state {
         DeliveryState::Held | DeliveryState::Queued => "queued",
         DeliveryState::Sent => "sent",
@@ -35,7 +35,7 @@ pub(crate) fn delivery_state(state: &DeliveryState) -> &'static str {
 }
 
 /// Returns the error code of a failed delivery, followed by a colon and the agent's message if there is one.
-pub(crate) fn delivery_error(state: &DeliveryState) -> Option<String> {
+pub fn delivery_error(state: &DeliveryState) -> Option<String> {
     let DeliveryState::Failed(error) = state else {
         return None;
     };

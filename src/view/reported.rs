@@ -69,9 +69,3 @@ fn package_status(number: i32) -> &'static str {
         Err(_) => "unknown",
     }
 }
-
-/// Encodes a message as an agent would send it.
-#[cfg(test)]
-pub(crate) fn encoded(message: &impl Message) -> Bytes {
-    message.encode_to_vec().into()
-}

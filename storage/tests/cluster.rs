@@ -16,7 +16,6 @@ use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{Assign, Initialize, Proposal, PutGroup, RegisterNode, SetFeatureLevel, StageBody};
 use ampora_raft::selector::Selector;
 use ampora_storage::kv::CrashKv;
-
 use cluster::network::{Cluster, DEADLINE, Member, eventually};
 
 fn create_group(name: &str) -> Proposal {

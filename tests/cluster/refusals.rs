@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use ampora::cluster::token::DecodedJoinToken;
-use ampora::config::Secret;
+use ampora_base::config::Secret;
+use ampora_cluster::token::DecodedJoinToken;
 use serde_json::json;
 
 use crate::support::cluster::{Cluster, TIMEOUT, roles};

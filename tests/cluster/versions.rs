@@ -6,13 +6,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora::cluster::peer::{
+use ampora_base::config::Secret;
+use ampora_base::tasks::Tasks;
+use ampora_cluster::peer::{
     AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinRequest, JoinResponse, KeyHash, NodeKey, PeerHandler,
     PeerIdentity, PeerListener, TrustedKeys,
 };
-use ampora::cluster::token::DecodedJoinToken;
-use ampora::config::Secret;
-use ampora::tasks::Tasks;
+use ampora_cluster::token::DecodedJoinToken;
 use ampora_raft::consensus::{RaftRequest, RaftResponse};
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use bytes::Bytes;
@@ -49,7 +49,7 @@ fn a_node_with_a_lower_feature_level_cannot_join() {
         wanted: None,
     };
     let request = async |level| {
-        ampora::cluster::peer::join(address, keys, &token_key, &node_key, join_request(level), TIMEOUT).await
+        ampora_cluster::peer::join(address, keys, &token_key, &node_key, join_request(level), TIMEOUT).await
     };
     let received = runtime().block_on(request(1)).expect("the member should respond");
     let JoinResponse::Refused { code, text } = received else {

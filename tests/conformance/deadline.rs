@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ampora::clock::SystemClock;
+use ampora_base::clock::SystemClock;
 
 /// Time limit for conditions. It is longer than any delay of the server (5 s before the second report of an agent),
 /// and allows for a busy machine.

@@ -26,7 +26,6 @@ use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
 
 use libtest_mimic::{Arguments, Trial};
-
 use row::{Proof, Row};
 
 /// Number of tests that run in parallel. It is larger than the number of cores, because the tests mostly wait for a

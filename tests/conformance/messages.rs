@@ -17,12 +17,12 @@ pub(crate) const CAPABILITIES: u64 = 0x1C07;
 
 /// Returns a unique UID.
 pub(crate) fn uid() -> Uuid {
-    identity::uuid_v7(1_800_000_000_000, ampora::entropy::bytes())
+    identity::uuid_v7(1_800_000_000_000, ampora_base::entropy::bytes())
 }
 
 /// Returns a unique name for labels, groups and configurations.
 pub(crate) fn name() -> String {
-    let bytes: [u8; 6] = ampora::entropy::bytes();
+    let bytes: [u8; 6] = ampora_base::entropy::bytes();
     format!("c{}", hex::encode(bytes))
 }
 

@@ -19,7 +19,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
 // `config_target` imports `crate::config`, because its fuzz build compiles that module without the rest of Ampora.
-use ampora::config;
+use ampora_base::config;
 
 #[test]
 fn config_corpus() {

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use ampora::simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan, SimulationSummary};
+use ampora_simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan, SimulationSummary};
 use tokio::runtime::Runtime;
 
 /// Number of agents that share a connection.

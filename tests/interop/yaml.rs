@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use ampora::collector::yaml::{self, YamlSummary};
+use ampora_collector::yaml::{self, YamlSummary};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 

@@ -17,7 +17,7 @@ mod nightly {
     /// Starts a node with the token in the output of `cluster join-token`.
     fn join(cluster: &mut Cluster, slot: u64, printed: &str) {
         let mut words = printed.split([' ', '\'', '\n']);
-        let token = words.find(|word| word.starts_with(ampora::config::JOIN_TOKEN_PREFIX)).unwrap();
+        let token = words.find(|word| word.starts_with(ampora_base::config::JOIN_TOKEN_PREFIX)).unwrap();
         cluster.start(slot, &["--set", &format!("cluster.join={token}")]);
     }
 

@@ -9,17 +9,16 @@ pub(crate) mod node;
 
 use std::io;
 
-use ampora::cluster::peer::{CallRefusal, Hello, JoinRequest, JoinResponse, PeerAnswer, PeerCall, RemovalNotice};
+use ampora_cluster::peer::{CallRefusal, Hello, JoinRequest, JoinResponse, PeerAnswer, PeerCall, RemovalNotice};
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use ampora_storage::codec::{EnvelopeKind, decode_message, encode_message};
 use bytes::Bytes;
+use client::{Client, Key, as_node, frame, header, settings, with_stolen_certificate};
+use node::Node;
 use rustls::AlertDescription::{AccessDenied, CertificateRequired, DecryptError, NoApplicationProtocol};
 use rustls::version::{TLS12, TLS13};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
-
-use client::{Client, Key, as_node, frame, header, settings, with_stolen_certificate};
-use node::Node;
 
 /// Maximum frame sizes for a member and for a stranger, which is a client without a member's key.
 const FRAME_BYTES_MAX: u32 = 8 * 1024 * 1024 + 64 * 1024;

@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora::cluster::peer::{
+use ampora_base::tasks::Tasks;
+use ampora_base::telemetry::metrics::Metrics;
+use ampora_cluster::peer::{
     AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinRequest, JoinResponse, KeyHash, NodeKey, PeerHandler,
     PeerIdentity, PeerListener, TrustedKeys,
 };
-use ampora::tasks::Tasks;
-use ampora::telemetry::metrics::Metrics;
 use ampora_raft::consensus::{RaftRequest, RaftResponse};
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use bytes::Bytes;

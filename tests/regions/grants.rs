@@ -4,10 +4,10 @@
 
 use std::sync::Arc;
 
-use ampora::cluster::peer::NodeKey;
-use ampora::cluster::token::DecodedJoinToken;
-use ampora::regions::{CallError, Link};
+use ampora_cluster::peer::NodeKey;
+use ampora_cluster::token::DecodedJoinToken;
 use ampora_raft::records::Roster;
+use ampora_regions::{CallError, Link};
 use tokio::runtime::Runtime;
 
 use super::*;
@@ -40,7 +40,7 @@ impl<'a> Intruder<'a> {
     /// Accepts an invitation. Returns two callers: one with the token's key, and one with the registered node key.
     fn invited(host: &'a Cluster, runtime: &'a Runtime, name: &'static str) -> [Self; 2] {
         let token = DecodedJoinToken::decode_invitation(&invite(host, &json!({"name": name, "grant": name}))).unwrap();
-        let node_key = NodeKey::from_join_secret(&ampora::entropy::bytes()).unwrap();
+        let node_key = NodeKey::from_join_secret(&ampora_base::entropy::bytes()).unwrap();
         let roster =
             json!({"cluster_id": "7", "index": 1, "keys": [hex::encode(node_key.key_hash())], "addresses": []});
         let callers = [token.key().unwrap(), node_key].map(|key| {

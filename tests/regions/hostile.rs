@@ -5,11 +5,11 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use ampora::cluster::peer::{KeyHash, NodeKey, PeerListener, RegionHandler, RegionStream, TrustedKeys};
-use ampora::cluster::token::DecodedJoinToken;
-use ampora::config::Secret;
-use ampora::net::{HttpLimits, HttpVersion, serve_http};
-use ampora::tasks::Tasks;
+use ampora_base::config::Secret;
+use ampora_base::net::{HttpLimits, HttpVersion, serve_http};
+use ampora_base::tasks::Tasks;
+use ampora_cluster::peer::{KeyHash, NodeKey, PeerListener, RegionHandler, RegionStream, TrustedKeys};
+use ampora_cluster::token::DecodedJoinToken;
 use axum::body::Body;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;

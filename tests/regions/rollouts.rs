@@ -3,7 +3,8 @@
 //! The request must state how many agents it may affect and stay within the limits of the invitation. Both clusters
 //! must record it in their audit logs.
 
-use ampora::clock::{SystemClock, rfc3339};
+use ampora_base::clock::SystemClock;
+use ampora_base::timestamp::rfc3339;
 use ampora_raft::time::Clock;
 
 use super::*;

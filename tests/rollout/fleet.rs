@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ampora::simulate::{Profile, SimulatedFleet, SimulationPlan, SimulationSummary};
+use ampora_simulate::{Profile, SimulatedFleet, SimulationPlan, SimulationSummary};
 use reqwest::{Client, Method, Response};
 use serde_json::{Value, json};
 
@@ -218,7 +218,7 @@ pub(crate) fn plan(nodes: &[&Node], agents: usize, profile: Profile) -> Simulati
 async fn connect_agents(node: &Node, agents: usize, profile: Profile) -> SimulatedFleet {
     let plan = plan(&[node], agents, profile);
     let mut simulated = SimulatedFleet::start(plan).await.expect("the agents should start");
-    let ignore_progress: ampora::simulate::ProgressCallback = Box::new(|_| {});
+    let ignore_progress: ampora_simulate::ProgressCallback = Box::new(|_| {});
     simulated.run(None, &ignore_progress).await;
     simulated
 }

@@ -6,10 +6,9 @@ mod webhook;
 
 use std::time::Duration;
 
-use ampora::simulate::Profile;
-use serde_json::json;
-
+use ampora_simulate::Profile;
 use fleet::{BAD_CONFIG, Fleet, GOOD_CONFIG};
+use serde_json::json;
 
 /// Number of agents. The first batch is a small part of them.
 const AGENTS: usize = 400;

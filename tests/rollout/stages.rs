@@ -1,6 +1,6 @@
 //! Tests rollouts that proceed in stages. The agents themselves count the offers that they receive.
 
-use ampora::simulate::{Profile, SimulatedFleet, SimulationPlan};
+use ampora_simulate::{Profile, SimulatedFleet, SimulationPlan};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;

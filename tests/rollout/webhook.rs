@@ -1,7 +1,7 @@
 //! Tests the webhook that is called when a failing version is quarantined. The receiver fails the first request, so the
 //! node must retry.
 
-use ampora::simulate::Profile;
+use ampora_simulate::Profile;
 use axum::{Json, Router, routing::post};
 use http::StatusCode;
 use serde_json::{Value, json};

@@ -71,7 +71,7 @@ impl Agent {
     /// Creates an agent with a new instance UID and no connection.
     pub(crate) fn new(label: &str) -> Self {
         Self {
-            uid: identity::uuid_v7(1_800_000_000_000, ampora::entropy::bytes()),
+            uid: identity::uuid_v7(1_800_000_000_000, ampora_base::entropy::bytes()),
             label: label.to_owned(),
             sequence: 0,
             link: Link::None,

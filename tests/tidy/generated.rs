@@ -43,19 +43,19 @@ fn rewrite_or_fail(path: &Path, current: &[u8]) {
 
 #[test]
 fn configuration_reference_is_current() {
-    check("docs/configuration.md", &ampora::config::format_key_reference());
+    check("docs/configuration.md", &ampora_base::config::format_key_reference());
 }
 
 #[test]
 fn rest_reference_is_current() {
-    check("docs/rest.md", &ampora::api::reference());
+    check("docs/rest.md", &ampora_api::reference());
 }
 
 /// Compares the decompressed text, because other versions of the compressor may produce other bytes.
 #[test]
 fn openapi_document_is_current() {
     let path = root().join("src/api/openapi/openapi.json.gz");
-    let current = ampora::api::openapi_document().to_string();
+    let current = ampora_api::openapi_document().to_string();
     let file = fs::File::open(&path).expect("a readable document");
     if io::read_to_string(GzDecoder::new(file)).is_ok_and(|stored| stored == current) {
         return;
@@ -69,7 +69,7 @@ fn openapi_document_is_current() {
 
 #[test]
 fn error_codes_are_current() {
-    check("docs/errors.md", &ampora::api::problem::reference());
+    check("docs/errors.md", &ampora_api::problem::reference());
 }
 
 #[test]

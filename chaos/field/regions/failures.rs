@@ -4,9 +4,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use ampora::clock::{SystemClock, rfc3339};
-use ampora::simulate::{Profile, SimulatedFleet, SimulationPlan};
+use ampora_base::clock::SystemClock;
+use ampora_base::timestamp::rfc3339;
 use ampora_raft::time::Clock;
+use ampora_simulate::{Profile, SimulatedFleet, SimulationPlan};
 use anyhow::{Context, ensure};
 use futures_util::future::try_join_all;
 use reqwest::Method;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use ampora::simulate::{SimulatedFleet, SimulationPlan};
+use ampora_simulate::{SimulatedFleet, SimulationPlan};
 use anyhow::ensure;
 
 use super::{Region, items};

@@ -8,16 +8,15 @@ mod reporter;
 
 use std::sync::Arc;
 
-use ampora::tasks::Tasks;
+pub use agent::AgentState;
+use ampora_base::tasks::Tasks;
+pub(crate) use operator::staged::roll_out;
 use parking_lot::Mutex;
 
 use crate::handle::NodeHandle;
 use crate::invariants::Oracle;
 use crate::rng::Rng;
 use crate::trace::Trace;
-
-pub use agent::AgentState;
-pub(crate) use operator::staged::roll_out;
 
 /// Number of agents. It exceeds the ten agents that a slow-start rollout reaches first.
 pub const AGENTS: usize = 24;

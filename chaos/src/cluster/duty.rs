@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use ampora::duties::leases::LeaseGuard;
+use ampora_agents::duties::leases::LeaseGuard;
 use ampora_raft::proposal::{ExpireDeliveries, Proposal};
 
 use crate::handle::NodeHandle;

@@ -5,8 +5,8 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora::cluster::{RestartCheck, drive_members, origin, rebuild, rendezvous, run_restart_checks};
-use ampora::tasks::Tasks;
+use ampora_base::tasks::Tasks;
+use ampora_cluster::{RestartCheck, drive_members, origin, rebuild, rendezvous, run_restart_checks};
 use ampora_raft::consensus::{self, BootstrapMode, Consensus};
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::NodeId;

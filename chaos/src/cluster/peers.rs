@@ -1,6 +1,6 @@
 //! Handles messages from other nodes: passes requests to consensus and responses to the waiting calls.
 
-use ampora::tasks::Tasks;
+use ampora_base::tasks::Tasks;
 use ampora_raft::consensus::{Consensus, RaftRequest};
 use ampora_storage::codec;
 use tokio::sync::mpsc;

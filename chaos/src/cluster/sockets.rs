@@ -5,9 +5,9 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use ampora::agents::connection::AgentEndpoint;
-use ampora::agents::server::AgentServer;
-use ampora::opamp::{AgentConnection, AgentHandler, ClientInfo, CloseReason, Push};
+use ampora_agents::connection::AgentEndpoint;
+use ampora_agents::server::AgentServer;
+use ampora_opamp::{AgentConnection, AgentHandler, ClientInfo, CloseReason, Push};
 
 use crate::handle::NewConnection;
 use crate::invariants::Oracle;

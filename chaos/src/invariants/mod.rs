@@ -20,15 +20,14 @@ mod terminal_once;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ampora::agents::server::AgentServer;
+pub use acked_survives::Acked;
+use ampora_agents::server::AgentServer;
 use ampora_raft::consensus::{EntryChanges, View};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{Fence, InstanceUid, NodeId};
 use ampora_raft::rows::Row;
-use parking_lot::Mutex;
-
-pub use acked_survives::Acked;
 pub use bounded::Sizes;
+use parking_lot::Mutex;
 pub use reads_linearizable::{Call, Op};
 pub use stages::StageBounds;
 

@@ -14,7 +14,7 @@
 //! if the node has not applied that entry yet. This holds only if clocks are within the drift bound.
 use std::collections::BTreeMap;
 
-use ampora::agents::server::AgentServer;
+use ampora_agents::server::AgentServer;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{Fence, InstanceUid};
 use ampora_raft::rows::Row;

@@ -1,6 +1,6 @@
 //! The invariants for restored disks, copied disks, changed addresses and wrong clocks.
 
-use ampora::cluster::RestartCheck;
+use ampora_cluster::RestartCheck;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::NodeId;
 

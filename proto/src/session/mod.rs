@@ -22,24 +22,22 @@ mod sequence;
 mod stored;
 
 use bytes::Bytes;
-
-use crate::InstanceUid;
-use crate::capabilities::agent;
-use crate::frame::Incoming;
-use crate::wire;
-
 pub use offers::{OFFER_RETRY_FIRST_MS, OFFER_RETRY_MAX_MS, OFFER_RETRY_POLL_MS, RECOVERED_AFTER_MS};
+use offers::{OfferState, Recipient};
 pub use outgoing::{MessageOutcome, Outgoing, SessionEvent, full_state_request};
+use queue::InstructionQueue;
 pub use queue::{
     InstructionError, InstructionId, OUTSTANDING_MAX, PUSH_CONFIRM_MS, RESTART_CONFIRM_MS, still_unhealthy,
 };
 pub use report::Report;
 pub use sequence::{FULL_STATE_FIRST_MS, FULL_STATE_MAX_MS};
+use sequence::{SequenceStep, SequenceTracker};
 pub use stored::StoredState;
 
-use offers::{OfferState, Recipient};
-use queue::InstructionQueue;
-use sequence::{SequenceStep, SequenceTracker};
+use crate::InstanceUid;
+use crate::capabilities::agent;
+use crate::frame::Incoming;
+use crate::wire;
 
 /// Identifies one connection of an agent. All HTTP polls of an agent share one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -9,7 +9,6 @@
 use openraft::alias::LogIdOf;
 use openraft::entry::RaftEntry;
 use openraft::raft::AppendEntriesRequest;
-
 use parking_lot::Mutex;
 use tokio::sync::watch;
 

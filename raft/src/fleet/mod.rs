@@ -38,9 +38,6 @@ pub(crate) mod tokens;
 
 use std::sync::Arc;
 
-use immutable_chunkmap::map::Map;
-use immutable_chunkmap::set::Set;
-
 pub use agents::desired::{Desired, FIRST_BATCH_THRESHOLD, placement};
 pub use agents::search::{Search, SearchStep};
 pub use backups::restore::{RESTORE_OFFSET, Restore};
@@ -49,6 +46,8 @@ pub(crate) use context::Context;
 pub use diff::changed_keys;
 pub use dispatches::create_dispatch::supports_action;
 pub use groups::variables::check_variables_size;
+use immutable_chunkmap::map::Map;
+use immutable_chunkmap::set::Set;
 pub use load::LoadError;
 pub use retention::{is_bare, is_past_retention};
 pub use rollouts::failure_threshold::GateReading;

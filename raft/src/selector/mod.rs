@@ -9,13 +9,12 @@ mod parse;
 
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-
 pub use ast::{
     DEPTH_MAX, EncodedNode, Expr, Field, InvalidTree, Key, PATTERN_BYTES_MAX, TERMS_MAX, Term, Test, VALUES_MAX,
 };
 pub(crate) use eval::value;
 pub use parse::{SOURCE_BYTES_MAX, SelectorError};
+use serde::{Deserialize, Serialize};
 
 use crate::records::AgentRecord;
 

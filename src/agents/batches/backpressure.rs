@@ -54,6 +54,7 @@ impl Batcher {
 
 #[cfg(test)]
 mod tests {
+    use ampora_opamp::{AgentConnection, AgentHandler, ClientInfo};
     use ampora_proto::wire;
     use ampora_raft::ids::InstanceUid;
     use ampora_raft::records::Transport;
@@ -63,9 +64,8 @@ mod tests {
     use tokio::task::coop::unconstrained;
 
     use super::*;
-    use crate::agents::connection::AgentEndpoint;
-    use crate::agents::testing::{TestNodes, run};
-    use crate::opamp::{AgentConnection, AgentHandler, ClientInfo};
+    use crate::connection::AgentEndpoint;
+    use crate::testing::{TestNodes, run};
 
     fn congest(batches: &Batcher) {
         for number in 0..BACKLOG_MAX {

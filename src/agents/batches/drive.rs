@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_cluster::origin;
 use ampora_raft::consensus::ProposeError;
 use ampora_raft::ids::{Epoch, InstanceUid};
 use ampora_raft::mutants::{self, Mutant};
@@ -18,9 +19,8 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use super::{Batcher, Completion, OpBatch, QueuedOp, SHUTDOWN_MS};
-use crate::agents::claims::request_full_states;
-use crate::agents::server::AgentServer;
-use crate::cluster::origin;
+use crate::claims::request_full_states;
+use crate::server::AgentServer;
 
 /// The first delay before a failed batch is retried. It doubles up to [`RETRY_MAX`].
 const RETRY_FIRST: Duration = Duration::from_millis(100);

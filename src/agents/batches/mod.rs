@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use ampora_base::telemetry::names;
 use ampora_raft::consensus::Consensus;
 use ampora_raft::fleet::limits::{ENTRY_BYTES_MAX, OPS_PROPOSED_MAX};
 use ampora_raft::fleet::sizes::op_bytes;
@@ -29,7 +30,6 @@ pub use self::drive::drive;
 use self::op::{Completion, QueuedOp, RequestKey};
 use super::report_limiter::ReportLimiter;
 use super::reports::PendingReports;
-use crate::telemetry::names;
 
 /// The size at which a batch is closed. One more operation still fits into a log entry.
 const BATCH_BYTES_MAX: usize = ENTRY_BYTES_MAX - 2 * AgentRecord::BYTES_MAX;

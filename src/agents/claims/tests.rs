@@ -5,13 +5,13 @@ use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{CreateDispatch, ForgetAgent, Proposal};
 use ampora_raft::records::{Action, DeliveryState, ReleaseReason, Target};
 
-use crate::agents::agent::Agent;
-use crate::agents::delivery::hand_over;
-use crate::agents::last_seen::record_pong;
-use crate::agents::server::AgentServer;
-use crate::agents::testing::{TestAgent, TestNodes, run, until};
-use crate::agents::transitions;
-use crate::agents::wake::Wakeup;
+use crate::agent::Agent;
+use crate::delivery::hand_over;
+use crate::last_seen::record_pong;
+use crate::server::AgentServer;
+use crate::testing::{TestAgent, TestNodes, run, until};
+use crate::transitions;
+use crate::wake::Wakeup;
 
 /// The flag with which a reply requests the full state of the agent.
 const FULL_STATE: u64 = 1;

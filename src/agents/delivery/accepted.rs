@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
+use ampora_base::telemetry::dispatches;
 use ampora_raft::ids::{DispatchId, InstanceUid};
 use ampora_raft::records::{DeliveryError, DeliveryState, DispatchState};
 use parking_lot::Mutex;
 
-use crate::agents::server::AgentServer;
-use crate::telemetry::dispatches;
+use crate::server::AgentServer;
 
 /// The maximum number of tracked dispatches. Further ones are not counted.
 const TRACKED_DISPATCHES_MAX: usize = 4_096;

@@ -6,8 +6,8 @@ use ampora_raft::ids::{DispatchId, Fence};
 use ampora_raft::records::DeliveryError;
 
 use super::{acquire_right_to_write, fail, record_dispatch_age, to_delivery_error};
-use crate::agents::agent::Agent;
-use crate::agents::server::AgentServer;
+use crate::agent::Agent;
+use crate::server::AgentServer;
 
 /// An instruction that is never repeated.
 #[derive(Debug)]
@@ -64,8 +64,8 @@ mod tests {
     use ampora_raft::records::{Action, DeliveryState, ReleaseReason, Target};
 
     use super::*;
-    use crate::agents::testing::{TestAgent, TestNodes, run, until};
-    use crate::agents::transitions;
+    use crate::testing::{TestAgent, TestNodes, run, until};
+    use crate::transitions;
 
     #[test]
     fn restart_fails_if_its_session_ends_during_the_mark() {

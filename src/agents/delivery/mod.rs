@@ -13,6 +13,8 @@ mod restarts;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::telemetry::names;
+use ampora_cluster::origin;
 use ampora_proto::session::{InstructionError, InstructionId, SessionEvent, still_unhealthy};
 use ampora_proto::wire;
 use ampora_raft::fleet::Fleet;
@@ -21,6 +23,8 @@ use ampora_raft::mutants::{self, Mutant};
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{Mark, MarkDeliveries, MarkTo, Proposal};
 use ampora_raft::records::{Action, ConfigStatus, Delivery, DeliveryError, Transport};
+use at_most_once::OneTimeAction;
+use in_doubt::{InDoubt, MarkStatus};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -28,11 +32,6 @@ use tokio_util::sync::CancellationToken;
 use super::agent::{Agent, ConnectionState};
 use super::changes::AgentSet;
 use super::server::AgentServer;
-use crate::cluster::origin;
-use crate::telemetry::names;
-
-use at_most_once::OneTimeAction;
-use in_doubt::{InDoubt, MarkStatus};
 
 /// The maximum number of marks per log entry.
 pub(crate) const MARKS_MAX: usize = 256;

@@ -5,7 +5,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{AgentRecord, DeliveryError};
 
-use crate::agents::convert::clip_error;
+use crate::convert::clip_error;
 
 /// A new agent still counts as the result of a restart if it appeared up to this long before the estimated time of the
 /// restart command.
@@ -62,7 +62,7 @@ fn find_successor<'a>(fleet: &'a Fleet, agent: &AgentRecord, wall_ms: u64) -> Op
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::agents::testing::{TestAgent, TestNodes, run};
+    use crate::testing::{TestAgent, TestNodes, run};
 
     #[test]
     fn the_error_names_the_new_agent_while_the_old_process_still_counts_as_connected() {

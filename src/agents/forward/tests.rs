@@ -3,16 +3,16 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use ampora_opamp::AgentHandler as _;
 use ampora_proto::wire;
 use futures_util::FutureExt as _;
 use prost::Message as _;
 
 use super::*;
-use crate::agents::connection::AgentEndpoint;
-use crate::agents::testing::{TestNodes, run, until};
-use crate::agents::timers::release_silent_polling_agents;
-use crate::agents::transitions::drop_if_idle;
-use crate::opamp::AgentHandler as _;
+use crate::connection::AgentEndpoint;
+use crate::testing::{TestNodes, run, until};
+use crate::timers::release_silent_polling_agents;
+use crate::transitions::drop_if_idle;
 
 /// An in-memory link to another node.
 struct TestLink {

@@ -6,17 +6,17 @@ use ampora_raft::records::ReleaseReason;
 use bytes::Bytes;
 
 use super::*;
-use crate::agents::testing::{TestAgent, TestNodes, run, until};
-use crate::agents::transitions;
+use crate::testing::{TestAgent, TestNodes, run, until};
+use crate::transitions;
 
 /// Drains the history queue and returns the kinds of its events.
 fn take_kinds(server: &AgentServer) -> Vec<EventKind> {
-    let events = server.history.take_all();
+    let events = server.history.take(usize::MAX);
     events.iter().map(|pending| pending.event.kind()).collect()
 }
 
 fn take_disconnect_reasons(server: &AgentServer) -> Vec<DisconnectReason> {
-    let events = server.history.take_all().into_iter();
+    let events = server.history.take(usize::MAX).into_iter();
     let ends =
         events.filter_map(|pending| if let AgentEvent::Disconnected(why) = pending.event { Some(why) } else { None });
     ends.collect()
@@ -103,7 +103,7 @@ fn repeated_reports_are_recorded_once() {
         let server = nodes.node(1);
         let mut agent = TestAgent::new(server, 1, 10);
         agent.connect().await;
-        let events = server.history.take_all();
+        let events = server.history.take(usize::MAX);
         let fence = nodes.session(agent.uid).expect("the agent should have a session").fence;
         assert!(events.iter().all(|pending| pending.fence == fence && pending.agent == agent.uid));
         let recorded: Vec<_> = events.iter().map(|pending| pending.event.kind()).collect();
@@ -152,7 +152,7 @@ fn capabilities_are_recorded_with_the_description() {
         until(|| server.batches.is_idle()).await;
         agent.capabilities |= 0x800;
         agent.heartbeat().await;
-        let events = server.history.take_all();
+        let events = server.history.take(usize::MAX);
         let [AgentEvent::Description { description, capabilities }] =
             &events.iter().map(|pending| pending.event.clone()).collect::<Vec<_>>()[..]
         else {
@@ -203,7 +203,7 @@ fn baseline_follows_changes_made_on_another_node() {
         third.send(effective_config("x: 1")).await;
         until(|| nodes.owner(third.uid) == Some(1)).await;
         until(|| {
-            let event_count = nodes.node(1).history.len();
+            let event_count = nodes.node(1).history.event_count();
             event_count == 2
         })
         .await;
@@ -242,7 +242,7 @@ fn disconnect_events_carry_their_reason() {
         let session = nodes.session(agent.uid).expect("the agent should have a session");
         let forget = Proposal::ForgetAgent(ForgetAgent { agent: agent.uid, fence: Some(session.fence) });
         nodes.propose(forget).await;
-        until(|| server.history.len() > 1).await;
+        until(|| server.history.event_count() > 1).await;
         assert_eq!(take_disconnect_reasons(server), [DisconnectReason::Forgotten]);
     });
 }
@@ -260,8 +260,8 @@ fn reports_during_a_claim_are_recorded_after_the_grant() {
         }
         assert_eq!(take_kinds(server), []);
         server.batches.set_paused(false);
-        until(|| server.history.len() == 3).await;
-        let events = server.history.take_all();
+        until(|| server.history.event_count() == 3).await;
+        let events = server.history.take(usize::MAX);
         let fence = nodes.session(agent.uid).expect("the agent should have a session").fence;
         assert!(events.iter().all(|pending| pending.fence == fence));
         let recorded: Vec<_> = events.iter().map(|pending| pending.event.kind()).collect();
@@ -317,7 +317,7 @@ fn retention_records_the_end_of_sessions_whose_owner_died() {
         );
         nodes.propose(Proposal::Retention(removal.clone())).await;
         super::record_dead_owners(server, &before.fleet, &removal);
-        let events = server.history.take_all();
+        let events = server.history.take(usize::MAX);
         assert_eq!(events.len(), 1);
         assert_eq!((events[0].agent, events[0].fence), (agent.uid, fence));
         let AgentEvent::Disconnected(why) = events[0].event else {

@@ -9,7 +9,9 @@ mod tests;
 
 use std::sync::Arc;
 
+use ampora_base::timestamp::rfc3339;
 use ampora_raft::records::{AuditRecord, Role};
+use ampora_view::redact;
 use axum::Json;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
@@ -17,15 +19,12 @@ use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
 pub(crate) use self::spec::operations;
-
 use super::Api;
 use super::audit::{self, ScanStep};
 use super::extract::{QueryParams, ReadRequest};
 use super::paging::{ListKind, PageRequest};
 use super::problem::Problem;
-use crate::api::extract::parse_time_parameter;
-use crate::view::redact;
-use crate::view::timestamp::rfc3339;
+use crate::extract::parse_time_parameter;
 
 /// The assumed maximum clock skew between leaders. Records are in log order, not time order, so a
 /// scan stops only at a record that precedes `since` by more than this.

@@ -1,7 +1,7 @@
 //! OpenAPI operations for `/activity`.
 
 use super::{ActivityList, ActivityQuery};
-use crate::api::openapi::Operation;
+use crate::openapi::Operation;
 
 /// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {

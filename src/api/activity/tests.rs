@@ -6,7 +6,7 @@ use ampora_raft::records::{ConfigStatus, RolloutRules};
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::api::testing::{TestApp, TestResponse};
+use crate::testing::{TestApp, TestResponse};
 
 async fn get_activity(app: &TestApp, role: &str, query: &str) -> TestResponse {
     let path = format!("/api/v1/activity{query}");

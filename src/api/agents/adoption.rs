@@ -3,24 +3,24 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ampora_base::tasks::heavy;
+use ampora_collector::adopt::adopt;
+use ampora_collector::check::SourceFile;
 use ampora_proto::config::{BODY_BYTES_MAX, FILES_MAX};
 use ampora_raft::records::AgentRecord;
+use ampora_view::redact;
 use axum::Json;
 use axum::extract::State;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::{body_ref, body_unavailable, find_agent, not_reported};
-use crate::api::Api;
-use crate::api::backend::ReportedFile;
-use crate::api::extract::PathParams;
-use crate::api::openapi::Operation;
-use crate::api::problem::{Code, Problem};
-use crate::api::reject::read_error;
-use crate::collector::check::SourceFile;
-use crate::collector::{self, adopt::adopt};
-use crate::tasks::heavy;
-use crate::view::redact;
+use crate::Api;
+use crate::backend::ReportedFile;
+use crate::extract::PathParams;
+use crate::openapi::Operation;
+use crate::problem::{Code, Problem};
+use crate::reject::read_error;
 
 /// A configuration made from the effective configuration of an agent.
 #[derive(Debug, Serialize, ToSchema)]
@@ -93,7 +93,7 @@ impl Adoption {
         let files = adopted.files.into_iter().map(|(index, body)| {
             let file = &reported[index];
             let content_type = match &*file.content_type {
-                "" => collector::content_type(&file.name, true).into(),
+                "" => ampora_collector::content_type(&file.name, true).into(),
                 _ => redact::shared(&file.content_type),
             };
             AdoptedFile { body, content_type, name: redact::shared(&file.name) }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ampora_raft::records::{self, AgentUpdate};
 use serde_json::json;
 
-use crate::api::testing::TestApp;
+use crate::testing::TestApp;
 
 #[tokio::test]
 async fn effective_configuration_is_redacted_or_reported_as_missing() {

@@ -3,17 +3,17 @@
 
 use std::collections::BTreeMap;
 
+use ampora_live::query::{Column, Suggestion, count, suggest};
 use axum::Json;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::filter::{query_filter, split_list};
-use crate::api::Api;
-use crate::api::extract::{QueryParams, ReadRequest};
-use crate::api::openapi::Operation;
-use crate::api::problem::{Code, Problem};
-use crate::live::query::{Column, Suggestion, count, suggest};
+use crate::Api;
+use crate::extract::{QueryParams, ReadRequest};
+use crate::openapi::Operation;
+use crate::problem::{Code, Problem};
 
 /// The maximum number of keys in `by`.
 const KEYS_MAX: usize = 8;

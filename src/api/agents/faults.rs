@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use ampora_raft::ids::BodyHash;
 use ampora_raft::records::AgentRecord;
+use ampora_view::redact;
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use crate::api::Api;
-use crate::api::backend::{ReportedBodyRef, ReportedKind};
-use crate::view::redact;
+use crate::Api;
+use crate::backend::{ReportedBodyRef, ReportedKind};
 
 /// The maximum number of cached results. A full cache is emptied.
 const CACHE_MAX: usize = 16_384;

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use ampora_live::query::{AgentFilter, reserved_key, terms};
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Role;
 use ampora_raft::selector::Selector;
+use ampora_view::redact;
 
 use super::parse_selector;
-use crate::api::problem::{Code, Problem};
-use crate::live::query::{AgentFilter, reserved_key, terms};
-use crate::view::redact;
+use crate::problem::{Code, Problem};
 
 /// The maximum number of items in `uids`.
 const UIDS_MAX: usize = 200;

@@ -1,5 +1,6 @@
 //! `DELETE /agents/{uid}`: removes a disconnected agent from the fleet. Its history is retained.
 
+use ampora_live::state::AgentState;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{ForgetAgent, Proposal};
@@ -8,11 +9,10 @@ use http::StatusCode;
 
 use super::parse_uid;
 use super::response::AgentPresenter;
-use crate::api::Api;
-use crate::api::extract::{PathParams, WriteRequest};
-use crate::api::problem::{Code, Problem};
-use crate::api::reject::outcome_error;
-use crate::live::state::AgentState;
+use crate::Api;
+use crate::extract::{PathParams, WriteRequest};
+use crate::problem::{Code, Problem};
+use crate::reject::outcome_error;
 
 /// The maximum number of log entries per request. Forgetting an agent ends its deliveries, about 250 per entry, and an
 /// agent has at most one delivery per dispatch.

@@ -1,8 +1,12 @@
 //! `GET /agents/{uid}/history`: lists the events of an agent, newest first.
 
+use ampora_base::tasks::heavy;
+use ampora_base::timestamp::rfc3339;
+use ampora_history::reader::HistoryError;
 use ampora_raft::ids::InstanceUid;
 use ampora_storage::history::event::{EventKind, StreamId};
 use ampora_storage::history::query::{Item, Position, Query};
+use ampora_view::redact;
 use axum::Json;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
@@ -10,16 +14,12 @@ use serde_json::{Value, json};
 use utoipa::{IntoParams, ToSchema};
 
 use super::parse_uid;
-use crate::api::Api;
-use crate::api::extract::parse_time_parameter;
-use crate::api::extract::{PathParams, QueryParams};
-use crate::api::paging::{ListKind, PageRequest};
-use crate::api::problem::{Code, Problem};
-use crate::api::reject::read_error;
-use crate::history::reader::HistoryError;
-use crate::tasks::heavy;
-use crate::view::redact;
-use crate::view::timestamp::rfc3339;
+use crate::Api;
+use crate::extract::parse_time_parameter;
+use crate::extract::{PathParams, QueryParams};
+use crate::paging::{ListKind, PageRequest};
+use crate::problem::{Code, Problem};
+use crate::reject::read_error;
 
 /// Size of a position in a `continue` token: time, stream and sequence number.
 const POSITION_BYTES: usize = 8 + 16 + 8;

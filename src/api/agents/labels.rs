@@ -17,13 +17,13 @@ use utoipa::IntoParams;
 
 use super::parse_uid;
 use super::response::{Agent, AgentPresenter};
-use crate::api::Api;
-use crate::api::backend::View;
-use crate::api::extract::{PathParams, QueryParams, WriteRequest};
-use crate::api::groups::dry_run::apply_to_copy;
-use crate::api::groups::{WouldChange, agent_would_change};
-use crate::api::problem::{Code, Problem, ProblemDetail};
-use crate::api::reject::outcome_error;
+use crate::Api;
+use crate::backend::View;
+use crate::extract::{PathParams, QueryParams, WriteRequest};
+use crate::groups::dry_run::apply_to_copy;
+use crate::groups::{WouldChange, agent_would_change};
+use crate::problem::{Code, Problem, ProblemDetail};
+use crate::reject::outcome_error;
 
 /// Query parameters of a label change.
 #[derive(Debug, Deserialize, IntoParams)]

@@ -3,6 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ampora_live::index::{AgentIndex, IndexedAgent, Trigrams};
+use ampora_live::query::{AgentFilter, Order, SortKey, contains_ignoring_case, reserved_key};
+use ampora_live::row::AgentRow;
+use ampora_live::state::AgentState;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Role;
 use ampora_raft::selector::{Key, Selector};
@@ -15,16 +19,12 @@ use super::filter::{invalid_parameter, parse_uids, query_filter, split_list};
 use super::past::{self, PastAgentList};
 use super::response::{Agent, AgentPresenter};
 use super::{authorize_selector, parse_selector};
-use crate::api::Api;
-use crate::api::backend::View;
-use crate::api::extract::{QueryParams, ReadRequest};
-use crate::api::paging::{ListKind, PageRequest, take};
-use crate::api::problem::Problem;
-use crate::api::regions::PageKeys;
-use crate::live::index::{AgentIndex, IndexedAgent, Trigrams};
-use crate::live::query::{AgentFilter, Order, SortKey, contains_ignoring_case, reserved_key};
-use crate::live::row::AgentRow;
-use crate::live::state::AgentState;
+use crate::Api;
+use crate::backend::View;
+use crate::extract::{QueryParams, ReadRequest};
+use crate::paging::{ListKind, PageRequest, take};
+use crate::problem::Problem;
+use crate::regions::PageKeys;
 
 /// The maximum number of label keys in the query parameter `labels`.
 const LABELS_MAX: usize = 32;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ampora_live::index::AgentIndex;
 use ampora_raft::ids::{Epoch, InstanceUid, NodeId};
 use ampora_raft::proposal::{LeaveNode, NoteSilence, Proposal, SilenceNote};
 use ampora_raft::records::{AgentUpdate, ConfigStatus, Description, Health, ReleaseReason};
@@ -10,11 +11,10 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use serde_json::{Value, json};
 
-use crate::api::backend::Backend;
-use crate::api::settings::Settings;
-use crate::api::testing::TestApp;
-use crate::api::testing::live::encoded;
-use crate::live::index::AgentIndex;
+use crate::backend::Backend;
+use crate::settings::Settings;
+use crate::testing::TestApp;
+use crate::testing::live::encoded;
 
 fn uid(number: u128) -> InstanceUid {
     InstanceUid::from_u128(number)

@@ -5,8 +5,8 @@ use ampora_raft::records::ReleaseReason;
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::api::backend::Now;
-use crate::api::testing::{TestApp, TestResponse, WALL_MS};
+use crate::backend::Now;
+use crate::testing::{TestApp, TestResponse, WALL_MS};
 
 async fn put_labels(app: &TestApp, uid: InstanceUid, query: &str, labels: &Value) -> TestResponse {
     let path = format!("/agents/{uid}/labels{query}");

@@ -25,20 +25,21 @@ mod tree;
 
 use std::sync::Arc;
 
+pub(crate) use adoption::adoption;
+use ampora_base::tasks::heavy;
 use ampora_raft::ids::{BodyHash, InstanceUid};
 use ampora_raft::proposal::{NoteRead, RawBody};
 use ampora_raft::records::{AgentRecord, Role};
 use ampora_raft::selector::Selector;
+use ampora_view::redact;
 use axum::Json;
 use axum::extract::State;
-use serde_json::{Value, json};
-
-pub(crate) use adoption::adoption;
 pub(crate) use forget::forget;
 pub(crate) use history::history;
 pub(crate) use labels::{delete_labels, put_labels};
 pub(crate) use list::list;
 pub(crate) use response::AgentPresenter;
+use serde_json::{Value, json};
 pub(crate) use spec::operations;
 
 use self::raw::{BodyQuery, Components, EffectiveConfig, HealthTree, RawAccess};
@@ -48,8 +49,6 @@ use super::backend::{ReportedBodyRef, ReportedKind, View};
 use super::extract::{PathParams, QueryParams, ReadRequest};
 use super::problem::{Code, Problem, ProblemDetail};
 use super::reject::read_error;
-use crate::tasks::heavy;
-use crate::view::redact;
 
 /// The number of records to scan before yielding to other tasks. Scanning them takes a few hundred microseconds.
 pub(crate) const STRIDE: usize = 1024;

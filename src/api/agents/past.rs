@@ -2,23 +2,23 @@
 
 use std::collections::BTreeMap;
 
+use ampora_base::tasks::heavy;
+use ampora_base::timestamp::rfc3339;
 use ampora_raft::ids::InstanceUid;
 use ampora_storage::history::event::EventKind;
 use ampora_storage::history::query::{AgentSnapshot, Item};
+use ampora_view::redact;
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use super::history::history_error;
 use super::list::AgentListQuery;
-use crate::api::Api;
-use crate::api::extract::parse_time_parameter;
-use crate::api::paging::{ListKind, PageRequest};
-use crate::api::problem::{Code, Problem};
-use crate::api::reject::read_error;
-use crate::tasks::heavy;
-use crate::view::redact;
-use crate::view::timestamp::rfc3339;
+use crate::Api;
+use crate::extract::parse_time_parameter;
+use crate::paging::{ListKind, PageRequest};
+use crate::problem::{Code, Problem};
+use crate::reject::read_error;
 
 /// A page of agents at a past time, in UID order.
 #[derive(Debug, Serialize, ToSchema)]

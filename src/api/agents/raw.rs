@@ -8,19 +8,19 @@ use std::sync::Arc;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{NoteRead, Proposal};
 use ampora_raft::records::Role;
+use ampora_view::redact;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::api::Api;
-use crate::api::auth;
-use crate::api::backend::ReportedFile;
-use crate::api::extract::ReadRequest;
-use crate::api::problem::Problem;
-use crate::api::reject::outcome_error;
-use crate::view::redact;
+use crate::Api;
+use crate::auth;
+use crate::backend::ReportedFile;
+use crate::extract::ReadRequest;
+use crate::problem::Problem;
+use crate::reject::outcome_error;
 
 /// Query parameters for reported bodies.
 #[derive(Debug, Deserialize, IntoParams)]

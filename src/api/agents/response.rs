@@ -4,21 +4,21 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ampora_base::timestamp::rfc3339;
+use ampora_live::row::DesiredVersion;
+use ampora_live::state::{AgentState, ConfigCondition, StateContext};
 use ampora_proto::capabilities;
 use ampora_raft::ids::{InstanceUid, NodeId};
 use ampora_raft::records::{AgentRecord, ConfigStatus, ReleaseReason, Role};
+use ampora_view::names::{status_name, transport_name};
+use ampora_view::redact;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::failure;
-use crate::api::Api;
-use crate::api::backend::{LastSeen, Presence, View};
-use crate::api::groups::WouldChange;
-use crate::live::row::DesiredVersion;
-use crate::live::state::{AgentState, ConfigCondition, StateContext};
-use crate::view::names::{status_name, transport_name};
-use crate::view::redact;
-use crate::view::timestamp::rfc3339;
+use crate::Api;
+use crate::backend::{LastSeen, Presence, View};
+use crate::groups::WouldChange;
 
 /// One agent.
 #[derive(Debug, Serialize, ToSchema)]

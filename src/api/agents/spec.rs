@@ -10,8 +10,8 @@ use super::labels::LabelsQuery;
 use super::list::{AgentListQuery, AgentPage};
 use super::raw::{BodyQuery, Components, EffectiveConfig, HealthTree};
 use super::response::Agent;
-use crate::api::openapi::Operation;
-use crate::api::problem::Code;
+use crate::openapi::Operation;
+use crate::problem::Code;
 
 const RAW_DESCRIPTION: &str = "Secrets are redacted unless an admin sets `raw`. A raw read is audited first, so it requires \
      a quorum. Returns 503 `body_unavailable` if no reachable node stores the body.";

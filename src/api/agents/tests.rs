@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ampora_live::state::{AgentState, ConfigCondition as Condition, StateContext};
 use ampora_raft::fleet::{Desired, Fleet};
 use ampora_raft::ids::{ConfigHash, InstanceUid};
 use ampora_raft::records::{
@@ -11,9 +12,8 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::failure::hint;
-use crate::api::backend::{NodeHealth, SubsystemHealth};
-use crate::api::testing::{CAPABILITIES, TestApp};
-use crate::live::state::{AgentState, ConfigCondition as Condition, StateContext};
+use crate::backend::{NodeHealth, SubsystemHealth};
+use crate::testing::{CAPABILITIES, TestApp};
 
 const CONTEXT: StateContext =
     StateContext { fleet_ms: 500_000, wall_ms: 1_000_000, ttl_ms: 10_000, starting_node: None };
@@ -22,7 +22,7 @@ const CONTEXT: StateContext =
 fn record() -> AgentRecord {
     let app = TestApp::new();
     let uid = app.add_agent(1, &[]);
-    let fleet: Fleet = crate::api::backend::Backend::view(&*app.memory).fleet;
+    let fleet: Fleet = crate::backend::Backend::view(&*app.memory).fleet;
     let mut record = AgentRecord::clone(fleet.agent(uid).unwrap());
     record.session = None;
     record

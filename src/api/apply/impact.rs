@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::Group;
 
-use crate::api::groups::{AgentScan, agent_would_change};
+use crate::groups::{AgentScan, agent_would_change};
 
 /// The effect of all changes together.
 #[derive(Debug, Default)]

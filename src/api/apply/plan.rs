@@ -15,15 +15,15 @@ use ampora_raft::records::Pace;
 use super::ApplyRequest;
 use super::impact::{Impact, precedence};
 use super::response::{ApplyResult, PlannedChange, PlannedKind, file_differences, group_differences};
-use crate::api::Api;
-use crate::api::backend::View;
-use crate::api::configurations::upload::{NewVersion, Upload};
-use crate::api::configurations::{check, file_metadata, placeholders, read_files, staging_proposals};
-use crate::api::groups::PutGroupBody;
-use crate::api::groups::dry_run::{ChangeQuery, apply_to_copy};
-use crate::api::groups::render::GroupChange;
-use crate::api::problem::{Code, Problem};
-use crate::api::reject::validate_name;
+use crate::Api;
+use crate::backend::View;
+use crate::configurations::upload::{NewVersion, Upload};
+use crate::configurations::{check, file_metadata, placeholders, read_files, staging_proposals};
+use crate::groups::PutGroupBody;
+use crate::groups::dry_run::{ChangeQuery, apply_to_copy};
+use crate::groups::render::GroupChange;
+use crate::problem::{Code, Problem};
+use crate::reject::validate_name;
 
 /// The maximum total size of the files that the changed groups get. Each is parsed, so this bounds the work.
 const CHECKED_BYTES_MAX: usize = 32 * 1024 * 1024;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use ampora_proto::config::Files;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::Group;
+use ampora_view::redact;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api::findings::Finding;
-use crate::api::groups::pace_name;
-use crate::view::redact;
+use crate::findings::Finding;
+use crate::groups::pace_name;
 
 /// The changes that a request makes.
 #[derive(Debug, Default, Serialize, ToSchema)]

@@ -6,8 +6,8 @@ use ampora_raft::records::AgentUpdate;
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::api::backend::Backend;
-use crate::api::testing::{TestApp, TestResponse};
+use crate::backend::Backend;
+use crate::testing::{TestApp, TestResponse};
 
 async fn apply(app: &TestApp, query: &str, body: &Value) -> TestResponse {
     app.write(Method::POST, &format!("/apply{query}")).json(body).send().await

@@ -14,17 +14,16 @@ use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use self::record::AuditItem;
 pub(super) use self::record::parse_state;
 pub(crate) use self::spec::operations;
 pub(crate) use self::verify::verify;
-
-use self::record::AuditItem;
 use super::Api;
 use super::backend::View;
 use super::extract::QueryParams;
 use super::paging::{ListKind, PageRequest};
 use super::problem::Problem;
-use crate::api::extract::parse_time_parameter;
+use crate::extract::parse_time_parameter;
 
 /// Number of records per read from the store. Each read blocks a thread for a few milliseconds.
 const RECORDS_PER_READ: u64 = 256;

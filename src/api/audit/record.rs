@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
+use ampora_base::timestamp::rfc3339;
 use ampora_raft::records::AuditRecord;
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::super::extract::TOKEN_SEPARATOR;
-use crate::view::timestamp::rfc3339;
 
 /// An audit record, or a placeholder for an unreadable one.
 #[derive(Debug, Serialize, ToSchema)]
@@ -91,6 +91,6 @@ impl AuditItem {
 }
 
 /// Parses a recorded state. Damaged JSON is returned as a string.
-pub(in crate::api) fn parse_state(text: &str) -> Value {
+pub(crate) fn parse_state(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|_| Value::from(text))
 }

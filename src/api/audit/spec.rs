@@ -2,7 +2,7 @@
 
 use super::verify::{AuditVerification, VerifyQuery};
 use super::{AuditList, AuditQuery};
-use crate::api::openapi::Operation;
+use crate::openapi::Operation;
 
 /// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {

@@ -5,8 +5,8 @@ use ampora_raft::records::{AgentUpdate, Health, Role};
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::api::backend::ProposeError;
-use crate::api::testing::{TestApp, TestResponse, WALL_MS};
+use crate::backend::ProposeError;
+use crate::testing::{TestApp, TestResponse, WALL_MS};
 
 async fn get_as_admin(app: &TestApp, path: &str) -> TestResponse {
     let path = format!("/api/v1{path}");

@@ -5,6 +5,9 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use ampora_base::config::Secret;
+use ampora_base::timestamp::rfc3339;
+use ampora_cluster::token::{ADDRESSES_MAX, DecodedJoinToken, KEYS_MAX};
 use ampora_raft::fleet::limits::JOIN_USES_MAX;
 use ampora_raft::ids::NodeId;
 use ampora_raft::outcome::Outcome;
@@ -18,15 +21,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use utoipa::ToSchema;
 
-use crate::api::Api;
-use crate::api::backend::View;
-use crate::api::extract::WriteRequest;
-use crate::api::openapi::Operation;
-use crate::api::problem::{Code, Problem};
-use crate::api::reject::outcome_error;
-use crate::cluster::token::{ADDRESSES_MAX, DecodedJoinToken, KEYS_MAX};
-use crate::config::Secret;
-use crate::view::timestamp::rfc3339;
+use crate::Api;
+use crate::backend::View;
+use crate::extract::WriteRequest;
+use crate::openapi::Operation;
+use crate::problem::{Code, Problem};
+use crate::reject::outcome_error;
 
 /// Maximum lifetime of a join token: thirty days.
 const TTL_SECONDS_MAX: u64 = 2_592_000;
@@ -183,7 +183,7 @@ pub(crate) async fn create_token(State(api): State<Api>, write: WriteRequest) ->
 }
 
 /// Validates the lifetime of a join token or an invitation, and returns it in milliseconds.
-pub(in crate::api) fn token_ttl_ms(seconds: Option<u64>) -> Result<u64, Problem> {
+pub(crate) fn token_ttl_ms(seconds: Option<u64>) -> Result<u64, Problem> {
     Ok(check_range("/ttl_seconds", seconds.unwrap_or(DEFAULT_TTL_SECONDS), TTL_SECONDS_MAX)? * 1_000)
 }
 
@@ -197,7 +197,7 @@ fn check_range(pointer: &str, value: u64, max: u64) -> Result<u64, Problem> {
 }
 
 /// Generates a join token. It lists this node's peer address first, then those of the voters.
-pub(in crate::api) fn generate_token(api: &Api, view: &View) -> DecodedJoinToken {
+pub(crate) fn generate_token(api: &Api, view: &View) -> DecodedJoinToken {
     let mut secret = [0; 32];
     secret[..16].copy_from_slice(&api.backend.random());
     secret[16..].copy_from_slice(&api.backend.random());

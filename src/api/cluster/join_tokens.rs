@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ampora_base::timestamp::rfc3339;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{DeleteJoinToken, Proposal};
 use ampora_raft::records;
@@ -11,15 +12,14 @@ use http::{Method, StatusCode};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api::Api;
-use crate::api::backend::{Now, View};
-use crate::api::extract::{PathParams, QueryParams, WriteRequest};
-use crate::api::openapi::Operation;
-use crate::api::paging::{ListKind, PageRequest, take};
-use crate::api::problem::{Code, Problem};
-use crate::api::reject::outcome_error;
-use crate::api::tokens::{TokenListQuery, decode_after_id};
-use crate::view::timestamp::rfc3339;
+use crate::Api;
+use crate::backend::{Now, View};
+use crate::extract::{PathParams, QueryParams, WriteRequest};
+use crate::openapi::Operation;
+use crate::paging::{ListKind, PageRequest, take};
+use crate::problem::{Code, Problem};
+use crate::reject::outcome_error;
+use crate::tokens::{TokenListQuery, decode_after_id};
 
 /// A page of join tokens, sorted by ID.
 #[derive(Debug, Serialize, ToSchema)]

@@ -14,12 +14,12 @@ use serde_json::json;
 use utoipa::{IntoParams, ToSchema};
 
 use super::members::{current_voters, require_member, stored_result, stores_roles_in_log};
-use crate::api::Api;
-use crate::api::backend::{MemberStep, RaftStatus, View};
-use crate::api::extract::{QueryParams, WriteRequest};
-use crate::api::openapi::Operation;
-use crate::api::problem::{Code, Problem};
-use crate::api::reject::outcome_error;
+use crate::Api;
+use crate::backend::{MemberStep, RaftStatus, View};
+use crate::extract::{QueryParams, WriteRequest};
+use crate::openapi::Operation;
+use crate::problem::{Code, Problem};
+use crate::reject::outcome_error;
 
 /// A request to transfer leadership.
 #[derive(Deserialize, ToSchema)]

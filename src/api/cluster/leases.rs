@@ -12,10 +12,10 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::NoQuery;
-use crate::api::Api;
-use crate::api::extract::QueryParams;
-use crate::api::openapi::Operation;
-use crate::api::problem::Problem;
+use crate::Api;
+use crate::extract::QueryParams;
+use crate::openapi::Operation;
+use crate::problem::Problem;
 
 /// All named leases.
 #[derive(Debug, Serialize, ToSchema)]

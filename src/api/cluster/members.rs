@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ampora_cluster::quorum::Voters;
 use ampora_raft::fleet::MEMBERS_LEVEL;
 use ampora_raft::ids::NodeId;
 use ampora_raft::outcome::Outcome;
@@ -17,13 +18,12 @@ use serde_json::json;
 use utoipa::ToSchema;
 
 use super::member_ids;
-use crate::api::Api;
-use crate::api::backend::{MemberStep, RaftStatus, View};
-use crate::api::extract::{PathParams, WriteRequest};
-use crate::api::openapi::Operation;
-use crate::api::problem::{Code, Problem};
-use crate::api::reject::outcome_error;
-use crate::cluster::quorum::Voters;
+use crate::Api;
+use crate::backend::{MemberStep, RaftStatus, View};
+use crate::extract::{PathParams, WriteRequest};
+use crate::openapi::Operation;
+use crate::problem::{Code, Problem};
+use crate::reject::outcome_error;
 
 /// A request to change a member's role.
 #[derive(Deserialize, ToSchema)]
@@ -243,7 +243,7 @@ pub(super) fn require_member(view: &View, status: &RaftStatus, node: NodeId) -> 
 }
 
 /// Converts a failed quorum check into 409 `quorum_would_be_lost`.
-fn require_quorum(result: Result<(), crate::cluster::quorum::QuorumError>) -> Result<(), Problem> {
+fn require_quorum(result: Result<(), ampora_cluster::quorum::QuorumError>) -> Result<(), Problem> {
     result.map_err(|error| Problem::new(Code::QuorumWouldBeLost, error))
 }
 

@@ -5,8 +5,8 @@ use ampora_raft::ids::NodeId;
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::api::backend::{Backend, MemberStep};
-use crate::api::testing::{TestApp, TestResponse};
+use crate::backend::{Backend, MemberStep};
+use crate::testing::{TestApp, TestResponse};
 
 impl TestApp {
     /// Counts the audit records of an action.

@@ -5,7 +5,7 @@ use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{AcquireLease, LeaveNode, Proposal, Tick};
 use serde_json::{Value, json};
 
-use crate::api::testing::TestApp;
+use crate::testing::TestApp;
 
 fn acquire_lease(name: &str, epoch: u64) -> Proposal {
     Proposal::AcquireLease(AcquireLease {

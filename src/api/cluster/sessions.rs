@@ -8,18 +8,18 @@ use std::sync::Arc;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{AgentRecord, Session};
+use ampora_view::names::transport_name;
 use axum::Json;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::api::Api;
-use crate::api::agents::STRIDE;
-use crate::api::extract::QueryParams;
-use crate::api::openapi::Operation;
-use crate::api::paging::{ListKind, PageRequest};
-use crate::api::problem::{Code, Problem};
-use crate::view::names::transport_name;
+use crate::Api;
+use crate::agents::STRIDE;
+use crate::extract::QueryParams;
+use crate::openapi::Operation;
+use crate::paging::{ListKind, PageRequest};
+use crate::problem::{Code, Problem};
 
 /// The query of `GET /cluster/sessions`.
 #[derive(Debug, Deserialize, IntoParams)]

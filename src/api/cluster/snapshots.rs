@@ -9,6 +9,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::timestamp::rfc3339;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{NoteSnapshot, Proposal, SnapshotStep};
@@ -28,14 +29,13 @@ use tokio_util::sync::CancellationToken;
 use utoipa::ToSchema;
 
 use super::NoQuery;
-use crate::api::Api;
-use crate::api::backend::Backend;
-use crate::api::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
-use crate::api::openapi::Operation;
-use crate::api::problem::{Code, Problem};
-use crate::api::reject::outcome_error;
-use crate::api::settings::Limits;
-use crate::view::timestamp::rfc3339;
+use crate::Api;
+use crate::backend::Backend;
+use crate::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
+use crate::openapi::Operation;
+use crate::problem::{Code, Problem};
+use crate::reject::outcome_error;
+use crate::settings::Limits;
 
 /// Number of chunks buffered per download, of about 256 KiB each.
 const CHUNKS_BUFFERED: usize = 4;

@@ -1,14 +1,14 @@
 //! Tests of the cluster endpoints.
 
+use ampora_cluster::token::DecodedJoinToken;
 use ampora_raft::ids::{Epoch, InstanceUid, NodeId};
 use ampora_raft::proposal::{LeaveNode, Proposal, SessionOp};
 use ampora_raft::records::{ConfigStatus, Transport};
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::api::backend::{ClusterError, MemberStep};
-use crate::api::testing::{TestApp, TestRequest, TestResponse};
-use crate::cluster::token::DecodedJoinToken;
+use crate::backend::{ClusterError, MemberStep};
+use crate::testing::{TestApp, TestRequest, TestResponse};
 
 impl TestApp {
     fn admin_request(&self, method: Method, path: &str) -> TestRequest<'_> {
@@ -47,7 +47,7 @@ async fn join_token_includes_addresses_keys_and_a_command() {
     let join_options = "--set cluster.join=127.0.0.1:4322 --set cluster.join_token_file=ampora-join.token";
     assert!(serve.ends_with(join_options), "{command}");
     assert!(!serve.contains(text), "{command}");
-    let view = crate::api::backend::Backend::view(&*app.memory);
+    let view = crate::backend::Backend::view(&*app.memory);
     let stored = view.fleet.join_tokens().next().expect("the token should be stored").clone();
     assert_eq!(
         (stored.hash, stored.uses, &*stored.created_by),

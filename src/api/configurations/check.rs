@@ -1,16 +1,15 @@
 //! Validates the files of a version before it is stored. Files must not be empty, YAML must be
 //! readable by collectors, and JSON must be valid.
 
+use ampora_base::tasks::{Tasks, heavy};
+use ampora_collector::check::{CheckReport, SourceFile};
+use ampora_collector::yaml::{self, SyntaxError};
 use ampora_proto::config::{File, Files};
+use ampora_view::redact;
 use serde_json::Value;
 
-use crate::api::findings::Finding;
-use crate::api::problem::{Code, Problem, ProblemDetail};
-use crate::collector;
-use crate::collector::check::{CheckReport, SourceFile};
-use crate::collector::yaml::{self, SyntaxError};
-use crate::tasks::{Tasks, heavy};
-use crate::view::redact;
+use crate::findings::Finding;
+use crate::problem::{Code, Problem, ProblemDetail};
 
 /// The format of a file, derived from its content type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,7 +81,7 @@ pub(super) fn check_merged(files: &Files) -> (CheckReport, Vec<Finding>) {
         },
     });
     let sources: Vec<_> = sources.collect();
-    let mut report = collector::check::check(&sources, redact::is_secret);
+    let mut report = ampora_collector::check::check(&sources, redact::is_secret);
     let findings = std::mem::take(&mut report.findings);
     let findings = findings.into_iter().map(|finding| Finding::of(files, finding));
     (report, findings.collect())

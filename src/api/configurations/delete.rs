@@ -7,10 +7,10 @@ use ampora_raft::proposal::{DeleteConfiguration, Proposal};
 use axum::extract::State;
 use http::StatusCode;
 
-use crate::api::Api;
-use crate::api::extract::{PathParams, WriteRequest};
-use crate::api::problem::{Code, Problem};
-use crate::api::reject::outcome_error;
+use crate::Api;
+use crate::extract::{PathParams, WriteRequest};
+use crate::problem::{Code, Problem};
+use crate::reject::outcome_error;
 
 /// Maximum number of log entries per request. Each entry removes about seven or more versions, and a configuration has
 /// at most 1000, so this is enough.

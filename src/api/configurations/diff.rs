@@ -7,7 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
+use ampora_base::tasks::Tasks;
 use ampora_proto::config::{File, Files};
+use ampora_view::redact;
 use axum::Json;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
@@ -15,12 +18,9 @@ use similar::TextDiff;
 use utoipa::{IntoParams, ToSchema};
 
 use super::{audit_raw_read, authorize_raw, find_configuration, find_version, read_files};
-use crate::api::Api;
-use crate::api::extract::{PathParams, QueryParams, ReadRequest};
-use crate::api::problem::{Code, Problem};
-use crate::clock::SystemClock;
-use crate::tasks::Tasks;
-use crate::view::redact;
+use crate::Api;
+use crate::extract::{PathParams, QueryParams, ReadRequest};
+use crate::problem::{Code, Problem};
 
 /// The time that one request may spend searching for minimal diffs.
 const DIFF_TIMEOUT: Duration = Duration::from_millis(500);

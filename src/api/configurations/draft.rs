@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ampora_collector::check::{CheckReport, FINDINGS_MAX, Pipeline, undefined_variables};
 use ampora_proto::config::Files;
 use axum::Json;
 use axum::extract::State;
@@ -11,16 +12,15 @@ use utoipa::ToSchema;
 use super::check;
 use super::missing::{self, ComponentSurvey, MissingComponent};
 use super::upload::{CheckScope, Draft};
-use crate::api::agents::parse_selector;
-use crate::api::extract::{QueryParams, ReadRequest, WriteRequest};
-use crate::api::findings::Finding;
-use crate::api::problem::{Code, Problem};
-use crate::api::{Api, probing};
-use crate::collector::check::{CheckReport, FINDINGS_MAX, Pipeline, undefined_variables};
+use crate::agents::parse_selector;
+use crate::extract::{QueryParams, ReadRequest, WriteRequest};
+use crate::findings::Finding;
+use crate::problem::{Code, Problem};
+use crate::{Api, probing};
 
 /// The structure of a configuration and the issues found in it.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct CheckedConfiguration {
+pub struct CheckedConfiguration {
     /// The component types that at least one selected agent has, by section, such as `receivers`.
     #[schema(value_type = BTreeMap<String, Vec<String>>)]
     available_components: BTreeMap<&'static str, BTreeSet<String>>,
@@ -119,7 +119,7 @@ pub(crate) async fn check_draft(
 }
 
 /// Checks files without a running server, and therefore without looking for components that agents lack.
-pub(crate) fn check_files(files: &Files) -> CheckedConfiguration {
+pub fn check_files(files: &Files) -> CheckedConfiguration {
     let (report, findings) = check::check_merged(files);
     CheckedConfiguration::of(report, findings)
 }

@@ -6,22 +6,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ampora_collector::components::{Component, ComponentKind};
 use ampora_proto::config::Files;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{BodyHash, InstanceUid};
 use ampora_raft::records::{AgentRecord, Group, VersionRef};
 use ampora_raft::selector::Selector;
+use ampora_view::redact;
 use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::check;
-use crate::api::Api;
-use crate::api::agents::{STRIDE, body_ref};
-use crate::api::backend::{ReportedBodyRef, ReportedKind};
-use crate::api::problem::{Code, Problem, ProblemDetail};
-use crate::collector::components::{Component, ComponentKind};
-use crate::view::redact;
+use crate::Api;
+use crate::agents::{STRIDE, body_ref};
+use crate::backend::{ReportedBodyRef, ReportedKind};
+use crate::problem::{Code, Problem, ProblemDetail};
 
 /// Maximum number of distinct component lists to read.
 const LISTS_MAX: usize = 16;

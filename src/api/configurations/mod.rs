@@ -20,6 +20,9 @@ pub(super) mod upload;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ampora_base::tasks::heavy;
+use ampora_collector::variables;
+use ampora_live::index::AgentIndex;
 use ampora_proto::config::{self, Files};
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::outcome::Outcome;
@@ -35,14 +38,14 @@ use utoipa::IntoParams;
 
 pub(crate) use self::delete::delete;
 pub(crate) use self::diff::diff;
-pub(crate) use self::draft::{check_draft, check_files};
+pub(crate) use self::draft::check_draft;
+pub use self::draft::check_files;
 pub(crate) use self::missing::require_components;
-pub(crate) use self::spec::operations;
-
 use self::response::{
     ConfigurationHead, ConfigurationList, ConfigurationSummary, ConfigurationUser, CreatedVersion, VersionBody,
     VersionWithFiles,
 };
+pub(crate) use self::spec::operations;
 use self::upload::Upload;
 use super::Api;
 use super::auth;
@@ -52,9 +55,6 @@ use super::paging::{ListKind, PageRequest, take};
 use super::precondition;
 use super::problem::{Code, Problem};
 use super::reject::{outcome_error, read_error, validate_name};
-use crate::collector::variables;
-use crate::live::index::AgentIndex;
-use crate::tasks::heavy;
 
 /// Size of a staged part: the 256 KiB entry limit minus a margin for metadata.
 const PART_BYTES: usize = 240 * 1024;

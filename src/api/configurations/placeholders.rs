@@ -1,13 +1,13 @@
 //! Rejects files copied from redacted output, because agents would receive `[REDACTED]` instead of a secret.
 
+use ampora_base::tasks::heavy;
 use ampora_proto::config::{File, Files};
+use ampora_view::redact::{self, REPLACEMENT};
 
 use super::{find_configuration, find_version, read_files};
-use crate::api::Api;
-use crate::api::problem::{Code, Problem, ProblemDetail};
-use crate::api::reject::read_error;
-use crate::tasks::heavy;
-use crate::view::redact::{self, REPLACEMENT};
+use crate::Api;
+use crate::problem::{Code, Problem, ProblemDetail};
+use crate::reject::read_error;
 
 /// Checks the files of a new version of the configuration `name`.
 ///

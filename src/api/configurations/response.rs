@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use ampora_base::timestamp::rfc3339;
 use ampora_proto::config;
 use ampora_raft::records::{Configuration, FileMeta, Version};
+use ampora_view::redact;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api::findings::Finding;
-use crate::view::redact;
-use crate::view::timestamp::rfc3339;
+use crate::findings::Finding;
 
 /// A page of configurations, sorted by name.
 #[derive(Debug, Serialize, ToSchema)]

@@ -3,11 +3,10 @@
 //! Redacting the rendered files is not enough. A value such as `#abc` or `&abc` looks like a YAML comment or anchor, so
 //! redaction would not recognize it as a secret.
 
+use ampora_collector::variables;
 use ampora_proto::config::Files;
 use ampora_raft::records::Variables;
-
-use crate::collector::variables;
-use crate::view::redact;
+use ampora_view::redact;
 
 /// Masks each value that contains special characters and is used where the files expect a secret. Other secret values
 /// are left to the redaction of the rendered files.

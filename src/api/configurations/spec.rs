@@ -8,8 +8,8 @@ use super::draft::CheckedConfiguration;
 use super::response::{ConfigurationBody, ConfigurationList, CreatedVersion, VersionWithFiles};
 use super::upload::{CheckScope, ConfigurationDraft, NewVersion};
 use super::{ConfigurationListQuery, CreateQuery, RawQuery, VersionListQuery};
-use crate::api::openapi::Operation;
-use crate::api::problem::Code;
+use crate::openapi::Operation;
+use crate::problem::Code;
 
 const ITEM_PATH: &str = "/api/v1/configurations/{name}";
 const ETAG_DESCRIPTION: &str = "The number of the newest version, for use in `If-Match`.";

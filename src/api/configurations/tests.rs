@@ -3,7 +3,7 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::api::testing::{TestApp, TestRequest};
+use crate::testing::{TestApp, TestRequest};
 
 mod checks;
 mod lists;

@@ -7,9 +7,8 @@ use bytes::Bytes;
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::api::extract::WriteRequest;
-use crate::api::problem::{Code, Problem};
-use crate::collector;
+use crate::extract::WriteRequest;
+use crate::problem::{Code, Problem};
 
 /// Maximum length of a comment in bytes.
 const COMMENT_BYTES_MAX: usize = 512;
@@ -193,7 +192,7 @@ impl NewFile {
                 ));
             }
         };
-        let type_from_name = || collector::content_type(&self.name, is_text).to_owned();
+        let type_from_name = || ampora_collector::content_type(&self.name, is_text).to_owned();
         Ok(File { content_type: self.content_type.unwrap_or_else(type_from_name), name: self.name, body })
     }
 }

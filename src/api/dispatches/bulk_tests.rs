@@ -6,7 +6,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::tests::post_dispatch;
-use crate::api::testing::TestApp;
+use crate::testing::TestApp;
 
 fn restart(target: Value) -> Value {
     json!({"action": {"restart": {}}, "target": target})

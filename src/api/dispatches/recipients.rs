@@ -1,15 +1,15 @@
 //! Determines which of the chosen agents an instruction reaches, for `dry_run`, `max_affected` and bulk actions.
 
+use ampora_live::index::AgentIndex;
+use ampora_live::state::AgentState;
 use ampora_raft::fleet::supports_action;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Action;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api::agents::STRIDE;
-use crate::api::problem::{Code, Problem};
-use crate::live::index::AgentIndex;
-use crate::live::state::AgentState;
+use crate::agents::STRIDE;
+use crate::problem::{Code, Problem};
 
 /// The chosen agents, divided by whether the instruction reaches them.
 #[derive(Debug, Default)]

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
+use ampora_base::timestamp::rfc3339;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{Action, Bulk, Delivery, Dispatch, DispatchState, Selection, StopReason, Target};
+use ampora_view::names::{delivery_error, delivery_state};
+use ampora_view::redact;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::recipients::{SkippedAgents, skipped_by_reason};
-use crate::api::backend::View;
-use crate::api::paging::{self, PageRequest};
-use crate::view::names::{delivery_error, delivery_state};
-use crate::view::redact;
-use crate::view::timestamp::rfc3339;
+use crate::backend::View;
+use crate::paging::{self, PageRequest};
 
 /// A page of dispatches, newest first.
 #[derive(Debug, Serialize, ToSchema)]

@@ -6,9 +6,9 @@ use serde_json::json;
 use super::recipients::DispatchDryRun;
 use super::response::{DispatchBody, DispatchList};
 use super::{DispatchListQuery, NewDispatch};
-use crate::api::groups::dry_run::ChangeQuery;
-use crate::api::openapi::Operation;
-use crate::api::problem::Code;
+use crate::groups::dry_run::ChangeQuery;
+use crate::openapi::Operation;
+use crate::problem::Code;
 
 const COLLECTION_PATH: &str = "/api/v1/dispatches";
 const ITEM_PATH: &str = "/api/v1/dispatches/{id}";

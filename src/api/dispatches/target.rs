@@ -17,12 +17,12 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::recipients::Recipients;
-use crate::api::Api;
-use crate::api::agents::filter::parse_filter;
-use crate::api::agents::{STRIDE, parse_selector};
-use crate::api::extract::WriteRequest;
-use crate::api::problem::{Code, Problem};
-use crate::api::reject::outcome_error;
+use crate::Api;
+use crate::agents::filter::parse_filter;
+use crate::agents::{STRIDE, parse_selector};
+use crate::extract::WriteRequest;
+use crate::problem::{Code, Problem};
+use crate::reject::outcome_error;
 
 /// Maximum number of UIDs in `agents`.
 const AGENTS_MAX: usize = 10_000;

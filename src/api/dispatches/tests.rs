@@ -6,7 +6,7 @@ use ampora_raft::records::AgentUpdate;
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::api::testing::{TestApp, TestResponse};
+use crate::testing::{TestApp, TestResponse};
 
 pub(super) async fn post_dispatch(app: &TestApp, body: Value) -> TestResponse {
     app.write(Method::POST, "/dispatches").json(&body).send().await

@@ -5,14 +5,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ampora_live::events::{AgentChange, EventBatch, EventId, LiveEvent, LiveKind, Subject};
+use ampora_live::index::AgentIndex;
 use ampora_raft::ids::NodeId;
 use serde_json::json;
 
-use crate::api::backend::{Now, Progress, RaftStatus, View};
-use crate::api::summary::FleetSummary;
-use crate::api::{Api, cluster, configurations, dispatches, groups, rollouts};
-use crate::live::events::{AgentChange, EventBatch, EventId, LiveEvent, LiveKind, Subject};
-use crate::live::index::AgentIndex;
+use crate::backend::{Now, Progress, RaftStatus, View};
+use crate::summary::FleetSummary;
+use crate::{Api, cluster, configurations, dispatches, groups, rollouts};
 
 /// The state of the cluster as this node sees it at one moment. Events are the differences between two observations.
 pub(super) struct Observation {

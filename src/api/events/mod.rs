@@ -9,8 +9,10 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_live::events::{EventId, EventSelection, LiveKind, Subscription};
 use ampora_raft::ids::DispatchId;
 use ampora_raft::records::Role;
+use ampora_regions::frames::is_shared;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
@@ -26,8 +28,6 @@ use super::openapi::Operation;
 use super::problem::{Code, Problem};
 use super::regions::RegionWatch;
 use super::{Api, auth};
-use crate::live::events::{EventId, EventSelection, LiveKind, Subscription};
-use crate::regions::frames::is_shared;
 
 /// The media type of the stream.
 pub(super) const MEDIA_TYPE: &str = "text/event-stream";

@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
+use ampora_live::events::{AgentChange, EventBatch, EventId, Ring};
+use ampora_live::state::Condition;
+use ampora_live::trend::HealthSample;
 use tokio::sync::{Mutex, watch};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use super::batch::{self, Observation};
-use crate::api::Api;
-use crate::api::live::blocking;
-use crate::api::problem::Problem;
-use crate::live::events::{AgentChange, EventBatch, EventId, Ring};
-use crate::live::state::Condition;
-use crate::live::trend::HealthSample;
+use crate::Api;
+use crate::live::blocking;
+use crate::problem::Problem;
 
 /// Distributes a node's events to its open streams.
-pub(in crate::api) struct EventBus {
+pub(crate) struct EventBus {
     /// The buffer of recent batches, from which all streams read.
     pub(super) ring: watch::Sender<Ring>,
     /// Cancelled to end all streams.
@@ -25,7 +25,7 @@ pub(in crate::api) struct EventBus {
 }
 
 impl EventBus {
-    pub(in crate::api) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { ring: watch::Sender::default(), closed: CancellationToken::new(), last_published: Mutex::default() }
     }
 
@@ -52,7 +52,7 @@ impl Api {
     }
 
     /// Publishes the changes since the last call as one batch.
-    pub(in crate::api) async fn publish(&self) -> Result<(), Problem> {
+    pub(crate) async fn publish(&self) -> Result<(), Problem> {
         let bus = &self.live.bus;
         let mut last_published = bus.last_published.lock().await;
         let new = Arc::new(Observation::new(self, self.index().await?));

@@ -10,11 +10,11 @@ use http::{Method, Request};
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
-use crate::api::backend::MemberStep;
-use crate::api::extract::ClientAddr;
-use crate::api::settings::Settings;
-use crate::api::testing::TestApp;
-use crate::api::testing::live::number_of;
+use crate::backend::MemberStep;
+use crate::extract::ClientAddr;
+use crate::settings::Settings;
+use crate::testing::TestApp;
+use crate::testing::live::number_of;
 
 /// A client of the stream.
 struct Client {

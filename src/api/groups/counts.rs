@@ -5,14 +5,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ampora_live::index::AgentIndex;
 use ampora_raft::fleet::{Desired, Fleet};
 use ampora_raft::ids::{ConfigHash, InstanceUid};
 use ampora_raft::records::{AgentRecord, Group, VersionRef};
+use ampora_view::confirmed::{accepts_config, is_confirmed, running_hash};
 
 use super::scan::AgentScan;
-use crate::api::backend::View;
-use crate::live::index::AgentIndex;
-use crate::view::confirmed::{accepts_config, is_confirmed, running_hash};
+use crate::backend::View;
 
 /// Maximum number of UIDs listed in a dry run. The count is always exact.
 const WOULD_CHANGE_MAX: usize = 1000;

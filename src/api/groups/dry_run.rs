@@ -6,11 +6,11 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::counts::{self, AffectedAgents, GroupCounts};
-use crate::api::Api;
-use crate::api::backend::View;
-use crate::api::extract::WriteRequest;
-use crate::api::problem::{Code, Problem};
-use crate::api::reject::outcome_error;
+use crate::Api;
+use crate::backend::View;
+use crate::extract::WriteRequest;
+use crate::problem::{Code, Problem};
+use crate::reject::outcome_error;
 
 /// Query parameters that preview or limit a change.
 #[derive(Clone, Copy, Debug, Default, Deserialize, IntoParams)]

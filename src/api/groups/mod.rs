@@ -26,17 +26,16 @@ use http::{StatusCode, header};
 use serde::{Deserialize, Deserializer};
 use utoipa::{IntoParams, ToSchema};
 
+use self::counts::GroupCounts;
 pub(crate) use self::counts::{agent_would_change, count_members_by_group};
+use self::dry_run::{ChangeQuery, DryRun};
 pub(crate) use self::preview::preview;
+use self::render::GroupChange;
+use self::response::{DeleteDryRun, GroupAgents, GroupList};
 pub(crate) use self::response::{GroupBody, GroupVersion, WouldChange, pace_name};
 pub(crate) use self::rollback::{lift, revert};
 pub(crate) use self::scan::AgentScan;
 pub(crate) use self::spec::operations;
-
-use self::counts::GroupCounts;
-use self::dry_run::{ChangeQuery, DryRun};
-use self::render::GroupChange;
-use self::response::{DeleteDryRun, GroupAgents, GroupList};
 use super::Api;
 use super::agents::filter::parse_group_selector;
 use super::backend::View;

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{Group, VersionRef};
+use ampora_view::redact;
 
-use crate::api::Api;
-use crate::api::agents::{STRIDE, body_ref};
-use crate::view::redact;
+use crate::Api;
+use crate::agents::{STRIDE, body_ref};
 
 /// Maximum number of distinct effective configurations to read.
 const SAMPLE_SIZE: usize = 4;

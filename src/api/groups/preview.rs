@@ -9,6 +9,7 @@ use ampora_raft::ids::InstanceUid;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Assign, Origin, PutGroup};
 use ampora_raft::records::{AgentRecord, Group, Pace};
+use ampora_view::redact;
 use axum::Json;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
@@ -19,15 +20,14 @@ use super::render::GroupChange;
 use super::response::{GroupAgents, GroupVersion};
 use super::scan::AgentScan;
 use super::{dry_run, warnings};
-use crate::api::Api;
-use crate::api::agents::filter::parse_group_selector;
-use crate::api::backend::View;
-use crate::api::extract::{PathParams, QueryParams, ReadRequest};
-use crate::api::paging::{ListKind, PageRequest};
-use crate::api::probing;
-use crate::api::problem::{Code, Problem};
-use crate::api::reject::{outcome_error, validate_name};
-use crate::view::redact;
+use crate::Api;
+use crate::agents::filter::parse_group_selector;
+use crate::backend::View;
+use crate::extract::{PathParams, QueryParams, ReadRequest};
+use crate::paging::{ListKind, PageRequest};
+use crate::probing;
+use crate::problem::{Code, Problem};
+use crate::reject::{outcome_error, validate_name};
 
 /// The proposed change and the pagination parameters.
 #[derive(Debug, Deserialize, IntoParams)]

@@ -4,19 +4,19 @@
 
 use std::collections::BTreeMap;
 
+use ampora_base::tasks::heavy;
+use ampora_collector::variables::{self, VariableError};
 use ampora_proto::config::{self, Files};
 use ampora_raft::fleet::{Fleet, SAFETY_LEVEL};
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::proposal::{Assign, Proposal, PutGroup, PutRenderedGroup, Rendered};
 use ampora_raft::records::{Variables, VersionRef};
+use ampora_view::redact::REPLACEMENT;
 
-use crate::api::Api;
-use crate::api::configurations::{check, read_files, require_components};
-use crate::api::problem::{Code, Problem, ProblemDetail};
-use crate::api::reject::read_error;
-use crate::collector::variables::{self, VariableError};
-use crate::tasks::heavy;
-use crate::view::redact::REPLACEMENT;
+use crate::Api;
+use crate::configurations::{check, read_files, require_components};
+use crate::problem::{Code, Problem, ProblemDetail};
+use crate::reject::read_error;
 
 /// A requested change of a group.
 #[derive(Clone, Debug)]

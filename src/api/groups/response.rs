@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ampora_base::timestamp::rfc3339;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{Candidate, Group, Pace, Quarantined, Role, VersionRef};
+use ampora_view::redact;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::counts::{AffectedAgents, MemberCounts, OverlapCounts};
-use crate::view::redact;
-use crate::view::timestamp::rfc3339;
 
 /// A page of groups, sorted by name.
 #[derive(Debug, Serialize, ToSchema)]

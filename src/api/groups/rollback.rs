@@ -8,9 +8,9 @@ use axum::response::Response;
 
 use super::dry_run::ChangeQuery;
 use super::{change_group, current_revision};
-use crate::api::extract::{PathParams, QueryParams, WriteRequest};
-use crate::api::problem::Problem;
-use crate::api::{Api, precondition};
+use crate::extract::{PathParams, QueryParams, WriteRequest};
+use crate::problem::Problem;
+use crate::{Api, precondition};
 
 /// Offers the quarantined version again, starting with ten agents.
 pub(crate) async fn lift(

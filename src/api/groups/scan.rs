@@ -7,7 +7,7 @@ use ampora_raft::fleet::{Fleet, Search};
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::AgentRecord;
 
-use crate::api::agents::STRIDE;
+use crate::agents::STRIDE;
 
 /// Maximum number of selectors to look up in the search index. With more, visiting every agent is cheaper than merging
 /// the results.

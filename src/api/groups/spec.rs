@@ -7,8 +7,8 @@ use super::dry_run::ChangeQuery;
 use super::preview::{Preview, PreviewQuery};
 use super::response::{DeleteDryRun, GroupBody, GroupList};
 use super::{GroupListQuery, PutGroupBody};
-use crate::api::openapi::Operation;
-use crate::api::problem::Code;
+use crate::openapi::Operation;
+use crate::problem::Code;
 
 const COLLECTION_PATH: &str = "/api/v1/groups";
 const ITEM_PATH: &str = "/api/v1/groups/{name}";

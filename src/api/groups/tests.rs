@@ -4,8 +4,8 @@ use ampora_raft::records::{AgentUpdate, ConfigStatus};
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::api::settings::Settings;
-use crate::api::testing::{TestApp, TestResponse};
+use crate::settings::Settings;
+use crate::testing::{TestApp, TestResponse};
 
 mod changes;
 mod components;

@@ -4,7 +4,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::records::Group;
 
 use super::named_files;
-use crate::api::Api;
+use crate::Api;
 
 /// Maximum number of enrollment tokens listed in a warning.
 const LISTED_TOKENS_MAX: usize = 3;

@@ -5,6 +5,7 @@ mod texts;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use ampora_base::timestamp::rfc3339;
 use axum::Json;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
@@ -16,7 +17,6 @@ use super::browser::RequestedUrl;
 use super::extract::{PathParams, QueryParams};
 use super::openapi::Operation;
 use super::problem::{Code, Problem};
-use crate::view::timestamp::rfc3339;
 
 /// The query of `GET /onboarding/{kind}`.
 #[derive(Debug, Deserialize, IntoParams)]
@@ -114,7 +114,7 @@ mod tests {
     use serde_json::json;
 
     use super::reachable_address;
-    use crate::api::{settings::Settings, testing::TestApp};
+    use crate::{settings::Settings, testing::TestApp};
 
     #[tokio::test]
     async fn instructions_have_no_placeholder_other_than_a_required_token() {

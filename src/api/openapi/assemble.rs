@@ -8,10 +8,10 @@ use utoipa::{PartialSchema, ToSchema};
 
 use super::operation::{HeaderSpec, Operation, ResponseSpec, Schemas};
 use super::parameters;
-use crate::api::auth::{Access, role_name};
-use crate::api::problem::{Code, MEDIA_TYPE, ProblemBody};
-use crate::api::regions;
-use crate::api::router::{Route, routes};
+use crate::auth::{Access, role_name};
+use crate::problem::{Code, MEDIA_TYPE, ProblemBody};
+use crate::regions;
+use crate::router::{Route, routes};
 
 const API_DESCRIPTION: &str = "The control plane for OpAMP agents. Unless it is marked as open, an operation requires a \
      bearer token (`amp_…`) with at least the role in `x-role`: `viewer` to read, `operator` to \

@@ -19,11 +19,10 @@ pub(super) mod validate;
 use std::io::{self, Read};
 use std::sync::LazyLock;
 
+pub use assemble::document;
 use axum::response::{IntoResponse, Response};
 use flate2::read::GzDecoder;
 use http::header;
-
-pub use assemble::document;
 pub(crate) use operation::Operation;
 pub(crate) use page::page;
 pub use reference::reference;

@@ -8,8 +8,8 @@ use utoipa::openapi::path::ParameterIn;
 use utoipa::openapi::{RefOr, Schema};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::api::problem::Code;
-use crate::api::regions;
+use crate::problem::Code;
+use crate::regions;
 
 /// The named schemas that a type refers to.
 pub(super) type Schemas = Vec<(String, RefOr<Schema>)>;

@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 
 use super::operation::HeaderSpec;
-use crate::api::freshness::CONSISTENT;
-use crate::api::idempotency::KEY_BYTES_MAX;
-use crate::api::paging::{LIMIT_DEFAULT, LIMIT_MAX};
+use crate::freshness::CONSISTENT;
+use crate::idempotency::KEY_BYTES_MAX;
+use crate::paging::{LIMIT_DEFAULT, LIMIT_MAX};
 
 /// The pattern of resource names in paths.
 const NAME_PATTERN: &str = "^[a-z0-9][a-z0-9._-]{0,62}$";

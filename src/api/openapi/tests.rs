@@ -6,9 +6,9 @@ use http::Method;
 use serde_json::Value;
 
 use super::{document, operations};
-use crate::api::auth::{Access, role_name};
-use crate::api::router::routes;
-use crate::api::testing::TestApp;
+use crate::auth::{Access, role_name};
+use crate::router::routes;
+use crate::testing::TestApp;
 
 fn route_key(path: &'static str, method: &Method) -> (&'static str, String) {
     (path, method.as_str().to_ascii_lowercase())

@@ -4,8 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_cluster::origin;
 use ampora_raft::proposal::RegionStep;
 use ampora_raft::records::Roster;
+use ampora_regions::CallError;
+use ampora_regions::wire::{self, CONTACT_PATH, Contact, MESSAGE_BYTES_MAX, WireRoster};
 use futures_util::future::BoxFuture;
 use http::Method;
 use serde_json::json;
@@ -13,10 +16,7 @@ use tokio::time::{sleep, timeout};
 
 use super::region_proposal;
 use super::remote::Remote;
-use crate::api::Api;
-use crate::cluster::origin;
-use crate::regions::CallError;
-use crate::regions::wire::{self, CONTACT_PATH, Contact, MESSAGE_BYTES_MAX, WireRoster};
+use crate::Api;
 
 /// The pause between two contacts.
 const CONTACT_INTERVAL: Duration = Duration::from_secs(3);

@@ -10,6 +10,11 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::timestamp::rfc3339;
+use ampora_live::events::{LiveKind, encode};
+use ampora_regions::cursor::Cursor;
+use ampora_regions::frames::{EventData, Frame, FrameParser, is_shared};
+use ampora_regions::{CallError, RegionEvents};
 use axum::body::Body;
 use axum::response::Response;
 use futures_util::future::{join_all, ready};
@@ -21,14 +26,9 @@ use tokio::time::{sleep, timeout};
 
 use super::remote::{READ_TIMEOUT, Remote};
 use super::target::{LocalCall, RequestTarget, Scope};
-use crate::api::Api;
-use crate::api::problem::{Code, Problem};
-use crate::api::request_layer::RequestPermit;
-use crate::live::events::{LiveKind, encode};
-use crate::regions::cursor::Cursor;
-use crate::regions::frames::{EventData, Frame, FrameParser, is_shared};
-use crate::regions::{CallError, RegionEvents};
-use crate::view::timestamp::rfc3339;
+use crate::Api;
+use crate::problem::{Code, Problem};
+use crate::request_layer::RequestPermit;
 
 /// The idle time after which a region's stream is reopened. A region sends a keep-alive every 15 s.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(25);
@@ -38,21 +38,21 @@ const REOPEN_PAUSE: Duration = Duration::from_secs(1);
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 
 /// The reachability of each region, as last reported to the client of one event stream.
-pub(in crate::api) struct RegionWatch(BTreeMap<Arc<str>, bool>);
+pub(crate) struct RegionWatch(BTreeMap<Arc<str>, bool>);
 
 impl RegionWatch {
     /// Creates the watch for a new or resumed stream.
     ///
     /// A new stream begins with an event for each unreachable region. A resumed stream begins with an event for
     /// every region, because these events have no id and the client may have missed some.
-    pub(in crate::api) fn new(api: &Api, is_resumed: bool) -> Self {
+    pub(crate) fn new(api: &Api, is_resumed: bool) -> Self {
         // Treat these regions as already reported, so that they cause no initial event.
         let reachable = api.remotes().into_iter().filter(|remote| !is_resumed && remote.is_reachable() == Some(true));
         Self(reachable.map(|remote| (Arc::clone(&remote.link.name), true)).collect())
     }
 
     /// Returns the events for the changes since the last call, if there are any.
-    pub(in crate::api) fn take_changes(&mut self, api: &Api, wall_ms: u64) -> Option<String> {
+    pub(crate) fn take_changes(&mut self, api: &Api, wall_ms: u64) -> Option<String> {
         let (mut previous, mut objects) = (std::mem::take(&mut self.0), Vec::new());
         for remote in api.remotes() {
             let was_reachable = previous.remove(&remote.link.name);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use ampora_proto::config::encode_files;
 use ampora_raft::proposal::RegionStep;
 use ampora_raft::records::Grant;
+use ampora_regions::wire::{self, ExportedRollout, OPERATOR_HEADER, ROLLOUT_PATH};
 use axum::Json;
 use axum::extract::{FromRequest, Request};
 use axum::response::{IntoResponse, Response};
@@ -20,13 +21,12 @@ use super::read::OBJECT_BYTES_MAX;
 use super::remote::Remote;
 use super::target::RequestTarget;
 use super::{grant, region_proposal, require_done};
-use crate::api::configurations::{find_configuration, find_version, read_files};
-use crate::api::extract::{TOKEN_SEPARATOR, WriteRequest};
-use crate::api::groups::NewAssignment;
-use crate::api::groups::dry_run::ChangeQuery;
-use crate::api::problem::{Code, Problem};
-use crate::api::{Api, idempotency};
-use crate::regions::wire::{self, ExportedRollout, OPERATOR_HEADER, ROLLOUT_PATH};
+use crate::configurations::{find_configuration, find_version, read_files};
+use crate::extract::{TOKEN_SEPARATOR, WriteRequest};
+use crate::groups::NewAssignment;
+use crate::groups::dry_run::ChangeQuery;
+use crate::problem::{Code, Problem};
+use crate::{Api, idempotency};
 
 /// The time limit for a write request, which may include the files of a version.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -88,7 +88,7 @@ pub(super) async fn send_rollout_command(
 /// Starts or previews a rollout in another region, using a version from this cluster.
 ///
 /// The version's files are sent only if the region does not have them yet.
-pub(in crate::api) async fn start_rollout(
+pub(crate) async fn start_rollout(
     api: &Api,
     region: &str,
     assignment: &NewAssignment,

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
+use ampora_cluster::peer::KeyHash;
 use ampora_raft::records::{Grant, Invitation, Role};
+use ampora_regions::error::printable;
+use ampora_regions::wire::{OPERATOR_HEADER, REGION_HEADER};
 use axum::extract::{FromRequestParts, Request};
 use http::request::Parts;
 use http::{HeaderMap, Method};
 
-use crate::api::Api;
-use crate::api::auth::{Caller, Credential};
-use crate::api::problem::{Code, Problem};
-use crate::cluster::peer::KeyHash;
-use crate::regions::error::printable;
-use crate::regions::wire::{OPERATOR_HEADER, REGION_HEADER};
+use crate::Api;
+use crate::auth::{Caller, Credential};
+use crate::problem::{Code, Problem};
 
 /// The maximum length of an operator's name. Together with the cluster name, it must fit into an audit record.
 const OPERATOR_BYTES_MAX: usize = 128;
@@ -76,13 +76,13 @@ impl CrossRegionRoute {
 
 /// The key with which the calling node authenticated its connection. Only the peer listener sets this extension.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::api) struct RegionKey(pub(super) KeyHash);
+pub(crate) struct RegionKey(pub(super) KeyHash);
 
 /// An authenticated cluster and its invitation.
 #[derive(Debug)]
-pub(in crate::api) struct InvitedCluster {
-    pub(in crate::api) name: Arc<str>,
-    pub(in crate::api) invitation: Invitation,
+pub(crate) struct InvitedCluster {
+    pub(crate) name: Arc<str>,
+    pub(crate) invitation: Invitation,
 }
 
 impl InvitedCluster {
@@ -109,7 +109,7 @@ impl FromRequestParts<Api> for InvitedCluster {
 }
 
 /// Authenticates a request from another cluster. Read requests get the viewer role, which cannot see secrets.
-pub(in crate::api) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Caller, Problem> {
+pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Caller, Problem> {
     let InvitedCluster { name, invitation } = InvitedCluster::of(api, request.headers(), request.extensions().get())?;
     let is_change = !request.method().is_safe();
     if is_change && invitation.grant == Grant::Read {
@@ -125,7 +125,7 @@ pub(in crate::api) fn identify<B>(api: &Api, request: &http::Request<B>) -> Resu
 }
 
 /// Returns the name of the caller if it is another cluster.
-pub(in crate::api) fn calling_cluster(caller: &Caller) -> Option<Arc<str>> {
+pub(crate) fn calling_cluster(caller: &Caller) -> Option<Arc<str>> {
     let name = caller.token.strip_prefix(TOKEN_PREFIX)?;
     (caller.credential == Credential::Region).then(|| name.into())
 }

@@ -8,8 +8,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::net::{self, HttpLimits, HttpVersion};
+use ampora_base::tasks::Tasks;
+use ampora_cluster::Peering;
+use ampora_cluster::peer::{KeyHash, RegionHandler, RegionStream};
 use ampora_raft::proposal::{Origin, Proposal, RegionStep};
 use ampora_raft::records::{Grant, Role, Roster};
+use ampora_regions::wire::{
+    ACCEPT_PATH, Acceptance, CONTACT_PATH, Contact, MESSAGE_BYTES_MAX, ROLLOUT_PATH, WireRoster,
+};
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::routing::post;
@@ -30,20 +37,13 @@ use tower::ServiceExt;
 
 use super::grant::{self, CrossRegionRoute, InvitedCluster, RegionKey};
 use super::{check_name, contact, region_proposal, require_done};
-use crate::api::auth::Access;
-use crate::api::extract::{self, ClientAddr, RequestId};
-use crate::api::groups::dry_run::apply_to_copy;
-use crate::api::problem::{Code, Problem};
-use crate::api::router::{self, Route};
-use crate::api::summary::FleetSummary;
-use crate::api::{Api, request_layer, rollouts};
-use crate::cluster::Peering;
-use crate::cluster::peer::{KeyHash, RegionHandler, RegionStream};
-use crate::net::{self, HttpLimits, HttpVersion};
-use crate::regions::wire::{
-    ACCEPT_PATH, Acceptance, CONTACT_PATH, Contact, MESSAGE_BYTES_MAX, ROLLOUT_PATH, WireRoster,
-};
-use crate::tasks::Tasks;
+use crate::auth::Access;
+use crate::extract::{self, ClientAddr, RequestId};
+use crate::groups::dry_run::apply_to_copy;
+use crate::problem::{Code, Problem};
+use crate::router::{self, Route};
+use crate::summary::FleetSummary;
+use crate::{Api, request_layer, rollouts};
 
 /// How often a node looks for new regions, and for connections whose key is no longer trusted.
 const CHECK_PERIOD: Duration = Duration::from_millis(500);

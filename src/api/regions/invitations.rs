@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ampora_base::timestamp::rfc3339;
 use ampora_raft::proposal::RegionStep;
 use ampora_raft::records::{Grant, Invitation};
 use axum::Json;
@@ -11,13 +12,12 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{check_name, region_proposal, require_done};
-use crate::api::Api;
-use crate::api::agents::filter::parse_group_selector;
-use crate::api::cluster::NoQuery;
-use crate::api::cluster::join::{generate_token, token_ttl_ms};
-use crate::api::extract::{PathParams, QueryParams, WriteRequest};
-use crate::api::problem::{Code, Problem};
-use crate::view::timestamp::rfc3339;
+use crate::Api;
+use crate::agents::filter::parse_group_selector;
+use crate::cluster::NoQuery;
+use crate::cluster::join::{generate_token, token_ttl_ms};
+use crate::extract::{PathParams, QueryParams, WriteRequest};
+use crate::problem::{Code, Problem};
 
 /// A request to invite another cluster.
 #[derive(Deserialize, ToSchema)]

@@ -3,9 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::config::check_cluster_name;
+use ampora_cluster::token::DecodedJoinToken;
 use ampora_raft::fleet::SCALE_LEVEL;
 use ampora_raft::proposal::RegionStep;
 use ampora_raft::records::{Grant, Region, Roster};
+use ampora_regions::wire::{self, ACCEPT_PATH, Acceptance, CONTACT_PATH, Contact, MESSAGE_BYTES_MAX};
+use ampora_regions::{CallError, Link};
 use axum::Json;
 use axum::extract::State;
 use http::{Method, StatusCode};
@@ -16,15 +20,11 @@ use utoipa::ToSchema;
 use super::export::with_operator_headers;
 use super::remote::{self, READ_TIMEOUT, RegionBody};
 use super::{check_name, contact, region_proposal, require_done};
-use crate::api::Api;
-use crate::api::cluster::NoQuery;
-use crate::api::extract::{PathParams, QueryParams, WriteRequest};
-use crate::api::groups::dry_run::apply_to_copy;
-use crate::api::problem::{Code, Problem};
-use crate::cluster::token::DecodedJoinToken;
-use crate::config::check_cluster_name;
-use crate::regions::wire::{self, ACCEPT_PATH, Acceptance, CONTACT_PATH, Contact, MESSAGE_BYTES_MAX};
-use crate::regions::{CallError, Link};
+use crate::Api;
+use crate::cluster::NoQuery;
+use crate::extract::{PathParams, QueryParams, WriteRequest};
+use crate::groups::dry_run::apply_to_copy;
+use crate::problem::{Code, Problem};
 
 /// The time limit for accepting an invitation, which includes the time that the other cluster needs to write to its
 /// log.

@@ -17,6 +17,7 @@ mod target;
 
 use std::sync::Arc;
 
+use ampora_base::config::{UNNAMED_CLUSTER, check_cluster_name};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{ChangeRegion, Proposal, RegionStep};
@@ -37,7 +38,6 @@ use super::backend::Committed;
 use super::problem::{Code, Problem};
 use super::reject::outcome_error;
 use super::router::Route;
-use crate::config::{UNNAMED_CLUSTER, check_cluster_name};
 
 /// Returns the routes that manage regions and invitations.
 pub(super) fn routes() -> [Route; 6] {

@@ -2,6 +2,10 @@
 
 use std::sync::Arc;
 
+use ampora_regions::cursor::{Cursor, SEPARATOR};
+use ampora_regions::pages::{self, Position, RegionPage};
+use ampora_regions::totals::{CountTotals, SummaryTotals};
+use ampora_regions::{CallError, wire};
 use axum::body::{Body, to_bytes};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -12,16 +16,12 @@ use serde_json::{Map, Value, json};
 
 use super::remote::{MissingRegion, Remote, refusal_problem};
 use super::target::{LocalCall, RequestTarget, Scope};
-use crate::api::Api;
-use crate::api::freshness::{CONSISTENT, STALE};
-use crate::api::live::blocking;
-use crate::api::paging::{ListKind, PageRequest};
-use crate::api::problem::{Code, Problem};
-use crate::api::request_layer::RequestPermit;
-use crate::regions::cursor::{Cursor, SEPARATOR};
-use crate::regions::pages::{self, Position, RegionPage};
-use crate::regions::totals::{CountTotals, SummaryTotals};
-use crate::regions::{CallError, wire};
+use crate::Api;
+use crate::freshness::{CONSISTENT, STALE};
+use crate::live::blocking;
+use crate::paging::{ListKind, PageRequest};
+use crate::problem::{Code, Problem};
+use crate::request_layer::RequestPermit;
 
 /// The maximum size of a page from a region.
 const PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -32,10 +32,10 @@ pub(super) const OBJECT_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// The keys of the items of a page. List handlers that accept `region` add this extension to their response.
 #[derive(Clone, Debug)]
-pub(in crate::api) struct PageKeys {
-    pub(in crate::api) page: PageRequest,
+pub(crate) struct PageKeys {
+    pub(crate) page: PageRequest,
     /// Two keys per item: the sort key for merging the regions' pages, and the key for the item's `continue` token.
-    pub(in crate::api) keys: Vec<(Vec<u8>, Vec<u8>)>,
+    pub(crate) keys: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
 /// Adds the field `positions` to a page: the sort key and `continue` token of each item. Responses without

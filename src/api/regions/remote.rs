@@ -7,8 +7,15 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ampora_base::tasks::Tasks;
+use ampora_base::telemetry;
+use ampora_base::timestamp::rfc3339;
+use ampora_cluster::peer::NodeKey;
 use ampora_raft::outcome::{RegionRejection, Rejection};
 use ampora_raft::records::{Grant, Region};
+use ampora_regions::error::printable;
+use ampora_regions::wire::{Contact, REGION_HEADER, RegionSummary};
+use ampora_regions::{CallError, Link};
 use bytes::Bytes;
 use http::{Method, Request, Response, header};
 use parking_lot::Mutex;
@@ -18,15 +25,8 @@ use tokio_util::sync::CancellationToken;
 use utoipa::ToSchema;
 
 use super::contact;
-use crate::api::Api;
-use crate::api::problem::{Code, Problem};
-use crate::cluster::peer::NodeKey;
-use crate::regions::error::printable;
-use crate::regions::wire::{Contact, REGION_HEADER, RegionSummary};
-use crate::regions::{CallError, Link};
-use crate::tasks::Tasks;
-use crate::telemetry;
-use crate::view::timestamp::rfc3339;
+use crate::Api;
+use crate::problem::{Code, Problem};
 
 /// How long a read waits for a region.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(2);
@@ -35,7 +35,7 @@ const READS_MAX: usize = 32;
 
 /// The regions that this node is calling.
 #[derive(Default)]
-pub(in crate::api) struct RegionRegistry {
+pub(crate) struct RegionRegistry {
     /// The key of this node, and the tasks that contact regions. Until they are set, no region is called.
     pub(super) key_and_tasks: OnceLock<(Arc<NodeKey>, Tasks)>,
     remotes: Mutex<BTreeMap<Arc<str>, Arc<Remote>>>,

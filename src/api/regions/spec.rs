@@ -11,9 +11,9 @@ use super::grant::CrossRegionRoute;
 use super::invitations::{CreatedInvitation, InvitationList, NewInvitation};
 use super::manage::{NewRegion, RegionList};
 use super::remote::{MissingRegion, RegionBody};
-use crate::api::cluster::NoQuery;
-use crate::api::openapi::Operation;
-use crate::api::problem::Code;
+use crate::cluster::NoQuery;
+use crate::openapi::Operation;
+use crate::problem::Code;
 
 /// The schemas that get the field `region`.
 const SCHEMAS_WITH_REGION: [&str; 10] = [
@@ -32,7 +32,7 @@ const SCHEMAS_WITH_REGION: [&str; 10] = [
 const SCHEMAS_WITH_INCOMPLETE: [&str; 6] =
     ["Agent", "AgentList", "CountsByKey", "FleetSummary", "GroupList", "RolloutList"];
 
-pub(in crate::api) fn operations() -> Vec<Operation> {
+pub(crate) fn operations() -> Vec<Operation> {
     let (regions, invitations) = ("/api/v1/regions", "/api/v1/regions/invitations");
     vec![
         Operation::get(regions, "list_regions", "List the clusters that this one may call")
@@ -76,7 +76,7 @@ pub(in crate::api) fn operations() -> Vec<Operation> {
 }
 
 /// Returns the parameter `region` and its errors, if the route can be addressed to other clusters.
-pub(in crate::api) fn describe_parameter(method: &Method, path: &str) -> Option<(Value, Vec<Code>)> {
+pub(crate) fn describe_parameter(method: &Method, path: &str) -> Option<(Value, Vec<Code>)> {
     let route_kind = CrossRegionRoute::of(method, path)?;
     let name_pattern = "[a-z0-9][a-z0-9-]{0,30}";
     let (description, pattern) = if route_kind.allows_all_regions() {
@@ -99,7 +99,7 @@ pub(in crate::api) fn describe_parameter(method: &Method, path: &str) -> Option<
 }
 
 /// Adds the response fields that are present only if the request has the parameter `region`.
-pub(in crate::api) fn describe_fields(schemas: &mut BTreeMap<String, Value>) {
+pub(crate) fn describe_fields(schemas: &mut BTreeMap<String, Value>) {
     let missing_region_schema_name = MissingRegion::name();
     let region = json!({"type": "string", "description": "With `region`: the name of the cluster."});
     let incomplete = json!({

@@ -12,10 +12,10 @@ use url::form_urlencoded;
 use super::grant::{CrossRegionRoute, RegionKey};
 use super::remote::Remote;
 use super::{events, export, read};
-use crate::api::agents::filter::invalid_parameter;
-use crate::api::problem::{Code, Problem};
-use crate::api::request_layer::matched_path;
-use crate::api::{Api, freshness};
+use crate::agents::filter::invalid_parameter;
+use crate::problem::{Code, Problem};
+use crate::request_layer::matched_path;
+use crate::{Api, freshness};
 
 /// The path and the decoded query of a request.
 #[derive(Clone, Debug)]
@@ -92,7 +92,7 @@ impl Scope {
 }
 
 /// Routes an authorized request according to its parameter `region`.
-pub(in crate::api) async fn route_by_region(api: &Api, request: Request, next: Next) -> Result<Response, Problem> {
+pub(crate) async fn route_by_region(api: &Api, request: Request, next: Next) -> Result<Response, Problem> {
     let target = RequestTarget::new(request.uri().path(), request.uri().query().unwrap_or_default());
     let route_kind = matched_path(&request).and_then(|path| CrossRegionRoute::of(request.method(), path));
     // Only requests from other clusters have a `RegionKey`.

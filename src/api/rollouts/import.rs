@@ -12,6 +12,8 @@ use ampora_raft::ids::ConfigHash;
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{CreateVersion, Proposal, StartRollout};
 use ampora_raft::records::{Gate, GateAction, Gates};
+use ampora_regions::wire::ExportedRollout;
+use ampora_view::redact;
 use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -21,16 +23,14 @@ use base64::engine::general_purpose::STANDARD;
 use super::plan::invalid;
 use super::preview::{RolloutPreview, visit_members};
 use super::start::{NewRollout, RolloutStarter, created_response};
-use crate::api::Api;
-use crate::api::agents::parse_selector;
-use crate::api::configurations::{check, file_metadata, staging_proposals};
-use crate::api::extract::{QueryParams, WriteRequest};
-use crate::api::groups::dry_run::{ChangeQuery, apply_to_copy};
-use crate::api::problem::{Code, Problem};
-use crate::api::regions::InvitedCluster;
-use crate::api::reject::{outcome_error, validate_name};
-use crate::regions::wire::ExportedRollout;
-use crate::view::redact;
+use crate::Api;
+use crate::agents::parse_selector;
+use crate::configurations::{check, file_metadata, staging_proposals};
+use crate::extract::{QueryParams, WriteRequest};
+use crate::groups::dry_run::{ChangeQuery, apply_to_copy};
+use crate::problem::{Code, Problem};
+use crate::regions::InvitedCluster;
+use crate::reject::{outcome_error, validate_name};
 
 /// The maximum number of configurations that one invited cluster may store.
 const CONFIGURATIONS_MAX: usize = 100;
@@ -38,7 +38,7 @@ const CONFIGURATIONS_MAX: usize = 100;
 /// `POST /region/v1/rollouts`.
 ///
 /// A request with `files` only stores the version. A request without them starts the rollout of a stored version.
-pub(in crate::api) async fn import(
+pub(crate) async fn import(
     State(api): State<Api>,
     invited: InvitedCluster,
     QueryParams(query): QueryParams<ChangeQuery>,

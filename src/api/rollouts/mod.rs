@@ -13,23 +13,22 @@ mod tests;
 use ampora_raft::ids::RolloutId;
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{Proposal, RegionStep, RolloutCommand, SteerRollout};
+use ampora_rollouts::phase::{self, STATES};
 use axum::extract::State;
 use axum::{Extension, Json};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 pub(super) use self::import::import;
+use self::response::{RolloutBody, RolloutList};
 pub(crate) use self::spec::operations;
 pub(crate) use self::start::start;
-
-use self::response::{RolloutBody, RolloutList};
 use super::Api;
 use super::extract::{PathParams, QueryParams, WriteRequest};
 use super::paging::{ListKind, PageRequest, take};
 use super::problem::{Code, Problem};
 use super::regions::{self, PageKeys};
 use super::reject::outcome_error;
-use crate::rollouts::phase::{self, STATES};
 
 /// The query of `GET /rollouts`.
 #[derive(Debug, Deserialize, IntoParams)]

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use ampora_raft::records::{ChangeWindow, GateAction, Gates, PerGate, Stage, StageScope};
+use ampora_rollouts::schedule::is_time_zone;
+use ampora_view::redact;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::api::agents::filter::parse_group_selector;
-use crate::api::problem::{Code, Problem};
-use crate::rollouts::schedule::is_time_zone;
-use crate::view::redact;
+use crate::agents::filter::parse_group_selector;
+use crate::problem::{Code, Problem};
 
 const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
 const MINUTES_PER_DAY: u16 = 24 * 60;

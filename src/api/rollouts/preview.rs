@@ -2,22 +2,22 @@
 
 use std::sync::Arc;
 
+use ampora_base::timestamp::rfc3339;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::records::{AgentRecord, Stage, StagedPlan};
+use ampora_rollouts::coverage::{Coverage, UncoveredAgent};
+use ampora_view::confirmed::accepts_config;
+use ampora_view::redact;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::plan::{StageAdvance, selector_text};
-use crate::api::groups::dry_run::DryRun;
-use crate::api::groups::{AgentScan, GroupVersion, WouldChange};
-use crate::api::problem::{Code, Problem};
-use crate::api::reject::outcome_error;
-use crate::rollouts::coverage::{Coverage, UncoveredAgent};
-use crate::view::confirmed::accepts_config;
-use crate::view::redact;
-use crate::view::timestamp::rfc3339;
+use crate::groups::dry_run::DryRun;
+use crate::groups::{AgentScan, GroupVersion, WouldChange};
+use crate::problem::{Code, Problem};
+use crate::reject::outcome_error;
 
 /// The maximum number of uids that a preview lists per stage.
 const UIDS_MAX: usize = 1_000;

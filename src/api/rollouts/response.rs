@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
+use ampora_base::timestamp::rfc3339;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{Gate, RolloutFailure, RolloutPlan, RolloutRecord, RolloutState, StageState};
+use ampora_rollouts::phase;
+use ampora_view::redact;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::plan::{OnGate, RolloutGates, RolloutWindow};
 use super::stages::{self, RolloutStage};
-use crate::api::backend::Now;
-use crate::api::groups::GroupVersion;
-use crate::rollouts::phase;
-use crate::view::redact;
-use crate::view::timestamp::rfc3339;
+use crate::backend::Now;
+use crate::groups::GroupVersion;
 
 /// A rollout stores a limited number of distinct error messages. All other failures are listed under this text.
 const OTHER_MESSAGES: &str = "other messages";

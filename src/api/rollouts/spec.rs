@@ -7,9 +7,9 @@ use super::preview::RolloutPreview;
 use super::response::{RolloutBody, RolloutList};
 use super::start::NewRollout;
 use super::{AdvanceQuery, RolloutListQuery};
-use crate::api::groups::dry_run::ChangeQuery;
-use crate::api::openapi::Operation;
-use crate::api::problem::Code;
+use crate::groups::dry_run::ChangeQuery;
+use crate::openapi::Operation;
+use crate::problem::Code;
 
 /// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use ampora_base::timestamp::rfc3339;
 use ampora_raft::fleet::GateReading;
 use ampora_raft::records::{Gate, Gates, OpenedStage, RolloutRecord, RolloutRules, RolloutState, StageState};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::plan::{StageAdvance, selector_text};
-use crate::view::timestamp::rfc3339;
 
 /// A stage and its progress. The counts are defined as in `RolloutCounts`, but include only the agents that this stage
 /// adds to the earlier stages.

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ampora_base::timestamp::parse_rfc3339;
 use ampora_proto::config::Files;
 use ampora_raft::ids::{ConfigHash, RolloutId};
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{Proposal, PutRenderedGroup, RegionStep, Rendered, StartRollout};
 use ampora_raft::records::StagedPlan;
+use ampora_rollouts::schedule::Schedule;
 use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -18,16 +20,14 @@ use utoipa::ToSchema;
 use super::plan::{NewStage, OnGate, RolloutGates, RolloutWindow, invalid};
 use super::preview::{RolloutPreview, check_stages_have_members};
 use super::rollout_response;
-use crate::api::backend::View;
-use crate::api::extract::{QueryParams, WriteRequest};
-use crate::api::groups::dry_run::{self, ChangeQuery, DryRun};
-use crate::api::groups::render::GroupChange;
-use crate::api::groups::{NewAssignment, RENDER_ATTEMPTS};
-use crate::api::problem::Problem;
-use crate::api::reject::{outcome_error, validate_name};
-use crate::api::{Api, regions};
-use crate::rollouts::schedule::Schedule;
-use crate::view::timestamp::parse_rfc3339;
+use crate::backend::View;
+use crate::extract::{QueryParams, WriteRequest};
+use crate::groups::dry_run::{self, ChangeQuery, DryRun};
+use crate::groups::render::GroupChange;
+use crate::groups::{NewAssignment, RENDER_ATTEMPTS};
+use crate::problem::Problem;
+use crate::reject::{outcome_error, validate_name};
+use crate::{Api, regions};
 
 /// How far ahead a rollout can be scheduled: 366 days.
 const START_AHEAD_MS_MAX: u64 = 366 * 24 * 3_600_000;

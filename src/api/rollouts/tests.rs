@@ -9,7 +9,7 @@ use ampora_raft::records::{ConfigStatus, RolloutCounts, RolloutState};
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::api::testing::{TestApp, TestResponse};
+use crate::testing::{TestApp, TestResponse};
 
 /// Creates three agents and two configuration versions.
 async fn app() -> (TestApp, Vec<Value>) {

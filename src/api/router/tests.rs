@@ -6,9 +6,9 @@ use ampora_raft::records::Role;
 use http::Method;
 
 use super::{Access, routes};
-use crate::api::backend::{NodeHealth, ProposeError, SubsystemHealth, SubsystemState};
-use crate::api::settings::{Limits, Settings};
-use crate::api::testing::TestApp;
+use crate::backend::{NodeHealth, ProposeError, SubsystemHealth, SubsystemState};
+use crate::settings::{Limits, Settings};
+use crate::testing::TestApp;
 
 mod refusals;
 

@@ -9,6 +9,7 @@ mod ticket;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::timestamp::rfc3339;
 use ampora_raft::records::{BrowserChange, BrowserSession, LoginLink, Token};
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
@@ -32,7 +33,6 @@ use super::extract::{ClientAddr, RequestId};
 use super::openapi::Operation;
 use super::problem::{Code, Problem};
 use super::{Api, extract};
-use crate::view::timestamp::rfc3339;
 
 const SESSION_LIFETIME_MS: u64 = 12 * 3_600_000;
 const LINK_LIFETIME_MS: u64 = 60_000;

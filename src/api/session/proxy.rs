@@ -2,10 +2,10 @@
 
 use ampora_raft::records::Role;
 
-use crate::api::auth::{Caller, Credential, unauthenticated};
-use crate::api::browser::{Ingress, single_header};
-use crate::api::problem::Problem;
-use crate::api::{Api, tokens};
+use crate::auth::{Caller, Credential, unauthenticated};
+use crate::browser::{Ingress, single_header};
+use crate::problem::Problem;
+use crate::{Api, tokens};
 
 const USER_HEADER: &str = "x-forwarded-user";
 const ROLE_HEADER: &str = "x-forwarded-role";
@@ -32,7 +32,7 @@ pub(crate) fn proxy_user<B>(api: &Api, request: &http::Request<B>) -> Result<Opt
     };
     Ok(Some(Caller {
         actor: user.into(),
-        token: format!("proxy-{}", hex::encode(&crate::access::secrets::hash(user)[..8])).into(),
+        token: format!("proxy-{}", hex::encode(&ampora_base::access::secrets::hash(user)[..8])).into(),
         role,
         credential: Credential::Proxy,
     }))

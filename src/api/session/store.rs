@@ -8,9 +8,9 @@ use ampora_raft::proposal::{ChangeBrowserSessions, Origin, Proposal};
 use ampora_raft::records::{BrowserChange, BrowserSessions, Role, Token};
 use parking_lot::Mutex;
 
-use crate::api::Api;
-use crate::api::backend::ProposeError;
-use crate::api::extract::{ClientAddr, RequestId, TOKEN_SEPARATOR};
+use crate::Api;
+use crate::backend::ProposeError;
+use crate::extract::{ClientAddr, RequestId, TOKEN_SEPARATOR};
 
 /// Where a session or login link is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

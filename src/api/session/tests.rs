@@ -6,10 +6,10 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::{LINK_LIFETIME_MS, SESSION_LIFETIME_MS};
-use crate::api::backend::ProposeError;
-use crate::api::browser::Ingress;
-use crate::api::settings::Settings;
-use crate::api::testing::{TestApp, TestRequest, TestResponse};
+use crate::backend::ProposeError;
+use crate::browser::Ingress;
+use crate::settings::Settings;
+use crate::testing::{TestApp, TestRequest, TestResponse};
 
 const SESSION: &str = "/api/v1/session";
 const LINKS: &str = "/api/v1/session/links";

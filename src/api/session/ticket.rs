@@ -4,16 +4,16 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::access::secrets;
 use ampora_raft::records::{Role, Token};
 use http::{HeaderMap, HeaderValue, header};
 
 use super::store::SessionScope;
-use crate::access::secrets;
-use crate::api::Api;
-use crate::api::auth::{self, Caller, Credential};
-use crate::api::browser::RequestedUrl;
-use crate::api::extract::ClientAddr;
-use crate::api::problem::{Code, Problem};
+use crate::Api;
+use crate::auth::{self, Caller, Credential};
+use crate::browser::RequestedUrl;
+use crate::extract::ClientAddr;
+use crate::problem::{Code, Problem};
 
 /// The maximum number of times that a node sleeps while it waits for a ticket's log entry.
 const CATCH_UP_SLEEPS_MAX: u32 = 100;

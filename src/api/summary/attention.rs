@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::timestamp::rfc3339;
+use ampora_live::index::{AgentIndex, ProblemKind, SharedProblem};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::NodeId;
 use ampora_raft::records::{Rollout, RolloutRecord, RolloutState};
+use ampora_view::redact;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api::backend::{Now, RaftStatus};
-use crate::live::index::{AgentIndex, ProblemKind, SharedProblem};
-use crate::view::redact;
-use crate::view::timestamp::rfc3339;
+use crate::backend::{Now, RaftStatus};
 
 /// The maximum number of problems in a summary.
 const CONCERNS_MAX: usize = 50;

@@ -6,6 +6,9 @@ mod attention;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ampora_live::index::AgentIndex;
+use ampora_live::state::{Condition, ConfigCondition};
+use ampora_live::trend::TrendPoint;
 use ampora_raft::records::RolloutState;
 use axum::Json;
 use axum::extract::State;
@@ -20,9 +23,6 @@ use super::cluster::{self, NoQuery};
 use super::extract::QueryParams;
 use super::openapi::Operation;
 use super::problem::Problem;
-use crate::live::index::AgentIndex;
-use crate::live::state::{Condition, ConfigCondition};
-use crate::live::trend::TrendPoint;
 
 /// The state of the fleet.
 #[derive(Debug, Serialize, ToSchema)]

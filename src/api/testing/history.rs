@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use ampora_history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use ampora_raft::ids::InstanceUid;
 use ampora_storage::history::event::EventKind;
 use ampora_storage::history::query::{AgentSnapshot, Item, PartialPage, Query};
 
 use super::TestApp;
-use crate::history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 
 /// The events of each agent, and an optional injected error.
 #[derive(Default)]

@@ -10,9 +10,9 @@ use http::Method;
 use serde_json::Value;
 
 use super::{TestApp, WALL_MS};
-use crate::api::backend::Backend;
-use crate::api::settings::Settings;
-use crate::api::{Api, admin};
+use crate::backend::Backend;
+use crate::settings::Settings;
+use crate::{Api, admin};
 
 /// Encodes the value of a query parameter.
 pub(crate) fn encoded(text: &str) -> String {

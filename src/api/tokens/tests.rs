@@ -4,7 +4,7 @@ use ampora_raft::records::Role;
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::api::testing::{TestApp, TestRequest, TestResponse};
+use crate::testing::{TestApp, TestRequest, TestResponse};
 
 impl TestApp {
     fn as_admin(&self, method: Method, path: &str) -> TestRequest<'_> {

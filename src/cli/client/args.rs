@@ -8,7 +8,7 @@ use super::{
     dispatch::DispatchCommand, enrollment::EnrollmentCommand, groups::GroupsCommand, http::Call,
     regions::RegionsCommand, rollouts::RolloutsCommand, times::parse_time, tokens::TokensCommand,
 };
-use crate::cli::args::ConnectionArgs;
+use crate::args::ConnectionArgs;
 
 /// A command for a running node.
 #[derive(Debug, Subcommand)]

@@ -7,8 +7,8 @@ use super::http::Call;
 use super::output::Renderers;
 use super::text::{RenderOptions, cell, items, table};
 use super::with_node;
-use crate::cli::args::ConnectionArgs;
-use crate::cli::{CliError, ProcessContext};
+use crate::args::ConnectionArgs;
+use crate::{CliError, ProcessContext};
 
 /// The check fails if a resource uses more than this fraction of its limit.
 const SHARE_MAX: f64 = 0.8;
@@ -22,7 +22,7 @@ const VIEW: Renderers = Renderers {
 ///
 /// # Errors
 /// Fails if the request fails, a member's usage is missing, or a resource is close to its limit.
-pub(in crate::cli) fn check_capacity(connection: ConnectionArgs, process: &ProcessContext) -> Result<(), CliError> {
+pub(crate) fn check_capacity(connection: ConnectionArgs, process: &ProcessContext) -> Result<(), CliError> {
     with_node(connection, process, async |context| {
         let response = context.client.get(Call::get(&["capacity"])).await?;
         context.show(&response, VIEW)?;

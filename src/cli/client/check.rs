@@ -3,6 +3,8 @@
 
 use std::path::PathBuf;
 
+use ampora_api::check_files;
+use ampora_collector::yaml;
 use ampora_proto::config::{File, Files};
 use bytes::Bytes;
 use clap::Args;
@@ -16,10 +18,8 @@ use super::http::{Body, Call, Client};
 use super::output::{Output, Renderers};
 use super::text::{cell, counted, escape, items, number, text_at};
 use super::{build_runtime, connect, output_settings};
-use crate::api::check_files;
-use crate::cli::args::ConnectionArgs;
-use crate::cli::{CliError, ProcessContext, print};
-use crate::collector::yaml;
+use crate::args::ConnectionArgs;
+use crate::{CliError, ProcessContext, print};
 
 /// Arguments of `check collector`.
 #[derive(Debug, Args)]
@@ -48,7 +48,7 @@ struct InputFile {
 ///
 /// # Errors
 /// Fails if a file cannot be read, the request fails, or the files have errors.
-pub(in crate::cli) fn check_collector(
+pub(crate) fn check_collector(
     args: CollectorArgs,
     leading_args: ConnectionArgs,
     process: &ProcessContext,

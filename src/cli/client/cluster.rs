@@ -12,7 +12,7 @@ use super::http::Call;
 use super::output::Renderers;
 use super::text::{RenderOptions, age, card, cell, items, table, text_at};
 use super::{tokens, watch};
-use crate::cli::CliError;
+use crate::CliError;
 
 /// The subcommands of `ampora cluster`.
 #[derive(Debug, Subcommand)]

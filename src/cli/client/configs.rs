@@ -20,8 +20,8 @@ use super::text::{
     RenderOptions, age, card, cell, counted, escape_lines, items, number, short_hash, table, text_at, version, warning,
 };
 use super::watch;
-use crate::cli::args::Format;
-use crate::cli::{CliError, print_bytes};
+use crate::args::Format;
+use crate::{CliError, print_bytes};
 
 /// The subcommands of `ampora configs`.
 #[derive(Debug, Subcommand)]

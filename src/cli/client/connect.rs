@@ -4,14 +4,14 @@
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
+use ampora_base::config::{self, Config, Secret, TargetNode};
+use ampora_base::net::trust::ServerTrust;
 use ampora_storage::store;
 use url::Url;
 
 use super::error::ClientError;
-use crate::cli::args::ConnectionArgs;
-use crate::cli::{CliError, ProcessContext, sources};
-use crate::config::{self, Config, Secret, TargetNode};
-use crate::net::trust::ServerTrust;
+use crate::args::ConnectionArgs;
+use crate::{CliError, ProcessContext, sources};
 
 /// Maximum size of a token file.
 const TOKEN_FILE_BYTES_MAX: u64 = 4096;

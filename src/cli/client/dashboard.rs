@@ -10,7 +10,7 @@ use super::CommandContext;
 use super::http::Call;
 use super::output::{Renderers, print_note};
 use super::text::cell;
-use crate::cli::{CliError, args::ConnectionArgs};
+use crate::{CliError, args::ConnectionArgs};
 
 /// Arguments of `dashboard`.
 #[derive(Debug, Args)]

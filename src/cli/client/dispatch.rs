@@ -12,7 +12,7 @@ use super::http::Call;
 use super::output::Renderers;
 use super::text::{RenderOptions, age, card, cell, counted, items, number, table, text_at};
 use super::watch;
-use crate::cli::CliError;
+use crate::CliError;
 
 /// The subcommands of `ampora dispatch`.
 #[derive(Debug, Subcommand)]

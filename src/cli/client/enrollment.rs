@@ -15,7 +15,7 @@ use super::output::Renderers;
 use super::text::{RenderOptions, age, card, cell, escape, items, number, table, text_at};
 use super::times::parse_seconds;
 use super::tokens::{ids, revoke, secret_lines};
-use crate::cli::CliError;
+use crate::CliError;
 
 /// The subcommands of `ampora enrollment`.
 #[derive(Debug, Subcommand)]

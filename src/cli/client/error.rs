@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use ampora_base::net::trust::TrustError;
+
 use super::problem::Problem;
-use crate::net::trust::TrustError;
 
 /// The failure of a client command.
 #[derive(Debug, thiserror::Error)]

@@ -2,7 +2,9 @@
 
 use std::path::PathBuf;
 
+use actions::{ActionArgs, PreviewArgs};
 use clap::{Subcommand, ValueEnum};
+use dry_run::{affected_uids, dry_run_text};
 use http::{Method, StatusCode};
 use serde_json::{Map, Value, json};
 
@@ -14,10 +16,7 @@ use super::output::Renderers;
 use super::regions::scope::list_table;
 use super::text::{RenderOptions, age, card, cell, counted, items, number, text_at, version};
 use super::watch;
-use crate::cli::CliError;
-
-use actions::{ActionArgs, PreviewArgs};
-use dry_run::{affected_uids, dry_run_text};
+use crate::CliError;
 
 mod actions;
 mod dry_run;

@@ -5,6 +5,8 @@ mod pages;
 
 use std::time::Duration;
 
+use ampora_base::entropy;
+use ampora_base::net::trust;
 use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use reqwest::redirect;
@@ -14,8 +16,6 @@ use url::Url;
 use super::connect::{ClientSettings, TokenLookup};
 use super::error::ClientError;
 use super::problem::Problem;
-use crate::entropy;
-use crate::net::trust;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time limit of a request. It allows for the 10 s that a node waits for a commit, plus a large upload on a slow
@@ -249,7 +249,7 @@ impl Client {
             request = request.query(&[("region", region)]);
         }
         if let Some(idempotency_key) = idempotency_key {
-            request = request.header(crate::api::idempotency::HEADER, idempotency_key);
+            request = request.header(ampora_api::idempotency::HEADER, idempotency_key);
         }
         request = match call.revision {
             None => request,

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
+use ampora_live::query::reserved_key;
 use ampora_raft::selector::Selector;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -20,9 +22,7 @@ use super::naming::{AgentName, parse_agent_name};
 use super::output::{ProgressLine, Renderers};
 use super::text::{cell, counted, number};
 use super::times::parse_seconds;
-use crate::cli::CliError;
-use crate::clock::SystemClock;
-use crate::live::query::reserved_key;
+use crate::CliError;
 
 /// The REST API's default for `expires_in_seconds`.
 const EXPIRY_DEFAULT_S: u64 = 3600;

@@ -3,6 +3,9 @@
 //!
 //! The commands get all information about the fleet from the REST API.
 
+use ampora_base::clock::SystemClock;
+use ampora_raft::time::Clock;
+use serde_json::Value;
 use tokio::runtime::{Builder, Runtime};
 
 use self::{
@@ -11,9 +14,6 @@ use self::{
     output::{Output, Renderers, print_note},
 };
 use super::{CliError, ProcessContext, args::ConnectionArgs};
-use crate::clock::SystemClock;
-use ampora_raft::time::Clock;
-use serde_json::Value;
 
 mod agents;
 pub mod args;

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::error::ClientError;
 use super::text::{RenderOptions, escape_json, escape_lines};
-use crate::cli::{CliError, args::Format, print};
+use crate::{CliError, args::Format, print};
 
 /// The functions that turn a command's response into text, for the formats other than JSON and YAML.
 #[derive(Clone, Copy)]

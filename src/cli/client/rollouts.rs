@@ -18,7 +18,7 @@ use super::output::Renderers;
 use super::regions::scope::list_table;
 use super::text::{RenderOptions, age, card, cell, items, number, table, text_at, version};
 use super::watch;
-use crate::cli::CliError;
+use crate::CliError;
 
 /// The subcommands of `ampora rollouts`.
 #[derive(Debug, Subcommand)]

@@ -11,7 +11,7 @@ use super::output::Renderers;
 use super::regions::scope::SUMMARY;
 use super::text::{RenderOptions, card, cell, counted, items, number, text_at};
 use super::watch;
-use crate::cli::CliError;
+use crate::CliError;
 
 const STATUS: Renderers = Renderers { text: status_text, names: |response| vec![cell(response, "/url")] };
 

@@ -1,9 +1,8 @@
 //! Parses times and durations: `24h`, `2026-12-17`, `2026-12-17 10:00`, or RFC 3339.
 
+use ampora_base::clock::SystemClock;
+use ampora_base::timestamp::{parse_rfc3339, rfc3339};
 use ampora_raft::time::Clock;
-
-use crate::clock::SystemClock;
-use crate::view::timestamp::{parse_rfc3339, rfc3339};
 
 /// The duration units, in seconds.
 const UNITS: [(char, u64); 5] = [('s', 1), ('m', 60), ('h', 3_600), ('d', 86_400), ('w', 604_800)];

@@ -11,7 +11,7 @@ use super::naming::find_by_id_or_name;
 use super::output::{Renderers, print_note};
 use super::text::{RenderOptions, age, card, cell, items, table, text_at};
 use super::times::parse_seconds;
-use crate::cli::{CliError, args::Format};
+use crate::{CliError, args::Format};
 
 /// The subcommands of `ampora tokens`.
 #[derive(Debug, Subcommand)]

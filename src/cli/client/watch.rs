@@ -6,6 +6,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
 use ampora_raft::time::Clock;
 use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
@@ -16,8 +17,7 @@ use super::args::WatchArgs;
 use super::error::ClientError;
 use super::http::Call;
 use super::output::{Renderers, print_note};
-use crate::cli::{CliError, print};
-use crate::clock::SystemClock;
+use crate::{CliError, print};
 
 /// The delay before the event stream is reopened. It is also the polling interval while the stream is unavailable.
 const RECONNECT_DELAY: Duration = Duration::from_secs(2);

@@ -9,6 +9,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
+use ampora_base::entropy::Entropy;
+use ampora_base::tasks::Tasks;
+use ampora_base::telemetry::peers::PeerRejection;
 use ampora_raft::consensus::{PeerNetwork, RaftRequest, RaftResponse};
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use ampora_raft::time::Clock;
@@ -32,10 +36,6 @@ use super::key::{KeyHash, NodeKey};
 use super::link::{Lane, LinkContext, PeerLink, connect, explain_tls_error, unknown_peer};
 use super::outages::Outages;
 use super::serve::SMALL_FRAME_BYTES;
-use crate::clock::SystemClock;
-use crate::entropy::Entropy;
-use crate::tasks::Tasks;
-use crate::telemetry::peers::PeerRejection;
 
 /// A client for calls to other nodes. Clones share their connections.
 #[derive(Clone)]

@@ -9,6 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
+use ampora_base::entropy::Entropy;
+use ampora_base::net::limits::WriteTimeout;
+use ampora_base::telemetry::peers::PeerRejection;
 use ampora_raft::ids::NodeId;
 use ampora_raft::time::Clock;
 use bytes::Bytes;
@@ -28,10 +32,6 @@ use super::listener::WRITE_TIMEOUT;
 use super::outages::{OutageWatch, Outages};
 use super::serve::{BUDGET_UNIT_BYTES, IN_FLIGHT_MAX, permits_for};
 use super::trust::{client_settings, peer_key, server_name};
-use crate::clock::SystemClock;
-use crate::entropy::Entropy;
-use crate::net::limits::WriteTimeout;
-use crate::telemetry::peers::PeerRejection;
 
 /// The maximum number of queued calls.
 const QUEUED_CALLS_MAX: usize = 64;

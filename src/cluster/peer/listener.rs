@@ -6,6 +6,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
+use ampora_base::net;
+use ampora_base::net::limits::{ConnectionSlot, ConnectionSlots, CutReason, WriteTimeout, count_cut};
+use ampora_base::tasks::Tasks;
+use ampora_base::telemetry::log_limiter::LogLimiter;
+use ampora_base::telemetry::peers::PeerRejection;
 use ampora_raft::time::Clock;
 use parking_lot::Mutex;
 use rustls::ServerConfig;
@@ -23,12 +29,6 @@ use super::join_proof::{ChannelBinding, channel_binding};
 use super::key::{KeyHash, NodeKey};
 use super::serve::{CallMemory, SMALL_FRAME_BYTES, ServeContext, serve};
 use super::trust::{PeerIdentity, REGION_PROTOCOL, TrustedKeys, peer_key, server_settings};
-use crate::clock::SystemClock;
-use crate::net;
-use crate::net::limits::{ConnectionSlot, ConnectionSlots, CutReason, WriteTimeout, count_cut};
-use crate::tasks::Tasks;
-use crate::telemetry::log_limiter::LogLimiter;
-use crate::telemetry::peers::PeerRejection;
 
 /// The total connection limit. Above it, the oldest connection without a member's key is evicted.
 const CONNECTIONS_MAX: usize = 256;

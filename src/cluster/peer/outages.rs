@@ -5,12 +5,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
 use ampora_raft::ids::NodeId;
 use ampora_raft::time::Clock;
 use parking_lot::Mutex;
 
 use super::address_book::AddressBook;
-use crate::clock::SystemClock;
 
 /// An outage is logged once it has lasted this long. A normal restart takes less time, so it is not logged.
 const LOG_THRESHOLD: Duration = Duration::from_secs(5);

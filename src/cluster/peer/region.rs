@@ -5,6 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use ampora_base::net::limits::WriteTimeout;
 use futures_util::future::BoxFuture;
 use rustls::pki_types::ServerName;
 use tokio::io::AsyncBufReadExt;
@@ -13,7 +14,6 @@ use tokio_rustls::{TlsConnector, client, server};
 
 use super::key::{KeyHash, NodeKey};
 use super::trust::{REGION_PROTOCOL, client_settings};
-use crate::net::limits::WriteTimeout;
 
 /// An authenticated connection from another cluster.
 pub type RegionStream = server::TlsStream<WriteTimeout<TcpStream>>;

@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::telemetry::peers::PeerRejection;
 use ampora_storage::codec::{EnvelopeKind, decode_message, encode_message};
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -19,7 +20,6 @@ use super::frames::{self, FRAME_BYTES_MAX, FrameError, FrameHeader, FrameKind};
 use super::join_proof::{ChannelBinding, verify_proof};
 use super::key::KeyHash;
 use super::trust::{PeerIdentity, TrustedKeys};
-use crate::telemetry::peers::PeerRejection;
 
 /// The maximum number of concurrent calls per connection. Further calls are not read until a running call completes.
 pub(super) const IN_FLIGHT_MAX: usize = 64;

@@ -5,6 +5,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::net;
+use ampora_base::tasks::Tasks;
 use ampora_raft::consensus::{RaftRequest, RaftResponse};
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use bytes::Bytes;
@@ -17,8 +19,6 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{Semaphore, watch};
 
 use super::*;
-use crate::net;
-use crate::tasks::Tasks;
 
 /// A timeout that expires only if a test hangs, even on a busy machine.
 pub(super) const LONG: Duration = Duration::from_secs(25);
@@ -177,7 +177,7 @@ pub(super) async fn node(id: u64) -> TestPeer {
         book.clone(),
         &tasks,
         tokio::runtime::Handle::current(),
-        crate::entropy::Entropy::from_fn(|| u64::MAX / 2),
+        ampora_base::entropy::Entropy::from_fn(|| u64::MAX / 2),
     );
     TestPeer { id, key, trust, book, peers, handler, address, tasks, listening }
 }

@@ -5,6 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
+use ampora_base::entropy::Entropy;
+use ampora_base::net;
+use ampora_base::tasks::Tasks;
 use ampora_raft::consensus::PeerNetwork;
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use bytes::Bytes;
@@ -16,10 +20,6 @@ use super::testing::{
     node, read_index, response, vote, wait_until,
 };
 use super::*;
-use crate::clock::SystemClock;
-use crate::entropy::Entropy;
-use crate::net;
-use crate::tasks::Tasks;
 
 mod impostor;
 

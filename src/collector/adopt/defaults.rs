@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 
 use super::Adoption;
 use super::setting::SettingValue;
-use crate::collector::components::{Component, ComponentKind, normalize_type};
+use crate::components::{Component, ComponentKind, normalize_type};
 
 /// The known defaults, structured like a collector configuration.
 pub(super) static DEFAULTS: LazyLock<SettingValue> =

@@ -11,11 +11,12 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ampora_view::redact::{self, REPLACEMENT};
+
 use self::setting::SettingValue;
 use super::check::SourceFile;
 use super::components::ComponentKind;
 use super::yaml;
-use crate::view::redact::{self, REPLACEMENT};
 
 /// The file in which a collector reports its configuration as it was written.
 const RAW_FILE_NAME: &str = "raw";

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::collector::tree::{self, YamlNode, YamlValue};
+use crate::tree::{self, YamlNode, YamlValue};
 
 /// The maximum nesting depth of an editable document. It bounds the indentation, and therefore the size of the output.
 const DEPTH_MAX: usize = 24;

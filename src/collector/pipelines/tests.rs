@@ -1,6 +1,6 @@
 //! Tests of the pipeline checks.
 
-use crate::collector::check::{CheckReport, Severity, SourceFile, check};
+use crate::check::{CheckReport, Severity, SourceFile, check};
 
 const COMPLETE: &str = "\
 receivers: {otlp: , hostmetrics/a: }

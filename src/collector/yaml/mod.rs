@@ -12,7 +12,7 @@ mod tests;
 mod text;
 
 use self::decode::{NodeDecoder, NodeSummary};
-pub(crate) use self::text::decode as decode_text;
+pub use self::text::decode as decode_text;
 
 /// A summary of a valid YAML file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,7 +82,7 @@ fn check_start_of_next_document(next: yaml_serde::Deserializer<'_>, text: &str) 
 }
 
 /// Separates the position of an error from its message.
-pub(crate) fn syntax_error(error: &yaml_serde::Error) -> SyntaxError {
+pub fn syntax_error(error: &yaml_serde::Error) -> SyntaxError {
     let location = error.location();
     let (line, column) = location.map_or((1, 1), |location| (location.line(), location.column()));
     // The library's message repeats the position.

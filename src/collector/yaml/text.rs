@@ -16,7 +16,7 @@ const BRACKETS_MAX: usize = 1024;
 const SUBSTITUTE: char = '\u{a789}';
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark, which some editors write.
-pub(crate) fn decode(file: &[u8]) -> Result<Cow<'_, str>, SyntaxError> {
+pub fn decode(file: &[u8]) -> Result<Cow<'_, str>, SyntaxError> {
     let decode_utf16 = |bytes: &[u8], to_unit: fn([u8; 2]) -> u16| {
         let (pairs, rest) = bytes.as_chunks::<2>();
         let units: Vec<u16> = pairs.iter().copied().map(to_unit).collect();

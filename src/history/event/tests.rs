@@ -4,9 +4,9 @@ use ampora_proto::wire;
 use ampora_raft::ids::{Fence, InstanceUid};
 use ampora_raft::records::Label;
 use proptest::prelude::*;
+use prost::Message;
 
 use super::*;
-use crate::view::reported::encoded;
 
 /// Returns the stored JSON of an event and of its document, and asserts the properties that all events share.
 fn event_json(event: AgentEvent) -> (Value, Option<Value>) {
@@ -238,4 +238,8 @@ proptest! {
     fn every_event_is_valid_json_within_the_size_limit(event in any_event()) {
         event_json(event);
     }
+}
+
+fn encoded(message: &impl Message) -> bytes::Bytes {
+    message.encode_to_vec().into()
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::entropy::Entropy;
+use ampora_base::entropy::Entropy;
 
 /// The delay after the first failure.
 const FIRST_DELAY: Duration = Duration::from_millis(500);
@@ -12,23 +12,24 @@ const DELAY_MAX: Duration = Duration::from_secs(15);
 
 /// The state of an exponential backoff.
 #[derive(Debug)]
-pub(crate) struct Backoff {
+pub struct Backoff {
     next: Duration,
     entropy: Entropy,
 }
 
 impl Backoff {
-    pub(crate) fn new() -> Self {
+    /// Starts with the shortest wait.
+    pub fn new() -> Self {
         Self { next: FIRST_DELAY, entropy: Entropy::system() }
     }
 
     /// Resets the delay after a success.
-    pub(crate) fn reset(&mut self) {
+    pub fn reset(&mut self) {
         self.next = FIRST_DELAY;
     }
 
     /// Returns 50 to 100% of the current delay, and doubles the delay for the next call.
-    pub(crate) fn next_delay(&mut self) -> Duration {
+    pub fn next_delay(&mut self) -> Duration {
         let [jitter]: [u8; 1] = self.entropy.bytes();
         let delay = self.next.mul_f64(0.5 + f64::from(jitter) / 512.0);
         self.next = (self.next * 2).min(DELAY_MAX);

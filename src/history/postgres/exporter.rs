@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ampora_base::telemetry::history::{self as history_metrics, DropReason};
+use ampora_base::telemetry::names;
 use ampora_raft::consensus::Consensus;
 use ampora_raft::time::Clock;
 use ampora_storage::history::export::{ExportLimits, ExportStep, Exporter, SinkError};
@@ -13,9 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::backoff::Backoff;
 use super::{PostgresHandle, PostgresTask, prepare_schema};
-use crate::history::writer::FlushWatch;
-use crate::telemetry::history::{self as history_metrics, DropReason};
-use crate::telemetry::names;
+use crate::writer::FlushWatch;
 
 /// The polling interval while the writer flushes no new events.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -3,19 +3,19 @@
 //! Every node runs the [`exporter`]. The audit export and retention run on one node at a time, under a lease. While
 //! Postgres is unavailable, data waits in the spool (the node's history files) or in the replicated state.
 
-pub(crate) mod backoff;
+pub mod backoff;
 pub mod exporter;
 mod query_metrics;
 pub mod watcher;
 
 use std::sync::Arc;
 
+use ampora_base::config::{self, PostgresTls};
 use ampora_storage::postgres::{self, Error, Options, Postgres, SslSetting};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use self::query_metrics::QueryMetrics;
-use crate::config::{self, PostgresTls};
 
 /// The Postgres servers and the status of the tasks that use them. Clones share their state.
 #[derive(Clone, Debug)]
@@ -78,20 +78,20 @@ impl PostgresHandle {
     }
 
     /// Waits until the schema is known to be current.
-    pub(crate) async fn wait_for_schema(&self) {
+    pub async fn wait_for_schema(&self) {
         // Cannot fail, because `self` owns the sender.
         drop(self.is_schema_current.subscribe().wait_for(|ready| *ready).await);
     }
 
     /// Clears a task's error and logs the recovery.
-    pub(crate) fn report_success(&self, task: PostgresTask) {
+    pub fn report_success(&self, task: PostgresTask) {
         if self.replace_error(task, None).is_some() {
             tracing::info!(?task, "writing history to Postgres");
         }
     }
 
     /// Sets a task's error and logs it if it is new.
-    pub(crate) fn report_failure(&self, task: PostgresTask, reason: String) {
+    pub fn report_failure(&self, task: PostgresTask, reason: String) {
         let before = self.replace_error(task, Some(reason.clone()));
         if before.as_ref() != Some(&reason) {
             tracing::warn!(?task, %reason, "cannot write history to Postgres; retrying");
@@ -111,13 +111,13 @@ impl PostgresHandle {
     }
 
     /// Returns a guard that clears the error of `task` when dropped. Hold it while this node runs `task` as a duty.
-    pub(crate) fn duty_guard(&self, task: PostgresTask) -> DutyGuard {
+    pub fn duty_guard(&self, task: PostgresTask) -> DutyGuard {
         DutyGuard(self.clone(), task)
     }
 }
 
 /// Clears a duty's error when this node stops performing it.
-pub(crate) struct DutyGuard(PostgresHandle, PostgresTask);
+pub struct DutyGuard(PostgresHandle, PostgresTask);
 
 impl Drop for DutyGuard {
     fn drop(&mut self) {

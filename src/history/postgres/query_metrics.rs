@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
+use ampora_base::telemetry::names;
 use ampora_storage::postgres::{Observer, ServerRole};
-
-use crate::clock::SystemClock;
-use crate::telemetry::names;
 
 /// Records the duration of queries in a histogram.
 pub(super) struct QueryMetrics;

@@ -1,11 +1,11 @@
 //! Monitors the lag of the Postgres replica and the usage of the connection pool.
 
+use ampora_base::telemetry::names;
 use ampora_storage::postgres::PoolStatus;
 use ampora_storage::postgres::reader::REPLICA_CHECK_INTERVAL;
 use tokio_util::sync::CancellationToken;
 
 use super::PostgresHandle;
-use crate::telemetry::names;
 
 /// Checks the replica and updates the pool's metrics periodically, until `stop` is cancelled.
 pub async fn drive(postgres: PostgresHandle, stop: CancellationToken) {

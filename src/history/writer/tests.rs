@@ -2,16 +2,16 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ampora_base::clock::SystemClock;
 use ampora_raft::ids::{Fence, InstanceUid};
 use ampora_raft::records::Transport;
 use bytes::Bytes;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use parking_lot::Mutex;
+use prost::Message;
 
 use super::*;
-use crate::clock::SystemClock;
-use crate::history::event::AgentEvent;
-use crate::view::reported::encoded;
+use crate::event::AgentEvent;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -144,7 +144,7 @@ async fn writer_recovers_after_a_full_disk() {
     sink.is_disk_full.store(true, Ordering::Relaxed);
     queue.push(pending(2));
     let drained = tokio::time::timeout(TIMEOUT, async {
-        while queue.len() > 0 {
+        while queue.event_count() > 0 {
             tokio::task::yield_now().await;
         }
     });
@@ -208,7 +208,7 @@ fn a_long_trim_pauses_before_the_queue_overflows() {
 fn shared_document_is_appended_once() {
     let sink = Arc::new(MemorySink::default());
     let (mut writer, _flush_watch) = HistoryWriter::new(HistoryQueue::new(), sink.clone(), Arc::new(SystemClock));
-    let body = encoded(&ampora_proto::wire::EffectiveConfig::default());
+    let body = ampora_proto::wire::EffectiveConfig::default().encode_to_vec().into();
     writer.write(&[(1, 1), (2, 2), (3, 1)].map(|(at_ms, hash)| PendingEvent {
         event: AgentEvent::EffectiveConfig { hash: BodyHash([hash; 32]), body: Bytes::clone(&body) },
         ..pending(at_ms)

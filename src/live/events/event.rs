@@ -2,15 +2,15 @@
 
 use std::sync::{Arc, OnceLock};
 
+use ampora_base::timestamp::rfc3339;
 use ampora_raft::ids::{DispatchId, InstanceUid};
 use ampora_raft::records::Role;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::live::index::{AgentIndex, IndexedAgent};
-use crate::live::row::AgentRow;
-use crate::live::state::{AgentState, named_enum};
-use crate::view::timestamp::rfc3339;
+use crate::index::{AgentIndex, IndexedAgent};
+use crate::row::AgentRow;
+use crate::state::{AgentState, named_enum};
 
 /// The estimated memory usage of an agent event: its text, and the records that it keeps alive.
 const AGENT_EVENT_BYTES: usize = 1536;
@@ -39,7 +39,7 @@ named_enum! {
 
 /// An object that a log entry has changed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Subject {
+pub enum Subject {
     Agent(InstanceUid),
     Configuration(Arc<str>),
     Group(Arc<str>),
@@ -48,7 +48,7 @@ pub(crate) enum Subject {
 
 /// A change of one object.
 #[derive(Debug)]
-pub(crate) struct LiveEvent {
+pub struct LiveEvent {
     pub(super) kind: LiveKind,
     pub(super) payload: Payload,
 }
@@ -67,19 +67,19 @@ pub(super) enum Payload {
 
 impl LiveEvent {
     /// Creates an event whose object is visible to every role.
-    pub(crate) fn new(kind: LiveKind, at_ms: u64, object: &impl Serialize) -> Self {
+    pub fn new(kind: LiveKind, at_ms: u64, object: &impl Serialize) -> Self {
         let text = encode(kind, at_ms, object);
         Self::encoded(kind, [Arc::clone(&text), text], None)
     }
 
     /// Creates an event whose object depends on the role of the subscriber.
-    pub(crate) fn by_role<T: Serialize>(kind: LiveKind, at_ms: u64, object: impl Fn(Role) -> T) -> Self {
+    pub fn by_role<T: Serialize>(kind: LiveKind, at_ms: u64, object: impl Fn(Role) -> T) -> Self {
         let encodings = [Role::Operator, Role::Viewer].map(|role| encode(kind, at_ms, &object(role)));
         Self::encoded(kind, encodings, None)
     }
 
     /// Creates the event for a changed delivery.
-    pub(crate) fn delivery(dispatch: DispatchId, at_ms: u64, object: &impl Serialize) -> Self {
+    pub fn delivery(dispatch: DispatchId, at_ms: u64, object: &impl Serialize) -> Self {
         let kind = LiveKind::DeliveryChanged;
         let text = encode(kind, at_ms, object);
         Self::encoded(kind, [Arc::clone(&text), text], Some(dispatch))
@@ -100,16 +100,16 @@ impl LiveEvent {
 
 /// The change of an agent. It is encoded when the first subscriber needs it.
 #[derive(Debug)]
-pub(crate) struct AgentChange {
+pub struct AgentChange {
     kind: LiveKind,
     pub(super) before: Option<Arc<IndexedAgent>>,
     /// The agent after the change. For a forgotten agent, this is its last state before removal.
-    pub(crate) agent: Arc<IndexedAgent>,
+    pub agent: Arc<IndexedAgent>,
     /// The collector component that the agent reports as failing, if known.
-    pub(crate) component: Option<Arc<str>>,
+    pub component: Option<Arc<str>>,
     /// The index of the batch's first log entry that changed the agent. `None` if the agent was only affected by a
     /// timeout or a change of its node.
-    pub(crate) first_index: Option<u64>,
+    pub first_index: Option<u64>,
     /// The cached encodings, indexed by `[is_redacted][matches_filter]`.
     encodings: [[OnceLock<Arc<str>>; 2]; 2],
 }
@@ -117,7 +117,7 @@ pub(crate) struct AgentChange {
 impl AgentChange {
     /// Returns the agents whose record or state differs between the two indexes, sorted by uid. Agents that were only
     /// affected by a change to their group are omitted.
-    pub(crate) fn between(old: &AgentIndex, new: &AgentIndex) -> Vec<Self> {
+    pub fn between(old: &AgentIndex, new: &AgentIndex) -> Vec<Self> {
         let changes = new.changed_since(old).into_iter().filter_map(|uid| {
             let (before, after) = (old.agent(uid), new.agent(uid));
             Some(Self {
@@ -168,7 +168,7 @@ fn kind_of_change(before: Option<&IndexedAgent>, after: &IndexedAgent) -> Option
 
 /// Formats the `event` and `data` lines of a server-sent event. JSON has no raw line breaks, so an agent cannot inject
 /// a line.
-pub(crate) fn encode(kind: LiveKind, at_ms: u64, object: &impl Serialize) -> Arc<str> {
+pub fn encode(kind: LiveKind, at_ms: u64, object: &impl Serialize) -> Arc<str> {
     // Serialization fails only for maps whose keys are not strings.
     let object = serde_json::to_string(object).unwrap_or_else(|_| "{}".to_owned());
     let (kind, at) = (kind.as_str(), rfc3339(at_ms));

@@ -2,29 +2,29 @@
 
 use std::fmt;
 
-use crate::live::index::AgentIndex;
+use crate::index::AgentIndex;
 
 /// Identifies the state that a client has after it has received a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct EventId {
+pub struct EventId {
     /// The random ID of the fleet's history. It changes when the fleet is restored from a backup.
-    pub(crate) lineage: u128,
+    pub lineage: u128,
     /// The index of the last applied log entry.
-    pub(crate) index: u64,
+    pub index: u64,
     /// Fleet time, which orders changes that happen without a log entry.
-    pub(crate) time_ms: u64,
+    pub time_ms: u64,
     /// The Raft term of the current leader, or 0 if none is known. It cannot be derived from the other fields, because
     /// nodes detect a new leader at different log indexes and times.
-    pub(crate) term: u64,
+    pub term: u64,
 }
 
 impl EventId {
     /// Returns the ID of the state from which the agent index was derived.
-    pub(crate) fn of(index: &AgentIndex, term: u64) -> Self {
+    pub fn of(index: &AgentIndex, term: u64) -> Self {
         Self { lineage: index.fleet.meta().lineage, index: index.applied_index, time_ms: index.checked_ms, term }
     }
 
-    pub(crate) fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         let (lineage, rest) = text.split_once('-')?;
         let (index, rest) = rest.split_once('-')?;
         let (time_ms, term) = rest.split_once('-')?;

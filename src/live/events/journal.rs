@@ -7,12 +7,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ampora_base::telemetry::live;
 use ampora_raft::consensus::EffectSink;
 use ampora_raft::effect::Effect;
 use parking_lot::Mutex;
 
 use super::Subject;
-use crate::telemetry::live;
 
 /// The maximum number of changes recorded between two batches.
 const CHANGES_MAX: usize = 65_536;
@@ -36,7 +36,7 @@ impl Journal {
     }
 
     /// Records the effects of the entry at `index`.
-    pub(crate) fn record(&self, index: u64, effects: &[Effect]) {
+    pub fn record(&self, index: u64, effects: &[Effect]) {
         let mut entries = self.0.lock();
         entries.complete_from.get_or_insert(index);
         if entries.changed.len() + effects.len() > CHANGES_MAX {
@@ -48,7 +48,7 @@ impl Journal {
 
     /// Removes the changes up to the log index `to`. Returns, for each object, the index of its first change after
     /// `from`, or `None` if some changes were not recorded.
-    pub(crate) fn take(&self, from: u64, to: u64) -> Option<BTreeMap<Subject, u64>> {
+    pub fn take(&self, from: u64, to: u64) -> Option<BTreeMap<Subject, u64>> {
         let (taken, complete_from) = {
             let mut entries = self.0.lock();
             let end = entries.changed.partition_point(|(index, _)| *index <= to);

@@ -9,7 +9,7 @@ pub(crate) mod journal;
 mod ring;
 mod subscription;
 
-pub(crate) use event::{AgentChange, LiveEvent, LiveKind, Subject, encode};
-pub(crate) use id::EventId;
-pub(crate) use ring::{EventBatch, Ring};
-pub(crate) use subscription::{EventSelection, Subscription};
+pub use event::{AgentChange, LiveEvent, LiveKind, Subject, encode};
+pub use id::EventId;
+pub use ring::{EventBatch, Ring};
+pub use subscription::{EventSelection, Subscription};

@@ -3,26 +3,27 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use ampora_base::telemetry::live::{self, ResyncReason};
+
 use super::{EventId, LiveEvent};
-use crate::telemetry::live::{self, ResyncReason};
 
 /// How long a batch is kept, unless the ring is full earlier.
 const RETENTION_MS: u64 = 10 * 60 * 1000;
 
 /// The changes between two states of the fleet on this node, merged per object.
 #[derive(Debug)]
-pub(crate) struct EventBatch {
+pub struct EventBatch {
     /// The earlier state.
-    pub(crate) from: EventId,
+    pub from: EventId,
     /// The later state.
-    pub(crate) id: EventId,
-    pub(crate) wall_ms: u64,
-    pub(crate) events: Vec<LiveEvent>,
+    pub id: EventId,
+    pub wall_ms: u64,
+    pub events: Vec<LiveEvent>,
     /// Whether some changes happened without a log entry. Other nodes may have seen them at a later log index.
-    pub(crate) has_unlogged_changes: bool,
+    pub has_unlogged_changes: bool,
     /// Whether an object may have changed and changed back without an event. If so, a client cannot resume from a
     /// state in the middle of this batch.
-    pub(crate) may_omit_changes: bool,
+    pub may_omit_changes: bool,
 }
 
 impl EventBatch {
@@ -39,7 +40,7 @@ fn is_behind(id: EventId, (index, time_ms): (u64, u64)) -> bool {
 
 /// A ring buffer of consecutively numbered batches.
 #[derive(Debug, Default)]
-pub(crate) struct Ring {
+pub struct Ring {
     /// The state after the newest batch; `None` before the first state.
     head: Option<EventId>,
     /// Batches with their sizes.
@@ -52,12 +53,12 @@ pub(crate) struct Ring {
 }
 
 impl Ring {
-    pub(crate) fn head(&self) -> Option<EventId> {
+    pub fn head(&self) -> Option<EventId> {
         self.head
     }
 
     /// Discards all batches and restarts at the state `id`. Existing subscribers have to resynchronize.
-    pub(crate) fn reset(&mut self, id: EventId) {
+    pub fn reset(&mut self, id: EventId) {
         *self = Self {
             head: Some(id),
             oldest_number: self.end() + 1,
@@ -67,7 +68,7 @@ impl Ring {
     }
 
     /// Appends a batch. Returns `true` if it has events.
-    pub(crate) fn push(&mut self, mut batch: EventBatch) -> bool {
+    pub fn push(&mut self, mut batch: EventBatch) -> bool {
         // Changes without a log entry do not advance the index, so advance the time to keep the event ID unique.
         let earliest_ms = self.head.map_or(0, |head| head.time_ms) + u64::from(batch.has_unlogged_changes);
         batch.id.time_ms = batch.id.time_ms.max(earliest_ms);
@@ -88,7 +89,7 @@ impl Ring {
     ///
     /// Unless it expires, a batch is retained until the newer batches exceed `bytes_max`. Subscribers therefore have
     /// time to read even a batch that is larger than the limit.
-    pub(crate) fn trim(&mut self, wall_ms: u64, bytes_max: usize) -> Vec<Arc<EventBatch>> {
+    pub fn trim(&mut self, wall_ms: u64, bytes_max: usize) -> Vec<Arc<EventBatch>> {
         let mut removed = Vec::new();
         while let Some((batch, bytes)) = self.batches.pop_front_if(|(batch, bytes)| {
             self.bytes - *bytes > bytes_max || wall_ms.saturating_sub(batch.wall_ms) > RETENTION_MS

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ampora_base::telemetry::live::{self, ResyncReason};
 use ampora_raft::ids::{DispatchId, InstanceUid};
 use ampora_raft::records::Role;
 use serde_json::json;
@@ -10,8 +11,7 @@ use tokio::sync::watch;
 
 use super::event::{Payload, encode};
 use super::{EventBatch, EventId, LiveEvent, LiveKind, Ring};
-use crate::live::query::AgentFilter;
-use crate::telemetry::live::{self, ResyncReason};
+use crate::query::AgentFilter;
 
 /// The target size of the chunk of text that one read returns. Events are never split, so a chunk may be larger.
 const CHUNK_BYTES: usize = 16 * 1024;
@@ -21,17 +21,17 @@ const CHUNK_EVENTS: usize = 512;
 
 /// The events that a subscriber requested and is allowed to read.
 #[derive(Debug)]
-pub(crate) struct EventSelection {
-    pub(crate) role: Role,
-    pub(crate) kinds: Vec<LiveKind>,
-    pub(crate) filter: AgentFilter,
-    pub(crate) uids: Option<BTreeSet<InstanceUid>>,
-    pub(crate) dispatch: Option<DispatchId>,
+pub struct EventSelection {
+    pub role: Role,
+    pub kinds: Vec<LiveKind>,
+    pub filter: AgentFilter,
+    pub uids: Option<BTreeSet<InstanceUid>>,
+    pub dispatch: Option<DispatchId>,
 }
 
 /// A reader of the ring. It holds no batch between two reads.
 #[derive(Debug)]
-pub(crate) struct Subscription {
+pub struct Subscription {
     ring: watch::Receiver<Ring>,
     selection: EventSelection,
     lineage: u128,
@@ -49,7 +49,7 @@ pub(crate) struct Subscription {
 
 impl Subscription {
     /// Subscribes to the batches that are published from now on.
-    pub(crate) fn new(ring: watch::Receiver<Ring>, selection: EventSelection) -> Self {
+    pub fn new(ring: watch::Receiver<Ring>, selection: EventSelection) -> Self {
         let (batch_number, head) = {
             let ring = ring.borrow();
             (ring.end(), ring.head().unwrap_or_default())
@@ -68,7 +68,7 @@ impl Subscription {
     }
 
     /// Rewinds the subscription to `id`. Call this before the first read. `None` means that the id could not be parsed.
-    pub(crate) fn resume(&mut self, id: Option<EventId>) {
+    pub fn resume(&mut self, id: Option<EventId>) {
         let id = id.ok_or(ResyncReason::Expired);
         match id.and_then(|id| Ok((self.ring.borrow().resume(id)?, id.index))) {
             Ok(position) => (self.batch_number, self.resumed_index) = position,
@@ -77,7 +77,7 @@ impl Subscription {
     }
 
     /// Waits until there may be more to read.
-    pub(crate) async fn changed(&mut self) {
+    pub async fn changed(&mut self) {
         if self.ring.changed().await.is_err() {
             std::future::pending().await
         }
@@ -85,7 +85,7 @@ impl Subscription {
 
     /// Returns the next chunk of events, or `None` at the end of the ring. The chunk is empty if no event is ready to
     /// be sent.
-    pub(crate) fn read(&mut self, wall_ms: u64) -> Option<String> {
+    pub fn read(&mut self, wall_ms: u64) -> Option<String> {
         let (batch, end, head) = {
             let ring = self.ring.borrow_and_update();
             (ring.get(self.batch_number).cloned(), ring.end(), ring.head()?)

@@ -8,23 +8,23 @@ use ampora_raft::ids::{InstanceUid, NodeId, RolloutId};
 use ampora_raft::records::{AgentRecord, Group, Role, VersionRef};
 
 use super::{AgentIndex, Trigrams};
-use crate::live::state::{AgentState, Condition, ConfigCondition, StateContext};
+use crate::state::{AgentState, Condition, ConfigCondition, StateContext};
 
 /// An agent's record, together with the values that depend on the rest of the fleet, such as its group and state.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct IndexedAgent {
-    pub(crate) uid: InstanceUid,
-    pub(crate) record: Arc<AgentRecord>,
+pub struct IndexedAgent {
+    pub uid: InstanceUid,
+    pub record: Arc<AgentRecord>,
     /// The record with secrets redacted from its description, labels and errors. Same as `record` if it has no secrets.
     pub(crate) redacted: Arc<AgentRecord>,
     /// A copy of the name in `record`. It avoids two cache misses per agent when sorting by name.
     name: Arc<str>,
     /// The trigrams of the texts that any role can search.
-    pub(crate) trigrams: Trigrams,
-    pub(crate) state: AgentState,
-    pub(crate) condition: Condition,
-    pub(crate) config: ConfigCondition,
-    pub(crate) assignment: Arc<Assignment>,
+    pub trigrams: Trigrams,
+    pub state: AgentState,
+    pub condition: Condition,
+    pub config: ConfigCondition,
+    pub assignment: Arc<Assignment>,
     pub(super) owner: Option<NodeId>,
     /// Wall time of the last message, if the agent is silent.
     pub(super) silent_since_ms: Option<u64>,
@@ -35,11 +35,11 @@ const _: () = assert!(size_of::<IndexedAgent>() <= 144);
 
 /// An agent's group and the configuration that the agent should run. Most members of a group share one value.
 #[derive(Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Assignment {
-    pub(crate) group: Option<Arc<str>>,
-    pub(crate) desired: Option<VersionRef>,
+pub struct Assignment {
+    pub group: Option<Arc<str>>,
+    pub desired: Option<VersionRef>,
     /// The latest rollout of the group.
-    pub(crate) rollout: Option<RolloutId>,
+    pub rollout: Option<RolloutId>,
 }
 
 /// The distinct assignments of the agents in one update of the index.
@@ -97,18 +97,18 @@ impl IndexedAgent {
     /// Returns the record as `role` may see it: redacted for viewers, and unchanged for other roles.
     ///
     /// Queries read only this record, so no filter, order or count depends on a secret that the caller cannot read.
-    pub(crate) fn visible_to(&self, role: Role) -> &AgentRecord {
+    pub fn visible_to(&self, role: Role) -> &AgentRecord {
         if role > Role::Viewer { &self.record } else { &self.redacted }
     }
 
     /// Returns the name that a role may see.
-    pub(crate) fn name(&self, role: Role) -> &str {
+    pub fn name(&self, role: Role) -> &str {
         let visible = self.visible_to(role);
         if std::ptr::eq(visible, &*self.record) { &self.name } else { &visible.description.name }
     }
 
     /// Returns the agent's redacted configuration error, or else its health error.
-    pub(crate) fn error(&self) -> Option<&Arc<str>> {
+    pub fn error(&self) -> Option<&Arc<str>> {
         let record = &self.redacted;
         let config = (self.config == ConfigCondition::Failed).then_some(&record.config.error);
         let unhealthy = record.health.iter().filter(|health| !health.healthy);

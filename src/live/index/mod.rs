@@ -19,11 +19,11 @@ use ampora_raft::records::{AgentRecord, Group};
 use immutable_chunkmap::map::Map;
 
 use self::entry::Assignments;
-pub(crate) use self::entry::IndexedAgent;
+pub use self::entry::IndexedAgent;
 use self::problems::Problems;
-pub(crate) use self::problems::{ProblemKind, SharedProblem};
+pub use self::problems::{ProblemKind, SharedProblem};
 use self::redaction::Redactor;
-pub(crate) use self::trigrams::Trigrams;
+pub use self::trigrams::Trigrams;
 use super::state::{Condition, ConfigCondition, StateContext};
 
 /// Elements per leaf of the persistent maps. The first change to a shared leaf copies it.
@@ -34,11 +34,11 @@ const DEADLINE_CHECK_INTERVAL_MS: u64 = 1_000;
 
 /// All agents that have a description, as of one log entry.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct AgentIndex {
+pub struct AgentIndex {
     /// The state from which the index was derived.
-    pub(crate) fleet: Fleet,
+    pub fleet: Fleet,
     /// The last log entry in `fleet`.
-    pub(crate) applied_index: u64,
+    pub applied_index: u64,
     /// All deadlines up to this fleet time have taken effect.
     pub(crate) checked_ms: u64,
     /// This node's ID while it is starting; see [`StateContext::starting_node`].
@@ -80,7 +80,7 @@ impl GroupChanges {
 
 impl AgentIndex {
     /// Returns `true` if the index includes the entry `applied_index` and no deadline check is due.
-    pub(crate) fn is_current(&self, applied_index: u64, context: StateContext) -> bool {
+    pub fn is_current(&self, applied_index: u64, context: StateContext) -> bool {
         self.applied_index >= applied_index
             && self.starting_node == context.starting_node
             && !self.is_check_due(context)
@@ -94,7 +94,7 @@ impl AgentIndex {
     ///
     /// The cost is proportional to the number of changed agents. If a group or a node has changed, the update also
     /// takes one pass over all agents.
-    pub(crate) fn advance(&self, fleet: &Fleet, applied_index: u64, context: StateContext) -> Self {
+    pub fn advance(&self, fleet: &Fleet, applied_index: u64, context: StateContext) -> Self {
         let mut next =
             Self { fleet: fleet.clone(), applied_index, starting_node: context.starting_node, ..self.clone() };
         let group_changes = next.compare_groups(&self.fleet);
@@ -185,12 +185,12 @@ impl AgentIndex {
         }
     }
 
-    pub(crate) fn agent(&self, uid: InstanceUid) -> Option<&Arc<IndexedAgent>> {
+    pub fn agent(&self, uid: InstanceUid) -> Option<&Arc<IndexedAgent>> {
         self.agents.get(&uid)
     }
 
     /// Iterates over the agents after `after`, sorted by uid.
-    pub(crate) fn agents(&self, after: Option<InstanceUid>) -> impl Iterator<Item = &Arc<IndexedAgent>> {
+    pub fn agents(&self, after: Option<InstanceUid>) -> impl Iterator<Item = &Arc<IndexedAgent>> {
         let range = (after.map_or(Unbounded, Excluded), Unbounded);
         self.agents.range::<InstanceUid, _>(range).map(|(_, agent)| agent)
     }
@@ -201,32 +201,32 @@ impl AgentIndex {
     }
 
     /// Returns the number of agents.
-    pub(crate) fn total(&self) -> usize {
+    pub fn total(&self) -> usize {
         self.agents.len()
     }
 
     /// Returns the number of agents with the given condition.
-    pub(crate) fn count(&self, condition: Condition) -> usize {
+    pub fn count(&self, condition: Condition) -> usize {
         self.by_condition[condition as usize]
     }
 
     /// Returns the number of agents with the given configuration condition.
-    pub(crate) fn count_config(&self, config: ConfigCondition) -> usize {
+    pub fn count_config(&self, config: ConfigCondition) -> usize {
         self.by_config[config as usize]
     }
 
     /// Returns the number of members of a group.
-    pub(crate) fn count_members(&self, group: &str) -> usize {
+    pub fn count_members(&self, group: &str) -> usize {
         self.by_group.get(group).copied().unwrap_or(0)
     }
 
     /// Returns the number of agents that a node owns.
-    pub(crate) fn count_owned(&self, node: NodeId) -> usize {
+    pub fn count_owned(&self, node: NodeId) -> usize {
         self.by_owner.get(&node).copied().unwrap_or(0)
     }
 
     /// Returns the problems of agents: errors before warnings, then by descending number of agents.
-    pub(crate) fn problems(&self) -> impl Iterator<Item = SharedProblem> {
+    pub fn problems(&self) -> impl Iterator<Item = SharedProblem> {
         self.problems.ranked(self)
     }
 }
@@ -240,4 +240,10 @@ fn have_same_nodes(a: &Fleet, b: &Fleet) -> bool {
 /// Returns `true` if no selector can tell the records apart.
 fn have_same_labels(a: &AgentRecord, b: &AgentRecord) -> bool {
     a.description == b.description && a.server_labels == b.server_labels
+}
+
+impl From<&AgentIndex> for ampora_raft::consensus::View {
+    fn from(index: &AgentIndex) -> Self {
+        Self { fleet: index.fleet.clone(), applied_index: index.applied_index }
+    }
 }

@@ -10,14 +10,14 @@ use immutable_chunkmap::map::Map;
 use immutable_chunkmap::set::Set;
 
 use super::{AgentIndex, IndexedAgent, LEAF_SIZE};
-use crate::live::state::{Condition, ConfigCondition};
+use crate::state::{Condition, ConfigCondition};
 
 /// The maximum number of agent groups listed for a problem.
 const GROUPS_MAX: usize = 10;
 
 /// A problem of an agent. An agent is counted only for the first kind that applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum ProblemKind {
+pub enum ProblemKind {
     ConfigFailed,
     Unhealthy,
     Silent,
@@ -26,23 +26,23 @@ pub(crate) enum ProblemKind {
 
 impl ProblemKind {
     /// Returns `true` if the agent itself reports the problem. Problems of the other kinds are warnings.
-    pub(crate) fn is_error(self) -> bool {
+    pub fn is_error(self) -> bool {
         matches!(self, Self::ConfigFailed | Self::Unhealthy)
     }
 }
 
 /// A problem and the agents that have it.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct SharedProblem {
-    pub(crate) kind: ProblemKind,
+pub struct SharedProblem {
+    pub kind: ProblemKind,
     /// The redacted message of the agent that has had the problem longest.
-    pub(crate) message: Option<Arc<str>>,
-    pub(crate) since_ms: u64,
-    pub(crate) agents: usize,
+    pub message: Option<Arc<str>>,
+    pub since_ms: u64,
+    pub agents: usize,
     /// The names of the groups to which these agents belong: the first [`GROUPS_MAX`] in sorted order.
-    pub(crate) groups: Vec<Arc<str>>,
+    pub groups: Vec<Arc<str>>,
     /// A filter that matches all of these agents, and possibly others with a similar message.
-    pub(crate) filter: String,
+    pub filter: String,
 }
 
 /// Identifies a problem. Agents with the same cause are counted together.

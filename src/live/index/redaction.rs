@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use ampora_raft::records::{AgentRecord, Description, Label};
+use ampora_view::redact;
 
 use super::IndexedAgent;
-use crate::view::redact;
 
 /// The maximum number of cached results. No eviction is needed, because frequent texts usually enter the cache before
 /// it is full.

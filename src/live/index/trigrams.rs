@@ -8,7 +8,7 @@ use ampora_raft::records::AgentRecord;
 /// A typical agent sets a third of the bits. If the agent lacks a trigram of the search text, that trigram therefore
 /// rules it out with a probability of two thirds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Trigrams([u64; 4]);
+pub struct Trigrams([u64; 4]);
 
 impl Trigrams {
     /// The full set, which no search can rule out.
@@ -26,7 +26,7 @@ impl Trigrams {
     }
 
     /// Adds the trigrams of a text, which must be in lower case.
-    pub(crate) fn add(&mut self, text: &str) {
+    pub fn add(&mut self, text: &str) {
         for &[a, b, c] in text.as_bytes().array_windows() {
             let bit = u32::from_le_bytes([a, b, c, 0]).wrapping_mul(0x9e37_79b9) >> 24;
             self.0[bit as usize / 64] |= 1 << (bit % 64);
@@ -34,7 +34,7 @@ impl Trigrams {
     }
 
     /// Returns `false` if `parts` has a trigram that `self` lacks. A search for the texts of `parts` then cannot match.
-    pub(crate) fn may_contain(&self, parts: &Self) -> bool {
+    pub fn may_contain(&self, parts: &Self) -> bool {
         let words = self.0.iter().zip(parts.0);
         words.fold(0, |missing, (own, wanted)| missing | wanted & !own) == 0
     }

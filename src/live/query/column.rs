@@ -5,11 +5,11 @@ use std::borrow::Cow;
 use ampora_raft::records::Role;
 use ampora_raft::selector::{Field, Key};
 
-use crate::live::index::IndexedAgent;
+use crate::index::IndexedAgent;
 
 /// A key of the filter language. It is called a column because it selects one value of each agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Column {
+pub enum Column {
     State,
     Config,
     Group,
@@ -24,7 +24,7 @@ pub(crate) enum Column {
 
 impl Column {
     /// Parses an unquoted key.
-    pub(crate) fn named(name: &str) -> Self {
+    pub fn named(name: &str) -> Self {
         Self::of(&Key::named(name))
     }
 

@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
 use super::{AgentFilter, Column};
-use crate::live::index::AgentIndex;
-use crate::live::state::{Condition, ConfigCondition};
+use crate::index::AgentIndex;
+use crate::state::{Condition, ConfigCondition};
 
 /// The maximum number of values that are listed for a key.
 const VALUES_MAX: usize = 50;
@@ -21,7 +21,7 @@ pub(super) type Histogram<'a> = HashMap<Cow<'a, str>, usize>;
 ///
 /// If `is_faceted` is set, the counts for a column ignore the filter conditions that test only that column. They then
 /// show how many agents each alternative value would match.
-pub(crate) fn count(
+pub fn count(
     index: &AgentIndex,
     mut filter: AgentFilter,
     columns: &[Column],

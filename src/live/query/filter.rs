@@ -6,11 +6,11 @@ use std::sync::Arc;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Role;
 use ampora_raft::selector::{Expr, Key, Selector, Term, Test};
+use ampora_view::redact;
 
 use super::{Column, contains_ignoring_case};
-use crate::live::index::{AgentIndex, IndexedAgent, Trigrams};
-use crate::live::state::{AgentState, Condition, ConfigCondition};
-use crate::view::redact;
+use crate::index::{AgentIndex, IndexedAgent, Trigrams};
+use crate::state::{AgentState, Condition, ConfigCondition};
 
 /// The maximum number of values for `text` in one filter. Each is searched for in every agent.
 const TEXTS_MAX: usize = 8;
@@ -20,7 +20,7 @@ const CANDIDATES_STEP: usize = 128;
 
 /// A filter that is evaluated only on the data that one role is allowed to read.
 #[derive(Clone, Debug)]
-pub(crate) struct AgentFilter {
+pub struct AgentFilter {
     /// All of these must hold. Values of `text` are in lower case.
     conditions: Vec<Expr>,
     /// The trigrams of the search texts that every matching agent must contain.
@@ -30,7 +30,7 @@ pub(crate) struct AgentFilter {
 
 impl AgentFilter {
     /// Returns the filter that matches all agents.
-    pub(crate) fn all(role: Role) -> Self {
+    pub fn all(role: Role) -> Self {
         Self { conditions: Vec::new(), trigrams: Trigrams::default(), role }
     }
 
@@ -39,7 +39,7 @@ impl AgentFilter {
     /// # Errors
     /// Returns a message for the user if a reserved key is compared with an impossible value, or `text` has too many
     /// values.
-    pub(crate) fn and(mut self, expr: &Expr) -> Result<Self, String> {
+    pub fn and(mut self, expr: &Expr) -> Result<Self, String> {
         let mut text_count = 0;
         for term in terms(expr) {
             check_values(term)?;
@@ -70,11 +70,11 @@ impl AgentFilter {
     }
 
     /// Returns `true` if the filter has no conditions, and so matches all agents.
-    pub(crate) fn is_all(&self) -> bool {
+    pub fn is_all(&self) -> bool {
         self.conditions.is_empty()
     }
 
-    pub(crate) fn matches(&self, agent: &IndexedAgent) -> bool {
+    pub fn matches(&self, agent: &IndexedAgent) -> bool {
         agent.trigrams.may_contain(&self.trigrams)
             && self.conditions.iter().all(|expr| expr.holds(&|term| self.evaluate(term, agent)))
     }
@@ -92,7 +92,7 @@ impl AgentFilter {
     /// Returns, in uid order, the first `limit` agents after `after` that satisfy both the filter and `accepts`.
     ///
     /// Equality tests on labels use the fleet's search index instead of a scan.
-    pub(crate) fn first(
+    pub fn first(
         &self,
         index: &AgentIndex,
         mut after: Option<InstanceUid>,
@@ -163,13 +163,13 @@ fn broader_value<'a>(column: &Column, agent: &'a IndexedAgent) -> Option<&'a str
 }
 
 /// Returns the first key of a selector that is reserved for filters.
-pub(crate) fn reserved_key(selector: &Selector) -> Option<&Key> {
+pub fn reserved_key(selector: &Selector) -> Option<&Key> {
     let mut keys = terms(selector.expr()).into_iter().map(|term| &term.key);
     keys.find(|key| Column::reserved(key).is_some())
 }
 
 /// Returns all comparisons of an expression.
-pub(crate) fn terms(expr: &Expr) -> Vec<&Term> {
+pub fn terms(expr: &Expr) -> Vec<&Term> {
     match expr {
         Expr::Everyone => Vec::new(),
         Expr::Term(term) => vec![term],

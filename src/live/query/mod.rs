@@ -9,14 +9,14 @@ mod filter;
 mod sort;
 mod suggestions;
 
-pub(crate) use column::Column;
-pub(crate) use counts::count;
-pub(crate) use filter::{AgentFilter, reserved_key, terms};
-pub(crate) use sort::{Order, SortKey};
-pub(crate) use suggestions::{Suggestion, suggest};
+pub use column::Column;
+pub use counts::count;
+pub use filter::{AgentFilter, reserved_key, terms};
+pub use sort::{Order, SortKey};
+pub use suggestions::{Suggestion, suggest};
 
 /// Returns `true` if `text` contains `part`, which must be in lower case.
-pub(crate) fn contains_ignoring_case(text: &str, part: &str) -> bool {
+pub fn contains_ignoring_case(text: &str, part: &str) -> bool {
     if text.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase()) {
         text.contains(part)
     } else {

@@ -8,27 +8,27 @@ use ampora_raft::records::Role;
 use ampora_raft::selector::{Field, Key};
 
 use super::Column;
-use crate::live::index::{AgentIndex, IndexedAgent};
+use crate::index::{AgentIndex, IndexedAgent};
 
 /// Only this many leading bytes of a value are compared, so that a sort key fits in a continuation token.
 const VALUE_BYTES_MAX: usize = 150;
 
 /// The position of an agent in a sorted list. Keys always sort ascending; a descending [`Order`] inverts their value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct SortKey {
+pub struct SortKey {
     value: Vec<u8>,
-    pub(crate) uid: InstanceUid,
+    pub uid: InstanceUid,
 }
 
 impl SortKey {
     /// Returns the compact encoding that [`Self::from_bytes`] reads.
-    pub(crate) fn to_bytes(&self) -> Vec<u8> {
+    pub fn to_bytes(&self) -> Vec<u8> {
         [&self.value[..], self.uid.as_bytes()].concat()
     }
 
     /// Returns an order-preserving encoding of the key. It must not change, because pages from different regions
     /// (other clusters) are merged by comparing these bytes.
-    pub(crate) fn to_ordered_bytes(&self) -> Vec<u8> {
+    pub fn to_ordered_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(2 * self.value.len() + 18);
         // A zero byte in the value is escaped as `0, 1`. The terminator `0, 0` sorts before that sequence.
         for &byte in &self.value {
@@ -39,7 +39,7 @@ impl SortKey {
         bytes
     }
 
-    pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Self> {
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (value, uid) = bytes.split_last_chunk()?;
         Some(Self { value: value.to_vec(), uid: InstanceUid::from_bytes(*uid) })
     }
@@ -54,7 +54,7 @@ enum SortBy {
 
 /// An order of agents. Agents without a value come last in both directions, and the uid breaks ties.
 #[derive(Debug)]
-pub(crate) struct Order {
+pub struct Order {
     by: SortBy,
     is_descending: bool,
     /// The caller's role. Agents are sorted by the values that this role may see, so the order reveals no secrets.
@@ -63,7 +63,7 @@ pub(crate) struct Order {
 
 impl Order {
     /// Parses the name of the key to sort by. A leading `-` selects descending order.
-    pub(crate) fn parse(text: &str, role: Role) -> Option<Self> {
+    pub fn parse(text: &str, role: Role) -> Option<Self> {
         let by = match text.strip_prefix('-').unwrap_or(text) {
             "" | "text" => return None,
             "uid" => SortBy::Uid,
@@ -74,18 +74,18 @@ impl Order {
     }
 
     /// Returns `true` if this is the order of the index itself.
-    pub(crate) fn is_by_uid(&self) -> bool {
+    pub fn is_by_uid(&self) -> bool {
         self.by == SortBy::Uid && !self.is_descending
     }
 
-    pub(crate) fn key(&self, agent: &IndexedAgent) -> SortKey {
+    pub fn key(&self, agent: &IndexedAgent) -> SortKey {
         let mut key = SortKey::default();
         self.write_key(agent, &mut key);
         key
     }
 
     /// Returns the first `limit` agents, in this order, whose sort key is greater than `after`.
-    pub(crate) fn first<'a>(
+    pub fn first<'a>(
         &self,
         index: &AgentIndex,
         agents: impl Iterator<Item = &'a Arc<IndexedAgent>>,

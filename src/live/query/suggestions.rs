@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 
 use ampora_raft::records::Role;
 use ampora_raft::selector::Key;
+use ampora_view::redact;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::counts::Histogram;
 use super::{AgentFilter, Column, contains_ignoring_case};
-use crate::live::index::{AgentIndex, IndexedAgent};
-use crate::view::redact;
+use crate::index::{AgentIndex, IndexedAgent};
 
 /// The maximum number of suggested values. The same limit applies separately to keys.
 const ITEMS_MAX: usize = 12;
@@ -31,7 +31,7 @@ const IDENTIFYING_KEYS: [&str; 3] = ["name", "host.name", "service.instance.id"]
 /// A suggested completion of a filter.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(untagged)]
-pub(crate) enum Suggestion {
+pub enum Suggestion {
     /// A comparison, and the number of agents that it matches.
     Value { key: String, value: String, count: usize },
     /// A key, and the number of its different values, counted up to 1000.
@@ -39,7 +39,7 @@ pub(crate) enum Suggestion {
 }
 
 /// Suggests completions for `text`, which is a partial key, a partial value, or `KEY=` followed by a partial value.
-pub(crate) fn suggest(index: &AgentIndex, filter: &AgentFilter, text: &str) -> Vec<Suggestion> {
+pub fn suggest(index: &AgentIndex, filter: &AgentFilter, text: &str) -> Vec<Suggestion> {
     let agents = index.agents(None).map(|agent| &**agent).filter(|agent| filter.matches(agent));
     if let Some((key, part)) = text.split_once('=') {
         let key = key.trim_end_matches('!').trim();

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use ampora_base::tasks::Tasks;
 use futures_util::FutureExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
-use crate::tasks::Tasks;
 
 const LIMIT: usize = 64 * 1024 * 1024;
 

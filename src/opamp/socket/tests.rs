@@ -2,14 +2,14 @@
 
 use std::future::{pending, ready};
 
+use ampora_base::config::Config;
 use futures_util::{SinkExt, StreamExt};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::Role;
 
 use super::*;
-use crate::config::Config;
-use crate::opamp::MessageReply;
-use crate::opamp::budget::MemoryBudget;
+use crate::MessageReply;
+use crate::budget::MemoryBudget;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 

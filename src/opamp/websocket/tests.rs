@@ -10,7 +10,7 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::{Control, Data};
 
 use super::*;
-use crate::opamp::budget::MemoryBudget;
+use crate::budget::MemoryBudget;
 
 const MESSAGE_BYTES_MAX: usize = 300;
 

@@ -24,10 +24,9 @@ use ampora_raft::fleet::{FEATURE_LEVEL, Fleet};
 use ampora_raft::ids::NodeId;
 use ampora_raft::rows::RowKey;
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
-
 pub use export::{BodyRemoved, export};
 pub use read::Reader;
+use serde::{Deserialize, Serialize};
 pub use write::Writer;
 
 /// The first bytes of a backup. The control characters detect a transfer that converted line endings.

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::records::{AuditHead, FleetMeta};
+use ampora_raft::rows::Row;
 use proptest::prelude::*;
 
 use super::*;
-use ampora_raft::rows::Row;
 
 fn header() -> Header {
     Header {

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ampora_raft::ids::BodyHash;
 use tokio_postgres::types::Type;
 
 use super::days;
@@ -13,7 +14,6 @@ use super::rows::{Parameter, get};
 use super::storable::{escaped, storable};
 use super::{Error, PooledConnection, Purpose};
 use crate::history::event::{Document, SpooledEvent};
-use ampora_raft::ids::BodyHash;
 
 /// Selects those of the given hashes whose documents are already stored.
 const SELECT_EXISTING: &str = "SELECT hash FROM history_documents WHERE hash = ANY ($1)";

@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use ampora_raft::ids::{Fence, InstanceUid};
 use tokio_postgres::types::Type;
 
 use super::jsonb::Jsonb;
@@ -17,7 +18,6 @@ use super::rows::Parameter;
 use super::{Error, PooledConnection, Purpose, cursor, days};
 use crate::history::event::{EventKind, SpooledEvent};
 use crate::history::export::Batch;
-use ampora_raft::ids::{Fence, InstanceUid};
 
 /// Merges new events into the state of each agent, keeping the newer event of each kind.
 ///

@@ -5,7 +5,6 @@ use std::path::Path;
 
 use ampora_storage::postgres::{Error, Postgres, SslSetting};
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair};
-
 use tokio_postgres::SimpleQueryMessage;
 
 use crate::observer::options;

@@ -1,5 +1,7 @@
 //! E. The size limit of HTTP bodies in both directions.
 
+use super::c_limits::{SMALL_LIMIT, message_of_size};
+use super::d_encoding::gzip;
 use crate::agent::{Agent, PROTOBUF, Via, read};
 use crate::bomb;
 use crate::deadline::until_true;
@@ -7,9 +9,6 @@ use crate::http::{self, Http};
 use crate::messages;
 use crate::row::{Row, row};
 use crate::server::{self, Server};
-
-use super::c_limits::{SMALL_LIMIT, message_of_size};
-use super::d_encoding::gzip;
 
 pub(crate) const ROWS: &[Row] = &[
     row!(

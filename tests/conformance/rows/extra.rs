@@ -4,14 +4,13 @@
 use ampora_proto::wire::RemoteConfigStatuses::{Applied, Applying, Failed};
 use prost::Message;
 
+use super::v_enrollment;
 use crate::agent::{Agent, BOTH, PROTOBUF, Via};
 use crate::deadline::{Stopwatch, WAIT_TIMEOUT, pause};
 use crate::http::{self, Http};
 use crate::messages;
 use crate::server::Server;
 use crate::ws::{self, BINARY, UPGRADE, Ws};
-
-use super::v_enrollment;
 
 /// The tests by name.
 pub(crate) const EXTRA_TESTS: &[(&str, fn())] = &[

@@ -74,7 +74,7 @@ fn c_061_uid_length() {
         let server = server::shared();
         for version in [1, 4, 7] {
             let mut agent = Agent::new(&server, via);
-            let mut bytes: [u8; 16] = ampora::entropy::bytes();
+            let mut bytes: [u8; 16] = ampora_base::entropy::bytes();
             bytes[6] = bytes[6] & 0x0F | version << 4;
             agent.uid = Uuid::from_bytes(bytes);
             assert_eq!(agent.hello().error_response, None, "version {version}");

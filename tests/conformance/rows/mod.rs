@@ -38,12 +38,12 @@ mod x_storm;
 mod y_compatibility;
 mod z_security;
 
-use crate::row::Row;
-
 pub(crate) use extra::EXTRA_TESTS;
 pub(crate) use first_contact::NEW_AGENT_TESTS;
 pub(crate) use floods::FLOOD_TESTS;
 pub(crate) use forgotten::FORGOTTEN_AGENT_TESTS;
+
+use crate::row::Row;
 
 /// Returns all rows in order.
 pub(crate) fn all() -> Vec<Row> {

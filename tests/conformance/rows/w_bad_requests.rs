@@ -57,7 +57,7 @@ fn malformed_bodies() -> Vec<Vec<u8>> {
         // a protobuf group without an end tag
         [&uid_field[..], &[0xA3, 0x06]].concat(),
     ];
-    let bytes: [u8; 200] = ampora::entropy::bytes();
+    let bytes: [u8; 200] = ampora_base::entropy::bytes();
     bodies.push([&[0x07], &bytes[..]].concat());
     bodies
 }

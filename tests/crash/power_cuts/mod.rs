@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use machine::Machine;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rand::rngs::StdRng;
@@ -21,7 +22,6 @@ use rand::{Rng, SeedableRng};
 
 use super::load::{Client, count_dispatches, verify};
 use super::process::{Api, Process};
-use machine::Machine;
 
 const CUTS: usize = 20;
 const CLIENTS: usize = 4;

@@ -6,12 +6,11 @@ mod agents;
 mod dispatches;
 mod versions;
 
+use std::sync::Arc;
+
 pub use agents::is_bare;
 pub(super) use agents::never_configured;
 pub use dispatches::is_past_retention;
-
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 
 use super::context::Context;

@@ -17,11 +17,10 @@ mod stages;
 pub(crate) mod start_rollout;
 pub(crate) mod steer_rollout;
 
-pub(super) use self::failures::CountedFailure;
-
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
+pub(super) use self::failures::CountedFailure;
 use super::audit::{AuditedChange, Json};
 use super::context::Context;
 use super::limits::{DETAIL_BYTES_MAX, ROLLOUT_KEPT_MS, ROLLOUT_RECORDS_MAX, TEXT_BYTES_MAX};

@@ -3,7 +3,7 @@
 use ampora_raft::ids::{Fence, InstanceUid, NodeId};
 
 use super::*;
-use crate::api::testing::{TestApp, WALL_MS};
+use crate::testing::{TestApp, WALL_MS};
 
 /// An agent that exists only in history.
 const FORGOTTEN_UID: InstanceUid = InstanceUid::from_u128(77);

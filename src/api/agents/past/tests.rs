@@ -5,7 +5,7 @@ use ampora_storage::history::event::StreamId;
 use ampora_storage::history::query::Position;
 
 use super::*;
-use crate::api::testing::{TestApp, WALL_MS};
+use crate::testing::{TestApp, WALL_MS};
 
 const UID: InstanceUid = InstanceUid::from_u128(77);
 

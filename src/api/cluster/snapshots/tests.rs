@@ -8,8 +8,8 @@ use ampora_storage::backup::Reader;
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::api::settings::{Limits, Settings};
-use crate::api::testing::{TestApp, TestRequest, TestResponse, WALL_MS};
+use crate::settings::{Limits, Settings};
+use crate::testing::{TestApp, TestRequest, TestResponse, WALL_MS};
 
 fn snapshot_request(app: &TestApp) -> TestRequest<'_> {
     let path = "/api/v1/cluster/snapshots";

@@ -4,7 +4,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::upload_request;
-use crate::api::testing::TestApp;
+use crate::testing::TestApp;
 
 #[tokio::test]
 async fn invalid_yaml_is_rejected_with_its_position_and_other_types_are_accepted() {

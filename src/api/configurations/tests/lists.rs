@@ -4,7 +4,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::upload_request;
-use crate::api::testing::TestApp;
+use crate::testing::TestApp;
 
 async fn put_group(app: &TestApp, group: &str, body: Value) {
     let put = app.write(Method::PUT, &format!("/groups/{group}"));

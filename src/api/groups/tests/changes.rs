@@ -7,7 +7,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::put_group;
-use crate::api::testing::TestApp;
+use crate::testing::TestApp;
 
 /// Creates six agents on version 1 and starts a rollout of version 2. Also returns the hashes of both versions.
 async fn app_with_rollout() -> (TestApp, Vec<InstanceUid>, [String; 2]) {
@@ -32,7 +32,7 @@ async fn app_with_rollout() -> (TestApp, Vec<InstanceUid>, [String; 2]) {
 fn advance_rollout(app: &TestApp, to: RolloutMove) {
     let group = "prod".into();
     let seen = {
-        use crate::api::backend::Backend;
+        use crate::backend::Backend;
         app.memory.view().fleet.rollout("prod").unwrap().revision
     };
     app.apply(Proposal::MoveRollout(MoveRollout { group, seen, to }));

@@ -5,7 +5,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::put_group;
-use crate::api::testing::{TestApp, TestResponse};
+use crate::testing::{TestApp, TestResponse};
 
 const KAFKA: &str = "\
 receivers: {otlp: }

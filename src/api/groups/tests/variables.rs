@@ -8,7 +8,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::put_group;
-use crate::api::testing::TestApp;
+use crate::testing::TestApp;
 
 const TEMPLATE: &str = "site: ${ampora:site}\npassword: ${ampora:word}\n";
 

@@ -5,7 +5,7 @@ use ampora_raft::proposal::{MoveRollout, RolloutMove, StageMove};
 use ampora_raft::records::{AgentUpdate, ReleaseReason};
 
 use super::*;
-use crate::api::backend::Backend;
+use crate::backend::Backend;
 
 /// Creates the group `prod`, and returns a request that replaces its first rollout.
 async fn app_and_request() -> (TestApp, Value) {

@@ -5,8 +5,8 @@ use std::convert::Infallible;
 use bytes::Bytes;
 use http::Method;
 
-use crate::api::settings::{Limits, Settings};
-use crate::api::testing::TestApp;
+use crate::settings::{Limits, Settings};
+use crate::testing::TestApp;
 
 #[tokio::test]
 async fn dns_rebinding_is_rejected() {

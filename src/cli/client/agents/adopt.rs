@@ -3,15 +3,15 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::cli::CliError;
-use crate::cli::client::CommandContext;
-use crate::cli::client::args::parse_name;
-use crate::cli::client::configs::files_text;
-use crate::cli::client::error::ClientError;
-use crate::cli::client::http::{Body, Call};
-use crate::cli::client::naming::{AgentName, parse_agent_name};
-use crate::cli::client::output::{Renderers, print_note};
-use crate::cli::client::text::{cell, escape, escape_lines, items, version};
+use crate::CliError;
+use crate::client::CommandContext;
+use crate::client::args::parse_name;
+use crate::client::configs::files_text;
+use crate::client::error::ClientError;
+use crate::client::http::{Body, Call};
+use crate::client::naming::{AgentName, parse_agent_name};
+use crate::client::output::{Renderers, print_note};
+use crate::client::text::{cell, escape, escape_lines, items, version};
 
 /// Arguments of `agents adopt`.
 #[derive(Debug, clap::Args)]

@@ -2,9 +2,9 @@
 
 use serde_json::{Map, Value};
 
-use crate::cli::client::configs::files_text;
-use crate::cli::client::output::Renderers;
-use crate::cli::client::text::{RenderOptions, age, cell, escape, escape_lines, items, text_at};
+use crate::client::configs::files_text;
+use crate::client::output::Renderers;
+use crate::client::text::{RenderOptions, age, cell, escape, escape_lines, items, text_at};
 
 /// The view of an effective configuration.
 pub(super) const EFFECTIVE_CONFIG: Renderers = Renderers {

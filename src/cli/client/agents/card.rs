@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use super::{list, manage};
-use crate::cli::client::output::Renderers;
-use crate::cli::client::text::{
+use crate::client::output::Renderers;
+use crate::client::text::{
     RenderOptions, age, card, cell, escape, escape_lines, items, number, short_hash, text_at, version,
 };
 

@@ -3,13 +3,13 @@
 use clap::Args;
 use serde_json::Value;
 
-use crate::cli::CliError;
-use crate::cli::client::args::TimeRangeArgs;
-use crate::cli::client::http::Call;
-use crate::cli::client::naming::{AgentName, parse_agent_name};
-use crate::cli::client::output::Renderers;
-use crate::cli::client::text::{RenderOptions, cell, escape, items, short_hash, table, text_at};
-use crate::cli::client::{CommandContext, print_note};
+use crate::CliError;
+use crate::client::args::TimeRangeArgs;
+use crate::client::http::Call;
+use crate::client::naming::{AgentName, parse_agent_name};
+use crate::client::output::Renderers;
+use crate::client::text::{RenderOptions, cell, escape, items, short_hash, table, text_at};
+use crate::client::{CommandContext, print_note};
 
 /// Arguments of `agents history`.
 #[derive(Debug, Args)]

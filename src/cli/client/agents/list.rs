@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 
-use crate::cli::client::output::Renderers;
-use crate::cli::client::regions::scope::list_table;
-use crate::cli::client::text::{RenderOptions, age, cell, items, short_hash, text_at, version};
+use crate::client::output::Renderers;
+use crate::client::regions::scope::list_table;
+use crate::client::text::{RenderOptions, age, cell, items, short_hash, text_at, version};
 
 /// The view of a list of agents.
 pub(super) const VIEW: Renderers = Renderers {

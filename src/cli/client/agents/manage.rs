@@ -4,12 +4,12 @@ use clap::Args;
 use http::Method;
 use serde_json::{Map, Value, json};
 
-use crate::cli::client::http::{Body, Call};
-use crate::cli::client::naming::{AgentName, parse_agent_name};
-use crate::cli::client::output::Renderers;
-use crate::cli::client::text::{cell, escape, number};
-use crate::cli::client::{ClientError, CommandContext};
-use crate::cli::{CliError, args::Format};
+use crate::client::http::{Body, Call};
+use crate::client::naming::{AgentName, parse_agent_name};
+use crate::client::output::Renderers;
+use crate::client::text::{cell, escape, number};
+use crate::client::{ClientError, CommandContext};
+use crate::{CliError, args::Format};
 
 /// Arguments of `agents label`.
 #[derive(Debug, Args)]

@@ -10,7 +10,7 @@ use super::naming::{AgentName, parse_agent_name};
 use super::text::{items, text_at};
 use super::times::parse_time;
 use super::watch;
-use crate::cli::CliError;
+use crate::CliError;
 
 mod adopt;
 mod bodies;

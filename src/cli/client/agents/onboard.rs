@@ -7,11 +7,11 @@ use clap::Args;
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::cli::CliError;
-use crate::cli::client::http::{Body, Call};
-use crate::cli::client::output::{Renderers, print_note};
-use crate::cli::client::text::{RenderOptions, cell, escape_lines, items, text_at};
-use crate::cli::client::{CommandContext, enrollment};
+use crate::CliError;
+use crate::client::http::{Body, Call};
+use crate::client::output::{Renderers, print_note};
+use crate::client::text::{RenderOptions, cell, escape_lines, items, text_at};
+use crate::client::{CommandContext, enrollment};
 
 /// The lifetime of the new enrollment token. It is the maximum that the operator role may request.
 const TOKEN_TTL_SECONDS: u64 = 86_400;

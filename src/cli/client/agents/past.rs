@@ -2,11 +2,11 @@
 
 use serde_json::Value;
 
-use crate::cli::CliError;
-use crate::cli::client::http::Call;
-use crate::cli::client::output::Renderers;
-use crate::cli::client::text::{RenderOptions, cell, items, short_hash, table};
-use crate::cli::client::{CommandContext, print_note};
+use crate::CliError;
+use crate::client::http::Call;
+use crate::client::output::Renderers;
+use crate::client::text::{RenderOptions, cell, items, short_hash, table};
+use crate::client::{CommandContext, print_note};
 
 const VIEW: Renderers = Renderers {
     text,

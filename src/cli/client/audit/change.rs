@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::cli::client::text::{escape, text_at};
+use crate::client::text::{escape, text_at};
 
 /// Length of an abbreviated hash.
 const HASH_CHARS: usize = 12;

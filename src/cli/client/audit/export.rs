@@ -7,11 +7,11 @@ use std::io::Write;
 use ampora_raft::records::AuditRecord;
 use serde_json::Value;
 
-use crate::cli::client::CommandContext;
-use crate::cli::client::args::TimeRangeArgs;
-use crate::cli::client::error::ClientError;
-use crate::cli::client::text::items;
-use crate::cli::{CliError, print_bytes};
+use crate::client::CommandContext;
+use crate::client::args::TimeRangeArgs;
+use crate::client::error::ClientError;
+use crate::client::text::items;
+use crate::{CliError, print_bytes};
 
 /// The number of records that one request fetches.
 const PAGE_ITEMS: u32 = 500;

@@ -12,7 +12,7 @@ use super::error::ClientError;
 use super::http::Call;
 use super::output::Renderers;
 use super::text::{RenderOptions, card, cell, items, number, table, truncate};
-use crate::cli::CliError;
+use crate::CliError;
 
 /// The subcommands of `ampora audit`.
 #[derive(Debug, Subcommand)]

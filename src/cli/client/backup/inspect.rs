@@ -3,14 +3,14 @@
 use std::fs::File;
 use std::io::BufReader;
 
+use ampora_base::clock::SystemClock;
 use ampora_raft::time::Clock;
 use ampora_storage::backup::Reader;
 
 use super::{BACKUP_VIEW, BackupFileArgs, backup_json};
-use crate::cli::CliError;
-use crate::cli::client::error::ClientError;
-use crate::cli::client::output::Output;
-use crate::clock::SystemClock;
+use crate::CliError;
+use crate::client::error::ClientError;
+use crate::client::output::Output;
 
 pub(super) fn run(args: &BackupFileArgs, output: Output) -> Result<(), CliError> {
     let path = &args.file;

@@ -6,6 +6,7 @@ mod save;
 
 use std::path::PathBuf;
 
+use ampora_base::timestamp::rfc3339;
 use ampora_storage::backup::{Header, Summary};
 use clap::Subcommand;
 use serde_json::{Map, Value, json};
@@ -13,9 +14,8 @@ use serde_json::{Map, Value, json};
 use super::CommandContext;
 use super::output::{Output, Renderers};
 use super::text::{card, cell};
-use crate::cli::args::SourceArgs;
-use crate::cli::{CliError, ProcessContext};
-use crate::clock::rfc3339;
+use crate::args::SourceArgs;
+use crate::{CliError, ProcessContext};
 
 /// The subcommands of `ampora backup`.
 #[derive(Debug, Subcommand)]

@@ -3,17 +3,18 @@
 
 use std::fs::File;
 
+use ampora_base::clock::SystemClock;
+use ampora_base::config;
+use ampora_base::process::restrict_umask;
 use ampora_raft::time::Clock;
 use serde_json::json;
 
 use super::{BackupFileArgs, backup_json, format_row_counts};
-use crate::cli::args::SourceArgs;
-use crate::cli::client::error::ClientError;
-use crate::cli::client::output::{Output, Renderers};
-use crate::cli::client::text::{card, cell};
-use crate::cli::{CliError, ProcessContext, files, sources};
-use crate::clock::SystemClock;
-use crate::{config, node};
+use crate::args::SourceArgs;
+use crate::client::error::ClientError;
+use crate::client::output::{Output, Renderers};
+use crate::client::text::{card, cell};
+use crate::{CliError, ProcessContext, sources};
 
 const RESTORED: Renderers = Renderers {
     text: |description, _| {
@@ -47,11 +48,11 @@ pub(super) fn run(
     output: Output,
     process: &ProcessContext,
 ) -> Result<(), CliError> {
-    files::restrict_umask();
+    restrict_umask();
     let config = config::load(&sources(source.clone(), process))?.config;
     let path = &args.file;
     let file = File::open(path).map_err(|source| ClientError::File { path: path.clone(), source })?;
-    let restored = node::restore(file, &config.node.data_dir, config.node.id, &SystemClock)
+    let restored = ampora_cluster::restore(file, &config.node.data_dir, config.node.id, &SystemClock)
         .map_err(|error| ClientError::backup("restore", path, error))?;
     let mut description = backup_json(path, &restored.header, &restored.summary);
     description["previous_lineage"] = description["lineage"].take();

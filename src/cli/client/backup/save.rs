@@ -7,22 +7,24 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ampora_base::clock::SystemClock;
+use ampora_base::config;
+use ampora_base::entropy;
+use ampora_base::process::restrict_umask;
+use ampora_cluster::recover::StoppedNode;
 use ampora_raft::time::Clock;
 use ampora_storage::backup::Reader;
 use http::Method;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{BACKUP_VIEW, SaveArgs, backup_json};
-use crate::cli::args::SourceArgs;
-use crate::cli::client::CommandContext;
-use crate::cli::client::error::ClientError;
-use crate::cli::client::http::Call;
-use crate::cli::client::output::{Output, print_note};
-use crate::cli::client::text::cell;
-use crate::cli::{CliError, ProcessContext, files, sources};
-use crate::clock::SystemClock;
-use crate::node::recover::StoppedNode;
-use crate::{config, entropy};
+use crate::args::SourceArgs;
+use crate::client::CommandContext;
+use crate::client::error::ClientError;
+use crate::client::http::Call;
+use crate::client::output::{Output, print_note};
+use crate::client::text::cell;
+use crate::{CliError, ProcessContext, sources};
 
 /// Maximum number of download attempts. A download is retried if it is interrupted or the snapshot no longer exists.
 const ATTEMPTS_MAX: u32 = 3;
@@ -55,7 +57,7 @@ pub(super) fn run_offline(
     process: &ProcessContext,
 ) -> Result<(), CliError> {
     check_overwrite_allowed(args)?;
-    files::restrict_umask();
+    restrict_umask();
     let config = config::load(&sources(source.clone(), process))?.config;
     let node = StoppedNode::open(&config).map_err(|error| CliError::Failed(format!("{error:#}")))?;
     let partial = PartialFile::create(&args.file)?;

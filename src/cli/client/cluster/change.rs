@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use http::{Method, StatusCode};
 use serde_json::{Map, Value, json};
 
-use crate::cli::CliError;
-use crate::cli::client::http::{Body, Call};
-use crate::cli::client::naming::node_id;
-use crate::cli::client::output::{Renderers, print_note};
-use crate::cli::client::text::{card, cell, items, text_at};
-use crate::cli::client::times::parse_seconds;
-use crate::cli::client::{ClientError, CommandContext};
+use crate::CliError;
+use crate::client::http::{Body, Call};
+use crate::client::naming::node_id;
+use crate::client::output::{Renderers, print_note};
+use crate::client::text::{card, cell, items, text_at};
+use crate::client::times::parse_seconds;
+use crate::client::{ClientError, CommandContext};
 
 /// Maximum size of a token file.
 const TOKEN_FILE_BYTES_MAX: usize = 16 * 1024;

@@ -2,17 +2,20 @@
 //!
 //! The stopped member is called the *survivor*. The recovered cluster gets a new random ID, its *lineage*.
 
+use ampora_base::clock::SystemClock;
+use ampora_base::config;
+use ampora_base::entropy;
+use ampora_base::process::restrict_umask;
+use ampora_base::timestamp::rfc3339;
+use ampora_cluster::recover::StoppedNode;
 use ampora_raft::time::Clock;
 use serde_json::{Value, json};
 
-use crate::cli::args::ConnectionArgs;
-use crate::cli::client::output::Renderers;
-use crate::cli::client::text::{RenderOptions, card, cell, items, text_at};
-use crate::cli::client::{build_runtime, output_settings};
-use crate::cli::{CliError, ProcessContext, files, sources};
-use crate::clock::{SystemClock, rfc3339};
-use crate::node::recover::StoppedNode;
-use crate::{config, entropy};
+use crate::args::ConnectionArgs;
+use crate::client::output::Renderers;
+use crate::client::text::{RenderOptions, card, cell, items, text_at};
+use crate::client::{build_runtime, output_settings};
+use crate::{CliError, ProcessContext, sources};
 
 /// Arguments of `cluster recover`. One of them is required.
 #[derive(Clone, Copy, Debug, clap::Args)]
@@ -37,7 +40,7 @@ const POSSIBLE_LOSSES: [&str; 5] = [
 
 const VIEW: Renderers = Renderers { text: report_text, names: |report| vec![cell(report, "/cluster_id")] };
 
-pub(in crate::cli::client) fn run(
+pub(in crate::client) fn run(
     args: RecoverArgs,
     connection: ConnectionArgs,
     process: &ProcessContext,
@@ -45,7 +48,7 @@ pub(in crate::cli::client) fn run(
     if connection.client.url.is_some() || connection.client.region.is_some() {
         return Err(CliError::Usage("`cluster recover` works on a local data directory: leave out --url and --region"));
     }
-    files::restrict_umask();
+    restrict_umask();
     let output = output_settings(&connection, process);
     let config = config::load(&sources(connection.source, process))?.config;
     let recovery_error = |error| CliError::Failed(format!("cannot recover: {error:#}"));

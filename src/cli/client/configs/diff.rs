@@ -2,12 +2,12 @@
 
 use serde_json::Value;
 
-use crate::cli::CliError;
-use crate::cli::client::CommandContext;
-use crate::cli::client::args::parse_name;
-use crate::cli::client::http::Call;
-use crate::cli::client::output::Renderers;
-use crate::cli::client::text::{cell, escape_lines, items, text_at};
+use crate::CliError;
+use crate::client::CommandContext;
+use crate::client::args::parse_name;
+use crate::client::http::Call;
+use crate::client::output::Renderers;
+use crate::client::text::{cell, escape_lines, items, text_at};
 
 /// Arguments of `configs diff`.
 #[derive(Debug, clap::Args)]

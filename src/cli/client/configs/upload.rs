@@ -8,9 +8,8 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use crate::cli::client::error::ClientError;
-use crate::cli::client::http::Body;
-use crate::collector;
+use crate::client::error::ClientError;
+use crate::client::http::Body;
 
 /// Maximum number of bytes read from a file. This is more than the node accepts, so a file that is only slightly too
 /// large gets the node's error message.
@@ -45,7 +44,7 @@ pub(super) fn body(files: &[PathBuf], file_name: Option<&str>) -> Result<Body, C
 }
 
 /// Describes a file as the REST API expects it. Content that is not UTF-8 is encoded as base64.
-pub(in crate::cli::client) fn file_json(name: &str, path: &Path, bytes: &[u8]) -> Value {
+pub(in crate::client) fn file_json(name: &str, path: &Path, bytes: &[u8]) -> Value {
     let content_type = content_type(name, path, bytes);
     match std::str::from_utf8(bytes) {
         Ok(text) => json!({"name": name, "content_type": content_type, "body": text}),
@@ -57,15 +56,15 @@ pub(in crate::cli::client) fn file_json(name: &str, path: &Path, bytes: &[u8]) -
 }
 
 /// Derives the content type from the extension of `name`, or from that of `path` if `name` has no extension.
-pub(in crate::cli::client) fn content_type(name: &str, path: &Path, bytes: &[u8]) -> &'static str {
+pub(in crate::client) fn content_type(name: &str, path: &Path, bytes: &[u8]) -> &'static str {
     let path = path.to_string_lossy();
     let name = if name.contains('.') { name } else { &path };
     // A YAML file is not necessarily UTF-8: it may have been saved as UTF-16.
-    collector::content_type(name, std::str::from_utf8(bytes).is_ok())
+    ampora_collector::content_type(name, std::str::from_utf8(bytes).is_ok())
 }
 
 /// Reads a file, or standard input for `-`.
-pub(in crate::cli::client) fn read(path: &Path) -> Result<Vec<u8>, ClientError> {
+pub(in crate::client) fn read(path: &Path) -> Result<Vec<u8>, ClientError> {
     let read_error = |source| ClientError::File { path: path.to_owned(), source };
     let mut bytes = Vec::new();
     let reader: Box<dyn Read> = if path == Path::new("-") {

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use ampora_base::telemetry::logs::StderrInfo;
+
 use super::*;
-use crate::cli::args::{ClientArgs, SourceArgs};
-use crate::telemetry::logs::StderrInfo;
+use crate::args::{ClientArgs, SourceArgs};
 
 fn process(environment: &[(&str, &str)]) -> ProcessContext {
     let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
@@ -14,7 +15,6 @@ fn process(environment: &[(&str, &str)]) -> ProcessContext {
         stderr: StderrInfo { is_terminal: false, allows_color: false },
         is_input_terminal: false,
         is_output_terminal: false,
-        dashboard: Default::default(),
     }
 }
 

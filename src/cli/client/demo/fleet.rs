@@ -6,13 +6,13 @@
 use std::io;
 use std::time::Duration;
 
+use ampora_simulate::{BAD_MARKER, Profile, SimulatedFleet, SimulationPlan};
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::cli::CliError;
-use crate::cli::client::http::{Body, Call, Client};
-use crate::cli::client::text::items;
-use crate::simulate::{BAD_MARKER, Profile, SimulatedFleet, SimulationPlan};
+use crate::CliError;
+use crate::client::http::{Body, Call, Client};
+use crate::client::text::items;
 
 const COLLECTOR_YAML: &str = include_str!("collector.yaml");
 

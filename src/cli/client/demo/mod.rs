@@ -6,17 +6,17 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::Path;
 
+use ampora_base::config::{self, Config, Sources};
+use ampora_base::process::restrict_umask;
+use ampora_base::telemetry::logs::Logs;
 use tokio::sync::oneshot;
 
 use super::dashboard::{self, OpenArgs};
 use super::http::Client;
 use super::output::print_note;
 use super::{CommandContext, connect, output_settings};
-use crate::cli::args::ConnectionArgs;
-use crate::cli::{CliError, ProcessContext, files};
-use crate::config::{self, Config, Sources};
-use crate::node;
-use crate::telemetry::logs::Logs;
+use crate::args::ConnectionArgs;
+use crate::{CliError, ProcessContext, Server};
 
 /// The configuration of the demo node, in the syntax of `--set`.
 const SETTINGS: [&str; 6] = [
@@ -30,8 +30,8 @@ const SETTINGS: [&str; 6] = [
 ];
 
 /// Runs the demo until Ctrl-C. It ignores configuration files and the environment, so it cannot change a real node.
-pub(in crate::cli) fn demo(args: OpenArgs, process: &ProcessContext) -> Result<(), CliError> {
-    files::restrict_umask();
+pub(crate) fn demo(args: OpenArgs, process: &ProcessContext, server: &dyn Server) -> Result<(), CliError> {
+    restrict_umask();
     let directory = tempfile::TempDir::with_prefix("ampora-demo-").map_err(CliError::Simulate)?;
     let sources = Sources {
         set: SETTINGS.map(str::to_owned).into(),
@@ -43,9 +43,7 @@ pub(in crate::cli) fn demo(args: OpenArgs, process: &ProcessContext) -> Result<(
     let _logs = Logs::start(&config.log, process.stderr)?;
     print_note("Starting a node with simulated agents…");
     let (address_sender, address_receiver) = oneshot::channel();
-    let node_task = node::run(config, process.dashboard, |running, _| {
-        address_sender.send((running.opamp_address, running.admin_address)).ok();
-    });
+    let node_task = server.run_node(config, address_sender);
     let fleet_task = async {
         match address_receiver.await {
             Ok(addresses) => run_fleet(addresses, directory.path(), args, process).await,
@@ -56,7 +54,7 @@ pub(in crate::cli) fn demo(args: OpenArgs, process: &ProcessContext) -> Result<(
     let runtime = tokio::runtime::Runtime::new().map_err(CliError::Runtime)?;
     runtime.block_on(async {
         tokio::select! {
-            outcome = node_task => outcome.map(drop).map_err(CliError::from),
+            outcome = node_task => outcome,
             Err(error) = fleet_task => Err(error),
         }
     })
@@ -69,7 +67,8 @@ async fn run_fleet(
     args: OpenArgs,
     process: &ProcessContext,
 ) -> Result<Infallible, CliError> {
-    let token = std::fs::read_to_string(crate::access::admin_token::path(directory)).map_err(CliError::Simulate)?;
+    let token =
+        std::fs::read_to_string(ampora_base::access::admin_token::path(directory)).map_err(CliError::Simulate)?;
     let mut connection = ConnectionArgs::default();
     connection.client.url = Some(format!("http://{admin}"));
     connection.client.token = Some(token.trim().to_owned());

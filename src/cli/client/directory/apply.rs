@@ -11,15 +11,15 @@ use serde_json::{Map, Value, json};
 use super::group_file::{self, GroupFile};
 use super::layout::{CONFIGURATIONS, GROUPS, Layout};
 use super::{error_at, invalid};
-use crate::cli::args::ConnectionArgs;
-use crate::cli::client::CommandContext;
-use crate::cli::client::configs::upload;
-use crate::cli::client::error::ClientError;
-use crate::cli::client::http::{Body, Call};
-use crate::cli::client::output::{Renderers, print_note};
-use crate::cli::client::problem::FieldError;
-use crate::cli::client::text::{cell, counted, escape, items, number};
-use crate::cli::{CliError, print};
+use crate::args::ConnectionArgs;
+use crate::client::CommandContext;
+use crate::client::configs::upload;
+use crate::client::error::ClientError;
+use crate::client::http::{Body, Call};
+use crate::client::output::{Renderers, print_note};
+use crate::client::problem::FieldError;
+use crate::client::text::{cell, counted, escape, items, number};
+use crate::{CliError, print};
 
 /// The node's request size limit. The client checks it first, because the node aborts a larger upload before the client
 /// can read the error response.
@@ -66,7 +66,7 @@ const RESULT: Renderers = Renderers {
     },
 };
 
-pub(in crate::cli::client) async fn run(context: &CommandContext, args: ApplyArgs) -> Result<(), CliError> {
+pub(in crate::client) async fn run(context: &CommandContext, args: ApplyArgs) -> Result<(), CliError> {
     let layout = Layout::read(&args.directory)?;
     let mut body = request_body(&layout, &args)?;
     let call = Call::new(Method::POST, &["apply"]);

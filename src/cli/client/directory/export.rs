@@ -6,20 +6,20 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use ampora_view::redact;
 use serde_json::{Value, json};
 
 use super::group_file::GroupFile;
 use super::layout::{self, CONFIGURATIONS, EXTENSIONS, GROUPS, Layout, UNNAMED_STEM};
 use super::{error_at, invalid};
-use crate::cli::CliError;
-use crate::cli::args::ConnectionArgs;
-use crate::cli::client::configs::{file_bytes, upload};
-use crate::cli::client::error::ClientError;
-use crate::cli::client::http::Call;
-use crate::cli::client::output::{Renderers, print_note};
-use crate::cli::client::text::{cell, counted, items, number};
-use crate::cli::client::{CommandContext, args};
-use crate::view::redact;
+use crate::CliError;
+use crate::args::ConnectionArgs;
+use crate::client::configs::{file_bytes, upload};
+use crate::client::error::ClientError;
+use crate::client::http::Call;
+use crate::client::output::{Renderers, print_note};
+use crate::client::text::{cell, counted, items, number};
+use crate::client::{CommandContext, args};
 
 /// Arguments of `export`.
 #[derive(Debug, clap::Args)]
@@ -56,7 +56,7 @@ struct Export<'a> {
     desired: BTreeMap<PathBuf, Vec<u8>>,
 }
 
-pub(in crate::cli::client) async fn run(context: &CommandContext, args: ExportArgs) -> Result<(), CliError> {
+pub(in crate::client) async fn run(context: &CommandContext, args: ExportArgs) -> Result<(), CliError> {
     let client = &context.client;
     let groups = client.pages(Call::get(&["groups"]), "items", None).await?;
     let configurations = client.pages(Call::get(&["configurations"]), "items", None).await?;

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use ampora_collector::yaml::{self, SyntaxError};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{error_at, invalid};
-use crate::cli::client::configs::upload;
-use crate::cli::client::error::ClientError;
-use crate::collector::yaml::{self, SyntaxError};
+use crate::client::configs::upload;
+use crate::client::error::ClientError;
 
 /// The maximum file size, which is enough for the longest selector and all variables. It also bounds the expansion of
 /// YAML aliases.
@@ -50,7 +50,7 @@ fn slow_start() -> String {
 }
 
 /// Reads a small YAML file. `what` describes the content in error messages, such as "a group".
-pub(in crate::cli::client) fn read_yaml<T: DeserializeOwned>(path: &Path, what: &str) -> Result<T, ClientError> {
+pub(in crate::client) fn read_yaml<T: DeserializeOwned>(path: &Path, what: &str) -> Result<T, ClientError> {
     let bytes = upload::read(path)?;
     if bytes.len() > FILE_BYTES_MAX {
         return Err(invalid(path, format!("{what} must not exceed {FILE_BYTES_MAX} bytes")));

@@ -10,8 +10,8 @@ use std::{fs, io};
 use ampora_proto::config::FILES_MAX;
 
 use super::invalid;
-use crate::cli::client::args;
-use crate::cli::client::error::ClientError;
+use crate::client::args;
+use crate::client::error::ClientError;
 
 pub(super) const CONFIGURATIONS: &str = "configurations";
 pub(super) const GROUPS: &str = "groups";

@@ -5,11 +5,10 @@ pub(super) mod export;
 mod group_file;
 mod layout;
 
-pub(super) use self::group_file::read_yaml;
-
 use std::fmt::Display;
 use std::path::Path;
 
+pub(super) use self::group_file::read_yaml;
 use super::error::ClientError;
 use super::text::escape;
 

@@ -7,12 +7,12 @@ use serde_json::{Value, json};
 
 use super::dry_run::diff_hint;
 use super::{CHANGED, DRY_RUN, FileArgs, empty_group_hint, warnings_text};
-use crate::cli::client::CommandContext;
-use crate::cli::client::args::{LimitArgs, VersionName, parse_name, parse_version_name};
-use crate::cli::client::http::Call;
-use crate::cli::client::output::Renderers;
-use crate::cli::client::text::{RenderOptions, cell, counted, items, number, table, version};
-use crate::cli::{CliError, args::Format};
+use crate::client::CommandContext;
+use crate::client::args::{LimitArgs, VersionName, parse_name, parse_version_name};
+use crate::client::http::Call;
+use crate::client::output::Renderers;
+use crate::client::text::{RenderOptions, cell, counted, items, number, table, version};
+use crate::{CliError, args::Format};
 
 /// Arguments of `groups preview`.
 #[derive(Debug, clap::Args)]

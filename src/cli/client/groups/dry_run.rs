@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{empty_group_hint, warnings_text};
-use crate::cli::client::text::{cell, counted, number, text_at};
+use crate::client::text::{cell, counted, number, text_at};
 
 /// Returns the UIDs of the agents whose configuration would change.
 pub(super) fn affected_uids(response: &Value) -> Vec<String> {

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::cli::client::text::{cell, items, number};
+use crate::client::text::{cell, items, number};
 
 /// Returns the explanation, or `None` if the group has members or the response has no `taken_by` field.
 ///

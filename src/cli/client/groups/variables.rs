@@ -1,9 +1,9 @@
 //! Changes and shows the variables of a group.
 
+use ampora_view::redact;
 use serde_json::Value;
 
-use crate::cli::client::text::{escape, number};
-use crate::view::redact;
+use crate::client::text::{escape, number};
 
 /// The options of `groups put` that change variables.
 #[derive(Debug, Default, clap::Args)]

@@ -31,7 +31,7 @@ impl Client {
     ///
     /// Returns the last response, with the items of all pages in `field`. Its `continue` token, if any, points to the
     /// items beyond `limit`.
-    pub(in crate::cli::client) async fn pages(
+    pub(in crate::client) async fn pages(
         &self,
         call: Call<'_>,
         field: &str,

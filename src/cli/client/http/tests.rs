@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use ampora_base::config::Secret;
+use ampora_base::tasks::Tasks;
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::config::Secret;
-use crate::tasks::Tasks;
 
 /// A server that replays responses and records requests.
 struct ScriptedServer {

@@ -8,6 +8,7 @@ use std::io::{self, Read};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use ampora_base::config::check_cluster_name;
 use clap::Subcommand;
 use http::Method;
 use serde_json::{Value, json};
@@ -19,8 +20,7 @@ use super::output::{Renderers, print_note};
 use super::text::{RenderOptions, age, cell, items, table, text_at};
 use super::times::parse_seconds;
 use super::{CommandContext, watch};
-use crate::cli::CliError;
-use crate::config::check_cluster_name;
+use crate::CliError;
 
 /// The maximum size of a token file.
 const TOKEN_FILE_BYTES_MAX: u64 = 8192;

@@ -3,14 +3,14 @@
 
 use serde_json::Value;
 
-use crate::cli::CliError;
-use crate::cli::client::CommandContext;
-use crate::cli::client::http::Call;
-use crate::cli::client::output::Renderers;
-use crate::cli::client::text::{card, cell, items, number, table};
+use crate::CliError;
+use crate::client::CommandContext;
+use crate::client::http::Call;
+use crate::client::output::Renderers;
+use crate::client::text::{card, cell, items, number, table};
 
 /// The renderers of `ampora status --region`.
-pub(in crate::cli::client) const SUMMARY: Renderers = Renderers {
+pub(in crate::client) const SUMMARY: Renderers = Renderers {
     text: |summary, _| {
         let counts_text = |field: &str, keys: &[&str]| {
             let counts = keys.iter().map(|key| format!("{} {key}", number(summary, &format!("/{field}/{key}"))));
@@ -31,7 +31,7 @@ pub(in crate::cli::client) const SUMMARY: Renderers = Renderers {
 
 impl CommandContext {
     /// Directs all further calls to a region. The node rejects calls that do not support regions.
-    pub(in crate::cli::client) async fn enter_region(&mut self, region: String) -> Result<(), CliError> {
+    pub(in crate::client) async fn enter_region(&mut self, region: String) -> Result<(), CliError> {
         // Check that the node supports regions. An older node would ignore the region in some calls and apply the
         // change to its own cluster.
         self.client.get(Call::get(&["regions"])).await?;
@@ -42,7 +42,7 @@ impl CommandContext {
 }
 
 /// Returns one line for each region whose data is missing from a response.
-pub(in crate::cli::client) fn missing_regions_text(response: &Value) -> String {
+pub(in crate::client) fn missing_regions_text(response: &Value) -> String {
     let lines = items(response, "incomplete").iter().map(|missing| {
         let [region, since, reason] = ["/region", "/since", "/reason"].map(|pointer| cell(missing, pointer));
         format!("incomplete: {region} has been unreachable since {since}: {reason}\n")
@@ -51,7 +51,7 @@ pub(in crate::cli::client) fn missing_regions_text(response: &Value) -> String {
 }
 
 /// Formats the rows of a list. With `--region`, adds a cluster column and lists the regions that did not respond.
-pub(in crate::cli::client) fn list_table(
+pub(in crate::client) fn list_table(
     list: &Value,
     head: &[&str],
     mut rows: Vec<Vec<String>>,

@@ -3,7 +3,7 @@
 use ampora_raft::records::Gate;
 use serde_json::Value;
 
-use crate::cli::client::text::{cell, counted, items, number, table, text_at, version};
+use crate::client::text::{cell, counted, items, number, table, text_at, version};
 
 /// The width of a progress bar, in characters.
 const BAR_WIDTH: u64 = 10;

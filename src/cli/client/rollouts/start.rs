@@ -6,14 +6,14 @@ use http::Method;
 use serde_json::{Map, Value, json};
 
 use super::{DETAILS, show, stages};
-use crate::cli::CliError;
-use crate::cli::client::CommandContext;
-use crate::cli::client::args::{VersionName, WatchArgs, parse_name, parse_version_name};
-use crate::cli::client::directory::read_yaml;
-use crate::cli::client::http::{Body, Call};
-use crate::cli::client::output::Renderers;
-use crate::cli::client::text::{cell, items};
-use crate::cli::client::times::parse_seconds_or_zero;
+use crate::CliError;
+use crate::client::CommandContext;
+use crate::client::args::{VersionName, WatchArgs, parse_name, parse_version_name};
+use crate::client::directory::read_yaml;
+use crate::client::http::{Body, Call};
+use crate::client::output::Renderers;
+use crate::client::text::{cell, items};
+use crate::client::times::parse_seconds_or_zero;
 
 /// Arguments of `rollouts start`.
 #[derive(Debug, clap::Args)]

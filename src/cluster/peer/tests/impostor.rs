@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use ampora_base::net;
+use ampora_base::tasks::Tasks;
 use ampora_storage::codec::{EnvelopeKind, encode_message};
 use parking_lot::Mutex;
 use rustls::ServerConfig;
@@ -18,10 +20,8 @@ use tokio_rustls::TlsAcceptor;
 use super::super::testing::{LONG, address_map, connected_pair, node};
 use super::super::*;
 use super::kind;
-use crate::cluster::peer::frames::{self, FRAME_BYTES_MAX, FrameKind};
-use crate::cluster::peer::trust::server_settings;
-use crate::net;
-use crate::tasks::Tasks;
+use crate::peer::frames::{self, FRAME_BYTES_MAX, FrameKind};
+use crate::peer::trust::server_settings;
 
 /// The fault to inject into a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

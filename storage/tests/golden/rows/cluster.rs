@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
+use ampora_raft::fleet::limits::{
+    CONFIRMED_MAX, JOIN_USES_MAX, KEY_BYTES_MAX, NODE_ID_MAX, REMOVED_MAX, TEXT_BYTES_MAX,
+};
 use ampora_raft::ids::{Epoch, Fence, NodeId};
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::records::{ClusterHead, Lease, Liveness, LogProgress, MemberNote};
 use ampora_raft::rows::{IdempotencyRow, Row};
-
-use ampora_raft::fleet::limits::{
-    CONFIRMED_MAX, JOIN_USES_MAX, KEY_BYTES_MAX, NODE_ID_MAX, REMOVED_MAX, TEXT_BYTES_MAX,
-};
 use ampora_storage::codec::{EnvelopeKind, encode};
 
 use crate::proposals::cluster::{join_token, peer};

@@ -1,0 +1,198 @@
+//! Tests of audit retention and deadlines across restarts. Deadlines use a clock that includes the cluster's downtime.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use ampora_cluster::origin;
+use ampora_raft::consensus::type_config::Runtime;
+use ampora_raft::consensus::{ConsensusConfig, EffectSink, LogLimits, ProposeError, Timings};
+use ampora_raft::effect::Effect;
+use ampora_raft::ids::NodeId;
+use ampora_raft::outcome::Outcome;
+use ampora_raft::proposal::{Assign, PutGroup, TrimAudit};
+use ampora_raft::selector::Selector;
+use ampora_raft::time::Clock;
+use ampora_storage::flush::{Flusher, untimed};
+use ampora_storage::kv::{CrashKv, Kv};
+use ampora_storage::log::Log;
+use ampora_storage::rows::Rows;
+
+use super::*;
+
+const NODE: NodeId = NodeId(1);
+
+struct NullSink;
+
+impl EffectSink for NullSink {
+    fn publish(&self, _index: u64, _effects: Vec<Effect>) {}
+}
+
+impl Timings for NullSink {
+    fn record_proposal(&self, _took: Duration) {}
+}
+
+/// A clock whose wall time is set by the test. Boot time starts at zero and advances by 1 ms each time it is read.
+#[derive(Default)]
+struct SettableClock {
+    boot_ms: AtomicU64,
+    wall_ms: AtomicU64,
+}
+
+impl Clock for SettableClock {
+    fn boot_ms(&self) -> u64 {
+        self.boot_ms.fetch_add(1, Ordering::Relaxed)
+    }
+
+    fn wall_ms(&self) -> u64 {
+        self.wall_ms.load(Ordering::Relaxed)
+    }
+}
+
+/// Starts the log on `kv` at the given wall time and records the downtime.
+async fn start(kv: &CrashKv, wall_ms: u64) -> Consensus {
+    let kv: Arc<dyn Kv> = Arc::new(kv.clone());
+    let flusher = Flusher::start(kv.clone(), untimed()).expect("the flusher should start");
+    let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).expect("the row store should start");
+    let config = ConsensusConfig::alone(NODE, "a:1".to_owned(), 7, LogLimits::default());
+    let clock = Arc::new(SettableClock::default());
+    clock.wall_ms.store(wall_ms, Ordering::Relaxed);
+    let log = Log::new(kv, flusher);
+    let started = Consensus::start(config, log, rows, clock, Arc::new(NullSink), Arc::new(NullSink));
+    let consensus = started.await.expect("consensus should start");
+    let correction_ms = consensus.clocks().await.correction_ms.expect("a single node should agree with its own clock");
+    let note = consensus.clock_proposal(true, correction_ms);
+    let committed = consensus.propose(ampora_cluster::origin::of_node(NODE), note).await;
+    committed.expect("the downtime should be committed");
+    consensus
+}
+
+/// Changes a group as an operator.
+async fn change_group(consensus: &Consensus, priority: i32) {
+    let put = Proposal::PutGroup(PutGroup {
+        name: "edge".into(),
+        revision: None,
+        selector: Some(Selector::everyone()),
+        priority: Some(priority),
+        assign: Assign::Nothing,
+        pace: None,
+    });
+    let origin = origin::of_node(NODE);
+    let committed = consensus.propose(origin, put.by_operator("".into())).await;
+    let outcome = committed.expect("the change should be committed").outcome;
+    assert!(matches!(outcome, Outcome::Group { .. }), "{outcome:?}");
+}
+
+fn run<T>(test: impl Future<Output = T>) -> T {
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .expect("the runtime should start");
+    runtime.block_on(Runtime::scope(7, test))
+}
+
+/// Verifies the stored hash chain and returns its first and last sequence numbers.
+async fn verify_chain(consensus: &Consensus) -> (u64, u64) {
+    let head = consensus.view().fleet.audit().clone();
+    let mut previous = None;
+    for read in consensus.read_audit(head.first..=head.last).await {
+        let record = read.expect("the record should be readable").expect("the record should exist");
+        assert!(previous.is_none_or(|hash| hash == record.previous));
+        assert_eq!(record.hash, record.digest());
+        previous = Some(record.hash);
+    }
+    assert_eq!(previous, Some(head.hash));
+    (head.first, head.last)
+}
+
+/// Performs one retention step. Returns whether it removed the maximum number of records.
+async fn trim(consensus: &Consensus, node: NodeId, retention_ms: u64) -> Result<bool, ProposeError> {
+    let Some((first, count)) = next_expired(consensus, retention_ms, &ExportProgress::default()).await else {
+        return Ok(false);
+    };
+    let proposal = Proposal::TrimAudit(TrimAudit { first, count });
+    consensus.propose(origin::of_node(node), proposal).await?;
+    Ok(count == AUDIT_TRIM_MAX)
+}
+
+const WALL_MS: u64 = 1_700_000_000_000;
+
+#[test]
+fn expired_records_are_removed_and_the_hash_chain_survives_restarts() {
+    run(async {
+        let kv = CrashKv::default();
+        let after_days = |days| WALL_MS + days * DAY_MS;
+        let first = start(&kv, after_days(0)).await;
+        for priority in 0..300 {
+            change_group(&first, priority).await;
+        }
+        assert_eq!(trim(&first, NODE, 30 * DAY_MS).await, Ok(false));
+        first.shutdown().await;
+        let second = start(&kv, after_days(20)).await;
+        assert_eq!(verify_chain(&second).await, (1, 300));
+        change_group(&second, 300).await;
+        assert_eq!(trim(&second, NODE, 30 * DAY_MS).await, Ok(false));
+        assert_eq!(verify_chain(&second).await, (1, 301));
+        second.shutdown().await;
+        // The first 300 records have now expired. One step removes at most 256 of them.
+        let third = start(&kv, after_days(40)).await;
+        assert_eq!(trim(&third, NODE, 30 * DAY_MS).await, Ok(true));
+        assert_eq!(verify_chain(&third).await, (257, 301));
+        assert_eq!(trim(&third, NODE, 30 * DAY_MS).await, Ok(false));
+        assert_eq!(trim(&third, NODE, 30 * DAY_MS).await, Ok(false));
+        assert_eq!(verify_chain(&third).await, (301, 301));
+        let removed = third.read_audit(1..=300).await;
+        assert!(removed.into_iter().all(|read| read.expect("the record should be readable").is_none()));
+        third.shutdown().await;
+    });
+}
+
+#[test]
+fn downtime_counts_toward_deadlines() {
+    run(async {
+        let kv = CrashKv::default();
+        let after_hours = |hours: u64| WALL_MS + hours * DAY_MS / 24;
+        let deadline_time_ms = |consensus: &Consensus| {
+            let view = consensus.view();
+            view.fleet.deadline_ms(view.fleet.meta().time_ms)
+        };
+        let first = start(&kv, after_hours(5)).await;
+        let before = deadline_time_ms(&first);
+        first.shutdown().await;
+        let second = start(&kv, after_hours(6)).await;
+        let elapsed_ms = deadline_time_ms(&second) - before;
+        assert!((3_600_000..3_600_500).contains(&elapsed_ms), "{elapsed_ms}");
+        second.shutdown().await;
+        // The wall clock has gone backward.
+        let third = start(&kv, after_hours(1)).await;
+        let elapsed_ms = deadline_time_ms(&third) - before;
+        assert!((3_600_000..3_601_000).contains(&elapsed_ms), "{elapsed_ms}");
+        third.shutdown().await;
+    });
+}
+
+#[test]
+fn an_unreadable_record_expires_when_a_later_record_does() {
+    let record = |deadline_ms| {
+        let record = AuditRecord {
+            seq: 1,
+            index: 1,
+            at_ms: 1,
+            deadline_ms,
+            actor: "a".into(),
+            from: "".into(),
+            request_id: "".into(),
+            action: "a".into(),
+            target: "t".into(),
+            before: "null".into(),
+            after: "null".into(),
+            previous: [0; 32],
+            hash: [0; 32],
+        };
+        Ok(Some(Arc::new(record)))
+    };
+    let damaged = || Err(io::Error::other("damaged"));
+    assert_eq!(count_expired(&[], 100), 0);
+    assert_eq!(count_expired(&[record(99), record(100)], 100), 1);
+    assert_eq!(count_expired(&[damaged(), Ok(None), record(99), damaged()], 100), 3);
+    assert_eq!(count_expired(&[damaged(), record(100)], 100), 0);
+}

@@ -1,0 +1,59 @@
+//! Finds and logs new quarantines, on the node that runs the rollout duty.
+//!
+//! A version is quarantined when it has failed on too many agents of a group. It is then no longer offered to that
+//! group.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ampora_raft::fleet::Fleet;
+use ampora_raft::ids::ConfigHash;
+use ampora_raft::records::Quarantined;
+use ampora_view::redact;
+
+/// The age below which a quarantine counts as new in the first check after the duty starts on this node.
+///
+/// Older quarantines are assumed to have been reported by the node that ran the duty before.
+const RECENT_MS: u64 = 60_000;
+
+/// Detects new quarantines. It only remembers those that the fleet still has, so its size is bounded.
+#[derive(Debug, Default)]
+pub struct QuarantineTracker {
+    /// The group, version and start time of each known quarantine; `None` before the first check.
+    seen: Option<BTreeSet<(Arc<str>, ConfigHash, u64)>>,
+}
+
+impl QuarantineTracker {
+    /// Returns the quarantines that are new since the previous call, with their groups.
+    pub fn take_new(&mut self, fleet: &Fleet, wall_ms: u64) -> Vec<(Arc<str>, Quarantined)> {
+        let previously_seen = self.seen.take();
+        let (mut seen, mut new) = (BTreeSet::new(), Vec::new());
+        for rollout in fleet.rollouts() {
+            for quarantine in &rollout.quarantined {
+                let key = (rollout.group.clone(), quarantine.version.hash, quarantine.since_ms);
+                let is_new = match &previously_seen {
+                    Some(previously_seen) => !previously_seen.contains(&key),
+                    None => quarantine.since_ms.saturating_add(RECENT_MS) > wall_ms,
+                };
+                seen.insert(key);
+                if is_new {
+                    new.push((rollout.group.clone(), quarantine.clone()));
+                }
+            }
+        }
+        self.seen = Some(seen);
+        new
+    }
+
+    /// Logs a warning for each new quarantine.
+    pub fn log_new(&mut self, fleet: &Fleet, wall_ms: u64) {
+        for (group, quarantine) in self.take_new(fleet, wall_ms) {
+            tracing::warn!(
+                group = &*group,
+                version = %format_args!("{}@{}", quarantine.version.configuration, quarantine.version.version),
+                reason = &*redact::text(&quarantine.reason),
+                "a configuration is quarantined: too many agents of the group failed with it"
+            );
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! Updates the metrics for rollout state changes and for gates (failure limits) that were reached.
+//!
+//! Only the node that runs the rollout duty updates them, so that the sum over all nodes includes each event once.
+
+use std::collections::BTreeMap;
+
+use ampora_base::telemetry::names;
+use ampora_raft::fleet::Fleet;
+use ampora_raft::ids::RolloutId;
+use ampora_raft::records::{Gate, RolloutRecord};
+use ampora_rollouts::phase;
+use metrics::counter;
+
+/// The rollouts as they were last observed.
+#[derive(Debug)]
+pub(super) struct Transitions {
+    /// The state of each open rollout, and the gate that it has reached, if any.
+    open: BTreeMap<RolloutId, (&'static str, Option<Gate>)>,
+    newest: Option<RolloutId>,
+}
+
+impl Transitions {
+    pub(super) fn new(fleet: &Fleet) -> Self {
+        let observe = |open: &RolloutRecord| (open.id, (phase::state(fleet, open), open.gate));
+        Self {
+            open: fleet.open_rollouts().map(|open| observe(open)).collect(),
+            newest: fleet.rollout_records(None).next().map(|record| record.id),
+        }
+    }
+
+    /// Adds the changes since the last observation to the metrics.
+    pub(super) fn update_metrics(&mut self, fleet: &Fleet) {
+        let before = std::mem::replace(self, Self::new(fleet));
+        let started = fleet.rollout_records(None).take_while(|record| Some(record.id) > before.newest);
+        let previously_open = before.open.keys().filter_map(|id| fleet.rollout_record(*id));
+        for record in started.chain(previously_open) {
+            let (from, previous_gate) = before.open.get(&record.id).copied().unwrap_or(("none", None));
+            let to = phase::state(fleet, record);
+            if from != to {
+                counter!(names::ROLLOUT_TRANSITIONS, "from" => from, "to" => to).increment(1);
+            }
+            if let (None, Some(gate)) = (previous_gate, record.gate) {
+                counter!(names::ROLLOUT_GATE_FIRED, "gate" => gate.as_str()).increment(1);
+            }
+        }
+    }
+}

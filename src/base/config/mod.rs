@@ -1,0 +1,38 @@
+//! Node configuration: typed keys, their sources, and validation.
+//!
+//! The sources are the defaults, one YAML file, the environment and flags. Later sources override earlier ones.
+//! The caller passes the environment, the host name and the paths in [`Sources`], so that tests can choose their own.
+
+mod cluster_name;
+mod combinations;
+mod file;
+mod key;
+mod layer;
+mod load;
+mod npgsql;
+mod print;
+mod problem;
+mod raw;
+mod secret;
+pub mod sections;
+mod spelling;
+mod target;
+#[cfg(test)]
+mod tests;
+
+pub use cluster_name::{UNNAMED_CLUSTER, check_cluster_name};
+
+pub use self::{
+    key::{ConfigKey, DisplayValue, KeyStatus},
+    load::{Loaded, Sources, default_files, load},
+    print::{format_key_reference, format_yaml},
+    problem::{ConfigError, ConfigProblem, SettingSource},
+    secret::{REDACTED, Secret},
+    sections::{
+        AdminSection, AgentsSection, AuditSection, Auth, BackupSection, ClusterSection, Config, DispatchSection,
+        HistorySection, IpNetwork, JOIN_TOKEN_PREFIX, JoinBy, LiveSection, LogFormat, LogSection, MetricsSection,
+        NodeSection, OpampSection, PeerSection, PostgresSection, PostgresTls, RolloutSection, S3Section, TlsSection,
+        keys,
+    },
+    target::{TargetNode, locate_admin},
+};

@@ -1,0 +1,11 @@
+//! What every part of a node needs: clocks, randomness, tasks, settings, telemetry, listeners and credentials.
+
+pub mod access;
+pub mod clock;
+pub mod config;
+pub mod entropy;
+pub mod net;
+pub mod process;
+pub mod tasks;
+pub mod telemetry;
+pub mod timestamp;

@@ -1,0 +1,14 @@
+//! Logs and metrics.
+
+pub mod dispatches;
+pub mod frames;
+pub mod history;
+pub mod live;
+pub mod log_limiter;
+pub mod logs;
+pub mod metrics;
+pub mod names;
+pub mod peers;
+pub mod refusals;
+pub mod regions;
+mod rollouts;
