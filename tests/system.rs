@@ -2,6 +2,7 @@
 //!
 //! The suites are modules of one binary, so that their fixtures are compiled and linked once. Run one suite with
 //! `cargo test --test system cluster::`.
+#![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 #![expect(clippy::disallowed_methods, reason = "a test of real processes needs a real clock")]
 
 mod cli;

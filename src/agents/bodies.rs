@@ -266,10 +266,10 @@ mod tests {
     use super::*;
 
     fn start(watermark: Option<u64>) -> (tempfile::TempDir, ReportedBodies) {
-        let dir = tempfile::tempdir().expect("a temporary directory should be created");
-        let files = Bodies::open(dir.path()).expect("the body store should open");
+        let dir = tempfile::tempdir().unwrap();
+        let files = Bodies::open(dir.path()).unwrap();
         let disk = Disk::new(dir.path(), watermark);
-        (dir, ReportedBodies::start_on(files, disk).expect("the writer should start"))
+        (dir, ReportedBodies::start_on(files, disk).unwrap())
     }
 
     fn put(bodies: &ReportedBodies, agent: &BodyReporter, kind: BodyKind, body: Bytes) -> Option<BodyHash> {
@@ -281,7 +281,7 @@ mod tests {
     async fn wait_for_files(dir: &tempfile::TempDir, bodies: &ReportedBodies, expected_count: usize) -> Vec<u64> {
         let mut found = Vec::new();
         for _ in 0..500 {
-            let shards = std::fs::read_dir(dir.path()).expect("reading should succeed").flatten();
+            let shards = std::fs::read_dir(dir.path()).unwrap().flatten();
             let shards = shards.filter_map(|shard| std::fs::read_dir(shard.path()).ok());
             let sizes = shards.flatten().flatten().map(|file| file.metadata());
             found = sizes.flatten().map(|metadata| metadata.len()).collect();
@@ -306,9 +306,9 @@ mod tests {
         let accepted: Vec<_> = (0..100).map_while(report).collect();
         // The rate limit allows 16 MiB per minute, and only the newest two bodies are kept.
         assert_eq!(accepted.len(), 16);
-        let newest = accepted.last().expect("a body should be accepted");
+        let newest = accepted.last().unwrap();
         assert_eq!(wait_for_files(&dir, &bodies, 2).await, [1024 * 1024; 2]);
-        assert!(bodies.get(*newest).expect("reading should succeed").is_some());
+        assert!(bodies.get(*newest).unwrap().is_some());
         let other = BodyReporter::new(InstanceUid::from_u128(2), None, 0);
         let other = put(&bodies, &other, BodyKind::Health, Bytes::from_static(b"fine"));
         assert!(other.is_some(), "the limit should not affect other agents");
@@ -335,12 +335,12 @@ mod tests {
     #[tokio::test]
     async fn remaining_disk_space_is_reserved_for_the_log() {
         let free = Disk::new(&std::env::temp_dir(), None).state();
-        let free = free.expect("the disk state should be readable").free_bytes;
+        let free = free.unwrap().free_bytes;
         let (dir, bodies) = start(Some(free / 2));
         let agent = BodyReporter::new(InstanceUid::from_u128(1), None, 0);
         let hash = put(&bodies, &agent, BodyKind::Health, Bytes::from_static(b"fine"));
         wait_for_files(&dir, &bodies, 0).await;
-        let hash = hash.expect("the body should be within the rate limit");
-        assert_eq!(bodies.get(hash).expect("reading should succeed"), None);
+        let hash = hash.unwrap();
+        assert_eq!(bodies.get(hash).unwrap(), None);
     }
 }

@@ -293,9 +293,9 @@ mod tests {
         use ampora_raft::fleet::limits::SERVER_LABELS_MAX;
         use ampora_raft::fleet::sizes::record_bytes;
         use ampora_raft::records::ConfigState;
-        let dir = tempfile::tempdir().expect("a temporary directory should be created");
-        let files = ampora_storage::bodies::Bodies::open(dir.path()).expect("the body store should open");
-        let bodies = ReportedBodies::start(files).expect("the writer should start");
+        let dir = tempfile::tempdir().unwrap();
+        let files = ampora_storage::bodies::Bodies::open(dir.path()).unwrap();
+        let bodies = ReportedBodies::start(files).unwrap();
         let uid = InstanceUid::from_u128(1);
         let reporter = BodyReporter::new(uid, None, 0);
         let report = oversized_report();
@@ -303,10 +303,10 @@ mod tests {
         let update = to_update(&reporter, &report, &mut parts, &bodies, u64::MAX);
         let label = |n: usize| (format!("{n:02}").into(), "v".repeat(14).into());
         let server_labels: Vec<_> = (0..SERVER_LABELS_MAX).map(label).collect();
-        let config = update.config.expect("the status should be set");
+        let config = update.config.unwrap();
         let record = AgentRecord {
             uid,
-            description: update.description.expect("the description should be set"),
+            description: update.description.unwrap(),
             server_labels,
             capabilities: u64::MAX,
             health: update.health,
@@ -325,7 +325,7 @@ mod tests {
             released: None,
             first_seen_ms: u64::MAX,
             last_change_ms: u64::MAX,
-            custom_capabilities: update.custom_capabilities.expect("the capabilities should be set"),
+            custom_capabilities: update.custom_capabilities.unwrap(),
         };
         let bytes = record_bytes(&record);
         assert!(bytes <= AgentRecord::BYTES_MAX, "{bytes} bytes");

@@ -261,7 +261,7 @@ mod tests {
         let parse = |values: &[&str]| {
             let mut headers = HeaderMap::new();
             for value in values {
-                let value = HeaderValue::from_str(value).expect("the header value should be valid");
+                let value = HeaderValue::from_str(value).unwrap();
                 headers.append("Authorization", value);
             }
             bearer_token(&headers).map(str::to_owned)

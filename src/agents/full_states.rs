@@ -155,7 +155,7 @@ mod tests {
         let mut budgets = Budgets::new(1_000_000, u32::MAX, 0);
         for (size, kib) in [(5 << 20, 5 << 10), (1_000, 1)] {
             for _ in 0..200 {
-                let reserved = budgets.reserve(0).expect("the budget should allow a request");
+                let reserved = budgets.reserve(0).unwrap();
                 budgets.settle(reserved, size, 0);
                 budgets.bytes.refund(u32::MAX);
             }

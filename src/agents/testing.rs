@@ -112,11 +112,10 @@ fn spawn_renewals(server: &Arc<AgentServer>) -> Tasks {
 
 /// Commits the renewals as the leader would. Returns the nodes whose epoch has ended.
 async fn tick(consensus: &Consensus, renewals: Vec<(NodeId, Epoch)>) -> Vec<NodeId> {
-    let proposal =
-        Proposal::Tick(Tick { ttl_ms: u64::try_from(TTL.as_millis()).expect("the TTL should fit"), renewals });
+    let proposal = Proposal::Tick(Tick { ttl_ms: u64::try_from(TTL.as_millis()).unwrap(), renewals });
     let origin = origin::of_node(NodeId(1));
     let ticked = consensus.propose(origin, proposal).await;
-    let outcome = ticked.expect("the proposal should commit").outcome;
+    let outcome = ticked.unwrap().outcome;
     let Outcome::Ticked { fenced } = outcome else {
         panic!("{outcome:?}");
     };
@@ -135,11 +134,7 @@ pub(crate) struct TestNodes {
 
 /// Runs a test on the runtime that the log needs.
 pub(crate) fn run<T>(test: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build()
-        .expect("the runtime should start");
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(Runtime::scope(7, test))
 }
 
@@ -147,9 +142,8 @@ impl TestNodes {
     pub(crate) async fn start(count: u64) -> Self {
         let clock = Arc::new(OffsetClock::default());
         let kv: Arc<dyn Kv> = Arc::new(CrashKv::default());
-        let flusher = Flusher::start(kv.clone(), untimed()).expect("the flusher should start");
-        let rows =
-            Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).expect("the row store should start");
+        let flusher = Flusher::start(kv.clone(), untimed()).unwrap();
+        let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).unwrap();
         let changes: Vec<_> = (1..=count).map(|id| Changes::new(NodeId(id))).collect();
         let consensus = Consensus::start(
             ConsensusConfig::alone(NodeId(1), "a:1".to_owned(), 7, LogLimits::default()),
@@ -159,8 +153,8 @@ impl TestNodes {
             Arc::new(FanOut(changes.clone())),
             Arc::new(NoopTimings),
         );
-        let consensus = consensus.await.expect("consensus should start");
-        let dir = tempfile::tempdir().expect("a directory should be created");
+        let consensus = consensus.await.unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let mut nodes = Self { consensus, servers: Vec::new(), clock, renewal_tasks: Mutex::default(), _dir: dir };
         nodes.propose(Proposal::Initialize(Initialize { lineage: 1 })).await;
         let level = FEATURE_LEVEL;
@@ -205,7 +199,7 @@ impl TestNodes {
         changes: Arc<Changes>,
         renewals: Arc<dyn LeaseRenewer>,
     ) -> Arc<AgentServer> {
-        let files = Bodies::open(&self._dir.path().join(node.to_string())).expect("the directory should open");
+        let files = Bodies::open(&self._dir.path().join(node.to_string())).unwrap();
         AgentServer::new(ServerParts {
             consensus: self.consensus.clone(),
             clock: self.clock.clone(),
@@ -220,7 +214,7 @@ impl TestNodes {
                 agents_per_token_max: None,
             },
             changes,
-            bodies: ReportedBodies::start(files).expect("the body store should start"),
+            bodies: ReportedBodies::start(files).unwrap(),
             full_states: FullStateLimiter::new(200, 8 << 20, 0),
             history: HistoryQueue::new(),
         })
@@ -229,7 +223,7 @@ impl TestNodes {
     pub(crate) async fn propose(&self, proposal: Proposal) -> Outcome {
         let origin = origin::of_node(NodeId(1));
         let committed = self.consensus.propose(origin, proposal).await;
-        committed.expect("the proposal should commit").outcome
+        committed.unwrap().outcome
     }
 
     /// Returns a node by its number, starting at 1.
@@ -363,7 +357,7 @@ impl TestAgent {
         let incoming = frame::decode_websocket(bytes.into());
         let reply = exchange::handle(&self.server, &self.source, None, incoming);
         let (encoded, _) = reply.resolve().await;
-        wire::ServerToAgent::decode(&encoded.bytes[1..]).expect("the reply should decode")
+        wire::ServerToAgent::decode(&encoded.bytes[1..]).unwrap()
     }
 
     /// Sends the agent's description.
@@ -426,5 +420,5 @@ pub(crate) async fn until(mut condition: impl FnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     });
-    waited.await.expect("the condition should hold before the timeout");
+    waited.await.unwrap();
 }

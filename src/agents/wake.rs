@@ -136,7 +136,7 @@ mod tests {
         wake.wake_for(uid(2));
         wake.wake_for(uid(3));
         wake.detach(uid(3));
-        waiter_task.await.expect("the task should be woken");
+        waiter_task.await.unwrap();
         assert_eq!(wake.take(), Some(Wakeup::Detached(uid(3))));
         assert!(wake.is_pending());
         assert_eq!(wake.take(), Some(Wakeup::Agent(uid(2))));

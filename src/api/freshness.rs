@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     fn split(uri: &str) -> Option<(bool, String)> {
-        let parts = split_consistent(&uri.parse().expect("the URI should be valid")).ok()?;
+        let parts = split_consistent(&uri.parse().unwrap()).ok()?;
         Some((parts.0, parts.1.to_string()))
     }
 

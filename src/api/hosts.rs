@@ -76,9 +76,9 @@ mod tests {
     fn allows(hosts: &Hosts, uri: &str, headers: &[&str]) -> bool {
         let mut map = HeaderMap::new();
         for host in headers {
-            map.append(header::HOST, HeaderValue::from_str(host).expect("the host should be a valid header"));
+            map.append(header::HOST, HeaderValue::from_str(host).unwrap());
         }
-        hosts.allows(&uri.parse().expect("the URI should be valid"), &map)
+        hosts.allows(&uri.parse().unwrap(), &map)
     }
 
     #[test]

@@ -163,7 +163,7 @@ async fn check(list: ListEndpoint, initial: &[u8], limit: usize, mut mutations: 
         assert!(page < 1_000, "the list does not end");
         let next = token.take().map_or(String::new(), |token| format!("&continue={token}"));
         let body = app.get(&format!("{path}&limit={limit}{next}")).await.ok(200);
-        let items = body[field].as_array().expect("the field should be an array").clone();
+        let items = body[field].as_array().unwrap().clone();
         assert!(items.len() <= limit);
         for item in &items {
             *times_returned.entry(key_text(item.pointer(key_pointer))).or_default() += 1;
@@ -188,7 +188,7 @@ async fn check(list: ListEndpoint, initial: &[u8], limit: usize, mut mutations: 
 }
 
 fn key_text(item: Option<&Value>) -> String {
-    let item = item.expect("the item should have a key");
+    let item = item.unwrap();
     item.as_str().map_or_else(|| item.to_string(), str::to_owned)
 }
 
@@ -206,7 +206,7 @@ proptest! {
         limit in 1..8_usize,
         mutations in prop::collection::vec(prop::collection::vec(any_mutation(), 0..4), 0..20),
     ) {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("the runtime should start");
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         let initial: Vec<u8> = initial.into_iter().collect();
         for list in LISTS {
             runtime.block_on(check(list, &initial, limit, mutations.clone()));

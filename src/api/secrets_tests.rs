@@ -95,7 +95,7 @@ fn report_secret(app: &TestApp, uid: InstanceUid, error: &str, document: &str) {
 fn sample_path(app: &TestApp, path: &str, uid: InstanceUid) -> String {
     let view = app.memory.view();
     let rollout = view.fleet.rollout_records(None).next();
-    let rollout = rollout.expect("the group should have a rollout").id.to_string();
+    let rollout = rollout.unwrap().id.to_string();
     let id = if path.contains("dispatches") {
         "1"
     } else if path.contains("rollouts") {

@@ -33,7 +33,7 @@ fn connection_options_are_hidden_in_the_help_of_client_commands() {
     let mut help = |words: &[&str]| {
         let mut current = &mut command;
         for word in words {
-            current = current.find_subcommand_mut(word).expect("the subcommand should exist");
+            current = current.find_subcommand_mut(word).unwrap();
         }
         current.render_long_help().to_string()
     };
@@ -77,7 +77,7 @@ fn usage_errors_exit_with_code_two() {
 #[test]
 fn check_config_output_includes_notes_and_can_be_loaded() {
     let set = vec!["opamp.heartbeat_interval_seconds=9".to_owned(), "node.data_dir=/d".to_owned()];
-    let loaded = config::load(&Sources { set, ..Sources::default() }).expect("the settings should be valid");
+    let loaded = config::load(&Sources { set, ..Sources::default() }).unwrap();
     let text = format_loaded_config(&loaded);
     assert!(
         text.contains(
@@ -85,17 +85,17 @@ fn check_config_output_includes_notes_and_can_be_loaded() {
         ),
         "{text}"
     );
-    let dir = tempfile::tempdir().expect("a temporary directory should be created");
+    let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.yaml");
-    std::fs::write(&path, &text).expect("the file should be written");
+    std::fs::write(&path, &text).unwrap();
     let reloaded = config::load(&Sources { file: Some(path), ..Sources::default() });
-    assert_eq!(reloaded.expect("the output should load").config, loaded.config);
+    assert_eq!(reloaded.unwrap().config, loaded.config);
 }
 
 /// Runs a command that must fail, and returns its exit code followed by its error message.
 fn exit_code_and_error(argv: &[&str]) -> String {
     let words = [&["ampora"], argv].concat();
-    let cli = Cli::try_parse_from(words).expect("the arguments should be valid");
+    let cli = Cli::try_parse_from(words).unwrap();
     let process = ProcessContext {
         environment: BTreeMap::new(),
         host_name: None,

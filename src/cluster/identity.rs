@@ -161,29 +161,29 @@ mod tests {
 
     #[test]
     fn stored_id_is_kept_and_must_match_the_configured_id() {
-        let dir = tempfile::tempdir().expect("a temporary directory should be created");
-        assert_eq!(NodeIdentity::read(dir.path(), Some(4)).expect("an empty directory should be valid"), None);
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(NodeIdentity::read(dir.path(), Some(4)).unwrap(), None);
         let founder = NodeIdentity::founder(Some(4));
-        founder.write(dir.path()).expect("the identity should be stored");
-        assert_eq!(NodeIdentity::read(dir.path(), None).expect("the identity should be readable"), Some(founder));
+        founder.write(dir.path()).unwrap();
+        assert_eq!(NodeIdentity::read(dir.path(), None).unwrap(), Some(founder));
         let error = NodeIdentity::read(dir.path(), Some(5)).expect_err("a different ID should be rejected");
         assert!(error.to_string().contains("belongs to node 4"), "{error}");
     }
 
     #[test]
     fn cluster_id_is_optional_and_validated() {
-        let dir = tempfile::tempdir().expect("a temporary directory should be created");
+        let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join(IDENTITY_FILE);
-        std::fs::write(&file, br#"{"node_id":7}"#).expect("the file should be written");
-        let old = NodeIdentity::read(dir.path(), None).expect("the identity should be readable");
+        std::fs::write(&file, br#"{"node_id":7}"#).unwrap();
+        let old = NodeIdentity::read(dir.path(), None).unwrap();
         assert_eq!(old, Some(NodeIdentity::founder(Some(7))));
         let member = NodeIdentity { node: NodeId(7), cluster: Some(0xa1) };
-        member.write(dir.path()).expect("the identity should be stored");
-        let read = NodeIdentity::read(dir.path(), Some(7)).expect("the identity should be readable");
+        member.write(dir.path()).unwrap();
+        let read = NodeIdentity::read(dir.path(), Some(7)).unwrap();
         assert_eq!(read, Some(member));
         for bad in ["", "zz", "1", "00000000000000000000000000000000", "+0000000000000000000000000000001"] {
             let text = format!(r#"{{"node_id":7,"cluster_id":"{bad}"}}"#);
-            std::fs::write(&file, text).expect("the file should be written");
+            std::fs::write(&file, text).unwrap();
             assert!(NodeIdentity::read(dir.path(), None).is_err(), "{bad}");
         }
     }

@@ -199,11 +199,11 @@ mod tests {
     }
 
     fn sink(rules: SpoolRetention, watermark: Option<u64>) -> (SpoolSink, tempfile::TempDir) {
-        let dir = tempfile::tempdir().expect("the directory should be created");
+        let dir = tempfile::tempdir().unwrap();
         let disk = Disk::new(dir.path(), watermark);
-        let directory = DiskDirectory::create(dir.path(), disk.clone()).expect("the directory should be created");
+        let directory = DiskDirectory::create(dir.path(), disk.clone()).unwrap();
         let limits = SpoolLimits::for_size(rules.bytes_max);
-        let spool = Spool::open(Arc::new(directory), NodeId(1), StreamId(7), limits).expect("the spool should open");
+        let spool = Spool::open(Arc::new(directory), NodeId(1), StreamId(7), limits).unwrap();
         let sink = SpoolSink { spool: Arc::new(spool), disk, rules };
         (sink, dir)
     }
@@ -211,7 +211,7 @@ mod tests {
     fn trim_all(sink: &SpoolSink, wall_ms: u64) -> TrimResult {
         let mut sum = TrimResult::default();
         for _ in 0..100 {
-            let trimmed = sink.trim(wall_ms).expect("trimming should succeed");
+            let trimmed = sink.trim(wall_ms).unwrap();
             sum.collapsed += trimmed.collapsed;
             sum.dropped += trimmed.dropped;
             if !trimmed.more {
@@ -230,16 +230,16 @@ mod tests {
         let events: Vec<_> =
             (0..210).map(|n| event(if n < 10 { 1 } else { 10_000 + n }, u128::from(n % 10) + 1)).collect();
         let (sink, _dir) = sink(local_rules, Some(0));
-        sink.append(&events, &[]).expect("the events should be appended");
-        sink.flush().expect("the spool should flush");
+        sink.append(&events, &[]).unwrap();
+        sink.flush().unwrap();
         let trimmed = trim_all(&sink, 10_500);
         assert_eq!(trimmed.collapsed, 0);
         assert_eq!(trimmed.dropped + sink.spool.events(), 200);
         assert!(trimmed.dropped > 0 && sink.spool.bytes() <= local_rules.bytes_max);
 
         let (sink, _dir) = self::sink(export_rules, Some(0));
-        sink.append(&events, &[]).expect("the events should be appended");
-        sink.flush().expect("the spool should flush");
+        sink.append(&events, &[]).unwrap();
+        sink.flush().unwrap();
         let trimmed = trim_all(&sink, 10_500);
         assert_eq!(trimmed.dropped, 0);
         assert_eq!(trimmed.collapsed + sink.spool.events(), 210);

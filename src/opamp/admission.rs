@@ -176,7 +176,7 @@ mod tests {
             }
         }
         // The 16 000 refused clients need 8 s at 2 000 per second. The longest delay is at most 1 s + 1.5 * 8 s.
-        let longest_wait = *waits.keys().next_back().expect("at least one client should be refused");
+        let longest_wait = *waits.keys().next_back().unwrap();
         assert!((9..=13).contains(&longest_wait), "{waits:?}");
         // Later refusals are spread over a longer period, so no single second gets most of the retries.
         assert!(waits.values().all(|count| *count < 6000), "{waits:?}");

@@ -115,7 +115,7 @@ mod tests {
             });
         }
         let all_granted = async { while futures_util::StreamExt::next(&mut growing).await.is_some() {} };
-        tokio::time::timeout(Duration::from_secs(5), all_granted).await.expect("every reservation should be granted");
+        tokio::time::timeout(Duration::from_secs(5), all_granted).await.unwrap();
         assert_eq!(budget.units.available_permits(), 256 * 1024);
     }
 

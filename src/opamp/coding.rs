@@ -168,9 +168,9 @@ mod tests {
     #[test]
     fn gzip_round_trips_within_the_limit() {
         let body = vec![42; 100_000];
-        let compressed = gzip(&body).expect("the body should compress");
+        let compressed = gzip(&body).unwrap();
         assert!(compressed.len() < 1000);
-        assert_eq!(gunzip(&compressed, 100_000).expect("the body should decompress"), body);
+        assert_eq!(gunzip(&compressed, 100_000).unwrap(), body);
         assert_eq!(gunzip(&compressed, 99_999), Err(GunzipError::TooLarge));
         assert_eq!(gunzip(&compressed[..compressed.len() - 1], 100_000), Err(GunzipError::Broken));
         assert_eq!(gunzip(b"junk", 100_000), Err(GunzipError::Broken));

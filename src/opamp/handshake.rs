@@ -98,7 +98,7 @@ mod tests {
             .header("sec-websocket-version", "13")
             .header("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ==")
             .body(())
-            .expect("the request should be valid");
+            .unwrap();
         modify(&mut request);
         request
     }
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn accept_key_matches_the_rfc_example() {
-        let response = accept(&request(|_| {})).expect("the upgrade should be accepted");
+        let response = accept(&request(|_| {})).unwrap();
         let accept_key = response.headers().get(SEC_WEBSOCKET_ACCEPT);
         assert_eq!(accept_key.map(HeaderValue::as_bytes), Some(&b"s3pPLMBiTxaQ9kYGzzhZRbK+xOo="[..]));
         assert!(!response.headers().contains_key("sec-websocket-extensions"));

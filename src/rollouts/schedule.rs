@@ -109,7 +109,7 @@ mod tests {
         std::array::from_fn(|index| {
             let schedule = Schedule::of(plan, now_ms);
             assert_eq!(schedule.held_until_ms().is_some(), index % 2 == 0);
-            now_ms = schedule.next_change_ms().expect("the schedule should change");
+            now_ms = schedule.next_change_ms().unwrap();
             assert_eq!(Schedule::of(plan, now_ms - 1), schedule);
             rfc3339(now_ms)[5..16].to_owned()
         })
@@ -142,7 +142,7 @@ mod tests {
     #[test]
     fn a_window_in_an_unknown_time_zone_stays_closed() {
         let mut plan = berlin_plan(&[0], 0, 24);
-        plan.window.as_mut().expect("the plan should have a window").time_zone = "Mars/Olympus".into();
+        plan.window.as_mut().unwrap().time_zone = "Mars/Olympus".into();
         assert_eq!(Schedule::of(&plan, parse_ms("01-04T12:00")).held_until_ms(), Some(u64::MAX));
     }
 }

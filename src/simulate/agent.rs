@@ -291,7 +291,7 @@ mod tests {
 
     fn plan() -> SimulationPlan {
         SimulationPlan {
-            urls: vec!["ws://127.0.0.1:4320/v1/opamp".parse().expect("the URL should parse")],
+            urls: vec!["ws://127.0.0.1:4320/v1/opamp".parse().unwrap()],
             agents: 1,
             per_socket: 1,
             profile: Profile::Idle,
@@ -307,7 +307,7 @@ mod tests {
 
     fn decode(frame: &[u8]) -> wire::AgentToServer {
         assert_eq!(frame[0], HEADER_BYTE);
-        wire::AgentToServer::decode(&frame[1..]).expect("the frame should decode")
+        wire::AgentToServer::decode(&frame[1..]).unwrap()
     }
 
     #[test]
@@ -324,11 +324,7 @@ mod tests {
         let mut agent = SimulatedAgent::new(&plan, 0, 1);
         let first_report = decode(&agent.full_state(&plan));
         assert_eq!(first_report.sequence_num, 0);
-        let config = first_report
-            .effective_config
-            .expect("the effective configuration should be set")
-            .config_map
-            .expect("the file map should be set");
+        let config = first_report.effective_config.unwrap().config_map.unwrap();
         assert_eq!(config.config_map[""].body.len(), 300);
         let file = wire::AgentConfigFile { body: Bytes::from_static(b"a: 1\n"), ..Default::default() };
         let offer = wire::AgentRemoteConfig {
@@ -339,7 +335,7 @@ mod tests {
         assert!(reaction.offered && reaction.responses.len() == 2);
         let last = decode(&reaction.responses[1]);
         assert_eq!(last.sequence_num, 2);
-        let status = last.remote_config_status.expect("the status should be set");
+        let status = last.remote_config_status.unwrap();
         assert_eq!(status.status(), wire::RemoteConfigStatuses::Applied);
         assert_eq!(status.last_remote_config_hash, vec![9; 32]);
     }
@@ -393,7 +389,7 @@ mod tests {
             assert_eq!(last.map(|health| health.healthy), healthy, "{profile:?}");
             let good = agent.receive(&plan, offer(b"a: 1"));
             assert!(!good.is_bad_offer);
-            let last_report = decode(good.responses.last().expect("the agent should answer"));
+            let last_report = decode(good.responses.last().unwrap());
             assert_eq!(last_report.health.map(|health| health.healthy), healthy.map(|_| true));
         }
     }
@@ -406,11 +402,7 @@ mod tests {
             &plan,
             wire::ServerToAgent { command: Some(wire::ServerToAgentCommand::default()), ..Default::default() },
         );
-        let healthy: Vec<_> = reaction
-            .responses
-            .iter()
-            .map(|frame| decode(frame).health.expect("health should be set").healthy)
-            .collect();
+        let healthy: Vec<_> = reaction.responses.iter().map(|frame| decode(frame).health.unwrap().healthy).collect();
         assert_eq!(healthy, [false, true]);
     }
 }

@@ -129,7 +129,7 @@ mod tests {
 
     fn plan() -> SimulationPlan {
         SimulationPlan {
-            urls: vec![Url::parse("ws://127.0.0.1:4320/v1/opamp").expect("the URL should parse")],
+            urls: vec![Url::parse("ws://127.0.0.1:4320/v1/opamp").unwrap()],
             agents: 250,
             per_socket: 100,
             profile: Profile::Idle,
@@ -156,17 +156,14 @@ mod tests {
         let plan = plan();
         assert_eq!(plan.source_address(0), Some(Ipv4Addr::new(127, 0, 1, 1)));
         assert_eq!(plan.source_address(8_000), Some(Ipv4Addr::new(127, 0, 1, 2)));
-        let remote = SimulationPlan {
-            urls: vec![Url::parse("ws://203.0.113.1:4320/v1/opamp").expect("the URL should parse")],
-            ..plan
-        };
+        let remote = SimulationPlan { urls: vec![Url::parse("ws://203.0.113.1:4320/v1/opamp").unwrap()], ..plan };
         assert_eq!(remote.source_address(0), None);
     }
 
     #[test]
     fn invalid_parameters_are_reported() {
         assert_eq!(plan().check(), Ok(()));
-        let https = Url::parse("https://127.0.0.1/").expect("the URL should parse");
+        let https = Url::parse("https://127.0.0.1/").unwrap();
         let https_plan = SimulationPlan { urls: vec![https], ..plan() };
         assert_eq!(https_plan.check(), Err(PlanError::Scheme("https".to_owned())));
         let without_agents = SimulationPlan { agents: 0, ..plan() };

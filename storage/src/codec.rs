@@ -159,17 +159,14 @@ mod tests {
     #[test]
     fn encoded_values_are_decoded() {
         let value = (7_u64, "text".to_owned(), vec![1_u8, 2, 3]);
-        let bytes = encode(EnvelopeKind::Row, &value).expect("encoding should succeed");
-        assert_eq!(
-            decode::<(u64, String, Vec<u8>)>(EnvelopeKind::Row, &bytes).expect("decoding should succeed"),
-            value
-        );
+        let bytes = encode(EnvelopeKind::Row, &value).unwrap();
+        assert_eq!(decode::<(u64, String, Vec<u8>)>(EnvelopeKind::Row, &bytes).unwrap(), value);
         assert!(decode::<(u64, String, Vec<u8>)>(EnvelopeKind::Vote, &bytes).is_err());
     }
 
     #[test]
     fn any_changed_byte_is_detected() {
-        let bytes = encode(EnvelopeKind::Row, &(7_u64, "text")).expect("encoding should succeed");
+        let bytes = encode(EnvelopeKind::Row, &(7_u64, "text")).unwrap();
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();
             changed[at] ^= 1;
@@ -182,18 +179,18 @@ mod tests {
 
     #[test]
     fn malicious_lengths_are_errors_and_allocate_nothing() {
-        let malicious = encode(EnvelopeKind::Row, &(1_u64 << 40)).expect("encoding should succeed");
+        let malicious = encode(EnvelopeKind::Row, &(1_u64 << 40)).unwrap();
         assert!(decode::<Vec<u64>>(EnvelopeKind::Row, &malicious).is_err());
         assert!(decode::<String>(EnvelopeKind::Row, &malicious).is_err());
-        let left_over = encode(EnvelopeKind::Row, &(1_u8, 2_u8)).expect("encoding should succeed");
+        let left_over = encode(EnvelopeKind::Row, &(1_u8, 2_u8)).unwrap();
         assert!(decode::<u8>(EnvelopeKind::Row, &left_over).is_err());
     }
 
     #[test]
     fn messages_may_be_larger_than_stored_values() {
         let large = vec!["x".repeat(VALUE_BYTES_MAX); 8];
-        let bytes = encode_message(EnvelopeKind::PeerAnswer, &large).expect("8 MiB should fit");
-        let decoded: Vec<String> = decode_message(EnvelopeKind::PeerAnswer, &bytes).expect("decoding should succeed");
+        let bytes = encode_message(EnvelopeKind::PeerAnswer, &large).unwrap();
+        let decoded: Vec<String> = decode_message(EnvelopeKind::PeerAnswer, &bytes).unwrap();
         assert!(decoded == large);
         assert!(decode::<Vec<String>>(EnvelopeKind::PeerAnswer, &bytes).is_err());
         assert!(encode(EnvelopeKind::PeerAnswer, &large).is_err());

@@ -116,12 +116,12 @@ mod tests {
 
     #[test]
     fn writes_are_refused_only_below_the_watermark() {
-        let dir = tempfile::tempdir().expect("a temporary directory should be created");
+        let dir = tempfile::tempdir().unwrap();
         assert_eq!(Disk::new(dir.path(), Some(1)).refusal(), None);
-        let refusal = Disk::new(dir.path(), Some(u64::MAX)).refusal().expect("writes should be refused");
+        let refusal = Disk::new(dir.path(), Some(u64::MAX)).refusal().unwrap();
         assert!(refusal.contains("almost full"), "{refusal}");
         assert!(Disk::new(dir.path(), Some(1)).has_spare_space());
-        let free = Disk::new(dir.path(), None).state().expect("statvfs should succeed").free_bytes;
+        let free = Disk::new(dir.path(), None).state().unwrap().free_bytes;
         let half = Disk::new(dir.path(), Some(free / 2));
         assert!(half.refusal().is_none() && !half.has_spare_space());
     }

@@ -158,9 +158,9 @@ mod tests {
     #[test]
     fn every_flush_fails_after_a_failed_flush() {
         let kv = CrashKv::default();
-        let flusher = Flusher::start(Arc::new(kv.clone()), untimed()).expect("startup should succeed");
-        flusher.wait().expect("the flush should succeed");
-        kv.batch(vec![Op::Put(b"a".to_vec(), Vec::new())]).expect("the write should succeed");
+        let flusher = Flusher::start(Arc::new(kv.clone()), untimed()).unwrap();
+        flusher.wait().unwrap();
+        kv.batch(vec![Op::Put(b"a".to_vec(), Vec::new())]).unwrap();
         kv.fail();
         assert!(flusher.wait().is_err());
         // the disk recovers, but the lost write stays lost
@@ -170,14 +170,14 @@ mod tests {
 
     #[test]
     fn callers_are_notified_in_order() {
-        let flusher = Flusher::start(Arc::new(CrashKv::default()), untimed()).expect("startup should succeed");
+        let flusher = Flusher::start(Arc::new(CrashKv::default()), untimed()).unwrap();
         let (notifier, receiver) = sync_channel(100);
         for number in 0..100 {
             let notifier = notifier.clone();
-            let callback = move |_| notifier.send(number).expect("the channel should be open");
-            flusher.then(callback).expect("the thread should be running");
+            let callback = move |_| notifier.send(number).unwrap();
+            flusher.then(callback).unwrap();
         }
-        flusher.wait().expect("the flush should succeed");
+        flusher.wait().unwrap();
         assert_eq!(receiver.try_iter().collect::<Vec<_>>(), Vec::from_iter(0..100));
     }
 }

@@ -249,24 +249,24 @@ mod tests {
 
     fn set(kv: &CrashKv, key: &[u8], value: &[u8]) {
         let mut ops = Vec::new();
-        put(kv, &mut ops, key, value).expect("the value should fit");
-        kv.batch(ops).expect("the write should succeed");
+        put(kv, &mut ops, key, value).unwrap();
+        kv.batch(ops).unwrap();
     }
 
     #[test]
     fn values_of_all_sizes_are_read_back_and_removed_completely() {
         let kv = CrashKv::default();
         for bytes in [0, 1, PART_BYTES, PART_BYTES + 1, 262_144, 1_048_576, 5] {
-            let value: Vec<u8> = (0..bytes).map(|n| u8::try_from(n % 251).expect("the number should fit")).collect();
+            let value: Vec<u8> = (0..bytes).map(|n| u8::try_from(n % 251).unwrap()).collect();
             set(&kv, b"key", &value);
-            assert_eq!(get(&kv, b"key").expect("the read should succeed"), Some(value));
-            let stored = kv.range(b"a", b"z", 1000).expect("the read should succeed").len();
+            assert_eq!(get(&kv, b"key").unwrap(), Some(value));
+            let stored = kv.range(b"a", b"z", 1000).unwrap().len();
             assert_eq!(stored, count(bytes), "{bytes} bytes");
         }
         let mut ops = Vec::new();
-        remove(&kv, &mut ops, b"key").expect("the read should succeed");
-        kv.batch(ops).expect("the removal should succeed");
-        assert!(kv.range(b"a", b"z", 9).expect("the read should succeed").is_empty());
+        remove(&kv, &mut ops, b"key").unwrap();
+        kv.batch(ops).unwrap();
+        assert!(kv.range(b"a", b"z", 9).unwrap().is_empty());
     }
 
     #[test]
@@ -280,7 +280,7 @@ mod tests {
             seen.push((key.to_vec(), value.len()));
             Ok(true)
         })
-        .expect("the read should succeed");
+        .unwrap();
         assert_eq!(seen, [(b"a".to_vec(), 5000), (b"ab".to_vec(), 9000), (b"b".to_vec(), 1)]);
     }
 
@@ -288,10 +288,10 @@ mod tests {
     fn an_incomplete_value_is_an_error() {
         let kv = CrashKv::default();
         set(&kv, b"key", &[7; 9000]);
-        let second = part_key(b"key", 1).expect("the key should be valid");
-        kv.batch(vec![Op::Put(second.clone(), vec![8; PART_BYTES])]).expect("the write should succeed");
+        let second = part_key(b"key", 1).unwrap();
+        kv.batch(vec![Op::Put(second.clone(), vec![8; PART_BYTES])]).unwrap();
         assert!(get(&kv, b"key").is_err(), "a part of another value");
-        kv.batch(vec![Op::Remove(second)]).expect("the removal should succeed");
+        kv.batch(vec![Op::Remove(second)]).unwrap();
         assert!(get(&kv, b"key").is_err(), "a missing part");
         assert!(walk(&kv, b"a", b"z", |_, _| Ok(true)).is_err());
     }

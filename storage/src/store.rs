@@ -325,9 +325,9 @@ mod tests {
 
     #[test]
     fn a_directory_is_used_by_one_process() {
-        let dir = tempfile::tempdir().expect("a temporary directory should be created");
+        let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("data");
-        let store = Store::open(&path, &StoreOptions::default()).expect("opening should succeed");
+        let store = Store::open(&path, &StoreOptions::default()).unwrap();
         let refused = Store::open(&path, &StoreOptions::default()).expect_err("it should be locked");
         let pid = std::process::id().to_string();
         assert!(refused.to_string().contains(&pid), "{refused}");
@@ -336,14 +336,11 @@ mod tests {
 
     #[test]
     fn checking_for_a_lock_does_not_prevent_a_start() {
-        let dir = tempfile::tempdir().expect("a temporary directory should be created");
+        let dir = tempfile::tempdir().unwrap();
         assert_eq!(is_in_use(dir.path()), None);
-        let first = lock(dir.path()).expect("the lock should be free");
+        let first = lock(dir.path()).unwrap();
         assert_eq!(is_in_use(dir.path()), Some(true));
-        assert!(
-            !try_lock(&File::open(dir.path().join("lock")).expect("opening should succeed"))
-                .expect("locking should not fail")
-        );
+        assert!(!try_lock(&File::open(dir.path().join("lock")).unwrap()).unwrap());
         drop(first);
         assert_eq!(is_in_use(dir.path()), Some(false));
         let keeps_checking = std::sync::atomic::AtomicBool::new(true);
@@ -375,27 +372,27 @@ mod tests {
 
     #[test]
     fn an_interrupted_first_start_can_be_repeated() {
-        let dir = tempfile::tempdir().expect("a temporary directory should be created");
+        let dir = tempfile::tempdir().unwrap();
         let full = StoreOptions { watermark_bytes: Some(u64::MAX), ..StoreOptions::default() };
         let refused = Store::open(dir.path(), &full).expect_err("the disk should be full");
         assert!(matches!(refused, OpenError::DiskFull(_)), "{refused}");
-        std::fs::write(dir.path().join(FORMAT_TEMP_FILE), "amp").expect("the write should succeed");
-        std::fs::create_dir(dir.path().join("lost+found")).expect("mkdir should succeed");
+        std::fs::write(dir.path().join(FORMAT_TEMP_FILE), "amp").unwrap();
+        std::fs::create_dir(dir.path().join("lost+found")).unwrap();
         for _ in 0..3 {
             open_when_closed(dir.path());
         }
-        assert!(dir.path().join("format").try_exists().expect("the read should succeed"));
+        assert!(dir.path().join("format").try_exists().unwrap());
     }
 
     #[test]
     fn foreign_and_newer_directories_are_refused_unchanged() {
-        let dir = tempfile::tempdir().expect("a temporary directory should be created");
-        std::fs::write(dir.path().join("thesis.txt"), "years of work").expect("the write should succeed");
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("thesis.txt"), "years of work").unwrap();
         let refused = Store::open(dir.path(), &StoreOptions::default()).expect_err("opening should fail");
         assert!(matches!(refused, OpenError::Foreign(_)), "{refused}");
-        std::fs::write(dir.path().join("format"), "ampora data 99\n").expect("the write should succeed");
+        std::fs::write(dir.path().join("format"), "ampora data 99\n").unwrap();
         let refused = Store::open(dir.path(), &StoreOptions::default()).expect_err("opening should fail");
         assert!(refused.to_string().contains("format 99"), "{refused}");
-        assert!(!dir.path().join("store").try_exists().expect("the read should succeed"));
+        assert!(!dir.path().join("store").try_exists().unwrap());
     }
 }

@@ -1,4 +1,5 @@
 //! Tests that a snapshot transfers the audit records to another node, and that replaying the log recreates them.
+#![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,8 +42,8 @@ impl Clock for NoopHooks {
 
 fn open_rows(kv: &CrashKv) -> (Arc<Rows>, Flusher) {
     let kv: Arc<dyn Kv> = Arc::new(kv.clone());
-    let flusher = Flusher::start(kv.clone(), untimed()).expect("startup should succeed");
-    let rows = Rows::start(kv, flusher.clone(), None, Arc::new(|_| {})).expect("startup should succeed");
+    let flusher = Flusher::start(kv.clone(), untimed()).unwrap();
+    let rows = Rows::start(kv, flusher.clone(), None, Arc::new(|_| {})).unwrap();
     (rows, flusher)
 }
 
@@ -52,7 +53,7 @@ async fn start(kv: &CrashKv) -> Consensus {
     let log = Log::new(Arc::new(kv.clone()), flusher);
     let hooks = || Arc::new(NoopHooks);
     let started = Consensus::start(config, log, rows, hooks(), hooks(), hooks()).await;
-    started.expect("startup should succeed")
+    started.unwrap()
 }
 
 async fn change_priority(consensus: &Consensus, priority: i32) {
@@ -66,18 +67,18 @@ async fn change_priority(consensus: &Consensus, priority: i32) {
     });
     let origin = Origin { actor: "ann".into(), request_id: "r".into(), idempotency: None };
     let committed = consensus.propose(origin, put.by_operator("192.0.2.7".into()));
-    let outcome = committed.await.expect("the proposal should commit").outcome;
+    let outcome = committed.await.unwrap().outcome;
     assert!(matches!(outcome, Outcome::Group { .. }), "{outcome:?}");
 }
 
 /// Verifies the stored chain against the head in the rows. Returns the number of records.
 fn verify_chain(rows: &Rows) -> u64 {
-    let loaded = rows.load().expect("the read should succeed");
-    let fleet = Fleet::load(loaded.rows.into_iter()).expect("the fleet should load");
+    let loaded = rows.load().unwrap();
+    let fleet = Fleet::load(loaded.rows.into_iter()).unwrap();
     let head = fleet.audit();
     let mut previous = [0; 32];
     for seq in 1..=head.last {
-        let row = rows.read(&RowKey::Audit(seq)).expect("the read should succeed");
+        let row = rows.read(&RowKey::Audit(seq)).unwrap();
         let Some(ampora_raft::rows::Row::Audit(record)) = row else {
             panic!("record {seq} is missing: {row:?}");
         };
@@ -90,11 +91,7 @@ fn verify_chain(rows: &Rows) -> u64 {
 }
 
 fn run<T>(test: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .enable_all()
-        .build()
-        .expect("the runtime should start");
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     runtime.block_on(Runtime::scope(7, test))
 }
 
@@ -110,13 +107,12 @@ fn a_snapshot_contains_the_audit_records() {
         drop(consensus);
         let (source, _flusher) = open_rows(&kv);
         assert_eq!(verify_chain(&source), 20);
-        let mut machine = StateMachine::load(source, Arc::new(NoopHooks), 0).expect("loading should succeed");
-        let snapshot = machine.build_snapshot().await.expect("a snapshot should be built");
+        let mut machine = StateMachine::load(source, Arc::new(NoopHooks), 0).unwrap();
+        let snapshot = machine.build_snapshot().await.unwrap();
         let (target, _flusher) = open_rows(&CrashKv::default());
-        let mut target_machine =
-            StateMachine::load(target.clone(), Arc::new(NoopHooks), 0).expect("loading should succeed");
+        let mut target_machine = StateMachine::load(target.clone(), Arc::new(NoopHooks), 0).unwrap();
         let installed = target_machine.install_snapshot(&snapshot.meta, snapshot.snapshot);
-        installed.await.expect("the snapshot should be installed");
+        installed.await.unwrap();
         assert_eq!(verify_chain(&target), 20);
     });
 }
@@ -132,21 +128,20 @@ fn a_replay_writes_the_same_records() {
         }
         let records = async |consensus: &Consensus| {
             let read = consensus.read_audit(1..=5).await;
-            let read =
-                read.into_iter().map(|read| read.expect("the read should succeed").expect("the value should exist"));
+            let read = read.into_iter().map(|read| read.unwrap().unwrap());
             read.collect::<Vec<_>>()
         };
         let before = records(&consensus).await;
         consensus.shutdown().await;
         drop(consensus);
         // Delete all rows, whose keys start with `r`, and the applied index.
-        let row_pairs = kv.range(b"r", b"s", 10_000).expect("the read should succeed");
+        let row_pairs = kv.range(b"r", b"s", 10_000).unwrap();
         let mut removals: Vec<_> = row_pairs.into_iter().map(|(key, _)| key).collect();
         removals.push(b"m:applied\0\0".to_vec());
         let removals = removals.into_iter().map(ampora_storage::kv::Op::Remove);
-        kv.batch(removals.collect()).expect("the write should succeed");
+        kv.batch(removals.collect()).unwrap();
         let (empty, _flusher) = open_rows(&kv);
-        assert!(empty.load().expect("the read should succeed").rows.is_empty());
+        assert!(empty.load().unwrap().rows.is_empty());
         let restarted = start(&kv).await;
         change_priority(&restarted, 5).await;
         assert_eq!(records(&restarted).await, before);

@@ -1,5 +1,6 @@
 //! Consensus tests with three nodes on an in-memory network: elections, reads and writes, membership, snapshots and
 //! liveness.
+#![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 mod cluster {
     pub(crate) mod network;
@@ -51,7 +52,7 @@ fn register_node(id: u64) -> Proposal {
 }
 
 async fn put_group(member: &Member, name: &str) {
-    let committed = member.propose(create_group(name)).await.expect("the proposal should commit");
+    let committed = member.propose(create_group(name)).await.unwrap();
     assert!(matches!(committed.outcome, Outcome::Group { .. }), "{committed:?}");
     // a node can read its own write immediately
     assert!(member.consensus().view().fleet.group(name).is_some());
@@ -61,9 +62,9 @@ async fn put_group(member: &Member, name: &str) {
 async fn start_cluster() -> (Arc<Cluster>, [Member; 3]) {
     let cluster = Cluster::new();
     let one = cluster.start(NodeId(1), BootstrapMode::Create).await;
-    one.propose(Proposal::Initialize(Initialize { lineage: 7 })).await.expect("initialization should succeed");
+    one.propose(Proposal::Initialize(Initialize { lineage: 7 })).await.unwrap();
     let level = Proposal::SetFeatureLevel(SetFeatureLevel { level: FEATURE_LEVEL });
-    one.propose(level).await.expect("the level should be raised");
+    one.propose(level).await.unwrap();
     for name in ["a", "b"] {
         put_group(&one, name).await;
     }
@@ -71,11 +72,11 @@ async fn start_cluster() -> (Arc<Cluster>, [Member; 3]) {
     let three = cluster.start(NodeId(3), BootstrapMode::Join).await;
     for joined in [&two, &three] {
         let step = MemberStep::AddLearner { node: joined.id, address: "a:3".to_owned() };
-        one.consensus().change_membership(step).await.expect("the learner should be added");
+        one.consensus().change_membership(step).await.unwrap();
         eventually("the node has the fleet", || joined.consensus().view().fleet.group("b").is_some()).await;
     }
     let voter_ids = BTreeSet::from([NodeId(1), NodeId(2), NodeId(3)]);
-    one.consensus().change_membership(MemberStep::SetVoters(voter_ids)).await.expect("the voters should be set");
+    one.consensus().change_membership(MemberStep::SetVoters(voter_ids)).await.unwrap();
     for member in [&one, &two, &three] {
         eventually("the node knows the voters", || member.consensus().status().voters.len() == 3).await;
     }
@@ -90,7 +91,7 @@ async fn leader_of(member: &Member) -> NodeId {
         found.is_some()
     })
     .await;
-    found.expect("there should be a leader")
+    found.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -105,12 +106,12 @@ async fn any_node_accepts_writes_and_can_read_them() {
         put_group(member, &format!("g{index}")).await;
         let others = members.iter().filter(|other| other.id != member.id);
         for other in others {
-            other.consensus().read_barrier().await.expect("the leader should respond");
+            other.consensus().read_barrier().await.unwrap();
             assert!(other.consensus().view().fleet.group(&format!("g{index}")).is_some());
         }
         eventually("there is a quorum", || member.consensus().status().quorum).await;
     }
-    let duplicate = members[2].propose(create_group("g0")).await.expect("the proposal should commit");
+    let duplicate = members[2].propose(create_group("g0")).await.unwrap();
     assert!(matches!(duplicate.outcome, Outcome::Rejected(Rejection::RevisionMismatch { .. })), "{duplicate:?}");
 }
 
@@ -125,7 +126,7 @@ async fn the_others_continue_without_their_leader() {
         assert_ne!(member.consensus().status().leader, Some(leader));
     }
     // the isolated node can neither write nor serve reads
-    let isolated = &members.iter().find(|member| member.id == leader).expect("the member should exist");
+    let isolated = &members.iter().find(|member| member.id == leader).unwrap();
     let refused = isolated.propose(create_group("alone")).await;
     assert!(refused.is_err(), "{refused:?}");
     assert!(isolated.consensus().read_barrier().await.is_err());
@@ -145,12 +146,8 @@ async fn the_others_continue_without_their_leader() {
 async fn leadership_can_be_transferred_and_members_can_leave() {
     let (_cluster, members) = start_cluster().await;
     let leader = leader_of(&members[0]).await;
-    let follower = members.iter().find(|member| member.id != leader).expect("the member should exist");
-    follower
-        .consensus()
-        .change_membership(MemberStep::TransferLeadership(None))
-        .await
-        .expect("leadership should be transferred");
+    let follower = members.iter().find(|member| member.id != leader).unwrap();
+    follower.consensus().change_membership(MemberStep::TransferLeadership(None)).await.unwrap();
     eventually("another node leads", || {
         follower.consensus().status().leader.is_some_and(|new_leader| new_leader != leader)
     })
@@ -160,7 +157,7 @@ async fn leadership_can_be_transferred_and_members_can_leave() {
     let unknown = follower.consensus().change_membership(MemberStep::TransferLeadership(Some(NodeId(9)))).await;
     assert!(matches!(unknown, Err(ProposeError::Unavailable(_))), "{unknown:?}");
     // remove the leader itself: the others elect a new one
-    follower.consensus().change_membership(MemberStep::Remove(leader)).await.expect("the removal should succeed");
+    follower.consensus().change_membership(MemberStep::Remove(leader)).await.unwrap();
     eventually("the old leader is no longer a member", || {
         let status = follower.consensus().status();
         !status.voters.contains(&leader) && !status.learners.contains(&leader)
@@ -174,11 +171,11 @@ async fn leadership_can_be_transferred_and_members_can_leave() {
 async fn a_node_that_is_far_behind_receives_a_snapshot() {
     let (cluster, members) = start_cluster().await;
     let leader = leader_of(&members[0]).await;
-    let lagging = members.iter().find(|member| member.id != leader).expect("the member should exist");
-    let writer = members.iter().find(|member| member.id == leader).expect("the member should exist");
+    let lagging = members.iter().find(|member| member.id != leader).unwrap();
+    let writer = members.iter().find(|member| member.id == leader).unwrap();
     cluster.isolate(lagging.id);
     for priority in 0..1_500 {
-        let changed = writer.propose(set_priority(priority)).await.expect("the proposal should commit");
+        let changed = writer.propose(set_priority(priority)).await.unwrap();
         assert!(matches!(changed.outcome, Outcome::Group { .. }), "{changed:?}");
     }
     put_group(writer, "last").await;
@@ -194,7 +191,7 @@ async fn a_node_that_is_far_behind_receives_a_snapshot() {
 async fn nodes_that_do_not_renew_their_liveness_expire() {
     let (_cluster, members) = start_cluster().await;
     for member in &members {
-        let registered = member.propose(register_node(member.id.0)).await.expect("the proposal should commit");
+        let registered = member.propose(register_node(member.id.0)).await.unwrap();
         assert_eq!(registered.outcome, Outcome::Registered { epoch: Epoch(1) });
     }
     let is_live = |id: u64| {
@@ -242,7 +239,7 @@ async fn make_leader(member: &Consensus, id: Option<NodeId>) -> MembershipBasis 
         basis.is_some()
     })
     .await;
-    basis.expect("there should be a leader")
+    basis.unwrap()
 }
 
 /// Takes a membership step, and retries if an election interferes. Returns the state on which the step was based.
@@ -257,7 +254,7 @@ async fn take_step(member: &Consensus, id: Option<NodeId>, step: MemberStep) -> 
         }
     };
     let result = tokio::time::timeout(DEADLINE, retry).await;
-    result.expect("the step should succeed in time")
+    result.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -266,12 +263,11 @@ async fn a_step_is_rejected_if_the_state_it_was_based_on_is_outdated() {
     let first = Some(leader_of(&members[0]).await);
     let consensus_of = |id: Option<NodeId>| {
         let member = members.iter().find(|member| Some(member.id) == id);
-        member.expect("the member should exist").consensus()
+        member.unwrap().consensus()
     };
     let leader = consensus_of(first);
     let mut others = members.iter().filter(|member| Some(member.id) != first);
-    let (next, demoted) =
-        (others.next().expect("the member should exist"), others.next().expect("the member should exist"));
+    let (next, demoted) = (others.next().unwrap(), others.next().unwrap());
     assert!(next.consensus().status_and_basis().1.is_none(), "a follower should have no basis for membership changes");
     let three_voters = || MemberStep::SetVoters(members.iter().map(|member| member.id).collect());
     let two_voters = MemberStep::SetVoters(first.into_iter().chain([next.id]).collect());
@@ -287,7 +283,7 @@ async fn a_step_is_rejected_if_the_state_it_was_based_on_is_outdated() {
         let stale = leader.change_membership_if_current(three_voters(), basis.clone()).await;
         assert!(stale.is_err(), "{stale:?}");
     }
-    leader.read_barrier().await.expect("the leader should respond");
+    leader.read_barrier().await.unwrap();
     assert!(!leader.status().voters.contains(&demoted.id));
     take_step(leader, first, three_voters()).await;
     eventually("the learner votes", || demoted.consensus().status().voters.contains(&demoted.id)).await;
@@ -300,15 +296,15 @@ async fn a_leader_with_a_wrong_clock_uses_the_time_of_the_other_nodes() {
     let (_cluster, members) = start_cluster().await;
     let leader = leader_of(&members[0]).await;
     let leading = members.iter().find(|member| member.id == leader);
-    let leading = leading.expect("the leader should be a member");
+    let leading = leading.unwrap();
     let note = leading.consensus().clock_proposal(false, 0);
-    leading.propose(note).await.expect("the proposal should commit");
+    leading.propose(note).await.unwrap();
     leading.set_clock_ahead(FORTY_DAYS_MS);
     let clocks = leading.consensus().clocks().await;
     assert_eq!(clocks.correction_ms, Some(-FORTY_DAYS_MS.cast_signed()));
     assert_eq!(clocks.wrong, [(leader, FORTY_DAYS_MS.cast_signed())]);
     let note = leading.consensus().clock_proposal(true, -FORTY_DAYS_MS.cast_signed());
-    leading.propose(note).await.expect("the proposal should commit");
+    leading.propose(note).await.unwrap();
     let fleet = leading.consensus().view().fleet.clone();
     assert!(fleet.downtime().total_ms < FORTY_DAYS_MS / 40, "{:?}", fleet.downtime());
 }
@@ -339,5 +335,5 @@ async fn an_entry_is_committed_although_sending_it_takes_longer_than_a_heartbeat
     }
     let large =
         Proposal::StageBody(StageBody { hash: ConfigHash([1; 32]), part: 0, parts: 1, bytes: vec![7; 250_000].into() });
-    members[0].propose(large).await.expect("the proposal should commit");
+    members[0].propose(large).await.unwrap();
 }

@@ -1,5 +1,6 @@
 //! Tests that the Raft log of a single node is purged to stay within its limits, and that the node can restart from the
 //! remaining entries.
+#![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -45,8 +46,8 @@ impl Clock for SteppingClock {
 
 async fn start(kv: &CrashKv, log_limits: LogLimits) -> Consensus {
     let kv: Arc<dyn Kv> = Arc::new(kv.clone());
-    let flusher = Flusher::start(kv.clone(), untimed()).expect("the flusher should start");
-    let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).expect("the row store should start");
+    let flusher = Flusher::start(kv.clone(), untimed()).unwrap();
+    let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).unwrap();
     let config = ConsensusConfig::alone(NodeId(1), "a:1".to_owned(), 7, log_limits);
     let startup = Consensus::start(
         config,
@@ -56,7 +57,7 @@ async fn start(kv: &CrashKv, log_limits: LogLimits) -> Consensus {
         Arc::new(IgnoreEffects),
         Arc::new(IgnoreEffects),
     );
-    startup.await.expect("startup should succeed")
+    startup.await.unwrap()
 }
 
 fn put_group(n: usize, selector_bytes: usize) -> Proposal {
@@ -76,7 +77,7 @@ fn put_group(n: usize, selector_bytes: usize) -> Proposal {
 async fn propose(consensus: &Consensus, proposal: Proposal) -> Outcome {
     let origin = Origin { actor: "a".into(), request_id: "r".into(), idempotency: None };
     let committed = consensus.propose(origin, proposal).await;
-    committed.expect("the node should be the leader").outcome
+    committed.unwrap().outcome
 }
 
 async fn fill_log(consensus: &Consensus, entries: usize) {
@@ -140,7 +141,7 @@ fn block_on(future: impl Future<Output = ()>) {
         .worker_threads(1)
         .enable_all()
         .build()
-        .expect("the runtime should start")
+        .unwrap()
         .block_on(Runtime::scope(7, future));
 }
 

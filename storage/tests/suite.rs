@@ -1,5 +1,6 @@
 //! Runs openraft's storage test suite on the log, the rows and the state machine, once on sled and once on the
 //! in-memory store that simulates crashes.
+#![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 use std::io;
 use std::sync::Arc;
@@ -31,9 +32,9 @@ struct OnSled;
 
 impl StoreBuilder<TypeConfig, Log, StateMachine, tempfile::TempDir> for OnSled {
     async fn build(&self) -> Result<(tempfile::TempDir, Log, StateMachine), StorageError<TypeConfig>> {
-        let dir = tempfile::tempdir().expect("a temp dir should be created");
-        let kv = SledKv::open(dir.path(), Arc::new(|_| {})).expect("a new store should open");
-        let (log, machine) = open(Arc::new(kv)).expect("an empty store should load");
+        let dir = tempfile::tempdir().unwrap();
+        let kv = SledKv::open(dir.path(), Arc::new(|_| {})).unwrap();
+        let (log, machine) = open(Arc::new(kv)).unwrap();
         Ok((dir, log, machine))
     }
 }
@@ -42,7 +43,7 @@ struct OnCrashModel;
 
 impl StoreBuilder<TypeConfig, Log, StateMachine, ()> for OnCrashModel {
     async fn build(&self) -> Result<((), Log, StateMachine), StorageError<TypeConfig>> {
-        let (log, machine) = open(Arc::new(CrashKv::default())).expect("an empty store should load");
+        let (log, machine) = open(Arc::new(CrashKv::default())).unwrap();
         Ok(((), log, machine))
     }
 }
@@ -52,7 +53,7 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
         .worker_threads(1)
         .enable_all()
         .build()
-        .expect("the runtime should start")
+        .unwrap()
         .block_on(Runtime::scope(7, future))
 }
 
@@ -60,7 +61,7 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 fn sled_passes_the_suite() {
     // the storage crate overrides `sync_file_range`, which sled calls, and counts each call as a barrier
     let barriers_before = ampora_storage::barrier::barrier_count();
-    block_on(Suite::test_all(OnSled)).expect("the suite should pass");
+    block_on(Suite::test_all(OnSled)).unwrap();
     assert!(
         ampora_storage::barrier::barrier_count() > barriers_before,
         "the override of `sync_file_range` is not linked in"
@@ -69,5 +70,5 @@ fn sled_passes_the_suite() {
 
 #[test]
 fn crash_model_passes_the_suite() {
-    block_on(Suite::test_all(OnCrashModel)).expect("the suite should pass");
+    block_on(Suite::test_all(OnCrashModel)).unwrap();
 }

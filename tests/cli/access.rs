@@ -11,7 +11,7 @@ use crate::support::{Node, eventually, start, start_in};
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn text<'a>(value: &'a Value, field: &str) -> &'a str {
-    value[field].as_str().expect("the field should be a string")
+    value[field].as_str().unwrap()
 }
 
 /// Runs `agents list` with this token and returns the exit code.
@@ -75,7 +75,7 @@ fn enrollment_tokens_can_be_created_listed_and_revoked() {
 
 #[test]
 fn a_missing_or_revoked_admin_token_is_replaced_at_startup() {
-    let home = tempfile::tempdir().expect("a temp dir should be created");
+    let home = tempfile::tempdir().unwrap();
     let node = start_in(home.path(), &[]);
     let file = node.data_dir().join("admin.token");
     let first = node.token.clone();
@@ -83,7 +83,7 @@ fn a_missing_or_revoked_admin_token_is_replaced_at_startup() {
     let last = run_line(&node, &format!("tokens revoke {admins}")).failed(1);
     assert_contains(&last, &["code: last_admin_token"]);
     // if the file is missing at startup, the node creates a new token and revokes the old one
-    fs::remove_file(&file).expect("the file should be removed");
+    fs::remove_file(&file).unwrap();
     assert!(node.stop().success());
     let node = start_in(home.path(), &[]);
     let second = node.token.clone();

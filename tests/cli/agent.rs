@@ -84,25 +84,25 @@ impl Agent {
         message.capabilities = self.capabilities;
         self.sequence += 1;
         let response = post(self.endpoint, &message.encode_to_vec());
-        wire::ServerToAgent::decode(response.as_slice()).expect("the response should decode")
+        wire::ServerToAgent::decode(response.as_slice()).unwrap()
     }
 }
 
 fn post(endpoint: SocketAddr, body: &[u8]) -> Vec<u8> {
-    let mut socket = TcpStream::connect(endpoint).expect("the server should accept");
+    let mut socket = TcpStream::connect(endpoint).unwrap();
     let timeout = Some(Duration::from_secs(20));
-    socket.set_read_timeout(timeout).expect("the timeout should be set");
+    socket.set_read_timeout(timeout).unwrap();
     let head = format!(
         "POST /v1/opamp HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\
          content-type: application/x-protobuf\r\ncontent-length: {}\r\n\r\n",
         body.len()
     );
-    socket.write_all(head.as_bytes()).expect("the write should succeed");
-    socket.write_all(body).expect("the write should succeed");
+    socket.write_all(head.as_bytes()).unwrap();
+    socket.write_all(body).unwrap();
     let mut response = Vec::new();
-    socket.read_to_end(&mut response).expect("the server should respond");
+    socket.read_to_end(&mut response).unwrap();
     let end = response.windows(4).position(|four| four == b"\r\n\r\n");
-    let at = end.expect("the response should have headers") + 4;
+    let at = end.unwrap() + 4;
     let head = String::from_utf8_lossy(&response[..at]).to_lowercase();
     assert!(head.starts_with("http/1.1 200 "), "{head}");
     assert!(!head.contains("transfer-encoding"), "{head}");

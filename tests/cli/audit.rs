@@ -45,8 +45,7 @@ fn changes_can_be_listed_verified_and_exported() {
     assert_eq!(names("--since 2020-01-01T00:00:00Z --target prod"), "4\n3\n2\n");
     assert_contains(&run_line(&node, "audit list --since today").failed(2), &["RFC 3339"]);
     let exported = run_line(&node, "audit export").ok();
-    let lines: Vec<Value> =
-        exported.lines().map(|line| serde_json::from_str(line).expect("the text should be JSON")).collect();
+    let lines: Vec<Value> = exported.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let numbers: Vec<_> = lines.iter().map(|line| line["seq"].as_u64()).collect();
     assert_eq!(numbers, [Some(4), Some(3), Some(2), Some(1)]);
     assert!(!exported.contains(&node.token));
@@ -56,7 +55,7 @@ fn changes_can_be_listed_verified_and_exported() {
 
 #[test]
 fn the_chain_continues_after_a_shutdown_and_a_kill() {
-    let home = tempfile::tempdir().expect("a temp dir should be created");
+    let home = tempfile::tempdir().unwrap();
     let node = start_in(home.path(), &[]);
     make_changes(&node);
     let before = run_line(&node, "audit export").ok();
@@ -79,35 +78,35 @@ fn key(seq: u64) -> Vec<u8> {
 
 fn open(home: &Path) -> SledKv {
     let path = home.join("data").join("store");
-    SledKv::open(&path, Arc::new(|_| {})).expect("the store should open")
+    SledKv::open(&path, Arc::new(|_| {})).unwrap()
 }
 
 /// Changes a stored record and recomputes its checksums, like an attacker who knows the storage format.
 fn forge(home: &Path, seq: u64, change: fn(&mut AuditRecord)) {
     let kv = open(home);
-    let stored = parts::get(&kv, &key(seq)).expect("the read should succeed").expect("the value should exist");
-    let Row::Audit(record) = decode(EnvelopeKind::Row, &stored).expect("the value should decode") else {
+    let stored = parts::get(&kv, &key(seq)).unwrap().unwrap();
+    let Row::Audit(record) = decode(EnvelopeKind::Row, &stored).unwrap() else {
         panic!("the row is not an audit record");
     };
     let mut record = (*record).clone();
     change(&mut record);
-    let row = encode(EnvelopeKind::Row, &Row::Audit(Arc::new(record))).expect("the value should encode");
+    let row = encode(EnvelopeKind::Row, &Row::Audit(Arc::new(record))).unwrap();
     let mut ops = Vec::new();
-    parts::put(&kv, &mut ops, &key(seq), &row).expect("the value should fit");
-    kv.batch(ops).expect("the batch should succeed");
-    kv.flush().expect("the flush should succeed");
+    parts::put(&kv, &mut ops, &key(seq), &row).unwrap();
+    kv.batch(ops).unwrap();
+    kv.flush().unwrap();
 }
 
 /// Creates four audit records, stops the node, calls `tamper` and restarts the node. Returns the errors of
 /// `audit verify` and `audit export`.
 fn errors_after_tampering(tamper: impl FnOnce(&Path)) -> (String, String) {
-    let home = tempfile::tempdir().expect("a temp dir should be created");
+    let home = tempfile::tempdir().unwrap();
     let node = start_in(home.path(), &[]);
     make_changes(&node);
     assert!(node.stop().success());
     tamper(home.path());
     // the threads of a closed store release its lock a moment later
-    let store = std::fs::File::open(home.path().join("data/store/db")).expect("the store should open");
+    let store = std::fs::File::open(home.path().join("data/store/db")).unwrap();
     eventually("the lock of the store", Duration::from_secs(30), || store.try_lock().ok());
     drop(store);
     let node = start_in(home.path(), &[]);
@@ -124,7 +123,7 @@ fn a_flipped_bit_is_found_even_if_all_checksums_are_valid() {
         forge(home, 3, |record| {
             let mut actor = record.actor.as_bytes().to_vec();
             actor[0] ^= 1;
-            record.actor = String::from_utf8(actor).expect("the bytes should be UTF-8").into();
+            record.actor = String::from_utf8(actor).unwrap().into();
         });
     });
     assert_contains(&verified, &["broken at record 3: the record's content does not match its hash"]);
@@ -148,11 +147,11 @@ fn a_record_with_an_invalid_checksum_is_found_and_the_node_starts() {
     let (verified, exported) = errors_after_tampering(|home| {
         let kv = open(home);
         let part = [key(2), vec![0; 2]].concat();
-        let mut value = kv.get(&part).expect("the read should succeed").expect("the value should exist");
+        let mut value = kv.get(&part).unwrap().unwrap();
         let middle = value.len() / 2;
         value[middle] ^= 1;
-        kv.batch(vec![Op::Put(part, value)]).expect("the batch should succeed");
-        kv.flush().expect("the flush should succeed");
+        kv.batch(vec![Op::Put(part, value)]).unwrap();
+        kv.flush().unwrap();
     });
     assert_contains(&verified, &["broken at record 2: "]);
     assert_contains(&exported, &["record 2 cannot be read"]);
@@ -163,9 +162,9 @@ fn a_removed_record_is_reported_as_missing() {
     let (verified, _) = errors_after_tampering(|home| {
         let kv = open(home);
         let mut ops = Vec::new();
-        parts::remove(&kv, &mut ops, &key(1)).expect("the removal should be prepared");
-        kv.batch(ops).expect("the batch should succeed");
-        kv.flush().expect("the flush should succeed");
+        parts::remove(&kv, &mut ops, &key(1)).unwrap();
+        kv.batch(ops).unwrap();
+        kv.flush().unwrap();
     });
     assert_contains(&verified, &["broken at record 1: the record is missing"]);
 }

@@ -32,9 +32,9 @@ fn connect_agent(node: &Node, number: u8) -> Agent {
 }
 
 fn save(node: &Node, file: &Path) -> Value {
-    let file = file.to_str().expect("the path should be UTF-8");
+    let file = file.to_str().unwrap();
     let text = run(node, &["backup", "save", file, "-o", "json"]).ok();
-    serde_json::from_str(&text).expect("the text should be JSON")
+    serde_json::from_str(&text).unwrap()
 }
 
 fn run_backup(home: &Path, words: &[&str], file: &Path) -> CommandResult {
@@ -46,7 +46,7 @@ fn run_backup(home: &Path, words: &[&str], file: &Path) -> CommandResult {
 /// Restores a backup into the data directory of a node that is later started with `start_in(home)`.
 fn restore(home: &Path, file: &Path) -> Value {
     let words = ["restore", "--data-dir", "data", "-o", "json"];
-    serde_json::from_str(&run_backup(home, &words, file).ok()).expect("the text should be JSON")
+    serde_json::from_str(&run_backup(home, &words, file).ok()).unwrap()
 }
 
 /// Returns all files below a directory with their content.
@@ -54,12 +54,12 @@ fn read_all_files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut all = BTreeMap::new();
     let mut dirs = vec![dir.to_owned()];
     while let Some(dir) = dirs.pop() {
-        for entry in fs::read_dir(&dir).expect("the directory should be readable") {
-            let path = entry.expect("the entry should be readable").path();
+        for entry in fs::read_dir(&dir).unwrap() {
+            let path = entry.unwrap().path();
             if path.is_dir() {
                 dirs.push(path);
             } else {
-                let bytes = fs::read(&path).expect("the file should be readable");
+                let bytes = fs::read(&path).unwrap();
                 all.insert(path, bytes);
             }
         }
@@ -96,13 +96,13 @@ fn write(node: &Node, writer: usize, acked: &Acked, stop: &AtomicBool) {
         let body = format!("writer: {writer}\nturn: {iteration}\n");
         let name = format!("load-{writer}");
         let put = run_with_input(node, &["configs", "put", &name, "-", "-o", "name"], &body).ok();
-        acked.lock().expect("the lock should not be poisoned").insert(put.trim_end().to_owned(), body);
+        acked.lock().unwrap().insert(put.trim_end().to_owned(), body);
     }
 }
 
 fn wait_for_more_acks(acked: &Acked, count: usize) -> BTreeMap<String, String> {
     eventually("acknowledged versions", TIMEOUT, || {
-        let acked = acked.lock().expect("no writer should panic");
+        let acked = acked.lock().unwrap();
         (acked.len() > count).then(|| acked.clone())
     })
 }
@@ -124,7 +124,7 @@ fn save_under_load(source: &Node, file: &Path) -> (BTreeMap<String, String>, Val
         let before = wait_for_more_acks(&acked, 6);
         let saved = save(source, file);
         // the clients continued during the backup
-        let during = acked.lock().expect("no writer should panic").len();
+        let during = acked.lock().unwrap().len();
         wait_for_more_acks(&acked, during + 3);
         stop.store(true, Ordering::Relaxed);
         (before, saved)
@@ -133,7 +133,7 @@ fn save_under_load(source: &Node, file: &Path) -> (BTreeMap<String, String>, Val
 
 #[test]
 fn a_restore_keeps_acknowledged_writes_and_raises_fences() {
-    let home = tempfile::tempdir().expect("a temp dir should be created");
+    let home = tempfile::tempdir().unwrap();
     let file = home.path().join("fleet.backup");
     let source = start(&[]);
     run_with_input(&source, &["configs", "put", "edge", "-"], &large_config()).ok();
@@ -154,7 +154,7 @@ fn a_restore_keeps_acknowledged_writes_and_raises_fences() {
     let lineages: Vec<String> = ["one", "two"]
         .map(|name| {
             let other = home.path().join(name);
-            fs::create_dir(&other).expect("the directory should be created");
+            fs::create_dir(&other).unwrap();
             let restored = restore(&other, &file);
             assert_eq!(restored["previous_lineage"], cluster["cluster_id"]);
             restored["lineage"].as_str().expect("text").to_owned()
@@ -204,7 +204,7 @@ fn a_restore_keeps_acknowledged_writes_and_raises_fences() {
 
 #[test]
 fn a_restore_without_the_token_file_revokes_the_admin_token() {
-    let home = tempfile::tempdir().expect("a temp dir should be created");
+    let home = tempfile::tempdir().unwrap();
     let file = home.path().join("fleet.backup");
     let source = start(&[]);
     let created = json(&source, "tokens create watcher --role viewer");
@@ -223,7 +223,7 @@ fn a_restore_without_the_token_file_revokes_the_admin_token() {
 
 #[test]
 fn a_restored_cluster_has_one_node_with_the_configured_id() {
-    let home = tempfile::tempdir().expect("a temp dir should be created");
+    let home = tempfile::tempdir().unwrap();
     let file = home.path().join("fleet.backup");
     let source = start(&[]);
     save(&source, &file);
@@ -241,7 +241,7 @@ fn a_restored_cluster_has_one_node_with_the_configured_id() {
 
 #[test]
 fn a_queued_restart_reaches_its_agent_at_most_once() {
-    let home = tempfile::tempdir().expect("a temp dir should be created");
+    let home = tempfile::tempdir().unwrap();
     let file = home.path().join("fleet.backup");
     let source = start(&[]);
     let mut agent = connect_agent(&source, 1);
@@ -267,7 +267,7 @@ fn a_queued_restart_reaches_its_agent_at_most_once() {
 /// request the agent's full state even if its sequence numbers have no gap.
 #[test]
 fn a_restored_cluster_requests_the_full_state_even_without_a_sequence_gap() {
-    let home = tempfile::tempdir().expect("a temp dir should be created");
+    let home = tempfile::tempdir().unwrap();
     let file = home.path().join("fleet.backup");
     let source = start(&[]);
     let mut agent = connect_agent(&source, 1);
@@ -287,13 +287,13 @@ fn a_restored_cluster_requests_the_full_state_even_without_a_sequence_gap() {
 
 #[test]
 fn damaged_files_are_rejected_and_nothing_is_written() {
-    let home = tempfile::tempdir().expect("a temp dir should be created");
+    let home = tempfile::tempdir().unwrap();
     let intact = home.path().join("fleet.backup");
     let source = start(&[]);
     run_with_input(&source, &["configs", "put", "edge", "-"], &large_config()).ok();
     save(&source, &intact);
     assert!(source.stop().success());
-    let bytes = fs::read(&intact).expect("the backup should be readable");
+    let bytes = fs::read(&intact).unwrap();
     let changed = |change: fn(&mut Vec<u8>)| {
         let mut bytes = bytes.clone();
         change(&mut bytes);
@@ -313,7 +313,7 @@ fn damaged_files_are_rejected_and_nothing_is_written() {
     ];
     let file = home.path().join("bad.backup");
     for (bytes, message) in cases {
-        fs::write(&file, bytes).expect("the file should be written");
+        fs::write(&file, bytes).unwrap();
         assert_contains(&run_backup(home.path(), &["inspect"], &file).failed(1), &["cannot use ", message]);
         let words = ["restore", "--data-dir", "data"];
         assert_contains(&run_backup(home.path(), &words, &file).failed(1), &["cannot restore ", message]);
@@ -326,7 +326,7 @@ fn damaged_files_are_rejected_and_nothing_is_written() {
 
 #[test]
 fn a_directory_in_use_is_rejected_and_not_changed() {
-    let home = tempfile::tempdir().expect("a temp dir should be created");
+    let home = tempfile::tempdir().unwrap();
     let file = home.path().join("fleet.backup");
     let node = start_in(home.path(), &[]);
     save(&node, &file);
@@ -339,7 +339,7 @@ fn a_directory_in_use_is_rejected_and_not_changed() {
     assert_eq!(read_all_files(&home.path().join("data")), before);
 
     let other = home.path().join("other");
-    fs::create_dir(&other).expect("the directory should be created");
+    fs::create_dir(&other).unwrap();
     fs::write(other.join("thesis.txt"), "years of work").expect("written");
     let words = ["restore", "--data-dir", "other"];
     assert_contains(&run_backup(home.path(), &words, &file).failed(1), &["other is not empty"]);
@@ -349,7 +349,7 @@ fn a_directory_in_use_is_rejected_and_not_changed() {
 /// A restore that is killed leaves the marker file `restoring`. The directory must not be treated as fully restored.
 #[test]
 fn an_unfinished_restore_cannot_be_opened() {
-    let home = tempfile::tempdir().expect("a temp dir should be created");
+    let home = tempfile::tempdir().unwrap();
     let file = home.path().join("fleet.backup");
     let source = start(&[]);
     save(&source, &file);
@@ -367,13 +367,13 @@ fn an_unfinished_restore_cannot_be_opened() {
 
 #[test]
 fn a_saved_file_is_private_and_only_replaced_on_request() {
-    let home = tempfile::tempdir().expect("a temp dir should be created");
+    let home = tempfile::tempdir().unwrap();
     let file = home.path().join("fleet.backup");
     let node = start(&[]);
     let first = save(&node, &file);
     let mode = fs::metadata(&file).expect("a file").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
-    let name = file.to_str().expect("the path should be UTF-8");
+    let name = file.to_str().unwrap();
     let refused = run(&node, &["backup", "save", name]).failed(1);
     assert_contains(&refused, &["fleet.backup exists: --force replaces it"]);
     let text = run(&node, &["backup", "save", name, "--force", "-o", "json"]).ok();

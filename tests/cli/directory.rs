@@ -25,12 +25,11 @@ variables: {rate: 1.10}
 /// Creates a directory with the files [`EDGE`], [`PROD`] and `files`. A file in `files` replaces a default file with
 /// the same path.
 fn directory(files: &[(&str, &str)]) -> TempDir {
-    let directory = TempDir::new().expect("a temp dir should be created");
+    let directory = TempDir::new().unwrap();
     for (path, text) in [EDGE, PROD].iter().chain(files) {
         let path = directory.path().join(path);
-        fs::create_dir_all(path.parent().expect("the path should have a parent"))
-            .expect("the directory should be created");
-        fs::write(path, text).expect("the file should be written");
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
     }
     directory
 }
@@ -101,8 +100,7 @@ fn an_invalid_file_is_reported_and_changes_nothing() {
         assert_contains(&error, &[path.trim_end_matches("/a.yaml"), expected]);
     }
     let (with_symlink, other) = (directory(&[]), directory(&[]));
-    std::os::unix::fs::symlink(other.path().join(EDGE.0), with_symlink.path().join(version))
-        .expect("the link should be created");
+    std::os::unix::fs::symlink(other.path().join(EDGE.0), with_symlink.path().join(version)).unwrap();
     assert_contains(&apply(&node, &with_symlink, "").failed(1), &["leads out"]);
     assert_contains(&apply(&node, other.path().join("groups"), "--prune").failed(1), &["no files"]);
     for resource in ["configs", "groups"] {
@@ -119,7 +117,7 @@ fn an_export_reproduces_the_directory() {
         ("configurations/parts/team/b.yaml", "password: hunter22\n"),
         ("configurations/sdk.v2.json", "{\"a\": 1}"),
     ];
-    let (source, copy) = (directory(&files), TempDir::new().expect("a temp dir should be created"));
+    let (source, copy) = (directory(&files), TempDir::new().unwrap());
     apply(&node, &source, "").ok();
     assert_contains(&export(&node, &source, "").ok(), &["0 files written, 0 removed"]);
     assert_contains(&export(&node, &copy, "").failed(0), &["b.yaml: seems to contain a secret"]);
@@ -155,11 +153,11 @@ fn symlinks_and_missing_directories_cause_no_deletions() {
     let node = start(&[]);
     let fleet = directory(&[("configurations/a/part.yaml", "a: 1")]);
     apply(&node, &fleet, "").ok();
-    std::os::unix::fs::symlink("a", fleet.path().join("configurations/b")).expect("the link should be created");
+    std::os::unix::fs::symlink("a", fleet.path().join("configurations/b")).unwrap();
     assert_contains(&export(&node, &fleet, "--force").failed(1), &["links"]);
     assert!(fleet.path().join("configurations/a/part.yaml").exists());
 
-    fs::remove_dir_all(fleet.path().join("groups")).expect("the directory should be removed");
+    fs::remove_dir_all(fleet.path().join("groups")).unwrap();
     assert_contains(&apply(&node, &fleet, "--prune").failed(1), &["is missing"]);
     assert_eq!(run_line(&node, "groups list -o name").ok(), "prod\n");
 }

@@ -56,7 +56,7 @@ fn an_agent_can_be_selected_by_its_name_or_a_prefix_of_its_uid() {
     connect_agent(&node, 2, CAPABLE);
     let uid = first.uid();
     let name = json(&node, &format!("agents show {uid}"))["name"].clone();
-    let name = name.as_str().expect("the field should be a string");
+    let name = name.as_str().unwrap();
     for text in [name, &uid, &uid.to_uppercase()] {
         let output = run(&node, &["agents", "show", text, "-o", "name"]).ok();
         assert_eq!(output.trim(), uid, "{text}");

@@ -78,13 +78,13 @@ fn differences_are_shown_as_patches() {
 
 /// Sends a request with an idempotency key. Returns the status and the response.
 fn send_with_key(node: &Node, method: &str, path: &str, key: &str, body: &Value) -> (u16, Value) {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("the runtime should start");
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
-        let method = method.parse().expect("the method should be valid");
+        let method = method.parse().unwrap();
         let url = format!("{}/api/v1{path}", node.admin_url);
         let call = reqwest::Client::new().request(method, url);
         let call = call.bearer_auth(&node.token).header("idempotency-key", key);
-        let response = call.json(body).send().await.expect("the server should respond");
+        let response = call.json(body).send().await.unwrap();
         let status = response.status().as_u16();
         (status, response.json().await.unwrap_or(Value::Null))
     })
@@ -92,7 +92,7 @@ fn send_with_key(node: &Node, method: &str, path: &str, key: &str, body: &Value)
 
 #[test]
 fn a_repeated_key_returns_the_same_response_after_restarts() {
-    let home = tempfile::tempdir().expect("a temp dir should be created");
+    let home = tempfile::tempdir().unwrap();
     let mut node = start_in(home.path(), &[]);
     let uid = connect_agent(&node, 1, CAPABLE).uid();
     let dispatch_request = json!({"action": {"restart": {}}, "target": {"agent": uid}});

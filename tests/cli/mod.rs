@@ -35,11 +35,11 @@ struct CommandResult {
 impl CommandResult {
     /// Runs a command until it ends.
     fn run(mut command: Command) -> CommandResult {
-        CommandResult::from_output(command.output().expect("the binary should run"))
+        CommandResult::from_output(command.output().unwrap())
     }
 
     fn from_output(output: Output) -> CommandResult {
-        let text = |bytes| String::from_utf8(bytes).expect("the bytes should be UTF-8");
+        let text = |bytes| String::from_utf8(bytes).unwrap();
         CommandResult { code: output.status.code(), out: text(output.stdout), err: text(output.stderr) }
     }
 
@@ -63,29 +63,29 @@ struct Background(Option<Child>);
 impl Background {
     /// Starts the command.
     fn start(command: &mut Command) -> Background {
-        Background(Some(command.spawn().expect("the binary should run")))
+        Background(Some(command.spawn().unwrap()))
     }
 
     fn child(&mut self) -> &mut Child {
-        self.0.as_mut().expect("the child should still be present")
+        self.0.as_mut().unwrap()
     }
 
     /// Returns the exit code if the command has ended.
     fn try_wait(&mut self) -> Option<Option<i32>> {
-        let status = self.child().try_wait().expect("the status should be available")?;
+        let status = self.child().try_wait().unwrap()?;
         Some(status.code())
     }
 
     /// Sends the same signal as Ctrl-C.
     fn interrupt(&mut self) {
-        let pid = i32::try_from(self.child().id()).expect("the process ID should fit");
-        kill(Pid::from_raw(pid), Signal::SIGINT).expect("the signal should be sent");
+        let pid = i32::try_from(self.child().id()).unwrap();
+        kill(Pid::from_raw(pid), Signal::SIGINT).unwrap();
     }
 
     /// Waits until the command has ended and returns its result.
     fn wait_for_result(mut self) -> CommandResult {
-        let child = self.0.take().expect("the child should still be present");
-        CommandResult::from_output(child.wait_with_output().expect("the command should exit"))
+        let child = self.0.take().unwrap();
+        CommandResult::from_output(child.wait_with_output().unwrap())
     }
 }
 
@@ -121,17 +121,17 @@ fn run_with_input(node: &Node, words: &[&str], input: &str) -> CommandResult {
     let mut command = command_for(node, words);
     command.stdin(Stdio::piped());
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().expect("the binary should run");
-    let mut stdin = child.stdin.take().expect("stdin should be piped");
-    stdin.write_all(input.as_bytes()).expect("the write should succeed");
+    let mut child = command.spawn().unwrap();
+    let mut stdin = child.stdin.take().unwrap();
+    stdin.write_all(input.as_bytes()).unwrap();
     drop(stdin);
-    CommandResult::from_output(child.wait_with_output().expect("the command should exit"))
+    CommandResult::from_output(child.wait_with_output().unwrap())
 }
 
 /// Runs a command with `-o json`, asserts that it succeeds, and returns the parsed output.
 fn json(node: &Node, words: &str) -> Value {
     let text = run_line(node, &format!("{words} -o json")).ok();
-    serde_json::from_str(&text).expect("the text should be JSON")
+    serde_json::from_str(&text).unwrap()
 }
 
 /// Checks that a text contains all of these parts.

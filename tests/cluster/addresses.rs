@@ -12,7 +12,7 @@ fn listen_at_new_address(slot: u64) -> String {
 /// Starts stopped nodes in another subnet, with the new address of node 1 as `cluster.join`.
 fn move_nodes(cluster: &mut Cluster, subnet: u8, slots: &[u64]) {
     let free = TcpListener::bind(format!("127.0.{subnet}.1:0")).and_then(|free| free.local_addr());
-    let first = free.expect("a port should be free");
+    let first = free.unwrap();
     let join = format!("cluster.join={first}");
     for &slot in slots {
         let port = if slot == 1 { first.port() } else { 0 };

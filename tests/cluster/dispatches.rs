@@ -33,7 +33,7 @@ fn an_accepted_restart_is_delivered_after_the_leader_crashes() {
     // the agent connects again, as after a restart
     agent.connect(cluster.node(owner).opamp_addr);
     agent.hello();
-    let id = accepted["id"].as_str().expect("the field should be a string");
+    let id = accepted["id"].as_str().unwrap();
     let dispatch = format!("/dispatches/{id}");
     cluster.until_within(2 * TIMEOUT, owner, &dispatch, "the dispatch is finished", |view| {
         (view["counts"]["succeeded"] == 1 && view["state"] == "done").then_some(())

@@ -1,6 +1,5 @@
 //! Tests agent lists and the event stream on real nodes: all nodes return the same state, and a client can resume its
 //! stream on another node.
-#![expect(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -61,7 +60,7 @@ impl Events {
     pub(crate) fn expect(&mut self, expected: &[(&str, Value)]) {
         let mut missing = expected.to_vec();
         while !missing.is_empty() {
-            for event in self.batch(&format!("{missing:?}")).expect("the stream should be open") {
+            for event in self.batch(&format!("{missing:?}")).unwrap() {
                 assert_ne!(event["kind"], "resync", "{event}");
                 missing.retain(|(kind, fields)| {
                     let mut fields = fields.as_object().unwrap().iter();
@@ -80,7 +79,7 @@ impl Events {
             assert!(comments < 2 * COMMENTS_MAX, "still waiting for {text}");
             line.contains(text)
         });
-        found.expect("the stream should be open")
+        found.unwrap()
     }
 
     fn expect_end(mut self) {
@@ -95,7 +94,7 @@ fn create_viewer_token(cluster: &Cluster, slots: &[u64]) -> (String, String) {
         cluster
             .until(*slot, "/tokens", "the token is known", |list| list.to_string().contains("watcher").then_some(()));
     }
-    let field = |name: &str| token[name].as_str().expect("the field should be a string");
+    let field = |name: &str| token[name].as_str().unwrap();
     (field("token").to_owned(), format!("/tokens/{}", field("id")))
 }
 

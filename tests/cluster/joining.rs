@@ -36,21 +36,21 @@ impl WriteLoad {
     /// Changes groups until `stop` is set. A change may fail only during a leader election, and is then retried.
     fn write(&self, url: &str, token: &str, writer: u64) {
         let runtime = tokio::runtime::Builder::new_current_thread();
-        let runtime = { runtime }.enable_all().build().expect("the runtime should start");
+        let runtime = { runtime }.enable_all().build().unwrap();
         let client = reqwest::Client::builder().no_proxy().build();
-        let client = client.expect("the client should build");
+        let client = client.unwrap();
         let send_request = |request: reqwest::RequestBuilder| {
             let request = request.bearer_auth(token);
             runtime.block_on(async {
-                let response = request.send().await.expect("the server should respond");
-                (response.status(), response.text().await.expect("the body should be readable"))
+                let response = request.send().await.unwrap();
+                (response.status(), response.text().await.unwrap())
             })
         };
         let term = || {
             let (status, text) = send_request(client.get(format!("{url}/api/v1/cluster")));
             assert!(status.is_success(), "{status} {text}");
-            let view: Value = serde_json::from_str(&text).expect("the text should be JSON");
-            view["term"].as_u64().expect("the field should be a number")
+            let view: Value = serde_json::from_str(&text).unwrap();
+            view["term"].as_u64().unwrap()
         };
         let (mut number, mut known_term, mut refused) = (0, term(), None);
         while !self.stop.load(Ordering::Relaxed) {
@@ -80,7 +80,7 @@ impl WriteLoad {
 /// Starts simulated agents at one node.
 fn start_agents(runtime: &Runtime, opamp: std::net::SocketAddr) -> SimulatedFleet {
     let plan = SimulationPlan {
-        urls: vec![format!("ws://{opamp}/v1/opamp").parse().expect("the URL should be valid")],
+        urls: vec![format!("ws://{opamp}/v1/opamp").parse().unwrap()],
         agents: AGENTS,
         per_socket: 10,
         profile: Profile::Chatty,
@@ -93,7 +93,7 @@ fn start_agents(runtime: &Runtime, opamp: std::net::SocketAddr) -> SimulatedFlee
         seed: 1,
     };
     runtime.block_on(async {
-        let mut simulation = SimulatedFleet::start(plan).await.expect("the address should be valid");
+        let mut simulation = SimulatedFleet::start(plan).await.unwrap();
         let ignore_progress: ProgressCallback = Box::new(|_| {});
         simulation.run(None, &ignore_progress).await;
         simulation
@@ -125,7 +125,7 @@ fn wait_for_more_writes(writes: &WriteLoad, count: u64) {
 #[test]
 fn nodes_join_by_a_snapshot_while_clients_are_active() {
     let mut cluster = Cluster::one_with(&SETTINGS);
-    let runtime = Runtime::new().expect("the runtime should start");
+    let runtime = Runtime::new().unwrap();
     let simulation = start_agents(&runtime, cluster.node(1).opamp_addr);
     let writes = WriteLoad::default();
     let (url, token) = (cluster.node(1).admin_url.clone(), cluster.node(1).token.clone());
@@ -142,7 +142,7 @@ fn nodes_join_by_a_snapshot_while_clients_are_active() {
         wait_for_more_writes(&writes, WRITES / 10);
         drop(guard);
         for writer in writers {
-            writer.join().expect("every write should succeed");
+            writer.join().unwrap();
         }
     });
     for slot in [2, 3] {
@@ -153,7 +153,7 @@ fn nodes_join_by_a_snapshot_while_clients_are_active() {
     }
     assert_undisturbed(&simulation.summary());
     let last = cluster.get(1, "/cluster?consistent=true")["applied_index"].clone();
-    let last = last.as_u64().expect("the field should be a number");
+    let last = last.as_u64().unwrap();
     let groups = cluster.get(1, "/groups?limit=1000")["items"].clone();
     for slot in [2, 3] {
         cluster.until(slot, "/cluster", "the node has everything", |view| {

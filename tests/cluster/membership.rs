@@ -17,7 +17,7 @@ impl Cluster {
     /// Fetches the audit records for `action` from the node in `slot`.
     fn audit_records(&self, slot: u64, action: &str) -> Vec<Value> {
         let found = self.get(slot, &format!("/audit?action={action}"));
-        found["items"].as_array().expect("the field should be an array").clone()
+        found["items"].as_array().unwrap().clone()
     }
 
     fn role_of(&self, slot: u64, node: u64) -> String {
@@ -58,7 +58,7 @@ fn a_demoted_node_stays_a_learner_when_the_leader_is_killed() {
         .until(leader, "/cluster", "the new node is a voter", |view| (roles(view).get(&4)?.0 == "voter").then_some(()));
     assert_eq!(cluster.role_of(leader, demoted), "learner");
     let view = cluster.get(demoted, "/cluster");
-    let nodes = view["nodes"].as_array().expect("`nodes` should be an array");
+    let nodes = view["nodes"].as_array().unwrap();
     let held = nodes.iter().filter(|node| node["held"] == true);
     assert!(held.map(|node| &node["id"]).eq([&json!(demoted)]), "{view}");
 
@@ -111,7 +111,7 @@ fn membership_requests_are_audited_once_and_all_nodes_report_lag() {
     assert_eq!(cluster.audit_records(leader, "leader.transfer").len(), 2);
 
     let removed = [1, 2, 3].into_iter().find(|node| *node != leader && *node != other);
-    let removed = removed.expect("a third node should exist");
+    let removed = removed.unwrap();
     for _ in 0..2 {
         let path = format!("/cluster/members/{removed}");
         let (status, members) = cluster.keyed(other, Method::DELETE, &path, None, "remove");

@@ -184,7 +184,7 @@ fn a_follower_that_cannot_send_requests_makes_no_offers() {
     let body = json!({"action": {"restart": {}}, "target": {"agent": agent.uid.to_string()}});
     let (status, reply) = cluster.change(leader, Method::POST, "/dispatches", &body);
     assert_eq!(status, 202, "{reply}");
-    let dispatch = format!("/dispatches/{}", reply["id"].as_str().expect("the field should be a string"));
+    let dispatch = format!("/dispatches/{}", reply["id"].as_str().unwrap());
     cluster.until(follower, &dispatch, "the follower knows the restart", |view| view["id"].as_str().map(drop));
     for _ in 0..HEARTBEATS {
         agent.send_heartbeat();

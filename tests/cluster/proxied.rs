@@ -39,7 +39,7 @@ fn owner(cluster: &Cluster, agent: &Agent) -> (u64, u64) {
         let other_owners = [2, 3].map(|slot| owner_of(&cluster.get(slot, &path)));
         (found.is_some() && other_owners == [found, found]).then_some(())
     });
-    found.expect("the check should have set the owner")
+    found.unwrap()
 }
 
 /// Waits until every node shows that the agent runs the desired configuration.
@@ -137,7 +137,7 @@ fn check_owner_failover(cluster: &mut Cluster, agents: [Agent; 2], proxy_address
 
 fn check_one_session_through_proxy(start: impl FnOnce(&Cluster, &Path) -> (Proxy, SocketAddr)) {
     let mut cluster = Cluster::three_with(&SETTINGS);
-    let dir = TempDir::new().expect("a temp dir should be created");
+    let dir = TempDir::new().unwrap();
     let (_proxy, proxy_address) = start(&cluster, dir.path());
     let first = cluster.assign(1, "through", "first: 1\n");
 
@@ -163,7 +163,7 @@ fn check_one_session_through_proxy(start: impl FnOnce(&Cluster, &Path) -> (Proxy
         assert_eq!(full_states_after, full_states_before, "no message was lost");
         Some((owners, hash))
     });
-    let (owners, hash) = undisturbed.expect("one attempt should be undisturbed");
+    let (owners, hash) = undisturbed.unwrap();
     let forwarded = "ampora_opamp_polls_forwarded_total{outcome=\"answered\"}";
     for slot in [1, 2, 3].into_iter().filter(|slot| *slot != owners[0].0) {
         let received = cluster.metric(slot, forwarded);

@@ -24,9 +24,9 @@ fn a_joining_node_is_not_ready_until_it_has_caught_up() {
     cluster.stop(1);
     // leave the node with an identity but no data, as if it had been accepted but had not received a log entry yet
     let home = cluster.home_of(2);
-    std::fs::remove_dir_all(home.join("data/store")).expect("the directory should be removed");
-    let free = TcpListener::bind("127.0.0.2:0").expect("a port should be free");
-    let admin: SocketAddr = free.local_addr().expect("the socket should be bound");
+    std::fs::remove_dir_all(home.join("data/store")).unwrap();
+    let free = TcpListener::bind("127.0.0.2:0").unwrap();
+    let admin: SocketAddr = free.local_addr().unwrap();
     drop(free);
     let mut args = cluster.args_of(2);
     args.extend(["--set".to_owned(), format!("admin.listen={admin}")]);
@@ -49,7 +49,7 @@ fn a_joining_node_is_not_ready_until_it_has_caught_up() {
         assert_eq!(cluster.fetch(&format!("http://{admin}/health/live")).0, 200);
         assert_eq!(cluster.fetch(&ready_url).0, 503, "no other node is running");
         cluster.start_again(1);
-        started.join().expect("the node should become ready")
+        started.join().unwrap()
     });
     cluster.insert_node(2, started);
     eventually("the node is ready", CAUGHT_UP_WITHIN, || (cluster.fetch(&ready_url).0 == 200).then_some(()));
@@ -73,7 +73,7 @@ fn a_joining_node_waits_for_the_member_in_its_token() {
             (log.matches("could not join the cluster yet").count() >= 2).then_some(())
         });
         cluster.start_again(1);
-        started.join().expect("the node should become ready")
+        started.join().unwrap()
     });
     cluster.insert_node(2, started);
     cluster.until(1, "/cluster", "node 2 is a member", |view| roles(view).get(&2)?.1.then_some(()));

@@ -25,7 +25,7 @@ fn wait_for_log(cluster: &Cluster, words: &str) {
 
 /// Applies `change` to a token and encodes it again with a valid checksum.
 fn forged(text: &str, change: impl FnOnce(&mut DecodedJoinToken)) -> String {
-    let mut token = DecodedJoinToken::decode(text).expect("the token should decode");
+    let mut token = DecodedJoinToken::decode(text).unwrap();
     change(&mut token);
     token.encode()
 }
@@ -56,7 +56,7 @@ fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
     assert_refused(&short_lived, 17, &[], "the join token has expired");
     // the token comes from a file, and no node responds at the address
     let file = cluster.node(1).data_dir().join("token");
-    std::fs::write(&file, "ampj_AAAA\n").expect("the file should be written");
+    std::fs::write(&file, "ampj_AAAA\n").unwrap();
     let file = format!("cluster.join_token_file={}", file.display());
     let flags = ["--set", "cluster.join=127.0.0.1:1", "--set", &file];
     let (status, printed) = cluster.start_failing(18, &flags);

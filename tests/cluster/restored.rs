@@ -50,7 +50,7 @@ fn a_node_with_an_old_disk_starts_over_and_becomes_a_voter_again() {
         (changes.sum::<usize>() >= 2).then_some(())
     });
     let third = (1..=3).find(|slot| ![leader, restored].contains(slot));
-    cluster.kill(third.expect("a third node should exist"));
+    cluster.kill(third.unwrap());
     cluster.put_group(restored, "e-by-two");
     let expected = groups(&cluster, restored);
     assert_eq!(expected.len(), 5, "{expected:?}");
@@ -84,7 +84,7 @@ fn the_next_leader_detects_an_old_disk() {
     let copy = cluster.snapshot(restored);
     cluster.put_group(restored, "after");
     let third = (1..=3).find(|slot| ![leader, restored].contains(slot));
-    let third = third.expect("a third node should exist");
+    let third = third.unwrap();
     wait_for_recorded_progress(&cluster, leader);
     cluster.kill(restored);
     let addresses = cluster.kill_in_place(leader);
@@ -103,7 +103,7 @@ const PROGRESS_ENTRIES: u64 = 30;
 
 fn wait_for_recorded_progress(cluster: &Cluster, leader: u64) {
     let applied = |view: &Value| view["applied_index"].as_u64();
-    let first = applied(&cluster.get(leader, "/cluster")).expect("the index should be a number");
+    let first = applied(&cluster.get(leader, "/cluster")).unwrap();
     let what = "the leader has recorded the progress of its members";
     cluster.until_within(4 * TIMEOUT, leader, "/cluster", what, |view| {
         (applied(view)? >= first + PROGRESS_ENTRIES).then_some(())
@@ -119,7 +119,7 @@ fn a_copy_of_a_running_node_exits_and_the_original_continues() {
     cluster.put_group(leader, "after");
     // start the copy in its own directory, as if on another machine
     let home = cluster.home_of(4);
-    std::fs::rename(copy, home.join("data")).expect("the copy should be moved");
+    std::fs::rename(copy, home.join("data")).unwrap();
     let (status, printed) = cluster.start_failing(4, &[]);
     assert_eq!(status.code(), Some(1), "{printed}");
     let node = format!("node {original} already runs at 127.0.0.{original}:");

@@ -14,8 +14,8 @@ fn a_running_node_joins_and_keeps_its_process_and_its_token() {
     cluster.put_group(2, "own");
     let pid = cluster.node(2).pid();
     let file = cluster.node(2).data_dir().join("join.token");
-    std::fs::write(&file, &token).expect("the file should be written");
-    let file = file.to_str().expect("the path should be UTF-8").to_owned();
+    std::fs::write(&file, &token).unwrap();
+    let file = file.to_str().unwrap().to_owned();
     let refused = cluster.run_failing(2, &["cluster", "join", "--token-file", &file]);
     assert!(refused.contains("holds groups"), "{refused}");
     let join_request = json!({"token": token, "peer_address": "127.0.0.1:1", "discard": true});
@@ -29,10 +29,10 @@ fn a_running_node_joins_and_keeps_its_process_and_its_token() {
     assert_eq!(cluster.node(2).pid(), pid, "the same process");
     let (status, _) = cluster.try_request(2, reqwest::Method::GET, "/groups/own", None);
     assert_eq!(status, 404);
-    let entries = std::fs::read_dir(cluster.node(2).data_dir()).expect("the directory should be readable");
+    let entries = std::fs::read_dir(cluster.node(2).data_dir()).unwrap();
     let is_set_aside = |name: &str| name.starts_with("set-aside-");
     let set_aside = entries.filter(|entry| {
-        let name = entry.as_ref().expect("the entry should be readable").file_name();
+        let name = entry.as_ref().unwrap().file_name();
         is_set_aside(&name.to_string_lossy())
     });
     assert_eq!(set_aside.count(), 1, "its previous data is kept");

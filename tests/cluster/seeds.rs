@@ -8,8 +8,8 @@ use crate::support::{Running, ampora, eventually, start};
 
 /// Returns a free port at an address that no other test uses.
 fn free_address(host: u8) -> String {
-    let listener = TcpListener::bind(format!("127.0.43.{host}:0")).expect("a port should be free");
-    listener.local_addr().expect("the address should be valid").to_string()
+    let listener = TcpListener::bind(format!("127.0.43.{host}:0")).unwrap();
+    listener.local_addr().unwrap().to_string()
 }
 
 fn flags(own_address: &str, seeds: &str) -> [String; 4] {

@@ -24,20 +24,20 @@ use crate::support::cluster::{Cluster, TIMEOUT, roles};
 use crate::support::eventually;
 
 fn key() -> NodeKey {
-    let dir = tempfile::tempdir().expect("a temp dir should be created");
-    NodeKey::load_or_generate(dir.path()).expect("the key should be available")
+    let dir = tempfile::tempdir().unwrap();
+    NodeKey::load_or_generate(dir.path()).unwrap()
 }
 
 fn runtime() -> tokio::runtime::Runtime {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
-    runtime.expect("the runtime should start")
+    runtime.unwrap()
 }
 
 #[test]
 fn a_node_with_a_lower_feature_level_cannot_join() {
     let cluster = Cluster::of_one();
-    let token = DecodedJoinToken::decode(&cluster.join_token(1, &json!({}))).expect("the token should decode");
-    let (token_key, node_key) = (token.key().expect("the key should be available"), key());
+    let token = DecodedJoinToken::decode(&cluster.join_token(1, &json!({}))).unwrap();
+    let (token_key, node_key) = (token.key().unwrap(), key());
     let (address, keys) = (&token.addresses[0], &token.keys);
     let join_request = |level| JoinRequest {
         public_key: Bytes::new(),
@@ -51,7 +51,7 @@ fn a_node_with_a_lower_feature_level_cannot_join() {
     let request = async |level| {
         ampora_cluster::peer::join(address, keys, &token_key, &node_key, join_request(level), TIMEOUT).await
     };
-    let received = runtime().block_on(request(1)).expect("the member should respond");
+    let received = runtime().block_on(request(1)).unwrap();
     let JoinResponse::Refused { code, text } = received else {
         panic!("the node was accepted: {received:?}");
     };
@@ -109,7 +109,7 @@ fn a_rejected_node_exits_and_prints_the_reason() {
         keys: vec![node_key.key_hash()],
         secret: Secret::new([5; 32]),
     };
-    trust.set_join_tokens(&[token.key().expect("the key should be available").key_hash()].into());
+    trust.set_join_tokens(&[token.key().unwrap().key_hash()].into());
     let member = FakeMember {
         cluster: 7,
         join_response: JoinResponse::Refused {
@@ -117,9 +117,9 @@ fn a_rejected_node_exits_and_prints_the_reason() {
             text: "the cluster uses feature level 99".into(),
         },
     };
-    let any_port: SocketAddr = "127.0.0.1:0".parse().expect("the address should be valid");
+    let any_port: SocketAddr = "127.0.0.1:0".parse().unwrap();
     let opened = runtime.block_on(PeerListener::open(any_port, &node_key, trust, Arc::new(member), &tasks));
-    token.addresses = vec![opened.expect("a port should be free").to_string().into()];
+    token.addresses = vec![opened.unwrap().to_string().into()];
     let flag = format!("cluster.join={}", token.encode());
     let (status, printed) = cluster.start_failing(11, &["--set", &flag]);
     tasks.stop();

@@ -311,7 +311,7 @@ pub(crate) fn read(response: &crate::http::Response) -> ServerToAgent {
 
 /// Returns the message in a body.
 pub(crate) fn read_body(body: &[u8]) -> ServerToAgent {
-    let message = ServerToAgent::decode(body).expect("the message should decode");
+    let message = ServerToAgent::decode(body).unwrap();
     invariants::check_message(&message, body);
     message
 }

@@ -12,7 +12,7 @@ pub(crate) fn deflate(pieces: usize) -> Vec<u8> {
     let zeros = vec![0_u8; PIECE_BYTES];
     let mut piece = Vec::with_capacity(64 * 1024);
     let mut compress = Compress::new(Compression::best(), false);
-    compress.compress_vec(&zeros, &mut piece, FlushCompress::Full).expect("compression should succeed");
+    compress.compress_vec(&zeros, &mut piece, FlushCompress::Full).unwrap();
     assert!(piece.len() < piece.capacity(), "the buffer should hold the whole piece");
     piece.repeat(pieces)
 }

@@ -34,16 +34,16 @@ pub(crate) struct Http {
 impl Http {
     /// Opens a connection.
     pub(crate) fn connect(address: SocketAddr) -> Http {
-        let stream = TcpStream::connect(address).expect("the server should accept");
-        stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("the timeout should be set");
-        stream.set_write_timeout(Some(WAIT_TIMEOUT)).expect("the timeout should be set");
-        stream.set_nodelay(true).expect("TCP_NODELAY should be set");
+        let stream = TcpStream::connect(address).unwrap();
+        stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
+        stream.set_write_timeout(Some(WAIT_TIMEOUT)).unwrap();
+        stream.set_nodelay(true).unwrap();
         Http { stream, unread: Vec::new() }
     }
 
     /// Sends bytes.
     pub(crate) fn send(&mut self, bytes: &[u8]) {
-        self.stream.write_all(bytes).expect("the write should succeed");
+        self.stream.write_all(bytes).unwrap();
     }
 
     /// Sends bytes. Returns false if the server has closed the connection.
@@ -69,7 +69,7 @@ impl Http {
         if response.header("transfer-encoding") == Some("chunked") {
             response.body = self.chunks();
         } else if let Some(length) = response.header("content-length") {
-            let length = length.parse().expect("Content-Length should be a number");
+            let length = length.parse().unwrap();
             response.body = self.read_exactly(length);
         } else if status >= 200 && status != 204 {
             while self.fill() {}
@@ -80,7 +80,7 @@ impl Http {
 
     /// Reads a response.
     pub(crate) fn response(&mut self) -> Response {
-        self.try_response().expect("the server should respond")
+        self.try_response().unwrap()
     }
 
     /// Reads the status line and the headers.
@@ -94,7 +94,7 @@ impl Http {
                 return None;
             }
         };
-        let head = String::from_utf8(self.unread.drain(..end + 4).collect()).expect("the bytes should be UTF-8");
+        let head = String::from_utf8(self.unread.drain(..end + 4).collect()).unwrap();
         let mut lines = head.trim_end().split("\r\n");
         let status = lines.next()?.split(' ').nth(1)?.parse().ok()?;
         let headers = lines
@@ -116,7 +116,7 @@ impl Http {
         let mut body = Vec::new();
         loop {
             let line = self.line();
-            let length = usize::from_str_radix(line.trim(), 16).expect("the chunk length should be hex");
+            let length = usize::from_str_radix(line.trim(), 16).unwrap();
             body.extend(self.read_exactly(length));
             self.line();
             if length == 0 {
@@ -129,7 +129,7 @@ impl Http {
         loop {
             if let Some(end) = self.unread.windows(2).position(|window| window == b"\r\n") {
                 let line = self.unread.drain(..end + 2).collect();
-                return String::from_utf8(line).expect("the bytes should be UTF-8");
+                return String::from_utf8(line).unwrap();
             }
             assert!(self.fill(), "the connection ended inside a line");
         }
@@ -156,7 +156,7 @@ impl Http {
 
     /// Closes the sending direction.
     pub(crate) fn shutdown_write(&self) {
-        self.stream.shutdown(Shutdown::Write).expect("the shutdown should succeed");
+        self.stream.shutdown(Shutdown::Write).unwrap();
     }
 }
 

@@ -3,6 +3,7 @@
 //!
 //! `docs/conformance.md` lists for every row the test that proves it, or the reason why it is open. If
 //! `AMPORA_REWRITE` is set, the document is updated with the results.
+#![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 mod agent;
 mod bomb;
@@ -54,7 +55,7 @@ fn main() -> ExitCode {
     if args.list {
         return conclusion.exit_code();
     }
-    let results = std::mem::take(&mut *results.lock().expect("the lock should not be poisoned"));
+    let results = std::mem::take(&mut *results.lock().unwrap());
     print!("{}", document::table(&rows, &results));
     match document::check_or_update(&rows, &results) {
         Ok(()) => conclusion.exit_code(),
@@ -77,7 +78,7 @@ fn recording_trial(name: &'static str, run: fn(), results: &Arc<Mutex<Results>>)
     let results = results.clone();
     Trial::test(name, move || {
         let outcome = catch_unwind(AssertUnwindSafe(run));
-        results.lock().expect("the lock should not be poisoned").insert(name, outcome.is_ok());
+        results.lock().unwrap().insert(name, outcome.is_ok());
         match outcome {
             Ok(()) => Ok(()),
             Err(panic) => resume_unwind(panic),

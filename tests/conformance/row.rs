@@ -128,7 +128,7 @@ pub(crate) fn check(rows: &[Row]) {
             }
             Proof::Elsewhere { file, names } => {
                 let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
-                let text = fs::read_to_string(path).expect("the test file should exist");
+                let text = fs::read_to_string(path).unwrap();
                 for name in names {
                     assert!(text.contains(name), "{file} has no {name}");
                 }

@@ -60,19 +60,19 @@ pub(crate) fn with_token_auth() -> Arc<Server> {
 }
 
 fn shared_with(name: &'static str, settings: &[&str]) -> Arc<Server> {
-    let mut shared = SHARED.lock().expect("the lock should not be poisoned");
+    let mut shared = SHARED.lock().unwrap();
     shared.entry(name).or_insert_with(|| Arc::new(Server::start(settings))).clone()
 }
 
 /// Stops the shared servers.
 pub(crate) fn stop_shared() {
-    SHARED.lock().expect("the lock should not be poisoned").clear();
+    SHARED.lock().unwrap().clear();
 }
 
 impl Server {
     /// Starts a node with an empty directory.
     pub(crate) fn start(settings: &[&str]) -> Server {
-        let directory = Arc::new(TempDir::new().expect("a temporary directory should be created"));
+        let directory = Arc::new(TempDir::new().unwrap());
         let settings = settings.iter().map(|text| (*text).to_owned()).collect();
         Server::start_in(directory, settings)
     }
@@ -94,7 +94,7 @@ impl Server {
             args.extend(["--set", setting]);
         }
         let node = support::start_in(directory.path(), &args);
-        let admin = node.admin_url.strip_prefix("http://").expect("the URL should be valid");
+        let admin = node.admin_url.strip_prefix("http://").unwrap();
         Server {
             opamp: node.opamp_addr,
             admin: admin.parse().expect("an address"),
@@ -218,9 +218,8 @@ impl Server {
         let request_body = json!({"files": files, "allow_empty": true});
         let (status, created) = self.request("POST", &format!("/configurations/{name}/versions"), &request_body);
         assert!(matches!(status, 200 | 201), "{status}: {created}");
-        let hash = hex::decode(created["hash"].as_str().expect("the hash should be a string"))
-            .expect("the hash should be hexadecimal");
-        (created["version"].as_u64().expect("the value should be a number"), hash)
+        let hash = hex::decode(created["hash"].as_str().unwrap()).unwrap();
+        (created["version"].as_u64().unwrap(), hash)
     }
 
     /// Assigns a configuration with these files to the agents whose `conf` label is `label`. Returns its hash.
@@ -282,7 +281,7 @@ impl Server {
         let text = String::from_utf8(response.body).expect("valid UTF-8");
         let line = text.lines().find(|line| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(' ')));
         let value = line.and_then(|line| line.rsplit(' ').next());
-        value.map_or(0.0, |value| value.parse().expect("the value should be a number"))
+        value.map_or(0.0, |value| value.parse().unwrap())
     }
 
     /// Returns how many messages were rejected for the given reason.

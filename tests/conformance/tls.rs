@@ -55,10 +55,9 @@ pub(crate) struct TlsServer {
 
 impl TlsServer {
     pub(crate) fn start() -> TlsServer {
-        let files = TempDir::new().expect("a temporary directory should be created");
+        let files = TempDir::new().unwrap();
         let names = ["localhost".to_owned()];
-        let CertifiedKey { cert, signing_key } =
-            generate_simple_self_signed(names).expect("the certificate should be valid");
+        let CertifiedKey { cert, signing_key } = generate_simple_self_signed(names).unwrap();
         let write = |key: &str, pem: String| {
             let path = files.path().join(key);
             fs::write(&path, pem).expect("the PEM file is written");
@@ -93,7 +92,7 @@ impl TlsServer {
 
     /// Polls like a client that prefers HTTP/2.
     pub(crate) fn poll_by_h2(&self, body: &[u8]) -> ServerToAgent {
-        let certificate = reqwest::Certificate::from_der(&self.certificate).expect("the certificate should be valid");
+        let certificate = reqwest::Certificate::from_der(&self.certificate).unwrap();
         let url = format!("https://localhost:{}/v1/opamp", self.server.opamp.port());
         let polling = async {
             let client = reqwest::Client::builder()
@@ -101,15 +100,15 @@ impl TlsServer {
                 .timeout(WAIT_TIMEOUT)
                 .tls_certs_only([certificate])
                 .build()
-                .expect("the client should build");
+                .unwrap();
             let request = client.post(url).header(PROTOBUF.0, PROTOBUF.1);
-            let response = request.body(body.to_vec()).send().await.expect("the server should respond");
+            let response = request.body(body.to_vec()).send().await.unwrap();
             assert_eq!(response.version(), reqwest::Version::HTTP_2);
             assert_eq!(response.status(), 200);
             response.bytes().await.expect("a body")
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        read_body(&runtime.expect("the runtime should start").block_on(polling))
+        read_body(&runtime.unwrap().block_on(polling))
     }
 
     /// Sends bytes over TLS and reads until `is_complete` returns true. Returns the negotiated protocol and the
@@ -121,7 +120,7 @@ impl TlsServer {
         is_complete: impl Fn(&[u8]) -> bool,
     ) -> (Option<String>, Vec<u8>) {
         let mut stream = self.connect(self.server.opamp, protocols);
-        stream.write_all(bytes).expect("the write should succeed");
+        stream.write_all(bytes).unwrap();
         let mut response = Vec::new();
         while !is_complete(&response) {
             let mut part = [0; 4096];
@@ -149,7 +148,7 @@ impl TlsServer {
         settings.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
         let name = ServerName::try_from("localhost").expect("a valid server name");
         let session = ClientConnection::new(Arc::new(settings), name).expect("a TLS client");
-        let tcp = TcpStream::connect(endpoint).expect("connecting should succeed");
+        let tcp = TcpStream::connect(endpoint).unwrap();
         tcp.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a valid timeout");
         StreamOwned::new(session, tcp)
     }

@@ -152,7 +152,7 @@ impl Ws {
         self.send(PING, b"drain");
         let mut messages = Vec::new();
         loop {
-            let frame = self.frame().expect("a pong should arrive");
+            let frame = self.frame().unwrap();
             match frame.opcode {
                 BINARY => messages.push(self.finish_message(frame)),
                 PING => self.send(PONG, &frame.payload),

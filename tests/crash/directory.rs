@@ -8,7 +8,7 @@ use super::process::{Process, program, run_to_exit, serve_args};
 
 #[tokio::test]
 async fn a_directory_in_use_is_refused() {
-    let home = tempfile::tempdir().expect("a temporary directory should be created");
+    let home = tempfile::tempdir().unwrap();
     let data = home.path().join("data");
     let mut first = Process::spawn(home.path(), &data);
     let api = first.ready().await;
@@ -23,9 +23,9 @@ async fn a_directory_in_use_is_refused() {
 
 #[test]
 fn a_foreign_or_newer_directory_is_refused() {
-    let home = tempfile::tempdir().expect("a temporary directory should be created");
+    let home = tempfile::tempdir().unwrap();
     let data = home.path().join("data");
-    fs::create_dir(&data).expect("the directory should be created");
+    fs::create_dir(&data).unwrap();
     fs::write(data.join("thesis.txt"), "years of work").expect("the write succeeds");
     let (status, stderr) = run_to_exit(program(), &serve_args(&data));
     assert_eq!(status.code(), Some(1), "{stderr}");
@@ -34,6 +34,6 @@ fn a_foreign_or_newer_directory_is_refused() {
     let (status, stderr) = run_to_exit(program(), &serve_args(&data));
     assert_eq!(status.code(), Some(1), "{stderr}");
     assert!(stderr.contains("format 99") && stderr.contains("use a newer ampora"), "{stderr}");
-    let file_count = fs::read_dir(&data).expect("the directory should be readable").count();
+    let file_count = fs::read_dir(&data).unwrap().count();
     assert_eq!(file_count, 2, "the directory is unchanged");
 }

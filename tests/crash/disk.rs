@@ -30,9 +30,9 @@ pub(crate) struct Disk {
 
 impl Disk {
     pub(crate) fn new() -> Self {
-        let home = tempfile::tempdir().expect("a temporary directory should be created");
+        let home = tempfile::tempdir().unwrap();
         let data = home.path().join("data");
-        fs::create_dir(&data).expect("the data directory should be created");
+        fs::create_dir(&data).unwrap();
         let mount =
             format!("mount -t tmpfs -o size={DISK_BYTES} tmpfs '{}' && echo mounted && exec sleep 600", data.display());
         let mut namespace_holder = Command::new("unshare")
@@ -42,7 +42,7 @@ impl Disk {
             .spawn()
             .expect("unshare runs");
         let mut printed = [0; 8];
-        let out = namespace_holder.stdout.as_mut().expect("stdout should be piped");
+        let out = namespace_holder.stdout.as_mut().unwrap();
         let mounted = std::io::Read::read_exact(out, &mut printed);
         assert!(mounted.is_ok() && printed == *b"mounted\n", "no tmpfs could be mounted: this test requires root");
         Self { namespace_holder, home }
@@ -90,7 +90,7 @@ impl Disk {
     /// Fills the disk in one step, so that only `remaining` bytes stay free.
     pub(crate) fn fill(&self, remaining: u64) {
         let file = fs::File::options().create(true).append(true).open(self.filler());
-        let file = file.expect("the filler file should open");
+        let file = file.unwrap();
         // other processes may write concurrently, so the free space may end up below `remaining`
         while self.free_bytes() > remaining {
             let size = file.metadata().expect("the file can be queried").len();
@@ -103,7 +103,7 @@ impl Disk {
     }
 
     fn remove_filler(&self) {
-        fs::remove_file(self.filler()).expect("the filler file should exist");
+        fs::remove_file(self.filler()).unwrap();
     }
 }
 

@@ -43,10 +43,10 @@ async fn load_and_kill(process: &mut Process, api: &Api, clients: &mut [Client],
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn repeated_kills_lose_nothing() {
     let seed = env_number("AMPORA_SEED").unwrap_or_else(|| rand::rng().random_range(0..1_000_000));
-    let kills = usize::try_from(env_number("AMPORA_KILLS").unwrap_or(20)).expect("the count should fit");
+    let kills = usize::try_from(env_number("AMPORA_KILLS").unwrap_or(20)).unwrap();
     println!("AMPORA_SEED={seed}");
     let mut rng = StdRng::seed_from_u64(seed);
-    let home = tempfile::tempdir().expect("a temporary directory should be created");
+    let home = tempfile::tempdir().unwrap();
     let data = home.path().join("data");
     let mut clients: Vec<_> = (0..CLIENTS).map(|name| Client::new(name, rng.random())).collect();
     let mut start_times = Vec::new();
@@ -97,5 +97,5 @@ async fn repeated_kills_lose_nothing() {
 
 fn round_of(name: &str) -> usize {
     let (_, round) = name.rsplit_once('-').expect("a configuration of this test");
-    round.parse().expect("the value should be a number")
+    round.parse().unwrap()
 }

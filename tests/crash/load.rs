@@ -97,8 +97,8 @@ impl Client {
         let response = api.version(&name, body.text()).send().await.ok()?;
         let (status, created) = complete_response(response).await?;
         assert_eq!(status, StatusCode::CREATED, "{created}");
-        let number = created["version"].as_u64().expect("the value should be a number");
-        let hash = created["hash"].as_str().expect("the hash should be a string").to_owned();
+        let number = created["version"].as_u64().unwrap();
+        let hash = created["hash"].as_str().unwrap().to_owned();
         let before = self.results.versions.insert((name, number), (body, hash));
         assert!(before.is_none(), "a version number was used twice");
         Some(())
@@ -179,7 +179,7 @@ pub(crate) async fn verify(api: &Api, results: &WriteResults, round: usize) {
         let (status, found) = api.get(&format!("/api/v1/groups/{name}")).await;
         if *acknowledged > 0 || status != StatusCode::NOT_FOUND {
             assert_eq!(status, StatusCode::OK, "lost {name}");
-            let priority = found["priority"].as_i64().expect("the value should be a number");
+            let priority = found["priority"].as_i64().unwrap();
             assert!((*acknowledged..=*requested).contains(&priority), "{name}: {priority}");
         }
     }

@@ -58,7 +58,7 @@ impl Process {
     pub(crate) fn from_command(mut command: Command, home: &Path, data: &Path) -> Self {
         let log = || {
             let opened = File::options().create(true).append(true).open(home.join("log"));
-            opened.expect("the log file should open")
+            opened.unwrap()
         };
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().contains("AMPORA_") {
@@ -86,7 +86,7 @@ impl Process {
 
     /// Returns the exit status if the process has ended.
     pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
-        self.child.try_wait().expect("waiting for the process should succeed")
+        self.child.try_wait().unwrap()
     }
 
     /// Waits until the process is ready.
@@ -113,7 +113,7 @@ impl Process {
     /// Kills the process and waits until it has ended.
     pub(crate) fn kill(&mut self) {
         drop(self.child.kill());
-        self.child.wait().expect("waiting for the process should succeed");
+        self.child.wait().unwrap();
     }
 }
 
@@ -185,6 +185,6 @@ impl Api {
 /// Returns the status and the JSON of a response.
 pub(crate) async fn status_and_json(response: Response) -> (StatusCode, Value) {
     let status = response.status();
-    let bytes = response.bytes().await.expect("the body should be readable");
+    let bytes = response.bytes().await.unwrap();
     (status, serde_json::from_slice(&bytes).unwrap_or(Value::Null))
 }

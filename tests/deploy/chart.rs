@@ -26,9 +26,9 @@ pub(super) struct Release(Vec<Value>);
 
 impl Release {
     pub(super) fn render(values: &str) -> Self {
-        let rendered = helm("template prod", values).expect("the chart should render");
+        let rendered = helm("template prod", values).unwrap();
         let documents = yaml_serde::Deserializer::from_str(&rendered);
-        Self(documents.map(|document| Value::deserialize(document).expect("Helm should print YAML")).collect())
+        Self(documents.map(|document| Value::deserialize(document).unwrap()).collect())
     }
 
     pub(super) fn find(&self, kind: &str, name: &str) -> Option<&Value> {

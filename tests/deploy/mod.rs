@@ -1,5 +1,4 @@
 //! Tests of `deploy/` with the real Helm and Prometheus. They need root, and run in `make test-deploy`.
-#![expect(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 #![expect(clippy::print_stderr, reason = "a failed test prints its logs")]
 
 mod chart;

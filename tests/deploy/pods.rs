@@ -36,13 +36,13 @@ fn ip(line: &str) {
 }
 
 fn write(path: &Path, content: impl AsRef<[u8]>) {
-    fs::create_dir_all(path.parent().expect("a parent")).expect("the directory should be accessible");
-    fs::write(path, content).expect("the file should be written");
+    fs::create_dir_all(path.parent().expect("a parent")).unwrap();
+    fs::write(path, content).unwrap();
 }
 
 impl Pods {
     pub(super) fn new(release: Release, domain: &'static str) -> Self {
-        let home = TempDir::with_prefix("ampora-").expect("a temporary directory should be created");
+        let home = TempDir::with_prefix("ampora-").unwrap();
         let network = home.path().file_name().expect("a name").display().to_string();
         ip(&format!("netns add {network}"));
         ip(&format!("-n {network} link add name hub up type bridge"));
@@ -70,11 +70,11 @@ impl Pods {
         ip(&format!("-n {}-{pod} address flush eth0", self.network));
         ip(&format!("-n {}-{pod} address add {address}/24 dev eth0", self.network));
         self.write_volumes(pod);
-        let log = File::create(self.path(pod, "log")).expect("the log file should open");
+        let log = File::create(self.path(pod, "log")).unwrap();
         let mut command = self.container_command(pod);
         command.args(items(&self.spec()["containers"][0]["args"]).iter().map(text));
-        command.stdout(log.try_clone().expect("the log file should open")).stderr(log);
-        self.running.insert(pod, (address, Running(command.spawn().expect("the pod should start"))));
+        command.stdout(log.try_clone().unwrap()).stderr(log);
+        self.running.insert(pod, (address, Running(command.spawn().unwrap())));
         self.publish_dns_names();
     }
 
@@ -91,7 +91,7 @@ impl Pods {
     fn publish_dns_names(&self) {
         let set = self.release.spec("StatefulSet");
         let name = text(&set["serviceName"]);
-        let service = &self.release.find("Service", name).expect("the service should exist")["spec"];
+        let service = &self.release.find("Service", name).unwrap()["spec"];
         // Without these settings, Kubernetes starts pods one by one and publishes DNS names only for ready pods.
         assert_eq!(set["podManagementPolicy"], "Parallel");
         assert!(service["clusterIP"] == "None" && service["publishNotReadyAddresses"] == true);
@@ -107,14 +107,14 @@ impl Pods {
 
     fn mount_path(&self, volume: &Value) -> &str {
         let mut mounts = items(&self.spec()["containers"][0]["volumeMounts"]).iter();
-        text(&mounts.find(|mount| mount["name"] == volume["name"]).expect("the volume should be mounted")["mountPath"])
+        text(&mounts.find(|mount| mount["name"] == volume["name"]).unwrap()["mountPath"])
     }
 
     pub(super) fn write_volumes(&self, pod: usize) {
         let group = self.spec()["securityContext"]["fsGroup"].to_string();
         let disk = self.path(pod, "volume");
         output(Command::new("install").args(["-d", "-m", "2770", "-g", &group]).arg(&disk)).expect("a volume");
-        fs::create_dir_all(disk.join("lost+found")).expect("the directory should be accessible");
+        fs::create_dir_all(disk.join("lost+found")).unwrap();
         for volume in items(&self.spec()["volumes"]) {
             let (kind, name) = match volume["secret"]["secretName"].as_str() {
                 Some(name) => ("Secret", name),

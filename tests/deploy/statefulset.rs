@@ -15,7 +15,7 @@ fn wait_for_cluster(pods: &Pods, count: usize) {
             wait_for(probe, || pods.passes_probe(pod, probe));
         }
         wait_for("all members are live voters", || {
-            let status = pods.exec(pod, "cluster status -o json").expect("a status should be returned");
+            let status = pods.exec(pod, "cluster status -o json").unwrap();
             let status: Value = serde_json::from_str(&status).expect("JSON");
             let nodes = items(&status["nodes"]);
             nodes.len() == count && nodes.iter().all(|node| node["role"] == "voter" && node["live"] == true)

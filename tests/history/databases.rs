@@ -16,11 +16,11 @@ const AGENTS: usize = 20;
 
 /// Runs `ampora migrate` and returns its output.
 fn migrate(url: &str) -> String {
-    let home = tempfile::tempdir().expect("a temporary directory should be created");
+    let home = tempfile::tempdir().unwrap();
     let output =
         ampora(home.path()).args(["migrate", "--set", &postgres_setting(url)]).output().expect("the binary runs");
     assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout).expect("the output should be UTF-8")
+    String::from_utf8(output.stdout).unwrap()
 }
 
 /// Checks that connects and disconnects of agents are written exactly once.
@@ -139,8 +139,8 @@ fn export_works_through_a_pooler_once_the_tables_exist() {
 fn start_with_untrusted_certificate() -> (Server, Database) {
     let server = Server::start(Version::Newest, Listen::Loopback, &[]);
     let params = CertificateParams::new(["127.0.0.1".to_owned()]).expect("a name");
-    let key = KeyPair::generate().expect("a key should be generated");
-    let certificate = params.self_signed(&key).expect("the certificate should be valid");
+    let key = KeyPair::generate().unwrap();
+    let certificate = params.self_signed(&key).unwrap();
     server.write("server.crt", &certificate.pem());
     server.write("server.key", &key.serialize_pem());
     server.stop();

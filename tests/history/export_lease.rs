@@ -53,7 +53,7 @@ fn freeze_holder(cluster: &Cluster) -> (u64, u64, u64) {
 /// Returns the number of audit records.
 fn audit_record_count(cluster: &Cluster, slot: u64) -> u64 {
     let newest = cluster.get(slot, "/audit?limit=1");
-    newest["items"][0]["seq"].as_u64().expect("the value should be a number")
+    newest["items"][0]["seq"].as_u64().unwrap()
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn each_record_is_written_once_while_the_lease_changes_holders() {
         let (status, accepted) = cluster.change(1, Method::POST, "/dispatches", &body);
         assert_eq!(status, 202, "{accepted}");
         // Freezing the agent's owner during the restart would leave its outcome unknown.
-        let dispatch = format!("/dispatches/{}", accepted["id"].as_str().expect("the ID should be a string"));
+        let dispatch = format!("/dispatches/{}", accepted["id"].as_str().unwrap());
         cluster
             .until(1, &dispatch, "the restart has succeeded", |view| (view["counts"]["succeeded"] == 1).then_some(()));
         let records_before = audit_record_count(&cluster, 1);

@@ -37,7 +37,7 @@ impl Fleet {
     }
 
     fn start(agents: usize, endpoints: &[SocketAddr], profile: Profile, effective_bytes: usize) -> Self {
-        let url = |endpoint| format!("ws://{endpoint}/v1/opamp").parse().expect("the URL should be valid");
+        let url = |endpoint| format!("ws://{endpoint}/v1/opamp").parse().unwrap();
         let plan = SimulationPlan {
             urls: endpoints.iter().map(url).collect(),
             agents,
@@ -51,7 +51,7 @@ impl Fleet {
             labels: Vec::new(),
             seed: 1,
         };
-        let runtime = Runtime::new().expect("the runtime should start");
+        let runtime = Runtime::new().unwrap();
         let fleet = runtime.block_on(async {
             let mut fleet = SimulatedFleet::start(plan).await.expect("an address");
             let ignore_progress: ProgressCallback = Box::new(|_| {});

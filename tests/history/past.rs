@@ -18,11 +18,9 @@ const NOW: &str = "SELECT to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM
 /// Returns the fleet at a past time, as printed by `agents list --at`, keyed by instance UID.
 fn fleet_at(cluster: &Cluster, time: &str) -> BTreeMap<String, Value> {
     let text = cluster.run(1, &["agents", "list", "--at", time, "-o", "json"]);
-    let list: Value = serde_json::from_str(&text).expect("the output should be JSON");
-    let items = list["items"].as_array().expect("`items` should be an array").iter();
-    items
-        .map(|agent| (agent["instance_uid"].as_str().expect("the UID should be a string").to_owned(), agent.clone()))
-        .collect()
+    let list: Value = serde_json::from_str(&text).unwrap();
+    let items = list["items"].as_array().unwrap().iter();
+    items.map(|agent| (agent["instance_uid"].as_str().unwrap().to_owned(), agent.clone())).collect()
 }
 
 #[test]

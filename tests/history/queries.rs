@@ -54,7 +54,7 @@ fn run_agent_lifecycle(cluster: &Cluster) -> String {
 /// Returns the items of a page, after asserting that the page is marked as complete.
 fn items(page: &Value) -> Vec<Value> {
     assert_eq!(page["complete"], true, "{page}");
-    page["items"].as_array().expect("`items` should be an array").clone()
+    page["items"].as_array().unwrap().clone()
 }
 
 /// Returns the items of one kind.
@@ -65,7 +65,7 @@ fn of_kind<'a>(items: &'a [Value], kind: &str) -> Vec<&'a Value> {
 /// Checks that all events are returned, newest first, in the format of the REST API.
 fn assert_all_events(cluster: &Cluster, uid: &str, hash: &str) {
     let items = items(&cluster.page(1, uid, "limit=1000"));
-    assert_eq!(items.last().expect("there should be an event")["kind"], "connected");
+    assert_eq!(items.last().unwrap()["kind"], "connected");
     assert_eq!(items[0]["body"]["reason"], "lost");
     let position = |item: &Value| (item["at"].to_string(), item["seq"].as_u64());
     assert!(items.windows(2).all(|pair| position(&pair[0]) > position(&pair[1])), "newest first: {items:#?}");
@@ -106,14 +106,12 @@ fn check_pages_and_filters(cluster: &Cluster, uid: &str) {
     }
     for kinds in ["health", "connected,disconnected", "packages", "config_status,health"] {
         let kind_names: Vec<_> = kinds.split(',').collect();
-        let expected = all_items
-            .iter()
-            .filter(|item| kind_names.contains(&item["kind"].as_str().expect("the kind should be a string")));
+        let expected = all_items.iter().filter(|item| kind_names.contains(&item["kind"].as_str().unwrap()));
         let expected: Vec<_> = expected.cloned().collect();
         assert_eq!(items(&cluster.page(1, uid, &format!("kind={kinds}"))), expected);
     }
-    let middle = all_items[all_items.len() / 2]["at"].as_str().expect("`at` should be a string");
-    let is_since = |item: &&Value| item["at"].as_str().expect("`at` should be a string") >= middle;
+    let middle = all_items[all_items.len() / 2]["at"].as_str().unwrap();
+    let is_since = |item: &&Value| item["at"].as_str().unwrap() >= middle;
     let (since, until): (Vec<_>, Vec<_>) = all_items.iter().partition(is_since);
     let query_events = |query: &str| items(&cluster.page(1, uid, query));
     assert!(query_events(&format!("since={middle}")).iter().eq(since));
@@ -125,7 +123,7 @@ fn check_pages_and_filters(cluster: &Cluster, uid: &str) {
 /// Checks that invalid queries are rejected.
 fn check_invalid_queries(cluster: &Cluster, uid: &str) {
     let first = cluster.page(1, uid, "limit=1");
-    let token = first["continue"].as_str().expect("there should be a second page");
+    let token = first["continue"].as_str().unwrap();
     let token_with_other_filter = format!("kind=health&limit=1&continue={token}");
     for query in [
         "kind=nonsense",

@@ -24,19 +24,19 @@ fn flushed_events_survive_a_kill_and_are_exported_after_the_next_start() {
     server.stop();
     let uid = cluster.agents(1, AGENTS).swap_remove(0);
     let health_page = || cluster.page(1, &uid, "limit=1000&kind=health");
-    let count_before = health_page()["items"].as_array().expect("`items` should be an array").len();
+    let count_before = health_page()["items"].as_array().unwrap().len();
     eventually("more events are flushed", TIMEOUT, || {
         let items = health_page()["items"].as_array()?.len();
         (items > count_before + 2).then_some(())
     });
-    let spooled = health_page()["items"].as_array().expect("`items` should be an array").clone();
+    let spooled = health_page()["items"].as_array().unwrap().clone();
     cluster.kill(1);
     fleet.leave();
     server.start_again();
 
     cluster.start_again(1);
     cluster.wait_for_export(1);
-    let newest = spooled[0]["seq"].as_u64().expect("`seq` should be a number");
+    let newest = spooled[0]["seq"].as_u64().unwrap();
     let condition = format!("stream = '{first_stream}' AND seq = {newest}");
     let sql = format!("SELECT count(*) FROM agent_status_history WHERE {condition}");
     eventually("the events that were flushed before the kill are in the table", TIMEOUT, || {
@@ -55,8 +55,8 @@ fn exported_events(server: &Server, database: &Database, uid: &str) -> Vec<(Stri
         format!("SELECT kind, seq FROM agent_status_history WHERE instance_uid = '{uid}' ORDER BY at DESC, seq DESC");
     let rows = server.sql(&database.name, &sql);
     let row = |line: &str| {
-        let (kind, seq) = line.split_once('|').expect("a row should have two columns");
-        (kind.to_owned(), seq.parse().expect("`seq` should be a number"))
+        let (kind, seq) = line.split_once('|').unwrap();
+        (kind.to_owned(), seq.parse().unwrap())
     };
     rows.lines().map(row).collect()
 }
@@ -77,11 +77,10 @@ fn a_postgres_server_that_is_added_later_receives_the_existing_history() {
         (page["items"].as_array()?.len() == 1).then_some(())
     });
     let audit = cluster.get(1, "/audit?limit=1000")["items"].clone();
-    let audit = audit.as_array().expect("`items` should be an array").len() as u64;
+    let audit = audit.as_array().unwrap().len() as u64;
     let page = cluster.page(1, &uid, "limit=1000");
-    let local_events: Vec<_> = { page["items"].as_array().expect("`items` should be an array").iter() }
-        .map(|item| (item["kind"].clone(), item["seq"].clone()))
-        .collect();
+    let local_events: Vec<_> =
+        { page["items"].as_array().unwrap().iter() }.map(|item| (item["kind"].clone(), item["seq"].clone())).collect();
     cluster.stop(1);
 
     cluster.start(1, &["--set", &postgres_setting(&database.url)]);

@@ -16,7 +16,7 @@ const AGENTS: usize = 10;
 
 fn newest_audit_seq(cluster: &Cluster, slot: u64) -> u64 {
     let page = cluster.get(slot, "/audit?limit=1");
-    page["items"][0]["seq"].as_u64().expect("`seq` should be a number")
+    page["items"][0]["seq"].as_u64().unwrap()
 }
 
 #[test]
@@ -30,7 +30,7 @@ fn each_record_and_delivery_is_written_once_despite_a_restore() {
     cluster.assert_operational(1, &uids[0]);
     cluster.assert_operational(1, &uids[1]);
     let file = cluster.home_of(1).join("fleet.backup");
-    let file = file.to_str().expect("the path should be UTF-8").to_owned();
+    let file = file.to_str().unwrap().to_owned();
     let seq_before_save = newest_audit_seq(&cluster, 1);
     cluster.run(1, &["backup", "save", &file]);
     cluster.assert_operational(1, &uids[2]);
@@ -47,10 +47,10 @@ fn each_record_and_delivery_is_written_once_despite_a_restore() {
     let home = cluster.home_of(2);
     let mut restore = ampora(&home);
     restore.args(["backup", "restore", &file, "--data-dir", "data", "-o", "json"]);
-    let output = restore.output().expect("the binary should run");
+    let output = restore.output().unwrap();
     assert!(output.status.success(), "{output:?}");
-    let restored: Value = serde_json::from_slice(&output.stdout).expect("the output should be JSON");
-    let lineage = restored["lineage"].as_str().expect("the lineage should be a string").to_owned();
+    let restored: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let lineage = restored["lineage"].as_str().unwrap().to_owned();
     cluster.start(2, &[]);
     cluster.wait_for_export(2);
     let fleet = Fleet::quiet(AGENTS, &[cluster.node(2).opamp_addr]);

@@ -93,11 +93,9 @@ impl Cluster {
         let mut path = "/agents?state=connected&limit=1000".to_owned();
         loop {
             let page = self.get(slot, &path);
-            let items = page["items"].as_array().expect("`items` should be an array").iter();
+            let items = page["items"].as_array().unwrap().iter();
             let described = items.filter(|agent| !agent["name"].is_null());
-            uids.extend(
-                described.map(|agent| agent["instance_uid"].as_str().expect("the UID should be a string").to_owned()),
-            );
+            uids.extend(described.map(|agent| agent["instance_uid"].as_str().unwrap().to_owned()));
             let Some(next) = page["continue"].as_str() else {
                 return uids;
             };
@@ -128,7 +126,7 @@ impl Cluster {
         let body = json!({"action": {"restart": {}}, "target": {"agent": uid}});
         let (status, accepted) = self.change(slot, Method::POST, "/dispatches", &body);
         assert_eq!(status, 202, "{accepted}");
-        let path = format!("/dispatches/{}", accepted["id"].as_str().expect("the ID should be a string"));
+        let path = format!("/dispatches/{}", accepted["id"].as_str().unwrap());
         self.until(slot, &path, "the restart", |view| (view["counts"]["succeeded"] == 1).then_some(()));
     }
 

@@ -64,9 +64,9 @@ impl Tables<'_> {
              GROUP BY 1 ORDER BY min(h.at)",
         );
         let stream = |line: &str| {
-            let (id, rest) = line.split_once('|').expect("a row should have several columns");
-            let mut numbers = rest.split('|').map(|text| text.parse().expect("the column should be a number"));
-            let mut next = || numbers.next().expect("the row should have another column");
+            let (id, rest) = line.split_once('|').unwrap();
+            let mut numbers = rest.split('|').map(|text| text.parse().unwrap());
+            let mut next = || numbers.next().unwrap();
             Stream {
                 id: id.replace('-', ""),
                 rows: next(),

@@ -22,15 +22,15 @@ struct State {
 
 impl Wire {
     pub(crate) fn to(port: u16) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("the listener should be bound");
-        let endpoint = listener.local_addr().expect("the listener should be bound");
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = listener.local_addr().unwrap();
         let state = Arc::<Mutex<State>>::default();
         let wire = Self { endpoint, state: state.clone() };
         // the thread ends with the test process
         thread::spawn(move || {
             for client in listener.incoming().map_while(Result::ok) {
                 // if relaying fails, the socket is closed and the client reads EOF
-                drop(relay(client, port, &mut state.lock().expect("the lock should not be poisoned")));
+                drop(relay(client, port, &mut state.lock().unwrap()));
             }
         });
         wire
@@ -42,7 +42,7 @@ impl Wire {
 
     /// Closes all connections. New connections are closed immediately.
     pub(crate) fn cut(&self) {
-        let mut state = self.state.lock().expect("the lock should not be poisoned");
+        let mut state = self.state.lock().unwrap();
         state.is_cut = true;
         for socket in state.sockets.drain(..) {
             drop(socket.shutdown(Shutdown::Both));
@@ -51,7 +51,7 @@ impl Wire {
 
     /// Accepts new connections again after [`Self::cut`].
     pub(crate) fn reconnect(&self) {
-        self.state.lock().expect("the lock should not be poisoned").is_cut = false;
+        self.state.lock().unwrap().is_cut = false;
     }
 }
 

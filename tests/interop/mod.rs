@@ -6,7 +6,6 @@
 //! of the REST API and the behaviour of the clients. Everything runs on loopback, and all processes end with the
 //! tests.
 
-#![expect(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 #![expect(clippy::print_stderr, reason = "a failed test prints the location of its logs")]
 
 mod adoption;

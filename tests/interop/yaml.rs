@@ -90,7 +90,7 @@ const FRAGMENTS: &[&str] = &[
 #[test]
 fn the_yaml_check_agrees_with_the_parser_of_collectors() {
     let count = std::env::var("AMPORA_YAML_FILES");
-    let count = count.map_or(FILES, |count| count.parse().expect("AMPORA_YAML_FILES should be a number"));
+    let count = count.map_or(FILES, |count| count.parse().unwrap());
     let mut files: Vec<Vec<u8>> = SEEDS.iter().map(|seed| seed.as_bytes().to_vec()).collect();
     files.extend((0..count).map(mutated_seed));
     let verdicts = collector_verdicts(&files);

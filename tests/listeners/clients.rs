@@ -91,7 +91,7 @@ async fn connect_tls_from(
     let tcp = socket.connect(endpoint).await?;
     let name = ServerName::try_from(name.to_owned()).unwrap();
     let connecting = TlsConnector::from(Arc::new(settings)).connect(name, tcp);
-    timeout(TIMEOUT, connecting).await.expect("the handshake should end in time")
+    timeout(TIMEOUT, connecting).await.unwrap()
 }
 
 /// Returns the certificate that a listener presents, or `None` if the connection fails.
@@ -126,8 +126,8 @@ impl Socket {
         let frame = [vec![0], first_message(number)].concat();
         self.0.send(Message::binary(frame)).await.unwrap();
         loop {
-            let message = timeout(TIMEOUT, self.0.next()).await.expect("the server should respond");
-            if let Message::Binary(bytes) = message.expect("the socket should be open").unwrap() {
+            let message = timeout(TIMEOUT, self.0.next()).await.unwrap();
+            if let Message::Binary(bytes) = message.unwrap().unwrap() {
                 return wire::ServerToAgent::decode(&bytes[1..]).unwrap();
             }
         }
@@ -141,7 +141,7 @@ pub(crate) async fn send_raw(endpoint: SocketAddr, bytes: &[u8]) -> String {
     let mut response = Vec::new();
     // a connection reset counts as the end, too
     let end = timeout(TIMEOUT, tcp.read_to_end(&mut response)).await;
-    drop(end.expect("the server should close the connection"));
+    drop(end.unwrap());
     String::from_utf8_lossy(&response).into_owned()
 }
 

@@ -1,8 +1,6 @@
 //! Tests of the listeners of the real program: TLS and reloading certificates, HTTP/2, client certificates, trusted
 //! proxies, and the command line over TLS.
 
-#![expect(clippy::unwrap_used, reason = "a panic shows where a test failed")]
-
 pub(crate) mod certificates;
 mod clients;
 mod commands;

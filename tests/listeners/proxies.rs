@@ -52,7 +52,7 @@ pub(crate) fn logged_client_address(node: &Node, id: &str) -> String {
         let line = log.lines().find(|line| line.contains(id));
         line.map(str::to_owned)
     });
-    let line: serde_json::Value = serde_json::from_str(&line).expect("the log line should be JSON");
+    let line: serde_json::Value = serde_json::from_str(&line).unwrap();
     let address_field = line.get("client.address");
     address_field.and_then(|name| name.as_str()).unwrap_or_default().to_owned()
 }

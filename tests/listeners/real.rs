@@ -98,7 +98,7 @@ async fn check_events_proxied(home: &Home, node: &Node, name: &str, port: u16) {
     put.unwrap().error_for_status().unwrap();
     let mut text = String::new();
     while !text.contains("event: group.changed\n") {
-        let chunk = events.chunk().await.unwrap().expect("the stream should stay open");
+        let chunk = events.chunk().await.unwrap().unwrap();
         text.push_str(&String::from_utf8_lossy(&chunk));
     }
 }

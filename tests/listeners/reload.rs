@@ -22,7 +22,7 @@ async fn wait_for_certificate(home: &Home, node: &Node, pair: &CertifiedPem) {
         }
     };
     let result = tokio::time::timeout(TIMEOUT, polling).await;
-    result.expect("the node should use the new certificate");
+    result.unwrap();
 }
 
 fn wait_for_log(node: &Node, expected_text: &str) {

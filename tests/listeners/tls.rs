@@ -16,9 +16,7 @@ async fn agents_can_use_websocket_and_polls_with_both_http_versions() {
     let node = home.start(&["opamp"], &[]);
     let authority = &home.authority.pem;
     for version in [&TLS12, &TLS13] {
-        let mut socket = Socket::open(node.opamp_addr, tls_config(authority, &[version]))
-            .await
-            .expect("a client without ALPN should be able to connect");
+        let mut socket = Socket::open(node.opamp_addr, tls_config(authority, &[version])).await.unwrap();
         assert_eq!(socket.request(1).await.instance_uid, vec![1; 16]);
     }
     let url = format!("https://{}", node.opamp_addr);
@@ -141,7 +139,7 @@ async fn a_full_listener_completes_the_handshake_and_returns_503() {
         }
     };
     let free = tokio::time::timeout(TIMEOUT, reconnect).await;
-    free.expect("the connection slot should become free");
+    free.unwrap();
 }
 
 /// A token is sent inside TLS, so the server learns only after the handshake whether a client has one.

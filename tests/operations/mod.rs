@@ -1,5 +1,4 @@
 //! Tests of long-term operation: capacity, scheduled backups, recovery, and the runbooks.
-#![expect(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 mod backups;
 mod capacity;

@@ -27,7 +27,7 @@ impl Runbook {
 
     /// Runs the next block on the node in `home`. Returns its output, which must contain the expected texts.
     pub(super) fn run(&mut self, home: &Path, expected: &[&str]) -> String {
-        let block = self.blocks.pop_front().expect("the page should have another block");
+        let block = self.blocks.pop_front().unwrap();
         let script = block.replace("# exits with 1", "&& exit 9 || test $? = 1");
         let programs = Path::new(env!("CARGO_BIN_EXE_ampora")).parent().unwrap();
         let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());

@@ -28,7 +28,7 @@ pub(crate) struct Key {
 
 impl Key {
     pub(crate) fn new() -> Self {
-        Self { pair: KeyPair::generate().expect("key generation should succeed") }
+        Self { pair: KeyPair::generate().unwrap() }
     }
 
     /// Returns the key that belongs to the secret of a join token. The derivation is implemented independently, so
@@ -36,10 +36,10 @@ impl Key {
     pub(crate) fn from_join_secret(secret: [u8; 32]) -> Self {
         let domain = b"ampora join token: seed of its bearer's Ed25519 key, 1\0";
         let seed = Sha256::digest([&domain[..], &secret].concat());
-        let header = hex::decode("302e020100300506032b657004220420").expect("the prefix should be valid hex");
+        let header = hex::decode("302e020100300506032b657004220420").unwrap();
         let der = PrivatePkcs8KeyDer::from([&header[..], &seed].concat());
         let pair = KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519);
-        Self { pair: pair.expect("the key should be valid") }
+        Self { pair: pair.unwrap() }
     }
 
     /// Returns the public key and the signature that prove possession of this key in the TLS session `channel`.
@@ -47,7 +47,7 @@ impl Key {
         let public = self.pair.subject_public_key_info();
         let domain = b"ampora join: proof of a newcomer's key, 1\0";
         let signature = self.pair.sign(&[&domain[..], channel].concat());
-        (public.into(), signature.expect("signing should succeed").into())
+        (public.into(), signature.unwrap().into())
     }
 
     pub(crate) fn hash(&self) -> KeyHash {
@@ -57,10 +57,10 @@ impl Key {
     /// Returns an expired certificate for this key, issued to `name`. Nodes check only the key, so they must ignore the
     /// name and the expiry.
     fn certificate(&self, name: &str) -> CertificateDer<'static> {
-        let mut params = CertificateParams::new(vec![name.to_owned()]).expect("the name should be valid");
+        let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
         params.not_before = rcgen::date_time_ymd(1999, 1, 1);
         params.not_after = rcgen::date_time_ymd(2000, 1, 1);
-        params.self_signed(&self.pair).expect("self-signing should succeed").into()
+        params.self_signed(&self.pair).unwrap().into()
     }
 
     fn private(&self) -> PrivateKeyDer<'static> {
@@ -77,13 +77,11 @@ pub(crate) fn settings(
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[version])
-        .expect("the TLS version should be supported")
+        .unwrap()
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate));
     let mut settings = match key {
-        Some(key) => builder
-            .with_client_auth_cert(vec![key.certificate("expired.example")], key.private())
-            .expect("the certificate should match the key"),
+        Some(key) => builder.with_client_auth_cert(vec![key.certificate("expired.example")], key.private()).unwrap(),
         None => builder.with_no_client_auth(),
     };
     settings.alpn_protocols = protocol.map(|name| name.as_bytes().to_vec()).into_iter().collect();
@@ -99,7 +97,7 @@ pub(crate) fn as_node(key: &Key) -> ClientConfig {
 pub(crate) fn with_stolen_certificate(certificate_key: &Key, signing_key: &Key) -> ClientConfig {
     let provider = rustls::crypto::aws_lc_rs::default_provider();
     let signing = provider.key_provider.load_private_key(signing_key.private());
-    let signing = signing.expect("the key should be valid");
+    let signing = signing.unwrap();
     let certified = CertifiedKey::new(vec![certificate_key.certificate("stolen.example")], signing);
     let mut settings = as_node(signing_key);
     settings.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(certified));
@@ -114,7 +112,7 @@ pub(crate) struct Client {
 impl Client {
     pub(crate) async fn open(address: SocketAddr, settings: ClientConfig) -> io::Result<Self> {
         let tcp = TcpStream::connect(address).await?;
-        let name = ServerName::try_from("anything.example").expect("the name should be valid");
+        let name = ServerName::try_from("anything.example").unwrap();
         let connecting = TlsConnector::from(Arc::new(settings)).connect(name, tcp);
         let stream = tokio::time::timeout(TIMEOUT, connecting).await??;
         Ok(Self { stream })
@@ -124,7 +122,7 @@ impl Client {
     pub(crate) fn channel_binding(&self) -> [u8; 32] {
         let session = self.stream.get_ref().1;
         let exported = session.export_keying_material([0; 32], b"EXPORTER-ampora-join-1", None);
-        exported.expect("the handshake should be complete")
+        exported.unwrap()
     }
 
     pub(crate) async fn send(&mut self, bytes: &[u8]) {
@@ -140,7 +138,7 @@ impl Client {
             let number = self.stream.read_u64().await?;
             let _timeout_ms = self.stream.read_u32().await?;
             assert_eq!(self.stream.read_u8().await?, 2, "expected a response frame");
-            let mut body = vec![0; usize::try_from(length).expect("the length should fit")];
+            let mut body = vec![0; usize::try_from(length).unwrap()];
             self.stream.read_exact(&mut body).await?;
             Ok((number, body))
         };
@@ -151,7 +149,7 @@ impl Client {
     pub(crate) async fn wait_for_close(tcp: &mut TcpStream) {
         let mut rest = Vec::new();
         let read = tokio::time::timeout(TIMEOUT, tcp.read_to_end(&mut rest)).await;
-        drop(read.expect("the node should close the connection"));
+        drop(read.unwrap());
     }
 
     /// Returns the error with which the node closed the connection.
@@ -162,7 +160,7 @@ impl Client {
 
 /// Encodes a frame of the peer protocol. `kind` is 1 for a request and 2 for a response.
 pub(crate) fn frame(number: u64, kind: u8, body: &[u8]) -> Vec<u8> {
-    let length = u32::try_from(body.len()).expect("the length should fit");
+    let length = u32::try_from(body.len()).unwrap();
     [&header(length, number, kind)[..], body].concat()
 }
 

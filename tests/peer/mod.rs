@@ -49,19 +49,19 @@ fn join_request(public_key: Bytes, signature: Bytes) -> Vec<u8> {
 }
 
 fn encoded(call: &PeerCall) -> Vec<u8> {
-    encode_message(EnvelopeKind::PeerCall, call).expect("the call should be encodable")
+    encode_message(EnvelopeKind::PeerCall, call).unwrap()
 }
 
 async fn read_reply(client: &mut Client, number: u64) -> PeerAnswer {
-    let (reply_number, body) = client.read_response().await.expect("the node should reply");
+    let (reply_number, body) = client.read_response().await.unwrap();
     assert_eq!(reply_number, number);
-    decode_message(EnvelopeKind::PeerAnswer, &body).expect("the reply should be decodable")
+    decode_message(EnvelopeKind::PeerAnswer, &body).unwrap()
 }
 
 /// Checks that a member is served on a new connection.
 async fn assert_serves(node: &Node, member: &Key) {
     let mut client = Client::open(node.address, as_node(member)).await;
-    let client = client.as_mut().expect("a member should connect");
+    let client = client.as_mut().unwrap();
     client.send(&frame(1, 1, &hello())).await;
     assert!(matches!(read_reply(client, 1).await, PeerAnswer::Hello(_)));
 }
@@ -89,8 +89,8 @@ async fn invalid_input_is_rejected_and_counted_and_the_node_keeps_serving() {
 
 async fn check_handshakes(node: &Node, member: &Key) {
     let before = node.refusals();
-    let mut plain = TcpStream::connect(node.address).await.expect("should connect");
-    plain.write_all(b"GET / HTTP/1.1\r\n\r\n").await.expect("the request should be sent");
+    let mut plain = TcpStream::connect(node.address).await.unwrap();
+    plain.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
     Client::wait_for_close(&mut plain).await;
     node.wait_for_refusals(&before, &[("handshake", 1)]).await;
 
@@ -98,13 +98,13 @@ async fn check_handshakes(node: &Node, member: &Key) {
     let old = Client::open(node.address, settings(Some(member), &TLS12, Some("ampora-peer/1")));
     assert!(old.await.is_err(), "only TLS 1.3 is accepted");
     let other = Client::open(node.address, settings(Some(member), &TLS13, Some("h2"))).await;
-    let close_reason = other.err().expect("the handshake should fail");
+    let close_reason = other.err().unwrap();
     assert_eq!(alert(&close_reason), Some(&rustls::Error::AlertReceived(NoApplicationProtocol)));
     node.wait_for_refusals(&before, &[("handshake", 2)]).await;
 
     let before = node.refusals();
     let without = Client::open(node.address, settings(Some(member), &TLS13, None)).await;
-    without.expect("the handshake should succeed").read_error().await;
+    without.unwrap().read_error().await;
     node.wait_for_refusals(&before, &[("handshake", 1)]).await;
 }
 
@@ -113,8 +113,7 @@ async fn check_keys(node: &Node, member: &Key) {
     for (key, expected) in [(None, CertificateRequired), (Some(Key::new()), AccessDenied)] {
         let before = node.refusals();
         let settings = settings(key.as_ref(), &TLS13, Some("ampora-peer/1"));
-        let mut client =
-            Client::open(node.address, settings).await.expect("the client side of the handshake should succeed");
+        let mut client = Client::open(node.address, settings).await.unwrap();
         client.send(&frame(1, 1, &hello())).await;
         let close_reason = client.read_error().await;
         assert_eq!(alert(&close_reason), Some(&rustls::Error::AlertReceived(expected)));
@@ -125,21 +124,19 @@ async fn check_keys(node: &Node, member: &Key) {
     // a certificate is not secret, so the signature must match its key
     let before = node.refusals();
     let settings = with_stolen_certificate(member, &Key::new());
-    let mut client =
-        Client::open(node.address, settings).await.expect("the client side of the handshake should succeed");
+    let mut client = Client::open(node.address, settings).await.unwrap();
     let close_reason = client.read_error().await;
     assert_eq!(alert(&close_reason), Some(&rustls::Error::AlertReceived(DecryptError)));
     node.wait_for_refusals(&before, &[("key", 1)]).await;
 
     // a TLS session cannot be resumed, because the client would skip authentication
     let settings = as_node(member);
-    let mut client = Client::open(node.address, settings.clone()).await.expect("a member should be able to connect");
+    let mut client = Client::open(node.address, settings.clone()).await.unwrap();
     client.send(&frame(1, 1, &hello())).await;
     read_reply(&mut client, 1).await;
     node.trust.set_members(&[].into());
     let before = node.refusals();
-    let mut again =
-        Client::open(node.address, settings).await.expect("the client side of the handshake should succeed");
+    let mut again = Client::open(node.address, settings).await.unwrap();
     let close_reason = again.read_error().await;
     assert_eq!(alert(&close_reason), Some(&rustls::Error::AlertReceived(AccessDenied)));
     // the existing connection can no longer be used either
@@ -161,14 +158,14 @@ async fn check_frames(node: &Node, member: &Key) {
     ];
     for (reason, bytes) in fatal_frames {
         let before = node.refusals();
-        let mut client = Client::open(node.address, as_node(member)).await.expect("a member should be able to connect");
+        let mut client = Client::open(node.address, as_node(member)).await.unwrap();
         client.send(&bytes).await;
         client.read_error().await;
         node.wait_for_refusals(&before, &[(reason, 1)]).await;
     }
 
     let before = node.refusals();
-    let mut client = Client::open(node.address, as_node(member)).await.expect("a member should be able to connect");
+    let mut client = Client::open(node.address, as_node(member)).await.unwrap();
     client.send(&frame(5, 1, &hello())).await;
     assert!(matches!(read_reply(&mut client, 5).await, PeerAnswer::Hello(_)));
     client.send(&frame(5, 1, &hello())).await;
@@ -177,7 +174,7 @@ async fn check_frames(node: &Node, member: &Key) {
 
     // a complete frame with invalid content is answered, and the connection stays open
     let before = node.refusals();
-    let mut client = Client::open(node.address, as_node(member)).await.expect("a member should be able to connect");
+    let mut client = Client::open(node.address, as_node(member)).await.unwrap();
     let mut damaged = hello();
     damaged[12] ^= 1;
     let too_many_uids = PeerCall::LastSeen(vec![InstanceUid::nil(); 1001]);
@@ -203,7 +200,7 @@ async fn check_frames(node: &Node, member: &Key) {
     let before = node.refusals();
     let whole = frame(1, 1, &hello());
     for end in [1, 16, 17, whole.len() - 1] {
-        let mut client = Client::open(node.address, as_node(member)).await.expect("a member should be able to connect");
+        let mut client = Client::open(node.address, as_node(member)).await.unwrap();
         client.send(&whole[..end]).await;
     }
     assert_serves(node, member).await;
@@ -216,8 +213,7 @@ async fn check_join_tokens(node: &Node) {
     node.trust.set_join_tokens(&[bearer.hash()].into());
     let before = node.refusals();
     for other in [Key::from_join_secret([4; 32]), Key::new()] {
-        let mut client =
-            Client::open(node.address, as_node(&other)).await.expect("the client side of the handshake should succeed");
+        let mut client = Client::open(node.address, as_node(&other)).await.unwrap();
         client.send(&frame(1, 1, &hello())).await;
         let close_reason = client.read_error().await;
         assert_eq!(alert(&close_reason), Some(&rustls::Error::AlertReceived(AccessDenied)));
@@ -225,7 +221,7 @@ async fn check_join_tokens(node: &Node) {
     node.wait_for_refusals(&before, &[("key", 2)]).await;
 
     let before = node.refusals();
-    let mut client = Client::open(node.address, as_node(&bearer)).await.expect("the token should be accepted");
+    let mut client = Client::open(node.address, as_node(&bearer)).await.unwrap();
     for (number, call) in [(1, PeerCall::LastSeen(vec![])), (2, PeerCall::Body(BodyHash([1; 32])))] {
         client.send(&frame(number, 1, &encoded(&call))).await;
         let refused = read_reply(&mut client, number).await;
@@ -242,13 +238,12 @@ async fn check_join_tokens(node: &Node) {
     client.read_error().await;
 
     let before = node.refusals();
-    let mut client = Client::open(node.address, as_node(&bearer)).await.expect("the token should be accepted");
+    let mut client = Client::open(node.address, as_node(&bearer)).await.unwrap();
     client.send(&header(STRANGER_BYTES_MAX + 1, 1, 1)).await;
     client.read_error().await;
     node.wait_for_refusals(&before, &[("oversize", 1)]).await;
     node.trust.set_join_tokens(&[].into());
-    let mut client =
-        Client::open(node.address, as_node(&bearer)).await.expect("the client side of the handshake should succeed");
+    let mut client = Client::open(node.address, as_node(&bearer)).await.unwrap();
     let close_reason = client.read_error().await;
     assert_eq!(alert(&close_reason), Some(&rustls::Error::AlertReceived(AccessDenied)));
 }
@@ -257,7 +252,7 @@ async fn check_join_tokens(node: &Node) {
 async fn check_key_proofs(node: &Node, member: &Key) {
     let (bearer, own, other) = (Key::from_join_secret([3; 32]), Key::new(), Key::new());
     node.trust.set_join_tokens(&[bearer.hash()].into());
-    let mut client = Client::open(node.address, as_node(&bearer)).await.expect("the token should be accepted");
+    let mut client = Client::open(node.address, as_node(&bearer)).await.unwrap();
     let channel = client.channel_binding();
     let (public, signature) = own.prove(&channel);
     let before = node.refusals();
@@ -280,12 +275,12 @@ async fn check_key_proofs(node: &Node, member: &Key) {
         "{received:?}"
     );
     // a proof is not valid in another session
-    let mut again = Client::open(node.address, as_node(&bearer)).await.expect("the token should be accepted");
+    let mut again = Client::open(node.address, as_node(&bearer)).await.unwrap();
     again.send(&frame(1, 1, &join_request(public, signature))).await;
     let refused = read_reply(&mut again, 1).await;
     assert!(matches!(refused, PeerAnswer::Refused(CallRefusal::Unproven)));
     // a member does not use a join token
-    let mut client = Client::open(node.address, as_node(member)).await.expect("a member should be able to connect");
+    let mut client = Client::open(node.address, as_node(member)).await.unwrap();
     let (public, signature) = own.prove(&client.channel_binding());
     client.send(&frame(1, 1, &join_request(public, signature))).await;
     let refused = read_reply(&mut client, 1).await;
@@ -299,7 +294,7 @@ async fn check_removed_node(node: &Node) {
     let notice = RemovalNotice { cluster_id: 7, node: NodeId(5) };
     node.trust.set_removed(&[(removed.hash(), notice)].into());
     let before = node.refusals();
-    let mut client = Client::open(node.address, as_node(&removed)).await.expect("the connection should be accepted");
+    let mut client = Client::open(node.address, as_node(&removed)).await.unwrap();
     let seen = encoded(&PeerCall::LastSeen(vec![]));
     for (number, call) in [(1, hello()), (2, seen)] {
         client.send(&frame(number, 1, &call)).await;
@@ -315,7 +310,7 @@ async fn check_connection_limits(node: &Node, member: &Key) {
     let (key, mut held) = (Key::from_join_secret([3; 32]), Vec::new());
     node.trust.set_join_tokens(&[key.hash()].into());
     while held.len() < STRANGERS_MAX {
-        let mut client = Client::open(node.address, as_node(&key)).await.expect("the token should be accepted");
+        let mut client = Client::open(node.address, as_node(&key)).await.unwrap();
         client.send(&frame(1, 1, &hello())).await;
         // the slots of earlier connections may become free a moment later
         if client.read_response().await.is_ok() {
@@ -323,8 +318,7 @@ async fn check_connection_limits(node: &Node, member: &Key) {
         }
     }
     let before = node.refusals();
-    let mut client =
-        Client::open(node.address, as_node(&key)).await.expect("the client side of the handshake should succeed");
+    let mut client = Client::open(node.address, as_node(&key)).await.unwrap();
     client.send(&frame(1, 1, &hello())).await;
     client.read_error().await;
     node.wait_for_refusals(&before, &[("overloaded", 1)]).await;
@@ -336,7 +330,7 @@ async fn check_connection_limits(node: &Node, member: &Key) {
     let before = node.refusals()["overloaded"];
     let mut silent = Vec::new();
     for _ in 0..2 * HANDSHAKES_MAX {
-        silent.push(TcpStream::connect(node.address).await.expect("should connect"));
+        silent.push(TcpStream::connect(node.address).await.unwrap());
     }
     node.wait_until(|refused| refused["overloaded"] >= before + HANDSHAKES_MAX as u64).await;
     drop(silent);
@@ -353,11 +347,11 @@ async fn check_connection_limits(node: &Node, member: &Key) {
         }
     };
     let served = tokio::time::timeout(client::TIMEOUT, again).await;
-    served.expect("a member should be able to connect again");
+    served.unwrap();
 
     // a connection that stays silent is closed
     let before = node.refusals();
-    let mut silent = TcpStream::connect(node.address).await.expect("should connect");
+    let mut silent = TcpStream::connect(node.address).await.unwrap();
     Client::wait_for_close(&mut silent).await;
     node.wait_for_refusals(&before, &[("handshake", 1)]).await;
 }

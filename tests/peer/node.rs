@@ -70,13 +70,13 @@ impl Drop for Node {
 impl Node {
     /// Starts the listener. There can be only one in a process, because the counters belong to the process.
     pub(crate) async fn start() -> Self {
-        let dir = tempfile::tempdir().expect("the directory should be created");
-        let metrics = Metrics::install().expect("no recorder should be installed yet");
+        let dir = tempfile::tempdir().unwrap();
+        let metrics = Metrics::install().unwrap();
         let (trust, tasks) = (TrustedKeys::new(), Tasks::new());
-        let key = NodeKey::load_or_generate(dir.path()).expect("the node key should be created");
-        let any_port = "127.0.0.1:0".parse().expect("the address should be valid");
+        let key = NodeKey::load_or_generate(dir.path()).unwrap();
+        let any_port = "127.0.0.1:0".parse().unwrap();
         let opened = PeerListener::open(any_port, &key, trust.clone(), Arc::new(TestHandler), &tasks).await;
-        Self { address: opened.expect("the listener should open"), trust, metrics, tasks }
+        Self { address: opened.unwrap(), trust, metrics, tasks }
     }
 
     /// Returns the numbers of rejections by reason.
@@ -96,7 +96,7 @@ impl Node {
     pub(crate) async fn wait_for_refusals(&self, before: &BTreeMap<String, u64>, added: &[(&str, u64)]) {
         let mut expected = before.clone();
         for (reason, count) in added {
-            *expected.get_mut(*reason).expect("the metric should have this reason") += count;
+            *expected.get_mut(*reason).unwrap() += count;
         }
         self.wait_until(|refused| *refused == expected).await;
     }

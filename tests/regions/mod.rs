@@ -2,7 +2,6 @@
 //!
 //! Each cluster is one real process, held in a variable named after its region (`eu`, `us`, `ap`). Network failures are
 //! tested in `chaos/field`.
-#![expect(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 mod grants;
 mod hostile;

@@ -29,7 +29,7 @@ pub(crate) struct Fleet {
 impl Fleet {
     /// Starts a node with connected agents. `args` are appended to `ampora serve`.
     pub(crate) async fn start(agents: usize, profile: Profile, args: &[&str]) -> Fleet {
-        let home = tempfile::tempdir().expect("the directory should be created");
+        let home = tempfile::tempdir().unwrap();
         let node = start_in(home.path(), args);
         let simulated = connect_agents(&node, agents, profile).await;
         let fleet = Fleet { node: Some(node), simulated, client: Client::new(), home };
@@ -53,7 +53,7 @@ impl Fleet {
 
     /// Kills the node and starts it again at the same address.
     pub(crate) async fn restart(&mut self, args: &[&str]) {
-        let node = self.node.take().expect("the node should be running");
+        let node = self.node.take().unwrap();
         let listen = format!("opamp.listen={}", node.opamp_addr);
         node.kill();
         let args = [args, &["--set", &listen]].concat();
@@ -66,7 +66,7 @@ impl Fleet {
     }
 
     fn node(&self) -> &Node {
-        self.node.as_ref().expect("the node should be running")
+        self.node.as_ref().unwrap()
     }
 
     async fn request(&self, method: Method, path: &str, body: Option<&Value>) -> Value {
@@ -76,12 +76,12 @@ impl Fleet {
         if let Some(body) = body {
             request = request.json(body);
         }
-        success_json(request.send().await.expect("the node should respond")).await
+        success_json(request.send().await.unwrap()).await
     }
 
     async fn reporting_agent_count(&self) -> usize {
         let list = self.request(Method::GET, "/agents?limit=1000", None).await;
-        let items = list["items"].as_array().expect("`items` should be an array").iter();
+        let items = list["items"].as_array().unwrap().iter();
         items.filter(|agent| agent["health"].is_object()).count()
     }
 
@@ -91,7 +91,7 @@ impl Fleet {
         let url = format!("{}/api/v1/configurations/edge/versions", node.admin_url);
         let request = self.client.post(url).bearer_auth(&node.token);
         let request = request.header("content-type", "text/yaml").body(body.to_owned());
-        let created = success_json(request.send().await.expect("the node should respond")).await;
+        let created = success_json(request.send().await.unwrap()).await;
         json!({"name": "edge", "version": created["version"], "hash": created["hash"]})
     }
 
@@ -109,7 +109,7 @@ impl Fleet {
     pub(crate) async fn shrink_to(self, agents: usize) -> Fleet {
         let before = self.summary().agents;
         self.simulated.stop().await;
-        let node = self.node.expect("the node should be running");
+        let node = self.node.unwrap();
         let fleet = Fleet {
             simulated: connect_agents(&node, agents, Profile::Idle).await,
             node: Some(node),
@@ -170,12 +170,12 @@ impl Fleet {
     /// Returns the value of a metric, or 0 if it is missing. `name` includes the labels.
     pub(crate) async fn metric(&self, name: &str) -> f64 {
         let url = format!("{}/metrics", self.node().admin_url);
-        let response = self.client.get(url).send().await.expect("the node should respond");
-        let text = response.text().await.expect("the body should be text");
+        let response = self.client.get(url).send().await.unwrap();
+        let text = response.text().await.unwrap();
         let mut lines = text.lines();
         let line = lines.find(|line| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(' ')));
         let value = line.and_then(|line| line.rsplit(' ').next());
-        value.map_or(0.0, |value| value.parse().expect("should be a number"))
+        value.map_or(0.0, |value| value.parse().unwrap())
     }
 
     /// Waits until a metric equals `value`. Gauges may be cached, so a change can take time to appear.
@@ -200,7 +200,7 @@ impl Fleet {
 pub(crate) fn plan(nodes: &[&Node], agents: usize, profile: Profile) -> SimulationPlan {
     let urls = nodes.iter().map(|node| format!("ws://{}/v1/opamp", node.opamp_addr));
     SimulationPlan {
-        urls: urls.map(|url| url.parse().expect("the URL should be valid")).collect(),
+        urls: urls.map(|url| url.parse().unwrap()).collect(),
         agents,
         per_socket: 20,
         profile,
@@ -217,7 +217,7 @@ pub(crate) fn plan(nodes: &[&Node], agents: usize, profile: Profile) -> Simulati
 /// Connects agents. The seed is fixed, so every call gives the agents the same identities.
 async fn connect_agents(node: &Node, agents: usize, profile: Profile) -> SimulatedFleet {
     let plan = plan(&[node], agents, profile);
-    let mut simulated = SimulatedFleet::start(plan).await.expect("the agents should start");
+    let mut simulated = SimulatedFleet::start(plan).await.unwrap();
     let ignore_progress: ampora_simulate::ProgressCallback = Box::new(|_| {});
     simulated.run(None, &ignore_progress).await;
     simulated
@@ -225,7 +225,7 @@ async fn connect_agents(node: &Node, agents: usize, profile: Profile) -> Simulat
 
 async fn success_json(response: Response) -> Value {
     let status = response.status();
-    let body = response.text().await.expect("the body should be readable");
+    let body = response.text().await.unwrap();
     assert!(status.is_success(), "{status}: {body}");
-    serde_json::from_str(&body).expect("the body should be JSON")
+    serde_json::from_str(&body).unwrap()
 }

@@ -23,7 +23,7 @@ struct Rings {
 
 impl Rings {
     fn new(cluster: Cluster, slots: &[u64], size: usize, fragile: Profile) -> Self {
-        let runtime = Runtime::new().expect("the runtime should start");
+        let runtime = Runtime::new().unwrap();
         let nodes: Vec<_> = slots.iter().map(|slot| cluster.node(*slot)).collect();
         let parts =
             [("canary", 3, fragile), ("canary", 7, Profile::Idle), ("rest", 27, fragile), ("rest", 63, Profile::Idle)];
@@ -36,7 +36,7 @@ impl Rings {
                     seed,
                     ..plan(&nodes, size * percent / 100, profile)
                 };
-                runtime.block_on(SimulatedFleet::start(plan)).expect("the agents should start")
+                runtime.block_on(SimulatedFleet::start(plan)).unwrap()
             })
             .collect();
         cluster.assign_to(1, "edge", "*", GOOD_CONFIG);
@@ -61,7 +61,7 @@ impl Rings {
     }
 
     fn newest_rollout_id(&self) -> String {
-        self.cluster.get(1, "/rollouts")["items"][0]["id"].as_str().expect("the ID should be a string").to_owned()
+        self.cluster.get(1, "/rollouts")["items"][0]["id"].as_str().unwrap().to_owned()
     }
 
     /// Starts a rollout to the canaries and then to all. Returns its path.
@@ -74,7 +74,7 @@ impl Rings {
         });
         let (status, rollout) = self.cluster.change(1, Method::POST, "/rollouts", &body);
         assert_eq!(status, 201, "{rollout}");
-        format!("/rollouts/{}", rollout["id"].as_str().expect("the ID should be a string"))
+        format!("/rollouts/{}", rollout["id"].as_str().unwrap())
     }
 
     /// Waits for the rollback, and checks that only canaries have ever received the version.
@@ -128,10 +128,10 @@ fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
     let rings = Rings::new(Cluster::of_one(), &[1], 100, Profile::Idle);
     let file = rings.cluster.home_of(1).join("plan.yaml");
     let soon = time::OffsetDateTime::now_utc() + time::Duration::SECOND;
-    let soon = soon.format(&time::format_description::well_known::Rfc3339).expect("the time should be valid");
+    let soon = soon.format(&time::format_description::well_known::Rfc3339).unwrap();
     let stages = "[{percent: 25, advance: manual}, {percent: 50}, {percent: 100}]";
-    std::fs::write(&file, format!("start_at: {soon}\nstages: {stages}")).expect("the plan should be written");
-    let (file, first) = (file.to_str().expect("the path should be UTF-8"), rings.newest_rollout_id());
+    std::fs::write(&file, format!("start_at: {soon}\nstages: {stages}")).unwrap();
+    let (file, first) = (file.to_str().unwrap(), rings.newest_rollout_id());
     let run = |args: &[&str]| rings.cluster.run(1, &[&["rollouts"], args].concat());
     let start = ["start", "edge", "--config=edge@2", "--plan", file, "--replaces", &first, "--output=name"];
     let preview = run(&[&start[..], &["--dry-run"]].concat());
@@ -139,11 +139,10 @@ fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
     let rollout = rings.until(1, &format!("/rollouts/{id}"), "the first stage waits", |rollout| {
         rollout["state"] == "waiting" && rollout["stages"][0]["confirmed"] == 25
     });
-    let [start, opened] = [&rollout["start_at"], &rollout["stages"][0]["opened_at"]]
-        .map(|time| time.as_str().expect("the time should be valid"));
+    let [start, opened] = [&rollout["start_at"], &rollout["stages"][0]["opened_at"]].map(|time| time.as_str().unwrap());
     assert!(start <= opened, "{rollout:#}");
     let agents = rings.cluster.get(1, "/agents?limit=100");
-    let agents = agents["items"].as_array().expect("`items` should be an array").iter();
+    let agents = agents["items"].as_array().unwrap().iter();
     let reached = agents.filter(|agent| agent["config"]["desired"]["version"] == 2);
     let mut reached: Vec<_> = reached.filter_map(|agent| agent["instance_uid"].as_str()).collect();
     reached.sort_unstable();

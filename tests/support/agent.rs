@@ -104,8 +104,8 @@ impl Agent {
         let runtime = tokio::runtime::Builder::new_current_thread();
         self.link = Link::Polling(Box::new(Polling {
             url: format!("http://{address}/v1/opamp"),
-            client: reqwest::Client::builder().no_proxy().timeout(TIMEOUT).build().expect("the client should build"),
-            runtime: { runtime }.enable_all().build().expect("the runtime should start"),
+            client: reqwest::Client::builder().no_proxy().timeout(TIMEOUT).build().unwrap(),
+            runtime: { runtime }.enable_all().build().unwrap(),
         }));
     }
 
@@ -183,7 +183,7 @@ impl Agent {
 
     /// Reports that the last offered configuration was applied.
     pub(crate) fn apply(&mut self) {
-        let offer = self.offers.last().expect("the agent should have received an offer");
+        let offer = self.offers.last().unwrap();
         self.running_hash = offer.config_hash.clone();
         self.resent_full_state = false;
         let message = self.message();
@@ -231,8 +231,8 @@ impl Agent {
             }
             Link::Socket(socket) => {
                 let framed = [vec![0], message.encode_to_vec()].concat();
-                socket.send(Message::binary(framed)).expect("the socket should be open");
-                vec![read(socket).expect("the server should respond")]
+                socket.send(Message::binary(framed)).unwrap();
+                vec![read(socket).unwrap()]
             }
         };
         for response in responses {
@@ -247,7 +247,7 @@ impl Agent {
         };
         let set_timeout = |socket: &WebSocket<TcpStream>, time| {
             let set = socket.get_ref().set_read_timeout(Some(time));
-            set.expect("the read timeout should be set");
+            set.unwrap();
         };
         set_timeout(socket, SHORT_READ_TIMEOUT);
         let mut arrived = Vec::new();
@@ -264,7 +264,7 @@ impl Agent {
         let is_for_this_agent = message.instance_uid == self.uid.as_bytes()[..];
         assert_eq!(message.error_response, None);
         if let Some(identification) = &message.agent_identification {
-            let new_uid = Uuid::from_slice(&identification.new_instance_uid).expect("the new UID should have 16 bytes");
+            let new_uid = Uuid::from_slice(&identification.new_instance_uid).unwrap();
             assert_ne!(new_uid, self.uid);
             self.uid = new_uid;
             self.renamed += 1;
@@ -306,7 +306,7 @@ impl Polling {
                 response.bytes().await.ok()
             })
         });
-        let response = ServerToAgent::decode(response).expect("the message should be decodable");
+        let response = ServerToAgent::decode(response).unwrap();
         (response, tries - 1)
     }
 }
@@ -316,7 +316,7 @@ fn read(socket: &mut WebSocket<TcpStream>) -> Option<ServerToAgent> {
     loop {
         match socket.read() {
             Ok(Message::Binary(bytes)) => {
-                return Some(ServerToAgent::decode(&bytes[1..]).expect("the message should be decodable"));
+                return Some(ServerToAgent::decode(&bytes[1..]).unwrap());
             }
             Ok(Message::Close(frame)) => panic!("the node closed: {frame:?}"),
             Ok(_) => {}

@@ -9,7 +9,7 @@ use crate::support::free_port;
 use crate::support::proxy::{self, Proxy};
 
 fn port_of(address: &str) -> &str {
-    address.rsplit(':').next().expect("the address should have a port")
+    address.rsplit(':').next().unwrap()
 }
 
 /// Pairs each address in the shipped configurations with the real address that replaces it.

@@ -63,15 +63,14 @@ struct RelayRoute {
 impl Net {
     /// Creates relays for these nodes, without interruptions.
     pub(crate) fn between(nodes: &[u64]) -> Self {
-        let runtime =
-            Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("the runtime should start");
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let mut listeners = Vec::new();
         let mut routes = BTreeMap::new();
         for node in nodes {
-            let relay = TcpListener::bind("127.0.0.1:0").expect("the address should be usable");
+            let relay = TcpListener::bind("127.0.0.1:0").unwrap();
             let route = RelayRoute {
-                real: format!("127.0.0.{node}:{}", free_port()).parse().expect("the address should be usable"),
-                advertised: relay.local_addr().expect("the address should be usable"),
+                real: format!("127.0.0.{node}:{}", free_port()).parse().unwrap(),
+                advertised: relay.local_addr().unwrap(),
             };
             routes.insert(*node, route);
             listeners.push((*node, relay));

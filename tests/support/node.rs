@@ -52,7 +52,7 @@ pub(crate) struct Node {
 
 /// Starts a node in a new directory. `args` are appended to `ampora serve` and override the default ports.
 pub(crate) fn start(args: &[&str]) -> Node {
-    let temp_dir = tempfile::tempdir().expect("the directory should be created");
+    let temp_dir = tempfile::tempdir().unwrap();
     let home = temp_dir.path().to_owned();
     launch(home, Some(temp_dir), args)
 }
@@ -90,7 +90,7 @@ fn launch(home: PathBuf, temp_dir: Option<TempDir>, args: &[&str]) -> Node {
     let log = || {
         let log = home.join("serve.log");
         let opened = File::options().create(true).append(true).open(log);
-        opened.expect("the log file should open")
+        opened.unwrap()
     };
     let child = ampora(&home)
         .args(["serve", "--data-dir", "data"])
@@ -100,7 +100,7 @@ fn launch(home: PathBuf, temp_dir: Option<TempDir>, args: &[&str]) -> Node {
         .stdout(log())
         .stderr(log())
         .spawn()
-        .expect("the binary should start");
+        .unwrap();
     let mut node = Node {
         child,
         home,
@@ -110,17 +110,17 @@ fn launch(home: PathBuf, temp_dir: Option<TempDir>, args: &[&str]) -> Node {
         token: String::new(),
     };
     let node_info = eventually("node.json of the new process", START_TIMEOUT, || {
-        if let Some(status) = node.child.try_wait().expect("waiting should succeed") {
+        if let Some(status) = node.child.try_wait().unwrap() {
             panic!("the node ended with {status}:\n{}", node.log());
         }
         node.node_info()
     });
-    let address = |name: &str| node_info[name].as_str().expect("the address should be valid").to_owned();
+    let address = |name: &str| node_info[name].as_str().unwrap().to_owned();
     let has_tls = node_info["admin_certificate"].is_string();
     let scheme = if has_tls { "https" } else { "http" };
     node.admin_url = format!("{scheme}://{}", address("admin_address"));
-    node.opamp_addr = address("opamp_address").parse().expect("the address should be valid");
-    let token = fs::read_to_string(node.data_dir().join("admin.token")).expect("the token should be readable");
+    node.opamp_addr = address("opamp_address").parse().unwrap();
+    let token = fs::read_to_string(node.data_dir().join("admin.token")).unwrap();
     token.trim_end().clone_into(&mut node.token);
     node
 }
@@ -148,13 +148,13 @@ impl Node {
 
     /// Sends a signal to the process.
     pub(crate) fn signal(&self, signal: Signal) {
-        let pid = i32::try_from(self.pid()).expect("the PID should fit in an `i32`");
-        kill(Pid::from_raw(pid), signal).expect("the signal should be sent");
+        let pid = i32::try_from(self.pid()).unwrap();
+        kill(Pid::from_raw(pid), signal).unwrap();
     }
 
     /// Waits until the process has ended by itself.
     pub(crate) fn ended(&mut self) -> ExitStatus {
-        eventually("the end of the node", STOP_TIMEOUT, || self.child.try_wait().expect("waiting should succeed"))
+        eventually("the end of the node", STOP_TIMEOUT, || self.child.try_wait().unwrap())
     }
 
     /// Shuts the node down and waits until the process has ended.
@@ -165,8 +165,8 @@ impl Node {
 
     /// Kills the process without a shutdown.
     pub(crate) fn kill(mut self) {
-        self.child.kill().expect("the process should be killed");
-        self.child.wait().expect("waiting should succeed");
+        self.child.kill().unwrap();
+        self.child.wait().unwrap();
     }
 
     /// Returns the content of `node.json` if this process has written it.
@@ -190,7 +190,7 @@ impl Drop for Node {
 
 #[test]
 fn a_node_can_be_started_stopped_and_killed() {
-    let home = tempfile::tempdir().expect("the directory should be created");
+    let home = tempfile::tempdir().unwrap();
     let first = start_in(home.path(), &[]);
     let token = first.token.clone();
     assert!(first.stop().success());
@@ -200,6 +200,6 @@ fn a_node_can_be_started_stopped_and_killed() {
     second.kill();
     let third = start_in(home.path(), &[]);
     let ready = third.ampora().args(["status", "--url", &third.admin_url]).output();
-    assert!(ready.expect("the binary should run").status.success());
+    assert!(ready.unwrap().status.success());
     drop(start(&[]));
 }

@@ -6,8 +6,7 @@ use std::process::Command;
 fn check(fetch: u8, check: u8) -> (bool, String) {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/.ci/advisories");
     let deny = format!("() {{ case $1 in fetch) return {fetch};; check) return {check};; esac; }}");
-    let output =
-        Command::new(script).arg("deny").env("BASH_FUNC_deny%%", deny).output().expect("the script should run");
+    let output = Command::new(script).arg("deny").env("BASH_FUNC_deny%%", deny).output().unwrap();
     let printed = [output.stdout, output.stderr].concat();
     let printed = String::from_utf8_lossy(&printed).into_owned();
     (output.status.success(), printed)

@@ -26,7 +26,7 @@ fn rewritten(document: &str, part: &str) -> Option<String> {
 fn check(path: &str, part: &str) {
     let path = root().join(path);
     let document = fs::read_to_string(&path).expect("a readable document");
-    let current = rewritten(&document, part).expect("both markers should exist");
+    let current = rewritten(&document, part).unwrap();
     if document != current {
         rewrite_or_fail(&path, current.as_bytes());
     }
@@ -61,9 +61,7 @@ fn openapi_document_is_current() {
         return;
     }
     let mut compressed = Vec::new();
-    GzEncoder::new(current.as_bytes(), Compression::best())
-        .read_to_end(&mut compressed)
-        .expect("compressing in memory should succeed");
+    GzEncoder::new(current.as_bytes(), Compression::best()).read_to_end(&mut compressed).unwrap();
     rewrite_or_fail(&path, &compressed);
 }
 

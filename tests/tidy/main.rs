@@ -2,6 +2,7 @@
 //! the format of documents, and whether generated documents are current.
 //!
 //! The checks only read the repository, unless `AMPORA_REWRITE` is set. Generated documents are then rewritten.
+#![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 mod advisories;
 mod alerts;

@@ -45,15 +45,15 @@ impl Tree {
 
     fn add(&mut self, root: &Path, directory: &Path, depth: usize) {
         assert!(depth < DEPTH_MAX, "{} is too deep", directory.display());
-        for entry in fs::read_dir(directory).expect("the directory should be readable") {
-            let path = entry.expect("the entry should be readable").path();
-            let kind = fs::symlink_metadata(&path).expect("the metadata should be readable");
+        for entry in fs::read_dir(directory).unwrap() {
+            let path = entry.unwrap().path();
+            let kind = fs::symlink_metadata(&path).unwrap();
             if kind.is_dir() {
                 if !is_skipped(&path) {
                     self.add(root, &path, depth + 1);
                 }
             } else if kind.is_file() && path.file_name().is_some_and(|name| name != ".git") {
-                let name = path.strip_prefix(root).expect("the path should be below the root");
+                let name = path.strip_prefix(root).unwrap();
                 self.files.push(File {
                     path: name.to_string_lossy().replace('\\', "/"),
                     bytes: kind.len(),

@@ -152,15 +152,15 @@ mod tests {
     fn a_new_leader_requests_a_digest_and_records_the_result_once() {
         let (mut recorded, fleet, status) = (RecordedProgress::default(), Fleet::default(), status());
         let mut next = |now_ms, own_digest| recorded.take_due(now_ms, &status, &fleet, own_digest);
-        let first = next(0, None).expect("a new leader should record at once");
+        let first = next(0, None).unwrap();
         assert!(first.takes_digest && first.digest.is_none());
         assert_eq!(next(1_000, None), None);
-        let second = next(2_000, Some((7, 1))).expect("the digest should be recorded");
+        let second = next(2_000, Some((7, 1))).unwrap();
         assert_eq!((second.digest, second.takes_digest), (Some((7, 1)), false));
         assert_eq!(next(3_000, Some((7, 1))), None);
-        let third = next(2_000 + RECORD_PERIOD_MS, Some((7, 1))).expect("a record should be due");
+        let third = next(2_000 + RECORD_PERIOD_MS, Some((7, 1))).unwrap();
         assert_eq!((third.digest, third.takes_digest), (None, false));
-        let later = next(DIGEST_PERIOD_MS, Some((7, 1))).expect("a record should be due");
+        let later = next(DIGEST_PERIOD_MS, Some((7, 1))).unwrap();
         assert!(later.takes_digest);
     }
 }

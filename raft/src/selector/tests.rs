@@ -133,7 +133,7 @@ fn every_label_can_be_selected() {
         for text in [format!("\"{quoted}\"=\"v 1\""), format!("reported.\"{quoted}\" in ('v 1')")] {
             assert!(selects(&text, &agent), "{text}");
             let printed = Selector::parse(&text).map(|selector| selector.expr().to_string());
-            assert!(selects(&printed.expect("the selector should parse"), &agent), "{text}");
+            assert!(selects(&printed.unwrap(), &agent), "{text}");
         }
     }
     assert!(selects("ec2.tag.aws:autoscaling:groupName='v 1'", &agent));
@@ -183,7 +183,7 @@ fn a_label_that_may_have_been_cut_is_unknown() {
 fn a_match_depends_on_reports_unless_server_labels_decide_it() {
     let server_labels = [(Arc::from("env"), Arc::from("prod"))];
     let depends = |text: &str, server_labels: &[_]| {
-        let selector = Selector::parse(text).expect("the selector should parse");
+        let selector = Selector::parse(text).unwrap();
         selector.depends_on_reports(server_labels)
     };
     for text in ["env=prod", "env!=dev", "!legacy", "name=~'web*'", "env=dev || zone=a"] {
@@ -360,7 +360,7 @@ fn the_largest_selectors_fit_into_a_log_entry() {
     let lists = vec![format!("a in({values})"); 7].join(",");
     let negations = vec![format!("{}a", "!".repeat(29)); TERMS_MAX].join(",");
     for text in [lists, negations] {
-        let selector = Selector::parse(&text).expect("the selector should be within the limits");
+        let selector = Selector::parse(&text).unwrap();
         assert!(selector.bytes() <= crate::fleet::limits::SELECTOR_BYTES_MAX);
         let decoded = Expr::try_from(encode(selector.expr()));
         assert_eq!(decoded.as_ref(), Ok(selector.expr()));

@@ -3,6 +3,7 @@
 //! The simulation uses the production `Fleet`, `Stamper` and `LeaseClock`, and is determined by a seed. `Violation`
 //! lists the invariants. To prove that the simulation detects violations, each safety rule is disabled in one test,
 //! which must then find a violation within a given number of seeds.
+#![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 mod clocks;
 mod leader;

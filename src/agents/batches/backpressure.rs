@@ -102,7 +102,7 @@ mod tests {
             assert!(!socket.may_wait());
             for _ in 0..2 {
                 let reply = tokio::time::timeout(WAIT_MAX, socket.message(heartbeat(1)));
-                reply.await.expect("the first agent should not wait");
+                reply.await.unwrap();
             }
             assert!(socket.may_wait());
             // Discard the wakeup that the batch task leaves behind if it runs while the queue fills up.
@@ -112,7 +112,7 @@ mod tests {
             assert!(server.registry.get(uid(2)).is_none());
             server.batches.set_paused(false);
             let reply = tokio::time::timeout(WAIT_MAX - Duration::from_secs(1), reply);
-            let reply = reply.await.expect("a batch should wake the gateway");
+            let reply = reply.await.unwrap();
             assert!(!reply.malformed);
             // One wait admits sixteen messages.
             server.batches.set_paused(true);

@@ -66,7 +66,7 @@ fn reports_are_held_while_a_claim_is_pending() {
     let [QueuedOp { op: SessionOp::Report { update, .. }, .. }] = &ops[..] else {
         panic!("{ops:?}");
     };
-    let health = update.health.as_ref().expect("the report should contain health");
+    let health = update.health.as_ref().unwrap();
     assert_eq!(&*health.status, "after");
     assert!(!batcher.discard_pending_report(claimed));
     drop(batcher.claim(claimed, None, (Transport::WebSocket, None)));

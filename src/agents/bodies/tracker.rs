@@ -216,7 +216,7 @@ mod tests {
     fn add(tracker: &mut BodyTracker, reporter: &BodyReporter, n: u8) -> Vec<BodyHash> {
         let replaced = tracker.add(reporter, (BodyKind::Effective, hash(n)), 1_000);
         tracker.mark_created(hash(n));
-        let mut replaced = replaced.expect("the body should be within the rate limit");
+        let mut replaced = replaced.unwrap();
         replaced.retain(|hash| tracker.take_unreferenced(*hash));
         replaced
     }
@@ -245,7 +245,7 @@ mod tests {
         for n in 100..=110 {
             let body = (BodyKind::Effective, hash(n));
             let replaced = tracker.add(&agent(1, None), body, 1_000);
-            let replaced = replaced.expect("the body should be within the rate limit");
+            let replaced = replaced.unwrap();
             assert!(replaced.iter().all(|hash| !tracker.take_unreferenced(*hash)));
         }
         for n in 1..=2 {

@@ -24,7 +24,7 @@ fn new_uid(reply: &ampora_proto::wire::ServerToAgent) -> Option<Vec<u8>> {
 
 /// Returns the state that `server` keeps for `client`.
 fn agent(server: &AgentServer, client: &TestAgent) -> std::sync::Arc<Agent> {
-    server.registry.get(client.uid).expect("the agent should be registered")
+    server.registry.get(client.uid).unwrap()
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn duplicate_uid_stays_with_the_first_agent_and_the_second_gets_a_new_uid() {
         }
         let node_2 = nodes.node(2);
         until(|| node_2.registry.get(second.uid).is_none()).await;
-        let assigned = new_uid(&second.heartbeat().await).expect("a new uid should be assigned");
+        let assigned = new_uid(&second.heartbeat().await).unwrap();
         assert_eq!(nodes.owner(first.uid), Some(1));
         assert_eq!(new_uid(&first.heartbeat().await), None);
         let uid = ampora_raft::ids::InstanceUid::from_slice(&assigned).expect("a uid has 16 bytes");
@@ -165,7 +165,7 @@ fn node_declared_dead_starts_a_new_epoch_and_reclaims_its_agents() {
         staying.report_health("well").await;
         until(|| {
             let view = nodes.consensus.view();
-            let record = view.fleet.agent_record(staying.uid).expect("the record should exist");
+            let record = view.fleet.agent_record(staying.uid).unwrap();
             record.health.as_ref().is_some_and(|h| &*h.status == "well")
         })
         .await;
@@ -209,7 +209,7 @@ fn pending_reports_are_dropped_when_the_session_moves() {
         other.send_description().await;
         until(|| nodes.owner(other.uid) == Some(1)).await;
         let view = nodes.consensus.view();
-        let record = view.fleet.agent_record(first.uid).expect("the record should exist");
+        let record = view.fleet.agent_record(first.uid).unwrap();
         assert_eq!(record.health.as_ref().map(|h| h.status.to_string()).as_deref(), Some("one"));
     });
 }

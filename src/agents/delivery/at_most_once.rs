@@ -74,8 +74,8 @@ mod tests {
             let server = nodes.node(1);
             let mut client = TestAgent::new(server, 1, 10);
             client.connect().await;
-            let agent = server.registry.get(client.uid).expect("the agent should be registered");
-            let fence = agent.fence().expect("the agent should be owned");
+            let agent = server.registry.get(client.uid).unwrap();
+            let fence = agent.fence().unwrap();
             // The session ends on the node, but its release is delayed, so the fleet still accepts the mark.
             server.batches.set_paused(true);
             transitions::leave(server, &agent, client.source.connection(), ReleaseReason::Lost);

@@ -153,11 +153,11 @@ mod tests {
             drop(in_doubt.begin(uid(agent), DispatchId(dispatch)));
         }
         assert_eq!(in_doubt.dispatches_of(uid(2)), [DispatchId(1), DispatchId(u64::MAX)]);
-        let attempt = in_doubt.begin(uid(2), DispatchId(1)).expect("no attempt should be in progress");
+        let attempt = in_doubt.begin(uid(2), DispatchId(1)).unwrap();
         assert!(attempt.was_in_doubt);
         assert!(in_doubt.begin(uid(2), DispatchId(1)).is_none());
         assert!(attempt.resolve());
-        let attempt = in_doubt.begin(uid(2), DispatchId(1)).expect("no attempt should be in progress");
+        let attempt = in_doubt.begin(uid(2), DispatchId(1)).unwrap();
         assert!(!attempt.was_in_doubt);
         assert!(!attempt.resolve());
         in_doubt.forget(uid(3), DispatchId(0));

@@ -37,7 +37,7 @@ const DELIVERIES_PER_YIELD: usize = 4_096;
 /// Performs the duty while the lease is held.
 pub async fn perform(lease: LeaseGuard, postgres: PostgresHandle) {
     let _guard = postgres.duty_guard(PostgresTask::AuditExport);
-    let mut backoff = Backoff::new();
+    let mut backoff = Backoff::default();
     let mut position = ExportPosition::default();
     loop {
         postgres.wait_for_schema().await;

@@ -77,7 +77,7 @@ impl Poller {
         let polled = endpoint.poll(client, message.encode_to_vec().into());
         let reply = polled.await.ok()?;
         self.sequence += 1;
-        Some(wire::ServerToAgent::decode(reply.bytes).expect("the reply should decode"))
+        Some(wire::ServerToAgent::decode(reply.bytes).unwrap())
     }
 
     /// Polls a node that must take the session over and serve the poll.
@@ -127,7 +127,7 @@ fn polls_to_different_nodes_share_one_session() {
         let mut agent = new_poller();
         for iteration in 0..20 {
             let server = nodes.node(if iteration % 2 == 0 { 2 } else { 1 });
-            let reply = agent.poll(server).await.expect("the poll should be served");
+            let reply = agent.poll(server).await.unwrap();
             assert!(iteration == 0 || reply.flags == 0, "{iteration}: the full state was requested again");
             // The owner refuses forwarded polls until it has seen its own grant.
             until(|| is_owned_here(nodes.node(2), agent.uid)).await;

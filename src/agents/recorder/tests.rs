@@ -104,7 +104,7 @@ fn repeated_reports_are_recorded_once() {
         let mut agent = TestAgent::new(server, 1, 10);
         agent.connect().await;
         let events = server.history.take(usize::MAX);
-        let fence = nodes.session(agent.uid).expect("the agent should have a session").fence;
+        let fence = nodes.session(agent.uid).unwrap().fence;
         assert!(events.iter().all(|pending| pending.fence == fence && pending.agent == agent.uid));
         let recorded: Vec<_> = events.iter().map(|pending| pending.event.kind()).collect();
         assert_eq!(recorded, [EventKind::Connected, EventKind::Description]);
@@ -172,7 +172,7 @@ fn reconnect_with_unchanged_state_records_only_the_connection() {
         take_kinds(nodes.node(1));
         for (number, connection) in [(1, 11), (2, 12), (1, 13)] {
             let previous_node = agent.server.clone();
-            let registered_agent = previous_node.registry.get(agent.uid).expect("the agent should be registered");
+            let registered_agent = previous_node.registry.get(agent.uid).unwrap();
             transitions::leave(&previous_node, &registered_agent, agent.source.connection(), ReleaseReason::Lost);
             assert_eq!(take_disconnect_reasons(&previous_node), [DisconnectReason::Lost]);
             agent = agent.reconnect_to(nodes.node(number), connection);
@@ -233,13 +233,13 @@ fn disconnect_events_carry_their_reason() {
         {
             agent = agent.reconnect_to(server, connection);
             agent.connect().await;
-            let registered_agent = server.registry.get(agent.uid).expect("the agent should be registered");
+            let registered_agent = server.registry.get(agent.uid).unwrap();
             transitions::leave(server, &registered_agent, agent.source.connection(), reason);
             assert_eq!(take_disconnect_reasons(server), [expected_reason]);
         }
         agent = agent.reconnect_to(server, 13);
         agent.connect().await;
-        let session = nodes.session(agent.uid).expect("the agent should have a session");
+        let session = nodes.session(agent.uid).unwrap();
         let forget = Proposal::ForgetAgent(ForgetAgent { agent: agent.uid, fence: Some(session.fence) });
         nodes.propose(forget).await;
         until(|| server.history.event_count() > 1).await;
@@ -262,7 +262,7 @@ fn reports_during_a_claim_are_recorded_after_the_grant() {
         server.batches.set_paused(false);
         until(|| server.history.event_count() == 3).await;
         let events = server.history.take(usize::MAX);
-        let fence = nodes.session(agent.uid).expect("the agent should have a session").fence;
+        let fence = nodes.session(agent.uid).unwrap().fence;
         assert!(events.iter().all(|pending| pending.fence == fence));
         let recorded: Vec<_> = events.iter().map(|pending| pending.event.kind()).collect();
         use EventKind::{Connected, Description, Health};
@@ -284,7 +284,7 @@ fn held_reports_are_dropped_on_disconnect() {
         agent.send_description().await;
         agent.send(effective_config("x: 1")).await;
         assert!(server.history.reserved_bytes() > 0);
-        let registered_agent = server.registry.get(agent.uid).expect("the agent should be registered");
+        let registered_agent = server.registry.get(agent.uid).unwrap();
         transitions::leave(server, &registered_agent, agent.source.connection(), ReleaseReason::Lost);
         assert_eq!(server.history.reserved_bytes(), 0);
         server.batches.set_paused(false);
@@ -304,7 +304,7 @@ fn retention_records_the_end_of_sessions_whose_owner_died() {
         let nodes = TestNodes::start(2).await;
         let mut agent = TestAgent::new(nodes.node(2), 1, 10);
         agent.connect().await;
-        let fence = nodes.session(agent.uid).expect("the agent should have a session").fence;
+        let fence = nodes.session(agent.uid).unwrap().fence;
         nodes.expire_lease(2).await;
         let before = nodes.consensus.view();
         let removal = Retention::ForgetAgents { agents: vec![agent.uid], after_ms: u64::MAX, bare_after_ms: u64::MAX };

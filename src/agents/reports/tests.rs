@@ -55,7 +55,7 @@ fn pending_update_is_dropped_if_the_record_already_has_it() {
         let mut reports = PendingReports::default();
         if is_in_flight {
             reports.add(UID, health_update(health(false, "")), None, 0);
-            reports.take_next_due(0).expect("an update should be due");
+            reports.take_next_due(0).unwrap();
         }
         reports.add(UID, health_update(health(healthy, "")), None, 0);
         reports.drop_if_recorded(UID, Some(&record()));
@@ -72,12 +72,8 @@ fn first_change_is_immediate_and_the_next_waits_five_seconds() {
     reports.add(UID, health_update(health(false, "c")), Some(&record), 3_000);
     assert_eq!(reports.next_due_ms(), Some(6_000));
     assert!(reports.take_next_due(5_999).is_none());
-    let (_, update) = reports.take_next_due(6_000).expect("an update should be due");
-    assert_eq!(
-        &*update.health.expect("the update should include health").last_error,
-        "c",
-        "the newest report should replace earlier ones"
-    );
+    let (_, update) = reports.take_next_due(6_000).unwrap();
+    assert_eq!(&*update.health.unwrap().last_error, "c", "the newest report should replace earlier ones");
     assert!(reports.take_next_due(u64::MAX).is_none());
 }
 
@@ -189,11 +185,11 @@ fn component_list_is_kept_only_if_its_hash_is_unchanged() {
     let list = Some(ampora_raft::ids::BodyHash([7; 32]));
     reports.add(UID, components(1, list), Some(&record), 0);
     reports.add(UID, components(1, None), Some(&record), 0);
-    let (_, update) = reports.take_next_due(0).expect("an update should be due");
+    let (_, update) = reports.take_next_due(0).unwrap();
     assert_eq!(update.components, list);
     reports.add(UID, components(1, list), Some(&record), 9_000);
     reports.add(UID, components(2, None), Some(&record), 9_000);
-    let (_, update) = reports.take_next_due(20_000).expect("an update should be due");
+    let (_, update) = reports.take_next_due(20_000).unwrap();
     assert_eq!(update.components, None);
 }
 

@@ -15,7 +15,7 @@ async fn get_activity(app: &TestApp, role: &str, query: &str) -> TestResponse {
 
 async fn items(app: &TestApp, role: &str, query: &str) -> Vec<Value> {
     let list = get_activity(app, role, query).await.ok(200);
-    list["items"].as_array().expect("the field should be an array").clone()
+    list["items"].as_array().unwrap().clone()
 }
 
 async fn actions(app: &TestApp, query: &str) -> Vec<Value> {
@@ -41,7 +41,7 @@ async fn app_with_quarantine() -> TestApp {
     let configuration = json!({"name": "edge"});
     put_group(&app, &json!({"selector": "api_key=hunter22", "configuration": configuration})).await;
     put_group(&app, &json!({"selector": "env=prod"})).await;
-    let hash = version["hash"].as_str().expect("`hash` should be a string");
+    let hash = version["hash"].as_str().unwrap();
     app.report_config(uid, hash, ConfigStatus::Failed, "password=hunter22 refused");
     app
 }
@@ -58,7 +58,7 @@ async fn changes_and_events_are_listed_in_one_order() {
     assert_eq!(actions(&app, "?since=2023-11-14T22:13:20Z").await, all_actions);
     assert!(actions(&app, "?since=2023-11-14T22:13:21Z").await.is_empty());
     let first = get_activity(&app, "viewer", "?limit=3").await.ok(200);
-    let next = first["continue"].as_str().expect("there should be a next page");
+    let next = first["continue"].as_str().unwrap();
     let rest = actions(&app, &format!("?limit=3&continue={next}")).await;
     assert_eq!(rest, &all_actions[3..]);
     let other_filter = get_activity(&app, "viewer", &format!("?kind=group&continue={next}")).await;
@@ -76,7 +76,7 @@ async fn only_admins_see_states_and_addresses_and_secrets_are_redacted() {
         assert!(!text.contains("hunter22"), "{role}: {text}");
         let (event, change) = (&items[0], &items[1]);
         assert_eq!((&event["actor"], &change["actor"]), (&Value::Null, &json!("operator")));
-        let message = event["message"].as_str().expect("the reason should be a string");
+        let message = event["message"].as_str().unwrap();
         assert!(message.contains("1 agent failed"), "{message}");
         for key in ["before", "after", "from"] {
             assert_eq!(change.get(key).is_some(), role == "admin", "{role} {key}");

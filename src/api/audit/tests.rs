@@ -15,7 +15,7 @@ async fn get_as_admin(app: &TestApp, path: &str) -> TestResponse {
 
 async fn items(app: &TestApp, path: &str) -> Vec<Value> {
     let response = get_as_admin(app, path).await.ok(200);
-    response["items"].as_array().expect("the field should be an array").clone()
+    response["items"].as_array().unwrap().clone()
 }
 
 async fn put_group(app: &TestApp, name: &str, priority: i32) {
@@ -57,11 +57,11 @@ async fn filters_and_pagination_work_during_writes() {
     let app = TestApp::new();
     for name in ["a", "b", "a", "b", "a"] {
         let priority = items(&app, "/audit").await.len();
-        put_group(&app, name, i32::try_from(priority).expect("the count should fit in `i32`")).await;
+        put_group(&app, name, i32::try_from(priority).unwrap()).await;
     }
     let listed_numbers = |path: &'static str| async {
         let items = items(&app, path).await;
-        let numbers = items.iter().map(|item| item["seq"].as_u64().expect("the value should be a number"));
+        let numbers = items.iter().map(|item| item["seq"].as_u64().unwrap());
         numbers.collect::<Vec<_>>()
     };
     assert_eq!(listed_numbers("/audit?target=a").await, [5, 3, 1]);
@@ -73,7 +73,7 @@ async fn filters_and_pagination_work_during_writes() {
     assert!(listed_numbers("/audit?since=2023-11-14T22:13:21Z").await.is_empty());
     let first = get_as_admin(&app, "/audit?target=a&limit=2").await.ok(200);
     put_group(&app, "a", 77).await;
-    let token = first["continue"].as_str().expect("there should be a next page");
+    let token = first["continue"].as_str().unwrap();
     let rest = get_as_admin(&app, &format!("/audit?target=a&limit=2&continue={token}")).await;
     let rest = rest.ok(200);
     assert_eq!((&rest["items"][0]["seq"], &rest["continue"]), (&json!(1), &Value::Null));
@@ -114,7 +114,7 @@ async fn verification_locates_tampering() {
         change(&app);
         let verified = get_as_admin(&app, "/audit/verify").await.ok(200);
         assert_eq!(verified["ok"], false, "{verified}");
-        (verified["broken_at"].clone(), verified["why"].as_str().expect("the reason should be a string").to_owned())
+        (verified["broken_at"].clone(), verified["why"].as_str().unwrap().to_owned())
     };
     // A modified record.
     let (broken_at, why) = verify_after(|app| {

@@ -18,7 +18,7 @@ impl TestApp {
         let path = format!("/api/v1/audit?action={action}");
         let response = self.request(Method::GET, &path).role("admin").send().await;
         let records = response.ok(200)["items"].clone();
-        records.as_array().expect("the field should be an array").clone()
+        records.as_array().unwrap().clone()
     }
 
     async fn send_with_key(&self, method: Method, path: &str, body: Option<Value>, key: &str) -> TestResponse {
@@ -139,7 +139,7 @@ async fn lag_is_based_on_the_progress_that_the_leader_reports() {
     let without_progress = app.get("/cluster").await.ok(200);
     let lags = |body: &Value| [0, 1, 2].map(|node| body["nodes"][node]["lag"].clone());
     assert_eq!(lags(&without_progress), [json!(0), Value::Null, Value::Null]);
-    let committed_index = without_progress["applied_index"].as_u64().expect("the value should be a number") + 5;
+    let committed_index = without_progress["applied_index"].as_u64().unwrap() + 5;
     app.set_progress(Progress {
         committed_index,
         reached: vec![(NodeId(2), committed_index), (NodeId(3), committed_index - 2)],

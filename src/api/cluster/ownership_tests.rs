@@ -48,14 +48,14 @@ async fn sessions_are_paginated_and_report_validity() {
     let uids: Vec<_> = (1..=5).map(|n| app.add_agent(n, &[]).to_string()).collect();
     let first_page = app.get("/cluster/sessions?limit=3").await.ok(200);
     let uids_of = |page: &Value| {
-        let items = page["items"].as_array().expect("`items` should be an array").clone();
+        let items = page["items"].as_array().unwrap().clone();
         items.into_iter().map(|item| item["agent"].clone()).collect::<Vec<_>>()
     };
     assert_eq!(uids_of(&first_page), uids[..3]);
     let item = &first_page["items"][0];
     assert_eq!((&item["node_id"], &item["epoch"]), (&json!(1), &json!(1)));
     assert_eq!((&item["node_name"], &item["valid"]), (&json!("node-one"), &json!(true)));
-    let next = first_page["continue"].as_str().expect("there should be a next page");
+    let next = first_page["continue"].as_str().unwrap();
     let second_page = app.get(&format!("/cluster/sessions?limit=3&continue={next}")).await.ok(200);
     assert_eq!(uids_of(&second_page), uids[3..]);
     assert_eq!(second_page["continue"], Value::Null);

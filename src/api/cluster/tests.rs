@@ -34,13 +34,13 @@ impl TestApp {
 async fn join_token_includes_addresses_keys_and_a_command() {
     let app = TestApp::new();
     let created = app.post_cluster("/join-tokens", json!({"uses": 2, "ttl_seconds": 60})).await.ok(201);
-    let text = created["token"].as_str().expect("the field should be a string");
-    let token = DecodedJoinToken::decode(text).expect("the token should decode");
+    let text = created["token"].as_str().unwrap();
+    let token = DecodedJoinToken::decode(text).unwrap();
     assert_eq!(token.cluster, 0xa1);
     assert_eq!((&*token.addresses[0], token.keys[0]), ("127.0.0.1:4322", [1; 32]));
     assert_eq!(created["expires_at"], "2023-11-14T22:14:20.000Z");
-    let command = created["command"].as_str().expect("`command` should be a string");
-    let (save_token, serve) = command.split_once(" && ").expect("there should be two commands");
+    let command = created["command"].as_str().unwrap();
+    let (save_token, serve) = command.split_once(" && ").unwrap();
     assert_eq!(save_token, format!("(umask 077; printf '%s\\n' {text} > ampora-join.token)"));
     assert!(serve.starts_with("ampora serve --data-dir ampora-data-2 "), "{command}");
     assert!(command.contains("--set peer.listen=127.0.0.1:4332 "), "{command}");
@@ -48,11 +48,8 @@ async fn join_token_includes_addresses_keys_and_a_command() {
     assert!(serve.ends_with(join_options), "{command}");
     assert!(!serve.contains(text), "{command}");
     let view = crate::backend::Backend::view(&*app.memory);
-    let stored = view.fleet.join_tokens().next().expect("the token should be stored").clone();
-    assert_eq!(
-        (stored.hash, stored.uses, &*stored.created_by),
-        (token.key().expect("the key should be valid").key_hash(), 2, "admin")
-    );
+    let stored = view.fleet.join_tokens().next().unwrap().clone();
+    assert_eq!((stored.hash, stored.uses, &*stored.created_by), (token.key().unwrap().key_hash(), 2, "admin"));
 }
 
 #[tokio::test]
@@ -82,7 +79,7 @@ async fn join_tokens_are_listed_without_secrets_and_revoked() {
         "id": created["id"], "nodes": [], "state": "active", "uses": 2,
     }]);
     assert_eq!(list().await, expected);
-    let path = format!("/join-tokens/{}", created["id"].as_str().expect("the ID should be a string"));
+    let path = format!("/join-tokens/{}", created["id"].as_str().unwrap());
     let revoke = || app.admin_request(Method::DELETE, &path).send();
     assert_eq!(revoke().await.status, 204);
     assert_eq!(list().await, json!([]));
@@ -129,7 +126,7 @@ async fn quorum_loss_is_rejected_with_an_explanation() {
     );
     let demote = json!({"node_id": 2, "role": "learner"});
     let refused = app.post_cluster("/members", demote).await.problem(409, "quorum_would_be_lost");
-    assert!(refused["detail"].as_str().expect("the field should be a string").contains("demoting node 2"), "{refused}");
+    assert!(refused["detail"].as_str().unwrap().contains("demoting node 2"), "{refused}");
     assert_eq!(app.membership_steps(), []);
     let membership = app.remove_member(3).await.ok(200);
     assert_eq!(membership["voters"], json!([1, 2]));
@@ -143,8 +140,7 @@ async fn removal_demotes_the_node_and_then_deletes_its_record() {
     assert_eq!(membership, json!({"leader_id": 1, "learners": [], "voters": [1, 2]}));
     assert_eq!(app.membership_steps(), [MemberStep::SetVoters([NodeId(1), NodeId(2)].into())]);
     let cluster = app.get("/cluster").await.ok(200);
-    let names: Vec<&Value> =
-        cluster["nodes"].as_array().expect("`nodes` should be an array").iter().map(|node| &node["name"]).collect();
+    let names: Vec<&Value> = cluster["nodes"].as_array().unwrap().iter().map(|node| &node["name"]).collect();
     assert_eq!(names, ["node-one", "node-2", ""], "the node is a learner until the leader drops it");
     app.remove_member(9).await.problem(404, "node_not_found");
 }
@@ -167,10 +163,7 @@ async fn the_number_of_voters_stays_odd() {
     let promote = json!({"node_id": 2, "role": "voter"});
     let refused = app.post_cluster("/members", promote).await.problem(409, "voters_limit");
     assert!(
-        refused["detail"]
-            .as_str()
-            .expect("the field should be a string")
-            .starts_with("2 voters would tolerate no more failures than 1:"),
+        refused["detail"].as_str().unwrap().starts_with("2 voters would tolerate no more failures than 1:"),
         "{refused}"
     );
     app.add_members(2, 1);
@@ -208,12 +201,12 @@ async fn only_a_standalone_node_can_join_and_existing_data_requires_the_discard_
     // The API tokens that `TestApp` creates count as user data.
     let body = json!({"peer_address": "h:1", "token": token});
     let refused = app.post_cluster("/join", body.clone()).await.problem(409, "holds_data");
-    assert!(refused["detail"].as_str().expect("the field should be a string").contains("holds tokens"), "{refused}");
+    assert!(refused["detail"].as_str().unwrap().contains("holds tokens"), "{refused}");
     assert_eq!(app.join_request(), None);
     let discard = json!({"peer_address": "h:1", "token": token, "discard": true});
     let response = app.post_cluster("/join", discard.clone()).await.ok(202);
     assert_eq!(response["state"], "joining");
-    assert_eq!(app.join_request().expect("a join should be requested").0, "h:1");
+    assert_eq!(app.join_request().unwrap().0, "h:1");
     app.fail_peers(ClusterError::Refused("the join token is used up".to_owned()));
     let refused = app.post_cluster("/join", discard.clone()).await.problem(409, "join_refused");
     assert_eq!(refused["detail"], "the join token is used up");

@@ -77,7 +77,7 @@ impl Client {
     /// Waits for the next chunk, or for the end of the stream.
     async fn chunk(&mut self) -> Option<bytes::Bytes> {
         let chunk = tokio::time::timeout(Duration::from_secs(60), self.body.next()).await;
-        chunk.expect("the stream should send a chunk or end").map(Result::unwrap)
+        chunk.unwrap().map(Result::unwrap)
     }
 }
 

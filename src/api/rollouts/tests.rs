@@ -43,7 +43,7 @@ async fn send_command(app: &TestApp, id: &str, action: &str) -> TestResponse {
 fn record_counts(app: &TestApp, id: &str, counts: RolloutCounts) {
     app.apply(Proposal::NoteRollouts(NoteRollouts {
         notes: vec![RolloutNote {
-            rollout: RolloutId(id.parse().expect("the ID should be a number")),
+            rollout: RolloutId(id.parse().unwrap()),
             seen: RolloutState::Running,
             counts,
             is_over: false,
@@ -57,7 +57,7 @@ async fn group_change_creates_a_rollout_that_is_shown_and_listed() {
     let (app, versions) = app().await;
     let first = assign_version(&app, 1, "all-at-once").await;
     let second = assign_version(&app, 2, "slow-start").await;
-    let id = second["rollout"].as_str().expect("the ID should be a string");
+    let id = second["rollout"].as_str().unwrap();
     assert_ne!(first["rollout"], second["rollout"]);
     assert_eq!(assign_version(&app, 2, "slow-start").await["rollout"], id);
     let body = app.get(&format!("/rollouts/{id}")).await.ok(200);
@@ -68,7 +68,7 @@ async fn group_change_creates_a_rollout_that_is_shown_and_listed() {
     assert_eq!((&body["until"], &body["stages"]), (&Value::Null, &json!([])));
     let list_ids = async |query: &str| {
         let list = app.get(&format!("/rollouts{query}")).await.ok(200);
-        let items = list["items"].as_array().expect("the field should be an array").iter();
+        let items = list["items"].as_array().unwrap().iter();
         let ids: Vec<_> = items.map(|item| item["id"].clone()).collect();
         (ids, list["continue"].as_str().map(str::to_owned))
     };
@@ -79,7 +79,7 @@ async fn group_change_creates_a_rollout_that_is_shown_and_listed() {
     assert!(list_ids("?group=other").await.0.is_empty());
     let (page, next) = list_ids("?group=prod&limit=1").await;
     assert_eq!(page, [new]);
-    let next = next.expect("there should be a next page");
+    let next = next.unwrap();
     let rest = list_ids(&format!("?group=prod&limit=1&continue={next}")).await;
     assert_eq!(rest, (vec![old], None));
     let invalid_state = app.get("/rollouts?state=done").await;
@@ -93,7 +93,7 @@ async fn failures_are_redacted_and_sorted_by_frequency() {
     let (app, versions) = app().await;
     assign_version(&app, 1, "all-at-once").await;
     let group = assign_version(&app, 2, "all-at-once").await;
-    let hash = versions[1]["hash"].as_str().expect("`hash` should be a string");
+    let hash = versions[1]["hash"].as_str().unwrap();
     let texts = [
         "no such exporter",
         "login at https://ada:hunter22@10.0.0.1 failed",
@@ -103,10 +103,10 @@ async fn failures_are_redacted_and_sorted_by_frequency() {
         let uid = ampora_raft::ids::InstanceUid::from_u128(number);
         app.report_config(uid, hash, ConfigStatus::Failed, text);
     }
-    let id = group["rollout"].as_str().expect("the ID should be a string");
+    let id = group["rollout"].as_str().unwrap();
     let body = app.get(&format!("/rollouts/{id}")).await.ok(200);
     assert_eq!(body["counts"]["failed"], 3);
-    let failures = body["failures"].as_array().expect("the field should be an array");
+    let failures = body["failures"].as_array().unwrap();
     let agent_counts: Vec<_> = failures.iter().map(|failure| failure["agents"].clone()).collect();
     // The two login errors differ only in the address, so they are counted as one message.
     assert_eq!(agent_counts, [2, 1]);
@@ -117,7 +117,7 @@ async fn failures_are_redacted_and_sorted_by_frequency() {
 async fn a_rollout_is_soaking_once_all_agents_have_confirmed() {
     let (app, _) = app().await;
     let group = assign_version(&app, 1, "all-at-once").await;
-    let id = group["rollout"].as_str().expect("the ID should be a string");
+    let id = group["rollout"].as_str().unwrap();
     let state = async || {
         let body = app.get(&format!("/rollouts/{id}")).await.ok(200);
         assert_eq!(body["until"], "2023-11-14T22:14:20.000Z");
@@ -137,7 +137,7 @@ async fn a_rollout_is_paused_resumed_and_rolled_back() {
     let (app, _) = app().await;
     assign_version(&app, 1, "all-at-once").await;
     let group = assign_version(&app, 2, "slow-start").await;
-    let id = group["rollout"].as_str().expect("the ID should be a string").to_owned();
+    let id = group["rollout"].as_str().unwrap().to_owned();
     let paused = send_command(&app, &id, "pause").await.ok(200);
     assert_eq!((&paused["state"], &paused["reason"]), (&json!("paused"), &json!("paused by operator")));
     assert_eq!(send_command(&app, &id, "resume").await.ok(200)["state"], "running");
@@ -148,7 +148,7 @@ async fn a_rollout_is_paused_resumed_and_rolled_back() {
     assert_eq!(group["rollout"], json!(id), "the rollback is still in progress");
     send_command(&app, &id, "pause").await.problem(409, "rollout_over");
     let settled = assign_version(&app, 2, "all-at-once").await;
-    let settled = settled["rollout"].as_str().expect("the ID should be a string");
+    let settled = settled["rollout"].as_str().unwrap();
     let refused = send_command(&app, settled, "pause").await;
     refused.problem(409, "rollout_settled");
     let viewer = app.request(Method::POST, &format!("/api/v1/rollouts/{id}/pause"));

@@ -16,7 +16,7 @@ impl TestApp {
     }
 
     async fn get_with_token(&self, token: &Value) -> TestResponse {
-        let header = format!("Bearer {}", token.as_str().expect("the field should be a string"));
+        let header = format!("Bearer {}", token.as_str().unwrap());
         let request = self.request(Method::GET, "/api/v1/agents");
         request.header("authorization", &header).send().await
     }
@@ -32,12 +32,12 @@ async fn a_token_is_shown_once_and_works_until_it_is_revoked() {
     assert_eq!(created["created_by"], "admin");
     app.get_with_token(&created["token"]).await.ok(200);
     let listed = app.as_admin(Method::GET, "/tokens").send().await;
-    let text = String::from_utf8(listed.body.to_vec()).expect("the body should be UTF-8");
+    let text = String::from_utf8(listed.body.to_vec()).unwrap();
     assert!(!text.contains("amp_") && !text.contains("hash"), "{text}");
-    let items = listed.ok(200)["items"].as_array().cloned().expect("`items` should be an array");
+    let items = listed.ok(200)["items"].as_array().cloned().unwrap();
     let found = items.iter().find(|item| item["id"] == created["id"]);
-    assert_eq!(found.expect("the token should be listed")["role"], "viewer");
-    let path = format!("/tokens/{}", created["id"].as_str().expect("the ID should be a string"));
+    assert_eq!(found.unwrap()["role"], "viewer");
+    let path = format!("/tokens/{}", created["id"].as_str().unwrap());
     let revoked = app.as_admin(Method::DELETE, &path).send().await;
     assert_eq!(revoked.status, 204);
     app.get_with_token(&created["token"]).await.problem(401, "unauthenticated");
@@ -57,11 +57,11 @@ async fn replay_omits_the_secret() {
             request.header("idempotency-key", path).send()
         };
         let (mut first, second) = (create().await.ok(201), create().await.ok(201));
-        let secret = first.as_object_mut().expect("the body should be an object").remove("token");
+        let secret = first.as_object_mut().unwrap().remove("token");
         assert!(secret.is_some_and(|text| text.is_string()));
         assert_eq!(first, second);
         let listed = app.as_admin(Method::GET, path).send().await.ok(200);
-        let items = listed["items"].as_array().expect("`items` should be an array").iter();
+        let items = listed["items"].as_array().unwrap().iter();
         assert_eq!(items.filter(|item| item["name"] == "a").count(), 1);
     }
 }
@@ -130,7 +130,7 @@ async fn lists_are_paged_by_id() {
     loop {
         let path = format!("/enrollment-tokens{query}");
         let page = app.as_admin(Method::GET, &path).send().await.ok(200);
-        ids.extend(page["items"].as_array().expect("`items` should be an array").iter().map(|item| item["id"].clone()));
+        ids.extend(page["items"].as_array().unwrap().iter().map(|item| item["id"].clone()));
         let Some(next) = page["continue"].as_str() else {
             break;
         };

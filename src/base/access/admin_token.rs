@@ -83,23 +83,21 @@ mod tests {
 
     #[test]
     fn first_start_writes_a_token_that_only_its_owner_can_read() {
-        let dir = tempfile::tempdir().expect("a temporary directory should be created");
-        let token = renew(dir.path(), NodeId(1), &Fleet::default(), 5, [7; 32])
-            .expect("the token file should be written")
-            .expect("there should be a token to propose");
-        let stored = std::fs::read_to_string(path(dir.path())).expect("the token file should be readable");
+        let dir = tempfile::tempdir().unwrap();
+        let token = renew(dir.path(), NodeId(1), &Fleet::default(), 5, [7; 32]).unwrap().unwrap();
+        let stored = std::fs::read_to_string(path(dir.path())).unwrap();
         assert_eq!(stored, format!("{}\n", text([7; 32])));
         assert_eq!(token.hash, hash(stored.trim_end()));
-        let mode = std::fs::metadata(path(dir.path())).expect("the token file should exist").permissions();
+        let mode = std::fs::metadata(path(dir.path())).unwrap().permissions();
         assert_eq!(mode.mode() & 0o777, 0o600);
     }
 
     #[test]
     fn a_token_that_was_written_but_not_proposed_is_proposed_again() {
-        let dir = tempfile::tempdir().expect("a temporary directory should be created");
+        let dir = tempfile::tempdir().unwrap();
         let fleet = Fleet::default();
-        let first = renew(dir.path(), NodeId(1), &fleet, 5, [7; 32]).expect("the token file should be written");
-        let second = renew(dir.path(), NodeId(1), &fleet, 5, [8; 32]).expect("the token file should be written");
+        let first = renew(dir.path(), NodeId(1), &fleet, 5, [7; 32]).unwrap();
+        let second = renew(dir.path(), NodeId(1), &fleet, 5, [8; 32]).unwrap();
         assert_eq!(first, second);
     }
 }

@@ -30,7 +30,7 @@ fn temp_config(file: &str) -> (tempfile::TempDir, PathBuf) {
 }
 
 fn loaded(file: &str, variables: &[(&str, &str)], set: &[&str]) -> Config {
-    try_load(file, variables, set).expect("the configuration should be valid").config
+    try_load(file, variables, set).unwrap().config
 }
 
 fn problems(file: &str, variables: &[(&str, &str)], set: &[&str]) -> Vec<String> {
@@ -38,7 +38,7 @@ fn problems(file: &str, variables: &[(&str, &str)], set: &[&str]) -> Vec<String>
 }
 
 fn warnings(file: &str, variables: &[(&str, &str)]) -> String {
-    try_load(file, variables, &[]).expect("the configuration should be valid").warnings.join("\n")
+    try_load(file, variables, &[]).unwrap().warnings.join("\n")
 }
 
 #[test]

@@ -99,18 +99,18 @@ mod tests {
 
     #[tokio::test]
     async fn the_peer_reads_the_reply_although_it_was_still_sending() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("binding should succeed");
-        let address = listener.local_addr().expect("the listener should have an address");
-        let mut peer = TcpStream::connect(address).await.expect("the peer should connect");
-        let (stream, _) = listener.accept().await.expect("the listener should accept");
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let mut peer = TcpStream::connect(address).await.unwrap();
+        let (stream, _) = listener.accept().await.unwrap();
         let mut stream = Linger::new(stream);
-        peer.write_all(&[7; 300_000]).await.expect("the peer should send its data");
-        stream.write_all(b"too much").await.expect("the reply should be sent");
+        peer.write_all(&[7; 300_000]).await.unwrap();
+        stream.write_all(b"too much").await.unwrap();
         let closing = Tasks::new().spawn(async move { stream.shutdown().await });
         let mut reply = Vec::new();
-        peer.read_to_end(&mut reply).await.expect("the connection should not be reset");
+        peer.read_to_end(&mut reply).await.unwrap();
         assert_eq!(reply, b"too much");
         drop(peer);
-        closing.await.expect("the task should not panic").expect("the shutdown should succeed");
+        closing.await.unwrap().unwrap();
     }
 }

@@ -203,7 +203,7 @@ mod tests {
     fn output_for(source: &str) -> String {
         let files =
             [InputFile { path: "conf/collector.yaml".to_owned(), name: String::new(), text: source.to_owned() }];
-        report_text(&check_locally(&files).expect("the file should be within the size limit"), &files)
+        report_text(&check_locally(&files).unwrap(), &files)
     }
 
     #[test]

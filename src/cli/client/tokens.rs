@@ -190,7 +190,7 @@ mod tests {
         let list = json!({"items": [
             token("1", "ann", "admin", "admin"), token("2", "ci", "operator", "ann"), token("3", "x", "viewer", "bob"),
         ]});
-        let text = remaining_tokens_warning(&list, "1").expect("there should be a warning");
+        let text = remaining_tokens_warning(&list, "1").unwrap();
         assert!(text.starts_with("tokens that ann created still work: 2 (ci). "), "{text}");
         assert_eq!(remaining_tokens_warning(&list, "2"), None);
         assert_eq!(remaining_tokens_warning(&list, "3"), None);
@@ -202,7 +202,7 @@ mod tests {
         let options = RenderOptions { is_wide: false, now_ms: 0 };
         let text = (CREATED.text)(&created, &options);
         assert_eq!(text, "id       1\nname     ci\nrole     viewer\nexpires  never\ntoken    amp_x\n");
-        created.as_object_mut().expect("the token should be an object").remove("token");
+        created.as_object_mut().unwrap().remove("token");
         assert!((CREATED.text)(&created, &options).contains("revoke this one"));
     }
 }

@@ -129,27 +129,27 @@ mod tests {
 
     #[test]
     fn a_saved_book_loads_again() {
-        let dir = tempfile::tempdir().expect("a temporary directory should be created");
-        assert!(AddressBook::load(dir.path()).expect("a missing file should not be an error").all().is_empty());
+        let dir = tempfile::tempdir().unwrap();
+        assert!(AddressBook::load(dir.path()).unwrap().all().is_empty());
         let book = AddressBook::new();
         let endpoint = |port: u16, key| PeerEndpoint { address: format!("node.example:{port}").into(), key: [key; 32] };
         book.set([(NodeId(1), endpoint(1, 7)), (NodeId(9), endpoint(2, 8))].into());
-        book.save(dir.path()).expect("the book should be saved");
+        book.save(dir.path()).unwrap();
         book.set([(NodeId(9), endpoint(3, 8))].into());
-        book.save(dir.path()).expect("the book should be replaced");
-        let loaded = AddressBook::load(dir.path()).expect("the saved book should load");
+        book.save(dir.path()).unwrap();
+        let loaded = AddressBook::load(dir.path()).unwrap();
         assert_eq!(*loaded.all(), *book.all());
-        let file = std::fs::metadata(dir.path().join(BOOK_FILE)).expect("the file should exist");
+        let file = std::fs::metadata(dir.path().join(BOOK_FILE)).unwrap();
         assert_eq!(file.permissions().mode() & 0o777, 0o600);
     }
 
     #[test]
     fn a_damaged_book_is_an_error() {
-        let dir = tempfile::tempdir().expect("a temporary directory should be created");
+        let dir = tempfile::tempdir().unwrap();
         let truncated = "[{\"node_id\": 1,";
         let short_key = "[{\"node_id\": 1, \"address\": \"a:1\", \"key\": \"00\"}]";
         for text in [truncated, short_key] {
-            std::fs::write(dir.path().join(BOOK_FILE), text).expect("the file should be written");
+            std::fs::write(dir.path().join(BOOK_FILE), text).unwrap();
             let error = AddressBook::load(dir.path()).expect_err("the file should be rejected");
             assert!(error.to_string().contains(BOOK_FILE), "{error}");
         }

@@ -152,7 +152,7 @@ mod tests {
     async fn encode_frame(body: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();
         let time_limit = Duration::from_millis(250);
-        write(&mut out, 7, time_limit, FrameKind::Call, body).await.expect("the frame should be written");
+        write(&mut out, 7, time_limit, FrameKind::Call, body).await.unwrap();
         out
     }
 
@@ -161,16 +161,13 @@ mod tests {
         let bytes = encode_frame(b"body").await;
         assert_eq!(hex::encode(&bytes), "000000040000000000000007000000fa01626f6479");
         let mut stream = bytes.as_slice();
-        let header = read_header(&mut stream, 4)
-            .await
-            .expect("the header should be valid")
-            .expect("the stream should contain a frame");
+        let header = read_header(&mut stream, 4).await.unwrap().unwrap();
         let expected =
             FrameHeader { payload_bytes: 4, number: 7, time_limit: Duration::from_millis(250), kind: FrameKind::Call };
         assert_eq!(header, expected);
-        let body = read_body(&mut stream, 4, || {}).await.expect("the body should be complete");
+        let body = read_body(&mut stream, 4, || {}).await.unwrap();
         assert_eq!(body, &b"body"[..]);
-        assert!(read_header(&mut stream, 4).await.expect("the stream should end cleanly").is_none());
+        assert!(read_header(&mut stream, 4).await.unwrap().is_none());
     }
 
     #[tokio::test]

@@ -116,32 +116,32 @@ mod tests {
     const CHANNEL: ChannelBinding = [5; 32];
 
     fn new_node_key() -> NodeKey {
-        let dir = tempfile::tempdir().expect("a directory should be created");
-        NodeKey::load_or_generate(dir.path()).expect("the key should be created")
+        let dir = tempfile::tempdir().unwrap();
+        NodeKey::load_or_generate(dir.path()).unwrap()
     }
 
     /// Stored tokens and nodes of other versions depend on this derivation.
     #[test]
     fn key_derivation_is_stable() {
-        let hash = NodeKey::from_join_secret(&[7; 32]).expect("the key should be created").key_hash();
+        let hash = NodeKey::from_join_secret(&[7; 32]).unwrap().key_hash();
         assert_eq!(hex::encode(hash), "02930ac8c3aa6af8a92facd07d6927dd5ece440bff263e0f42960edfc1633811");
-        let other = NodeKey::from_join_secret(&[8; 32]).expect("the key should be created").key_hash();
+        let other = NodeKey::from_join_secret(&[8; 32]).unwrap().key_hash();
         assert_ne!(hash, other);
     }
 
     #[test]
     fn a_proof_is_valid_only_for_its_key_and_session() {
         let (one, two) = (new_node_key(), new_node_key());
-        let (public_key, signature) = one.prove(&CHANNEL).expect("signing should succeed");
+        let (public_key, signature) = one.prove(&CHANNEL).unwrap();
         assert_eq!(verify_proof(&public_key, &signature, &CHANNEL), Some(one.key_hash()));
         assert_eq!(verify_proof(&public_key, &signature, &[6; 32]), None);
-        let (other, _) = two.prove(&CHANNEL).expect("signing should succeed");
+        let (other, _) = two.prove(&CHANNEL).unwrap();
         assert_eq!(verify_proof(&other, &signature, &CHANNEL), None);
     }
 
     #[test]
     fn truncated_altered_and_foreign_proofs_are_rejected() {
-        let (public_key, signature) = new_node_key().prove(&CHANNEL).expect("signing should succeed");
+        let (public_key, signature) = new_node_key().prove(&CHANNEL).unwrap();
         for end in 0..public_key.len() {
             assert_eq!(verify_proof(&public_key[..end], &signature, &CHANNEL), None, "{end}");
         }
@@ -155,7 +155,7 @@ mod tests {
         assert_eq!(verify_proof(&public_key, &[], &CHANNEL), None);
         assert_eq!(verify_proof(&public_key, &signature[1..], &CHANNEL), None);
         // A key derived from a token cannot be a node key.
-        let token_key = NodeKey::from_join_secret(&[7; 32]).expect("the key should be created");
+        let token_key = NodeKey::from_join_secret(&[7; 32]).unwrap();
         token_key.prove(&CHANNEL).expect_err("signing should fail");
     }
 }

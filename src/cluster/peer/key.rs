@@ -133,30 +133,29 @@ mod tests {
 
     #[test]
     fn a_key_is_generated_once_and_only_its_owner_can_read_it() {
-        let dir = tempfile::tempdir().expect("a directory should be created");
-        let generated = NodeKey::load_or_generate(dir.path()).expect("a key should be generated");
-        let reloaded = NodeKey::load_or_generate(dir.path()).expect("the stored key should load");
+        let dir = tempfile::tempdir().unwrap();
+        let generated = NodeKey::load_or_generate(dir.path()).unwrap();
+        let reloaded = NodeKey::load_or_generate(dir.path()).unwrap();
         assert_eq!(generated.key_hash(), reloaded.key_hash());
         let path = dir.path().join(KEY_FILE);
-        let mode = std::fs::metadata(&path).expect("the key file should exist").permissions().mode();
+        let mode = std::fs::metadata(&path).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
-        let names: Vec<_> = std::fs::read_dir(dir.path()).expect("the directory should be readable").collect();
+        let names: Vec<_> = std::fs::read_dir(dir.path()).unwrap().collect();
         assert_eq!(names.len(), 1, "{names:?}");
-        let pair =
-            KeyPair::from_pem(&read_key_file(&path).expect("the key file should exist")).expect("the key should parse");
+        let pair = KeyPair::from_pem(&read_key_file(&path).unwrap()).unwrap();
         let expected: KeyHash = Sha256::digest(pair.subject_public_key_info()).into();
         assert_eq!(generated.key_hash(), expected);
     }
 
     #[test]
     fn a_damaged_key_is_reported_and_not_replaced() {
-        let dir = tempfile::tempdir().expect("a directory should be created");
+        let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(KEY_FILE);
         for damaged in ["", "-----BEGIN PRIVATE KEY-----\nAAAA\n"] {
-            std::fs::write(&path, damaged).expect("the file should be writable");
+            std::fs::write(&path, damaged).unwrap();
             let error = NodeKey::load_or_generate(dir.path()).expect_err("loading should fail");
             assert!(error.to_string().contains(KEY_FILE), "{error}");
-            assert_eq!(std::fs::read_to_string(&path).expect("the key file should exist"), damaged);
+            assert_eq!(std::fs::read_to_string(&path).unwrap(), damaged);
         }
     }
 }

@@ -27,7 +27,7 @@ pub(super) const LONG: Duration = Duration::from_secs(25);
 pub(super) async fn wait_until<T>(watched: &watch::Sender<T>, predicate: impl FnMut(&T) -> bool) {
     let mut values = watched.subscribe();
     let result = tokio::time::timeout(LONG * 2, values.wait_for(predicate)).await;
-    result.expect("the condition should hold in time").expect("the sender should exist");
+    result.unwrap().unwrap();
 }
 
 /// A handler that records the calls of other nodes and returns canned responses.
@@ -65,19 +65,19 @@ impl FakeHandler {
 
 /// Returns a Raft request that a real node answers only after a commit.
 pub(super) fn read_index() -> RaftRequest {
-    serde_json::from_value(json!("ReadIndex")).expect("the request should parse")
+    serde_json::from_value(json!("ReadIndex")).unwrap()
 }
 
 /// Returns a Raft request that is answered immediately.
 pub(super) fn vote() -> RaftRequest {
     let vote = json!({"leader_id": {"term": 1, "node_id": 1}, "committed": false});
     let request = json!({"Vote": {"vote": vote, "last_log_id": null, "leader_transfer": false}});
-    serde_json::from_value(request).expect("the request should parse")
+    serde_json::from_value(request).unwrap()
 }
 
 /// Returns the response to a `ReadIndex` request.
 pub(super) fn response(index: u64) -> RaftResponse {
-    serde_json::from_value(json!({"ReadIndex": {"Ok": index}})).expect("the response should parse")
+    serde_json::from_value(json!({"ReadIndex": {"Ok": index}})).unwrap()
 }
 
 /// The maximum size of a valid body.
@@ -111,7 +111,7 @@ impl PeerHandler for FakeHandler {
         async move {
             self.polls.send_modify(|polls| *polls += 1);
             if exchange.body == b"wait"[..] {
-                self.gate.acquire().await.expect("the gate should be open").forget();
+                self.gate.acquire().await.unwrap().forget();
             }
             ForwardedReply { status: 200, headers: exchange.headers, body: exchange.body }
         }
@@ -159,8 +159,8 @@ impl Drop for TestPeer {
 
 /// Generates a new node key.
 pub(super) fn key() -> NodeKey {
-    let dir = tempfile::tempdir().expect("a directory should be created");
-    NodeKey::load_or_generate(dir.path()).expect("the key should be created")
+    let dir = tempfile::tempdir().unwrap();
+    NodeKey::load_or_generate(dir.path()).unwrap()
 }
 
 /// Starts a node without peers.
@@ -168,10 +168,10 @@ pub(super) async fn node(id: u64) -> TestPeer {
     let (id, tasks) = (NodeId(id), Tasks::new());
     let (key, trust, book) = (Arc::new(key()), TrustedKeys::new(), AddressBook::new());
     let handler = Arc::new(FakeHandler::new(id));
-    let any_port = "127.0.0.1:0".parse().expect("the address should parse");
+    let any_port = "127.0.0.1:0".parse().unwrap();
     let listening = tasks.child_group();
     let opened = PeerListener::open(any_port, &key, trust.clone(), handler.clone(), &listening);
-    let address = opened.await.expect("a port should be free");
+    let address = opened.await.unwrap();
     let peers = Peers::new(
         key.clone(),
         book.clone(),
@@ -259,8 +259,8 @@ impl Drop for StallingProxy {
 impl StallingProxy {
     /// Starts a proxy that forwards to `node`.
     pub(super) async fn to(node: &TestPeer) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port should be free");
-        let address = listener.local_addr().expect("the socket should be bound");
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
         let tasks = Tasks::new();
         let flow = watch::Sender::new(Flow::Open);
         let relayed = Arc::new(watch::Sender::new(Vec::new()));
@@ -335,7 +335,7 @@ pub(super) fn address_map<const N: usize>(entries: [(NodeId, PeerEndpoint); N]) 
 /// Connects with a receive buffer of a fixed size. Linux would otherwise grow the buffer until it holds whole bodies,
 /// and the sender would never stall.
 async fn connect_with_small_buffer(to: SocketAddr) -> TcpStream {
-    let socket = TcpSocket::new_v4().expect("a socket should be created");
-    socket.set_recv_buffer_size(128 << 10).expect("the buffer size should be set");
-    socket.connect(to).await.expect("the node should listen")
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_recv_buffer_size(128 << 10).unwrap();
+    socket.connect(to).await.unwrap()
 }

@@ -44,24 +44,24 @@ async fn nodes_call_each_other_both_ways() {
     for (from, to) in [(&one, &two), (&two, &one)] {
         let (peers, id) = (&from.peers, to.id);
         for request in [vote(), read_index()] {
-            let answer = peers.call(id, request, LONG).await.expect("call should succeed");
+            let answer = peers.call(id, request, LONG).await.unwrap();
             assert_eq!(format!("{answer:?}"), format!("{:?}", response(1)));
         }
         let handler = &to.handler;
         assert_eq!(*handler.caller.borrow(), Some(PeerIdentity::Member(from.id)));
-        let reply = peers.hello(id, hello(), LONG).await.expect("call should succeed");
+        let reply = peers.hello(id, hello(), LONG).await.unwrap();
         assert_eq!(reply.node, Some(id));
         let poll = forwarded_poll("poll");
         let reply = peers.exchange(id, poll.clone(), LONG).await;
-        let reply = reply.expect("call should succeed");
+        let reply = reply.unwrap();
         assert_eq!((reply.status, reply.body), (200, poll.body));
         assert_eq!(reply.headers, poll.headers);
         let uids = vec![InstanceUid::from_u128(1), InstanceUid::nil()];
-        let activities = peers.last_seen(id, uids, LONG).await.expect("call should succeed");
+        let activities = peers.last_seen(id, uids, LONG).await.unwrap();
         assert_eq!(activities.iter().map(Option::is_some).collect::<Vec<_>>(), [true, false]);
-        let body = peers.body(id, BodyHash([1; 32]), LONG).await.expect("call should succeed");
-        assert_eq!(body.expect("the body should exist").len(), LARGE_BYTES);
-        let body = peers.body(id, BodyHash([0; 32]), LONG).await.expect("call should succeed");
+        let body = peers.body(id, BodyHash([1; 32]), LONG).await.unwrap();
+        assert_eq!(body.unwrap().len(), LARGE_BYTES);
+        let body = peers.body(id, BodyHash([0; 32]), LONG).await.unwrap();
         assert_eq!(body, None);
     }
 }
@@ -75,7 +75,7 @@ async fn an_unknown_key_is_refused_in_the_handshake() {
     assert_eq!(*one.handler.polls.borrow(), 0);
     let (address, keys) = (one.address.to_string(), [one.key.key_hash()]);
     // Neither the key of a non-member nor that of an unknown token is accepted.
-    let unknown = NodeKey::from_join_secret(&[9; 32]).expect("the key should be created");
+    let unknown = NodeKey::from_join_secret(&[9; 32]).unwrap();
     for key in [&*two.key, &unknown] {
         let reply = hello_at(&address, &keys, key, hello(), LONG).await;
         let refused = reply.expect_err("the key should be rejected");
@@ -90,13 +90,13 @@ async fn an_unknown_key_is_refused_in_the_handshake() {
 async fn a_join_token_only_allows_hello_and_join() {
     let member = node(1).await;
     let newcomer = node(2).await;
-    let token_key = NodeKey::from_join_secret(&[3; 32]).expect("the key should be created");
+    let token_key = NodeKey::from_join_secret(&[3; 32]).unwrap();
     let token = token_key.key_hash();
     let (address, keys) = (member.address.to_string(), [[8; 32], member.key.key_hash()]);
     let (address, keys) = (address.as_str(), keys.as_slice());
     member.trust.set_join_tokens(&[token].into());
     let reply = hello_at(address, keys, &token_key, hello(), LONG).await;
-    assert_eq!(reply.expect("hello should succeed").node, Some(member.id));
+    assert_eq!(reply.unwrap().node, Some(member.id));
     let identity = Some(PeerIdentity::TokenHolder(token));
     assert_eq!(*member.handler.caller.borrow(), identity);
     // Try a call that is reserved for members.
@@ -115,7 +115,7 @@ async fn a_join_token_only_allows_hello_and_join() {
     assert_eq!(*member.handler.polls.borrow(), 0);
 
     let joined = join(address, keys, &token_key, &newcomer.key, join_request(), LONG).await;
-    let JoinResponse::Joined(joined) = joined.expect("join should succeed") else {
+    let JoinResponse::Joined(joined) = joined.unwrap() else {
         panic!("refused");
     };
     assert_eq!((joined.node, joined.cluster_id), (NodeId(4), 7));
@@ -146,7 +146,7 @@ async fn a_removed_node_gets_only_the_removal_notice() {
         PeerCall::Join(join_request()),
     ] {
         let answer = two.peers.request(one.id, &call, LONG).await;
-        let answer = answer.expect("call should succeed");
+        let answer = answer.unwrap();
         assert!(matches!(answer, PeerAnswer::Removed(notice) if notice == removed), "{answer:?}");
     }
     let refused = two.poll(&one, "poll").await.expect_err("call should fail");
@@ -158,7 +158,7 @@ async fn a_removed_node_gets_only_the_removal_notice() {
     // Retry until the node's previous connection has closed.
     let retrying = async { while two.poll(&one, "poll").await.is_err() {} };
     let answered = tokio::time::timeout(LONG, retrying).await;
-    answered.expect("poll should succeed");
+    answered.unwrap();
 }
 
 #[tokio::test]
@@ -180,7 +180,7 @@ async fn no_call_is_sent_to_a_different_node_at_a_known_address() {
 #[tokio::test]
 async fn a_former_member_is_refused_on_open_connections() {
     let (one, two) = connected_pair().await;
-    one.poll(&two, "poll").await.expect("poll should succeed");
+    one.poll(&two, "poll").await.unwrap();
     two.trust.set_members(&[].into());
     one.poll(&two, "poll").await.expect_err("call should fail");
     assert_eq!(*two.handler.polls.borrow(), 1);
@@ -189,11 +189,11 @@ async fn a_former_member_is_refused_on_open_connections() {
 #[tokio::test]
 async fn the_next_call_uses_a_changed_address() {
     let (one, two) = connected_pair().await;
-    one.poll(&two, "poll").await.expect("call should succeed");
+    one.poll(&two, "poll").await.unwrap();
     let moved = node(3).await;
     moved.add_peers(&[&one]);
     one.book.set(address_map([(two.id, moved.endpoint_at(moved.address))]));
-    one.poll(&two, "poll").await.expect("call should succeed");
+    one.poll(&two, "poll").await.unwrap();
     assert_eq!(*moved.handler.polls.borrow(), 1);
     one.book.set(address_map([]));
     assert_eq!(kind(one.poll(&two, "poll").await), io::ErrorKind::NotConnected);
@@ -206,13 +206,13 @@ async fn concurrent_calls_are_limited() {
     let unblock = async {
         wait_until(&two.handler.polls, |polls| *polls == serve::IN_FLIGHT_MAX).await;
         // A Raft call uses a separate connection, so the blocked polls do not delay it.
-        one.peers.raft(two.id, vote(), LONG).await.expect("call should succeed");
+        one.peers.raft(two.id, vote(), LONG).await.unwrap();
         assert_eq!(*two.handler.polls.borrow(), serve::IN_FLIGHT_MAX);
         two.handler.gate.add_permits(MANY_CALLS);
     };
     let (answers, ()) = tokio::join!(calls, unblock);
     for answer in answers {
-        assert_eq!(answer.expect("call should succeed"), &b"wait"[..]);
+        assert_eq!(answer.unwrap(), &b"wait"[..]);
     }
     assert_eq!(*two.handler.polls.borrow(), MANY_CALLS);
 }
@@ -226,7 +226,7 @@ async fn a_timed_out_call_is_cancelled_on_both_sides() {
         assert_eq!(kind(result), io::ErrorKind::TimedOut);
     }
     // Cancellation has freed the slots, although the handler never finished.
-    assert_eq!(one.poll(&two, "poll").await.expect("call should succeed"), &b"poll"[..]);
+    assert_eq!(one.poll(&two, "poll").await.unwrap(), &b"poll"[..]);
 }
 
 #[tokio::test]
@@ -250,8 +250,8 @@ async fn pending_calls_fail_when_the_peer_stops() {
 #[tokio::test]
 async fn an_unreachable_node_is_retried_with_backoff() {
     let (one, two) = connected_pair().await;
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port should be free");
-    let address = listener.local_addr().expect("the socket should be bound");
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
     let (tasks, attempts) = (Tasks::new(), Arc::new(AtomicUsize::new(0)));
     let attempt_counter = attempts.clone();
     net::accept(
@@ -279,7 +279,7 @@ async fn a_stalled_connection_is_reopened() {
     let (one, two) = connected_pair().await;
     let proxy = StallingProxy::to(&two).await;
     one.book.set(address_map([(two.id, two.endpoint_at(proxy.address))]));
-    one.poll(&two, "poll").await.expect("call should succeed");
+    one.poll(&two, "poll").await.unwrap();
     proxy.flow.send_replace(Flow::Bytes(0));
     let short_timeout = Duration::from_millis(50);
     let until_reconnected = async {
@@ -289,12 +289,12 @@ async fn a_stalled_connection_is_reopened() {
         }
     };
     let reconnected = tokio::time::timeout(LONG, until_reconnected).await;
-    reconnected.expect("the link should reconnect");
+    reconnected.unwrap();
     proxy.flow.send_replace(Flow::Open);
     // Attempts that were already in progress may still fail.
     let retrying = async { while one.poll(&two, "poll").await.is_err() {} };
     let answered = tokio::time::timeout(LONG, retrying).await;
-    answered.expect("the new connection should work");
+    answered.unwrap();
 }
 
 #[tokio::test]
@@ -309,8 +309,8 @@ async fn a_large_body_does_not_delay_other_calls() {
         // Wait until the body stalls in the proxy.
         wait_until(&proxy.relayed, |relayed| relayed.iter().any(|bytes| *bytes >= LARGE_BYTES / 4)).await;
         for _ in 0..FEW_CALLS {
-            one.poll(&two, "poll").await.expect("call should succeed");
-            one.peers.raft(two.id, vote(), LONG).await.expect("call should succeed");
+            one.poll(&two, "poll").await.unwrap();
+            one.peers.raft(two.id, vote(), LONG).await.unwrap();
         }
         proxy.flow.send_replace(Flow::Open);
     };
@@ -320,7 +320,7 @@ async fn a_large_body_does_not_delay_other_calls() {
         body = &mut body_call => panic!("the body call should stall: {body:?}"),
         () = small_calls => {}
     }
-    let body = body_call.await.expect("call should succeed").expect("the body should exist");
+    let body = body_call.await.unwrap().unwrap();
     assert_eq!(body.len(), LARGE_BYTES);
 }
 
@@ -341,8 +341,8 @@ async fn oversize_calls_are_refused_and_the_connection_stays_open() {
     oversize_poll.body = Bytes::from(vec![0; LARGE_BYTES + 64 * 1024]);
     peers.exchange(id, oversize_poll, LONG).await.expect_err("the size should be refused");
     let uids = vec![InstanceUid::nil(); calls::UIDS_MAX];
-    peers.last_seen(id, uids, LONG).await.expect("the limit itself should be accepted");
-    one.poll(&two, "poll").await.expect("call should succeed");
+    peers.last_seen(id, uids, LONG).await.unwrap();
+    one.poll(&two, "poll").await.unwrap();
 }
 
 #[tokio::test]
@@ -355,7 +355,7 @@ async fn a_listener_holds_no_more_bodies_than_its_budget() {
     let unblock = async {
         wait_until(&two.handler.bodies, |bodies| *bodies >= 7).await;
         for _ in 0..FEW_CALLS {
-            one.poll(&two, "poll").await.expect("call should succeed");
+            one.poll(&two, "poll").await.unwrap();
         }
         // Each response reserves a little more than 8 MiB, so only seven fit into the budget of 64 MiB.
         assert_eq!(*two.handler.bodies.borrow(), 7);
@@ -363,6 +363,6 @@ async fn a_listener_holds_no_more_bodies_than_its_budget() {
     };
     let (bodies, ()) = tokio::join!(join_all(bodies), unblock);
     for body in bodies {
-        assert_eq!(body.expect("call should succeed").expect("the body should exist").len(), LARGE_BYTES);
+        assert_eq!(body.unwrap().unwrap().len(), LARGE_BYTES);
     }
 }

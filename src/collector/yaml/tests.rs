@@ -31,7 +31,7 @@ fn empty_files_are_detected() {
     }
     for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
         let utf16: Vec<u8> = "\u{feff}a: 1\n".encode_utf16().flat_map(to_bytes).collect();
-        assert!(read(&utf16).expect("UTF-16 should parse").has_content);
+        assert!(read(&utf16).unwrap().has_content);
     }
 }
 
@@ -53,8 +53,8 @@ fn accepts_files_that_collectors_accept() {
     ] {
         assert_eq!(read(file.as_bytes()).map(|parsed| parsed.has_content), Ok(true), "{file:?}");
     }
-    assert!(read(b"a: 1\n---\nb: 2\n").expect("two documents should parse").has_more_documents);
-    assert!(!read(b"---\na: 1\n...\n").expect("one document should parse").has_more_documents);
+    assert!(read(b"a: 1\n---\nb: 2\n").unwrap().has_more_documents);
+    assert!(!read(b"---\na: 1\n...\n").unwrap().has_more_documents);
 }
 
 #[test]

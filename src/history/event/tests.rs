@@ -20,11 +20,11 @@ fn event_json(event: AgentEvent) -> (Value, Option<Value>) {
     assert_eq!(event.kind, pending.event.kind());
     let document_hash = document.as_ref().map(|document| document.hash);
     assert_eq!(event.document, document_hash);
-    let body: Value = serde_json::from_str(&event.body).expect("the body should be JSON");
+    let body: Value = serde_json::from_str(&event.body).unwrap();
     assert!(body.is_object());
     let document = document.map(|document| {
         assert!(document.body.len() <= DOCUMENT_BYTES_MAX);
-        serde_json::from_str(&document.body).expect("the body should be JSON")
+        serde_json::from_str(&document.body).unwrap()
     });
     (body, document)
 }
@@ -77,7 +77,7 @@ fn a_long_error_is_shortened_in_the_middle() {
     let failed = AgentEvent::ConfigStatus { hash: [7; 32].into(), status: ConfigStatus::Failed, error: error.into() };
     for (event, field) in [(health, "last_error"), (failed, "error")] {
         let (body, _) = event_json(event);
-        let text = body[field].as_str().expect("the field should be a string");
+        let text = body[field].as_str().unwrap();
         assert!(text.starts_with("collector exited\n"), "{text}");
         assert!(text.ends_with("\naddress already in use"), "{text}");
         assert!(text.len() > 8 * 1024, "{}", text.len());
@@ -156,9 +156,9 @@ fn effective_configuration_is_stored_as_a_redacted_document() {
             {"name": "other", "content_type": "text/yaml", "bytes": 2},
         ]})
     );
-    let document = document.expect("the event should have a document");
+    let document = document.unwrap();
     assert_eq!((&document["hash"], &document["redacted"]), (&hash.into(), &true.into()));
-    let text = document["files"][0]["body"].as_str().expect("the field should be a string");
+    let text = document["files"][0]["body"].as_str().unwrap();
     assert!(text.contains("otlp") && !text.contains("hunter2"), "{text}");
 
     // The first body is too large as it is. The second becomes too large in the conversion to UTF-8, which replaces

@@ -17,12 +17,13 @@ pub struct Backoff {
     entropy: Entropy,
 }
 
-impl Backoff {
-    /// Starts with the shortest wait.
-    pub fn new() -> Self {
+impl Default for Backoff {
+    fn default() -> Self {
         Self { next: FIRST_DELAY, entropy: Entropy::system() }
     }
+}
 
+impl Backoff {
     /// Resets the delay after a success.
     pub fn reset(&mut self) {
         self.next = FIRST_DELAY;
@@ -43,7 +44,7 @@ mod tests {
 
     #[test]
     fn delay_grows_to_the_maximum_and_resets() {
-        let mut backoff = Backoff::new();
+        let mut backoff = Backoff::default();
         let mut bound = FIRST_DELAY;
         for _ in 0..20 {
             let delay = backoff.next_delay();

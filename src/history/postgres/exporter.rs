@@ -112,7 +112,7 @@ async fn export_loop(mut context: ExportContext) {
     let mut exporter = Exporter::new(ExportLimits::default());
     let mut checks = PostgresChecks::default();
     let mut latest_state_requested_ms = 0;
-    let mut backoff = Backoff::new();
+    let mut backoff = Backoff::default();
     loop {
         let now_ms = context.clock.boot_ms();
         if now_ms >= latest_state_requested_ms + LATEST_STATE_INTERVAL_MS {

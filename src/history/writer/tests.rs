@@ -94,7 +94,7 @@ fn pending(number: u64) -> PendingEvent {
 
 fn start_writer() -> (HistoryQueue, Arc<MemorySink>, FlushWatch) {
     let (queue, sink) = (HistoryQueue::new(), Arc::new(MemorySink::default()));
-    let flush_watch = start(queue.clone(), sink.clone(), Arc::new(SystemClock)).expect("the writer should start");
+    let flush_watch = start(queue.clone(), sink.clone(), Arc::new(SystemClock)).unwrap();
     (queue, sink, flush_watch)
 }
 
@@ -104,13 +104,13 @@ async fn wait_for_flush(flush_watch: &mut FlushWatch, number: u64) {
             assert!(flush_watch.changed().await);
         }
     });
-    waited.await.expect("the events should be flushed in time");
+    waited.await.unwrap();
 }
 
 #[tokio::test]
 async fn full_spool_is_trimmed_before_the_next_append() {
     let (queue, sink) = (HistoryQueue::new(), Arc::new(MemorySink { capacity: Some(10), ..MemorySink::default() }));
-    let mut flush_watch = start(queue.clone(), sink.clone(), Arc::new(SystemClock)).expect("the writer should start");
+    let mut flush_watch = start(queue.clone(), sink.clone(), Arc::new(SystemClock)).unwrap();
     let flush_guard = sink.flush_lock.lock();
     for number in 1..=5_000 {
         queue.push(pending(number));
@@ -148,15 +148,15 @@ async fn writer_recovers_after_a_full_disk() {
             tokio::task::yield_now().await;
         }
     });
-    drained.await.expect("the writer should take the event");
+    drained.await.unwrap();
     queue.push(pending(3));
     sink.is_disk_full.store(false, Ordering::Relaxed);
     queue.push(pending(4));
     wait_for_flush(&mut flush_watch, 2).await;
     queue.close();
-    tokio::time::timeout(TIMEOUT, queue.wait_for_writer()).await.expect("the writer should stop");
+    tokio::time::timeout(TIMEOUT, queue.wait_for_writer()).await.unwrap();
     let times: Vec<_> = sink.appended.lock().iter().map(|event| event.at_ms).collect();
-    assert_eq!((times[0], *times.last().expect("an event should have been written")), (1, 4));
+    assert_eq!((times[0], *times.last().unwrap()), (1, 4));
 }
 
 #[tokio::test]
@@ -166,7 +166,7 @@ async fn queued_events_are_flushed_on_shutdown() {
         queue.push(pending(number));
     }
     queue.close();
-    tokio::time::timeout(TIMEOUT, queue.wait_for_writer()).await.expect("the writer should stop");
+    tokio::time::timeout(TIMEOUT, queue.wait_for_writer()).await.unwrap();
     assert_eq!(sink.flushes.lock().last(), Some(&2_500));
 }
 

@@ -17,10 +17,10 @@ const LIMIT: usize = 64 * 1024 * 1024;
 fn frame(first_byte: u8, payload: &[u8]) -> Vec<u8> {
     let mut out = vec![first_byte];
     match payload.len() {
-        short @ 0..126 => out.push(0x80 | u8::try_from(short).expect("the length should fit")),
+        short @ 0..126 => out.push(0x80 | u8::try_from(short).unwrap()),
         medium @ 126..65_536 => {
             out.push(0x80 | 126);
-            out.extend(u16::try_from(medium).expect("the length should fit").to_be_bytes());
+            out.extend(u16::try_from(medium).unwrap().to_be_bytes());
         }
         long => {
             out.push(0x80 | 127);
@@ -50,7 +50,7 @@ async fn no_read_passes_the_end_of_a_frame_however_the_bytes_arrive() {
         let sent = all_bytes.clone();
         let sender = Tasks::new().spawn(async move {
             for chunk in sent.chunks(chunk_bytes) {
-                client.write_all(chunk).await.expect("the write should succeed");
+                client.write_all(chunk).await.unwrap();
             }
             client
         });
@@ -58,7 +58,7 @@ async fn no_read_passes_the_end_of_a_frame_however_the_bytes_arrive() {
         let mut saw_buffered_frame = false;
         let mut buf = vec![0; capacity];
         while received.len() < all_bytes.len() {
-            let read = reader.read(&mut buf).await.expect("the read should succeed");
+            let read = reader.read(&mut buf).await.unwrap();
             let before = received.len();
             received.extend(&buf[..read]);
             let crossed = ends.iter().any(|end| before < *end && received.len() > *end);
@@ -71,27 +71,27 @@ async fn no_read_passes_the_end_of_a_frame_however_the_bytes_arrive() {
         );
         assert_eq!(received, all_bytes);
         assert!(!reader.is_inside_message());
-        drop(sender.await.expect("the sender should finish"));
+        drop(sender.await.unwrap());
     }
 }
 
 /// Performs one read of at most `capacity` bytes and returns the number of bytes read.
 async fn read_once(reader: &mut FrameReader<tokio::io::DuplexStream>, capacity: usize) -> usize {
     let mut buf = vec![0; capacity];
-    reader.read(&mut buf).await.expect("the read should succeed")
+    reader.read(&mut buf).await.unwrap()
 }
 
 #[tokio::test]
 async fn a_message_is_incomplete_until_its_last_frame() {
     let (mut client, server) = tokio::io::duplex(1 << 20);
     let mut reader = FrameReader::new(server, Bytes::new(), MemoryBudget::new(LIMIT));
-    client.write_all(&frame(0x02, b"a")).await.expect("the write should succeed");
+    client.write_all(&frame(0x02, b"a")).await.unwrap();
     assert!(read_once(&mut reader, 256).await > 0);
     assert!(reader.is_inside_message());
-    client.write_all(&frame(0x89, b"")).await.expect("the write should succeed");
+    client.write_all(&frame(0x89, b"")).await.unwrap();
     assert!(read_once(&mut reader, 256).await > 0);
     assert!(reader.is_inside_message(), "a ping does not end the message");
-    client.write_all(&frame(0x80, b"b")).await.expect("the write should succeed");
+    client.write_all(&frame(0x80, b"b")).await.unwrap();
     assert!(read_once(&mut reader, 256).await > 0);
     assert!(!reader.is_inside_message());
 }
@@ -103,7 +103,7 @@ async fn a_large_message_waits_for_the_budget() {
     other.reserve(256 * 1024 * 1024).await;
     let (mut client, server) = tokio::io::duplex(1 << 20);
     let mut reader = FrameReader::new(server, Bytes::new(), budget);
-    client.write_all(&frame(0x82, &[0; 100_000])).await.expect("the write should succeed");
+    client.write_all(&frame(0x82, &[0; 100_000])).await.unwrap();
     assert_eq!(read_once(&mut reader, 14).await, 14, "the header");
     let blocked_read = tokio::time::timeout(Duration::from_millis(20), read_once(&mut reader, 256));
     assert!(blocked_read.await.is_err() && reader.is_waiting_for_budget());
@@ -119,7 +119,7 @@ async fn a_large_message_waits_for_the_budget() {
 async fn a_slow_sender_of_a_large_message_does_not_wait_for_the_budget() {
     let (mut client, server) = tokio::io::duplex(1 << 20);
     let mut reader = FrameReader::new(server, Bytes::new(), MemoryBudget::new(LIMIT));
-    client.write_all(&frame(0x82, &[0; 100_000])[..14]).await.expect("the write should succeed");
+    client.write_all(&frame(0x82, &[0; 100_000])[..14]).await.unwrap();
     assert_eq!(read_once(&mut reader, 256).await, 14, "the header");
     assert!(read_once(&mut reader, 256).now_or_never().is_none());
     assert!(reader.is_inside_message() && reader.reservation.is_some());

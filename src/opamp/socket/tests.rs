@@ -67,7 +67,7 @@ async fn exchange(draining: impl Future<Output = ()>, count: usize) -> Vec<Messa
     };
     let receiving = client.take(count).map(Result::unwrap).collect();
     tokio::select! {
-        messages = tokio::time::timeout(TIMEOUT, receiving) => messages.expect("the messages should arrive"),
+        messages = tokio::time::timeout(TIMEOUT, receiving) => messages.unwrap(),
         never = serving => never,
     }
 }

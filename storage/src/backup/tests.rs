@@ -24,11 +24,11 @@ fn header() -> Header {
 }
 
 fn encode_backup(header: &Header, rows: &[(RowKey, Row)]) -> Vec<u8> {
-    let (mut writer, mut bytes) = Writer::begin(header).expect("encoding should succeed");
+    let (mut writer, mut bytes) = Writer::begin(header).unwrap();
     for (key, row) in rows {
-        bytes.extend(writer.row(key, row).expect("encoding should succeed").unwrap_or_default());
+        bytes.extend(writer.row(key, row).unwrap().unwrap_or_default());
     }
-    bytes.extend(writer.end().expect("encoding should succeed"));
+    bytes.extend(writer.end().unwrap());
     bytes
 }
 
@@ -69,7 +69,7 @@ proptest! {
     #[test]
     fn written_rows_are_read_back_and_counted(rows in prop::collection::vec(row(), 0..20)) {
         let bytes = encode_backup(&header(), &rows);
-        let (read_back, summary) = read(&bytes).expect("decoding should succeed");
+        let (read_back, summary) = read(&bytes).unwrap();
         prop_assert_eq!(&read_back, &rows);
         let counted: u64 = summary.rows.iter().map(|(_, count)| count).sum();
         prop_assert_eq!(counted, rows.len() as u64);
@@ -89,7 +89,7 @@ proptest! {
 #[test]
 fn every_flipped_bit_and_truncation_is_reported_with_its_position() {
     let bytes = encode_backup(&header(), &sample_rows());
-    assert_eq!(read(&bytes).expect("decoding should succeed").0, sample_rows());
+    assert_eq!(read(&bytes).unwrap().0, sample_rows());
     for index in 0..bytes.len() {
         for bit in 0..8 {
             let mut flipped = bytes.clone();
@@ -136,15 +136,15 @@ fn swapped_chunks_are_detected() {
         let key = RowKey::BodyPart(ConfigHash([1; 32]), part);
         (key, Row::BodyPart(vec![9; 200_000].into()))
     };
-    let (mut writer, mut bytes) = Writer::begin(&header()).expect("encoding should succeed");
+    let (mut writer, mut bytes) = Writer::begin(&header()).unwrap();
     let mut chunks = Vec::new();
     for (key, row) in [part(0), part(1), part(2)] {
-        chunks.extend(writer.row(&key, &row).expect("encoding should succeed"));
+        chunks.extend(writer.row(&key, &row).unwrap());
     }
-    let last = writer.end().expect("encoding should succeed");
+    let last = writer.end().unwrap();
     assert_eq!(chunks.len(), 2, "the third row should be written by `end`");
     let in_order = [&bytes[..], &chunks.concat(), &last].concat();
-    assert_eq!(read(&in_order).expect("decoding should succeed").0.len(), 3);
+    assert_eq!(read(&in_order).unwrap().0.len(), 3);
     chunks.reverse();
     bytes.extend([chunks.concat(), last].concat());
     let message = read(&bytes).map(drop).expect_err("the backup should be rejected").to_string();

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use super::*;
 
 fn for_each_store(check: impl Fn(&dyn Kv)) {
-    let dir = tempfile::tempdir().expect("a temporary directory should be created");
-    let sled = SledKv::open(dir.path(), Arc::new(|_| {})).expect("opening should succeed");
+    let dir = tempfile::tempdir().unwrap();
+    let sled = SledKv::open(dir.path(), Arc::new(|_| {})).unwrap();
     check(&sled);
-    assert_eq!(sled.blob_count().expect("the read should succeed"), 0);
+    assert_eq!(sled.blob_count().unwrap(), 0);
     check(&CrashKv::default());
 }
 
@@ -19,17 +19,17 @@ fn put(key: &[u8], value: &[u8]) -> Op {
 #[test]
 fn written_batches_are_read_back_in_key_order() {
     for_each_store(|kv| {
-        kv.batch(vec![put(b"l2", b"b"), put(b"l1", b"a"), put(b"m1", b"c")]).expect("the write should succeed");
-        kv.flush().expect("the flush should succeed");
-        assert_eq!(kv.get(b"l1").expect("the read should succeed"), Some(b"a".to_vec()));
+        kv.batch(vec![put(b"l2", b"b"), put(b"l1", b"a"), put(b"m1", b"c")]).unwrap();
+        kv.flush().unwrap();
+        assert_eq!(kv.get(b"l1").unwrap(), Some(b"a".to_vec()));
         let keys = |pairs: Vec<Pair>| pairs.into_iter().map(|(k, _)| k).collect::<Vec<_>>();
-        assert_eq!(keys(kv.range(b"l", b"m", 9).expect("the read should succeed")), [b"l1".to_vec(), b"l2".to_vec()]);
-        assert_eq!(kv.range(b"l", b"m", 1).expect("the read should succeed").len(), 1);
-        let last = kv.last(b"l", b"m").expect("the read should succeed").expect("the value should exist");
+        assert_eq!(keys(kv.range(b"l", b"m", 9).unwrap()), [b"l1".to_vec(), b"l2".to_vec()]);
+        assert_eq!(kv.range(b"l", b"m", 1).unwrap().len(), 1);
+        let last = kv.last(b"l", b"m").unwrap().unwrap();
         assert_eq!(last, (b"l2".to_vec(), b"b".to_vec()));
-        kv.batch(vec![Op::Remove(b"l2".to_vec())]).expect("the removal should succeed");
-        assert_eq!(kv.get(b"l2").expect("the read should succeed"), None);
-        assert_eq!(kv.last(b"x", b"y").expect("the read should succeed"), None);
+        kv.batch(vec![Op::Remove(b"l2".to_vec())]).unwrap();
+        assert_eq!(kv.get(b"l2").unwrap(), None);
+        assert_eq!(kv.last(b"x", b"y").unwrap(), None);
     });
 }
 
@@ -65,20 +65,20 @@ fn oversized_values_and_batches_are_refused() {
         let large = vec![0; VALUE_BYTES_MAX + 1];
         assert!(kv.batch(vec![put(b"k", &large)]).is_err());
         assert!(kv.batch(vec![put(b"k", b""); BATCH_OPS_MAX + 1]).is_err());
-        assert_eq!(kv.get(b"k").expect("the read should succeed"), None);
+        assert_eq!(kv.get(b"k").unwrap(), None);
     });
 }
 
 #[test]
 fn a_crash_keeps_flushed_batches_and_a_prefix_of_the_others() {
     let kv = CrashKv::default();
-    kv.batch(vec![put(b"1", b"")]).expect("the write should succeed");
-    kv.flush().expect("the flush should succeed");
+    kv.batch(vec![put(b"1", b"")]).unwrap();
+    kv.flush().unwrap();
     for key in [b"2", b"3", b"4"] {
-        kv.batch(vec![put(key, b"")]).expect("the write should succeed");
+        kv.batch(vec![put(key, b"")]).unwrap();
     }
     for survivors in 0..=3 {
-        let remaining = kv.after_crash(survivors).range(b"0", b"9", 9).expect("the read should succeed");
+        let remaining = kv.after_crash(survivors).range(b"0", b"9", 9).unwrap();
         assert_eq!(remaining.len(), 1 + survivors);
     }
 }
@@ -96,11 +96,11 @@ fn open_when_closed(path: &std::path::Path) -> SledKv {
 
 #[test]
 fn a_reopened_store_keeps_its_content() {
-    let dir = tempfile::tempdir().expect("a temporary directory should be created");
+    let dir = tempfile::tempdir().unwrap();
     for start in 0..3_u8 {
         let kv = open_when_closed(dir.path());
-        assert_eq!(kv.get(b"k").expect("the read should succeed"), (start > 0).then(|| vec![start]));
-        kv.batch(vec![put(b"k", &[start + 1])]).expect("the write should succeed");
-        kv.flush().expect("the flush should succeed");
+        assert_eq!(kv.get(b"k").unwrap(), (start > 0).then(|| vec![start]));
+        kv.batch(vec![put(b"k", &[start + 1])]).unwrap();
+        kv.flush().unwrap();
     }
 }

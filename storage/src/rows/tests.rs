@@ -20,12 +20,8 @@ struct Fixture {
 
 fn start_fixture(kv: &CrashKv, on_fatal_error: FatalErrorHandler) -> Fixture {
     let kv: Arc<dyn Kv> = Arc::new(kv.clone());
-    let flusher = Flusher::start(kv.clone(), untimed()).expect("startup should succeed");
-    Fixture {
-        fleet: Fleet::default(),
-        index: 0,
-        rows: Rows::start(kv, flusher, None, on_fatal_error).expect("startup should succeed"),
-    }
+    let flusher = Flusher::start(kv.clone(), untimed()).unwrap();
+    Fixture { fleet: Fleet::default(), index: 0, rows: Rows::start(kv, flusher, None, on_fatal_error).unwrap() }
 }
 
 fn ignore_errors() -> FatalErrorHandler {
@@ -58,7 +54,7 @@ impl Fixture {
             std::thread::yield_now();
         }
         drop(self.rows.shared.generation.lock());
-        self.rows.shared.flusher.wait().expect("the flush should succeed");
+        self.rows.shared.flusher.wait().unwrap();
     }
 
     /// Applies the upload of a small body whose hash and content depend on `n`.
@@ -70,7 +66,7 @@ impl Fixture {
             hash,
             part: 0,
             parts: 1,
-            bytes: vec![u8::try_from(n % 251).expect("the number should fit"); 100].into(),
+            bytes: vec![u8::try_from(n % 251).unwrap(); 100].into(),
         }));
         (hash, applied)
     }
@@ -104,8 +100,8 @@ fn many_large_rows_are_written_in_several_batches() {
         fixture.stage(vec![key.clone()], Vec::new());
     }
     fixture.wait_until_written();
-    let loaded = fixture.rows.load().expect("the read should succeed");
-    assert_eq!(Fleet::load(loaded.rows.into_iter()).expect("the fleet should load"), fixture.fleet);
+    let loaded = fixture.rows.load().unwrap();
+    assert_eq!(Fleet::load(loaded.rows.into_iter()).unwrap(), fixture.fleet);
 }
 
 #[test]
@@ -116,16 +112,16 @@ fn a_body_can_be_read_before_and_after_it_is_written_until_it_is_removed() {
     let key = RowKey::BodyPart(hash, 0);
     let expected_row = || Some(Row::BodyPart(vec![7; 100].into()));
     fixture.stage(applied.dirty, applied.puts);
-    assert_eq!(fixture.rows.read(&key).expect("the read should succeed"), expected_row());
+    assert_eq!(fixture.rows.read(&key).unwrap(), expected_row());
     fixture.wait_until_written();
     while !fixture.rows.shared.pending.lock().puts.is_empty() {
         std::thread::yield_now();
     }
-    assert_eq!(fixture.rows.read(&key).expect("the read should succeed"), expected_row());
+    assert_eq!(fixture.rows.read(&key).unwrap(), expected_row());
     fixture.stage(Vec::new(), vec![(key.clone(), None)]);
-    assert_eq!(fixture.rows.read(&key).expect("the read should succeed"), None);
+    assert_eq!(fixture.rows.read(&key).unwrap(), None);
     fixture.wait_until_written();
-    assert_eq!(fixture.rows.read(&key).expect("the read should succeed"), None);
+    assert_eq!(fixture.rows.read(&key).unwrap(), None);
 }
 
 #[test]
@@ -137,7 +133,7 @@ fn rows_that_cannot_be_written_are_fatal() {
     let (_, applied) = fixture.apply_body(1);
     kv.fail();
     fixture.stage(applied.dirty, applied.puts);
-    assert!(receiver.recv().expect("the failure should be reported").contains("the disk fails"));
+    assert!(receiver.recv().unwrap().contains("the disk fails"));
 }
 
 #[test]
@@ -164,14 +160,14 @@ fn rows_of_an_unfinished_generation_are_removed_at_the_next_start() {
     let (_, applied) = fixture.apply_body(1);
     fixture.stage(applied.dirty, applied.puts);
     fixture.wait_until_written();
-    let row = encode(EnvelopeKind::Row, &Row::BodyPart(vec![1].into())).expect("encoding should succeed");
+    let row = encode(EnvelopeKind::Row, &Row::BodyPart(vec![1].into())).unwrap();
     let mut ops = Vec::new();
-    parts::put_new(&mut ops, &row_key(1, &RowKey::Meta), &row).expect("the value should fit");
-    kv.batch(ops).expect("the write should succeed");
+    parts::put_new(&mut ops, &row_key(1, &RowKey::Meta), &row).unwrap();
+    kv.batch(ops).unwrap();
     let reopened = reopen_rows(&kv);
-    let loaded = reopened.load().expect("the read should succeed");
-    assert_eq!(Fleet::load(loaded.rows.into_iter()).expect("the fleet should load"), fixture.fleet);
-    let remaining = kv.range(&generation_key(1), &[ROWS_PREFIX + 1], 9).expect("the read should succeed");
+    let loaded = reopened.load().unwrap();
+    assert_eq!(Fleet::load(loaded.rows.into_iter()).unwrap(), fixture.fleet);
+    let remaining = kv.range(&generation_key(1), &[ROWS_PREFIX + 1], 9).unwrap();
     assert!(remaining.is_empty());
 }
 

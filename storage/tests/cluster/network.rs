@@ -135,8 +135,8 @@ impl Cluster {
 
     /// Starts a node whose disk may already have a log.
     pub(crate) async fn start_on(self: &Arc<Self>, kv: Arc<dyn Kv>, id: NodeId, mode: BootstrapMode) -> Member {
-        let flusher = Flusher::start(kv.clone(), untimed()).expect("startup should succeed");
-        let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).expect("startup should succeed");
+        let flusher = Flusher::start(kv.clone(), untimed()).unwrap();
+        let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).unwrap();
         let hooks = Arc::new(NodeHooks {
             started_at: self.started_at.0,
             snapshots_installed: AtomicU64::new(0),
@@ -148,7 +148,7 @@ impl Cluster {
         config.network = Arc::new(NodeNetwork { cluster: self.clone(), node: id });
         let log = Log::new(kv, flusher);
         let started = Consensus::start(config, log, rows, hooks.clone(), hooks.clone(), hooks.clone());
-        let consensus = started.await.expect("startup should succeed");
+        let consensus = started.await.unwrap();
         let mut tasks = JoinSet::new();
         tasks.spawn(consensus.clone().drive_time());
         tasks.spawn(consensus.clone().drive_leases());

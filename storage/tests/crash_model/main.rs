@@ -8,6 +8,7 @@
 //! The simulated disk records every write batch and flush. A *moment* is a position in that recording. A crash
 //! preserves everything before the last flush, and a random prefix of the later batches. Set `AMPORA_SEED` to repeat a
 //! run.
+#![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 mod entries;
 mod recording_disk;
@@ -100,20 +101,20 @@ impl Model {
 async fn start(model: &mut Model, crashed_disk: CrashKv, moment: usize) -> Node {
     let disk = RecordingDisk::new(crashed_disk);
     let kv: Arc<dyn Kv> = Arc::new(disk.clone());
-    let flusher = Flusher::start(kv.clone(), untimed()).expect("the flusher should start");
+    let flusher = Flusher::start(kv.clone(), untimed()).unwrap();
     let fatal = Arc::new(|error: &std::io::Error| panic!("{error}"));
-    let rows = Rows::start(kv.clone(), flusher.clone(), None, fatal).expect("the row store should start");
+    let rows = Rows::start(kv.clone(), flusher.clone(), None, fatal).unwrap();
     let mut log = Log::new(kv, flusher);
-    let state = log.get_log_state().await.expect("the log should open");
+    let state = log.get_log_state().await.unwrap();
     let purged = state.last_purged_log_id.map_or(0, |id| id.index);
     let last = state.last_log_id.map_or(0, |id| id.index);
-    let loaded = rows.load().expect("the rows should load");
+    let loaded = rows.load().unwrap();
     let applied = loaded.state.index();
-    let fleet = Fleet::load(loaded.rows.into_iter()).expect("the rows should form a valid fleet");
+    let fleet = Fleet::load(loaded.rows.into_iter()).unwrap();
     let expected = model.fleets.get(&applied).cloned().unwrap_or_default();
     assert_eq!(fleet, expected, "rows and fleet differ at index {applied}");
     assert!(purged <= applied, "the log is purged to {purged}, but rows end at {applied}");
-    let log_entries = log.try_get_log_entries(purged + 1..last + 1).await.expect("the read should succeed");
+    let log_entries = log.try_get_log_entries(purged + 1..last + 1).await.unwrap();
     assert_eq!(log_entries.len() as u64, last - purged, "the log has a gap");
     for entry in &log_entries {
         let appended = model.written.get(&entry.index());
@@ -127,7 +128,7 @@ async fn start(model: &mut Model, crashed_disk: CrashKv, moment: usize) -> Node 
     model.written.clear();
     model.fleets = BTreeMap::from([(applied, node.fleet.clone())]);
     if last < applied {
-        node.log.purge(log_id(model.term, applied)).await.expect("the log should be purged");
+        node.log.purge(log_id(model.term, applied)).await.unwrap();
     }
     for entry in log_entries {
         model.written.insert(entry.index(), vec![entry.clone()]);
@@ -148,7 +149,7 @@ async fn check_guarantees(
     (purged, applied): (u64, u64),
     log_entries: &[Entry],
 ) {
-    let voted_term = log.read_vote().await.expect("the vote should be readable").map_or(0, |vote| vote.leader_id.term);
+    let voted_term = log.read_vote().await.unwrap().map_or(0, |vote| vote.leader_id.term);
     for guaranteed in model.guaranteed_at(moment) {
         match guaranteed {
             GuaranteedData::Entry(entry) if entry.index() > purged => {
@@ -169,10 +170,10 @@ fn check_bodies(node: &Node) {
         let RowKey::BodyMeta(hash) = key else {
             continue;
         };
-        let meta = node.fleet.body(&hash).expect("the body should have a row");
+        let meta = node.fleet.body(&hash).unwrap();
         // `present` has one bit for each uploaded part.
         for part in (0..meta.parts).filter(|part| meta.present >> part & 1 == 1) {
-            let row = node.rows.read(&RowKey::BodyPart(hash, part)).expect("the read should succeed");
+            let row = node.rows.read(&RowKey::BodyPart(hash, part)).unwrap();
             assert_eq!(row, Some(Row::BodyPart(entries::part(hash, part).into())));
         }
     }
@@ -188,7 +189,7 @@ async fn apply(model: &mut Model, node: &mut Node, entries: Vec<Entry>) {
     }
     let items = entries.into_iter().map(|entry| Ok((entry, None)));
     let applied = node.machine.apply(futures_util::stream::iter(items)).await;
-    applied.expect("the entries should apply");
+    applied.unwrap();
 }
 
 /// Returns new entries for the end of the log. Each is generated for the state that the previous entry leaves.
@@ -215,10 +216,10 @@ fn next_entries(model: &mut Model, node: &Node, rng: &mut Rng) -> Vec<Entry> {
 async fn append(model: &mut Model, node: &mut Node, entries: &[Entry], wait: bool) {
     let (flush_sender, flush_receiver) = TypeConfig::oneshot();
     let appended = node.log.append(entries.to_vec(), IOFlushed::signal(flush_sender)).await;
-    appended.expect("the append should succeed");
+    appended.unwrap();
     node.last += entries.len() as u64;
     if wait {
-        flush_receiver.await.expect("the log should report the flush").expect("the flush should succeed");
+        flush_receiver.await.unwrap().unwrap();
         for entry in entries {
             model.guarantee(node, GuaranteedData::Entry(Box::new(entry.clone())));
         }
@@ -234,20 +235,20 @@ async fn truncate(model: &mut Model, node: &mut Node) {
         }
     }
     let last_kept = (applied > 0).then(|| log_id(0, applied));
-    node.log.truncate_after(last_kept).await.expect("the log should be truncated");
+    node.log.truncate_after(last_kept).await.unwrap();
     node.last = applied;
 }
 
 async fn snapshot_and_purge(node: &mut Node, rng: &mut Rng) {
     let mut builder = node.machine.get_snapshot_builder().await;
-    let built = builder.build_snapshot().await.expect("the snapshot should be built");
+    let built = builder.build_snapshot().await.unwrap();
     let Some(last) = built.meta.last_log_id else {
         return;
     };
     let upto = last.index - rng.below(3).min(last.index);
-    let state = node.log.get_log_state().await.expect("the read should succeed");
+    let state = node.log.get_log_state().await.unwrap();
     if upto > state.last_purged_log_id.map_or(0, |id| id.index) {
-        node.log.purge(log_id(0, upto)).await.expect("the log should be purged");
+        node.log.purge(log_id(0, upto)).await.unwrap();
     }
 }
 
@@ -275,10 +276,10 @@ async fn install_snapshot(model: &mut Model, node: &mut Node, rng: &mut Rng) {
         last_membership: StoredMembershipOf::<TypeConfig>::default(),
     };
     let data = SnapshotData::from_rows(rows);
-    node.machine.install_snapshot(&meta, data).await.expect("the snapshot should install");
+    node.machine.install_snapshot(&meta, data).await.unwrap();
     model.guarantee(node, GuaranteedData::InstalledSnapshot(index));
     (node.fleet, node.applied, node.last) = (fleet, index, index);
-    node.log.purge(log_id(model.term, index)).await.expect("the log should be purged");
+    node.log.purge(log_id(model.term, index)).await.unwrap();
 }
 
 async fn run_random_step(model: &mut Model, node: &mut Node, rng: &mut Rng) {
@@ -295,12 +296,12 @@ async fn run_random_step(model: &mut Model, node: &mut Node, rng: &mut Rng) {
             truncate(model, node).await;
             model.term += 1;
         }
-        8 => node.rows.wait_durable(node.applied).await.expect("the flush should succeed"),
+        8 => node.rows.wait_durable(node.applied).await.unwrap(),
         9 => snapshot_and_purge(node, rng).await,
         10 => install_snapshot(model, node, rng).await,
         _ => {
             let vote = VoteOf::<TypeConfig>::new(model.term, 1);
-            node.log.save_vote(&vote).await.expect("the vote should be saved");
+            node.log.save_vote(&vote).await.unwrap();
             model.guarantee(node, GuaranteedData::Vote(model.term));
         }
     }
@@ -325,8 +326,8 @@ async fn run(seed: u64) {
         }
         // crash somewhere in the last step, or at its end
         let step_events = (node.disk.moment() - step_start) as u64;
-        moment = step_start + usize::try_from(rng.below(step_events + 1)).expect("the value should fit");
-        let surviving_share = u8::try_from(rng.below(256)).expect("the value should fit");
+        moment = step_start + usize::try_from(rng.below(step_events + 1)).unwrap();
+        let surviving_share = u8::try_from(rng.below(256)).unwrap();
         crashed_disk = node.disk.crash(moment, surviving_share);
     }
     start(&mut model, crashed_disk, moment).await;
@@ -335,11 +336,7 @@ async fn run(seed: u64) {
 #[test]
 #[expect(clippy::disallowed_methods, reason = "a seed that repeats one run")]
 fn a_crash_loses_no_acknowledged_write() {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .enable_all()
-        .build()
-        .expect("the runtime should start");
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let fixed_seed = std::env::var("AMPORA_SEED").ok().and_then(|seed| seed.parse().ok());
     let seeds = fixed_seed.map_or(0..40, |seed: u64| seed..seed + 1);
     for seed in seeds {

@@ -42,10 +42,10 @@ impl RecordingDisk {
         let crashed = self.initial.after_crash(0);
         for event in &past[..surviving] {
             if let Event::Batch(ops) = event {
-                crashed.batch(ops.clone()).expect("the batch should succeed");
+                crashed.batch(ops.clone()).unwrap();
             }
         }
-        crashed.flush().expect("the flush should succeed");
+        crashed.flush().unwrap();
         crashed
     }
 }

@@ -53,14 +53,14 @@ fn check_backup(name: &str, feature_level: u16) {
         agent.health = Some(Health { healthy: false, precedes_offer: true, ..proposals::health() });
         rows.insert(1, (RowKey::Agent(agent.uid), Row::Agent(Arc::new(agent))));
     }
-    let (mut writer, mut bytes) = Writer::begin(&header).expect("encoding should succeed");
+    let (mut writer, mut bytes) = Writer::begin(&header).unwrap();
     for (key, row) in &rows {
-        assert_eq!(writer.row(key, row).expect("encoding should succeed"), None);
+        assert_eq!(writer.row(key, row).unwrap(), None);
     }
-    bytes.extend(writer.end().expect("encoding should succeed"));
+    bytes.extend(writer.end().unwrap());
     check_bytes(FILE, name, &bytes);
 
-    let golden = hex::decode(&golden_samples(FILE)[name]).expect("the sample should be hex");
+    let golden = hex::decode(&golden_samples(FILE)[name]).unwrap();
     let mut reader = Reader::open(golden.as_slice()).expect("an old backup can be read");
     assert_eq!(*reader.header(), header);
     assert_eq!(reader.next_rows().expect("readable"), Some(rows));

@@ -56,35 +56,30 @@ fn log_id(index: u64) -> LogIdOf<TypeConfig> {
 
 fn entries() -> Vec<EntryOf<TypeConfig>> {
     let members = BTreeMap::from([(1, BasicNode::new("a:1")), (2, BasicNode::new("b:2"))]);
-    let membership = Membership::new(vec![[1].into(), [1, 2].into()], members).expect("the membership should be valid");
+    let membership = Membership::new(vec![[1].into(), [1, 2].into()], members).unwrap();
     let normal = super::proposals::entry(Proposal::Initialize(Initialize { lineage: 1 }));
     let payloads = [EntryPayload::Membership(membership), EntryPayload::Blank, EntryPayload::Normal(normal)];
     (300..).zip(payloads).map(|(index, payload)| EntryOf::<TypeConfig>::new(log_id(index), payload)).collect()
 }
 
 async fn write_samples(kv: &Arc<dyn Kv>) {
-    let flusher = Flusher::start(kv.clone(), untimed()).expect("the flusher should start");
-    let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).expect("the row store should start");
+    let flusher = Flusher::start(kv.clone(), untimed()).unwrap();
+    let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).unwrap();
     let mut log = Log::new(kv.clone(), flusher);
     let vote = VoteOf::<TypeConfig>::new(3, 1);
-    log.save_vote(&vote).await.expect("the vote should be saved");
-    log.save_committed(Some(log_id(301))).await.expect("the write should succeed");
-    log.append(entries(), IOFlushed::noop()).await.expect("the append should succeed");
-    let mut machine =
-        StateMachine::load(rows.clone(), Arc::new(IgnoreEffects), 0).expect("the state machine should load");
+    log.save_vote(&vote).await.unwrap();
+    log.save_committed(Some(log_id(301))).await.unwrap();
+    log.append(entries(), IOFlushed::noop()).await.unwrap();
+    let mut machine = StateMachine::load(rows.clone(), Arc::new(IgnoreEffects), 0).unwrap();
     let items = entries().into_iter().map(|entry| Ok((entry, None)));
-    machine.apply(futures_util::stream::iter(items)).await.expect("the entries should apply");
-    rows.wait_durable(302).await.expect("the flush should succeed");
+    machine.apply(futures_util::stream::iter(items)).await.unwrap();
+    rows.wait_durable(302).await.unwrap();
 }
 
 #[test]
 fn the_log_format_is_unchanged() {
     let kv: Arc<dyn Kv> = Arc::new(CrashKv::default());
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .enable_all()
-        .build()
-        .expect("the runtime should start");
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     runtime.block_on(Runtime::scope(7, write_samples(&kv)));
     let entry_key = |index: u64| [b"l".to_vec(), index.to_be_bytes().to_vec()].concat();
     // rows have a test file of their own, so one sample with its key is enough here
@@ -100,7 +95,7 @@ fn the_log_format_is_unchanged() {
     ];
     let mut names = Vec::new();
     for (envelope_kind, name, key) in samples {
-        let bytes = parts::get(&*kv, &key).expect("the read should succeed").expect("the sample should be stored");
+        let bytes = parts::get(&*kv, &key).unwrap().unwrap();
         let name = format!("{}.{name}", kind_name(envelope_kind));
         check_bytes(FILE, &name, &bytes);
         names.push(name);
@@ -115,8 +110,8 @@ fn an_old_store_can_be_opened() {
     let samples = super::golden_samples(FILE);
     let mut ops = Vec::new();
     let mut put = |key: &[u8], name: &str| {
-        let bytes = hex::decode(&samples[name]).expect("the sample should be hex");
-        parts::put_new(&mut ops, key, &bytes).expect("the value should fit");
+        let bytes = hex::decode(&samples[name]).unwrap();
+        parts::put_new(&mut ops, key, &bytes).unwrap();
     };
     for (index, name) in (300_u64..).zip(["entry.membership", "entry.blank", "entry.normal"]) {
         put(&[b"l".to_vec(), index.to_be_bytes().to_vec()].concat(), name);
@@ -125,29 +120,25 @@ fn an_old_store_can_be_opened() {
     put(b"m:committed", "log_id.committed");
     put(b"m:applied", "applied.head");
     put(&[b"r".to_vec(), 0_u32.to_be_bytes().to_vec(), vec![0]].concat(), "row.meta");
-    kv.batch(ops).expect("the batch should succeed");
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .enable_all()
-        .build()
-        .expect("the runtime should start");
+    kv.batch(ops).unwrap();
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     runtime.block_on(Runtime::scope(7, async {
         let kv: Arc<dyn Kv> = Arc::new(kv);
-        let flusher = Flusher::start(kv.clone(), untimed()).expect("the flusher should start");
+        let flusher = Flusher::start(kv.clone(), untimed()).unwrap();
         let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {}));
-        let rows = rows.expect("startup should succeed");
+        let rows = rows.unwrap();
         let mut log = Log::new(kv, flusher);
         use openraft::storage::RaftLogReader;
-        assert_eq!(log.try_get_log_entries(300..303).await.expect("the read should succeed"), entries());
-        let vote = log.read_vote().await.expect("the read should succeed");
+        assert_eq!(log.try_get_log_entries(300..303).await.unwrap(), entries());
+        let vote = log.read_vote().await.unwrap();
         assert_eq!(vote, Some(VoteOf::<TypeConfig>::new(3, 1)));
-        let committed = log.read_committed().await.expect("the read should succeed");
+        let committed = log.read_committed().await.unwrap();
         assert_eq!(committed, Some(log_id(301)));
         let mut machine = StateMachine::load(rows.clone(), Arc::new(IgnoreEffects), 0).expect("loads");
         let (last, membership) = machine.applied_state().await.expect("state is readable");
         assert_eq!(last, Some(log_id(302)));
         assert_eq!(membership.voter_ids().collect::<Vec<_>>(), [1, 2]);
-        let loaded = rows.load().expect("the rows should load");
+        let loaded = rows.load().unwrap();
         assert_eq!(loaded.rows.len(), 1);
     }));
 }

@@ -4,6 +4,7 @@
 //! The `.txt` files in this directory have one line for each sample value, with its name and its bytes in hex. Lines
 //! are never changed or removed. A new kind of stored value needs a sample in these tests and a line in a file. To add
 //! missing lines, run the tests once with `AMPORA_WRITE_GOLDEN=1`, which never changes existing lines.
+#![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 mod backup;
 mod history;
@@ -43,9 +44,8 @@ fn check_bytes(file: &str, name: &str, bytes: &[u8]) {
     match golden_samples(file).get(name) {
         Some(golden) => assert_eq!(*golden, hex, "{name} of {file} is encoded differently than before"),
         None if std::env::var_os("AMPORA_WRITE_GOLDEN").is_some() => {
-            let mut out =
-                std::fs::OpenOptions::new().create(true).append(true).open(path(file)).expect("opening should succeed");
-            writeln!(out, "{name} {hex}").expect("the write should succeed");
+            let mut out = std::fs::OpenOptions::new().create(true).append(true).open(path(file)).unwrap();
+            writeln!(out, "{name} {hex}").unwrap();
         }
         None => panic!("{file} has no line {name}: see the documentation of this test"),
     }
@@ -59,9 +59,9 @@ fn check_round_trip<T: Serialize + DeserializeOwned + PartialEq + Debug>(
     kind: EnvelopeKind,
     value: &T,
 ) {
-    check_bytes(file, name, &encode(kind, value).expect("the value should encode"));
-    let golden = hex::decode(&golden_samples(file)[name]).expect("the sample should be hex");
-    let decoded: T = decode(kind, &golden).expect("the value should decode");
+    check_bytes(file, name, &encode(kind, value).unwrap());
+    let golden = hex::decode(&golden_samples(file)[name]).unwrap();
+    let decoded: T = decode(kind, &golden).unwrap();
     assert_eq!(decoded, *value, "{name} of {file} is decoded to another value");
 }
 

@@ -158,7 +158,7 @@ pub(crate) fn hash(n: u8) -> ConfigHash {
 pub(crate) fn selector() -> Selector {
     let text = "name=a, agent_type!=b && agent_version =~ 1.*, \
                 (zone in (x,y) || !reported.k || server.t notin (z)), !(c=d), *";
-    Selector::parse(text).expect("the selector should parse")
+    Selector::parse(text).unwrap()
 }
 
 pub(crate) fn description() -> Arc<Description> {
@@ -390,7 +390,7 @@ fn the_format_of_proposals_is_unchanged() {
         let entry = entry(proposal);
         check_round_trip(FILE, &name, EnvelopeKind::LogEntry, &entry);
         names.push(name);
-        let encoded_len = encode(EnvelopeKind::LogEntry, &entry).expect("it should encode").len();
+        let encoded_len = encode(EnvelopeKind::LogEntry, &entry).unwrap().len();
         assert!(
             encoded_len <= entry_bytes(&entry) + 13, // the envelope adds 13 bytes
             "the counted size of {kind} is too small"

@@ -240,7 +240,7 @@ fn deliveries() -> Vec<Delivery> {
 }
 
 fn op_outcomes() -> Vec<OpOutcome> {
-    let session = agents()[0].session.expect("the agent should have a session");
+    let session = agents()[0].session.unwrap();
     vec![
         OpOutcome::Granted { fence: Fence(3), last_sequence: Some(4), created: true },
         OpOutcome::Conflict(session),
@@ -331,7 +331,7 @@ fn the_largest_audit_record_fits_into_one_stored_value() {
         after: value,
         ..audit::record(TEXT_BYTES_MAX)
     };
-    let bytes = encode(EnvelopeKind::Row, &Row::Audit(Arc::new(record))).expect("it should encode");
+    let bytes = encode(EnvelopeKind::Row, &Row::Audit(Arc::new(record))).unwrap();
     assert!(bytes.len() <= AuditRecord::BYTES_MAX, "{}", bytes.len());
 }
 
@@ -352,7 +352,7 @@ fn the_format_of_rows_is_unchanged() {
 fn the_counted_size_of_records_is_an_upper_bound() {
     for agent in agents() {
         // `record_bytes` does not count the 13 bytes of the envelope
-        let size = encode(EnvelopeKind::Row, &agent).expect("it should encode").len() - 13;
+        let size = encode(EnvelopeKind::Row, &agent).unwrap().len() - 13;
         assert!(size <= record_bytes(&agent), "{size}");
     }
 }

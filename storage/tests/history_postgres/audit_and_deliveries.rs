@@ -28,7 +28,7 @@ fn move_to(upto: u64) -> CursorMove {
 }
 
 fn move_past(records: &[Arc<AuditRecord>]) -> CursorMove {
-    move_to(records.last().expect("the list should not be empty").seq)
+    move_to(records.last().unwrap().seq)
 }
 
 /// Returns hash-chained audit records with all kinds of JSON values, formatted as the state machine writes them.
@@ -65,7 +65,7 @@ async fn all_pages(store: &Store, mut query: AuditQuery) -> Vec<AuditRecord> {
     let mut connection = store.connection().await;
     let mut all = Vec::new();
     loop {
-        let page = audit(&mut connection, &query).await.expect("the query should succeed");
+        let page = audit(&mut connection, &query).await.unwrap();
         let Some((lineage, last)) = page.last() else {
             return all;
         };
@@ -83,12 +83,12 @@ async fn audit_records_are_written_once_and_can_be_verified() {
         for (from, to, cursor) in [(0, 8, 8), (0, 8, 8), (4, 15, 15), (15, 20, 20), (0, 20, 20)] {
             let batch = &records[from..to];
             let written = write_audit(&mut connection, EXPORT_FENCE, move_past(batch), batch).await;
-            assert_eq!(written.expect("the write should succeed"), cursor);
+            assert_eq!(written.unwrap(), cursor);
         }
         // after a cursor was reset, existing records are recognized by their hashes
         store.sql("UPDATE history_cursor SET seq = 0");
         let written = write_audit(&mut connection, EXPORT_FENCE, move_past(&records), &records).await;
-        assert_eq!(written.expect("the write should succeed"), 20);
+        assert_eq!(written.unwrap(), 20);
         let query = AuditQuery { limit: 7, ..AuditQuery::default() };
         let mut stored = all_pages(&store, query.clone()).await;
         stored.reverse();
@@ -113,12 +113,8 @@ async fn a_write_that_would_leave_a_gap_is_rejected() {
     let store = Store::new(Server::shared(Version::Oldest)).await;
     let mut connection = store.connection().await;
     let records = audit_chain(6);
-    write_audit(&mut connection, EXPORT_FENCE, move_to(4), &records[..4])
-        .await
-        .expect("the audit records should be written");
-    write_deliveries(&mut connection, EXPORT_FENCE, move_to(4), &[delivery(4)])
-        .await
-        .expect("the deliveries should be written");
+    write_audit(&mut connection, EXPORT_FENCE, move_to(4), &records[..4]).await.unwrap();
+    write_deliveries(&mut connection, EXPORT_FENCE, move_to(4), &[delivery(4)]).await.unwrap();
     // replace the database by an older copy
     store.sql("UPDATE history_cursor SET seq = 2; DELETE FROM audit_events WHERE seq > 2");
     let cursor_move = CursorMove { from: 4, upto: 6 };
@@ -128,7 +124,7 @@ async fn a_write_that_would_leave_a_gap_is_rejected() {
     let refused = write_deliveries(&mut connection, EXPORT_FENCE, cursor_move, &[delivery(6)]).await;
     assert!(refused.as_ref().is_err_and(is_moved_back), "{refused:?}");
     let written = write_audit(&mut connection, EXPORT_FENCE, CursorMove { from: 2, upto: 6 }, &records).await;
-    assert_eq!(written.expect("the write should succeed"), 6);
+    assert_eq!(written.unwrap(), 6);
     assert_eq!(store.sql("SELECT count(*) FROM audit_events"), "6");
     assert_eq!(store.sql("SELECT count(*) FROM dispatch_envelopes"), "1");
 }
@@ -138,9 +134,7 @@ async fn records_under_a_stale_fence_are_not_written() {
     let store = Store::new(Server::shared(Version::Newest)).await;
     let mut connection = store.connection().await;
     let records = audit_chain(2);
-    write_audit(&mut connection, EXPORT_FENCE, move_past(&records[..1]), &records[..1])
-        .await
-        .expect("the audit records should be written");
+    write_audit(&mut connection, EXPORT_FENCE, move_past(&records[..1]), &records[..1]).await.unwrap();
     let stale = LeaseFence { fence: 2, ..EXPORT_FENCE };
     let refused = write_audit(&mut connection, stale, move_past(&records), &records).await;
     assert!(matches!(refused, Err(Error::StaleFence { fence: 2, .. })), "{refused:?}");
@@ -150,9 +144,7 @@ async fn records_under_a_stale_fence_are_not_written() {
                   (SELECT string_agg(seq::text, ',') FROM history_cursor)";
     assert_eq!(store.sql(counts), "1|0|1");
     // each lease has its own fence, so a write under another lease is accepted
-    write_audit(&mut connection, LEASE_FENCE, move_past(&records), &records)
-        .await
-        .expect("the audit records should be written");
+    write_audit(&mut connection, LEASE_FENCE, move_past(&records), &records).await.unwrap();
 }
 
 fn delivery(number: u64) -> FinishedDelivery {
@@ -180,13 +172,13 @@ async fn finished_deliveries_are_written_once_and_returned_in_pages() {
         all[3] = FinishedDelivery { sent_ms: None, sent_by: None, config_hash: None, error: None, ..delivery(4) };
         for (batch, seq) in [(&all[..5], 5), (&all[..5], 5), (&all[3..], 9), (&all[..2], 2)] {
             let written = write_deliveries(&mut connection, EXPORT_FENCE, move_to(seq), batch).await;
-            written.expect("the write should succeed");
+            written.unwrap();
         }
         assert_eq!(store.cursor(&dispatch_key(LINEAGE)).await, 9);
         let mut found = Vec::new();
         let mut below = None;
         loop {
-            let page = read_deliveries(&mut connection, agent(1), below, 4).await.expect("the query should succeed");
+            let page = read_deliveries(&mut connection, agent(1), below, 4).await.unwrap();
             let Some(last) = page.last() else { break };
             below = Some((last.finished_ms, last.dispatch));
             found.extend(page);
@@ -205,17 +197,15 @@ async fn audit_records_and_deliveries_expire_after_the_audit_period() {
     let store = Store::new(Server::shared(Version::Distribution)).await;
     let mut connection = store.connection().await;
     let records = audit_chain(6);
-    write_audit(&mut connection, EXPORT_FENCE, move_past(&records), &records)
-        .await
-        .expect("the audit records should be written");
+    write_audit(&mut connection, EXPORT_FENCE, move_past(&records), &records).await.unwrap();
     let all: Vec<_> = (1..=4).map(delivery).collect();
-    write_deliveries(&mut connection, EXPORT_FENCE, move_to(4), &all).await.expect("the deliveries should be written");
+    write_deliveries(&mut connection, EXPORT_FENCE, move_to(4), &all).await.unwrap();
     let periods = |now_ms| RetentionPeriods { now_ms, history_days: 30, audit_days: 10 };
     let period_ms = 10 * ampora_storage::postgres::days::DAY_MS;
     let now_ms = 1_764_000_000_002 + period_ms;
-    let swept = sweep(&mut connection, LEASE_FENCE, periods(now_ms)).await.expect("the sweep should succeed");
+    let swept = sweep(&mut connection, LEASE_FENCE, periods(now_ms)).await.unwrap();
     assert_eq!((swept.audit, swept.deliveries), (3, 0));
-    let swept = sweep(&mut connection, LEASE_FENCE, periods(now_ms + 1)).await.expect("the sweep should succeed");
+    let swept = sweep(&mut connection, LEASE_FENCE, periods(now_ms + 1)).await.unwrap();
     assert_eq!((swept.audit, swept.deliveries), (2, 1));
 }
 
@@ -233,7 +223,7 @@ async fn characters_outside_the_database_encoding_are_escaped() {
     record.target = "日".into();
     record.before = r#"{"a":"日"}"#.into();
     let written = write_audit(&mut connection, EXPORT_FENCE, move_past(&records), &records).await;
-    assert_eq!(written.expect("the write should succeed"), 3);
+    assert_eq!(written.unwrap(), 3);
     let rows = "SELECT string_agg(target, ',' ORDER BY seq) FROM audit_events";
     assert_eq!(store.sql(rows), "edge,\\u{65e5},edge");
 }

@@ -18,7 +18,7 @@ async fn repeated_batches_are_stored_once_on_every_version_and_through_a_pooler(
         let pooler = server.pooler("transaction", 1);
         let proxied = pool(&pooler.url(&store.database.name));
         for (stream, pool) in [(1, &store.pool), (2, &proxied)] {
-            let mut connection = pool.primary().await.expect("the pool should connect");
+            let mut connection = pool.primary().await.unwrap();
             resend_events(&mut connection, stream).await;
             let key = events_key(test_stream(stream).id);
             assert_eq!(store.cursor(&key).await, 160);
@@ -32,7 +32,7 @@ async fn resend_events(connection: &mut PooledConnection, stream_id: u128) {
     let stream = test_stream(stream_id);
     for (range, cursor) in [(1..=100, 100), (1..=100, 100), (51..=150, 150), (120..=140, 150)] {
         let written = write(connection, stream, &events(range)).await;
-        assert_eq!(written.expect("the write should succeed"), cursor);
+        assert_eq!(written.unwrap(), cursor);
     }
     // the cursor skips the sequence numbers of dropped events, but a batch that starts beyond the cursor is not written
     let last_events = events(151..=160);
@@ -41,11 +41,11 @@ async fn resend_events(connection: &mut PooledConnection, stream_id: u128) {
     for (from, upto, events, cursor) in cases {
         let batch = Batch { from, upto, ..batch(stream, events) };
         let written = write_events(connection, &batch, 30, CLUSTER_NUMBER).await;
-        assert_eq!(written.expect("the write should succeed"), cursor);
+        assert_eq!(written.unwrap(), cursor);
     }
     // events 153 to 155 were skipped as dropped; write three to another stream to bring the total to 160
     let other_stream = test_stream(stream_id + 100);
-    assert_eq!(write(connection, other_stream, &events(1..=3)).await.expect("the write should succeed"), 3);
+    assert_eq!(write(connection, other_stream, &events(1..=3)).await.unwrap(), 3);
 }
 
 #[tokio::test]
@@ -58,7 +58,7 @@ async fn several_exporters_of_one_stream_write_each_event_once() {
             let mut connection = store.connection().await;
             for start in (0..400).step_by(25 + number) {
                 let batch = &all_events[start..(start + 40).min(400)];
-                write(&mut connection, test_stream(1), batch).await.expect("the write should succeed");
+                write(&mut connection, test_stream(1), batch).await.unwrap();
             }
         }
     });
@@ -70,11 +70,11 @@ async fn several_exporters_of_one_stream_write_each_event_once() {
 async fn a_connection_that_is_killed_in_a_transaction_writes_nothing() {
     let store = Store::new(Server::shared(Version::Distribution)).await;
     let mut connection = store.connection().await;
-    write(&mut connection, test_stream(1), &events(1..=10)).await.expect("the write should succeed");
+    write(&mut connection, test_stream(1), &events(1..=10)).await.unwrap();
     // hold the lock of the cursor, so that the next batch waits in the middle of its transaction
     let mut other = store.connection().await;
-    let lock_tx = other.begin(ampora_storage::postgres::Purpose::Write).await.expect("the transaction should start");
-    lock_tx.batch("hold", "UPDATE history_cursor SET seq = seq").await.expect("the batch should succeed");
+    let lock_tx = other.begin(ampora_storage::postgres::Purpose::Write).await.unwrap();
+    lock_tx.batch("hold", "UPDATE history_cursor SET seq = seq").await.unwrap();
     let batch = events(11..=20);
     let (written, ()) = tokio::join!(write(&mut connection, test_stream(1), &batch), async {
         let kill_waiter = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity \
@@ -87,7 +87,7 @@ async fn a_connection_that_is_killed_in_a_transaction_writes_nothing() {
     drop(lock_tx);
     assert_eq!(store.event_counts(), (10, 10));
     let mut connection = store.connection().await;
-    assert_eq!(write(&mut connection, test_stream(1), &batch).await.expect("the write should succeed"), 20);
+    assert_eq!(write(&mut connection, test_stream(1), &batch).await.unwrap(), 20);
     assert_eq!(store.event_counts(), (20, 20));
 }
 
@@ -95,7 +95,7 @@ async fn a_connection_that_is_killed_in_a_transaction_writes_nothing() {
 async fn a_commit_whose_response_is_lost_is_recognized_by_the_cursor() {
     let server = Server::shared(Version::Newest);
     let store = Store::new(server).await;
-    let dir = tempfile::tempdir().expect("a temp dir should be created");
+    let dir = tempfile::tempdir().unwrap();
     let listener = tokio::net::UnixListener::bind(dir.path().join(".s.PGSQL.5432"));
     let socket = server.socket_dir().join(".s.PGSQL.5432");
     let url = format!("postgres:///{}?host={}&user=postgres", store.database.name, dir.path().display());
@@ -103,20 +103,20 @@ async fn a_commit_whose_response_is_lost_is_recognized_by_the_cursor() {
     let batch = events(1..=50);
     // the proxy drops the response to the first commit; that commit writes the events, because the batch has no
     // documents to commit before them
-    let proxy = drop_commit_response(listener.expect("the socket should bind"), socket);
+    let proxy = drop_commit_response(listener.unwrap(), socket);
     let mut write_result = None;
     let write_via_proxy = async {
-        let mut connection = proxied.primary().await.expect("the pool should connect");
+        let mut connection = proxied.primary().await.unwrap();
         write_result = Some(write(&mut connection, test_stream(1), &batch).await);
     };
     // create the partition first, because it would need a commit of its own
-    write(&mut store.connection().await, test_stream(9), &events(1..=1)).await.expect("the write should succeed");
+    write(&mut store.connection().await, test_stream(9), &events(1..=1)).await.unwrap();
     tokio::join!(proxy, write_via_proxy);
-    assert!(write_result.expect("the write should have run").is_err());
+    assert!(write_result.unwrap().is_err());
     let key = events_key(test_stream(1).id);
     assert_eq!(store.cursor(&key).await, 50, "the batch should be committed");
     let mut connection = store.connection().await;
-    assert_eq!(write(&mut connection, test_stream(1), &batch).await.expect("the write should succeed"), 50);
+    assert_eq!(write(&mut connection, test_stream(1), &batch).await.unwrap(), 50);
     assert_eq!(store.event_counts(), (51, 51));
 }
 

@@ -52,12 +52,12 @@ impl Store {
             sql_at(&database.url, settings);
         }
         let pool = pool(&database.url);
-        pool.migrate().await.expect("the migration should succeed");
+        pool.migrate().await.unwrap();
         Self { database, pool }
     }
 
     pub(crate) async fn connection(&self) -> PooledConnection {
-        self.pool.primary().await.expect("the pool should connect")
+        self.pool.primary().await.unwrap()
     }
 
     /// Runs a query and returns the output of psql.
@@ -69,28 +69,28 @@ impl Store {
     pub(crate) fn event_counts(&self) -> (u64, u64) {
         let sql = "SELECT count(*), count(DISTINCT (stream, seq)) FROM agent_status_history";
         let text = self.sql(sql);
-        let (rows, distinct) = text.split_once('|').expect("the row should have two columns");
-        (rows.parse().expect("the value should be a number"), distinct.parse().expect("the value should be a number"))
+        let (rows, distinct) = text.split_once('|').unwrap();
+        (rows.parse().unwrap(), distinct.parse().unwrap())
     }
 
     pub(crate) async fn cursor(&self, key: &str) -> u64 {
         let mut connection = self.connection().await;
-        let tx = connection.begin(Purpose::Read).await.expect("the transaction should start");
-        cursor::read(&tx, key).await.expect("the cursor should be readable")
+        let tx = connection.begin(Purpose::Read).await.unwrap();
+        cursor::read(&tx, key).await.unwrap()
     }
 }
 
 pub(crate) fn pool(url: &str) -> Postgres {
     let options =
         Options { url: url.to_owned(), read_url: None, max_pool_size: 8, tls: None, observer: Arc::new(NoopObserver) };
-    Postgres::new(&options).expect("the URL should be valid")
+    Postgres::new(&options).unwrap()
 }
 
 /// Returns the current time. The Postgres server runs on the same machine, so its clock agrees.
 pub(crate) fn now_ms() -> u64 {
     #[expect(clippy::disallowed_methods, reason = "the tests need the current day of the server")]
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    u64::try_from(now.expect("the time should be after 1970").as_millis()).expect("the time fits into u64")
+    u64::try_from(now.unwrap().as_millis()).expect("the time fits into u64")
 }
 
 /// Returns the event stream with this ID. A stream holds the events that a node records between two starts.

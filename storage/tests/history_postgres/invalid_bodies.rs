@@ -66,10 +66,10 @@ async fn invalid_bodies_are_stored_and_block_no_others() {
         let store = Store::new(Server::shared(version)).await;
         let mut connection = store.connection().await;
         let (events, unescaped_flags): (Vec<_>, Vec<_>) = mixed_events().into_iter().unzip();
-        let last_seq = events.last().expect("the list should not be empty").seq;
-        assert_eq!(write(&mut connection, test_stream(1), &events).await.expect("the write should succeed"), last_seq);
+        let last_seq = events.last().unwrap().seq;
+        assert_eq!(write(&mut connection, test_stream(1), &events).await.unwrap(), last_seq);
         assert_eq!(store.event_counts(), (last_seq, last_seq));
-        let items = history(&mut connection, &query_all()).await.expect("the query should succeed");
+        let items = history(&mut connection, &query_all()).await.unwrap();
         for ((item, original), is_unescaped) in items.iter().rev().zip(&events).zip(unescaped_flags) {
             assert_eq!(item.position.seq, original.seq);
             let body = &*original.event.body;
@@ -98,7 +98,7 @@ async fn the_latest_state_accepts_invalid_bodies_too() {
         bad.event.kind = EventKind::ALL[number % 7];
         let bad = [bad];
         let written = write_latest(&mut connection, &batch(test_stream(1), &bad), CLUSTER_NUMBER).await;
-        assert_eq!(written.expect("the write should succeed"), seq, "{body}");
+        assert_eq!(written.unwrap(), seq, "{body}");
     }
     let agent_and_kind_counts =
         store.sql("SELECT count(*), sum((SELECT count(*) FROM jsonb_object_keys(state))) FROM agent_latest");
@@ -112,7 +112,7 @@ async fn documents_that_jsonb_cannot_store_are_escaped() {
     let mut documents = vec![Document { hash: hash(200), body: r#"{"good":1}"#.into() }];
     let mut events = Vec::new();
     for (number, (body, _)) in problematic_bodies().into_iter().enumerate() {
-        let hash = hash(u8::try_from(number).expect("the value should fit into u8"));
+        let hash = hash(u8::try_from(number).unwrap());
         let mut spooled = event(number as u64 + 1, now_ms(), "{}");
         spooled.event.document = Some(hash);
         events.push(spooled);
@@ -121,18 +121,15 @@ async fn documents_that_jsonb_cannot_store_are_escaped() {
     for stream in [test_stream(1), test_stream(2)] {
         let batch = Batch { documents: &documents, ..batch(stream, &events) };
         let written = write_events(&mut connection, &batch, 30, CLUSTER_NUMBER).await;
-        assert_eq!(written.expect("the write should succeed"), batch.upto);
+        assert_eq!(written.unwrap(), batch.upto);
     }
     assert_eq!(store.sql("SELECT count(*) FROM history_documents"), documents.len().to_string());
     for (number, (body, is_unescaped)) in problematic_bodies().into_iter().enumerate() {
-        let hash = hash(u8::try_from(number).expect("the value should fit into u8"));
-        let stored = document(&mut connection, &hash)
-            .await
-            .expect("the document query should succeed")
-            .expect("the value should exist");
+        let hash = hash(u8::try_from(number).unwrap());
+        let stored = document(&mut connection, &hash).await.unwrap().unwrap();
         assert_eq!(!is_escaped(&stored), is_unescaped, "{body}");
     }
-    let missing = document(&mut connection, &hash(99)).await.expect("the document query should succeed");
+    let missing = document(&mut connection, &hash(99)).await.unwrap();
     assert_eq!(missing, None);
 }
 
@@ -148,10 +145,10 @@ async fn characters_outside_the_encoding_of_the_database_are_escaped() {
     let now_ms = now_ms();
     let bodies = [r#"{"a":"é"}"#, r#"{"a":"日本 😀"}"#, r#"{"a":"ü"}"#];
     let events: Vec<_> = (1..).zip(bodies).map(|(seq, body)| event(seq, now_ms, body)).collect();
-    assert_eq!(write(&mut connection, test_stream(1), &events).await.expect("the write should succeed"), 3);
+    assert_eq!(write(&mut connection, test_stream(1), &events).await.unwrap(), 3);
     let written = write_latest(&mut connection, &batch(test_stream(1), &events), CLUSTER_NUMBER).await;
-    assert_eq!(written.expect("the write should succeed"), 3);
-    let items = history(&mut connection, &query_all()).await.expect("the query should succeed");
+    assert_eq!(written.unwrap(), 3);
+    let items = history(&mut connection, &query_all()).await.unwrap();
     let read: Vec<_> = items.iter().rev().map(|item| parse_json(&item.body)).collect();
     assert_eq!(read, bodies.map(parse_json));
     let escaped = store.sql("SELECT count(*) FROM agent_status_history WHERE body ? 'escaped'");

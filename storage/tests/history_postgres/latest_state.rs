@@ -41,7 +41,7 @@ fn build_events(specs: &[EventSpec], base_ms: u64) -> Vec<SpooledEvent> {
         item.event.kind = EventKind::ALL[*kind];
         item.event.fence = Fence(*fence);
         if item.event.kind == EventKind::EffectiveConfig {
-            item.event.document = Some(hash(u8::try_from(seq).expect("the value should fit into u8")));
+            item.event.document = Some(hash(u8::try_from(seq).unwrap()));
         }
         item
     });
@@ -73,7 +73,7 @@ fn newest_ranks(
 fn expected_table(streams: &[Vec<SpooledEvent>; 2], cluster_numbers: [u64; 2]) -> String {
     let mut lines = Vec::new();
     for (agent, kinds) in newest_ranks(streams, cluster_numbers) {
-        let (newest_kind, _) = kinds.iter().max_by_key(|(_, rank)| **rank).expect("the list should not be empty");
+        let (newest_kind, _) = kinds.iter().max_by_key(|(_, rank)| **rank).unwrap();
         let document = kinds.get("effective_config").map(|(_, _, _, seq, _)| format!("{seq:02x}"));
         let document = document.unwrap_or_default().repeat(32);
         for (kind, (cluster_number, fence, at_ms, seq, stream)) in &kinds {
@@ -98,7 +98,7 @@ async fn write_twice(
     for _ in 0..2 {
         let batch = batch(stream, events);
         let written = write_latest(connection, &batch, cluster_number).await;
-        assert_eq!(written.expect("the write should succeed"), batch.upto);
+        assert_eq!(written.unwrap(), batch.upto);
     }
 }
 
@@ -125,7 +125,7 @@ fn the_newest_event_wins_in_any_order_of_writes() {
     // psql blocks this thread, so the connections need a worker thread
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(1).enable_all().build();
-    let runtime = runtime.expect("the runtime should start");
+    let runtime = runtime.unwrap();
     for version in [Version::Oldest, Version::Newest] {
         let store = runtime.block_on(Store::new(Server::shared(version)));
         let config = Config { cases: 24, failure_persistence: None, max_shrink_iters: 200, ..Config::default() };
@@ -133,7 +133,7 @@ fn the_newest_event_wins_in_any_order_of_writes() {
             runtime.block_on(check(&store, case));
             Ok(())
         });
-        result.expect("the table should hold the newest events");
+        result.unwrap();
     }
 }
 
@@ -155,7 +155,7 @@ async fn concurrent_writes_for_the_same_agents_do_not_deadlock() {
                     })
                     .collect();
                 let written = write_latest(&mut connection, &batch(test_stream(number), &events), CLUSTER_NUMBER).await;
-                written.expect("the write should not deadlock");
+                written.unwrap();
             }
         }
     };
@@ -173,10 +173,7 @@ async fn name_time_node_and_kind_have_their_own_columns() {
     let healthy = event(2, at_ms + 1, r#"{"healthy":true}"#);
     let events = [description, healthy];
     let batch = Batch { upto: 5, ..batch(test_stream(1), &events) };
-    assert_eq!(
-        write_latest(&mut connection, &batch, CLUSTER_NUMBER).await.expect("the latest state should be written"),
-        5
-    );
+    assert_eq!(write_latest(&mut connection, &batch, CLUSTER_NUMBER).await.unwrap(), 5);
     let row = store.sql(
         "SELECT name, at AT TIME ZONE 'UTC', node_id, kind, state #>> '{health,body,healthy}', \
          state #>> '{health,at}' FROM agent_latest",

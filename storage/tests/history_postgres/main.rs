@@ -1,4 +1,5 @@
 //! Writes history to real Postgres servers and reads it.
+#![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 mod audit_and_deliveries;
 mod exactly_once;

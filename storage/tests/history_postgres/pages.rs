@@ -73,7 +73,7 @@ fn any_query(base_ms: u64) -> impl Strategy<Value = Query> {
 async fn all_pages(connection: &mut PooledConnection, mut query: Query) -> Vec<Item> {
     let mut items = Vec::new();
     loop {
-        let page = history(connection, &query).await.expect("the query should succeed");
+        let page = history(connection, &query).await.unwrap();
         assert!(page.len() <= usize::from(query.limit));
         let is_last = page.len() < usize::from(query.limit);
         items.extend(page);
@@ -86,7 +86,7 @@ async fn all_pages(connection: &mut PooledConnection, mut query: Query) -> Vec<I
 
 fn sample<S: Strategy>(strategy: &S, count: usize) -> Vec<S::Value> {
     let mut runner = TestRunner::new(Config::default());
-    let generate = |_| strategy.new_tree(&mut runner).expect("a value should be generated").current();
+    let generate = |_| strategy.new_tree(&mut runner).unwrap().current();
     (0..count).map(generate).collect()
 }
 
@@ -98,22 +98,22 @@ async fn pages_equal_a_scan_of_all_events() {
         let base_ms = now_ms();
         let streams: Vec<_> = sample(&event_specs(base_ms), 2).iter().map(|specs| build_events(specs)).collect();
         let mut connection = store.connection().await;
-        partitions::ensure_ahead(&mut connection, base_ms).await.expect("the partitions should be created");
+        partitions::ensure_ahead(&mut connection, base_ms).await.unwrap();
         for (number, stream) in (1..).zip(&streams) {
-            write(&mut connection, test_stream(number), stream).await.expect("the write should succeed");
+            write(&mut connection, test_stream(number), stream).await.unwrap();
         }
         let pooler = server.pooler("transaction", 1);
         let proxied = pool(&pooler.url(&store.database.name));
-        let mut proxied = proxied.primary().await.expect("the pool should connect");
+        let mut proxied = proxied.primary().await.unwrap();
         for query in sample(&any_query(base_ms), 40) {
             let expected = scan(&streams, &query);
             assert_eq!(all_pages(&mut connection, query.clone()).await, expected, "{query:?}");
             let first_page = expected.iter().take(query.limit.into());
-            let page = history(&mut proxied, &query).await.expect("the query should succeed");
+            let page = history(&mut proxied, &query).await.unwrap();
             assert!(page.iter().eq(first_page));
         }
         let times = streams.iter().flatten().map(|entry| entry.event.at_ms);
-        let extent = extent(&mut connection).await.expect("the query should succeed");
+        let extent = extent(&mut connection).await.unwrap();
         assert_eq!(extent, times.clone().min().zip(times.max()));
     }
 }
@@ -125,9 +125,9 @@ async fn the_past_state_consists_of_the_newest_events_at_that_time() {
     let base_ms = now_ms();
     let specs = sample(&event_specs(base_ms), 1).remove(0);
     let stream = build_events(&specs);
-    write(&mut connection, test_stream(1), &stream).await.expect("the write should succeed");
+    write(&mut connection, test_stream(1), &stream).await.unwrap();
     let written = write_latest(&mut connection, &batch(test_stream(1), &stream), CLUSTER_NUMBER).await;
-    written.expect("the write should succeed");
+    written.unwrap();
     for time_ms in (0..5).flat_map(|day| [0, 3, 6].map(|ms| base_ms - day * DAY_MS - ms)) {
         let mut expected = Vec::new();
         for index in 0..3 {
@@ -151,7 +151,7 @@ async fn the_past_state_consists_of_the_newest_events_at_that_time() {
         let mut found = Vec::new();
         let mut after = None;
         loop {
-            let (page, next) = fleet_at(&mut connection, time_ms, after, 2).await.expect("the query should succeed");
+            let (page, next) = fleet_at(&mut connection, time_ms, after, 2).await.unwrap();
             found.extend(page.into_iter().map(|snapshot| (snapshot.agent, snapshot.items)));
             after = next;
             if next.is_none() {
@@ -181,12 +181,12 @@ async fn events_of_the_later_cluster_are_newer() {
     for (stream, events, cluster) in [(1, &earlier_cluster, 1), (2, &later_cluster, 2)] {
         let batch = batch(test_stream(stream), events);
         let written = write_events(&mut connection, &batch, 30, cluster).await;
-        written.expect("the write should succeed");
+        written.unwrap();
         let written = write_latest(&mut connection, &batch, cluster).await;
-        written.expect("the write should succeed");
+        written.unwrap();
     }
     let newest_kind = async |connection: &mut PooledConnection| {
-        let (found, _) = fleet_at(connection, base_ms, None, 9).await.expect("the query should succeed");
+        let (found, _) = fleet_at(connection, base_ms, None, 9).await.unwrap();
         found[0].items.last().map(|item| item.kind)
     };
     assert_eq!(newest_kind(&mut connection).await, Some(EventKind::Connected));
@@ -202,14 +202,14 @@ async fn the_latest_state_is_used_if_the_history_is_deleted() {
     let mut connection = store.connection().await;
     let old = [event(1, 1_000, r#"{"a":"\u0000"}"#)];
     let written = write_latest(&mut connection, &batch(test_stream(1), &old), CLUSTER_NUMBER).await;
-    written.expect("the write should succeed");
-    let (found, next) = fleet_at(&mut connection, 1_000, None, 10).await.expect("the query should succeed");
+    written.unwrap();
+    let (found, next) = fleet_at(&mut connection, 1_000, None, 10).await.unwrap();
     assert_eq!(next, None);
     let [item] = &found[0].items[..] else {
         panic!("{found:?}");
     };
     assert_eq!((item.position.at_ms, item.position.seq, &*item.body), (1_000, 1, r#"{"a":"\u0000"}"#));
     assert_eq!((item.position.stream, item.fence, item.node), (test_stream(1).id, Fence(1), test_stream(1).node));
-    let (found, _) = fleet_at(&mut connection, 999, None, 10).await.expect("the query should succeed");
+    let (found, _) = fleet_at(&mut connection, 999, None, 10).await.unwrap();
     assert_eq!(found, []);
 }

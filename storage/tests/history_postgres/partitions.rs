@@ -23,14 +23,14 @@ async fn events_are_stored_by_utc_day_in_any_time_zone() {
         let midnight_ms = Day::of(now_ms()).start_ms();
         let (yesterday, today) = (Day::of(midnight_ms - 1), Day::of(midnight_ms));
         let events = [event(1, midnight_ms - 1, "{}"), event(2, midnight_ms, "{}")];
-        write(&mut connection, test_stream(1), &events).await.expect("the write should succeed");
+        write(&mut connection, test_stream(1), &events).await.unwrap();
         let sql = "SELECT seq, tableoid::regclass FROM agent_status_history ORDER BY seq";
         let (first, second) = (yesterday.partition_name(), today.partition_name());
         assert_eq!(store.sql(sql), format!("1|{first}\n2|{second}"));
         // partitions that are created in advance cover the same days
-        let created = ensure_ahead(&mut connection, midnight_ms).await.expect("the partitions should be created");
+        let created = ensure_ahead(&mut connection, midnight_ms).await.unwrap();
         assert_eq!(created, 7, "{version:?}");
-        assert_eq!(ensure_ahead(&mut connection, midnight_ms).await.expect("the partitions should be created"), 0);
+        assert_eq!(ensure_ahead(&mut connection, midnight_ms).await.unwrap(), 0);
     }
 }
 
@@ -39,7 +39,7 @@ async fn partitions_are_created_once_by_concurrent_nodes() {
     let store = Store::new(Server::shared(Version::Oldest)).await;
     let creators = (0..5).map(|_| async {
         let mut connection = store.connection().await;
-        ensure_ahead(&mut connection, now_ms()).await.expect("the partitions should be created")
+        ensure_ahead(&mut connection, now_ms()).await.unwrap()
     });
     // 9 partitions: yesterday, today and the next 7 days
     assert_eq!(join_all(creators).await.into_iter().sum::<usize>(), 9);
@@ -52,7 +52,7 @@ async fn events_without_a_partition_go_to_the_nearest_and_keep_their_time() {
     let store = Store::new(Server::shared(Version::Newest)).await;
     let mut connection = store.connection().await;
     let today = Day::of(now_ms());
-    ensure_ahead(&mut connection, today.start_ms()).await.expect("the partitions should be created");
+    ensure_ahead(&mut connection, today.start_ms()).await.unwrap();
     let distant_events = [
         event(1, 0, r#"{"a":1}"#),
         event(2, today.before(31).start_ms(), "{}"),
@@ -61,9 +61,9 @@ async fn events_without_a_partition_go_to_the_nearest_and_keep_their_time() {
         event(5, today.before(20).start_ms() + 5, "{}"),
         event(6, today.after(7).start_ms() + 7, "{}"),
     ];
-    write(&mut connection, test_stream(1), &distant_events).await.expect("the write should succeed");
+    write(&mut connection, test_stream(1), &distant_events).await.unwrap();
     let query = Query { agent: agent(1), since_ms: None, until_ms: None, kinds: Vec::new(), below: None, limit: 10 };
-    let mut items = history(&mut connection, &query).await.expect("the query should succeed");
+    let mut items = history(&mut connection, &query).await.unwrap();
     items.sort_by_key(|item| item.position.seq);
     let times: Vec<u64> = items.iter().map(|item| item.position.at_ms).collect();
     let (first_ms, last_ms) = (today.before(20).start_ms(), today.after(8).start_ms() - 1);
@@ -81,7 +81,7 @@ async fn a_table_without_partitions_gets_a_partition_for_today() {
     let store = Store::new(Server::shared(Version::Oldest)).await;
     let mut connection = store.connection().await;
     let old = [event(1, 5, "{}")];
-    assert_eq!(write(&mut connection, test_stream(1), &old).await.expect("the write should succeed"), 1);
+    assert_eq!(write(&mut connection, test_stream(1), &old).await.unwrap(), 1);
     let select_partition = "SELECT tableoid::regclass FROM agent_status_history";
     assert_eq!(store.sql(select_partition), Day::of(now_ms()).partition_name());
 }
@@ -92,14 +92,14 @@ async fn a_partition_that_cannot_be_created_does_not_stop_writes() {
     let store = Store::new(Server::shared(Version::Newest)).await;
     let mut connection = store.connection().await;
     let today = Day::of(now_ms());
-    ensure_ahead(&mut connection, today.start_ms()).await.expect("the partitions should be created");
+    ensure_ahead(&mut connection, today.start_ms()).await.unwrap();
     let detached = today.before(1).partition_name();
     store.sql(&format!("ALTER TABLE agent_status_history DETACH PARTITION {detached}"));
     let created = ensure_ahead(&mut connection, today.start_ms()).await;
     assert!(created.is_err_and(|error| !error.is_transient()));
     let late = [event(1, today.before(1).start_ms() + 5, "{}")];
     let written = write(&mut connection, test_stream(1), &late).await;
-    assert_eq!(written.expect("the write should succeed"), 1);
+    assert_eq!(written.unwrap(), 1);
     let select_partition = "SELECT tableoid::regclass FROM agent_status_history";
     assert_eq!(store.sql(select_partition), today.partition_name());
 }
@@ -114,14 +114,14 @@ async fn operator_defined_partitions_are_used_and_never_changed() {
         "CREATE TABLE mine PARTITION OF agent_status_history FOR VALUES FROM ('{from} 12:00+00') TO ('{to} 06:00+00')"
     ));
     // no daily partitions are created for the days that `mine` covers in part, because they would overlap it
-    assert_eq!(ensure_ahead(&mut connection, today.start_ms()).await.expect("the partitions should be created"), 5);
+    assert_eq!(ensure_ahead(&mut connection, today.start_ms()).await.unwrap(), 5);
     let events = [event(1, now_ms(), "{}"), event(2, to.start_ms() + DAY_MS / 4, "{}")];
-    write(&mut connection, test_stream(1), &events).await.expect("the write should succeed");
+    write(&mut connection, test_stream(1), &events).await.unwrap();
     let select_partitions = "SELECT seq, tableoid::regclass FROM agent_status_history ORDER BY seq";
     assert_eq!(store.sql(select_partitions), "1|mine\n2|mine");
     store.sql("CREATE TABLE rest PARTITION OF agent_status_history DEFAULT");
     let ancient = [event(3, 7, "{}")];
-    write(&mut connection, test_stream(1), &ancient).await.expect("the write should succeed");
+    write(&mut connection, test_stream(1), &ancient).await.unwrap();
     let select_body = "SELECT tableoid::regclass, body FROM agent_status_history WHERE seq = 3";
     assert_eq!(store.sql(select_body), "rest|{}");
 }

@@ -31,7 +31,7 @@ async fn expired_partitions_are_dropped_unless_an_operator_created_them() {
             (0..10).map(|days_ago| event(10 - days_ago, today.before(days_ago).start_ms(), "{}")).collect();
         let mut events = events;
         events.reverse();
-        write(&mut connection, test_stream(1), &events).await.expect("the write should succeed");
+        write(&mut connection, test_stream(1), &events).await.unwrap();
         let (from, to) = (today.before(40), today.before(39));
         store.sql(&format!(
             "CREATE TABLE mine PARTITION OF agent_status_history FOR VALUES FROM ('{from} 00:00+00') TO ('{to} 00:00+00')"
@@ -41,12 +41,12 @@ async fn expired_partitions_are_dropped_unless_an_operator_created_them() {
         store.sql(&format!(
             "CREATE TABLE {name} PARTITION OF agent_status_history FOR VALUES FROM ('{from} 00:00+00') TO ('{to} 00:00+00')"
         ));
-        let swept = sweep(&mut connection, LEASE_FENCE, keep_days(5)).await.expect("the sweep should succeed");
+        let swept = sweep(&mut connection, LEASE_FENCE, keep_days(5)).await.unwrap();
         assert_eq!((swept.partitions, swept.busy, swept.more), (4, 0, false), "{version:?}");
         let list_remaining = "SELECT count(*), min(at) AT TIME ZONE 'UTC' FROM agent_status_history";
         assert_eq!(store.sql(list_remaining), format!("6|{} 00:00:00", today.before(5)));
         assert_eq!(store.sql(COUNT_PARTITIONS), "8");
-        let again = sweep(&mut connection, LEASE_FENCE, keep_days(5)).await.expect("the sweep should succeed");
+        let again = sweep(&mut connection, LEASE_FENCE, keep_days(5)).await.unwrap();
         assert_eq!(again, DeletedCounts::default());
     }
 }
@@ -57,16 +57,16 @@ async fn a_stale_fence_changes_nothing() {
     let mut connection = store.connection().await;
     let today = Day::of(now_ms());
     let old = [event(1, today.before(20).start_ms(), "{}")];
-    write(&mut connection, test_stream(1), &old).await.expect("the write should succeed");
+    write(&mut connection, test_stream(1), &old).await.unwrap();
     let newer = LeaseFence { fence: 8, ..LEASE_FENCE };
-    let swept_nothing = sweep(&mut connection, newer, keep_days(30)).await.expect("the sweep should succeed");
+    let swept_nothing = sweep(&mut connection, newer, keep_days(30)).await.unwrap();
     assert_eq!(swept_nothing, DeletedCounts::default());
     let stale = sweep(&mut connection, LEASE_FENCE, keep_days(5)).await;
     assert!(matches!(stale, Err(Error::StaleFence { fence: 7, .. })), "{stale:?}");
     assert_eq!(store.event_counts(), (1, 1));
     let lease = "SELECT name, fence FROM history_lease";
     assert_eq!(store.sql(lease), "history-retention|8");
-    let swept = sweep(&mut connection, newer, keep_days(5)).await.expect("the sweep should succeed");
+    let swept = sweep(&mut connection, newer, keep_days(5)).await.unwrap();
     assert_eq!(swept.partitions, 1);
 }
 
@@ -76,9 +76,9 @@ async fn a_clock_that_is_ahead_deletes_nothing() {
     let mut connection = store.connection().await;
     let today = Day::of(now_ms());
     let recent_events: Vec<_> = (1..=5).map(|seq| event(seq, today.before(seq).start_ms(), "{}")).collect();
-    write(&mut connection, test_stream(1), &recent_events).await.expect("the write should succeed");
+    write(&mut connection, test_stream(1), &recent_events).await.unwrap();
     let clock_ahead = RetentionPeriods { now_ms: now_ms() + 20 * 365 * 86_400_000, ..keep_days(30) };
-    let swept = sweep(&mut connection, LEASE_FENCE, clock_ahead).await.expect("the sweep should succeed");
+    let swept = sweep(&mut connection, LEASE_FENCE, clock_ahead).await.unwrap();
     assert_eq!(swept, DeletedCounts::default());
     assert_eq!(store.event_counts().0, 5);
     assert_eq!(store.cursor(&events_key(test_stream(1).id)).await, 5);
@@ -90,16 +90,16 @@ async fn fences_of_different_clusters_are_independent() {
     let mut connection = store.connection().await;
     let today = Day::of(now_ms());
     let old: Vec<_> = (1..=8).map(|seq| event(seq, today.before(20 + seq).start_ms(), "{}")).collect();
-    write(&mut connection, test_stream(1), &old).await.expect("the write should succeed");
-    sweep(&mut connection, LEASE_FENCE, keep_days(300)).await.expect("the sweep should succeed");
+    write(&mut connection, test_stream(1), &old).await.unwrap();
+    sweep(&mut connection, LEASE_FENCE, keep_days(300)).await.unwrap();
     let other_lineage = LeaseFence { lineage: 0xbeef, fence: 1, ..LEASE_FENCE };
     let mut other = store.connection().await;
     let (first, second) =
         tokio::join!(sweep(&mut connection, LEASE_FENCE, keep_days(5)), sweep(&mut other, other_lineage, keep_days(5)));
-    let (first, second) = (first.expect("the sweep should succeed"), second.expect("the sweep should succeed"));
+    let (first, second) = (first.unwrap(), second.unwrap());
     assert!(first.partitions + second.partitions <= 8, "{first:?} {second:?}");
     // one sweep may have dropped a partition that the other one waited for
-    let third = sweep(&mut other, other_lineage, keep_days(5)).await.expect("the sweep should succeed");
+    let third = sweep(&mut other, other_lineage, keep_days(5)).await.unwrap();
     assert_eq!(first.partitions + second.partitions + third.partitions, 8);
     assert_eq!(store.event_counts().0, 0);
     let leases = "SELECT string_agg(fence::text, ',' ORDER BY fence) FROM history_lease";
@@ -112,16 +112,16 @@ async fn a_partition_that_is_in_use_is_dropped_later() {
     let mut connection = store.connection().await;
     let today = Day::of(now_ms());
     let old = [event(1, today.before(20).start_ms(), "{}")];
-    write(&mut connection, test_stream(1), &old).await.expect("the write should succeed");
+    write(&mut connection, test_stream(1), &old).await.unwrap();
     let mut reader = store.connection().await;
-    let read_transaction = reader.begin(Purpose::Read).await.expect("the transaction should start");
+    let read_transaction = reader.begin(Purpose::Read).await.unwrap();
     let rows = read_transaction.query("read", "SELECT seq FROM agent_status_history", &[]).await;
-    assert_eq!(rows.expect("the query should succeed").len(), 1);
-    let swept = sweep(&mut connection, LEASE_FENCE, keep_days(5)).await.expect("the sweep should succeed");
+    assert_eq!(rows.unwrap().len(), 1);
+    let swept = sweep(&mut connection, LEASE_FENCE, keep_days(5)).await.unwrap();
     assert_eq!((swept.partitions, swept.busy), (0, 1));
     drop(read_transaction);
     drop(reader);
-    let swept = sweep(&mut connection, LEASE_FENCE, keep_days(5)).await.expect("the sweep should succeed");
+    let swept = sweep(&mut connection, LEASE_FENCE, keep_days(5)).await.unwrap();
     assert_eq!((swept.partitions, swept.busy), (1, 0));
 }
 
@@ -130,7 +130,7 @@ async fn documents_are_deleted_when_neither_an_event_nor_an_agent_refers_to_them
     let store = Store::new(Server::shared(Version::Oldest)).await;
     let mut connection = store.connection().await;
     let today = Day::of(now_ms());
-    ensure_ahead(&mut connection, today.start_ms()).await.expect("the partitions should be created");
+    ensure_ahead(&mut connection, today.start_ms()).await.unwrap();
     let config_event = |seq: u64, days_ago: u64, document: u8, index: u128| {
         let mut spooled = event(seq, today.before(days_ago).start_ms(), "{}");
         spooled.event.agent = agent(index);
@@ -147,22 +147,18 @@ async fn documents_are_deleted_when_neither_an_event_nor_an_agent_refers_to_them
             documents: if first == 0 { &documents } else { &[] },
             ..batch(test_stream(1), &events[first..last])
         };
-        write_events(&mut connection, &batch, 30, CLUSTER_NUMBER).await.expect("the events should be written");
+        write_events(&mut connection, &batch, 30, CLUSTER_NUMBER).await.unwrap();
     }
     let batch_at = |from: u64, spooled| Batch { from, ..batch(test_stream(1), spooled) };
-    write_latest(&mut connection, &batch_at(0, &events[2..3]), CLUSTER_NUMBER)
-        .await
-        .expect("the latest state should be written");
-    let swept = sweep(&mut connection, LEASE_FENCE, keep_days(5)).await.expect("the sweep should succeed");
+    write_latest(&mut connection, &batch_at(0, &events[2..3]), CLUSTER_NUMBER).await.unwrap();
+    let swept = sweep(&mut connection, LEASE_FENCE, keep_days(5)).await.unwrap();
     assert_eq!(swept.documents, 1);
     let list_remaining = "SELECT string_agg(left(encode(hash, 'hex'), 2), ',' ORDER BY hash) FROM history_documents";
     assert_eq!(store.sql(list_remaining), "02,03");
     // the agent with document 3 now runs another configuration
     let other = [config_event(5, 1, 2, 2)];
-    write_latest(&mut connection, &batch_at(3, &other), CLUSTER_NUMBER)
-        .await
-        .expect("the latest state should be written");
-    assert_eq!(sweep(&mut connection, LEASE_FENCE, keep_days(5)).await.expect("the sweep should succeed").documents, 1);
+    write_latest(&mut connection, &batch_at(3, &other), CLUSTER_NUMBER).await.unwrap();
+    assert_eq!(sweep(&mut connection, LEASE_FENCE, keep_days(5)).await.unwrap().documents, 1);
     assert_eq!(store.sql(list_remaining), "02");
 }
 
@@ -182,15 +178,13 @@ async fn disconnected_agents_and_finished_streams_are_deleted() {
         make_event(2, 20, EventKind::Health),
         make_event(3, 1, EventKind::Disconnected),
     ];
-    write_latest(&mut connection, &batch(test_stream(1), &events), CLUSTER_NUMBER)
-        .await
-        .expect("the latest state should be written");
+    write_latest(&mut connection, &batch(test_stream(1), &events), CLUSTER_NUMBER).await.unwrap();
     store.sql(
         "INSERT INTO history_cursor (stream, seq, updated_at) VALUES \
          ('events:old', 5, now() - interval '500 days'), ('audit:old', 5, now() - interval '500 days'), \
          ('events:less', 5, now() - interval '300 days')",
     );
-    let swept = sweep(&mut connection, LEASE_FENCE, keep_days(5)).await.expect("the sweep should succeed");
+    let swept = sweep(&mut connection, LEASE_FENCE, keep_days(5)).await.unwrap();
     assert_eq!((swept.agents, swept.cursors), (1, 1));
     assert_eq!(store.sql("SELECT count(*) FROM agent_latest"), "2");
     assert_eq!(store.sql("SELECT count(*) FROM history_cursor"), "3");

@@ -104,7 +104,7 @@ async fn waiting_for_a_frozen_server_has_a_time_limit() {
     let (query_error, connect_error) = tokio::join!(transaction.query("q", "SELECT 1", &[]), postgres.primary(),);
     let query_error = query_error.unwrap_err();
     assert!(matches!(query_error, Error::Timeout { what: "q", seconds: 15, .. }), "{query_error}");
-    let connect_error = connect_error.err().expect("connecting should time out");
+    let connect_error = connect_error.err().unwrap();
     assert!(matches!(connect_error, Error::Timeout { what: "connect", seconds: 15, .. }), "{connect_error}");
     assert!(query_error.is_transient() && connect_error.is_transient());
     drop(transaction);
@@ -137,7 +137,7 @@ async fn an_exhausted_pool_is_an_error() {
     settings.max_pool_size = 1;
     let postgres = Postgres::new(&settings).unwrap();
     let held = postgres.primary().await.unwrap();
-    let error = postgres.primary().await.err().expect("the pool should be exhausted");
+    let error = postgres.primary().await.err().unwrap();
     assert!(matches!(error, Error::Full { size: 1, .. }), "{error}");
     assert!(error.is_transient());
     drop(held);

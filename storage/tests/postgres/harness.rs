@@ -9,7 +9,7 @@ fn a_database_of_each_version_responds() {
         let server = Server::shared(version);
         let database = server.database();
         let number = server.sql(&database.name, "SHOW server_version_num");
-        let number: u32 = number.parse().expect("the value should be a number");
+        let number: u32 = number.parse().unwrap();
         assert!(number / 10_000 == major || version == Version::Distribution);
     }
 }

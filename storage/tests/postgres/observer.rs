@@ -23,7 +23,7 @@ impl TestObserver {
 
     /// Returns the queries since the last call.
     pub(crate) fn take_queries(&self) -> Vec<(&'static str, ServerRole, f64)> {
-        std::mem::take(&mut *self.queries.lock().expect("the lock should not be poisoned"))
+        std::mem::take(&mut *self.queries.lock().unwrap())
     }
 }
 
@@ -33,7 +33,7 @@ impl Observer for TestObserver {
     }
 
     fn query(&self, name: &'static str, target: ServerRole, seconds: f64) {
-        let mut queries = self.queries.lock().expect("the lock should not be poisoned");
+        let mut queries = self.queries.lock().unwrap();
         queries.push((name, target, seconds));
     }
 }
@@ -50,7 +50,7 @@ pub(crate) fn options(url: &str) -> Options {
 }
 
 pub(crate) fn open(url: &str) -> Postgres {
-    Postgres::new(&options(url)).expect("the URL should be valid")
+    Postgres::new(&options(url)).unwrap()
 }
 
 /// A row of the tables that tests copy into.

@@ -13,7 +13,7 @@ use super::sink::{FailurePoint, ModelSink};
 
 fn open(disk: &CrashDisk, stream_id: u128) -> Spool {
     let limits = SpoolLimits::default();
-    Spool::open(Arc::new(disk.clone()), NodeId(1), StreamId(stream_id), limits).expect("the spool should open")
+    Spool::open(Arc::new(disk.clone()), NodeId(1), StreamId(stream_id), limits).unwrap()
 }
 
 fn append_and_flush(spool: &Spool, count: u128) {
@@ -26,8 +26,8 @@ fn append_and_flush(spool: &Spool, count: u128) {
         document: None,
     };
     let events: Vec<Event> = (1..=count).map(event).collect();
-    spool.append(&events, &[]).expect("the append should succeed");
-    spool.flush().expect("the flush should succeed");
+    spool.append(&events, &[]).unwrap();
+    spool.flush().unwrap();
 }
 
 fn limits(batch_events: usize, lagging_steps_max: u32) -> ExportLimits {
@@ -36,14 +36,14 @@ fn limits(batch_events: usize, lagging_steps_max: u32) -> ExportLimits {
 
 fn step(exporter: &mut Exporter, spool: &Spool, sink: &ModelSink) -> Result<ExportStep, SinkError> {
     let step = exporter.step(spool, sink).now_or_never();
-    step.expect("the model sink should not block")
+    step.unwrap()
 }
 
 /// Exports everything. Returns how many events the sink received and then lost permanently.
 fn export_all(exporter: &mut Exporter, spool: &Spool, sink: &ModelSink) -> u64 {
     let mut lost = 0;
     loop {
-        let progress = step(exporter, spool, sink).expect("the step should succeed");
+        let progress = step(exporter, spool, sink).unwrap();
         lost += progress.lost_events;
         if !progress.more {
             return lost;
@@ -63,14 +63,14 @@ fn cursors_are_cached_until_an_error_occurs() {
     let mut exporter = Exporter::new(limits(2, 9));
     append_and_flush(&spool, 5);
     for _ in 0..2 {
-        assert_eq!(step(&mut exporter, &spool, &sink).expect("the step should succeed").exported, 2);
+        assert_eq!(step(&mut exporter, &spool, &sink).unwrap().exported, 2);
     }
     assert_eq!(sink.tables.lock().cursor_requests, 1);
     sink.tables.lock().fault = Some((0, FailurePoint::After));
     assert!(step(&mut exporter, &spool, &sink).is_err());
     sink.tables.lock().fault = None;
     // the response was lost, but the event was stored
-    assert_eq!(step(&mut exporter, &spool, &sink).expect("the step should succeed").exported, 1);
+    assert_eq!(step(&mut exporter, &spool, &sink).unwrap().exported, 1);
     assert_eq!(sink.tables.lock().cursor_requests, 2);
     assert_eq!(exported_seqs(&sink), [1, 2, 3, 4, 5]);
 }
@@ -108,7 +108,7 @@ fn batches_shrink_after_a_failure_and_grow_again() {
     }
     sink.tables.lock().fault = None;
     let sizes = [2, 4, 8, 8].map(|size| {
-        let exported = step(&mut exporter, &spool, &sink).expect("the step should succeed").exported;
+        let exported = step(&mut exporter, &spool, &sink).unwrap().exported;
         (exported, size)
     });
     assert!(sizes.iter().all(|(exported_count, size)| exported_count == size), "{sizes:?}");
@@ -123,13 +123,13 @@ fn the_latest_state_is_written_every_few_steps_and_when_a_stream_ends() {
     append_and_flush(&spool, 6);
     let latest_cursor = |sink: &ModelSink, number| sink.tables.lock().cursors(StreamId(number)).latest;
     let seen = [0, 0, 0, 4, 4, 4].map(|expected| {
-        step(&mut exporter, &spool, &sink).expect("the step should succeed");
+        step(&mut exporter, &spool, &sink).unwrap();
         (latest_cursor(&sink, 1), expected)
     });
     assert!(seen.iter().all(|(latest, expected)| latest == expected), "{seen:?}");
     assert_eq!(spool.events(), 2, "events below both cursors are trimmed");
     let spool = open(&disk, 2);
-    while step(&mut exporter, &spool, &sink).expect("the step should succeed").more {}
+    while step(&mut exporter, &spool, &sink).unwrap().more {}
     assert_eq!(latest_cursor(&sink, 1), 6);
     assert_eq!(spool.streams(9), [spool.current()]);
 }
@@ -141,14 +141,14 @@ fn settle_writes_the_pending_latest_state_at_once() {
     let mut exporter = Exporter::new(limits(9, 99));
     append_and_flush(&spool, 3);
     let latest_cursor = || sink.tables.lock().cursors(StreamId(1)).latest;
-    while step(&mut exporter, &spool, &sink).expect("the step should succeed").more {}
+    while step(&mut exporter, &spool, &sink).unwrap().more {}
     assert_eq!(latest_cursor(), 0);
     exporter.settle();
-    while step(&mut exporter, &spool, &sink).expect("the step should succeed").more {}
+    while step(&mut exporter, &spool, &sink).unwrap().more {}
     assert_eq!((latest_cursor(), spool.events()), (3, 0));
     // `settle` takes effect only once, so the next event does not update the latest state immediately
     append_and_flush(&spool, 1);
-    while step(&mut exporter, &spool, &sink).expect("the step should succeed").more {}
+    while step(&mut exporter, &spool, &sink).unwrap().more {}
     assert_eq!(latest_cursor(), 3);
 }
 
@@ -160,7 +160,7 @@ fn a_restored_sink_receives_the_remaining_events_again() {
     let mut exporter = Exporter::new(limits(2, 99));
     append_and_flush(&spool, 6);
     for _ in 0..2 {
-        step(&mut exporter, &spool, &sink).expect("the step should succeed");
+        step(&mut exporter, &spool, &sink).unwrap();
     }
     {
         let mut tables = sink.tables.lock();
@@ -179,7 +179,7 @@ fn events_missing_from_both_sink_and_spool_are_counted_as_lost() {
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(9, 1));
     append_and_flush(&spool, 6);
-    while step(&mut exporter, &spool, &sink).expect("the step should succeed").more {}
+    while step(&mut exporter, &spool, &sink).unwrap().more {}
     assert_eq!(spool.events(), 0);
     {
         let mut tables = sink.tables.lock();
@@ -202,7 +202,7 @@ fn a_sink_that_is_ahead_of_the_spool_receives_no_event_twice() {
     let ahead = Cursors { events: 500, latest: 400 };
     sink.tables.lock().cursors.insert(StreamId(1), ahead);
     let mut exporter = Exporter::new(limits(2, 1));
-    while step(&mut exporter, &spool, &sink).expect("the step should succeed").more {}
+    while step(&mut exporter, &spool, &sink).unwrap().more {}
     assert_eq!(exported_seqs(&sink), [1, 2]);
     let streams: Vec<StreamId> = {
         let tables = sink.tables.lock();
@@ -221,14 +221,14 @@ fn events_that_may_be_in_the_sink_are_not_counted_as_dropped() {
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(2, 99));
     append_and_flush(&spool, 6);
-    step(&mut exporter, &spool, &sink).expect("the step should succeed");
+    step(&mut exporter, &spool, &sink).unwrap();
     sink.tables.lock().fault = Some((0, FailurePoint::After));
     assert!(step(&mut exporter, &spool, &sink).is_err());
     let disk = disk.after_crash(0);
     let spool = open(&disk, 2);
     let mut dropped = 0;
     loop {
-        let shrunk = spool.shrink_to(0, ShrinkPolicy::Oldest).expect("shrinking should succeed");
+        let shrunk = spool.shrink_to(0, ShrinkPolicy::Oldest).unwrap();
         dropped += shrunk.dropped;
         if !shrunk.more {
             break;

@@ -25,7 +25,7 @@ fn limits() -> SpoolLimits {
 }
 
 fn open(disk: &CrashDisk, stream: u128) -> Spool {
-    Spool::open(Arc::new(disk.clone()), NodeId(1), StreamId(stream), limits()).expect("the spool should open")
+    Spool::open(Arc::new(disk.clone()), NodeId(1), StreamId(stream), limits()).unwrap()
 }
 
 /// Returns a spool with `segments` segments of ten events. The time of an event is its number. The first event of each
@@ -43,15 +43,15 @@ fn filled(segments: u64) -> (CrashDisk, Spool) {
     };
     for segment in 0..segments {
         let events: Vec<Event> = (1..=10).map(|n| event(segment * 10 + n)).collect();
-        spool.append(&events, &[]).expect("the append should succeed");
+        spool.append(&events, &[]).unwrap();
     }
-    spool.flush().expect("the flush should succeed");
+    spool.flush().unwrap();
     (disk, spool)
 }
 
 fn stored(spool: &Spool) -> BTreeMap<u64, Event> {
     let read = spool.read(STREAM, 0, usize::MAX, usize::MAX);
-    let read = read.expect("the read should succeed").into_iter();
+    let read = read.unwrap().into_iter();
     read.map(|spooled| (spooled.seq, spooled.event)).collect()
 }
 
@@ -106,12 +106,12 @@ fn events_that_were_removed_in_a_failed_step_are_reported_later() {
 #[test]
 fn a_full_disk_deletes_segments_but_rewrites_none() {
     let (disk, spool) = filled(4);
-    spool.mark_sending(STREAM, 1).expect("the mark should be stored");
+    spool.mark_sending(STREAM, 1).unwrap();
     disk.fill();
-    let shrunk = shrink(&spool, 2600, ShrinkPolicy::Collapse).expect("shrinking should succeed");
+    let shrunk = shrink(&spool, 2600, ShrinkPolicy::Collapse).unwrap();
     assert_eq!((shrunk.collapsed, shrunk.dropped), (0, 20));
     assert_eq!(seqs(&spool), (1..=10).chain(31..=40).collect::<Vec<_>>());
-    while spool.expire(35).expect("expiry should succeed").more {}
+    while spool.expire(35).unwrap().more {}
     assert_eq!((spool.events(), disk.segments().len()), (6, 1));
 }
 
@@ -119,7 +119,7 @@ fn a_full_disk_deletes_segments_but_rewrites_none() {
 fn rewrites_that_keep_failing_delete_the_oldest_segments_without_events_in_flight() {
     for policy in [ShrinkPolicy::Collapse, ShrinkPolicy::Oldest] {
         let (disk, spool) = filled(4);
-        spool.mark_sending(STREAM, 1).expect("the mark should be stored");
+        spool.mark_sending(STREAM, 1).unwrap();
         disk.reject_writes(true);
         assert_eq!(shrink_despite_errors(&spool, 2200, policy), 20);
         assert_eq!(seqs(&spool), (1..=10).chain(31..=40).collect::<Vec<_>>());
@@ -137,22 +137,22 @@ fn a_rewrite_that_fails_briefly_deletes_no_segment() {
             assert!(shrink(&spool, 1000, ShrinkPolicy::Collapse).is_err());
         }
         disk.reject_writes(false);
-        let shrunk = shrink(&spool, 1000, ShrinkPolicy::Collapse).expect("shrinking should succeed");
+        let shrunk = shrink(&spool, 1000, ShrinkPolicy::Collapse).unwrap();
         assert_eq!((shrunk.dropped, spool.events()), (0, 4));
         for batch in events.chunks(10) {
-            spool.append(batch, &[]).expect("the append should succeed");
+            spool.append(batch, &[]).unwrap();
         }
-        spool.flush().expect("the flush should succeed");
+        spool.flush().unwrap();
     }
 }
 
 #[test]
 fn expired_events_are_hidden_at_once_and_leave_the_disk_later() {
     let (disk, spool) = filled(3);
-    spool.expire(14).expect("expiry should succeed");
+    spool.expire(14).unwrap();
     assert_eq!(seqs(&spool), (14..=30).collect::<Vec<_>>());
     let expire = |before_ms| {
-        while spool.expire(before_ms).expect("expiry should succeed").more {}
+        while spool.expire(before_ms).unwrap().more {}
         disk.segments()
     };
     let files = expire(14);
@@ -161,9 +161,9 @@ fn expired_events_are_hidden_at_once_and_leave_the_disk_later() {
 
     let (disk, spool) = filled(0);
     let old = stored(&filled(3).1).into_values().collect::<Vec<_>>();
-    spool.append(&old, &[]).expect("the append should succeed");
+    spool.append(&old, &[]).unwrap();
     let size_after = |before_ms| {
-        while spool.expire(before_ms).expect("expiry should succeed").more {}
+        while spool.expire(before_ms).unwrap().more {}
         disk.segments()[0].1
     };
     let sizes = [2, 11, 12, 22, 23].map(size_after);
@@ -174,7 +174,7 @@ fn expired_events_are_hidden_at_once_and_leave_the_disk_later() {
 #[test]
 fn the_number_of_segments_is_limited() {
     let (disk, spool) = filled(17);
-    let shrunk = shrink(&spool, u64::MAX, ShrinkPolicy::Oldest).expect("shrinking should succeed");
+    let shrunk = shrink(&spool, u64::MAX, ShrinkPolicy::Oldest).unwrap();
     assert_eq!((shrunk.dropped, disk.segments().len()), (30, 14));
 }
 
@@ -184,11 +184,11 @@ fn a_damaged_byte_costs_at_most_one_event_which_is_counted() {
     let (name, size) = filled(2).0.segments().remove(0);
     for at in 0..size {
         let (disk, _) = filled(2);
-        disk.damage(&name, at).expect("the file should exist");
+        disk.damage(&name, at).unwrap();
         let spool = open(&disk, 2);
         let left = stored(&spool);
         assert!(left.iter().all(|(seq, event)| expected[seq] == *event));
-        let shrunk = shrink(&spool, u64::MAX, ShrinkPolicy::Oldest).expect("the step should succeed");
+        let shrunk = shrink(&spool, u64::MAX, ShrinkPolicy::Oldest).unwrap();
         assert!(shrunk.damaged <= 1, "byte {at}");
         assert_eq!(left.len() as u64 + shrunk.damaged, 20, "byte {at}");
         assert_eq!(spool.events(), left.len() as u64, "byte {at}");
@@ -198,9 +198,9 @@ fn a_damaged_byte_costs_at_most_one_event_which_is_counted() {
 #[test]
 fn the_events_of_a_missing_file_are_counted() {
     let (disk, spool) = filled(2);
-    disk.remove(&disk.segments()[0].0).expect("the file should be removed");
+    disk.remove(&disk.segments()[0].0).unwrap();
     assert_eq!(seqs(&spool), (11..=20).collect::<Vec<_>>());
-    let shrunk = shrink(&spool, u64::MAX, ShrinkPolicy::Oldest).expect("the step should succeed");
+    let shrunk = shrink(&spool, u64::MAX, ShrinkPolicy::Oldest).unwrap();
     assert_eq!((shrunk.damaged, spool.events()), (10, 10));
 }
 
@@ -239,7 +239,7 @@ fn a_permanent_read_error_stops_neither_startup_nor_queries_nor_shrinking() {
             disk.fail_reads(&disk.segments()[0].0, at);
             disk.fail_reads("marks.0", 0);
             let spool = open(&disk, 2);
-            let found = spool.query(&query).expect("the query should succeed");
+            let found = spool.query(&query).unwrap();
             assert_eq!(found.items.len(), 1, "byte {at}");
             let lost = shrink_despite_errors(&spool, 3400, policy);
             let bytes: u64 = disk.segments().iter().map(|(_, bytes)| bytes).sum();
@@ -256,8 +256,8 @@ fn an_unreadable_segment_delays_the_import_and_can_be_deleted_by_hand() {
     disk.fail_reads(&name, IN_SUMMARY);
     assert!(import(&CrashKv::default(), Arc::new(disk.clone()), limits()).is_err());
     let spool = open(&disk, 2);
-    disk.remove(&name).expect("the file should be removed");
-    shrink(&spool, u64::MAX, ShrinkPolicy::Oldest).expect("the step should succeed");
+    disk.remove(&name).unwrap();
+    shrink(&spool, u64::MAX, ShrinkPolicy::Oldest).unwrap();
     assert_eq!(seqs(&spool), (11..=20).collect::<Vec<_>>());
 }
 

@@ -2,6 +2,7 @@
 //!
 //! The spool is the on-disk queue in which a node stores agent events until they are exported to a sink, such as
 //! Postgres. After each start, the node appends to a new stream, in which events are numbered from 1.
+#![allow(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 mod behavior;
 mod disk;

@@ -78,7 +78,7 @@ fn all_pages(spool: &Spool, query: &Query) -> Vec<Item> {
     let mut query = query.clone();
     let mut items = Vec::new();
     loop {
-        let found = spool.query(&query).expect("the query should succeed");
+        let found = spool.query(&query).unwrap();
         assert!(found.items.len() <= usize::from(query.limit));
         items.extend(found.items);
         match found.next {
@@ -95,20 +95,20 @@ fn open(disk: &Arc<dyn Directory>, number: u16, limits: SpoolLimits) -> Option<S
 
 fn run(disk: &Arc<dyn Directory>, segment_bytes: u64, steps: Vec<Step>, queries: &[Query]) {
     let limits = SpoolLimits { segment_bytes, expired_ms_max: 3, ..SpoolLimits::default() };
-    let mut spool = open(disk, 0, limits).expect("opening should succeed");
+    let mut spool = open(disk, 0, limits).unwrap();
     let mut last_seq = 0;
     let mut model = ReferenceModel::new();
     for step in steps {
         match step {
             Step::Append(events) => {
-                spool.append(&events, &documents_of(&events)).expect("the append should succeed");
+                spool.append(&events, &documents_of(&events)).unwrap();
                 for event in events {
                     last_seq += 1;
                     let position = Position { at_ms: event.at_ms, stream: spool.current().id, seq: last_seq };
                     model.insert(position, (spool.current().node, event));
                 }
             }
-            Step::Flush => drop(spool.flush().expect("the flush should succeed")),
+            Step::Flush => drop(spool.flush().unwrap()),
             Step::Reopen(number) => {
                 // an existing ID is rejected, and the current stream continues
                 if let Some(other) = open(disk, number, limits) {
@@ -117,14 +117,14 @@ fn run(disk: &Arc<dyn Directory>, segment_bytes: u64, steps: Vec<Step>, queries:
                 }
             }
             Step::Expire(before) => {
-                while spool.expire(before).expect("removal should succeed").more {}
+                while spool.expire(before).unwrap().more {}
                 model.retain(|position, _| position.at_ms >= before);
             }
             Step::Trim(upto) => {
                 let stream = spool.streams(1)[0].id;
                 let is_current = stream == spool.current().id;
                 let upto = if is_current { upto.min(spool.flushed()) } else { upto };
-                while spool.trim(stream, upto).expect("removal should succeed").more {}
+                while spool.trim(stream, upto).unwrap().more {}
                 model.retain(|position, _| position.stream != stream || position.seq > upto);
             }
         }
@@ -138,7 +138,7 @@ fn run(disk: &Arc<dyn Directory>, segment_bytes: u64, steps: Vec<Step>, queries:
     assert_eq!(spool.events(), model.len() as u64);
     let oldest = model.keys().next().map(|position| position.at_ms);
     assert_eq!(spool.oldest_at_ms(), oldest);
-    while spool.expire(u64::MAX).expect("removal should succeed").more {}
+    while spool.expire(u64::MAX).unwrap().more {}
     assert_eq!((spool.events(), spool.bytes()), (0, 0));
 }
 
@@ -166,9 +166,9 @@ proptest! {
         steps in prop::collection::vec(step(), 1..30),
         queries in prop::collection::vec(query(), 1..8),
     ) {
-        let dir = tempfile::tempdir().expect("a temp dir should be created");
+        let dir = tempfile::tempdir().unwrap();
         let disk = DiskDirectory::create(dir.path(), Disk::new(dir.path(), Some(0)))
-            .expect("opening should succeed");
+            .unwrap();
         let disk: Arc<dyn Directory> = Arc::new(disk);
         run(&disk, segment_bytes, steps, &queries);
     }

@@ -45,12 +45,12 @@ fn write(spool: &Spool, batches: Range<u64>, policy: ShrinkPolicy) -> u64 {
         let last = before + BATCH_EVENTS;
         let batch: Vec<Event> = (before + 1..=last).map(event).collect();
         let appended = spool.append(&batch, &events::documents_of(&batch));
-        appended.expect("the append should succeed");
-        assert_eq!(spool.flush().expect("the flush should succeed"), last);
+        appended.unwrap();
+        assert_eq!(spool.flush().unwrap(), last);
         // With so few steps, shrinking often continues after the next append.
         for _ in 0..4 {
             let shrunk = spool.shrink_to(SPOOL_BYTES, policy);
-            let shrunk = shrunk.expect("shrinking should succeed");
+            let shrunk = shrunk.unwrap();
             assert_eq!(shrunk.damaged, 0);
             lost += shrunk.collapsed + shrunk.dropped;
         }
@@ -60,8 +60,8 @@ fn write(spool: &Spool, batches: Range<u64>, policy: ShrinkPolicy) -> u64 {
 
 fn export(exporter: &mut Exporter, spool: &Spool, sink: &ModelSink) -> ExportStep {
     let step = exporter.step(spool, sink).now_or_never();
-    let step = step.expect("the model sink should not block");
-    let step = step.expect("the step should succeed");
+    let step = step.unwrap();
+    let step = step.unwrap();
     assert_eq!(step.lost_events, 0);
     step
 }
@@ -70,7 +70,7 @@ fn export(exporter: &mut Exporter, spool: &Spool, sink: &ModelSink) -> ExportSte
 fn check_query(spool: &Spool) {
     let query =
         Query { agent: events::agent(0), since_ms: None, until_ms: None, kinds: Vec::new(), below: None, limit: 50 };
-    let items = spool.query(&query).expect("the query should succeed").items;
+    let items = spool.query(&query).unwrap().items;
     assert!(items.is_sorted_by(|a, b| a.position > b.position));
     for item in items {
         let expected = event(item.position.seq);
@@ -81,11 +81,11 @@ fn check_query(spool: &Spool) {
 }
 
 fn check_threads(policy: ShrinkPolicy) {
-    let dir = tempfile::tempdir().expect("the directory should be created");
+    let dir = tempfile::tempdir().unwrap();
     let directory = DiskDirectory::create(dir.path(), Disk::new(dir.path(), Some(0)));
-    let directory = Arc::new(directory.expect("the directory should be created"));
+    let directory = Arc::new(directory.unwrap());
     let spool = Spool::open(directory, NodeId(1), StreamId(1), LIMITS);
-    let spool = &spool.expect("the spool should open");
+    let spool = &spool.unwrap();
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(ExportLimits { events: 8, lagging_steps_max: 2, ..ExportLimits::default() });
     let mut lost = write(spool, 0..EARLY_BATCHES, policy);
@@ -110,7 +110,7 @@ fn check_threads(policy: ShrinkPolicy) {
             exported += export(&mut exporter, spool, &sink).exported;
             thread::yield_now();
         }
-        lost += writer.join().expect("the writer should not panic");
+        lost += writer.join().unwrap();
     });
     let is_drained = (0..1000).any(|_| {
         exporter.settle();

@@ -56,7 +56,7 @@ pub(crate) struct World {
 }
 
 fn open(disk: &CrashDisk, number: u128, limits: SpoolLimits) -> Spool {
-    Spool::open(Arc::new(disk.clone()), NodeId(1), StreamId(number), limits).expect("the spool should open")
+    Spool::open(Arc::new(disk.clone()), NodeId(1), StreamId(number), limits).unwrap()
 }
 
 impl World {
@@ -84,7 +84,7 @@ impl World {
     }
 
     pub(crate) fn append(&mut self, events: &[Event]) {
-        self.spool.append(events, &documents_of(events)).expect("the append should succeed");
+        self.spool.append(events, &documents_of(events)).unwrap();
         self.record_appended(events);
     }
 
@@ -98,7 +98,7 @@ impl World {
     }
 
     pub(crate) fn flush(&mut self) {
-        assert_eq!(self.spool.flush().expect("the flush should succeed"), self.last_seq);
+        assert_eq!(self.spool.flush().unwrap(), self.last_seq);
         self.record_flushed();
     }
 
@@ -217,7 +217,7 @@ impl World {
         for stream in self.spool.streams(usize::MAX) {
             assert_eq!(stream.node, NodeId(1));
             let read = self.spool.read(stream.id, 0, usize::MAX, usize::MAX);
-            for spooled in read.expect("the read should succeed") {
+            for spooled in read.unwrap() {
                 let event_key = (stream.id, spooled.seq);
                 assert_eq!(self.appended.get(&event_key), Some(&spooled.event), "{event_key:?}");
                 event_keys.insert(event_key);
@@ -245,7 +245,7 @@ impl World {
             cursors.map(|(id, cursors)| (*id, cursors.latest)).collect()
         };
         let step = self.exporter.step(&self.spool, &self.sink);
-        let progress = step.now_or_never().expect("the model sink should not block");
+        let progress = step.now_or_never().unwrap();
         self.record_flushed();
         match &progress {
             Ok(progress) => self.is_sink_uncertain &= progress.more,
@@ -277,7 +277,7 @@ impl World {
     fn shrink_step(&mut self, cap: u64, policy: ShrinkPolicy) -> bool {
         let mut before = self.stored_events();
         before.extend(self.unflushed());
-        let shrunk = self.spool.shrink_to(cap, policy).expect("shrinking should succeed");
+        let shrunk = self.spool.shrink_to(cap, policy).unwrap();
         self.record_flushed();
         let mut after = self.stored_events();
         after.extend(self.unflushed());
@@ -365,7 +365,7 @@ impl World {
         self.flush();
         let mut idle_steps = 0;
         for _ in 0..10_000 {
-            let progress = self.export().expect("the export should succeed");
+            let progress = self.export().unwrap();
             self.check();
             idle_steps = if progress.more { 0 } else { idle_steps + 1 };
             if idle_steps > self.export_limits.lagging_steps_max {

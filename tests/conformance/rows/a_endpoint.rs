@@ -65,9 +65,9 @@ fn c_002_path() {
 }
 
 fn c_003_default_port() {
-    let directory = tempfile::TempDir::new().expect("a temp dir should be created");
-    let output = support::ampora(directory.path()).args(["check", "config"]).output().expect("the binary should run");
-    let text = String::from_utf8(output.stdout).expect("the bytes should be UTF-8");
+    let directory = tempfile::TempDir::new().unwrap();
+    let output = support::ampora(directory.path()).args(["check", "config"]).output().unwrap();
+    let text = String::from_utf8(output.stdout).unwrap();
     assert!(text.contains("127.0.0.1:4320"), "{text}");
 }
 
@@ -132,7 +132,7 @@ fn c_008_plain_and_tls() {
     {
         let mut http = Http::connect(plain.opamp);
         http.send(&request);
-        let (status, _) = http.try_head().expect("the server should respond");
+        let (status, _) = http.try_head().unwrap();
         assert!(status_line.contains(&format!(" {status} ")), "{status}");
         let (_, response) = secure.send_body(&[], &request, has_full_head);
         assert!(response.starts_with(status_line.as_bytes()), "{status_line}");

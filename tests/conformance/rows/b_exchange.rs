@@ -46,7 +46,7 @@ fn c_022_full_duplex() {
     let hash = server.assign_yaml(&agent.label, "receivers: {}\n");
     // the agent sends nothing, so the server pushes this message
     let push = agent.next();
-    assert_eq!(push.remote_config.expect("an offer should be present").config_hash, hash);
+    assert_eq!(push.remote_config.unwrap().config_hash, hash);
 
     // a large push must not disturb a message that the server has only partly received
     let mut agent = Agent::introduced(&server, Via::WebSocket);

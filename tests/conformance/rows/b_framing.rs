@@ -60,7 +60,7 @@ fn first_message(uid: uuid::Uuid) -> Vec<u8> {
 fn c_010_header_is_one_zero_byte() {
     let mut ws = open();
     ws.send_body(&first_message(messages::uid()));
-    let frame = ws.frame().expect("the server should reply");
+    let frame = ws.frame().unwrap();
     assert_eq!((frame.opcode, frame.last), (BINARY, true));
     assert_eq!(frame.payload[..2], [0x00, 0x0A], "one zero byte, then field 1");
     assert_eq!(ws::decode_message(&frame).error_response, None);
@@ -150,7 +150,7 @@ fn c_018_binary_only() {
     ws.send(PING, b"x");
     let mut opcodes = Vec::new();
     while opcodes.len() < 2 {
-        opcodes.push(ws.frame().expect("a frame should arrive").opcode);
+        opcodes.push(ws.frame().unwrap().opcode);
     }
     assert_eq!(opcodes, [BINARY, PONG]);
     ws.send(CLOSE, &1000_u16.to_be_bytes());
@@ -170,7 +170,7 @@ fn c_019_fragments() {
     }
     let mut pongs = 0;
     let reply = loop {
-        let frame = ws.frame().expect("a frame should arrive");
+        let frame = ws.frame().unwrap();
         match frame.opcode {
             PONG => pongs += 1,
             _ => break ws::decode_message(&frame),
@@ -179,7 +179,7 @@ fn c_019_fragments() {
     assert_eq!(reply.instance_uid, uid.as_bytes()[..]);
     assert_eq!(reply.error_response, None);
     while pongs < message.len() {
-        pongs += usize::from(ws.frame().expect("a frame should arrive").opcode == PONG);
+        pongs += usize::from(ws.frame().unwrap().opcode == PONG);
     }
 }
 
@@ -187,7 +187,7 @@ fn c_020_ping_and_pong() {
     let mut ws = open();
     for content in [&b""[..], b"are you there", &[0xA5; 125]] {
         ws.send(PING, content);
-        let frame = ws.frame().expect("a pong should arrive");
+        let frame = ws.frame().unwrap();
         assert_eq!((frame.opcode, frame.payload.as_slice()), (PONG, content));
     }
     ws.send(PONG, b"unsolicited");

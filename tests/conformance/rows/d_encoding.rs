@@ -96,7 +96,7 @@ fn is_response_compressed(server: &Server, accept: &[&str]) -> bool {
         None | Some("identity") => response.body,
         Some("gzip") => {
             let mut body = Vec::new();
-            GzDecoder::new(&response.body[..]).read_to_end(&mut body).expect("the body should be valid gzip");
+            GzDecoder::new(&response.body[..]).read_to_end(&mut body).unwrap();
             body
         }
         Some(other) => panic!("{other} was not asked for"),
@@ -119,7 +119,7 @@ fn c_042_response_compression() {
     assert_eq!(response.header("content-encoding"), Some("gzip"));
     assert!(response.body.len() < 5000, "{}", response.body.len());
     let mut body = Vec::new();
-    GzDecoder::new(&response.body[..]).read_to_end(&mut body).expect("the body should be valid gzip");
+    GzDecoder::new(&response.body[..]).read_to_end(&mut body).unwrap();
     assert_eq!(read_body(&body).remote_config.expect("the offer").config_hash, hash);
     assert!(!is_response_compressed(&server, &[]), "without the header, nothing is compressed");
     assert!(!is_response_compressed(&server, &["gzip;q=0"]), "the client refuses gzip with q=0");

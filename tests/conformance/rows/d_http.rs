@@ -125,7 +125,7 @@ fn c_046_bare_poll() {
     agent.capabilities = 0;
     assert_eq!(agent.offer().config_hash, hash);
     let view = server.wait_for_agent("the agent", agent.uid, |_| true);
-    let names = view["capabilities"].as_array().expect("capabilities should be an array");
+    let names = view["capabilities"].as_array().unwrap();
     assert!(names.iter().any(|name| name == "AcceptsRemoteConfig"), "{view}");
 }
 
@@ -169,7 +169,7 @@ fn c_049_overlapping_requests() {
         let replies: Vec<_> = std::thread::scope(|scope| {
             let send_request = || scope.spawn(|| read(&post(&server, &[], &body)));
             let threads = [send_request(), send_request(), send_request()];
-            threads.map(|thread| thread.join().expect("the server should reply")).to_vec()
+            threads.map(|thread| thread.join().unwrap()).to_vec()
         });
         for reply in replies {
             assert_eq!(reply.instance_uid, agent.uid.as_bytes()[..]);

@@ -138,7 +138,7 @@ impl Rng {
     }
 
     fn below(&mut self, bound: usize) -> usize {
-        usize::try_from(self.next() >> 1).expect("usize should have 64 bits") % bound
+        usize::try_from(self.next() >> 1).unwrap() % bound
     }
 
     fn bytes(&mut self, length: usize) -> Vec<u8> {

@@ -122,8 +122,8 @@ fn request_new_uid(agent: &mut Agent<'_>) -> Uuid {
     message.flags = 1;
     let reply = agent.request(&message);
     assert_eq!(reply.instance_uid, agent.uid.as_bytes()[..], "the reply is addressed to the old UID");
-    let assigned = reply.agent_identification.expect("a new UID should be assigned").new_instance_uid;
-    Uuid::from_slice(&assigned).expect("the UID should have 16 bytes")
+    let assigned = reply.agent_identification.unwrap().new_instance_uid;
+    Uuid::from_slice(&assigned).unwrap()
 }
 
 fn c_065_requested_uid() {
@@ -155,7 +155,7 @@ fn c_067_unique_uids() {
         let mut message = messages::bare(agent.uid, 0);
         message.flags = 1;
         let reply = agent.request(&message);
-        uids.insert(reply.agent_identification.expect("a UID should be present").new_instance_uid);
+        uids.insert(reply.agent_identification.unwrap().new_instance_uid);
     }
     assert_eq!(uids.len(), 200);
 }

@@ -38,7 +38,7 @@ fn silent_agent_connections_are_evicted() {
     let initial_peak = server.peak_memory();
     let mut silent = Vec::new();
     for number in 0..SLOTS + EXCESS {
-        silent.push(TcpStream::connect(server.opamp).expect("connecting should succeed"));
+        silent.push(TcpStream::connect(server.opamp).unwrap());
         if number % 500 == 0 {
             assert_eq!(bystander.send_heartbeat().error_response, None, "other agents are served");
         }
@@ -61,8 +61,7 @@ fn silent_admin_connections_are_evicted() {
     const SLOTS: usize = 2048;
     let server = Server::start(&[]);
     let initial_peak = server.peak_memory();
-    let silent: Vec<_> =
-        (0..SLOTS + 100).map(|_| TcpStream::connect(server.admin).expect("connecting should succeed")).collect();
+    let silent: Vec<_> = (0..SLOTS + 100).map(|_| TcpStream::connect(server.admin).unwrap()).collect();
     let mut latencies = Latencies::default();
     for _ in 0..10 {
         let since = Stopwatch::now();
@@ -196,7 +195,7 @@ fn unread_admin_responses_time_out() {
     let request = [http::head("GET", "/api/v1/openapi.json", &[]), b"\r\n".to_vec()].concat();
     let mut clients: Vec<_> = (0..3).map(|_| Http::connect(server.admin)).collect();
     for http in &mut clients {
-        http.stream.set_nonblocking(true).expect("the socket should become nonblocking");
+        http.stream.set_nonblocking(true).unwrap();
         // send as much as the server accepts
         while http.try_send(&request.repeat(100)) {}
     }

@@ -21,7 +21,7 @@ pub(crate) const FORGOTTEN_AGENT_TESTS: &[(&str, fn())] = &[
 fn forget(server: &Server, agent: &Agent<'_>) -> StatusCode {
     let path = format!("/agents/{}", agent.uid);
     let (status, _) = server.request("DELETE", &path, &Value::Null);
-    StatusCode::from_u16(status).expect("a status should be returned")
+    StatusCode::from_u16(status).unwrap()
 }
 
 /// A collector's OpAMP extension uses a new UID after every restart unless a UID is configured.

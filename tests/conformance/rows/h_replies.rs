@@ -107,7 +107,7 @@ fn c_087_no_empty_error() {
     let mut agent = Agent::new(&server, Via::WebSocket);
     let body = agent.full().encode_to_vec();
     agent.ws().send_body(&body);
-    let frame = agent.ws().frame().expect("the server should reply");
+    let frame = agent.ws().frame().unwrap();
     // `error_response` (field 2, key 0x12) would follow the header byte and the 18 bytes of the UID field
     assert_eq!(frame.opcode, BINARY);
     assert_ne!(frame.payload[19], 0x12);
@@ -165,7 +165,7 @@ fn c_090_texts_without_secrets() {
         // append a second health status whose text is not valid UTF-8
         broken.extend(messages::field(5, &messages::field(3, b"token=hunter2\xFF")));
         let reply = agent.request_bytes(&broken);
-        let error = reply.error_response.expect("the reply should be an error");
+        let error = reply.error_response.unwrap();
         assert!(error.error_message.len() > 10, "{}", error.error_message);
         for secret in ["hunter2", ".rs:", "panicked", "/src/"] {
             assert!(!error.error_message.contains(secret), "{}", error.error_message);

@@ -203,7 +203,7 @@ fn c_111_effective_config_bytes() {
         let view = server.wait_for_resource("the files", agent.uid, "/effective-config", |config| {
             config["files"].as_array().is_some_and(|view| view.len() == files.len())
         });
-        let view = view["files"].as_array().expect("files should be present");
+        let view = view["files"].as_array().unwrap();
         for (name, _) in &files {
             assert!(view.iter().any(|file| file["name"] == *name), "{name:.40}");
         }
@@ -230,7 +230,7 @@ fn c_112_effective_config_secrets() {
     assert!(!String::from_utf8_lossy(&refused.body).contains("example.org"));
     assert!(!server.log().contains("hunter2"));
     use std::os::unix::fs::PermissionsExt;
-    let bodies = std::fs::metadata(server.data_dir().join("bodies")).expect("the directory should be accessible");
+    let bodies = std::fs::metadata(server.data_dir().join("bodies")).unwrap();
     assert_eq!(bodies.permissions().mode() & 0o077, 0, "other users cannot read the `bodies` directory");
 }
 

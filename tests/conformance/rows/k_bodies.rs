@@ -17,10 +17,10 @@ fn c_132_file_names() {
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         server.assign(&agent.label, &[("", "text/yaml", b"a: 1\n")]);
-        let files = agent.offer().config.expect("files should be present").config_map;
+        let files = agent.offer().config.unwrap().config_map;
         assert_eq!(files.into_keys().collect::<Vec<_>>(), [""]);
         server.assign(&agent.label, &[("b", "text/yaml", b"b: 1\n"), ("a", "text/yaml", b"a: 1\n")]);
-        let files = agent.offer().config.expect("files should be present").config_map;
+        let files = agent.offer().config.unwrap().config_map;
         assert_eq!(files.into_keys().collect::<Vec<_>>(), ["a", "b"]);
     }
     let duplicate_names = serde_json::json!({"files": [{"name": "a", "body": "x: 1"}, {"name": "a", "body": "y: 1"}]});
@@ -32,7 +32,7 @@ fn c_133_content_type() {
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         server.assign(&agent.label, &[("a", "text/yaml", b"a: 1\n"), ("b", "text/x-other", b"...")]);
-        let files = agent.offer().config.expect("files should be present").config_map;
+        let files = agent.offer().config.unwrap().config_map;
         assert_eq!(files["a"].content_type, "text/yaml");
         assert_eq!(files["b"].content_type, "text/x-other");
     }
@@ -43,7 +43,7 @@ fn c_134_no_role() {
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         server.assign_yaml(&agent.label, "a: 1\n");
-        let files = agent.offer().config.expect("files should be present").config_map;
+        let files = agent.offer().config.unwrap().config_map;
         assert!(files.values().all(|file| file.role.is_empty()));
     }
 }
@@ -54,18 +54,14 @@ fn c_136_files_with_the_hash() {
         let mut agent = Agent::introduced(&server, via);
         server.assign_yaml(&agent.label, "a: 1\n");
         let first = agent.offer();
-        assert_eq!(first.config.expect("files should be present").config_map.len(), 1);
+        assert_eq!(first.config.unwrap().config_map.len(), 1);
         agent.report(&[1; 32], ampora_proto::wire::RemoteConfigStatuses::Applied);
         let (status, dispatch) = server.dispatch("push_config", agent.uid);
         assert_eq!(status, 202, "{dispatch}");
         agent.offers.clear();
         let second_offer = agent.offer();
         assert_eq!(second_offer.config_hash, first.config_hash);
-        assert_eq!(
-            second_offer.config.expect("files should be present").config_map.len(),
-            1,
-            "the files are sent again"
-        );
+        assert_eq!(second_offer.config.unwrap().config_map.len(), 1, "the files are sent again");
     }
 }
 
@@ -84,7 +80,7 @@ fn c_137_byte_for_byte() {
         let hash = server.assign(&agent.label, &files);
         let offer = agent.offer();
         assert_eq!(offer.config_hash, hash);
-        let map = offer.config.expect("files should be present").config_map;
+        let map = offer.config.unwrap().config_map;
         assert_eq!(map.len(), files.len());
         for (name, content_type, body) in files {
             let file = &map[name];

@@ -49,7 +49,7 @@ fn c_205_silence_without_heartbeats() {
     // six pings span three heartbeat windows, in which the agent sends nothing but pongs
     for _ in 0..6 {
         let ws = agent.ws();
-        let frame = ws.frame().expect("a ping should arrive");
+        let frame = ws.frame().unwrap();
         assert_eq!(frame.opcode, PING);
         ws.send(PONG, &frame.payload);
     }
@@ -58,7 +58,7 @@ fn c_205_silence_without_heartbeats() {
 }
 
 fn c_210_generous_window() {
-    let directory = tempfile::TempDir::new().expect("a temporary directory should be created");
+    let directory = tempfile::TempDir::new().unwrap();
     let output = support::ampora(directory.path()).args(["check", "config"]).output().expect("the binary runs");
     let text = String::from_utf8(output.stdout).expect("valid UTF-8");
     assert!(text.contains("heartbeat_window_seconds: 90"), "{text}");

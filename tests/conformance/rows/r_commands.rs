@@ -31,7 +31,7 @@ pub(crate) const ROWS: &[Row] = &[
 fn restart(server: &Server, agent: &Agent<'_>) -> String {
     let (status, dispatch) = server.dispatch("restart", agent.uid);
     assert_eq!(status, 202, "{dispatch}");
-    format!("/dispatches/{}", dispatch["id"].as_str().expect("the ID should be a string"))
+    format!("/dispatches/{}", dispatch["id"].as_str().unwrap())
 }
 
 fn wait_for_delivery(server: &Server, path: &str, state: &str) -> Value {

@@ -95,7 +95,7 @@ fn send(agent: &Agent<'_>, capability: &str, data: &[u8]) -> (u16, Value) {
 fn queue_message(agent: &Agent<'_>, data: &[u8]) -> String {
     let (status, dispatch) = send(agent, CAPABILITY, data);
     assert_eq!(status, 202, "{dispatch}");
-    format!("/dispatches/{}", dispatch["id"].as_str().expect("the ID should be a string"))
+    format!("/dispatches/{}", dispatch["id"].as_str().unwrap())
 }
 
 fn next_custom_message(agent: &mut Agent<'_>) -> CustomMessage {
@@ -193,7 +193,7 @@ fn check_many_capabilities(agent: &mut Agent<'_>) {
     }
     let (status, dispatch) = send(agent, "org.example.cap.200", b"");
     assert_eq!(status, 202, "{dispatch}");
-    let path = format!("/dispatches/{}", dispatch["id"].as_str().expect("the ID should be a string"));
+    let path = format!("/dispatches/{}", dispatch["id"].as_str().unwrap());
     agent.send_heartbeats(1);
     wait_for_delivery(agent, &path, "failed");
 }

@@ -190,8 +190,8 @@ fn c_277_shared_socket() {
     let mut offered = std::collections::BTreeMap::new();
     while offered.len() < uids.len() {
         let message = ws.message();
-        let uid = uuid::Uuid::from_slice(&message.instance_uid).expect("a UID should be present");
-        let hash = message.remote_config.expect("an offer should be present").config_hash;
+        let uid = uuid::Uuid::from_slice(&message.instance_uid).unwrap();
+        let hash = message.remote_config.unwrap().config_hash;
         assert!(offered.insert(uid, hash).is_none(), "one offer for each agent");
     }
     for (index, uid) in uids.iter().enumerate() {

@@ -42,7 +42,7 @@ fn report(agent: &mut Agent<'_>, host: &str) -> ServerToAgent {
 
 fn assigned_uid(reply: &ServerToAgent) -> Option<Uuid> {
     let identification = reply.agent_identification.as_ref()?;
-    Some(Uuid::from_slice(&identification.new_instance_uid).expect("the UID should have 16 bytes"))
+    Some(Uuid::from_slice(&identification.new_instance_uid).unwrap())
 }
 
 /// Lets two agents with one UID send messages in turn until one of them receives another UID. Returns whether that

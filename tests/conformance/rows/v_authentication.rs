@@ -184,7 +184,7 @@ fn c_287_bound_to_the_agent() {
 
 /// Returns whether any file below `dir`, except `admin.token`, contains these bytes.
 fn any_file_contains(dir: &Path, bytes: &[u8]) -> bool {
-    fs::read_dir(dir).expect("the directory should be accessible").any(|entry| {
+    fs::read_dir(dir).unwrap().any(|entry| {
         let path = entry.expect("an entry").path();
         if path.is_dir() {
             return any_file_contains(&path, bytes);
@@ -260,7 +260,7 @@ fn c_290_failures_are_rate_limited() {
     assert_eq!(messages::error(&agent.hello()), None);
     let retry_after_seconds = |response: Response| match response.status {
         401 => None,
-        429 => response.header("retry-after").map(|text| text.parse::<u64>().expect("should be whole seconds")),
+        429 => response.header("retry-after").map(|text| text.parse::<u64>().unwrap()),
         other => panic!("{other}"),
     };
     for request in [upgrade, poll] {

@@ -15,7 +15,7 @@ fn is_served(reply: &ServerToAgent) -> bool {
 
 fn token_uses(server: &Server, id: &str) -> Value {
     let listed = server.get("/enrollment-tokens?limit=1000");
-    let mut items = listed["items"].as_array().expect("items should be an array").iter();
+    let mut items = listed["items"].as_array().unwrap().iter();
     let found = items.find(|item| item["id"] == id);
     found.expect("the token")["used"].clone()
 }
@@ -54,7 +54,7 @@ pub(crate) fn an_expired_token_rejects_only_new_agents() {
     agent.wait_for_session();
     until_true("the token has expired", || {
         let listed = server.get("/enrollment-tokens?limit=1000");
-        let mut items = listed["items"].as_array().expect("items should be an array").iter();
+        let mut items = listed["items"].as_array().unwrap().iter();
         items.any(|item| item["id"] == id.as_str() && item["state"] == "expired")
     });
     for via in BOTH {
@@ -126,8 +126,8 @@ pub(crate) fn requesting_a_uid_counts_as_one_token_use() {
         let (id, token) = server.create_enrollment_token(&json!({"uses": 1}));
         let mut agent = Agent::with_token(&server, via, messages::uid(), &token);
         let reply = agent.hello_with(|message| message.flags = 0x1);
-        let assigned = reply.agent_identification.expect("a UID should be present");
-        agent.uid = Uuid::from_slice(&assigned.new_instance_uid).expect("a UID should be present");
+        let assigned = reply.agent_identification.unwrap();
+        agent.uid = Uuid::from_slice(&assigned.new_instance_uid).unwrap();
         assert!(is_served(&agent.hello()));
         agent.wait_for_session();
         assert_eq!(token_uses(&server, &id), 1);
@@ -143,8 +143,8 @@ pub(crate) fn an_assigned_uid_is_bound_to_its_token() {
         let old = messages::uid();
         let mut agent = Agent::with_token(&server, via, old, &token);
         let reply = agent.hello_with(|message| message.flags = 0x1);
-        let assigned = reply.agent_identification.expect("a UID should be present");
-        agent.uid = Uuid::from_slice(&assigned.new_instance_uid).expect("a UID should be present");
+        let assigned = reply.agent_identification.unwrap();
+        agent.uid = Uuid::from_slice(&assigned.new_instance_uid).unwrap();
         assert!(is_served(&agent.hello()));
         agent.wait_for_session();
         let before = server.get(&format!("/agents/{}", agent.uid));

@@ -81,9 +81,7 @@ fn c_292_error_message_describes_the_problem() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
-        let text = |body: &[u8], agent: &mut Agent<'_>| {
-            agent.request_bytes(body).error_response.expect("the reply should be an error").error_message
-        };
+        let text = |body: &[u8], agent: &mut Agent<'_>| agent.request_bytes(body).error_response.unwrap().error_message;
         let wrong_uid = text(&messages::field(1, b"short"), &mut agent);
         assert!(wrong_uid.contains("instance_uid"), "{wrong_uid}");
         let wrong_bytes = text(&[0xFF; 9], &mut agent);

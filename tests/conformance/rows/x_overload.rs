@@ -108,10 +108,10 @@ fn c_301_retry_in_nanoseconds() {
     let _connected = Agent::introduced(&server, Via::WebSocket);
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
-        let error = agent.hello().error_response.expect("the reply should be an error");
+        let error = agent.hello().error_response.unwrap();
         let Some(Details::RetryInfo(retry)) = error.details else { panic!("{error:?}") };
         assert!(retry.retry_after_nanoseconds >= 30_000_000_000, "{retry:?}");
-        let error = agent.request_bytes(&[0xFF; 9]).error_response.expect("the reply should be an error");
+        let error = agent.request_bytes(&[0xFF; 9]).error_response.unwrap();
         assert_eq!(error.details, None);
     }
 }
@@ -144,7 +144,7 @@ fn c_305_retry_after_is_randomized() {
     let waits = std::cell::RefCell::new(BTreeSet::new());
     for_each_refusal(&["opamp.accept_rate_per_second=2"], |refused| {
         let wait = refused.header("retry-after").expect("a Retry-After header");
-        waits.borrow_mut().insert(wait.parse::<u32>().expect("should be whole seconds"));
+        waits.borrow_mut().insert(wait.parse::<u32>().unwrap());
     });
     assert!(waits.borrow().len() >= 5, "{waits:?}");
 }

@@ -67,7 +67,7 @@ fn c_306_throttled_agents_stay_connected() {
         let refused = http::once(server.opamp, "POST", Server::PATH, &headers, &body);
         assert_eq!(refused.status, 503);
         let wait = refused.header("retry-after").expect("a Retry-After header");
-        let wait = wait.parse::<u64>().expect("should be whole seconds");
+        let wait = wait.parse::<u64>().unwrap();
         if wait >= 9 {
             break (since, wait);
         }
@@ -101,7 +101,7 @@ fn c_308_storm_of_connections() {
                         latencies.record(since.elapsed());
                         if response.status == 503 {
                             let wait = response.header("retry-after").expect("a Retry-After header");
-                            assert!(wait.parse::<u64>().expect("should be whole seconds") >= 1);
+                            assert!(wait.parse::<u64>().unwrap() >= 1);
                             refused += 1;
                         }
                     }

@@ -21,7 +21,7 @@ impl Machine {
     /// Creates a machine with an empty disk. All its files are in `home`.
     pub(crate) fn new(home: &Path) -> Self {
         let image = home.join("disk-0");
-        let file = fs::File::create(&image).expect("the image should be created");
+        let file = fs::File::create(&image).unwrap();
         file.set_len(DISK_BYTES).expect("the image can be resized");
         run("mkfs.ext4", &["-q", "-F", path_str(&image)]);
         Self::boot(home, image)
@@ -30,7 +30,7 @@ impl Machine {
     /// Mounts a disk image. The file system replays its journal, but `fsck` is not run.
     fn boot(home: &Path, image: PathBuf) -> Self {
         let mount_point = home.join("mount");
-        fs::create_dir_all(&mount_point).expect("the mount point should be created");
+        fs::create_dir_all(&mount_point).unwrap();
         let (disk, mount_point) = (path_str(&image), path_str(&mount_point));
         let mount = format!("mount -o loop '{disk}' '{mount_point}' && echo mounted && exec sleep 3600");
         let mut namespace_holder = Command::new("unshare")
@@ -40,7 +40,7 @@ impl Machine {
             .spawn()
             .expect("unshare runs");
         let mut printed = [0; 8];
-        let out = namespace_holder.stdout.as_mut().expect("stdout should be piped");
+        let out = namespace_holder.stdout.as_mut().unwrap();
         let mounted = out.read_exact(&mut printed);
         assert!(
             mounted.is_ok() && printed == *b"mounted\n",
@@ -79,7 +79,7 @@ impl Machine {
     pub(crate) fn boot_again(self, image: PathBuf) -> Self {
         let (home, old) = (self.home.clone(), self.image.clone());
         drop(self);
-        fs::remove_file(old).expect("the old image should exist");
+        fs::remove_file(old).unwrap();
         Self::boot(&home, image)
     }
 }

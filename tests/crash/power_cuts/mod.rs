@@ -62,7 +62,7 @@ async fn twenty_power_cuts_lose_nothing() {
     println!("AMPORA_SEED={seed}");
     let began = Instant::now();
     let mut rng = StdRng::seed_from_u64(seed);
-    let home = tempfile::tempdir().expect("a temporary directory should be created");
+    let home = tempfile::tempdir().unwrap();
     let mut machine = Machine::new(home.path());
     let mut clients: Vec<_> = (0..CLIENTS).map(|name| Client::new(name, rng.random())).collect();
     for cut in 1..=CUTS {

@@ -60,7 +60,7 @@ impl Cluster {
         let path = format!("/groups/{name}");
         let (status, response) = self.change(slot, Method::PUT, &path, &body);
         assert!(matches!(status, 200 | 201), "{status}: {response}");
-        created["hash"].as_str().expect("the hash should be a string").to_owned()
+        created["hash"].as_str().unwrap().to_owned()
     }
 
     /// Repeats the creation of a group until it succeeds.

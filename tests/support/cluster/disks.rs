@@ -19,20 +19,20 @@ impl Cluster {
     /// Replaces the data directory of a stopped node by a copy.
     pub(crate) fn restore_disk(&self, slot: u64, copy: &Path) {
         let data = self.home_of(slot).join("data");
-        std::fs::remove_dir_all(&data).expect("the data directory should be removable");
-        std::fs::rename(copy, data).expect("the copy should be movable");
+        std::fs::remove_dir_all(&data).unwrap();
+        std::fs::rename(copy, data).unwrap();
     }
 }
 
 fn copy_dir(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).expect("the directory should be created");
-    for entry in std::fs::read_dir(from).expect("the directory should be readable") {
-        let entry = entry.expect("the entry should be readable");
+    std::fs::create_dir_all(to).unwrap();
+    for entry in std::fs::read_dir(from).unwrap() {
+        let entry = entry.unwrap();
         let to = to.join(entry.file_name());
-        if entry.file_type().expect("the file type should be readable").is_dir() {
+        if entry.file_type().unwrap().is_dir() {
             copy_dir(&entry.path(), &to);
         } else {
-            std::fs::copy(entry.path(), to).expect("the file should be copied");
+            std::fs::copy(entry.path(), to).unwrap();
         }
     }
 }

@@ -100,19 +100,19 @@ impl Cluster {
     fn create(settings: &[&str], net: Option<Net>) -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread();
         let mut cluster = Self {
-            home: tempfile::tempdir().expect("the directory should be created"),
+            home: tempfile::tempdir().unwrap(),
             nodes: BTreeMap::new(),
             flags: BTreeMap::new(),
             settings: settings.iter().map(|&line| line.to_owned()).collect(),
             net,
-            runtime: { runtime }.enable_all().build().expect("should start"),
+            runtime: { runtime }.enable_all().build().unwrap(),
             client: reqwest::Client::builder()
                 .no_proxy()
                 .timeout(REQUEST_TIMEOUT)
                 // drop idle connections before the node closes them
                 .pool_idle_timeout(Duration::from_secs(5))
                 .build()
-                .expect("the client should build"),
+                .unwrap(),
         };
         cluster.start(1, &[]);
         cluster
@@ -138,7 +138,7 @@ impl Cluster {
 
     pub(crate) fn home_of(&self, slot: u64) -> PathBuf {
         let home = self.home.path().join(slot.to_string());
-        std::fs::create_dir_all(&home).expect("the directory should be created");
+        std::fs::create_dir_all(&home).unwrap();
         home
     }
 
@@ -154,7 +154,7 @@ impl Cluster {
 
     /// Returns the network between the nodes.
     pub(crate) fn net(&self) -> &Net {
-        self.net.as_ref().expect("the network should exist")
+        self.net.as_ref().unwrap()
     }
 
     /// Returns all arguments of a node that was started before.
@@ -210,7 +210,7 @@ impl Cluster {
         });
         let starting: Vec<_> = starting.collect();
         for started in starting {
-            let (slot, node) = started.join().expect("the node should start");
+            let (slot, node) = started.join().unwrap();
             self.nodes.insert(slot, node);
         }
     }
@@ -229,7 +229,7 @@ impl Cluster {
 
     /// Starts a node again at its previous addresses.
     pub(crate) fn start_in_place(&mut self, addresses: &NodeAddresses) {
-        let flags = self.flags.get_mut(&addresses.slot).expect("the node should have been started before");
+        let flags = self.flags.get_mut(&addresses.slot).unwrap();
         for setting in &addresses.settings {
             flags.extend(["--set".to_owned(), setting.clone()]);
         }
@@ -244,7 +244,7 @@ impl Cluster {
             .args(["serve", "--data-dir", "data"])
             .args(self.args(slot, &flags))
             .output()
-            .expect("the binary should run");
+            .unwrap();
         let printed = String::from_utf8_lossy(&output.stderr).into_owned();
         (output.status, printed)
     }
@@ -254,17 +254,17 @@ impl Cluster {
     }
 
     pub(crate) fn kill(&mut self, slot: u64) {
-        self.nodes.remove(&slot).expect("the node should be running").kill();
+        self.nodes.remove(&slot).unwrap().kill();
     }
 
     pub(crate) fn stop(&mut self, slot: u64) {
-        let ended = self.nodes.remove(&slot).expect("the node should be running").stop();
+        let ended = self.nodes.remove(&slot).unwrap().stop();
         assert!(ended.success(), "{ended}");
     }
 
     /// Waits until a node has ended by itself. Returns its exit status and its log.
     pub(crate) fn wait_for_exit(&mut self, slot: u64) -> (ExitStatus, String) {
-        let mut node = self.nodes.remove(&slot).expect("the node should be running");
+        let mut node = self.nodes.remove(&slot).unwrap();
         let status = node.ended();
         (status, node.log())
     }
@@ -320,14 +320,14 @@ impl Cluster {
     pub(crate) fn metric(&self, slot: u64, name: &str) -> f64 {
         let url = format!("{}/metrics", self.url(slot));
         let text = self.runtime.block_on(async {
-            let response = self.client.get(url).send().await.expect("should respond");
-            response.text().await.expect("the body should be text")
+            let response = self.client.get(url).send().await.unwrap();
+            response.text().await.unwrap()
         });
         let line = text.lines().find_map(|line| {
             let rest = line.strip_prefix(name)?;
             rest.strip_prefix(' ')
         });
-        line.map_or(0.0, |value| value.parse().expect("should be a number"))
+        line.map_or(0.0, |value| value.parse().unwrap())
     }
 
     pub(crate) fn get(&self, slot: u64, path: &str) -> Value {
@@ -385,20 +385,20 @@ impl Cluster {
             leader = view["leader_id"].as_u64();
             leader.map(drop)
         });
-        leader.expect("a leader should have been found")
+        leader.unwrap()
     }
 
     /// Returns a running node other than `excluded`.
     pub(crate) fn other_node(&self, excluded: u64) -> u64 {
         let mut slots = self.nodes.keys().copied();
-        slots.find(|slot| *slot != excluded).expect("another node should be running")
+        slots.find(|slot| *slot != excluded).unwrap()
     }
 
     /// Creates a join token.
     pub(crate) fn join_token(&self, slot: u64, body: &Value) -> String {
         let (status, created) = self.post(slot, "/cluster/join-tokens", body);
         assert_eq!(status, 201, "{created}");
-        created["token"].as_str().expect("should be a string").to_owned()
+        created["token"].as_str().unwrap().to_owned()
     }
 
     /// Runs a command. Returns whether it succeeded, its output and its error output.
@@ -409,7 +409,7 @@ impl Cluster {
             .args(args)
             .args(["--url", &self.url(slot), "--token", &self.node(slot).token])
             .output()
-            .expect("the binary should run");
+            .unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         (output.status.success(), text(&output.stdout), text(&output.stderr))
     }

@@ -40,15 +40,15 @@ pub(super) fn create(prefix: &str) -> PathBuf {
     static ROOT: OnceLock<PathBuf> = OnceLock::new();
     let root = ROOT.get_or_init(|| {
         let root = tempfile::Builder::new().prefix("ampora-pg-").tempdir();
-        let root = root.expect("the directory should be created").keep();
+        let root = root.unwrap().keep();
         // other users may enter the directory but not list it
-        fs::set_permissions(&root, PermissionsExt::from_mode(0o711)).expect("the permissions should be set");
+        fs::set_permissions(&root, PermissionsExt::from_mode(0o711)).unwrap();
         spawn_cleanup(&root);
         root
     });
     let dir = tempfile::Builder::new().prefix(prefix).tempdir_in(root);
-    let dir = dir.expect("the directory should be created").keep();
-    fs::set_permissions(&dir, PermissionsExt::from_mode(0o755)).expect("the permissions should be set");
+    let dir = dir.unwrap().keep();
+    fs::set_permissions(&dir, PermissionsExt::from_mode(0o755)).unwrap();
     Account::get().set_owner(&dir);
     dir
 }
@@ -67,7 +67,7 @@ fn spawn_cleanup(root: &Path) {
         .process_group(0);
     // keeps the standard input open
     static CLEANUP: OnceLock<Child> = OnceLock::new();
-    drop(CLEANUP.set(cleanup.spawn().expect("the cleanup shell should start")));
+    drop(CLEANUP.set(cleanup.spawn().unwrap()));
 }
 
 /// The account under which servers run. Postgres refuses to run as root.
@@ -93,10 +93,10 @@ impl Account {
             if !rustix::process::getuid().is_root() {
                 return Self::Current;
             }
-            let users = fs::read_to_string("/etc/passwd").expect("/etc/passwd should be readable");
+            let users = fs::read_to_string("/etc/passwd").unwrap();
             let line = users.lines().find(|line| line.starts_with("postgres:"));
-            let fields: Vec<&str> = line.expect("the user postgres should exist").split(':').collect();
-            let number = |at: usize| fields[at].parse().expect("the ID should be a number");
+            let fields: Vec<&str> = line.unwrap().split(':').collect();
+            let number = |at: usize| fields[at].parse().unwrap();
             Self::Postgres { uid: number(2), gid: number(3) }
         })
     }
@@ -105,10 +105,10 @@ impl Account {
     /// mode.
     pub(super) fn set_owner(&self, path: &Path) {
         if path.is_file() {
-            fs::set_permissions(path, PermissionsExt::from_mode(0o600)).expect("the permissions should be set");
+            fs::set_permissions(path, PermissionsExt::from_mode(0o600)).unwrap();
         }
         if let Self::Postgres { uid, gid } = self {
-            chown(path, Some(*uid), Some(*gid)).expect("root should be able to change the owner");
+            chown(path, Some(*uid), Some(*gid)).unwrap();
         }
     }
 
@@ -153,16 +153,16 @@ impl Programs {
                 .ancestors()
                 .map(|dir| dir.join("tests/postgres/servers.sh"))
                 .find(|script| script.is_file());
-            let output = Command::new(script.expect("servers.sh should exist")).output();
-            let output = output.expect("the script should run");
+            let output = Command::new(script.unwrap()).output();
+            let output = output.unwrap();
             let printed = String::from_utf8_lossy(&output.stderr);
             drop(write!(std::io::stderr(), "{printed}"));
             assert!(output.status.success(), "{printed}");
-            let lines = String::from_utf8(output.stdout).expect("the output should be UTF-8");
+            let lines = String::from_utf8(output.stdout).unwrap();
             let path_of = |name: &str| {
                 let mut entries = lines.lines().filter_map(|line| line.split_once(' '));
                 let entry = entries.find(|(key, _)| *key == name);
-                PathBuf::from(entry.expect("the script should print this path").1)
+                PathBuf::from(entry.unwrap().1)
             };
             Self {
                 oldest: path_of("oldest"),

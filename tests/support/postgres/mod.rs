@@ -91,7 +91,7 @@ impl Server {
         run_checked(&mut copy);
         if space.is_some() {
             let mount_point = home.join("space");
-            fs::create_dir(&mount_point).expect("the directory should be created");
+            fs::create_dir(&mount_point).unwrap();
             Account::get().set_owner(&mount_point);
         }
         let settings = settings.iter().map(|&line| line.to_owned()).collect();
@@ -187,15 +187,15 @@ impl Server {
     /// Writes a file, readable only by the server, into the data directory.
     pub(crate) fn write(&self, name: &str, text: &str) {
         let path = self.home.join("data").join(name);
-        fs::write(&path, text).expect("the file should be written");
+        fs::write(&path, text).unwrap();
         Account::get().set_owner(&path);
     }
 
     /// Appends lines to `postgresql.conf` and reloads it. Settings that require a restart do not change.
     pub(crate) fn configure(&self, lines: &str) {
         let path = self.home.join("data/postgresql.conf");
-        let config = fs::read_to_string(&path).expect("postgresql.conf should be readable") + lines + "\n";
-        fs::write(&path, config).expect("the file should be written");
+        let config = fs::read_to_string(&path).unwrap() + lines + "\n";
+        fs::write(&path, config).unwrap();
         self.process.signal(home::Signal::HUP);
     }
 
@@ -254,7 +254,7 @@ fn template_data_dir(version: Version) -> &'static Path {
     BLANK[version as usize].get_or_init(|| {
         let home = home::create("blank");
         let password = home.join("password");
-        fs::write(&password, PASSWORD).expect("the file should be written");
+        fs::write(&password, PASSWORD).unwrap();
         Account::get().set_owner(&password);
         let programs = Programs::get().of(version);
         let mut initdb = Account::get().command(&programs.join("initdb"));
@@ -286,7 +286,7 @@ fn psql(programs: &Path, url: &str, sql: &str) -> String {
 
 /// Runs a program that must succeed. Returns its output.
 fn run_checked(command: &mut Command) -> String {
-    let output = command.output().expect("the program should start");
+    let output = command.output().unwrap();
     let printed = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{command:?}: {printed}");
     String::from_utf8_lossy(&output.stdout).trim_end().to_owned()
@@ -296,11 +296,11 @@ fn run_checked(command: &mut Command) -> String {
 pub(crate) fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let count = PORTS.end - PORTS.start;
-    let begin = u16::try_from(std::process::id() * 61 % u32::from(count)).expect("the offset should fit in a `u16`");
+    let begin = u16::try_from(std::process::id() * 61 % u32::from(count)).unwrap();
     let free = (0..count).find_map(|_| {
         let next = NEXT.fetch_add(1, Ordering::Relaxed) % count;
         let port = PORTS.start + (begin + next) % count;
         TcpListener::bind(("127.0.0.1", port)).ok().map(|_| port)
     });
-    free.expect("there should be a free port")
+    free.unwrap()
 }

@@ -29,7 +29,7 @@ impl Server {
             home.display(),
         );
         let file = home.join("pgbouncer.ini");
-        fs::write(&file, text).expect("the file should be written");
+        fs::write(&file, text).unwrap();
         Account::get().set_owner(&file);
         let pooler = Pooler { process: Process::new(&home, &home.join("pooler.log")), home };
         let mut command = Account::get().command(&Programs::get().pgbouncer);

@@ -33,25 +33,25 @@ impl Process {
     /// already in use.
     pub(super) fn start(&self, mut command: Command, is_ready: impl Fn(u32) -> bool) -> bool {
         let log = File::options().create(true).append(true).open(&self.log);
-        let log = log.expect("the log file should open");
-        let log_offset = log.metadata().expect("the log should have metadata").len();
+        let log = log.unwrap();
+        let log_offset = log.metadata().unwrap().len();
         command
-            .stdout(log.try_clone().expect("the log file should open"))
+            .stdout(log.try_clone().unwrap())
             .stderr(log)
             // signals to the process group of the tests must not reach the server
             .process_group(0);
-        let mut child = command.spawn().expect("the server should start");
+        let mut child = command.spawn().unwrap();
         for _ in 0..CHECKS_MAX {
-            if let Some(status) = child.try_wait().expect("waiting should succeed") {
-                let log = fs::read(&self.log).expect("the log should be readable");
-                let log_offset = usize::try_from(log_offset).expect("the offset should fit in a `usize`");
+            if let Some(status) = child.try_wait().unwrap() {
+                let log = fs::read(&self.log).unwrap();
+                let log_offset = usize::try_from(log_offset).unwrap();
                 let printed = String::from_utf8_lossy(&log[log_offset..]);
                 let is_taken = printed.contains("ddress already in use");
                 assert!(is_taken, "{command:?} ended with {status}:\n{printed}");
                 return false;
             }
             if is_ready(child.id()) {
-                *self.child.lock().expect("the lock should not be poisoned") = Some(child);
+                *self.child.lock().unwrap() = Some(child);
                 return true;
             }
             thread::park_timeout(CHECK_INTERVAL);
@@ -63,13 +63,13 @@ impl Process {
 
     /// Returns the ID of the main process.
     pub(super) fn id(&self) -> u32 {
-        let child = self.child.lock().expect("the lock should not be poisoned");
-        child.as_ref().expect("the process should be running").id()
+        let child = self.child.lock().unwrap();
+        child.as_ref().unwrap().id()
     }
 
     /// Sends a signal to the main process.
     pub(super) fn signal(&self, signal: Signal) {
-        if let Some(child) = &*self.child.lock().expect("the lock should not be poisoned") {
+        if let Some(child) = &*self.child.lock().unwrap() {
             // the process may have ended by itself
             let _ = kill_process(Pid::from_child(child), signal);
         }
@@ -96,8 +96,8 @@ impl Process {
     }
 
     fn wait(&self) {
-        if let Some(mut child) = self.child.lock().expect("the lock should not be poisoned").take() {
-            child.wait().expect("waiting should succeed");
+        if let Some(mut child) = self.child.lock().unwrap().take() {
+            child.wait().unwrap();
         }
         for _ in 0..CHECKS_MAX {
             if self.pids().is_empty() {
@@ -110,7 +110,7 @@ impl Process {
 
     /// Returns all processes with this working directory.
     fn pids(&self) -> Vec<Pid> {
-        let entries = fs::read_dir("/proc").expect("/proc should be readable").flatten();
+        let entries = fs::read_dir("/proc").unwrap().flatten();
         let running = entries.filter(|entry| fs::read_link(entry.path().join("cwd")).is_ok_and(|cwd| cwd == self.dir));
         let numbers = running.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
         numbers.filter_map(Pid::from_raw).collect()

@@ -17,14 +17,14 @@ impl Server {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .expect("the program should start");
-        let input = psql.stdin.as_mut().expect("the stream should be piped");
-        writeln!(input, "BEGIN; {sql};\n\\echo done").expect("psql should read its input");
+            .unwrap();
+        let input = psql.stdin.as_mut().unwrap();
+        writeln!(input, "BEGIN; {sql};\n\\echo done").unwrap();
         let mut printed = String::new();
-        let mut output = BufReader::new(psql.stdout.take().expect("the stream should be piped"));
+        let mut output = BufReader::new(psql.stdout.take().unwrap());
         while printed != "done\n" {
             printed.clear();
-            let read = output.read_line(&mut printed).expect("psql should print text");
+            let read = output.read_line(&mut printed).unwrap();
             assert_ne!(read, 0, "psql ended: {sql}");
         }
         Session(psql)

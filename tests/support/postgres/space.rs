@@ -59,19 +59,19 @@ impl Server {
     /// Returns the path of the small file system from the point of view of this process.
     fn path_from_outside(&self) -> PathBuf {
         let root = PathBuf::from(format!("/proc/{}/root", self.process.id()));
-        let home = self.home.strip_prefix("/").expect("the path should be absolute");
+        let home = self.home.strip_prefix("/").unwrap();
         root.join(home).join(NAME)
     }
 
     /// Fills the small file system completely.
     pub(crate) fn fill(&self) {
-        let mut file = File::create(self.path_from_outside().join("filler")).expect("the file should be written");
+        let mut file = File::create(self.path_from_outside().join("filler")).unwrap();
         let block = vec![b'x'; 4096];
         while file.write_all(&block).is_ok() {}
     }
 
     /// Frees the space again.
     pub(crate) fn empty(&self) {
-        fs::remove_file(self.path_from_outside().join("filler")).expect("the filler should exist");
+        fs::remove_file(self.path_from_outside().join("filler")).unwrap();
     }
 }

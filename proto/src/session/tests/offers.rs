@@ -212,7 +212,7 @@ fn each_new_process_without_a_configuration_gets_an_offer_at_once() {
             for _ in 0..6 {
                 let first_sequence = first_message.0.sequence_num;
                 assert_eq!(test.reply_to(first_message.clone()), offer(A), "{first_sequence}");
-                let report = test.report.take().expect("the message should produce a report");
+                let report = test.report.take().unwrap();
                 assert!(report.remote_config_status.is_some(), "an omitted status means no configuration");
                 test.reply_to(heartbeat(first_sequence + 1).status(&A, APPLIED));
                 assert_eq!(test.reply_to(heartbeat(first_sequence + 2)), ACK);

@@ -146,7 +146,7 @@ mod tests {
         let texts: Vec<&str> = texts.iter().map(|text| &**text).collect();
         let found = summarize(&texts);
         assert_eq!(found.len(), FAILURE_MESSAGES_MAX);
-        let others = 26 - (u32::try_from(FAILURE_MESSAGES_MAX).expect("the limit should fit") - 1);
+        let others = 26 - (u32::try_from(FAILURE_MESSAGES_MAX).unwrap() - 1);
         assert_eq!(found.last(), Some(&(String::new(), others, 3)));
     }
 }

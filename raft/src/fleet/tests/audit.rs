@@ -37,8 +37,8 @@ fn put_group(priority: i32) -> Proposal {
 #[test]
 fn a_record_contains_actor_address_action_and_both_states() {
     let mut log = Log { time_ms: 9, ..Log::default() };
-    let created = written_record(&apply_as_operator(&mut log, put_group(5))).expect("a record should be written");
-    let changed = written_record(&apply_as_operator(&mut log, put_group(6))).expect("a record should be written");
+    let created = written_record(&apply_as_operator(&mut log, put_group(5))).unwrap();
+    let changed = written_record(&apply_as_operator(&mut log, put_group(6))).unwrap();
     let group_json = |priority: i32, revision: u64| {
         format!(
             "{{\"assignment\":null,\"pace\":\"all-at-once\",\"priority\":{priority},\
@@ -73,7 +73,7 @@ fn setting_labels_and_removing_agents_leave_a_record() {
     log.add_agent(1, "prod");
     let proposal = set_labels(1, &[("team", "core"), ("env", "x\"y")]);
     let applied = apply_as_operator(&mut log, proposal.clone());
-    let audit_record = written_record(&applied).expect("a record should be written");
+    let audit_record = written_record(&applied).unwrap();
     assert_eq!((&*audit_record.action, &*audit_record.target), ("agent.label", &*uid(1).to_string()));
     assert_eq!((&*audit_record.before, &*audit_record.after), ("[]", "[\"env=x\\\"y\",\"team=core\"]"));
     assert_eq!(written_record(&apply_as_operator(&mut log, proposal)), None, "nothing changed");
@@ -84,7 +84,7 @@ fn setting_labels_and_removing_agents_leave_a_record() {
     assert_eq!(written_record(&refused), None);
     // Registering the node again ends the agent's session, so the agent can now be removed.
     log.register(NODE);
-    let audit_record = written_record(&apply_as_operator(&mut log, forget)).expect("a record should be written");
+    let audit_record = written_record(&apply_as_operator(&mut log, forget)).unwrap();
     assert_eq!((&*audit_record.action, &*audit_record.after), ("agent.forget", "null"));
     let before = "{\"agent_type\":\"\",\"labels\":[\"env=x\\\"y\",\"team=core\"],\"name\":\"web-1\",\"queued\":1}";
     assert_eq!(&*audit_record.before, before);
@@ -156,8 +156,7 @@ fn records_contain_neither_token_hashes_nor_message_data() {
         created_ms: 1,
         expires_at_ms: Some(2),
     };
-    let audit_record = written_record(&apply_as_operator(&mut log, Proposal::PutToken(PutToken { token })))
-        .expect("a record should be written");
+    let audit_record = written_record(&apply_as_operator(&mut log, Proposal::PutToken(PutToken { token }))).unwrap();
     let after = r#"{"expires_at_ms":2,"name":"ann","role":"operator"}"#;
     assert_eq!((&*audit_record.action, &*audit_record.after), ("token.put", after));
     let message = Proposal::CreateDispatch(CreateDispatch {
@@ -166,7 +165,7 @@ fn records_contain_neither_token_hashes_nor_message_data() {
         requires: 0,
         expires_in_ms: 5_000,
     });
-    let audit_record = written_record(&apply_as_operator(&mut log, message)).expect("a record should be written");
+    let audit_record = written_record(&apply_as_operator(&mut log, message)).unwrap();
     assert!(audit_record.after.contains(r#""data":{"bytes":8,"sha256":"5e884898"#), "{}", audit_record.after);
 }
 
@@ -177,7 +176,7 @@ fn the_oldest_record_is_removed_when_there_are_too_many() {
         let rows = [(RowKey::Meta, Row::Meta(Arc::default())), (RowKey::AuditHead, Row::AuditHead(Arc::new(head)))];
         Fleet::load(rows.into_iter())
     };
-    let mut log = Log { fleet: load_fleet(head(1)).expect("the rows should load"), ..Log::default() };
+    let mut log = Log { fleet: load_fleet(head(1)).unwrap(), ..Log::default() };
     let applied = apply_as_operator(&mut log, put_group(5));
     assert!(applied.puts.contains(&(RowKey::Audit(1), None)));
     assert_eq!((log.fleet.audit().first, log.fleet.audit().last), (2, AUDIT_RECORDS_MAX + 1));
@@ -202,7 +201,7 @@ fn old_records_are_removed_in_steps_and_the_chain_continues() {
     assert_eq!(log.apply(trim(259, 256)).puts, removals(259, 301));
     assert_eq!(oldest_seq(&log), 301);
     let head = log.fleet.audit().clone();
-    let next = written_record(&apply_as_operator(&mut log, put_group(1))).expect("a record should be written");
+    let next = written_record(&apply_as_operator(&mut log, put_group(1))).unwrap();
     assert_eq!((next.seq, next.previous), (301, head.hash));
     assert_eq!(oldest_seq(&log), 301);
 }
@@ -218,7 +217,7 @@ fn reading_unredacted_data_writes_an_audit_record() {
             hash: Some(crate::ids::BodyHash([5; 32])),
         })
     };
-    let audit_record = written_record(&apply_as_operator(&mut log, read(1))).expect("a record should be written");
+    let audit_record = written_record(&apply_as_operator(&mut log, read(1))).unwrap();
     assert_eq!((&*audit_record.action, &*audit_record.target), ("agent.read_raw", &*uid(1).to_string()));
     let after = format!("{{\"body\":\"effective-config\",\"hash\":\"{}\"}}", "05".repeat(32));
     assert_eq!((&*audit_record.before, &*audit_record.after), ("null", &*after));

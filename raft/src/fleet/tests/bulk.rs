@@ -76,11 +76,11 @@ impl BulkRestart {
     }
 
     fn dispatch_record(&self) -> &Dispatch {
-        self.log.fleet.dispatch(self.id).expect("dispatch should exist")
+        self.log.fleet.dispatch(self.id).unwrap()
     }
 
     fn progress(&self) -> &BulkProgress {
-        &self.dispatch_record().target.bulk().expect("the target should be bulk").progress
+        &self.dispatch_record().target.bulk().unwrap().progress
     }
 
     /// Applies the planner's next step, if there is one. Returns the delay before that step in milliseconds.
@@ -122,7 +122,7 @@ impl BulkRestart {
     }
 
     fn disconnect(&mut self, n: u64, reason: ReleaseReason) {
-        let fence = self.fence(n).expect("agent should be connected");
+        let fence = self.fence(n).unwrap();
         self.log.apply_batch(vec![SessionOp::Release { uid: uid(n), fence, reason, last_sequence: None }]);
     }
 

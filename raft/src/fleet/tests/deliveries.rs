@@ -13,12 +13,12 @@ fn sent(fence: Fence) -> MarkTo {
 }
 
 fn counts(log: &Log, id: DispatchId) -> Counts {
-    log.fleet.dispatch(id).expect("dispatch should exist").counts
+    log.fleet.dispatch(id).unwrap().counts
 }
 
 /// Applies the next step that creates deliveries for the agents that the dispatch's selector matches.
 fn expand(log: &mut Log, id: DispatchId) -> Applied {
-    let cursor = match log.fleet.dispatch(id).expect("dispatch should exist").state {
+    let cursor = match log.fleet.dispatch(id).unwrap().state {
         DispatchState::Expanding { cursor } => cursor,
         other => panic!("{other:?}"),
     };
@@ -42,7 +42,7 @@ fn a_delivery_finishes_once() {
     assert!(matches!(cancelled, Outcome::Deliveries { taken, .. } if taken.is_empty()));
     assert_eq!(log.delivery_state(id, 1), Some(DeliveryState::Succeeded));
     assert_eq!(counts(&log, id).succeeded, 1);
-    let state = log.fleet.dispatch(id).expect("dispatch should exist").state;
+    let state = log.fleet.dispatch(id).unwrap().state;
     assert!(matches!(state, DispatchState::Done { .. }));
 }
 
@@ -109,15 +109,11 @@ fn a_selector_is_expanded_in_the_order_of_uids() {
     log.add_agent(agents + 5, "prod");
     assert!(matches!(expand(&mut log, id).outcome, Outcome::Deliveries { more: false, .. }));
     let totals = counts(&log, id);
-    assert_eq!(
-        (totals.queued, totals.failed),
-        (u32::try_from(agents).expect("count should fit"), 1),
-        "one agent lacks the capability"
-    );
+    assert_eq!((totals.queued, totals.failed), (u32::try_from(agents).unwrap(), 1), "one agent lacks the capability");
     assert_eq!(log.delivery_state(id, 5), None);
     assert_eq!(log.delivery_state(id, agents), Some(DeliveryState::Failed(DeliveryError::LacksCapability)));
     assert_eq!(log.delivery_state(id, agents + 1), None, "agent is undescribed");
-    assert_eq!(log.fleet.dispatch(id).expect("dispatch should exist").state, DispatchState::Active);
+    assert_eq!(log.fleet.dispatch(id).unwrap().state, DispatchState::Active);
 }
 
 #[test]
@@ -131,7 +127,7 @@ fn an_expansion_without_matches_proceeds_in_steps_and_finishes() {
     let id = log.create_restart(Target::Selector(selector("env=none")));
     assert!(matches!(expand(&mut log, id).outcome, Outcome::Deliveries { more: true, .. }));
     assert!(matches!(expand(&mut log, id).outcome, Outcome::Deliveries { more: false, .. }));
-    let state = log.fleet.dispatch(id).expect("dispatch should exist").state;
+    let state = log.fleet.dispatch(id).unwrap().state;
     assert!(matches!(state, DispatchState::Done { .. }));
 }
 
@@ -184,7 +180,7 @@ fn a_cancellation_proceeds_in_steps_and_keeps_sent_deliveries() {
     let totals = counts(&log, id);
     // Two expansion steps created 512 deliveries, and one of them was already sent.
     assert_eq!((totals.queued, totals.sent, totals.cancelled), (0, 1, 511));
-    assert_eq!(log.fleet.dispatch(id).expect("dispatch should exist").state, DispatchState::Active);
+    assert_eq!(log.fleet.dispatch(id).unwrap().state, DispatchState::Active);
     assert!(log.mark(id, 0, MarkTo::Succeeded));
 }
 
@@ -221,5 +217,5 @@ fn only_finished_dispatches_are_removed_at_the_limit() {
         let row = log.fleet.row(&key)?;
         Some((key, row))
     });
-    assert_eq!(Fleet::load(rows).expect("the rows should load"), log.fleet);
+    assert_eq!(Fleet::load(rows).unwrap(), log.fleet);
 }

@@ -8,7 +8,7 @@ use crate::proposal::DeleteGroup;
 use crate::records::{Assignment, VersionRef};
 
 fn group_and_version(log: &Log, n: u64) -> (Option<String>, Option<(String, u32)>) {
-    let desired = log.fleet.desired(log.fleet.agent_record(uid(n)).expect("agent should exist"));
+    let desired = log.fleet.desired(log.fleet.agent_record(uid(n)).unwrap());
     (
         desired.group.map(|group| group.name.to_string()),
         desired.version.map(|version| (version.configuration.to_string(), version.version)),
@@ -63,7 +63,7 @@ fn at_equal_priority_a_group_with_conditions_wins_over_a_match_all_group() {
     }
     let rows = log.fleet.row_keys();
     let rows = rows.filter_map(|key| Some((key.clone(), log.fleet.row(&key)?)));
-    let loaded = Fleet::load(rows).expect("the rows should load");
+    let loaded = Fleet::load(rows).unwrap();
     assert_eq!(loaded, log.fleet);
 }
 
@@ -72,7 +72,7 @@ fn omitted_fields_of_a_group_keep_their_values() {
     let mut log = Log::with_node();
     log.add_version("edge", 1);
     log.put_group("g", 7, "env=prod", assign_newest("edge"));
-    let original = log.fleet.group("g").expect("group should exist").clone();
+    let original = log.fleet.group("g").unwrap().clone();
     let no_change = PutGroup {
         name: "g".into(),
         revision: Some(original.revision),
@@ -99,7 +99,7 @@ fn raising_the_threshold_moves_more_agents_to_the_next_version() {
         log.add_agent(n, "prod");
     }
     let agents_on_next = |log: &mut Log, assignment: &Assignment| {
-        let mut group = (**log.fleet.group("g").expect("group should exist")).clone();
+        let mut group = (**log.fleet.group("g").unwrap()).clone();
         group.assignment = Some(assignment.clone());
         log.fleet.derived.groups.insert(&Arc::new(group));
         (0..agents).filter(|n| group_and_version(log, *n).1 == Some(("c".into(), 2))).collect::<Vec<_>>()
@@ -110,7 +110,7 @@ fn raising_the_threshold_moves_more_agents_to_the_next_version() {
         assignment.threshold = quarters * (u64::MAX / 4);
         let current = agents_on_next(&mut log, &assignment);
         assert!(previous.iter().all(|n| current.contains(n)), "no agent returns to the old version");
-        let expected = usize::try_from(agents * quarters / 4).expect("count should fit");
+        let expected = usize::try_from(agents * quarters / 4).unwrap();
         assert!(current.len().abs_diff(expected) < 50, "{quarters}: {}", current.len());
         previous = current;
     }

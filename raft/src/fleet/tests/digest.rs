@@ -10,7 +10,7 @@ use super::*;
 fn reloaded(fleet: &Fleet) -> Fleet {
     let rows = fleet.row_keys();
     let rows = rows.filter_map(|key| fleet.row(&key).map(|row| (key, row)));
-    Fleet::load(rows).expect("the rows should load")
+    Fleet::load(rows).unwrap()
 }
 
 proptest! {

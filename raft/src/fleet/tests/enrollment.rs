@@ -51,7 +51,7 @@ impl Log {
     }
 
     fn server_labels(&self, n: u64) -> Vec<(Arc<str>, Arc<str>)> {
-        self.fleet.agent_record(uid(n)).expect("agent should exist").server_labels.clone()
+        self.fleet.agent_record(uid(n)).unwrap().server_labels.clone()
     }
 }
 
@@ -190,7 +190,7 @@ fn revoking_a_token_removes_its_agents_unless_labeled_or_configured() {
     let update = AgentUpdate { sent_hash: Some(hash(1)), ..AgentUpdate::default() };
     log.apply_batch(vec![report(3, update)]);
     let session = log.fleet.agent(uid(1)).and_then(|agent| agent.session);
-    let session = session.expect("the agent should have a session");
+    let session = session.unwrap();
     let revoked = log.revoke("a");
     let moved = Effect::SessionMoved { uid: uid(1), from: session.node, fence: session.fence };
     assert!(revoked.effects.contains(&moved), "{:?}", revoked.effects);
@@ -253,7 +253,7 @@ fn labels_of_a_token_take_precedence_if_not_all_fit() {
     assert!(matches!(refused, Outcome::Rejected(Rejection::TooLarge(_))));
     assert_eq!(log.try_enroll(1, "a"), OpOutcome::Done);
     // These operator labels take 390 of the 512 bytes allowed, which leaves no room for the label of token `b`.
-    let mut record = (**log.fleet.agent_record(uid(1)).expect("agent should exist")).clone();
+    let mut record = (**log.fleet.agent_record(uid(1)).unwrap()).clone();
     let operator_labels = (0..3).map(|n| (Arc::from(format!("o{n}")), Arc::from("x".repeat(128))));
     record.server_labels = operator_labels.collect();
     let entry = stamped(0, None, Proposal::SweepTokens(SweepTokens { limit: 1 }));

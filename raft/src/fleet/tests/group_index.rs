@@ -31,7 +31,7 @@ proptest! {
         log.apply(Proposal::SetLabels(SetLabels { agent: uid(1), labels: labels.collect() }));
         for (name, priority, text) in groups {
             log.put_group(&name, priority, &text, Assign::Keep);
-            let agent = log.fleet.agent(uid(1)).expect("agent should exist");
+            let agent = log.fleet.agent(uid(1)).unwrap();
             let matching = log.fleet.groups(None).filter(|group| group.selector.matches(agent));
             let expected = matching.min_by_key(|group| Reverse(group.priority)).cloned();
             prop_assert_eq!(log.fleet.desired(agent).group, expected);
@@ -47,7 +47,7 @@ fn the_index_narrows_800_groups_down_to_one_candidate() {
         log.put_group(&format!("g{n}"), 0, &text, Assign::Keep);
     }
     log.add_agent(1, "t799");
-    let agent = log.fleet.agent(uid(1)).expect("agent should exist");
+    let agent = log.fleet.agent(uid(1)).unwrap();
     let candidates = log.fleet.derived.groups.candidates(agent);
     let names: Vec<_> = candidates.flat_map(|groups| groups.values().map(|group| &*group.name)).collect();
     assert_eq!(names, ["g799"]);

@@ -105,7 +105,7 @@ fn the_oldest_unused_upload_is_removed_with_its_rows() {
     log.outcome(body_part(0, 0, 2, 10));
     log.outcome(body_part(0, 1, 2, 10));
     log.add_version("kept", 9);
-    for n in 1..u32::try_from(STAGED_BODIES_MAX).expect("limit should fit") {
+    for n in 1..u32::try_from(STAGED_BODIES_MAX).unwrap() {
         assert_eq!(log.apply(body_part(n, 0, 1, 1)).puts.len(), 1);
     }
     let last = log.apply(body_part(u32::MAX, 0, 1, 1));
@@ -139,9 +139,9 @@ fn only_content_of_the_newest_version_is_deduplicated() {
     assert_eq!(create_version(2), (4, hash(2), true), "switching back also creates a new version");
     let references = |n: u8| log.fleet.body(&hash(n)).map(|body| body.references);
     assert_eq!((references(1), references(2)), (Some(2), Some(2)));
-    assert_eq!(log.fleet.configuration("edge").expect("configuration should exist").newest, 4);
+    assert_eq!(log.fleet.configuration("edge").unwrap().newest, 4);
     let rows = log.fleet.row_keys().map(|key| {
-        let row = log.fleet.row(&key).expect("row should be in memory");
+        let row = log.fleet.row(&key).unwrap();
         (key, row)
     });
     assert!(Fleet::load(rows) == Ok(log.fleet.clone()), "rows of versions that share a body can be loaded");

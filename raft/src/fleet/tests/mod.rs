@@ -58,7 +58,7 @@ fn hash(n: u8) -> ConfigHash {
 }
 
 fn selector(text: &str) -> Selector {
-    Selector::parse(text).expect("the selector should parse")
+    Selector::parse(text).unwrap()
 }
 
 const NODE: NodeId = NodeId(1);
@@ -110,7 +110,7 @@ impl Log {
 
     /// Returns the current epoch of `NODE`.
     fn epoch(&self) -> Epoch {
-        self.fleet.node(NODE).expect("node should exist").epoch
+        self.fleet.node(NODE).unwrap().epoch
     }
 
     /// Applies `ops` as the next batch of `NODE`, and returns the outcome of each operation.

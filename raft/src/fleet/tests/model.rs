@@ -34,7 +34,7 @@ impl CheckedLog {
     pub(super) fn apply(&mut self, entry: &Entry) -> Applied {
         self.index += 1;
         let before = self.fleet.clone();
-        let mut loaded = Fleet::load(self.rows.clone().into_iter()).expect("the rows should load");
+        let mut loaded = Fleet::load(self.rows.clone().into_iter()).unwrap();
         assert_eq!(loaded, before, "the rows represent this fleet");
         let applied = self.fleet.apply(self.index, entry);
         let reapplied = loaded.apply(self.index, entry);
@@ -101,7 +101,7 @@ fn system_audit_count(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
         }
         Proposal::Tick(_) => {
             let live = before.nodes().filter(|node| node.live);
-            live.filter(|node| !after.node(node.id).expect("node should exist").live).count()
+            live.filter(|node| !after.node(node.id).unwrap().live).count()
         }
         Proposal::RegisterNode(registration) => {
             let liveness = before.liveness(registration.node);
@@ -212,9 +212,9 @@ fn check_deliveries(before: &Fleet, after: &Fleet, applied: &Applied) {
             }
             assert!(old.is_none_or(|old| !is_finished(old)), "a finished delivery changed");
             if delivery.state == DeliveryState::Sent {
-                let (node, epoch, fence) = delivery.sent_by.expect("sender should be recorded");
-                let agent = after.agent_record(delivery.agent).expect("agent should exist");
-                let session = after.valid_session(agent).expect("agent should be owned");
+                let (node, epoch, fence) = delivery.sent_by.unwrap();
+                let agent = after.agent_record(delivery.agent).unwrap();
+                let session = after.valid_session(agent).unwrap();
                 assert_eq!((node, epoch, fence), (session.node, session.epoch, session.fence));
             }
             let expected_effect = Effect::DeliveryChanged { dispatch: delivery.dispatch, agent: delivery.agent };
@@ -260,7 +260,7 @@ fn check_groups(before: &Fleet, after: &Fleet, applied: &Applied) {
         assert!(before.rollout_record(record.id) == Some(record) || has_effect(record.id));
     }
     for record in after.open_rollouts() {
-        let group = after.group(&record.group).expect("an open rollout should have a group");
+        let group = after.group(&record.group).unwrap();
         let target_hash = after.target_version(group).map(|version| version.hash);
         let is_rolling_back = record.state == crate::records::RolloutState::RollingBack;
         assert_eq!(target_hash == Some(record.to.hash), !is_rolling_back, "{record:?}");

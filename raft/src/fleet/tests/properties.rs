@@ -84,14 +84,14 @@ fn kind(proposal: &Proposal) -> &'static str {
 fn count_kind(effective: &KindCounts, audited: &KindCounts, entry: &Entry, applied: &Applied) {
     let mut puts = applied.puts.iter();
     if puts.any(|put| matches!(put, (RowKey::Audit(_), Some(_)))) {
-        let mut audited = audited.lock().expect("lock should be unpoisoned");
+        let mut audited = audited.lock().unwrap();
         *audited.entry(kind(&entry.proposal)).or_default() += 1;
     }
     let changed_a_delivery = matches!(&applied.outcome, Outcome::Deliveries { taken, .. } if !taken.is_empty());
     let is_no_op = matches!(&applied.outcome, Outcome::Deliveries { .. }) && !changed_a_delivery;
     let is_no_op = is_no_op || matches!(applied.outcome, Outcome::Removed { count: 0, .. });
     if !is_no_op && !matches!(applied.outcome, Outcome::Rejected(_)) {
-        *effective.lock().expect("lock should be unpoisoned").entry(kind(&entry.proposal)).or_default() += 1;
+        *effective.lock().unwrap().entry(kind(&entry.proposal)).or_default() += 1;
     }
 }
 
@@ -204,11 +204,11 @@ fn any_log_preserves_the_invariants() {
     if let Err(error) = result {
         panic!("{error}");
     }
-    let effective = effective.into_inner().expect("lock should be unpoisoned");
+    let effective = effective.into_inner().unwrap();
     // Each kind of proposal that the generator produces must have taken effect.
     assert_eq!(effective.len(), 54, "kinds that took effect: {effective:?}");
     assert!(effective.values().all(|count| *count >= 5), "{effective:?}");
-    let audited = audited.into_inner().expect("lock should be unpoisoned");
+    let audited = audited.into_inner().unwrap();
     let kinds: BTreeSet<_> = audited.keys().copied().collect();
     assert_eq!(kinds, AUDITED_KINDS.iter().copied().collect(), "kinds that left a record: {audited:?}");
 }

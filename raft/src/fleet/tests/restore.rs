@@ -18,7 +18,7 @@ fn restored(fleet: &Fleet) -> (Fleet, Applied) {
         source: "snap".into(),
     });
     let rows = fleet.row_keys().filter_map(|key| fleet.row(&key).map(|row| (key, row)));
-    let loaded = Fleet::load(rows).expect("the rows should load");
+    let loaded = Fleet::load(rows).unwrap();
     assert_eq!(loaded, fleet, "the indices match the rows");
     (fleet, applied)
 }

@@ -20,10 +20,10 @@ fn count_and_more(outcome: &Outcome) -> (u32, bool) {
 
 impl Log {
     fn disconnect(&mut self, n: u64) {
-        let session = self.fleet.agent_record(uid(n)).expect("agent should exist").session;
+        let session = self.fleet.agent_record(uid(n)).unwrap().session;
         let release = SessionOp::Release {
             uid: uid(n),
-            fence: session.expect("agent should be owned").fence,
+            fence: session.unwrap().fence,
             reason: ReleaseReason::Lost,
             last_sequence: Some(4),
         };
@@ -65,7 +65,7 @@ fn an_agent_can_be_removed_while_no_node_owns_it() {
     assert_eq!(log.fleet.agent_record(uid(1)), None);
     let forgotten = DeliveryState::Failed(DeliveryError::AgentForgotten);
     assert_eq!(log.delivery_state(dispatch, 1), Some(forgotten));
-    let dispatch_state = log.fleet.dispatch(dispatch).expect("dispatch should remain").state;
+    let dispatch_state = log.fleet.dispatch(dispatch).unwrap().state;
     assert!(matches!(dispatch_state, DispatchState::Done { .. }));
     assert_eq!(log.delivery_state(sent, 1), Some(DeliveryState::Sent));
     assert!(
@@ -160,8 +160,8 @@ fn an_agent_whose_owner_died_counts_as_disconnected_from_the_first_check() {
     log.time_ms = DAY_MS;
     log.register(NODE);
     assert_eq!(log.run_retention(forget_agents(&[1])), 0);
-    let record = log.fleet.agent_record(uid(1)).expect("agent should exist");
-    let released = record.released().expect("release should be recorded");
+    let record = log.fleet.agent_record(uid(1)).unwrap();
+    let released = record.released().unwrap();
     assert_eq!((released.reason, released.at_ms), (ReleaseReason::OwnerDied, DAY_MS));
     assert_eq!(record.session, None);
     log.time_ms = 2 * DAY_MS - 1;
@@ -196,7 +196,7 @@ fn old_unused_versions_are_removed_with_their_bodies() {
     let assign = Assign::Version { configuration: "edge".into(), version: Some(5) };
     log.put_group("all", 0, "*", assign);
     let numbers = |log: &Log| -> Vec<u32> {
-        let edge = log.fleet.configuration("edge").expect("configuration should exist");
+        let edge = log.fleet.configuration("edge").unwrap();
         edge.versions.iter().map(|version| version.number).collect()
     };
     let body_count = log.fleet.row_keys().filter(|key| matches!(key, RowKey::BodyMeta(_))).count();
@@ -216,7 +216,7 @@ fn old_unused_versions_are_removed_with_their_bodies() {
     );
     assert_eq!(log.run_retention(trim()), 0);
     let rows = log.fleet.row_keys().map(|key| {
-        let row = log.fleet.row(&key).expect("row should be in memory");
+        let row = log.fleet.row(&key).unwrap();
         (key, row)
     });
     assert!(Fleet::load(rows) == Ok(log.fleet.clone()), "the fleet can be reloaded from its rows");
@@ -234,7 +234,7 @@ fn finished_dispatches_are_removed_after_a_week_with_all_deliveries() {
         log.add_agent(n, "prod");
     }
     let large = log.create_restart(Target::Selector(selector("*")));
-    let cursor_of = |log: &Log| match log.fleet.dispatch(large).expect("dispatch should exist").state {
+    let cursor_of = |log: &Log| match log.fleet.dispatch(large).unwrap().state {
         DispatchState::Expanding { cursor } => Some(cursor),
         _ => None,
     };

@@ -61,13 +61,13 @@ fn send_health(log: &mut Log, n: u64, healthy: bool) {
 }
 
 fn group(log: &Log) -> &Group {
-    log.fleet.group("g").expect("group should exist")
+    log.fleet.group("g").unwrap()
 }
 
 /// The desired versions of the four agents.
 pub(super) fn desired_versions(log: &Log) -> [Option<u32>; 4] {
     [1, 2, 3, 4].map(|n| {
-        let record = log.fleet.agent_record(uid(n)).expect("agent should exist");
+        let record = log.fleet.agent_record(uid(n)).unwrap();
         let desired = log.fleet.desired(record);
         desired.version.map(|version| version.version)
     })
@@ -75,11 +75,7 @@ pub(super) fn desired_versions(log: &Log) -> [Option<u32>; 4] {
 
 /// Builds a rollout step for the current revision of the rollout.
 pub(super) fn step_proposal(log: &Log, to: RolloutMove) -> Proposal {
-    Proposal::MoveRollout(MoveRollout {
-        group: "g".into(),
-        seen: log.fleet.rollout("g").expect("rollout should exist").revision,
-        to,
-    })
+    Proposal::MoveRollout(MoveRollout { group: "g".into(), seen: log.fleet.rollout("g").unwrap().revision, to })
 }
 
 /// Returns the step that offers the next version to all four agents.
@@ -93,7 +89,7 @@ pub(super) fn apply_step(log: &mut Log, to: RolloutMove) {
 }
 
 fn quarantined_versions(log: &Log) -> Vec<u32> {
-    let rollout = log.fleet.rollout("g").expect("rollout should exist");
+    let rollout = log.fleet.rollout("g").unwrap();
     let quarantined = rollout.quarantined.iter();
     quarantined.map(|quarantined| quarantined.version.version).collect()
 }
@@ -121,7 +117,7 @@ fn a_slow_rollout_only_advances_by_steps_that_match_its_revision() {
     let shrink = step_proposal(&log, shrink);
     assert!(matches!(log.outcome(shrink), Outcome::Rejected(_)), "the threshold only grows");
     apply_step(&mut log, RolloutMove::Settle);
-    let assignment = group(&log).assignment.clone().expect("a version should be assigned");
+    let assignment = group(&log).assignment.clone().unwrap();
     assert_eq!(assignment.settled.map(|settled| settled.version), Some(2));
     assert!(assignment.next.is_none());
     assert_eq!(group(&log).revision, revision, "a step does not change the revision of the group");
@@ -147,10 +143,7 @@ fn the_first_assignment_is_only_offered_to_open_batches() {
         (vec![1], [None; 4]),
         "there is no previous version"
     );
-    assert_eq!(
-        log.outcome(revert()),
-        Outcome::Group { group: log.fleet.group("g").expect("group should exist").clone(), created: false }
-    );
+    assert_eq!(log.outcome(revert()), Outcome::Group { group: log.fleet.group("g").unwrap().clone(), created: false });
     assert!(group(&log).assignment.is_none());
 }
 
@@ -206,14 +199,14 @@ fn a_newer_version_replaces_the_one_being_rolled_out() {
     }
     assert_eq!(quarantined_versions(&log), [0_u32; 0], "failures of the replaced version do not count");
     assign_version(&mut log, 1, Pace::SlowStart);
-    let assignment = group(&log).assignment.clone().expect("a version should be assigned");
+    let assignment = group(&log).assignment.clone().unwrap();
     assert!(assignment.next.is_none() && log.fleet.running_rollouts().next().is_none());
     assign_version(&mut log, 2, Pace::SlowStart);
     apply_step(&mut log, full_batch());
     assign_version(&mut log, 2, Pace::SlowStart);
     assert_eq!(desired_versions(&log), [Some(2); 4], "repeating the change has no effect");
     assign_version(&mut log, 2, Pace::AllAtOnce);
-    let assignment = group(&log).assignment.clone().expect("a version should be assigned");
+    let assignment = group(&log).assignment.clone().unwrap();
     assert!(assignment.next.is_none(), "the change applies to all agents at once");
 }
 
@@ -224,7 +217,7 @@ fn a_change_of_members_restarts_the_rollout() {
     apply_step(&mut log, full_batch());
     log.put_group("g", 0, "env=prod", Assign::Keep);
     assert_eq!(desired_versions(&log), [Some(1); 4]);
-    assert_eq!(log.fleet.running_rollouts().next().expect("rollout should be running").2.size, 0);
+    assert_eq!(log.fleet.running_rollouts().next().unwrap().2.size, 0);
 }
 
 #[test]

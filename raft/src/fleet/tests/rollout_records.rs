@@ -25,7 +25,7 @@ fn log_with_records() -> Log {
 
 fn newest_record(log: &Log) -> RolloutRecord {
     let mut records = log.fleet.rollout_records(None);
-    (**records.next().expect("rollout record should exist")).clone()
+    (**records.next().unwrap()).clone()
 }
 
 /// Returns the states of all recorded rollouts, newest first.
@@ -167,8 +167,8 @@ fn a_paused_rollout_reaches_only_agents_that_were_sent_the_version() {
     assert_eq!(newest_record(&log).counts.failed, 1);
     steer(&mut log, RolloutCommand::Resume);
     assert_eq!(desired_versions(&log), [Some(2); 4]);
-    let rollout = log.fleet.rollout("g").expect("rollout should exist");
-    let candidate = rollout.candidate.as_ref().expect("candidate should exist");
+    let rollout = log.fleet.rollout("g").unwrap();
+    let candidate = rollout.candidate.as_ref().unwrap();
     assert!(candidate.failed.is_empty(), "failures count from zero");
     apply_step(&mut log, RolloutMove::Settle);
     let settled = Outcome::Rejected(Rejection::RolloutSettled(newest_record(&log).id));

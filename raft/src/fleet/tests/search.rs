@@ -38,7 +38,7 @@ fn labels() -> impl Strategy<Value = Labels> {
 fn fleet(agents: Vec<(u64, Labels, bool, Labels)>) -> Fleet {
     let mut log = Log::with_node();
     log.claim(0);
-    let base_record = (**log.fleet.agent_record(uid(0)).expect("the claim should create a record")).clone();
+    let base_record = (**log.fleet.agent_record(uid(0)).unwrap()).clone();
     let mut rows = std::collections::BTreeMap::new();
     for (n, reported, scalar, server) in agents {
         let label = |(key, value)| Label { key, value, scalar };
@@ -56,7 +56,7 @@ fn fleet(agents: Vec<(u64, Labels, bool, Labels)>) -> Fleet {
         rows.insert(RowKey::Agent(record.uid), Row::Agent(Arc::new(record)));
     }
     rows.insert(RowKey::Meta, Row::Meta(Arc::new(FleetMeta::default())));
-    Fleet::load(rows.into_iter()).expect("the rows should load")
+    Fleet::load(rows.into_iter()).unwrap()
 }
 
 fn search_all(fleet: &Fleet, selector: &Selector, scan_limit: usize) -> Vec<InstanceUid> {

@@ -23,7 +23,7 @@ fn each_registration_starts_an_epoch_and_fences_the_previous_one() {
     let marks = MarkDeliveries { node: NODE, epoch: first, marks: Vec::new() };
     let late = log.outcome(Proposal::MarkDeliveries(marks));
     assert_eq!(late, Outcome::Rejected(Rejection::Fenced(first)));
-    let orphan = log.fleet.agent_record(uid(1)).expect("the agent should exist");
+    let orphan = log.fleet.agent_record(uid(1)).unwrap();
     assert!(!log.fleet.session_valid(orphan), "the epoch of its owner has ended");
 }
 
@@ -49,7 +49,7 @@ fn a_live_session_is_only_granted_to_a_claim_with_its_fence() {
     let epoch = log.register(other);
     let stale = Some(Fence(fence.0 - 1));
     for expected_fence in [None, stale, Some(Fence(fence.0 + 1))] {
-        let number = log.fleet.node(other).expect("the node should exist").batch + 1;
+        let number = log.fleet.node(other).unwrap().batch + 1;
         let outcome = log.outcome(batch(other, epoch, number, vec![claim(1, expected_fence)]));
         let Outcome::Batch(outcomes) = outcome else {
             panic!("{outcome:?}");
@@ -63,7 +63,7 @@ fn a_live_session_is_only_granted_to_a_claim_with_its_fence() {
     let update = AgentUpdate { capabilities: Some(4), ..AgentUpdate::default() };
     let outcomes = log.apply_batch(vec![report(1, update), release(1, fence)]);
     assert_eq!(outcomes, [OpOutcome::NotOwner, OpOutcome::NotOwner]);
-    let agent = log.fleet.agent_record(uid(1)).expect("the agent should exist");
+    let agent = log.fleet.agent_record(uid(1)).unwrap();
     assert_eq!(agent.session.map(|session| session.node), Some(other));
     assert_eq!(agent.capabilities, 0);
 }
@@ -129,8 +129,8 @@ fn reports_replace_only_the_fields_that_they_contain() {
     log.apply_batch(vec![report(1, unhealthy("a"))]);
     log.time_ms = 9_000;
     log.apply_batch(vec![report(1, unhealthy("b"))]);
-    let agent = log.fleet.agent_record(uid(1)).expect("the agent should exist").clone();
-    let health = agent.health.clone().expect("health should be stored");
+    let agent = log.fleet.agent_record(uid(1)).unwrap().clone();
+    let health = agent.health.clone().unwrap();
     // `since_ms` remains the wall time of the first report, because the agent has been unhealthy since then.
     assert_eq!((&*health.last_error, health.since_ms), ("b", 1_005_000));
     assert_eq!((agent.capabilities, agent.description.labels.len()), (u64::MAX, 1));
@@ -151,7 +151,7 @@ fn a_failure_is_kept_after_a_rollback_until_the_failed_version_is_applied() {
             ..AgentUpdate::default()
         };
         log.apply_batch(vec![report(1, update)]);
-        log.fleet.agent_record(uid(1)).expect("the agent should exist").config.clone()
+        log.fleet.agent_record(uid(1)).unwrap().config.clone()
     };
     report_status(1, ConfigStatus::Failed, "broken");
     let config = report_status(2, ConfigStatus::Applied, "");
@@ -184,7 +184,7 @@ fn an_agent_is_visible_once_it_has_a_description() {
     log.put_group("all", 0, "*", Assign::Nothing);
     let is_visible = |log: &Log, n: u64| {
         let fleet = &log.fleet;
-        let record = fleet.agent_record(uid(n)).expect("the claim should create a record");
+        let record = fleet.agent_record(uid(n)).unwrap();
         let exists = fleet.agent(uid(n)).is_some();
         assert_eq!(fleet.agents(None).any(|agent| agent.uid == uid(n)), exists);
         assert_eq!(fleet.undescribed_agents().all(|agent| agent.uid != uid(n)), exists);
@@ -203,7 +203,7 @@ fn an_agent_is_visible_once_it_has_a_description() {
     assert_eq!((log.fleet.agents_len(), log.fleet.agent_records_len()), (2, 2));
     // A delayed claim does not overwrite newer data.
     log.apply_batch(vec![claim_described(2, env_update("dev"))]);
-    let labels = &log.fleet.agent(uid(2)).expect("the agent should exist").description.labels;
+    let labels = &log.fleet.agent(uid(2)).unwrap().description.labels;
     assert_eq!(&*labels[0].value, "prod");
     // If the first report is too large, the session is granted, and the description follows later.
     let large = AgentUpdate { components_hash: Some(vec![1; 65]), ..env_update("prod") };
@@ -226,7 +226,7 @@ fn a_change_of_uid_moves_the_record_and_queued_deliveries() {
         [OpOutcome::NotOwner, OpOutcome::NotOwner, OpOutcome::Done, OpOutcome::NotOwner]
     );
     assert!(log.fleet.agent_record(uid(1)).is_none());
-    let moved = log.fleet.agent_record(uid(2)).expect("the record should have the new uid");
+    let moved = log.fleet.agent_record(uid(2)).unwrap();
     assert_eq!(moved.session.map(|session| session.fence), Some(fence));
     assert_eq!(log.delivery_state(queued, 2), Some(DeliveryState::Queued));
     assert_eq!(log.delivery_state(queued, 1), None);

@@ -83,7 +83,7 @@ fn add_unhealthy_agents(log: &mut Log, count: u64, members: u32) {
     for chunk in guests.chunks(200) {
         let step = Proposal::MoveRollout(MoveRollout {
             group: "g".into(),
-            seen: log.fleet.rollout("g").expect("the rollout should exist").revision,
+            seen: log.fleet.rollout("g").unwrap().revision,
             to: RolloutMove::Count { unhealthy: chunk.to_vec(), members },
         });
         assert_eq!(log.outcome(step), Outcome::Done);
@@ -91,7 +91,7 @@ fn add_unhealthy_agents(log: &mut Log, count: u64, members: u32) {
 }
 
 fn is_quarantined(log: &Log) -> bool {
-    let rollout = log.fleet.rollout("g").expect("the rollout should exist");
+    let rollout = log.fleet.rollout("g").unwrap();
     !rollout.quarantined.is_empty()
 }
 
@@ -130,7 +130,7 @@ fn failures_of_guests_leave_space_for_members() {
     let mut log = log_with_rollout(true, "env=prod");
     add_unhealthy_agents(&mut log, FAILURES_MAX as u64, 1_004);
     let failure_count = |log: &Log| {
-        let rollout = log.fleet.rollout("g").expect("the rollout should exist");
+        let rollout = log.fleet.rollout("g").unwrap();
         rollout.candidate.as_ref().map(|candidate| candidate.failed.len())
     };
     assert_eq!(failure_count(&log), Some(FAILURES_MAX / 2));
@@ -155,7 +155,7 @@ fn a_large_group_without_its_own_token_can_quarantine_a_settled_version() {
     let mut log = log_with_rollout(false, "env=prod");
     let settle = Proposal::MoveRollout(MoveRollout {
         group: "g".into(),
-        seen: log.fleet.rollout("g").expect("the rollout should exist").revision,
+        seen: log.fleet.rollout("g").unwrap().revision,
         to: RolloutMove::Settle,
     });
     assert_eq!(log.outcome(settle), Outcome::Done);
@@ -172,7 +172,7 @@ fn agents_that_recover_no_longer_count_as_failed() {
         report_status(&mut log, n, ConfigStatus::Applied);
     }
     assert!(!is_quarantined(&log));
-    assert_eq!(log.fleet.open_rollout("g").expect("the rollout should be open").counts.failed, 1);
+    assert_eq!(log.fleet.open_rollout("g").unwrap().counts.failed, 1);
     report_failure(&mut log, 2);
     report_failure(&mut log, 3);
     assert!(is_quarantined(&log), "a new failure counts again");
@@ -185,5 +185,5 @@ fn an_agent_that_keeps_failing_and_recovering_ends_up_failed() {
         report_failure(&mut log, 1);
         report_status(&mut log, 1, ConfigStatus::Applied);
     }
-    assert_eq!(log.fleet.open_rollout("g").expect("the rollout should be open").counts.failed, 1);
+    assert_eq!(log.fleet.open_rollout("g").unwrap().counts.failed, 1);
 }

@@ -36,7 +36,7 @@ impl World {
             let fleet = &self.replica;
             let rows = fleet.row_keys();
             let rows = rows.filter_map(|key| fleet.row(&key).map(|row| (key, row)));
-            self.replica = Fleet::load(rows).expect("the rows should load");
+            self.replica = Fleet::load(rows).unwrap();
         }
         if self.replica.compute_digest() != self.fleet.compute_digest() {
             self.record_violation(Violation::ReplicasDiffer);

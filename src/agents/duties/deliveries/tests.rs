@@ -71,7 +71,7 @@ fn lease_holder_fails_deliveries_of_a_dead_node_without_resending() {
         until(|| current_state() == Some(unknown.clone())).await;
         nodes.resume_renewals(2);
         until(|| nodes.owner(client.uid) == Some(2)).await;
-        let agent = nodes.node(2).registry.get(client.uid).expect("the agent should be registered");
+        let agent = nodes.node(2).registry.get(client.uid).unwrap();
         until(|| agent.fence().is_some()).await;
         let unsolicited = agent.next_unsolicited(client.source.connection(), 0);
         assert!(unsolicited.is_none_or(|outgoing| outgoing.message.command.is_none()));
@@ -89,7 +89,7 @@ fn restart_succeeds_if_the_agent_reconnects_to_another_node() {
         client.send_description().await;
         until(|| nodes.owner(client.uid) == Some(2)).await;
         let dispatch = create_restart(&nodes, Target::Agent(client.uid)).await;
-        let agent = nodes.node(2).registry.get(client.uid).expect("the agent should be registered");
+        let agent = nodes.node(2).registry.get(client.uid).unwrap();
         let mut outgoing = None;
         until(|| {
             outgoing = agent.next_unsolicited(client.source.connection(), 0);
@@ -117,7 +117,7 @@ fn unwritten_delivery_fails_when_the_agent_moves_to_another_node() {
         let current_state = || delivery_state(&nodes, dispatch, client.uid);
         until(|| current_state() == Some(DeliveryState::Sent)).await;
         wait_until_instructed(&client).await;
-        let agent = nodes.node(2).registry.get(client.uid).expect("the agent should be registered");
+        let agent = nodes.node(2).registry.get(client.uid).unwrap();
         transitions::leave(nodes.node(2), &agent, client.source.connection(), ReleaseReason::Lost);
         until(|| nodes.owner(client.uid).is_none()).await;
         let mut moved_client = client.reconnect_to(nodes.node(1), 20);
@@ -132,7 +132,7 @@ fn unwritten_delivery_fails_when_the_agent_moves_to_another_node() {
 /// Dispatches a restart to an agent on node 1 and waits until the delivery is marked as sent.
 async fn send_restart(nodes: &TestNodes, client: &TestAgent) -> DispatchId {
     let dispatch = create_restart(nodes, Target::Agent(client.uid)).await;
-    let agent = nodes.node(1).registry.get(client.uid).expect("the agent should be registered");
+    let agent = nodes.node(1).registry.get(client.uid).unwrap();
     let mut outgoing = None;
     until(|| {
         outgoing = agent.next_unsolicited(client.source.connection(), nodes.node(1).clock.boot_ms());
@@ -158,7 +158,7 @@ fn error_of_an_unconfirmed_restart_names_the_cause() {
             (2, "came back as another agent"),
             (3, "no restart was seen"),
         ] {
-            let mut client = TestAgent::new(server, number, 10 * u64::try_from(number).expect("the number should fit"));
+            let mut client = TestAgent::new(server, number, 10 * u64::try_from(number).unwrap());
             client.connect().await;
             let dispatch = send_restart(&nodes, &client).await;
             match number {
@@ -170,7 +170,7 @@ fn error_of_an_unconfirmed_restart_names_the_cause() {
                     until(|| view().fleet.agent(client.uid).is_some_and(|record| is_unhealthy(record))).await;
                 }
                 2 => {
-                    let agent = server.registry.get(client.uid).expect("the agent should be registered");
+                    let agent = server.registry.get(client.uid).unwrap();
                     transitions::leave(server, &agent, client.source.connection(), ReleaseReason::Lost);
                     TestAgent::new(server, 99, 99).connect().await;
                     until(|| nodes.owner(client.uid).is_none()).await;
@@ -216,7 +216,7 @@ fn a_selector_is_expanded_by_the_holder_and_delivered_by_the_owners() {
         })
         .await;
         let view = nodes.consensus.view();
-        let record = view.fleet.dispatch(dispatch).expect("the dispatch should exist");
+        let record = view.fleet.dispatch(dispatch).unwrap();
         assert_eq!(record.state, DispatchState::Active);
         assert_eq!(record.counts, Counts { sent: 3, ..Counts::default() });
         tasks.stop();

@@ -26,7 +26,7 @@ impl Holders {
     }
 
     fn last(&self) -> LeaseGuard {
-        self.guards.lock().last().expect("a node should hold the lease").1.clone()
+        self.guards.lock().last().unwrap().1.clone()
     }
 }
 
@@ -72,9 +72,9 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
         nodes.expire_lease(2).await;
         assert!(!old_lease.is_held(), "the holder should see the expiry locally");
         let view = nodes.consensus.view();
-        let liveness = view.fleet.liveness(NodeId(2)).expect("node 2 should have a liveness lease");
-        let died_ms = liveness.lost_ms.expect("node 2 should be dead");
-        let delay_ms = u64::try_from(LOCK_DELAY.as_millis()).expect("the delay should fit in u64");
+        let liveness = view.fleet.liveness(NodeId(2)).unwrap();
+        let died_ms = liveness.lost_ms.unwrap();
+        let delay_ms = u64::try_from(LOCK_DELAY.as_millis()).unwrap();
         let waited_ms = || nodes.consensus.fleet_time_ms() - died_ms;
         while waited_ms() < delay_ms {
             assert_eq!(holders.nodes(), [2], "after {} ms", waited_ms());
@@ -86,7 +86,7 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
         // The clock stands still at the end of the delay.
         until(|| holders.nodes() == [2, 1]).await;
         // The previous holder is fenced regardless of its clock.
-        let fence = old_lease.fence.expect("the lease should have a fence");
+        let fence = old_lease.fence.unwrap();
         let stale_proposal = no_op(1, nodes.node(1).liveness.epoch()).under_lease("test".into(), fence);
         let outcome = nodes.propose(stale_proposal).await;
         assert_eq!(outcome, Outcome::Rejected(Rejection::StaleLease("test".into())));

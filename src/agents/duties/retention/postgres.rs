@@ -29,7 +29,7 @@ pub struct RetentionDays {
 /// Performs the duty while the lease is held.
 pub async fn perform(lease: LeaseGuard, postgres: PostgresHandle, days: RetentionDays) {
     let _guard = postgres.duty_guard(PostgresTask::Retention);
-    let mut backoff = Backoff::new();
+    let mut backoff = Backoff::default();
     loop {
         postgres.wait_for_schema().await;
         let delay = match run_pass(&lease, &postgres, days).await {

@@ -39,8 +39,8 @@ impl TestApp {
 }
 
 fn sequence_numbers(page: &Value) -> Vec<u64> {
-    let items = page["items"].as_array().expect("`items` should be an array");
-    items.iter().map(|item| item["seq"].as_u64().expect("the value should be a number")).collect()
+    let items = page["items"].as_array().unwrap();
+    items.iter().map(|item| item["seq"].as_u64().unwrap()).collect()
 }
 
 #[tokio::test]
@@ -98,7 +98,7 @@ async fn invalid_queries_are_rejected_with_a_pointer() {
         assert_eq!(problem["errors"][0]["pointer"], pointer, "{query}");
     }
     // A continuation token is bound to the agent and the filters.
-    let next = app.history_page("limit=1").await["continue"].as_str().expect("there should be a next page").to_owned();
+    let next = app.history_page("limit=1").await["continue"].as_str().unwrap().to_owned();
     for path in [
         format!("/agents/{FORGOTTEN_UID}/history?kind=health&continue={next}"),
         format!("/agents/{}/history?continue={next}", InstanceUid::from_u128(78)),

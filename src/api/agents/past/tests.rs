@@ -71,7 +71,7 @@ async fn fences_order_events_despite_clock_skew() {
 async fn past_agents_are_paginated() {
     let app = app();
     let first = app.agents_at(9, "&limit=1").await;
-    let next = first["continue"].as_str().expect("there should be a next page");
+    let next = first["continue"].as_str().unwrap();
     let second = app.agents_at(9, &format!("&limit=1&continue={next}")).await;
     assert_eq!(second["items"][0]["state"], "disconnected");
     assert_eq!(second["continue"], Value::Null);

@@ -28,9 +28,9 @@ async fn download(app: &TestApp, id: &Value) -> TestResponse {
 
 fn backup_rows(response: &TestResponse) -> Vec<(RowKey, Row)> {
     assert_eq!(response.status, 200);
-    let mut reader = Reader::open(&*response.body).expect("the backup should open");
+    let mut reader = Reader::open(&*response.body).unwrap();
     let mut rows = Vec::new();
-    while let Some(chunk) = reader.next_rows().expect("the backup should be complete") {
+    while let Some(chunk) = reader.next_rows().unwrap() {
         rows.extend(chunk);
     }
     rows
@@ -50,7 +50,7 @@ async fn snapshot_excludes_later_changes() {
     app.upload_version("edge", "a: 2\n").await;
     let downloaded = download(&app, &snapshot["id"]).await;
     assert_eq!(downloaded.header("content-type"), "application/octet-stream");
-    let header = Reader::open(&*downloaded.body).expect("the backup should open").header().clone();
+    let header = Reader::open(&*downloaded.body).unwrap().header().clone();
     assert_eq!(json!(header.applied_index), snapshot["applied_index"]);
     assert_eq!((header.node, header.created_ms), (NodeId(1), WALL_MS));
     let rows = backup_rows(&downloaded);
@@ -115,7 +115,7 @@ async fn stalled_download_is_aborted() {
     let (sender, mut receiver) = tokio::sync::mpsc::channel(1);
     let chunk = || super::BackupChunk::Bytes(bytes::Bytes::new());
     let timeout = Duration::from_millis(10);
-    super::send_chunk(&sender, chunk(), timeout).expect("the buffer should have space");
+    super::send_chunk(&sender, chunk(), timeout).unwrap();
     let stalled = super::send_chunk(&sender, chunk(), timeout).expect_err("sending should time out");
     assert!(stalled.to_string().contains("too long"), "{stalled}");
     assert!(receiver.recv().await.is_some());

@@ -10,8 +10,8 @@ struct WatchedFiles {
 
 impl WatchedFiles {
     fn start(tls_dir: TlsDir) -> Self {
-        let certificates = Certificates::load("opamp", &tls_dir.settings()).expect("the certificate should load");
-        Self { certificates: certificates.expect("TLS should be configured"), tls_dir }
+        let certificates = Certificates::load("opamp", &tls_dir.settings()).unwrap();
+        Self { certificates: certificates.unwrap(), tls_dir }
     }
 
     /// Checks the files once. Returns the result, and whether the certificates in use have changed.

@@ -136,13 +136,13 @@ mod tests {
     #[test]
     fn the_longest_idle_connection_is_evicted() {
         let slots = ConnectionSlots::new("test", 3);
-        let [a, b, c] = [(); 3].map(|()| slots.take().expect("a slot should be available"));
+        let [a, b, c] = [(); 3].map(|()| slots.take().unwrap());
         a.begin_request();
-        let d = slots.take().expect("a slot should be available");
+        let d = slots.take().unwrap();
         assert_eq!(evictions(&[&a, &b, &c, &d]), [false, true, false, false]);
         a.end_request();
         c.begin_request();
-        let e = slots.take().expect("a slot should be available");
+        let e = slots.take().unwrap();
         assert_eq!(evictions(&[&a, &c, &d, &e]), [false, false, true, false]);
         assert_eq!(slots.in_use(), 3);
         drop((a, b, c, d, e));
@@ -153,7 +153,7 @@ mod tests {
     #[test]
     fn a_busy_connection_is_never_evicted() {
         let slots = ConnectionSlots::new("test", 2);
-        let connections = [(); 2].map(|()| slots.take().expect("a slot should be available"));
+        let connections = [(); 2].map(|()| slots.take().unwrap());
         connections.iter().for_each(ConnectionSlot::begin_request);
         assert!(slots.take().is_none());
         connections[0].end_request();
@@ -167,7 +167,7 @@ mod tests {
     #[test]
     fn a_connection_is_idle_after_its_last_request_ends() {
         let slots = ConnectionSlots::new("test", 1);
-        let slot = slots.take().expect("a slot should be available");
+        let slot = slots.take().unwrap();
         slot.begin_request();
         slot.begin_request();
         slot.end_request();

@@ -91,11 +91,11 @@ mod tests {
         let slow_reader = async {
             for _ in 0..10 {
                 tokio::time::sleep(Duration::from_millis(5)).await;
-                peer.read_exact(&mut [0; 10]).await.expect("the read should succeed");
+                peer.read_exact(&mut [0; 10]).await.unwrap();
             }
         };
         let (written, ()) = tokio::join!(stream.write_all(&[7; 100]), slow_reader);
-        written.expect("the write should succeed");
+        written.unwrap();
         assert!(stream.stall_timer.is_none());
     }
 

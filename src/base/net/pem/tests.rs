@@ -4,7 +4,7 @@ use super::*;
 use crate::net::testing::{TestCa, TlsDir};
 
 fn load(tls: &TlsSection) -> Result<Validity, TlsError> {
-    let files = TlsFiles::of("opamp", tls).expect("TLS should be configured");
+    let files = TlsFiles::of("opamp", tls).unwrap();
     let (settings, validity) = files.server_config(&files.read()?)?;
     assert_eq!(settings.alpn_protocols, [&b"h2"[..], b"http/1.1"]);
     Ok(validity)
@@ -20,11 +20,11 @@ fn load_error(tls_dir: &TlsDir, tls: &TlsSection) -> String {
 fn a_key_pair_loads_with_and_without_client_cas() {
     let authority = TestCa::new();
     let tls_dir = TlsDir::new(&authority.sign("a.example"));
-    let validity = load(&tls_dir.settings()).expect("the key pair should load");
+    let validity = load(&tls_dir.settings()).unwrap();
     assert!(validity.from_s < validity.until_s);
     tls_dir.write("ca.pem", authority.pem.repeat(3));
     let tls = TlsSection { client_ca_file: Some(tls_dir.path("ca.pem")), ..tls_dir.settings() };
-    load(&tls).expect("the key pair and the client CAs should load");
+    load(&tls).unwrap();
     assert!(TlsFiles::of("opamp", &TlsSection::default()).is_none());
 }
 

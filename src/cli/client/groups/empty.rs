@@ -41,8 +41,7 @@ mod tests {
         let text = |groups: &[&str]| {
             let other_groups = groups.iter().map(|name| json!({"name": name, "agents": 2}));
             let other_groups: Vec<_> = other_groups.collect();
-            reason(&json!({"name": "prod", "matched": 0, "taken_by": other_groups}))
-                .expect("an empty group should have a hint")
+            reason(&json!({"name": "prod", "matched": 0, "taken_by": other_groups})).unwrap()
         };
         assert_eq!(
             text(&["everyone"]),

@@ -13,7 +13,7 @@ fn position() -> Position {
 }
 
 fn sample_calls() -> [PeerCall; 10] {
-    let raft = serde_json::from_value(json!("ReadIndex")).expect("the request should parse");
+    let raft = serde_json::from_value(json!("ReadIndex")).unwrap();
     let hello = Hello { version: "1.2".into(), level: 2, cluster_id: Some(3), node: None };
     let legacy_join = LegacyJoinRequest {
         secret: [1; 32],
@@ -64,7 +64,7 @@ fn usage() -> NodeUsage {
 }
 
 fn sample_answers() -> [PeerAnswer; 18] {
-    let raft = serde_json::from_value(json!({"ReadIndex": {"Ok": 5}})).expect("the response should parse");
+    let raft = serde_json::from_value(json!({"ReadIndex": {"Ok": 5}})).unwrap();
     let hello = Hello { version: "1.2".into(), level: 2, cluster_id: None, node: Some(NodeId(1)) };
     let member = MemberAddress { node: NodeId(1), key: [2; 32], address: "a:1".into() };
     let joined = JoinAccepted { node: NodeId(4), cluster_id: 3, members: vec![member.clone()] };
@@ -104,7 +104,7 @@ fn sample_answers() -> [PeerAnswer; 18] {
 }
 
 fn encode_as_hex(kind: EnvelopeKind, value: &impl Serialize) -> String {
-    let bytes = encode_message(kind, value).expect("the message should be encoded");
+    let bytes = encode_message(kind, value).unwrap();
     // Strip the envelope: a header of 9 bytes and a trailer of 4 bytes.
     hex::encode(&bytes[9..bytes.len() - 4])
 }

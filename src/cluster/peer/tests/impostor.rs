@@ -59,8 +59,8 @@ impl Drop for Impostor {
 
 impl Impostor {
     async fn start(settings: ServerConfig) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port should be free");
-        let address = listener.local_addr().expect("the socket should be bound");
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
         let (fault, connections) = (Arc::new(Mutex::new(ResponseFault::None)), Arc::new(AtomicUsize::new(0)));
         let (tasks, acceptor) = (Tasks::new(), TlsAcceptor::from(Arc::new(settings)));
         let (current_fault, accepted, spawner) = (fault.clone(), connections.clone(), tasks.clone());
@@ -104,9 +104,8 @@ impl ResponseFault {
     /// Returns the frame that answers the poll with this call number, with the fault applied.
     async fn frame(self, number: u64) -> Vec<u8> {
         let exchanged = PeerAnswer::Exchanged(ForwardedReply { status: 200, headers: vec![], body: "poll".into() });
-        let answer = encode_message(EnvelopeKind::PeerAnswer, &exchanged).expect("the frame should fit");
-        let wrong_type =
-            encode_message(EnvelopeKind::PeerAnswer, &PeerAnswer::Body(None)).expect("the frame should fit");
+        let answer = encode_message(EnvelopeKind::PeerAnswer, &exchanged).unwrap();
+        let wrong_type = encode_message(EnvelopeKind::PeerAnswer, &PeerAnswer::Body(None)).unwrap();
         let (number, kind, body) = match self {
             Self::WrongNumber => (number + 1, FrameKind::Answer, answer),
             Self::Call => (number, FrameKind::Call, answer),
@@ -116,7 +115,7 @@ impl ResponseFault {
         };
         let mut frame = Vec::new();
         let written = frames::write(&mut frame, number, Duration::ZERO, kind, &body).await;
-        written.expect("the frame should fit");
+        written.unwrap();
         // Byte 0 of the header is the start of the length, and byte 16 is the frame kind.
         match self {
             Self::Oversize => frame[0] = 0xff,
@@ -131,7 +130,7 @@ impl ResponseFault {
 #[tokio::test]
 async fn an_invalid_response_fails_only_its_call() {
     let (one, two) = connected_pair().await;
-    let settings = server_settings(&two.key, two.trust.clone()).expect("the TLS settings should be valid");
+    let settings = server_settings(&two.key, two.trust.clone()).unwrap();
     let impostor = Impostor::start(settings).await;
     one.book.set(address_map([(two.id, two.endpoint_at(impostor.address))]));
     for (fault, closes_connection) in [
@@ -144,7 +143,7 @@ async fn an_invalid_response_fails_only_its_call() {
         (ResponseFault::WrongType, false),
     ] {
         *impostor.fault.lock() = ResponseFault::None;
-        one.poll(&two, "poll").await.expect("the call should succeed");
+        one.poll(&two, "poll").await.unwrap();
         let connections_before = impostor.connections.load(Ordering::Relaxed);
         *impostor.fault.lock() = fault;
         let error_kind = kind(one.poll(&two, "poll").await);
@@ -153,7 +152,7 @@ async fn an_invalid_response_fails_only_its_call() {
             "{fault:?}: {error_kind}"
         );
         *impostor.fault.lock() = ResponseFault::None;
-        one.poll(&two, "poll").await.expect("the next call should succeed");
+        one.poll(&two, "poll").await.unwrap();
         let reconnects = impostor.connections.load(Ordering::Relaxed) - connections_before;
         assert_eq!(reconnects, usize::from(closes_connection), "{fault:?}");
     }
@@ -167,7 +166,7 @@ async fn a_certificate_without_its_private_key_is_rejected() {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut settings = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .expect("TLS 1.3 should be supported")
+        .unwrap()
         .with_client_cert_verifier(WebPkiClientVerifier::no_client_auth())
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(forged)));
     settings.alpn_protocols = vec![b"ampora-peer/1".to_vec()];
@@ -177,7 +176,7 @@ async fn a_certificate_without_its_private_key_is_rejected() {
     assert_eq!(kind(refused), io::ErrorKind::NotConnected);
     let address = impostor.address.to_string();
     let keys = [two.key.key_hash()];
-    let token_key = NodeKey::from_join_secret(&[3; 32]).expect("the key should be created");
+    let token_key = NodeKey::from_join_secret(&[3; 32]).unwrap();
     let joining = join(&address, &keys, &token_key, &one.key, super::join_request(), LONG).await;
     assert_eq!(kind(joining), io::ErrorKind::InvalidData);
 }

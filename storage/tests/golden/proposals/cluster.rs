@@ -87,11 +87,11 @@ fn a_wrapped_proposal_inside_another_is_rejected() {
     let under_lease = |proposal: Proposal| proposal.under_lease("expand".into(), Fence(7));
     let cancel = Proposal::CancelDispatch(CancelDispatch { dispatch: DispatchId(7) });
     for wrapped in [by_operator(cancel.clone()), under_lease(cancel)] {
-        let bytes = encode(EnvelopeKind::LogEntry, &entry(wrapped.clone())).expect("the value should encode");
-        let decoded = decode::<Entry>(EnvelopeKind::LogEntry, &bytes).expect("it should decode");
+        let bytes = encode(EnvelopeKind::LogEntry, &entry(wrapped.clone())).unwrap();
+        let decoded = decode::<Entry>(EnvelopeKind::LogEntry, &bytes).unwrap();
         assert_eq!(decoded.proposal, wrapped);
         for wrapped_twice in [by_operator(wrapped.clone()), under_lease(wrapped.clone())] {
-            let bytes = encode(EnvelopeKind::LogEntry, &entry(wrapped_twice)).expect("the value should encode");
+            let bytes = encode(EnvelopeKind::LogEntry, &entry(wrapped_twice)).unwrap();
             assert!(decode::<Entry>(EnvelopeKind::LogEntry, &bytes).is_err());
         }
         // a rejected entry does not affect the next one

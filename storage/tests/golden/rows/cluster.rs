@@ -105,7 +105,7 @@ fn the_largest_rows_of_a_cluster_fit_into_one_stored_value() {
         Row::JoinToken(Arc::new(token)),
         Row::ClusterHead(Arc::new(head)),
     ] {
-        let bytes = encode(EnvelopeKind::Row, &row).expect("the value should encode");
+        let bytes = encode(EnvelopeKind::Row, &row).unwrap();
         assert!(bytes.len() <= 4096, "{}", bytes.len());
     }
 }

@@ -49,13 +49,13 @@ fn joining_again_with_the_same_key_has_no_further_effect() {
     assert_eq!(log.outcome(redeem("a", peer(0, 2))), joined(2));
     let moved = Peer { address: "other:1".into(), ..peer(0, 2) };
     assert_eq!(log.outcome(redeem("a", moved)), joined(2));
-    assert_eq!(&*log.fleet.peer(SECOND).expect("peer should exist").address, "other:1");
+    assert_eq!(&*log.fleet.peer(SECOND).unwrap().address, "other:1");
     assert_eq!(log.fleet.cluster_head().next_node, 3);
     assert_eq!(log.outcome(redeem("a", peer(0, 3))), joined(3), "one use was left");
     assert_eq!(log.outcome(redeem("a", peer(0, 4))), rejected(Rejection::JoinTokenSpent));
     log.at(1_000);
     assert_eq!(log.outcome(redeem("a", peer(0, 2))), joined(2), "a member can repeat its request");
-    let token = log.fleet.join_tokens().next().expect("token should remain");
+    let token = log.fleet.join_tokens().next().unwrap();
     assert_eq!(token.redeemed, [([2; 32], NodeId(2)), ([3; 32], NodeId(3))]);
     assert_eq!(&*token.created_by, "somebody");
 }
@@ -117,7 +117,7 @@ fn a_removed_node_loses_its_sessions_and_leases_and_cannot_register() {
     let claimed = log.outcome(batch(SECOND, epoch, 1, vec![claim(1, None)]));
     assert!(matches!(claimed, Outcome::Batch(_)));
     assert_eq!(log.remove_node(2), Outcome::Done);
-    let agent = log.fleet.agent_record(uid(1)).expect("agent should exist");
+    let agent = log.fleet.agent_record(uid(1)).unwrap();
     assert!(agent.session.is_some() && !log.fleet.session_valid(agent));
     assert!(log.fleet.liveness(SECOND).is_none() && log.fleet.peer(SECOND).is_none());
     assert!(!log.fleet.holds("rollout", fence));
@@ -137,7 +137,7 @@ fn a_removed_node_loses_its_sessions_and_leases_and_cannot_register() {
     assert_eq!(log.remove_node(2), unknown_node);
     let rows = log.fleet.row_keys();
     let rows = rows.filter_map(|key| log.fleet.row(&key).map(|row| (key, row)));
-    assert_eq!(Fleet::load(rows).expect("the rows should load"), log.fleet);
+    assert_eq!(Fleet::load(rows).unwrap(), log.fleet);
 }
 
 #[test]

@@ -14,7 +14,7 @@ fn a_node_that_does_not_renew_is_dead_and_loses_its_sessions() {
     let mut log = Log::with_two_live_nodes();
     log.add_agent(1, "prod");
     let is_owned = |log: &Log| {
-        let agent = log.fleet.agent_record(uid(1)).expect("agent should exist");
+        let agent = log.fleet.agent_record(uid(1)).unwrap();
         log.fleet.session_valid(agent)
     };
     log.at(TTL_MS - 1).tick(&[(SECOND, FIRST_EPOCH)]);
@@ -24,7 +24,7 @@ fn a_node_that_does_not_renew_is_dead_and_loses_its_sessions() {
     assert!(!is_owned(&log) && !log.is_live(NODE) && log.is_live(SECOND));
     assert_eq!(applied.effects, [Effect::NodeChanged { node: NODE }]);
     assert_eq!(applied.dirty.len(), 3, "only the rows of the metadata, the node and its liveness should change");
-    let lost_ms = log.fleet.liveness(NODE).expect("node should have a lease").lost_ms;
+    let lost_ms = log.fleet.liveness(NODE).unwrap().lost_ms;
     assert_eq!(lost_ms, Some(TTL_MS));
     assert_eq!(log.tick(&[(NODE, FIRST_EPOCH)]), [NODE], "a late renewal is fenced");
     let late_batch = batch(NODE, FIRST_EPOCH, 3, vec![claim(2, None)]);
@@ -68,7 +68,7 @@ fn a_shorter_ttl_does_not_shorten_granted_leases() {
     let mut log = Log::with_two_live_nodes();
     let ticked = log.outcome(Proposal::Tick(Tick { ttl_ms: 1_000, renewals: vec![(NODE, FIRST_EPOCH)] }));
     assert_eq!(ticked, Outcome::Ticked { fenced: Vec::new() });
-    let liveness = log.fleet.liveness(NODE).expect("node should have a lease");
+    let liveness = log.fleet.liveness(NODE).unwrap();
     assert_eq!((liveness.ttl_ms, liveness.expires_ms), (1_000, TTL_MS));
 }
 
@@ -89,7 +89,7 @@ fn a_draining_node_keeps_its_sessions_and_must_renew() {
     assert_eq!(log.outcome(leave), rejected(Rejection::Fenced(FIRST_EPOCH)));
     log.register(NODE);
     assert!(!log.fleet.is_draining(NODE) && log.is_live(NODE));
-    assert_eq!(log.fleet.liveness(NODE).expect("node should have a lease").lost_ms, None);
+    assert_eq!(log.fleet.liveness(NODE).unwrap().lost_ms, None);
 }
 
 #[test]

@@ -40,7 +40,7 @@ impl Log {
     fn reloaded(&self) -> Fleet {
         let rows = self.fleet.row_keys();
         let rows = rows.filter_map(|key| self.fleet.row(&key).map(|row| (key, row)));
-        Fleet::load(rows).expect("the rows should load")
+        Fleet::load(rows).unwrap()
     }
 }
 
@@ -51,7 +51,7 @@ fn a_demoted_node_stays_demoted_until_an_operator_promotes_it() {
     let applied = log.apply(set_role(SECOND, Voter, Learner));
     assert_eq!(applied.outcome, Outcome::Done);
     assert!(applied.dirty.contains(&RowKey::MemberNote(SECOND)));
-    let record = audit_record(&applied).expect("a record should be written");
+    let record = audit_record(&applied).unwrap();
     assert_eq!((&*record.action, &*record.target), ("node.demote", "2"));
     assert_eq!((&*record.actor, &*record.from), ("somebody", "192.0.2.7"));
     assert_eq!(&*record.before, "{\"held\":false,\"role\":\"voter\"}");
@@ -64,7 +64,7 @@ fn a_demoted_node_stays_demoted_until_an_operator_promotes_it() {
     let again = log.apply(set_role(SECOND, Learner, Learner));
     assert_eq!(audit_record(&again), None, "nothing changed");
     let promoted = log.apply(set_role(SECOND, Learner, Voter));
-    assert_eq!(&*audit_record(&promoted).expect("a record should be written").action, "node.promote");
+    assert_eq!(&*audit_record(&promoted).unwrap().action, "node.promote");
     assert!(!log.fleet.is_demoted(SECOND));
     assert!(log.fleet.row(&RowKey::MemberNote(SECOND)).is_none());
     assert_eq!(audit_record(&log.apply(set_role(SECOND, Voter, Voter))), None);
@@ -92,11 +92,11 @@ fn a_transfer_leaves_a_record_and_returns_its_term() {
     };
     let transferred = log.apply(transfer(Some(SECOND)));
     assert_eq!(transferred.outcome, Outcome::LeaderAsked { term: 7 });
-    let record = audit_record(&transferred).expect("a record should be written");
+    let record = audit_record(&transferred).unwrap();
     assert_eq!((&*record.action, &*record.target), ("leader.transfer", "2"));
     assert_eq!((&*record.before, &*record.after), ("{\"leader\":1}", "{\"leader\":2}"));
     let to_any_node = log.apply(transfer(None));
-    let record = audit_record(&to_any_node).expect("a record should be written");
+    let record = audit_record(&to_any_node).unwrap();
     assert_eq!((&*record.target, &*record.after), ("any", "{\"leader\":null}"));
     assert_eq!(audit_record(&log.apply(transfer(Some(NODE)))), None, "a transfer to the current leader is not audited");
 }
@@ -171,7 +171,7 @@ fn removing_a_node_removes_its_token() {
                 id: Token::id_of_node(node),
                 name: "admin".into(),
                 role: Role::Admin,
-                hash: [u8::try_from(node.0).expect("id should fit a byte"); 32],
+                hash: [u8::try_from(node.0).unwrap(); 32],
                 created_ms: 5,
                 expires_at_ms: None,
             },
@@ -194,7 +194,7 @@ fn a_revoked_join_token_admits_no_nodes() {
     assert_eq!(log.outcome(redeem("a", peer(0, 2))), joined(2));
     let delete = Proposal::DeleteJoinToken(DeleteJoinToken { id: "a".into() });
     let applied = log.apply(delete.clone().by_operator("192.0.2.7".into()));
-    assert_eq!(&*audit_record(&applied).expect("a record should be written").action, "join_token.delete");
+    assert_eq!(&*audit_record(&applied).unwrap().action, "join_token.delete");
     let late = log.outcome(redeem("a", peer(0, 3)));
     assert_eq!(late, rejected(Rejection::JoinTokenUnknown));
     assert!(log.fleet.peer(SECOND).is_some(), "nodes that joined stay members");

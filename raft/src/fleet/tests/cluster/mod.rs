@@ -60,7 +60,7 @@ impl Log {
     }
 
     fn is_live(&self, node: NodeId) -> bool {
-        self.fleet.node(node).expect("node should exist").live
+        self.fleet.node(node).unwrap().live
     }
 }
 

@@ -29,7 +29,7 @@ fn the_entry_that_reaches_the_failure_limit_quarantines_the_version() {
     let third_failure = log.apply(batch(NODE, log.epoch(), log.last_batch, vec![report(3, update)]));
     assert_eq!(desired_versions(&log), [Some(1); 4]);
     assert!(third_failure.effects.contains(&Effect::GroupChanged { name: "g".into() }));
-    let rollout = log.fleet.rollout("g").expect("rollout should exist");
+    let rollout = log.fleet.rollout("g").unwrap();
     let quarantined = &rollout.quarantined[0];
     assert_eq!(quarantined.failures, 3);
     assert!(quarantined.reason.contains("no such exporter"));
@@ -66,7 +66,7 @@ fn unhealthy_agents_fail_only_when_a_count_step_lists_them() {
     apply_step(&mut log, count_step(&[3], 4));
     assert_eq!((quarantined_versions(&log), desired_versions(&log)), (vec![2], [Some(1); 4]));
     assert!(matches!(log.outcome(stale), Outcome::Rejected(_)));
-    let rollout = log.fleet.rollout("g").expect("rollout should exist");
+    let rollout = log.fleet.rollout("g").unwrap();
     let reason = &rollout.quarantined[0].reason;
     assert!(reason.contains("exited"), "{reason}");
 }
@@ -103,8 +103,8 @@ fn failures_of_a_settled_version_are_counted_for_a_limited_time() {
     assert_eq!(log.fleet.candidates(ends_ms + 1).count(), 0);
     log.time_ms = ends_ms + 1;
     report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
-    let rollout = log.fleet.rollout("g").expect("rollout should exist");
-    assert!(rollout.candidate.as_ref().expect("candidate should exist").failed.is_empty());
+    let rollout = log.fleet.rollout("g").unwrap();
+    assert!(rollout.candidate.as_ref().unwrap().failed.is_empty());
 }
 
 /// The audit record explains why the version changed, although no operator changed it.
@@ -121,7 +121,7 @@ fn a_quarantine_leaves_an_audit_record() {
         Some(Row::Audit(record)) => Some(record),
         _ => None,
     });
-    let record = records.next().expect("an audit record should be written");
+    let record = records.next().unwrap();
     assert_eq!((record.seq, records.next()), (previous_seq + 1, None));
     assert_eq!((&*record.actor, &*record.target), ("rollout", "g"));
     assert_eq!(&*record.action, "group.quarantine");
@@ -132,7 +132,7 @@ fn a_quarantine_leaves_an_audit_record() {
 #[test]
 fn the_status_applied_clears_a_failure_only_if_the_agent_is_healthy() {
     let failed_hash = |log: &Log| {
-        let record = log.fleet.agent(uid(1)).expect("agent should exist");
+        let record = log.fleet.agent(uid(1)).unwrap();
         record.config.failed_hash
     };
     let mut log = settled_log();
@@ -163,7 +163,7 @@ fn an_agent_that_returns_to_the_previous_version_has_failed() {
         assert_eq!(log.apply_batch(vec![report(1, update)]), [OpOutcome::Done]);
     };
     let failed_hash = |log: &Log| {
-        let record = log.fleet.agent(uid(1)).expect("agent should exist");
+        let record = log.fleet.agent(uid(1)).unwrap();
         record.config.failed_hash
     };
     let mut log = settled_log();
@@ -174,8 +174,8 @@ fn an_agent_that_returns_to_the_previous_version_has_failed() {
     let mut reverted = log.clone();
     report_config_status(&mut log, 1, 1, ConfigStatus::Applied);
     assert_eq!(failed_hash(&log), Some(hash(2)));
-    let rollout = log.fleet.rollout("g").expect("rollout should exist");
-    assert_eq!(rollout.candidate.as_ref().expect("candidate should exist").failed, [uid(1)]);
+    let rollout = log.fleet.rollout("g").unwrap();
+    assert_eq!(rollout.candidate.as_ref().unwrap().failed, [uid(1)]);
     record_offer(&mut reverted, 1);
     report_config_status(&mut reverted, 1, 1, ConfigStatus::Applied);
     assert_eq!(failed_hash(&reverted), None, "the server offered version 1");
@@ -194,13 +194,13 @@ fn lifting_a_quarantine_restarts_the_rollout_at_the_first_batch() {
     assert!(matches!(log.outcome(lift()), Outcome::Group { .. }));
     assert!(group(&log).revision > old_revision, "a lift changes the revision");
     assert_eq!(desired_versions(&log), [Some(1); 4], "no batch is open yet");
-    let (_, _, candidate) = log.fleet.running_rollouts().next().expect("rollout should be running");
+    let (_, _, candidate) = log.fleet.running_rollouts().next().unwrap();
     assert_eq!((candidate.size, candidate.failed.len()), (0, 0));
     let forgotten =
         log.apply(Proposal::ForgetFailures(ForgetFailures { hash: hash(2), agents: vec![uid(1), uid(4), uid(77)] }));
     let effects: Vec<_> = forgotten.effects.iter().collect();
     assert_eq!(effects.len(), 2, "{effects:?}");
-    assert_eq!(log.fleet.agent_record(uid(1)).expect("agent should exist").config.failed_hash, None);
+    assert_eq!(log.fleet.agent_record(uid(1)).unwrap().config.failed_hash, None);
     apply_step(&mut log, full_batch());
     assert_eq!(desired_versions(&log), [Some(2); 4]);
     for n in 1..=3 {

@@ -275,7 +275,7 @@ proptest! {
             let fleet = &log.fleet;
             let open: Vec<_> = fleet.rollout_records(None).filter(|record| record.is_open()).collect();
             prop_assert_eq!(&open, &Vec::from_iter(fleet.open_rollout("g")));
-            let target = fleet.target_version(fleet.group("g").expect("the group should exist"));
+            let target = fleet.target_version(fleet.group("g").unwrap());
             for open in open {
                 prop_assert_eq!(target == Some(&open.to), open.state != RolloutState::RollingBack);
             }

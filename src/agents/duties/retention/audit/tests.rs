@@ -50,18 +50,18 @@ impl Clock for SettableClock {
 /// Starts the log on `kv` at the given wall time and records the downtime.
 async fn start(kv: &CrashKv, wall_ms: u64) -> Consensus {
     let kv: Arc<dyn Kv> = Arc::new(kv.clone());
-    let flusher = Flusher::start(kv.clone(), untimed()).expect("the flusher should start");
-    let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).expect("the row store should start");
+    let flusher = Flusher::start(kv.clone(), untimed()).unwrap();
+    let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).unwrap();
     let config = ConsensusConfig::alone(NODE, "a:1".to_owned(), 7, LogLimits::default());
     let clock = Arc::new(SettableClock::default());
     clock.wall_ms.store(wall_ms, Ordering::Relaxed);
     let log = Log::new(kv, flusher);
     let started = Consensus::start(config, log, rows, clock, Arc::new(NullSink), Arc::new(NullSink));
-    let consensus = started.await.expect("consensus should start");
-    let correction_ms = consensus.clocks().await.correction_ms.expect("a single node should agree with its own clock");
+    let consensus = started.await.unwrap();
+    let correction_ms = consensus.clocks().await.correction_ms.unwrap();
     let note = consensus.clock_proposal(true, correction_ms);
     let committed = consensus.propose(ampora_cluster::origin::of_node(NODE), note).await;
-    committed.expect("the downtime should be committed");
+    committed.unwrap();
     consensus
 }
 
@@ -77,16 +77,12 @@ async fn change_group(consensus: &Consensus, priority: i32) {
     });
     let origin = origin::of_node(NODE);
     let committed = consensus.propose(origin, put.by_operator("".into())).await;
-    let outcome = committed.expect("the change should be committed").outcome;
+    let outcome = committed.unwrap().outcome;
     assert!(matches!(outcome, Outcome::Group { .. }), "{outcome:?}");
 }
 
 fn run<T>(test: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .enable_all()
-        .build()
-        .expect("the runtime should start");
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     runtime.block_on(Runtime::scope(7, test))
 }
 
@@ -95,7 +91,7 @@ async fn verify_chain(consensus: &Consensus) -> (u64, u64) {
     let head = consensus.view().fleet.audit().clone();
     let mut previous = None;
     for read in consensus.read_audit(head.first..=head.last).await {
-        let record = read.expect("the record should be readable").expect("the record should exist");
+        let record = read.unwrap().unwrap();
         assert!(previous.is_none_or(|hash| hash == record.previous));
         assert_eq!(record.hash, record.digest());
         previous = Some(record.hash);
@@ -141,7 +137,7 @@ fn expired_records_are_removed_and_the_hash_chain_survives_restarts() {
         assert_eq!(trim(&third, NODE, 30 * DAY_MS).await, Ok(false));
         assert_eq!(verify_chain(&third).await, (301, 301));
         let removed = third.read_audit(1..=300).await;
-        assert!(removed.into_iter().all(|read| read.expect("the record should be readable").is_none()));
+        assert!(removed.into_iter().all(|read| read.unwrap().is_none()));
         third.shutdown().await;
     });
 }

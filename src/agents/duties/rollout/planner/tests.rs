@@ -32,10 +32,7 @@ fn decide(statuses: &[MemberStatus], earlier: u64, covered: u64, now_ms: u64) ->
         members: &members,
         threshold: covered * 10 + u64::from(covered > 0),
         has_record: false,
-        candidate: &candidate(
-            earlier * 10 + u64::from(earlier > 0),
-            u32::try_from(covered).expect("the count should fit"),
-        ),
+        candidate: &candidate(earlier * 10 + u64::from(earlier > 0), u32::try_from(covered).unwrap()),
         timeout_ms: TIMEOUT_MS,
         since_ms: 0,
         complete_since_ms: Some(0),
@@ -211,8 +208,8 @@ proptest! {
     ) {
         let earlier = earlier.min(covered);
         let decision = decide(&statuses, earlier, covered, now_ms);
-        let reached = statuses.len().min(usize::try_from(covered).expect("the count should fit"));
-        let base = usize::try_from(earlier).expect("the count should fit").min(reached);
+        let reached = statuses.len().min(usize::try_from(covered).unwrap());
+        let base = usize::try_from(earlier).unwrap().min(reached);
         let (added, batch) = (&statuses[base..reached], &statuses[base.min(reached.saturating_sub(FIRST_BATCH))..reached]);
         let batch_has = |status| batch.contains(&status);
         match decision {

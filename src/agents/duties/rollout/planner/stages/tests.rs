@@ -42,7 +42,7 @@ impl TestRollout {
     fn plan_at(&self, now_ms: u64) -> Decision {
         plan(&StagedInput {
             record: &self.record,
-            plan: self.record.staged_plan().expect("the rollout should have stages"),
+            plan: self.record.staged_plan().unwrap(),
             census: &self.census,
             rules: RolloutRules::default(),
             since_ms: 0,
