@@ -13,60 +13,19 @@ use ampora_live::Journal;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-mod activity;
-mod agents;
-mod apply;
-mod audit;
-pub mod auth;
-pub mod backend;
-mod backup_age;
-mod body_limiter;
-mod browser;
-mod capacity;
-mod cluster;
-mod configurations;
-mod dashboard;
-mod dispatches;
-mod enrollment_tokens;
-mod events;
-mod extract;
-mod findings;
-mod freshness;
-mod gauges;
-mod groups;
-pub mod hosts;
-pub mod idempotency;
-mod live;
-mod onboarding;
-mod openapi;
-pub mod paging;
-#[cfg(test)]
-mod paging_tests;
-mod precondition;
-mod probes;
-mod probing;
-pub mod problem;
-mod refusals;
-mod regions;
-mod reject;
-mod request_layer;
-mod rollouts;
+pub mod http;
+mod resources;
 mod router;
 #[cfg(test)]
-mod secrets_tests;
-mod serve;
-mod session;
-pub mod settings;
-mod summary;
-#[cfg(test)]
 mod testing;
-mod tokens;
 
-pub use configurations::check_files;
-pub use dashboard::Dashboard;
-pub use openapi::{document as openapi_document, reference};
-pub use router::{admin, admin_and_metrics};
-pub use serve::serve;
+pub use self::http::dashboard::Dashboard;
+use self::http::{backend, body_limiter, settings};
+pub use self::resources::configurations::check_files;
+use self::resources::{cluster, gauges, live, regions, session};
+pub use self::router::openapi::{document as openapi_document, reference};
+pub use self::router::serve::serve;
+pub use self::router::{admin, admin_and_metrics};
 
 /// The state shared by all handlers.
 #[derive(Clone)]

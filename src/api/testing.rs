@@ -35,12 +35,12 @@ pub(crate) use request::{TestRequest, TestResponse};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use super::Api;
-use super::backend::{
+use crate::Api;
+use crate::http::backend::{
     Backend, ClusterError, Committed, MemberStep, NodeHealth, Now, Presence, Progress, ProposeError, RaftStatus,
     ReportedBodyRef, ReportedFile, ReportedKind, SubsystemHealth, View,
 };
-use super::settings::Settings;
+use crate::http::settings::Settings;
 
 /// The wall time at which every test starts.
 pub(crate) const WALL_MS: u64 = 1_700_000_000_000;

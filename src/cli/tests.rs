@@ -26,6 +26,26 @@ fn argument_definitions_are_consistent() {
     Cli::command().debug_assert();
 }
 
+/// Keeps one snapshot for each command, with the help texts of its subcommands.
+#[test]
+fn help_texts() {
+    fn help_of(command: &mut clap::Command) -> String {
+        let help = command.render_long_help();
+        let own = format!("$ {} --help\n{help}\n", command.get_bin_name().unwrap());
+        own + &command
+            .get_subcommands_mut()
+            .filter(|command| command.get_name() != "help")
+            .map(help_of)
+            .collect::<String>()
+    }
+    let mut root = args::command().term_width(100);
+    root.build();
+    insta::assert_snapshot!("help", root.render_long_help());
+    for command in root.get_subcommands_mut().filter(|command| command.get_name() != "help") {
+        insta::assert_snapshot!(format!("help_{}", command.get_name()), help_of(command));
+    }
+}
+
 #[test]
 fn connection_options_are_hidden_in_the_help_of_client_commands() {
     let mut command = args::command();

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use ampora_api::Dashboard;
-use ampora_api::hosts::Hosts;
+use ampora_api::http::hosts::Hosts;
 use ampora_base::config::{Auth, Config};
 
-pub(super) fn api_settings(config: &Config, dashboard: Dashboard) -> ampora_api::settings::Settings {
+pub(super) fn api_settings(config: &Config, dashboard: Dashboard) -> ampora_api::http::settings::Settings {
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    ampora_api::settings::Settings {
+    ampora_api::http::settings::Settings {
         cluster_name: config.cluster.name.as_deref().map(Into::into),
         event_batch_interval: config.live.coalesce,
         agents_enroll: config.opamp.auth == Some(Auth::Token),
@@ -23,7 +23,7 @@ pub(super) fn api_settings(config: &Config, dashboard: Dashboard) -> ampora_api:
         opamp_path: config.opamp.path.clone(),
         opamp_tls: config.opamp.tls.is_configured(),
         dashboard,
-        limits: ampora_api::settings::Limits::default(),
+        limits: ampora_api::http::settings::Limits::default(),
     }
 }
 

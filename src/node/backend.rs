@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ampora_agents::server::AgentServer;
-use ampora_api::backend::{
+use ampora_api::http::backend::{
     Backend, ClusterError, ClusterUsage, Committed, LastSeen, MemberStep, NodeHealth, Now, Presence, Progress,
     ProposeError, RaftStatus, ReportedBodyRef, ReportedFile, ReportedKind, View,
 };

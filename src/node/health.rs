@@ -5,7 +5,7 @@ use std::io;
 
 use ampora_agents::capacity;
 use ampora_agents::server::AgentServer;
-use ampora_api::backend::{NodeHealth, SubsystemHealth, SubsystemState};
+use ampora_api::http::backend::{NodeHealth, SubsystemHealth, SubsystemState};
 use ampora_base::net::DateProblem;
 use ampora_cluster::explain_no_leader;
 use ampora_raft::consensus::RaftStatus;

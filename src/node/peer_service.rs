@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use ampora_agents::forward;
 use ampora_agents::server::AgentServer;
-use ampora_api::backend::ClusterUsage;
+use ampora_api::http::backend::ClusterUsage;
 use ampora_cluster::Peering;
 use ampora_cluster::peer::{
     AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinAccepted, JoinRequest, JoinResponse, KeyHash,

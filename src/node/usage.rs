@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_agents::server::AgentServer;
-use ampora_api::backend::ClusterUsage;
+use ampora_api::http::backend::ClusterUsage;
 use ampora_base::config::Config;
 use ampora_base::tasks::Tasks;
 use ampora_cluster::peer::{NodeUsage, PeerAnswer, PeerCall, Reading};

@@ -1,15 +1,11 @@
 //! Checks that documents that are generated from the code are current.
 //!
-//! The OpenAPI document is generated as a whole. In the others, the generated part lies between two markers.
+//! The generated part lies between two markers.
 //!
 //! Set `AMPORA_REWRITE` to update them, as `make fix` does.
 
 use std::fs;
-use std::io::{self, Read};
 use std::path::Path;
-
-use flate2::Compression;
-use flate2::read::{GzDecoder, GzEncoder};
 
 use super::tree::root;
 
@@ -51,23 +47,9 @@ fn rest_reference_is_current() {
     check("docs/rest.md", &ampora_api::reference());
 }
 
-/// Compares the decompressed text, because other versions of the compressor may produce other bytes.
-#[test]
-fn openapi_document_is_current() {
-    let path = root().join("src/api/openapi/openapi.json.gz");
-    let current = ampora_api::openapi_document().to_string();
-    let file = fs::File::open(&path).expect("a readable document");
-    if io::read_to_string(GzDecoder::new(file)).is_ok_and(|stored| stored == current) {
-        return;
-    }
-    let mut compressed = Vec::new();
-    GzEncoder::new(current.as_bytes(), Compression::best()).read_to_end(&mut compressed).unwrap();
-    rewrite_or_fail(&path, &compressed);
-}
-
 #[test]
 fn error_codes_are_current() {
-    check("docs/errors.md", &ampora_api::problem::reference());
+    check("docs/errors.md", &ampora_rest::problem::reference());
 }
 
 #[test]

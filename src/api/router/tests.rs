@@ -6,8 +6,8 @@ use ampora_raft::records::Role;
 use http::Method;
 
 use super::{Access, routes};
-use crate::backend::{NodeHealth, ProposeError, SubsystemHealth, SubsystemState};
-use crate::settings::{Limits, Settings};
+use crate::http::backend::{NodeHealth, ProposeError, SubsystemHealth, SubsystemState};
+use crate::http::settings::{Limits, Settings};
 use crate::testing::TestApp;
 
 mod refusals;
@@ -26,19 +26,19 @@ async fn every_route_requires_a_role_unless_it_is_public() {
     let app = TestApp::new();
     let mut open = BTreeSet::new();
     for route in routes() {
-        let path = sample_path(route.path);
-        let anonymous = app.request(route.method.clone(), &path).send().await;
+        let path = sample_path(route.endpoint.path);
+        let anonymous = app.request(route.endpoint.method.clone(), &path).send().await;
         match route.access {
             Access::Open => {
-                let status = if route.method == Method::GET { 200 } else { 415 };
+                let status = if route.endpoint.method == Method::GET { 200 } else { 415 };
                 assert_eq!(anonymous.status, status, "{path}");
-                open.insert(route.path);
+                open.insert(route.endpoint.path);
             }
             Access::Needs(role) => {
                 anonymous.problem(401, "unauthenticated");
                 let roles = [("viewer", Role::Viewer), ("operator", Role::Operator), ("admin", Role::Admin)];
                 for (name, own_role) in roles {
-                    let response = app.request(route.method.clone(), &path).role(name).send().await;
+                    let response = app.request(route.endpoint.method.clone(), &path).role(name).send().await;
                     if own_role < role {
                         response.problem(403, "forbidden");
                     } else {
@@ -74,23 +74,23 @@ async fn each_route_requires_the_expected_role() {
             "/api/v1/tokens",
             "/api/v1/enrollment-tokens",
         ];
-        let area = route.path.split('/').nth(3).unwrap_or_default();
-        let changes_cluster = ["cluster", "regions"].contains(&area) && route.method != Method::GET;
-        let is_admin_path = admin_paths.iter().any(|path| route.path.starts_with(path));
-        let required = if route.path.starts_with("/api/v1/session") {
+        let area = route.endpoint.path.split('/').nth(3).unwrap_or_default();
+        let changes_cluster = ["cluster", "regions"].contains(&area) && route.endpoint.method != Method::GET;
+        let is_admin_path = admin_paths.iter().any(|path| route.endpoint.path.starts_with(path));
+        let required = if route.endpoint.path.starts_with("/api/v1/session") {
             Role::Viewer
-        } else if route.path == "/api/v1/enrollment-tokens" && route.method == Method::POST {
+        } else if route.endpoint.path == "/api/v1/enrollment-tokens" && route.endpoint.method == Method::POST {
             Role::Operator
         } else if is_admin_path || changes_cluster {
             Role::Admin
-        } else if route.method == Method::GET || route.path == "/api/v1/configurations/check" {
+        } else if route.endpoint.method == Method::GET || route.endpoint.path == "/api/v1/configurations/check" {
             // The check is read-only; it uses POST because its input does not fit in a URL.
             Role::Viewer
         } else {
             Role::Operator
         };
         if route.access != Access::Open {
-            let (method, path) = (route.method, route.path);
+            let (method, path) = (&route.endpoint.method, route.endpoint.path);
             assert_eq!(route.access, Access::Needs(required), "{method} {path}");
         }
     }

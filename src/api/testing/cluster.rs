@@ -9,7 +9,7 @@ use ampora_raft::proposal::{Origin, Proposal, PutPeer, RegisterNode, SetFeatureL
 use ampora_raft::records::{MemberRole, Peer};
 
 use super::{MemoryBackend, TestApp};
-use crate::backend::{ClusterError, MemberStep, Progress};
+use crate::http::backend::{ClusterError, MemberStep, Progress};
 
 /// The simulated membership, and the changes that handlers requested.
 #[derive(Default)]

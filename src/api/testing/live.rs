@@ -10,9 +10,10 @@ use http::Method;
 use serde_json::Value;
 
 use super::{TestApp, WALL_MS};
-use crate::backend::Backend;
-use crate::settings::Settings;
-use crate::{Api, admin};
+use crate::Api;
+use crate::admin;
+use crate::http::backend::Backend;
+use crate::http::settings::Settings;
 
 /// Encodes the value of a query parameter.
 pub(crate) fn encoded(text: &str) -> String {

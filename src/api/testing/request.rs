@@ -11,9 +11,9 @@ use serde_json::Value;
 use tower::ServiceExt;
 
 use super::TestApp;
-use crate::browser::Ingress;
-use crate::extract::ClientAddr;
-use crate::openapi::{self, validate};
+use crate::http::browser::Ingress;
+use crate::http::extract::ClientAddr;
+use crate::router::openapi::{self, validate};
 
 /// A fully buffered response.
 #[derive(Debug)]
@@ -120,7 +120,7 @@ impl<'a> TestRequest<'a> {
         let (method, path) = (request.method().clone(), request.uri().path().to_owned());
         let response: Response = self.app.router.clone().oneshot(request).await.unwrap();
         let (parts, mut body) = response.into_parts();
-        if parts.headers.get("content-type").is_some_and(|media| media == crate::events::MEDIA_TYPE) {
+        if parts.headers.get("content-type").is_some_and(|media| media == crate::resources::events::MEDIA_TYPE) {
             // An event stream never ends, so read only its first chunk.
             body = Body::from_stream(futures_util::StreamExt::take(body.into_data_stream(), 1));
         }

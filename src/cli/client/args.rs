@@ -5,7 +5,7 @@ use clap::{Args, Subcommand};
 use super::{
     agents::AgentsCommand, audit::AuditCommand, backup::BackupCommand, cluster::ClusterCommand,
     configs::ConfigsCommand, dashboard::DashboardArgs, directory::apply::ApplyArgs, directory::export::ExportArgs,
-    dispatch::DispatchCommand, enrollment::EnrollmentCommand, groups::GroupsCommand, http::Call,
+    dispatch::DispatchCommand, enrollment::EnrollmentCommand, groups::GroupsCommand, legacy::Call,
     regions::RegionsCommand, rollouts::RolloutsCommand, times::parse_time, tokens::TokensCommand,
 };
 use crate::args::ConnectionArgs;

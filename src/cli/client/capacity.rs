@@ -3,7 +3,7 @@
 use indicatif::HumanBytes;
 use serde_json::Value;
 
-use super::http::Call;
+use super::legacy::Call;
 use super::output::Renderers;
 use super::text::{RenderOptions, cell, items, table};
 use super::with_node;
@@ -13,7 +13,7 @@ use crate::{CliError, ProcessContext};
 /// The check fails if a resource uses more than this fraction of its limit.
 const SHARE_MAX: f64 = 0.8;
 
-const VIEW: Renderers = Renderers {
+const VIEW: Renderers<serde_json::Value> = Renderers {
     text: capacity_text,
     names: |response| resources_near_limit(response).map(|item| cell(item, "/name")).collect(),
 };
@@ -25,7 +25,7 @@ const VIEW: Renderers = Renderers {
 pub(crate) fn check_capacity(connection: ConnectionArgs, process: &ProcessContext) -> Result<(), CliError> {
     with_node(connection, process, async |context| {
         let response = context.client.get(Call::get(&["capacity"])).await?;
-        context.show(&response, VIEW)?;
+        context.old_show(&response, VIEW)?;
         let names_near_limit = (VIEW.names)(&response).join(", ");
         if names_near_limit.is_empty() {
             return match items(&response, "incomplete") {

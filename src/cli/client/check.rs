@@ -14,7 +14,9 @@ use serde_json::{Value, json};
 use super::args::parse_name;
 use super::configs::upload::read;
 use super::error::ClientError;
-use super::http::{Body, Call, Client};
+use super::http::Client;
+use super::legacy::Body;
+use super::legacy::Call;
 use super::output::{Output, Renderers};
 use super::text::{cell, counted, escape, items, number, text_at};
 use super::{build_runtime, connect, output_settings};
@@ -112,11 +114,11 @@ async fn check_on_node(client: &Client, group: &str, files: &[InputFile]) -> Res
     let call = Call::new(Method::POST, &["configurations", "check"])
         .with("group", Some(group))
         .body(Body::Json(json!({ "files": files })));
-    Ok(client.call(call).await?.body)
+    Ok(client.old_call(call).await?.body)
 }
 
 /// The renderers for all formats except tables, which [`print_report`] prints itself.
-const MACHINE_READABLE: Renderers = Renderers {
+const MACHINE_READABLE: Renderers<serde_json::Value> = Renderers {
     text: |_, _| String::new(),
     names: |report| {
         let findings = items(report, "findings").iter();
@@ -128,7 +130,7 @@ fn print_report(report: &Value, files: &[InputFile], output: Output) -> Result<(
     if output.is_human_readable() {
         return print(&report_text(report, files));
     }
-    output.show(report, MACHINE_READABLE, 0)
+    output.old_show(report, MACHINE_READABLE, 0)
 }
 
 fn report_text(report: &Value, files: &[InputFile]) -> String {

@@ -4,11 +4,11 @@ mod change;
 pub(super) mod recover;
 
 use clap::Subcommand;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::CommandContext;
 use super::args::{LimitArgs, WatchArgs};
-use super::http::Call;
+use super::legacy::Call;
 use super::output::Renderers;
 use super::text::{RenderOptions, age, card, cell, items, table, text_at};
 use super::{tokens, watch};
@@ -74,7 +74,7 @@ Examples:
 }
 
 /// The renderers of `ampora cluster status`.
-pub(super) const VIEW: Renderers = Renderers {
+pub(super) const VIEW: Renderers<serde_json::Value> = Renderers {
     text: status_text,
     names: |response| items(response, "nodes").iter().map(|node| cell(node, "/id")).collect(),
 };
@@ -88,11 +88,18 @@ pub(super) async fn run(context: &CommandContext, command: ClusterCommand) -> Re
         ClusterCommand::JoinToken(args) => change::create_join_token(context, &args).await,
         ClusterCommand::JoinTokens(limit) => {
             let call = Call::get(&["cluster", "join-tokens"]);
-            let response = context.client.pages(call, "items", limit.limit).await?;
-            context.show_list(&response, JOIN_TOKENS)
+            let response = context.client.old_pages(call, "items", limit.limit).await?;
+            context.old_show_list(&response, JOIN_TOKENS)
         }
         ClusterCommand::RevokeJoinToken { id } => {
-            tokens::revoke(context, &["cluster", "join-tokens"], &json!({"id": id})).await
+            tokens::revoke(
+                context,
+                ampora_rest::endpoint::Request::from(Call::new(http::Method::DELETE, &["cluster", "join-tokens", &id]))
+                    .into(),
+                &id,
+                None,
+            )
+            .await
         }
         ClusterCommand::Join(args) => change::join(context, &args).await,
         ClusterCommand::Promote(args) => change::set_role(context, &args, "voter").await,
@@ -109,7 +116,10 @@ pub(super) async fn run(context: &CommandContext, command: ClusterCommand) -> Re
     }
 }
 
-const JOIN_TOKENS: Renderers = Renderers { text: join_tokens_text, names: tokens::ids };
+const JOIN_TOKENS: Renderers<serde_json::Value> = Renderers {
+    text: join_tokens_text,
+    names: |list| items(list, "items").iter().map(|item| cell(item, "/id")).collect(),
+};
 
 fn join_tokens_text(response: &Value, options: &RenderOptions) -> String {
     let headers = ["ID", "STATE", "USES", "NODES", "CREATED", "BY", "EXPIRES"];
@@ -129,7 +139,7 @@ fn join_tokens_text(response: &Value, options: &RenderOptions) -> String {
     table(&headers, rows.collect(), "there are no join tokens")
 }
 
-const LEASES: Renderers = Renderers {
+const LEASES: Renderers<serde_json::Value> = Renderers {
     text: leases_text,
     names: |response| {
         let items = items(response, "items").iter();

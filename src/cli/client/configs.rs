@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::CommandContext;
 use super::args::{LimitArgs, VersionName, WatchArgs, parse_name, parse_version_name};
 use super::error::ClientError;
-use super::http::Call;
+use super::legacy::Call;
 use super::output::Renderers;
 use super::text::{
     RenderOptions, age, card, cell, counted, escape_lines, items, number, short_hash, table, text_at, version, warning,
@@ -108,25 +108,26 @@ pub struct VersionsArgs {
     limit: LimitArgs,
 }
 
-const LIST: Renderers = Renderers {
+const LIST: Renderers<serde_json::Value> = Renderers {
     text: list_text,
     names: |response| items(response, "items").iter().map(|item| cell(item, "/name")).collect(),
 };
 
-const VERSIONS: Renderers = Renderers {
+const VERSIONS: Renderers<serde_json::Value> = Renderers {
     text: versions_text,
     names: |response| items(response, "versions").iter().map(|item| version(item, "")).collect(),
 };
 
-const DETAILS: Renderers = Renderers { text: details_text, names: |response| vec![version(response, "")] };
+const DETAILS: Renderers<serde_json::Value> =
+    Renderers { text: details_text, names: |response| vec![version(response, "")] };
 
-const CREATED: Renderers =
+const CREATED: Renderers<serde_json::Value> =
     Renderers { text: |response, _| put_text(response, true), names: |response| vec![version(response, "")] };
 
-const UNCHANGED: Renderers =
+const UNCHANGED: Renderers<serde_json::Value> =
     Renderers { text: |response, _| put_text(response, false), names: |response| vec![version(response, "")] };
 
-const DELETED: Renderers = Renderers {
+const DELETED: Renderers<serde_json::Value> = Renderers {
     text: |response, _| format!("{} deleted\n", cell(response, "/name")),
     names: |response| vec![cell(response, "/name")],
 };
@@ -138,25 +139,25 @@ pub(super) async fn run(context: &CommandContext, command: ConfigsCommand) -> Re
             let call = Call::get(&["configurations"]);
             let fetch = async || {
                 let call = call.clone();
-                context.client.pages(call, "items", args.limit.limit).await
+                context.client.old_pages(call, "items", args.limit.limit).await
             };
             watch::show(context, args.watch, LIST, fetch).await
         }
         ConfigsCommand::Show(args) => show(context, args).await,
         ConfigsCommand::Versions(args) => {
             let call = Call::get(&["configurations", &args.name]);
-            let response = context.client.pages(call, "versions", args.limit.limit).await?;
-            context.show_list(&response, VERSIONS)
+            let response = context.client.old_pages(call, "versions", args.limit.limit).await?;
+            context.old_show_list(&response, VERSIONS)
         }
         ConfigsCommand::Diff(args) => diff::run(context, args).await,
         ConfigsCommand::Delete { name } => {
             let call = Call::new(Method::DELETE, &["configurations", &name]);
-            context.client.call(call).await?;
+            context.client.old_call(call).await?;
             // The response has no body, so there is nothing to print as JSON or YAML.
             if matches!(context.output.format, Format::Json | Format::Yaml) {
                 return Ok(());
             }
-            context.show(&json!({"name": name}), DELETED)
+            context.old_show(&json!({"name": name}), DELETED)
         }
     }
 }
@@ -166,9 +167,9 @@ async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
         .with("comment", args.comment.as_ref())
         .with("allow_empty", args.allow_empty.then_some(true))
         .body(upload::body(&args.files, args.file_name.as_deref())?);
-    let response = context.client.call(call).await?;
+    let response = context.client.old_call(call).await?;
     let is_created = response.status == StatusCode::CREATED;
-    context.show(&response.body, if is_created { CREATED } else { UNCHANGED })
+    context.old_show(&response.body, if is_created { CREATED } else { UNCHANGED })
 }
 
 async fn show(context: &CommandContext, args: ShowArgs) -> Result<(), CliError> {
@@ -177,7 +178,7 @@ async fn show(context: &CommandContext, args: ShowArgs) -> Result<(), CliError> 
     let call = Call::get(&["configurations", &name, "versions", &number]).with("raw", args.raw.then_some("true"));
     let response = context.client.get(call).await?;
     if !args.raw || !context.output.is_human_readable() {
-        return context.show(&response, DETAILS);
+        return context.old_show(&response, DETAILS);
     }
     match items(&response, "files") {
         [file] => print_bytes(&file_bytes(file)),

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use ampora_base::config::{self, Config, Secret, TargetNode};
 use ampora_base::net::trust::ServerTrust;
+use ampora_rest::client::CallError;
 use ampora_storage::store;
 use url::Url;
 
@@ -99,13 +100,13 @@ pub(super) fn find(connection: ConnectionArgs, process: &ProcessContext) -> Resu
     let TargetNode { url, token_file, certificate_file } = config::locate_admin(&config, url_text);
     let url = parse_url(&url, "admin.listen")?;
     if url.port() == Some(0) {
-        return Err(ClientError::Unreachable {
+        return Err(ClientError::Call(CallError::Unreachable {
             url: url.to_string(),
             reason: format!(
                 "the system chooses the port, and no node has written it to {}",
                 config.node.data_dir.join("node.json").display()
             ),
-        }
+        })
         .into());
     }
     let trust = match (ca_file, certificate_file) {

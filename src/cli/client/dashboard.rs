@@ -7,7 +7,7 @@ use clap::Args;
 use http::Method;
 
 use super::CommandContext;
-use super::http::Call;
+use super::legacy::Call;
 use super::output::{Renderers, print_note};
 use super::text::cell;
 use crate::{CliError, args::ConnectionArgs};
@@ -29,13 +29,13 @@ pub struct OpenArgs {
     no_open: bool,
 }
 
-const LINK: Renderers =
+const LINK: Renderers<serde_json::Value> =
     Renderers { text: |link, _| format!("{}\n", cell(link, "/url")), names: |link| vec![cell(link, "/url")] };
 
 pub(super) async fn run(context: &CommandContext, args: OpenArgs) -> Result<(), CliError> {
     let call = Call::new(Method::POST, &["session", "links"]);
-    let link = context.client.call(call).await?.body;
-    context.show(&link, LINK)?;
+    let link = context.client.old_call(call).await?.body;
+    context.old_show(&link, LINK)?;
     if context.output.is_human_readable() {
         print_note("This link signs one browser in, within a minute.");
         if context.output.is_terminal && !args.no_open {

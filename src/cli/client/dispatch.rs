@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::CommandContext;
 use super::args::{LimitArgs, WatchArgs};
-use super::http::Call;
+use super::legacy::Call;
 use super::output::Renderers;
 use super::text::{RenderOptions, age, card, cell, counted, items, number, table, text_at};
 use super::watch;
@@ -48,13 +48,14 @@ pub struct ShowArgs {
     watch: WatchArgs,
 }
 
-const LIST: Renderers = Renderers {
+const LIST: Renderers<serde_json::Value> = Renderers {
     text: list_text,
     names: |response| items(response, "items").iter().map(|item| cell(item, "/id")).collect(),
 };
 
 /// The renderers for a single dispatch.
-pub(super) const DETAILS: Renderers = Renderers { text: details_text, names: |response| vec![cell(response, "/id")] };
+pub(super) const DETAILS: Renderers<serde_json::Value> =
+    Renderers { text: details_text, names: |response| vec![cell(response, "/id")] };
 
 /// The number of deliveries in each state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -118,7 +119,7 @@ pub(super) async fn run(context: &CommandContext, command: DispatchCommand) -> R
             let call = Call::get(&["dispatches"]);
             let fetch = async || {
                 let call = call.clone();
-                context.client.pages(call, "items", args.limit.limit).await
+                context.client.old_pages(call, "items", args.limit.limit).await
             };
             watch::show(context, args.watch, LIST, fetch).await
         }
@@ -127,15 +128,15 @@ pub(super) async fn run(context: &CommandContext, command: DispatchCommand) -> R
             let call = Call::get(&["dispatches", &id]);
             let fetch = async || {
                 let call = call.clone();
-                context.client.pages(call, "deliveries", args.limit.limit).await
+                context.client.old_pages(call, "deliveries", args.limit.limit).await
             };
             watch::show(context, args.watch, DETAILS, fetch).await
         }
         DispatchCommand::Cancel { id } => {
             let id = id.to_string();
             let call = Call::new(Method::DELETE, &["dispatches", &id]);
-            let response = context.client.call(call).await?.body;
-            context.show(&response, DETAILS)
+            let response = context.client.old_call(call).await?.body;
+            context.old_show(&response, DETAILS)
         }
     }
 }

@@ -1,20 +1,20 @@
 //! `ampora enrollment`: manages enrollment tokens, with which agents authenticate when they connect.
 
-use std::collections::BTreeMap;
-
+use ampora_rest::enrollment_tokens::{
+    CREATE_ENROLLMENT_TOKEN, DELETE_ENROLLMENT_TOKEN, EnrollmentToken, EnrollmentTokenList, LIST_ENROLLMENT_TOKENS,
+    NewEnrollmentToken,
+};
 use clap::Subcommand;
-use http::Method;
-use serde_json::{Map, Value, json};
 
-use super::CommandContext;
 use super::args::LimitArgs;
-use super::bulk;
-use super::http::{Body, Call};
+use super::cells::{age, cell, joined};
 use super::naming::find_by_id_or_name;
 use super::output::Renderers;
-use super::text::{RenderOptions, age, card, cell, escape, items, number, table, text_at};
+use super::table::Table;
+use super::text::card;
 use super::times::parse_seconds;
-use super::tokens::{ids, revoke, secret_lines};
+use super::tokens::{expiry, revoke, secret};
+use super::{CommandContext, bulk};
 use crate::CliError;
 
 /// The subcommands of `ampora enrollment`.
@@ -67,120 +67,101 @@ pub(super) fn parse_label(text: &str) -> Result<(String, String), String> {
     }
 }
 
-const LIST: Renderers = Renderers { text: list_text, names: ids };
-
-const CREATED: Renderers = Renderers {
-    text: |response, _| {
-        let mut lines = vec![
-            ("id", cell(response, "/id")),
-            ("name", cell(response, "/name")),
-            ("uses", uses_text(response)),
-            ("labels", labels_text(response)),
-        ];
-        lines.extend(secret_lines(response));
-        card(&lines)
+const LIST: Renderers<EnrollmentTokenList> = Renderers {
+    text: |list, options| {
+        Table::new(&list.items, options)
+            .column("ID", |token| &token.id)
+            .column("NAME", |token| &token.name)
+            .column("STATE", |token| &token.state)
+            .column("USED", uses_text)
+            .column("LABELS", labels_text)
+            .column("CREATED", |token| age(&token.created_at, options.now_ms))
+            .column("EXPIRES", |token| expiry(token.expires_at.as_deref()))
+            .wide("BY", |token| &token.created_by)
+            .render("there are no enrollment tokens: create one with `ampora enrollment create NAME`")
     },
-    names: |response| vec![cell(response, "/id")],
+    names: |list| list.items.iter().map(|token| cell(&token.id)).collect(),
+};
+
+const CREATED: Renderers<EnrollmentToken> = Renderers {
+    text: |token, _| {
+        card(&[
+            ("id", cell(&token.id)),
+            ("name", cell(&token.name)),
+            ("uses", uses_text(token)),
+            ("labels", labels_text(token)),
+            ("expires", expiry(token.expires_at.as_deref())),
+            ("token", secret(token.token.as_deref())),
+        ])
+    },
+    names: |token| vec![cell(&token.id)],
 };
 
 pub(super) async fn run(context: &CommandContext, command: EnrollmentCommand) -> Result<(), CliError> {
     match command {
         EnrollmentCommand::List(limit) => {
-            let call = Call::get(&["enrollment-tokens"]);
-            let response = context.client.pages(call, "items", limit.limit).await?;
-            context.show_list(&response, LIST)
+            context.show_list(&context.client.list(LIST_ENROLLMENT_TOKENS.call(), limit.limit).await?, LIST)
         }
-        EnrollmentCommand::Create(args) => {
-            let mut body = Map::new();
-            body.insert("name".to_owned(), json!(args.name));
-            body.extend(args.uses.map(|uses| ("uses".to_owned(), json!(uses))));
-            body.extend(args.ttl.map(|ttl| ("ttl_seconds".to_owned(), json!(ttl))));
-            let labels: BTreeMap<_, _> = args.labels.into_iter().collect();
-            body.insert("labels".to_owned(), json!(labels));
-            let call = Call::new(Method::POST, &["enrollment-tokens"]).body(Body::Json(Value::Object(body)));
-            let response = context.client.call(call).await?.body;
-            context.show(&response, CREATED)
+        EnrollmentCommand::Create(CreateArgs { name, uses, ttl, labels }) => {
+            let body = NewEnrollmentToken { name, uses, ttl_seconds: ttl, labels: Some(labels.into_iter().collect()) };
+            context.show(&context.client.call(CREATE_ENROLLMENT_TOKEN.call().body(&body)).await?, CREATED)
         }
         EnrollmentCommand::Revoke { which, yes } => {
-            let call = Call::get(&["enrollment-tokens"]);
-            let list = context.client.pages(call, "items", None).await?;
-            let listed_token = find_by_id_or_name("enrollment token", &which, items(&list, "items"))?;
-            // If the token is not listed, send the request anyway, so that the node reports the error.
-            let unlisted_token = json!({"id": which});
-            let token = listed_token.unwrap_or(&unlisted_token);
+            let tokens = context.client.list(LIST_ENROLLMENT_TOKENS.call(), None).await?.body.items;
+            let token =
+                find_by_id_or_name("enrollment token", &which, &tokens, |token| [cell(&token.id), cell(&token.name)])?;
             if !yes {
                 let effect = "used this token and would be disconnected permanently";
-                bulk::confirm(context, number(token, "/used"), effect, "--yes")?;
+                bulk::confirm(context, token.map_or(0, |token| token.used.into()), effect, "--yes")?;
             }
-            revoke(context, &["enrollment-tokens"], token).await
+            // If the token is not listed, send the request anyway, so that the node reports the error.
+            let id = token.map_or(which.as_str(), |token| &token.id);
+            revoke(context, DELETE_ENROLLMENT_TOKEN.at([id]), id, token.map(|token| &*token.name)).await
         }
     }
-}
-
-fn list_text(response: &Value, options: &RenderOptions) -> String {
-    let mut head = vec!["ID", "NAME", "STATE", "USED", "LABELS", "CREATED", "EXPIRES"];
-    if options.is_wide {
-        head.push("BY");
-    }
-    let rows = items(response, "items").iter().map(|item| {
-        let mut row = vec![
-            cell(item, "/id"),
-            cell(item, "/name"),
-            cell(item, "/state"),
-            uses_text(item),
-            labels_text(item),
-            age(item, "/created_at", options.now_ms),
-            text_at(item, "/expires_at").unwrap_or_else(|| "never".to_owned()),
-        ];
-        if options.is_wide {
-            row.push(cell(item, "/created_by"));
-        }
-        row
-    });
-    let empty = "there are no enrollment tokens: create one with `ampora enrollment create NAME`";
-    table(&head, rows.collect(), empty)
 }
 
 /// Formats how often a token was used, as `3 of 200`, or as `3` if it has no limit.
-fn uses_text(token: &Value) -> String {
-    let used = cell(token, "/used");
-    match text_at(token, "/uses") {
-        Some(limit) => format!("{used} of {limit}"),
-        None => used,
-    }
+fn uses_text(token: &EnrollmentToken) -> String {
+    token.uses.map_or_else(|| cell(token.used), |limit| format!("{} of {limit}", token.used))
 }
 
-fn labels_text(token: &Value) -> String {
-    let labels = token.get("labels").and_then(Value::as_object);
-    let labels = labels.into_iter().flatten();
-    let texts: Vec<String> =
-        labels.map(|(key, value)| format!("{key}={}", value.as_str().unwrap_or_default())).collect();
-    if texts.is_empty() {
-        return "-".to_owned();
-    }
-    escape(&texts.join(",")).into_owned()
+fn labels_text(token: &EnrollmentToken) -> String {
+    joined(token.labels.iter().map(|(key, value)| format!("{key}={value}")), ",")
 }
 
 #[cfg(test)]
 mod tests {
+    use ampora_rest::enrollment_tokens::EnrollmentTokenState;
+    use insta::assert_snapshot;
+
     use super::*;
+    use crate::client::testing::{A_MINUTE_AGO, rendered};
 
     #[test]
-    fn list_shows_how_often_a_token_was_used() {
-        let response = json!({"items": [
-            {"id": "1", "name": "edge", "state": "active", "uses": null, "used": 7, "labels": {},
-                "created_at": "1970-01-01T00:00:00.000Z", "expires_at": null},
-            {"id": "2", "name": "lab", "state": "spent", "uses": 2, "used": 2,
-                "labels": {"env": "lab", "site": "b"}, "created_at": "1970-01-01T00:00:00.000Z",
-                "expires_at": "1970-01-02T00:00:00.000Z"},
-        ]});
-        let options = RenderOptions { is_wide: false, now_ms: 60_000 };
-        assert_eq!(
-            list_text(&response, &options),
-            "ID  NAME  STATE   USED    LABELS          CREATED  EXPIRES\n\
-             1   edge  active  7       -               60s ago  never\n\
-             2   lab   spent   2 of 2  env=lab,site=b  60s ago  1970-01-02T00:00:00.000Z\n"
-        );
+    fn list_and_new_token() {
+        let unlimited = EnrollmentToken {
+            created_at: A_MINUTE_AGO.to_owned(),
+            created_by: "ann".into(),
+            expires_at: None,
+            id: "1".into(),
+            labels: [].into(),
+            name: "edge".into(),
+            state: EnrollmentTokenState::Active,
+            token: Some("amp_x".to_owned()),
+            used: 2,
+            uses: None,
+        };
+        let spent = EnrollmentToken {
+            expires_at: Some("1970-01-02T00:00:00.000Z".to_owned()),
+            labels: [("env".into(), "lab".into()), ("site".into(), "b".into())].into(),
+            state: EnrollmentTokenState::Spent,
+            uses: Some(2),
+            ..unlimited.clone()
+        };
+        assert_snapshot!("created", rendered(CREATED, &spent));
+        let list = EnrollmentTokenList { applied_index: 7, r#continue: None, items: vec![unlimited, spent] };
+        assert_snapshot!("list", rendered(LIST, &list));
     }
 
     #[test]

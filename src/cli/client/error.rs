@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use ampora_base::net::trust::TrustError;
+use ampora_rest::client::CallError;
 
-use super::problem::Problem;
+use super::problem::Refusal;
 
 /// The failure of a client command.
 #[derive(Debug, thiserror::Error)]
@@ -44,17 +45,9 @@ pub enum ClientError {
         /// The cause.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// The connection to the node could not be established.
-    #[error(
-        "cannot reach {url}: {reason}\n\
-         hint: is a node running there? start one with `ampora serve`, or name another with --url or AMPORA_URL"
-    )]
-    Unreachable {
-        /// The base URL of the node.
-        url: String,
-        /// The cause.
-        reason: String,
-    },
+    /// A call got no answer, or one that a node would not give.
+    #[error("{}{}", .0, call_hint(.0))]
+    Call(CallError),
     /// No running node uses this data directory.
     #[error(
         "no node runs on {dir}\n\
@@ -62,44 +55,9 @@ pub enum ClientError {
         dir = .0.display()
     )]
     NotRunning(PathBuf),
-    /// The server's certificate is not trusted.
-    #[error(
-        "{url} presents a certificate that is not trusted: {reason}\n\
-         hint: pass its CA with --ca-file or AMPORA_CA_FILE"
-    )]
-    Untrusted {
-        /// The base URL of the node.
-        url: String,
-        /// The cause.
-        reason: String,
-    },
     /// The TLS files are unusable.
     #[error(transparent)]
     Trust(#[from] TrustError),
-    /// The connection broke or the request timed out.
-    #[error("no answer from {url}: {reason}{}", no_response_hint(*.is_change))]
-    NoResponse {
-        /// The base URL of the node.
-        url: String,
-        /// The cause.
-        reason: String,
-        /// Whether the request asked for a change.
-        is_change: bool,
-    },
-    /// The response does not come from Ampora's REST API.
-    #[error(
-        "{url} is not the API of a node: the answer was {status}, and {reason}\n\
-         hint: --url or AMPORA_URL is the admin address of a node (`admin.listen`, port 4321 by default); agents connect \
-         to another port"
-    )]
-    UnexpectedResponse {
-        /// The URL of the request.
-        url: String,
-        /// The HTTP status.
-        status: u16,
-        /// The way in which the response is invalid.
-        reason: String,
-    },
     /// The node requires a token, but none was found.
     #[error(
         "{url} requires a token, but none was found:\n  {}\n\
@@ -125,7 +83,7 @@ pub enum ClientError {
     },
     /// The node rejected the request.
     #[error("{0}")]
-    Refused(Box<Problem>),
+    Refused(Refusal),
     /// A dispatch was stopped, reached no agent, did not finish in time, or has deliveries that did not succeed.
     #[error("{0}")]
     Undelivered(String),
@@ -156,8 +114,30 @@ fn token_hint(searched: &[String]) -> &'static str {
 /// The end of the error message for a file that the user may not read.
 const PERMISSION_DENIED_SUFFIX: &str = "Permission denied (os error 13)";
 
-fn no_response_hint(is_change: bool) -> &'static str {
-    if is_change { "\nhint: the change may have been made: check before you retry" } else { "" }
+fn call_hint(error: &CallError) -> &'static str {
+    match error {
+        CallError::Unreachable { .. } => {
+            "\nhint: is a node running there? start one with `ampora serve`, or name another with --url or AMPORA_URL"
+        }
+        CallError::Untrusted { .. } => "\nhint: pass its CA with --ca-file or AMPORA_CA_FILE",
+        CallError::NoResponse { is_change: true, .. } => {
+            "\nhint: the change may have been made: check before you retry"
+        }
+        CallError::UnexpectedResponse { .. } => {
+            "\nhint: --url or AMPORA_URL is the admin address of a node (`admin.listen`, port 4321 by default); agents \
+             connect to another port"
+        }
+        CallError::NoResponse { .. } | CallError::InvalidToken | CallError::Refused(_) => "",
+    }
+}
+
+impl From<CallError> for ClientError {
+    fn from(error: CallError) -> Self {
+        if let CallError::Refused(problem) = error {
+            return Self::Refused(Refusal { problem, token_from: None });
+        }
+        Self::Call(error)
+    }
 }
 
 impl ClientError {
@@ -172,31 +152,14 @@ impl ClientError {
 
     /// Returns whether this is a usage error.
     pub(crate) fn is_usage(&self) -> bool {
-        matches!(self, Self::Usage(_))
+        matches!(self, Self::Usage(_) | Self::Call(CallError::InvalidToken))
     }
 
     /// Returns whether the error may be temporary, so that polling should continue.
     pub(super) fn is_transient(&self) -> bool {
-        match self {
-            Self::Unreachable { .. } | Self::NotRunning(_) | Self::NoResponse { .. } => true,
-            Self::Refused(problem) => problem.retryable,
-            Self::Usage(_)
-            | Self::File { .. }
-            | Self::InvalidFiles(_)
-            | Self::Untrusted { .. }
-            | Self::Trust(_)
-            | Self::Write { .. }
-            | Self::Exists(_)
-            | Self::Backup { .. }
-            | Self::UnexpectedResponse { .. }
-            | Self::NoToken { .. }
-            | Self::UnresolvedName(_)
-            | Self::Unconfirmed { .. }
-            | Self::Undelivered(_)
-            | Self::Audit(_)
-            | Self::NotReady
-            | Self::Interrupted(_)
-            | Self::Yaml(_) => false,
+        if let Self::Refused(refusal) = self {
+            return refusal.problem.retryable;
         }
+        matches!(self, Self::NotRunning(_) | Self::Call(CallError::Unreachable { .. } | CallError::NoResponse { .. }))
     }
 }

@@ -11,7 +11,8 @@ use serde_json::{Map, Value, json};
 use super::CommandContext;
 use super::args::{LimitArgs, VersionName, WatchArgs, parse_name, parse_version_name};
 use super::error::ClientError;
-use super::http::{Body, Call};
+use super::legacy::Body;
+use super::legacy::Call;
 use super::output::Renderers;
 use super::regions::scope::list_table;
 use super::text::{RenderOptions, age, card, cell, counted, items, number, text_at, version};
@@ -154,21 +155,25 @@ pub struct ShowArgs {
     watch: WatchArgs,
 }
 
-const LIST: Renderers = Renderers {
+const LIST: Renderers<serde_json::Value> = Renderers {
     text: list_text,
     names: |response| items(response, "items").iter().map(|item| cell(item, "/name")).collect(),
 };
 
-const DETAILS: Renderers = Renderers { text: details_text, names: |response| vec![cell(response, "/name")] };
+const DETAILS: Renderers<serde_json::Value> =
+    Renderers { text: details_text, names: |response| vec![cell(response, "/name")] };
 
-const CREATED: Renderers = Renderers { text: |response, _| put_text(response, "created"), names: DETAILS.names };
+const CREATED: Renderers<serde_json::Value> =
+    Renderers { text: |response, _| put_text(response, "created"), names: DETAILS.names };
 
-const CHANGED: Renderers = Renderers { text: |response, _| put_text(response, "changed"), names: DETAILS.names };
+const CHANGED: Renderers<serde_json::Value> =
+    Renderers { text: |response, _| put_text(response, "changed"), names: DETAILS.names };
 
-const DRY_RUN: Renderers =
+const DRY_RUN: Renderers<serde_json::Value> =
     Renderers { text: |response, _| dry_run_text(response), names: |response| affected_uids(response) };
 
-const UNCHANGED: Renderers = Renderers { text: |response, _| put_text(response, "unchanged"), names: DETAILS.names };
+const UNCHANGED: Renderers<serde_json::Value> =
+    Renderers { text: |response, _| put_text(response, "unchanged"), names: DETAILS.names };
 
 pub(super) async fn run(context: &CommandContext, command: GroupsCommand) -> Result<(), CliError> {
     match command {
@@ -177,7 +182,7 @@ pub(super) async fn run(context: &CommandContext, command: GroupsCommand) -> Res
             let call = Call::get(&["groups"]);
             let fetch = async || {
                 let call = call.clone();
-                context.client.pages(call, "items", args.limit.limit).await
+                context.client.old_pages(call, "items", args.limit.limit).await
             };
             watch::show(context, args.watch, LIST, fetch).await
         }
@@ -202,7 +207,7 @@ async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
         .with("dry_run", args.dry_run.then_some(true))
         .at_revision(revision)
         .body(Body::Json(body));
-    let mut response = context.client.call(call).await?;
+    let mut response = context.client.old_call(call).await?;
     if args.dry_run
         && context.output.is_human_readable()
         && let Some(before) = &before
@@ -216,7 +221,7 @@ async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
         _ if before.is_some_and(|before| has_same_settings(&before, &response.body)) => UNCHANGED,
         _ => CHANGED,
     };
-    context.show(&response.body, renderers)
+    context.old_show(&response.body, renderers)
 }
 
 /// Returns whether the group's settings are unchanged.

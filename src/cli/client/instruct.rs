@@ -17,7 +17,8 @@ use super::CommandContext;
 use super::bulk::{self, BulkArgs};
 use super::dispatch::{self, DeliveryCounts};
 use super::error::ClientError;
-use super::http::{Body, Call};
+use super::legacy::Body;
+use super::legacy::Call;
 use super::naming::{AgentName, parse_agent_name};
 use super::output::{ProgressLine, Renderers};
 use super::text::{cell, counted, number};
@@ -152,10 +153,10 @@ pub(super) async fn run(context: &CommandContext, action: RequestedAction, args:
     let is_bulk = args.target.agents.len() != 1;
     if args.bulk.dry_run || (is_bulk && args.bulk.needs_count()) {
         let call = Call::new(Method::POST, &["dispatches"]).with("dry_run", Some(true)).body(Body::Json(body.clone()));
-        let mut dry_run = context.client.call(call).await?.body;
+        let mut dry_run = context.client.old_call(call).await?.body;
         if args.bulk.dry_run {
             dry_run["effect"] = json!(effect);
-            return context.show(&dry_run, DRY_RUN);
+            return context.old_show(&dry_run, DRY_RUN);
         }
         let eligible = number(&dry_run, "/eligible");
         let options = format!("--max-affected {eligible} or --yes; --dry-run shows a preview");
@@ -167,14 +168,14 @@ pub(super) async fn run(context: &CommandContext, action: RequestedAction, args:
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
     let interrupt_error = |text: String| CliError::from(ClientError::Interrupted(text));
     let created = tokio::select! {
-        created = context.client.call(call) => created?.body,
+        created = context.client.old_call(call) => created?.body,
         _ = interrupt.recv() => {
             let text = "; the dispatch may have been created: `ampora dispatch list`";
             return Err(interrupt_error(text.to_owned()));
         }
     };
     if args.no_wait {
-        return context.show(&created, dispatch::DETAILS);
+        return context.old_show(&created, dispatch::DETAILS);
     }
     let id = cell(&created, "/id");
     let timeout_s = args.expires_in.unwrap_or(EXPIRY_DEFAULT_S) + OUTCOME_WAIT_S;
@@ -184,7 +185,7 @@ pub(super) async fn run(context: &CommandContext, action: RequestedAction, args:
             return Err(interrupt_error(format!("; dispatch {id} continues: `ampora dispatch show {id}`")));
         }
     };
-    context.show(&finished, dispatch::DETAILS)?;
+    context.old_show(&finished, dispatch::DETAILS)?;
     ensure_succeeded(&id, &finished).map_err(CliError::from)
 }
 
@@ -203,7 +204,7 @@ async fn target_json(context: &CommandContext, args: &InstructArgs) -> Result<Va
     })
 }
 
-const DRY_RUN: Renderers =
+const DRY_RUN: Renderers<serde_json::Value> =
     Renderers { text: |dry_run, _| dry_run_text(dry_run), names: |dry_run| vec![cell(dry_run, "/eligible")] };
 
 fn dry_run_text(dry_run: &Value) -> String {
@@ -246,7 +247,7 @@ async fn wait_until_done(
         }
     }
     let call = Call::get(&["dispatches", id]);
-    context.client.pages(call, "deliveries", None).await
+    context.client.old_pages(call, "deliveries", None).await
 }
 
 fn progress_text(id: &str, dispatch: &Value) -> String {

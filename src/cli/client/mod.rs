@@ -5,6 +5,7 @@
 
 use ampora_base::clock::SystemClock;
 use ampora_raft::time::Clock;
+use ampora_rest::client::Reply;
 use serde_json::Value;
 use tokio::runtime::{Builder, Runtime};
 
@@ -21,6 +22,7 @@ mod audit;
 mod backup;
 mod bulk;
 mod capacity;
+mod cells;
 mod check;
 mod cluster;
 mod configs;
@@ -34,12 +36,16 @@ mod error;
 mod groups;
 mod http;
 mod instruct;
+mod legacy;
 mod naming;
 mod output;
 mod problem;
 mod regions;
 mod rollouts;
 mod status;
+mod table;
+#[cfg(test)]
+mod testing;
 mod text;
 mod times;
 mod tokens;
@@ -61,21 +67,21 @@ struct CommandContext {
 
 impl CommandContext {
     /// Prints a response.
-    fn show(&self, response: &Value, renderers: Renderers) -> Result<(), CliError> {
-        self.output.show(response, renderers, SystemClock.wall_ms())
+    fn show<T>(&self, reply: &Reply<T>, renderers: Renderers<T>) -> Result<(), CliError> {
+        self.output.show(reply, renderers, SystemClock.wall_ms())
     }
 
     /// Prints a list, with a note if it is truncated. Fails if a single region was queried and did not respond.
-    fn show_list(&self, response: &Value, renderers: Renderers) -> Result<(), CliError> {
-        let missing_regions = regions::scope::missing_regions_text(response);
+    fn show_list<T>(&self, reply: &Reply<T>, renderers: Renderers<T>) -> Result<(), CliError> {
+        let missing_regions = regions::scope::missing_regions_text(&reply.json);
         if !missing_regions.is_empty() && self.client.region.as_deref() != Some("*") {
             return Err(CliError::Failed(missing_regions.trim_end().to_owned()));
         }
-        self.show(response, renderers)?;
+        self.show(reply, renderers)?;
         if !missing_regions.is_empty() && !self.output.is_human_readable() {
             print_note(missing_regions.trim_end());
         }
-        if self.output.is_human_readable() && response.get("continue").is_some_and(Value::is_string) {
+        if self.output.is_human_readable() && reply.json.get("continue").is_some_and(Value::is_string) {
             print_note("there are more: raise --limit");
         }
         Ok(())

@@ -5,7 +5,7 @@ use uuid::Uuid;
 
 use super::CommandContext;
 use super::error::ClientError;
-use super::http::Call;
+use super::legacy::Call;
 use super::regions::scope::missing_regions_text;
 use super::text::{cell, items, number};
 
@@ -45,12 +45,12 @@ impl AgentName {
         };
         let by_name = Call::get(&["agents"]).with("selector", Some(name_selector(text)));
         let limit = u32::try_from(CANDIDATES_LISTED_MAX + 1).ok();
-        let matching = context.client.pages(by_name, "items", limit).await?;
+        let matching = context.client.old_pages(by_name, "items", limit).await?;
         let mut agents: Vec<Value> = items(&matching, "items").to_vec();
         if agents.is_empty() && is_uid_prefix(text) {
             let prefix = text.to_ascii_lowercase();
             let search = Call::get(&["agents"]).with("q", Some(&prefix));
-            let candidates = context.client.pages(search, "items", Some(SEARCH_RESULTS_MAX)).await?;
+            let candidates = context.client.old_pages(search, "items", Some(SEARCH_RESULTS_MAX)).await?;
             let candidates = items(&candidates, "items").iter();
             agents = candidates.filter(|agent| cell(agent, "/instance_uid").starts_with(&prefix)).cloned().collect();
         }
@@ -97,27 +97,21 @@ fn is_uid_prefix(text: &str) -> bool {
 
 /// Finds the item with the id `text`, falling back to a search by name. Fails if the name is ambiguous. `kind` is the
 /// noun for an item in the error message, such as `node`.
-pub(super) fn find_by_id_or_name<'a>(
+pub(super) fn find_by_id_or_name<'a, T>(
     kind: &str,
     text: &str,
-    candidates: &'a [Value],
-) -> Result<Option<&'a Value>, ClientError> {
-    if let Some(item) = candidates.iter().find(|item| cell(item, "/id") == text) {
+    candidates: &'a [T],
+    id_and_name: impl Fn(&T) -> [String; 2],
+) -> Result<Option<&'a T>, ClientError> {
+    if let Some(item) = candidates.iter().find(|item| id_and_name(item)[0] == text) {
         return Ok(Some(item));
     }
-    let matching = candidates.iter().filter(|item| cell(item, "/name") == text);
-    let matching: Vec<&Value> = matching.collect();
-    match matching.as_slice() {
-        [] => Ok(None),
-        [item] => Ok(Some(item)),
-        several => {
-            let ids: Vec<String> = several.iter().map(|item| cell(item, "/id")).collect();
-            Err(ClientError::UnresolvedName(format!(
-                "`{text}` names more than one {kind}: {}\nhint: name one by its id",
-                ids.join(", ")
-            )))
-        }
+    let matching: Vec<&T> = candidates.iter().filter(|item| id_and_name(item)[1] == text).collect();
+    if let [] | [_] = matching[..] {
+        return Ok(matching.first().copied());
     }
+    let ids = super::cells::joined(matching.iter().map(|item| id_and_name(item)[0].clone()), ", ");
+    Err(ClientError::UnresolvedName(format!("`{text}` names more than one {kind}: {ids}\nhint: name one by its id")))
 }
 
 /// Resolves a node's id or name to its id.
@@ -126,7 +120,7 @@ pub(super) async fn node_id(context: &CommandContext, text: &str) -> Result<u64,
         return Ok(id);
     }
     let cluster = context.client.get(Call::get(&["cluster"])).await?;
-    match find_by_id_or_name("node", text, items(&cluster, "nodes"))? {
+    match find_by_id_or_name("node", text, items(&cluster, "nodes"), |node| [cell(node, "/id"), cell(node, "/name")])? {
         Some(node) => Ok(number(node, "/id")),
         None => Err(ClientError::UnresolvedName(format!(
             "there is no node `{text}`\nhint: `ampora cluster status` lists them"
@@ -169,7 +163,7 @@ mod tests {
             json!({"id": 4, "name": "c"}),
         ];
         let id = |text: &str| {
-            find_by_id_or_name("node", text, &candidates)
+            find_by_id_or_name("node", text, &candidates, |node| [cell(node, "/id"), cell(node, "/name")])
                 .map(|item| item.map(|item| cell(item, "/id")))
                 .map_err(|error| error.to_string())
         };

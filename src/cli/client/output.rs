@@ -2,20 +2,28 @@
 
 use std::io::Write;
 
+use ampora_rest::client::Reply;
 use serde_json::Value;
 
 use super::error::ClientError;
-use super::text::{RenderOptions, escape_json, escape_lines};
+use super::text::{RenderOptions, escape, escape_json, escape_lines};
 use crate::{CliError, args::Format, print};
 
 /// The functions that turn a command's response into text, for the formats other than JSON and YAML.
-#[derive(Clone, Copy)]
-pub(super) struct Renderers {
+pub(super) struct Renderers<T> {
     /// Renders `-o table` and `-o wide`.
-    pub(super) text: fn(&Value, &RenderOptions) -> String,
+    pub(super) text: fn(&T, &RenderOptions) -> String,
     /// Renders `-o name`.
-    pub(super) names: fn(&Value) -> Vec<String>,
+    pub(super) names: fn(&T) -> Vec<String>,
 }
+
+impl<T> Clone for Renderers<T> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<T> Copy for Renderers<T> {}
 
 /// The output format and the capabilities of the terminal.
 #[derive(Debug, Clone, Copy)]
@@ -31,28 +39,23 @@ pub(super) struct Output {
 
 impl Output {
     /// Renders a response.
-    pub(super) fn render(&self, response: &Value, renderers: Renderers, now_ms: u64) -> Result<String, ClientError> {
-        let options = self.options(now_ms);
+    pub(super) fn render<T>(
+        &self,
+        reply: &Reply<T>,
+        renderers: Renderers<T>,
+        now_ms: u64,
+    ) -> Result<String, ClientError> {
         Ok(match self.format {
-            Format::Table | Format::Wide => (renderers.text)(response, &options),
-            Format::Json => format!("{}\n", escape_json(response)),
-            Format::Yaml => {
-                let text = serde_saphyr::to_string(response);
-                let text = text.map_err(|error| ClientError::Yaml(error.to_string()))?;
-                if escape_lines(&text) == text {
-                    text
-                } else {
-                    // Fall back to JSON, which is valid YAML and escapes control characters.
-                    format!("{}\n", escape_json(response))
-                }
-            }
-            Format::Name => (renderers.names)(response).iter().flat_map(|name| [name.as_str(), "\n"]).collect(),
+            Format::Table | Format::Wide => (renderers.text)(&reply.body, &self.options(now_ms)),
+            Format::Json => format!("{}\n", escape_json(&reply.json)),
+            Format::Yaml => to_yaml(&reply.json)?,
+            Format::Name => (renderers.names)(&reply.body).iter().map(|name| format!("{}\n", escape(name))).collect(),
         })
     }
 
     /// Prints a response.
-    pub(super) fn show(&self, response: &Value, renderers: Renderers, now_ms: u64) -> Result<(), CliError> {
-        print(&self.render(response, renderers, now_ms)?)
+    pub(super) fn show<T>(&self, reply: &Reply<T>, renderers: Renderers<T>, now_ms: u64) -> Result<(), CliError> {
+        print(&self.render(reply, renderers, now_ms)?)
     }
 
     /// Returns whether the format is `table` or `wide`.
@@ -64,6 +67,12 @@ impl Output {
     pub(super) fn options(&self, now_ms: u64) -> RenderOptions {
         RenderOptions { is_wide: self.format == Format::Wide, now_ms }
     }
+}
+
+fn to_yaml(json: &Value) -> Result<String, ClientError> {
+    let text = serde_saphyr::to_string(json).map_err(|error| ClientError::Yaml(error.to_string()))?;
+    // With control characters, fall back to JSON, which is valid YAML and escapes them.
+    Ok(if escape_lines(&text) == text { text } else { format!("{}\n", escape_json(json)) })
 }
 
 /// Prints a note to standard error, ignoring write errors.
@@ -109,12 +118,12 @@ mod tests {
     use super::*;
 
     fn rendered(format: Format, response: &Value) -> String {
-        let renderers = Renderers {
+        let renderers = Renderers::<Value> {
             text: |_, options| format!("{}\n", if options.is_wide { "wide" } else { "table" }),
             names: |response| vec![response["a"].to_string(), "b".to_owned()],
         };
         let output = Output { format, is_terminal: false, shows_progress: false, can_prompt: false };
-        output.render(response, renderers, 0).unwrap()
+        output.render(&response.clone().into(), renderers, 0).unwrap()
     }
 
     #[test]

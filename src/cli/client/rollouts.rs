@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::CommandContext;
 use super::args::{LimitArgs, WatchArgs, parse_name};
 use super::groups::FileArgs;
-use super::http::Call;
+use super::legacy::Call;
 use super::output::Renderers;
 use super::regions::scope::list_table;
 use super::text::{RenderOptions, age, card, cell, items, number, table, text_at, version};
@@ -123,7 +123,7 @@ pub(crate) enum State {
     Replaced,
 }
 
-const LIST: Renderers = Renderers {
+const LIST: Renderers<serde_json::Value> = Renderers {
     text: list_text,
     names: |response| {
         let items = items(response, "items").iter();
@@ -131,7 +131,8 @@ const LIST: Renderers = Renderers {
     },
 };
 
-const DETAILS: Renderers = Renderers { text: details_text, names: |response| vec![cell(response, "/id")] };
+const DETAILS: Renderers<serde_json::Value> =
+    Renderers { text: details_text, names: |response| vec![cell(response, "/id")] };
 
 pub(super) async fn run(context: &CommandContext, command: RolloutsCommand) -> Result<(), CliError> {
     match command {
@@ -142,7 +143,7 @@ pub(super) async fn run(context: &CommandContext, command: RolloutsCommand) -> R
                 .with("state", state.as_ref().map(|state| state.get_name()));
             let fetch = async || {
                 let call = call.clone();
-                context.client.pages(call, "items", args.limit.limit).await
+                context.client.old_pages(call, "items", args.limit.limit).await
             };
             watch::show(context, args.watch, LIST, fetch).await
         }
@@ -164,8 +165,8 @@ async fn show(context: &CommandContext, id: &str, watch: WatchArgs) -> Result<()
 async fn post_action(context: &CommandContext, id: u64, action: &str) -> Result<(), CliError> {
     let id = id.to_string();
     let call = Call::new(Method::POST, &["rollouts", &id, action]);
-    let response = context.client.call(call).await?.body;
-    context.show(&response, DETAILS)
+    let response = context.client.old_call(call).await?.body;
+    context.old_show(&response, DETAILS)
 }
 
 /// Formats the state of a rollout, with spaces instead of underscores.

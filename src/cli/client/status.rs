@@ -6,14 +6,15 @@ use super::CommandContext;
 use super::args::StatusArgs;
 use super::cluster;
 use super::error::ClientError;
-use super::http::Call;
+use super::legacy::Call;
 use super::output::Renderers;
 use super::regions::scope::SUMMARY;
 use super::text::{RenderOptions, card, cell, counted, items, number, text_at};
 use super::watch;
 use crate::CliError;
 
-const STATUS: Renderers = Renderers { text: status_text, names: |response| vec![cell(response, "/url")] };
+const STATUS: Renderers<serde_json::Value> =
+    Renderers { text: status_text, names: |response| vec![cell(response, "/url")] };
 
 pub(super) async fn run(context: &CommandContext, args: StatusArgs) -> Result<(), CliError> {
     if context.client.region.is_some() {
@@ -34,7 +35,7 @@ pub(super) async fn run(context: &CommandContext, args: StatusArgs) -> Result<()
 /// valid token, the response has `cluster_error` instead of `cluster`.
 async fn fetch_status(context: &CommandContext) -> Result<(Value, bool), ClientError> {
     let client = &context.client;
-    let health = client.probe(&["health", "ready"]).await?;
+    let health = client.old_probe(&["health", "ready"]).await?;
     // A response that is not a health report may come from a proxy, so it does not count against the node.
     let is_ready = health.as_ref().is_none_or(|health| health.status.is_success());
     let cluster = client.get(Call::get(&["cluster"])).await;

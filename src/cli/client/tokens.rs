@@ -1,17 +1,20 @@
 //! `ampora tokens`: manages API tokens. A secret is printed only when its token is created.
 
-use clap::{Subcommand, ValueEnum};
-use http::Method;
-use serde_json::{Map, Value, json};
+use ampora_rest::endpoint::Call;
+use ampora_rest::tokens::{CREATE_TOKEN, DELETE_TOKEN, LIST_TOKENS, NewToken, Role, Token, TokenList};
+use clap::Subcommand;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 use super::CommandContext;
 use super::args::LimitArgs;
-use super::http::{Body, Call};
+use super::cells::{age, cell, joined, optional};
 use super::naming::find_by_id_or_name;
 use super::output::{Renderers, print_note};
-use super::text::{RenderOptions, age, card, cell, items, table, text_at};
+use super::table::Table;
+use super::text::card;
 use super::times::parse_seconds;
-use crate::{CliError, args::Format};
+use crate::args::Format;
+use crate::{CliError, print};
 
 /// The subcommands of `ampora tokens`.
 #[derive(Debug, Subcommand)]
@@ -39,88 +42,70 @@ pub struct CreateArgs {
     /// Name of the person or program, as shown in audit records
     name: String,
     /// viewer: reads; operator: also changes agents and configurations; admin: also manages tokens and nodes
-    #[arg(long, value_enum, hide_possible_values = true)]
+    #[arg(long, value_parser = role_parser(), hide_possible_values = true)]
     role: Role,
     /// Lifetime of the token, such as 24h or 90d [default: forever]
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     ttl: Option<u64>,
 }
 
-/// The role of a token.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum Role {
-    /// May read.
-    Viewer,
-    /// May also change the fleet.
-    Operator,
-    /// May also manage tokens and nodes.
-    Admin,
+fn role_parser() -> impl TypedValueParser<Value = Role> {
+    PossibleValuesParser::new(Role::ALL.iter().map(Role::as_str)).map(|name| Role::from(name.as_str()))
 }
 
-const LIST: Renderers = Renderers { text: list_text, names: ids };
-
-const CREATED: Renderers = Renderers {
-    text: |response, _| {
-        let mut lines =
-            vec![("id", cell(response, "/id")), ("name", cell(response, "/name")), ("role", cell(response, "/role"))];
-        lines.extend(secret_lines(response));
-        card(&lines)
+const LIST: Renderers<TokenList> = Renderers {
+    text: |list, options| {
+        Table::new(&list.items, options)
+            .column("ID", |token| &token.id)
+            .column("NAME", |token| &token.name)
+            .column("ROLE", |token| &token.role)
+            .column("CREATED", |token| age(&token.created_at, options.now_ms))
+            .column("EXPIRES", |token| expiry(token.expires_at.as_deref()))
+            .wide("BY", |token| optional(token.created_by.as_ref()))
+            .render("no tokens")
     },
-    names: |response| vec![cell(response, "/id")],
+    names: |list| list.items.iter().map(|token| cell(&token.id)).collect(),
 };
 
-const REVOKED: Renderers = Renderers {
-    text: |response, _| {
-        let name = text_at(response, "/name").map(|name| format!(" ({name})"));
-        format!("{}{} revoked\n", cell(response, "/id"), name.unwrap_or_default())
+const CREATED: Renderers<Token> = Renderers {
+    text: |token, _| {
+        card(&[
+            ("id", cell(&token.id)),
+            ("name", cell(&token.name)),
+            ("role", cell(&token.role)),
+            ("expires", expiry(token.expires_at.as_deref())),
+            ("token", secret(token.token.as_deref())),
+        ])
     },
-    names: |response| vec![cell(response, "/id")],
+    names: |token| vec![cell(&token.id)],
 };
 
-/// Returns the lines for the expiry and the secret of a new token.
-pub(super) fn secret_lines(response: &Value) -> [(&'static str, String); 2] {
-    let expires = text_at(response, "/expires_at").unwrap_or_else(|| "never".to_owned());
-    let text = text_at(response, "/token")
-        .unwrap_or_else(|| "only shown in the first response; revoke this one and create another".to_owned());
-    [("expires", expires), ("token", text)]
+/// Formats the time at which a token expires.
+pub(super) fn expiry(expires_at: Option<&str>) -> String {
+    cell(expires_at.unwrap_or("never"))
 }
 
-/// Returns the ids of the items in a list response.
-pub(super) fn ids(response: &Value) -> Vec<String> {
-    let items = items(response, "items").iter();
-    items.map(|item| cell(item, "/id")).collect()
+/// Formats the secret of a new token. A response to a repeated request has none.
+pub(super) fn secret(secret: Option<&str>) -> String {
+    cell(secret.unwrap_or("only shown in the first response; revoke this one and create another"))
 }
 
 pub(super) async fn run(context: &CommandContext, command: TokensCommand) -> Result<(), CliError> {
     match command {
         TokensCommand::List(limit) => {
-            let call = Call::get(&["tokens"]);
-            let response = context.client.pages(call, "items", limit.limit).await?;
-            context.show_list(&response, LIST)
+            context.show_list(&context.client.list(LIST_TOKENS.call(), limit.limit).await?, LIST)
         }
-        TokensCommand::Create(args) => {
-            let role = match args.role {
-                Role::Viewer => "viewer",
-                Role::Operator => "operator",
-                Role::Admin => "admin",
-            };
-            let mut body = Map::new();
-            body.insert("name".to_owned(), json!(args.name));
-            body.insert("role".to_owned(), json!(role));
-            body.extend(args.ttl.map(|ttl| ("ttl_seconds".to_owned(), json!(ttl))));
-            let call = Call::new(Method::POST, &["tokens"]).body(Body::Json(Value::Object(body)));
-            let response = context.client.call(call).await?.body;
-            context.show(&response, CREATED)
+        TokensCommand::Create(CreateArgs { name, role, ttl }) => {
+            let call = CREATE_TOKEN.call().body(&NewToken { name, role, ttl_seconds: ttl });
+            context.show(&context.client.call(call).await?, CREATED)
         }
         TokensCommand::Revoke { which } => {
-            let list = context.client.pages(Call::get(&["tokens"]), "items", None);
-            let list = list.await?;
-            let listed_token = find_by_id_or_name("token", &which, items(&list, "items"))?;
+            let tokens = context.client.list(LIST_TOKENS.call(), None).await?.body.items;
+            let token = find_by_id_or_name("token", &which, &tokens, |token| [cell(&token.id), cell(&token.name)])?;
             // If the token is not listed, send the request anyway, so that the node reports the error.
-            let unlisted_token = json!({"id": which});
-            let token = listed_token.unwrap_or(&unlisted_token);
-            revoke(context, &["tokens"], token).await?;
-            if let Some(text) = remaining_tokens_warning(&list, &cell(token, "/id")) {
+            let id = token.map_or(which.as_str(), |token| &token.id);
+            revoke(context, DELETE_TOKEN.at([id]), id, token.map(|token| &*token.name)).await?;
+            if let Some(text) = token.and_then(|token| remaining_tokens_warning(&tokens, token)) {
                 print_note(&text);
             }
             Ok(())
@@ -128,81 +113,85 @@ pub(super) async fn run(context: &CommandContext, command: TokensCommand) -> Res
     }
 }
 
-/// Builds a warning that lists the tokens created with the revoked admin token `id`, if there are any. Those tokens
-/// stay valid, because programs may depend on them.
-fn remaining_tokens_warning(list: &Value, id: &str) -> Option<String> {
-    let tokens = items(list, "items");
-    let revoked = tokens.iter().find(|item| cell(item, "/id") == id)?;
-    let creator = text_at(revoked, "/name").filter(|_| cell(revoked, "/role") == "admin")?;
+/// Builds a warning that lists the tokens created with a revoked admin token, if there are any. Those tokens stay
+/// valid, because programs may depend on them.
+fn remaining_tokens_warning(tokens: &[Token], revoked: &Token) -> Option<String> {
     let created =
-        tokens.iter().filter(|item| cell(item, "/id") != id && text_at(item, "/created_by").as_ref() == Some(&creator));
-    let created: Vec<String> = created.map(|item| format!("{} ({})", cell(item, "/id"), cell(item, "/name"))).collect();
-    (!created.is_empty()).then(|| {
+        tokens.iter().filter(|token| token.id != revoked.id && token.created_by.as_ref() == Some(&revoked.name));
+    let created: Vec<String> = created.map(|token| format!("{} ({})", token.id, token.name)).collect();
+    (revoked.role == Role::Admin && !created.is_empty()).then(|| {
+        let (creator, created) = (cell(&revoked.name), joined(created, ", "));
         format!(
-            "tokens that {creator} created still work: {}. Revoke them too if {creator} is no longer \
-             trusted",
-            created.join(", ")
+            "tokens that {creator} created still work: {created}. Revoke them too if {creator} is no longer trusted"
         )
     })
 }
 
-/// Revokes an API, enrollment or join token. `collection` is the REST path of the list that holds the token.
-pub(super) async fn revoke(context: &CommandContext, collection: &[&str], token: &Value) -> Result<(), CliError> {
-    let id = cell(token, "/id");
-    let path = [collection, &[&*id]].concat();
-    let call = Call::new(Method::DELETE, &path);
+/// Makes the call that revokes an API, enrollment or join token, and confirms it.
+pub(super) async fn revoke(
+    context: &CommandContext,
+    call: Call<()>,
+    id: &str,
+    name: Option<&str>,
+) -> Result<(), CliError> {
     context.client.call(call).await?;
-    // The response has no body, so there is nothing to print as JSON or YAML.
-    if matches!(context.output.format, Format::Json | Format::Yaml) {
-        return Ok(());
+    let name = name.map(|name| format!(" ({})", cell(name))).unwrap_or_default();
+    match context.output.format {
+        Format::Table | Format::Wide => print(&format!("{}{name} revoked\n", cell(id))),
+        Format::Name => print(&format!("{}\n", cell(id))),
+        // The response has no body.
+        Format::Json | Format::Yaml => Ok(()),
     }
-    context.show(&json!({"id": id, "name": token["name"]}), REVOKED)
-}
-
-fn list_text(response: &Value, options: &RenderOptions) -> String {
-    let mut head = vec!["ID", "NAME", "ROLE", "CREATED", "EXPIRES"];
-    if options.is_wide {
-        head.push("BY");
-    }
-    let rows = items(response, "items").iter().map(|item| {
-        let mut row = vec![
-            cell(item, "/id"),
-            cell(item, "/name"),
-            cell(item, "/role"),
-            age(item, "/created_at", options.now_ms),
-            text_at(item, "/expires_at").unwrap_or_else(|| "never".to_owned()),
-        ];
-        if options.is_wide {
-            row.push(cell(item, "/created_by"));
-        }
-        row
-    });
-    table(&head, rows.collect(), "no tokens")
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use insta::assert_snapshot;
 
-    #[test]
-    fn warning_lists_tokens_created_by_a_revoked_admin() {
-        let token = |id: &str, name: &str, role: &str, by: &str| json!({"id": id, "name": name, "role": role, "created_by": by});
-        let list = json!({"items": [
-            token("1", "ann", "admin", "admin"), token("2", "ci", "operator", "ann"), token("3", "x", "viewer", "bob"),
-        ]});
-        let text = remaining_tokens_warning(&list, "1").unwrap();
-        assert!(text.starts_with("tokens that ann created still work: 2 (ci). "), "{text}");
-        assert_eq!(remaining_tokens_warning(&list, "2"), None);
-        assert_eq!(remaining_tokens_warning(&list, "3"), None);
+    use super::*;
+    use crate::client::testing::{A_MINUTE_AGO, rendered};
+
+    fn token(id: &str, name: &str, role: Role, creator: Option<&str>) -> Token {
+        Token {
+            browser_sessions: 0,
+            created_at: A_MINUTE_AGO.to_owned(),
+            created_by: creator.map(Into::into),
+            expired: false,
+            expires_at: None,
+            id: id.into(),
+            name: name.into(),
+            role,
+            token: None,
+        }
+    }
+
+    fn tokens() -> Vec<Token> {
+        let expires_at = Some("1970-01-02T00:00:00.000Z".to_owned());
+        vec![
+            token("1", "ann", Role::Admin, None),
+            Token { expires_at, ..token("2", "ci", Role::Operator, Some("ann")) },
+            token("3", "a\u{1b}[2J", Role::Viewer, Some("ci")),
+        ]
     }
 
     #[test]
-    fn output_shows_the_secret_or_explains_why_it_is_missing() {
-        let mut created = json!({"id": "1", "name": "ci", "role": "viewer", "token": "amp_x"});
-        let options = RenderOptions { is_wide: false, now_ms: 0 };
-        let text = (CREATED.text)(&created, &options);
-        assert_eq!(text, "id       1\nname     ci\nrole     viewer\nexpires  never\ntoken    amp_x\n");
-        created.as_object_mut().unwrap().remove("token");
-        assert!((CREATED.text)(&created, &options).contains("revoke this one"));
+    fn list() {
+        assert_snapshot!(rendered(LIST, &TokenList { applied_index: 7, r#continue: None, items: tokens() }));
+    }
+
+    #[test]
+    fn a_new_token_shows_its_secret_or_explains_why_it_is_missing() {
+        let repeated = token("1", "ci", Role::Viewer, None);
+        assert!(rendered(CREATED, &repeated).contains("revoke this one"));
+        assert_snapshot!("created", rendered(CREATED, &Token { token: Some("amp_x".to_owned()), ..repeated }));
+    }
+
+    #[test]
+    fn warning_lists_tokens_created_by_a_revoked_admin() {
+        let tokens = tokens();
+        let text = remaining_tokens_warning(&tokens, &tokens[0]).unwrap();
+        assert!(text.starts_with("tokens that ann created still work: 2 (ci). "), "{text}");
+        assert_eq!(remaining_tokens_warning(&tokens, &tokens[1]), None);
+        assert_eq!(remaining_tokens_warning(&tokens[..1], &tokens[0]), None);
     }
 }

@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use super::CommandContext;
 use super::args::WatchArgs;
 use super::error::ClientError;
-use super::http::Call;
+use super::legacy::Call;
 use super::output::{Renderers, print_note};
 use crate::{CliError, print};
 
@@ -35,7 +35,7 @@ const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[2J";
 pub(super) async fn show(
     context: &CommandContext,
     watch: WatchArgs,
-    renderers: Renderers,
+    renderers: Renderers<serde_json::Value>,
     fetch: impl AsyncFn() -> Result<Value, ClientError>,
 ) -> Result<(), CliError> {
     let events = Call::get(&["events"]).with("kinds", Some(NON_AGENT_EVENT_KINDS));
@@ -52,11 +52,11 @@ pub(super) async fn show_on_events(
     context: &CommandContext,
     watch: WatchArgs,
     events: Call<'_>,
-    renderers: Renderers,
+    renderers: Renderers<serde_json::Value>,
     fetch: impl AsyncFn() -> Result<Value, ClientError>,
 ) -> Result<(), CliError> {
     if !watch.watch {
-        return context.show_list(&fetch().await?, renderers);
+        return context.old_show_list(&fetch().await?, renderers);
     }
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
     let changed = Notify::new();
@@ -71,7 +71,7 @@ pub(super) async fn show_on_events(
 /// ages such as `5m ago` are refreshed even without events.
 async fn notify_on_events(context: &CommandContext, events: Call<'_>, changed: &Notify) -> Infallible {
     loop {
-        let download = context.client.download(events.clone(), |_| {
+        let download = context.client.download(events.clone().into(), |_| {
             changed.notify_one();
             Ok(())
         });
@@ -110,7 +110,7 @@ fn strip_volatile(response: &Value) -> Value {
 async fn watch_loop(
     context: &CommandContext,
     changed: &Notify,
-    renderers: Renderers,
+    renderers: Renderers<serde_json::Value>,
     fetch: impl AsyncFn() -> Result<Value, ClientError>,
 ) -> Result<(), CliError> {
     let mut response = fetch().await?;
@@ -118,7 +118,7 @@ async fn watch_loop(
     let mut last_error = None;
     let mut fetch_duration_ms = 0;
     loop {
-        let render = |response, now_ms| context.output.render(response, renderers, now_ms);
+        let render = |response, now_ms| context.output.old_render(response, renderers, now_ms);
         let text = render(&response, SystemClock.wall_ms())?;
         if context.output.is_terminal {
             if last_shown.as_ref() != Some(&text) {

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use bytes::Bytes;
 use http::Method;
 
-use crate::settings::{Limits, Settings};
+use crate::http::settings::{Limits, Settings};
 use crate::testing::TestApp;
 
 #[tokio::test]

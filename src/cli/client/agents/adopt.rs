@@ -8,7 +8,8 @@ use crate::client::CommandContext;
 use crate::client::args::parse_name;
 use crate::client::configs::files_text;
 use crate::client::error::ClientError;
-use crate::client::http::{Body, Call};
+use crate::client::legacy::Body;
+use crate::client::legacy::Call;
 use crate::client::naming::{AgentName, parse_agent_name};
 use crate::client::output::{Renderers, print_note};
 use crate::client::text::{cell, escape, escape_lines, items, version};
@@ -31,7 +32,7 @@ pub struct AdoptArgs {
 }
 
 /// The view of a *draft*: the configuration that the node derives from the agent's report, before it is stored.
-const DRAFT: Renderers = Renderers {
+const DRAFT: Renderers<serde_json::Value> = Renderers {
     text: |draft, _| match items(draft, "files") {
         [file] => escape_lines(file["body"].as_str().unwrap_or_default()),
         _ => files_text(draft),
@@ -39,7 +40,7 @@ const DRAFT: Renderers = Renderers {
     names: |draft| items(draft, "files").iter().map(|file| cell(file, "/name")).collect(),
 };
 
-const CREATED: Renderers = Renderers {
+const CREATED: Renderers<serde_json::Value> = Renderers {
     text: |response, _| {
         let version = version(response, "");
         format!(
@@ -56,7 +57,7 @@ pub(super) async fn run(context: &CommandContext, args: AdoptArgs) -> Result<(),
     let draft = context.client.get(Call::get(&["agents", &uid, "adoption"])).await?;
     print_notes(&draft);
     if args.dry_run {
-        return context.show(&draft, DRAFT);
+        return context.old_show(&draft, DRAFT);
     }
     if !items(&draft, "gaps").is_empty() {
         return Err(CliError::Failed(
@@ -71,10 +72,12 @@ pub(super) async fn run(context: &CommandContext, args: AdoptArgs) -> Result<(),
         .at_revision((!args.force).then_some(0))
         .body(Body::Json(body));
     match context.client.get(call).await {
-        Err(ClientError::Refused(problem)) if problem.code == "precondition_failed" => {
+        Err(ClientError::Refused(crate::client::problem::Refusal { problem, .. }))
+            if problem.code == "precondition_failed" =>
+        {
             Err(CliError::Failed(format!("the configuration {} exists: --force adds a version", args.name)))
         }
-        response => context.show(&response?, CREATED),
+        response => context.old_show(&response?, CREATED),
     }
 }
 

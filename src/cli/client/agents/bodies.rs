@@ -7,13 +7,13 @@ use crate::client::output::Renderers;
 use crate::client::text::{RenderOptions, age, cell, escape, escape_lines, items, text_at};
 
 /// The view of an effective configuration.
-pub(super) const EFFECTIVE_CONFIG: Renderers = Renderers {
+pub(super) const EFFECTIVE_CONFIG: Renderers<serde_json::Value> = Renderers {
     text: |response, _| format!("hash {}\n{}", cell(response, "/hash"), files_text(response)),
     names: |response| items(response, "files").iter().map(|file| cell(file, "/name")).collect(),
 };
 
 /// The view of a health tree.
-pub(super) const HEALTH: Renderers = Renderers {
+pub(super) const HEALTH: Renderers<serde_json::Value> = Renderers {
     text: |response, options| {
         let mut text = String::new();
         append_health("agent", response, 0, options, &mut text);
@@ -23,7 +23,7 @@ pub(super) const HEALTH: Renderers = Renderers {
 };
 
 /// The view of the available components.
-pub(super) const COMPONENTS: Renderers = Renderers {
+pub(super) const COMPONENTS: Renderers<serde_json::Value> = Renderers {
     text: |response, _| {
         let mut text = format!("hash {}\n", cell(response, "/hash"));
         append_tree(response.get("components").unwrap_or(&Value::Null), 0, &mut text);

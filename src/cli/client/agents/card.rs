@@ -9,7 +9,8 @@ use crate::client::text::{
 };
 
 /// The view of one agent.
-pub(super) const VIEW: Renderers = Renderers { text, names: |agent| vec![cell(agent, "/instance_uid")] };
+pub(super) const VIEW: Renderers<serde_json::Value> =
+    Renderers { text, names: |agent| vec![cell(agent, "/instance_uid")] };
 
 /// The lines of a detail view, each with a title and a value.
 type CardLines = Vec<(&'static str, String)>;

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::CliError;
 use crate::client::args::TimeRangeArgs;
-use crate::client::http::Call;
+use crate::client::legacy::Call;
 use crate::client::naming::{AgentName, parse_agent_name};
 use crate::client::output::Renderers;
 use crate::client::text::{RenderOptions, cell, escape, items, short_hash, table, text_at};
@@ -28,7 +28,7 @@ pub struct HistoryArgs {
     limit: u32,
 }
 
-const VIEW: Renderers = Renderers {
+const VIEW: Renderers<serde_json::Value> = Renderers {
     text,
     names: |response| {
         let items = items(response, "items").iter();
@@ -40,8 +40,8 @@ pub(super) async fn run(context: &CommandContext, args: HistoryArgs) -> Result<(
     let uid = args.agent.uid(context).await?;
     let call = Call::get(&["agents", &uid, "history"]).with("kind", args.kind);
     let call = args.span.add_to_query(call);
-    let response = context.client.pages(call, "items", Some(args.limit)).await?;
-    context.show_list(&response, VIEW)?;
+    let response = context.client.old_pages(call, "items", Some(args.limit)).await?;
+    context.old_show_list(&response, VIEW)?;
     if response["complete"] == false {
         print_note("the result may be incomplete: a node or Postgres did not respond");
     }

@@ -7,7 +7,7 @@ use crate::client::regions::scope::list_table;
 use crate::client::text::{RenderOptions, age, cell, items, short_hash, text_at, version};
 
 /// The view of a list of agents.
-pub(super) const VIEW: Renderers = Renderers {
+pub(super) const VIEW: Renderers<serde_json::Value> = Renderers {
     text: table_text,
     names: |response| items(response, "items").iter().map(|agent| cell(agent, "/instance_uid")).collect(),
 };

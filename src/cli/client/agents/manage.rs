@@ -4,7 +4,8 @@ use clap::Args;
 use http::Method;
 use serde_json::{Map, Value, json};
 
-use crate::client::http::{Body, Call};
+use crate::client::legacy::Body;
+use crate::client::legacy::Call;
 use crate::client::naming::{AgentName, parse_agent_name};
 use crate::client::output::Renderers;
 use crate::client::text::{cell, escape, number};
@@ -54,10 +55,10 @@ fn parse_change(text: &str) -> Result<LabelChange, String> {
     }
 }
 
-const LABEL_RESULT: Renderers =
+const LABEL_RESULT: Renderers<serde_json::Value> =
     Renderers { text: |agent, _| label_result_text(agent), names: |agent| vec![cell(agent, "/instance_uid")] };
 
-const FORGOTTEN: Renderers = Renderers {
+const FORGOTTEN: Renderers<serde_json::Value> = Renderers {
     text: |response, _| format!("{} forgotten\n", cell(response, "/instance_uid")),
     names: |response| vec![cell(response, "/instance_uid")],
 };
@@ -71,8 +72,8 @@ pub(super) async fn label(context: &CommandContext, args: LabelArgs) -> Result<(
         .with("dry_run", args.dry_run.then_some(true))
         .with("max_affected", args.max_affected)
         .body(Body::Json(Value::Object(labels)));
-    let response = context.client.call(call).await?;
-    context.show(&response.body, LABEL_RESULT)
+    let response = context.client.old_call(call).await?;
+    context.old_show(&response.body, LABEL_RESULT)
 }
 
 /// Returns the agent's server labels with the changes applied. Fails if a change would alter a label that comes from
@@ -137,12 +138,12 @@ fn label_result_text(agent: &Value) -> String {
 pub(super) async fn forget(context: &CommandContext, args: ForgetArgs) -> Result<(), CliError> {
     let uid = args.agent.uid(context).await?;
     let call = Call::new(Method::DELETE, &["agents", &uid]);
-    context.client.call(call).await?;
+    context.client.old_call(call).await?;
     // The response has no body, so there is nothing to print as JSON or YAML.
     if matches!(context.output.format, Format::Json | Format::Yaml) {
         return Ok(());
     }
-    context.show(&json!({"instance_uid": uid}), FORGOTTEN)
+    context.old_show(&json!({"instance_uid": uid}), FORGOTTEN)
 }
 
 #[cfg(test)]

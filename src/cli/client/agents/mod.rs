@@ -4,8 +4,8 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use super::CommandContext;
 use super::args::{LimitArgs, WatchArgs};
-use super::http::Call;
 use super::instruct::{self, InstructArgs, RequestedAction, RestartArgs};
+use super::legacy::Call;
 use super::naming::{AgentName, parse_agent_name};
 use super::text::{items, text_at};
 use super::times::parse_time;
@@ -227,7 +227,7 @@ async fn list(context: &CommandContext, filter: FilterArgs, watch: WatchArgs) ->
     let is_filtered = filter.expression.is_some() || selector.is_some() || text.is_some() || state.is_some();
     let fetch = async || {
         let call = call.clone();
-        let request = context.client.pages(call, "items", filter.limit.limit);
+        let request = context.client.old_pages(call, "items", filter.limit.limit);
         let mut list = request.await?;
         if items(&list, "items").is_empty() && context.client.region.is_none() {
             // Fail if the group does not exist, because an empty list would hide a typo in its name.

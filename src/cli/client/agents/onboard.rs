@@ -8,7 +8,8 @@ use http::Method;
 use serde_json::{Value, json};
 
 use crate::CliError;
-use crate::client::http::{Body, Call};
+use crate::client::legacy::Body;
+use crate::client::legacy::Call;
 use crate::client::output::{Renderers, print_note};
 use crate::client::text::{RenderOptions, cell, escape_lines, items, text_at};
 use crate::client::{CommandContext, enrollment};
@@ -32,7 +33,8 @@ pub struct OnboardArgs {
     no_wait: bool,
 }
 
-const INSTRUCTIONS: Renderers = Renderers { text, names: |response| vec![cell(response, "/endpoint")] };
+const INSTRUCTIONS: Renderers<serde_json::Value> =
+    Renderers { text, names: |response| vec![cell(response, "/endpoint")] };
 
 pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(), CliError> {
     let labels = json!(args.labels.into_iter().collect::<BTreeMap<_, _>>());
@@ -42,7 +44,7 @@ pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(
         let body =
             json!({"name": format!("onboard {}", args.kind), "ttl_seconds": TOKEN_TTL_SECONDS, "labels": labels});
         let call = Call::new(Method::POST, &["enrollment-tokens"]).body(Body::Json(body));
-        let token = text_at(&context.client.call(call).await?.body, "/token");
+        let token = text_at(&context.client.old_call(call).await?.body, "/token");
         let token =
             token.ok_or_else(|| CliError::Failed("the answer with the token was lost; try again".to_owned()))?;
         for step in response["steps"].as_array_mut().into_iter().flatten() {
@@ -50,7 +52,7 @@ pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(
         }
         print_note("Created an enrollment token. New agents can use it for 24 hours.");
     }
-    context.show(&response, INSTRUCTIONS)?;
+    context.old_show(&response, INSTRUCTIONS)?;
     if args.no_wait {
         return Ok(());
     }

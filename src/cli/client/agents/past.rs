@@ -3,12 +3,12 @@
 use serde_json::Value;
 
 use crate::CliError;
-use crate::client::http::Call;
+use crate::client::legacy::Call;
 use crate::client::output::Renderers;
 use crate::client::text::{RenderOptions, cell, items, short_hash, table};
 use crate::client::{CommandContext, print_note};
 
-const VIEW: Renderers = Renderers {
+const VIEW: Renderers<serde_json::Value> = Renderers {
     text,
     names: |response| {
         let items = items(response, "items").iter();
@@ -18,8 +18,8 @@ const VIEW: Renderers = Renderers {
 
 pub(super) async fn run(context: &CommandContext, at: &str, limit: Option<u32>) -> Result<(), CliError> {
     let call = Call::get(&["agents"]).with("at", Some(at));
-    let response = context.client.pages(call, "items", limit).await?;
-    context.show_list(&response, VIEW)?;
+    let response = context.client.old_pages(call, "items", limit).await?;
+    context.old_show_list(&response, VIEW)?;
     if response["complete"] == false {
         print_note("the result may be incomplete: it comes from a replica whose primary is unavailable");
     }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::CommandContext;
 use super::args::TimeRangeArgs;
 use super::error::ClientError;
-use super::http::Call;
+use super::legacy::Call;
 use super::output::Renderers;
 use super::text::{RenderOptions, card, cell, items, number, table, truncate};
 use crate::CliError;
@@ -60,7 +60,7 @@ fn list_call(time_range: &TimeRangeArgs) -> Call<'static> {
     time_range.add_to_query(Call::get(&["audit"]))
 }
 
-const LIST: Renderers = Renderers {
+const LIST: Renderers<serde_json::Value> = Renderers {
     text: list_text,
     names: |response| {
         let items = items(response, "items").iter();
@@ -68,7 +68,7 @@ const LIST: Renderers = Renderers {
     },
 };
 
-const VERIFIED: Renderers = Renderers {
+const VERIFIED: Renderers<serde_json::Value> = Renderers {
     text: |response, _| {
         card(&[
             ("chain", if is_intact(response) { "intact" } else { "broken" }.to_owned()),
@@ -86,8 +86,8 @@ pub(super) async fn run(context: &CommandContext, command: AuditCommand) -> Resu
         AuditCommand::List(args) => {
             let call =
                 list_call(&args.span).with("actor", args.actor).with("action", args.action).with("target", args.target);
-            let response = context.client.pages(call, "items", Some(args.limit)).await?;
-            context.show_list(&response, LIST)
+            let response = context.client.old_pages(call, "items", Some(args.limit)).await?;
+            context.old_show_list(&response, LIST)
         }
         AuditCommand::Verify => verify(context).await,
         AuditCommand::Export(time_range) => export::run(context, &time_range).await,
@@ -149,7 +149,7 @@ async fn verify(context: &CommandContext) -> Result<(), CliError> {
             }
         }
     };
-    context.show(&response, VERIFIED)?;
+    context.old_show(&response, VERIFIED)?;
     if is_intact(&response) {
         return Ok(());
     }

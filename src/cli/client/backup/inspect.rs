@@ -19,5 +19,5 @@ pub(super) fn run(args: &BackupFileArgs, output: Output) -> Result<(), CliError>
     let reader = Reader::open(BufReader::new(file)).map_err(backup_error)?;
     let header = reader.header().clone();
     let summary = reader.summary().map_err(backup_error)?;
-    output.show(&backup_json(path, &header, &summary), BACKUP_VIEW, SystemClock.wall_ms())
+    output.old_show(&backup_json(path, &header, &summary), BACKUP_VIEW, SystemClock.wall_ms())
 }

@@ -109,7 +109,7 @@ fn backup_json(file: &std::path::Path, header: &Header, summary: &Summary) -> Va
     })
 }
 
-const BACKUP_VIEW: Renderers =
+const BACKUP_VIEW: Renderers<serde_json::Value> =
     Renderers { text: |response, _| card(&detail_lines(response)), names: |response| vec![cell(response, "/id")] };
 
 /// Returns the lines of a backup's detail view.

@@ -16,7 +16,7 @@ use crate::client::output::{Output, Renderers};
 use crate::client::text::{card, cell};
 use crate::{CliError, ProcessContext, sources};
 
-const RESTORED: Renderers = Renderers {
+const RESTORED: Renderers<serde_json::Value> = Renderers {
     text: |description, _| {
         let details = card(&[
             ("restored", format_row_counts(description)),
@@ -59,5 +59,5 @@ pub(super) fn run(
     description["lineage"] = json!(format!("{:032x}", restored.lineage));
     description["node_id"] = json!(restored.node.0);
     description["data_dir"] = json!(config.node.data_dir.display().to_string());
-    output.show(&description, RESTORED, SystemClock.wall_ms())
+    output.old_show(&description, RESTORED, SystemClock.wall_ms())
 }

@@ -21,7 +21,7 @@ use super::{BACKUP_VIEW, SaveArgs, backup_json};
 use crate::args::SourceArgs;
 use crate::client::CommandContext;
 use crate::client::error::ClientError;
-use crate::client::http::Call;
+use crate::client::legacy::Call;
 use crate::client::output::{Output, print_note};
 use crate::client::text::cell;
 use crate::{CliError, ProcessContext, sources};
@@ -76,7 +76,7 @@ fn verify_and_persist(partial: PartialFile, args: &SaveArgs, output: Output) -> 
     // Check again, because the destination may have been created in the meantime.
     check_overwrite_allowed(args)?;
     partial.persist(path)?;
-    output.show(&backup_json(path, &header, &summary), BACKUP_VIEW, SystemClock.wall_ms())
+    output.old_show(&backup_json(path, &header, &summary), BACKUP_VIEW, SystemClock.wall_ms())
 }
 
 /// Fails if the destination exists and `--force` was not given.
@@ -88,21 +88,21 @@ fn check_overwrite_allowed(args: &SaveArgs) -> Result<(), ClientError> {
 }
 
 fn is_retryable(error: &ClientError) -> bool {
-    if let ClientError::Refused(problem) = error {
+    if let ClientError::Refused(crate::client::problem::Refusal { problem, .. }) = error {
         return problem.code == "snapshot_not_found";
     }
-    matches!(error, ClientError::NoResponse { .. })
+    matches!(error, ClientError::Call(ampora_rest::client::CallError::NoResponse { .. }))
 }
 
 /// Creates a snapshot and downloads it to a temporary file.
 async fn download_snapshot(context: &CommandContext, path: &Path) -> Result<PartialFile, ClientError> {
     let call = Call::new(Method::POST, &["cluster", "snapshots"]);
-    let snapshot = context.client.call(call).await?.body;
+    let snapshot = context.client.old_call(call).await?.body;
     let id = cell(&snapshot, "/id");
     let mut partial = PartialFile::create(path)?;
     let spinner = start_spinner(context);
     let call = Call::get(&["cluster", "snapshots", &id]);
-    let download = context.client.download(call, |bytes| {
+    let download = context.client.download(call.into(), |bytes| {
         spinner.inc(bytes.len() as u64);
         partial.file.write_all(bytes).map_err(to_write_error(path))
     });

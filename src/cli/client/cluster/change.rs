@@ -6,7 +6,8 @@ use http::{Method, StatusCode};
 use serde_json::{Map, Value, json};
 
 use crate::CliError;
-use crate::client::http::{Body, Call};
+use crate::client::legacy::Body;
+use crate::client::legacy::Call;
 use crate::client::naming::node_id;
 use crate::client::output::{Renderers, print_note};
 use crate::client::text::{card, cell, items, text_at};
@@ -48,7 +49,7 @@ pub struct NodeArgs {
     node: String,
 }
 
-const JOIN_TOKEN: Renderers = Renderers {
+const JOIN_TOKEN: Renderers<serde_json::Value> = Renderers {
     text: |response, _| match text_at(response, "/command") {
         Some(command) => {
             let lines = items(response, "commands").iter();
@@ -60,12 +61,12 @@ const JOIN_TOKEN: Renderers = Renderers {
     names: |response| vec![cell(response, "/id")],
 };
 
-const JOIN_ACCEPTED: Renderers = Renderers {
+const JOIN_ACCEPTED: Renderers<serde_json::Value> = Renderers {
     text: |_, _| "accepted: this node restarts and catches up; `ampora cluster status` shows its progress\n".to_owned(),
     names: |response| vec![cell(response, "/state")],
 };
 
-const MEMBERSHIP: Renderers = Renderers {
+const MEMBERSHIP: Renderers<serde_json::Value> = Renderers {
     text: |response, _| {
         let node_list = |field: &str| {
             let nodes = items(response, field).iter().map(Value::to_string);
@@ -81,12 +82,12 @@ const MEMBERSHIP: Renderers = Renderers {
     names: |response| items(response, "voters").iter().map(Value::to_string).collect(),
 };
 
-const LEADER: Renderers = Renderers {
+const LEADER: Renderers<serde_json::Value> = Renderers {
     text: |response, _| format!("node {} leads\n", cell(response, "/leader_id")),
     names: |response| vec![cell(response, "/leader_id")],
 };
 
-const FEATURE_LEVEL: Renderers = Renderers {
+const FEATURE_LEVEL: Renderers<serde_json::Value> = Renderers {
     text: |response, _| {
         let level = cell(response, "/feature_level");
         let changes = items(response, "irreversible").iter();
@@ -142,8 +143,8 @@ pub(super) async fn set_role(context: &CommandContext, args: &NodeArgs, role: &s
     let call = Call::new(Method::POST, &["cluster", "members"]);
     let node = node_id(context, &args.node).await?;
     let body = json!({"node_id": node, "role": role});
-    let response = context.client.call(call.body(Body::Json(body))).await?;
-    context.show(&response.body, MEMBERSHIP)?;
+    let response = context.client.old_call(call.body(Body::Json(body))).await?;
+    context.old_show(&response.body, MEMBERSHIP)?;
     if response.status == StatusCode::ACCEPTED {
         print_note(&format!(
             "node {} is not a {role} yet: a promotion waits until the node has caught up and the \
@@ -157,8 +158,8 @@ pub(super) async fn set_role(context: &CommandContext, args: &NodeArgs, role: &s
 pub(super) async fn remove(context: &CommandContext, args: &NodeArgs) -> Result<(), CliError> {
     let id = node_id(context, &args.node).await?.to_string();
     let call = Call::new(Method::DELETE, &["cluster", "members", &id]);
-    let response = context.client.call(call).await?.body;
-    context.show(&response, MEMBERSHIP)
+    let response = context.client.old_call(call).await?.body;
+    context.old_show(&response, MEMBERSHIP)
 }
 
 pub(super) async fn transfer_leader(context: &CommandContext, node: Option<String>) -> Result<(), CliError> {
@@ -177,7 +178,12 @@ pub(super) async fn finalize_upgrade(context: &CommandContext, dry_run: bool) ->
     send_and_show(context, call, json!({}), FEATURE_LEVEL).await
 }
 
-async fn send_and_show(context: &CommandContext, call: Call<'_>, body: Value, view: Renderers) -> Result<(), CliError> {
-    let response = context.client.call(call.body(Body::Json(body))).await?;
-    context.show(&response.body, view)
+async fn send_and_show(
+    context: &CommandContext,
+    call: Call<'_>,
+    body: Value,
+    view: Renderers<serde_json::Value>,
+) -> Result<(), CliError> {
+    let response = context.client.old_call(call.body(Body::Json(body))).await?;
+    context.old_show(&response.body, view)
 }

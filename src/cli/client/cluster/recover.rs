@@ -38,7 +38,8 @@ const POSSIBLE_LOSSES: [&str; 5] = [
     "History that only the other nodes have.",
 ];
 
-const VIEW: Renderers = Renderers { text: report_text, names: |report| vec![cell(report, "/cluster_id")] };
+const VIEW: Renderers<serde_json::Value> =
+    Renderers { text: report_text, names: |report| vec![cell(report, "/cluster_id")] };
 
 pub(in crate::client) fn run(
     args: RecoverArgs,
@@ -63,7 +64,7 @@ pub(in crate::client) fn run(
         report["cluster_id"] = json!(format!("{lineage:032x}"));
         report["set_aside"] = json!(old_state_path.display().to_string());
     }
-    output.show(&report, VIEW, now_ms)
+    output.old_show(&report, VIEW, now_ms)
 }
 
 fn survivor_report(survivor: &StoppedNode) -> Value {

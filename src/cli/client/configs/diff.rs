@@ -5,7 +5,7 @@ use serde_json::Value;
 use crate::CliError;
 use crate::client::CommandContext;
 use crate::client::args::parse_name;
-use crate::client::http::Call;
+use crate::client::legacy::Call;
 use crate::client::output::Renderers;
 use crate::client::text::{cell, escape_lines, items, text_at};
 
@@ -33,7 +33,7 @@ fn parse_version(text: &str) -> Result<String, String> {
     Err("expected a version number of 1 or more, or `newest`".to_owned())
 }
 
-const DIFF: Renderers = Renderers {
+const DIFF: Renderers<serde_json::Value> = Renderers {
     text: |response, _| diff_text(response),
     names: |response| {
         let changed = items(response, "files").iter().filter(|file| !is_unchanged(file));
@@ -52,7 +52,7 @@ pub(super) async fn run(context: &CommandContext, args: DiffArgs) -> Result<(), 
         .with("to", Some(args.to))
         .with("raw", args.raw.then_some("true"));
     let response = context.client.get(call).await?;
-    context.show(&response, DIFF)
+    context.old_show(&response, DIFF)
 }
 
 /// Concatenates the diffs of all changed files.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use crate::client::error::ClientError;
-use crate::client::http::Body;
+use crate::client::legacy::Body;
 
 /// Maximum number of bytes read from a file. This is more than the node accepts, so a file that is only slightly too
 /// large gets the node's error message.

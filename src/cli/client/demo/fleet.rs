@@ -11,7 +11,9 @@ use http::Method;
 use serde_json::{Value, json};
 
 use crate::CliError;
-use crate::client::http::{Body, Call, Client};
+use crate::client::http::Client;
+use crate::client::legacy::Body;
+use crate::client::legacy::Call;
 use crate::client::text::items;
 
 const COLLECTOR_YAML: &str = include_str!("collector.yaml");
@@ -75,7 +77,7 @@ async fn start_staged_rollout(client: &Client, (group, _, configuration): (&str,
             {"name": "everywhere", "percent": 100},
         ],
     });
-    client.call(Call::new(Method::POST, &["rollouts"]).body(Body::Json(body))).await?;
+    client.old_call(Call::new(Method::POST, &["rollouts"]).body(Body::Json(body))).await?;
     Ok(())
 }
 
@@ -104,7 +106,7 @@ async fn start_agents(endpoint: &str) -> io::Result<Vec<SimulatedFleet>> {
 
 async fn create_version(client: &Client, name: &str, comment: &str, yaml: String) -> Result<(), CliError> {
     let call = Call::new(Method::POST, &["configurations", name, "versions"]).with("comment", Some(comment));
-    client.call(call.body(Body::Yaml(yaml.into()))).await?;
+    client.old_call(call.body(Body::Yaml(yaml.into()))).await?;
     Ok(())
 }
 
@@ -115,7 +117,7 @@ async fn assign(
     pace: &str,
 ) -> Result<(), CliError> {
     let body = json!({"selector": selector, "configuration": {"name": configuration}, "pace": pace});
-    client.call(Call::new(Method::PUT, &["groups", name]).body(Body::Json(body))).await?;
+    client.old_call(Call::new(Method::PUT, &["groups", name]).body(Body::Json(body))).await?;
     Ok(())
 }
 
@@ -123,7 +125,7 @@ async fn assign(
 async fn wait_for_agents(client: &Client, is_ready: fn(&Value) -> bool) -> Result<(), CliError> {
     let total: usize = AGENT_SETS.iter().map(|(.., agents, _)| agents).sum();
     for _ in 0..POLLS_MAX {
-        let list = client.pages(Call::get(&["agents"]), "items", None).await?;
+        let list = client.old_pages(Call::get(&["agents"]), "items", None).await?;
         if items(&list, "items").iter().filter(|agent| is_ready(agent)).count() >= total {
             return Ok(());
         }

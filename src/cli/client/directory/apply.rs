@@ -5,6 +5,7 @@
 use std::path::PathBuf;
 
 use ampora_proto::config::BODY_BYTES_MAX;
+use ampora_rest::problem::ProblemDetail;
 use http::Method;
 use serde_json::{Map, Value, json};
 
@@ -15,9 +16,9 @@ use crate::args::ConnectionArgs;
 use crate::client::CommandContext;
 use crate::client::configs::upload;
 use crate::client::error::ClientError;
-use crate::client::http::{Body, Call};
+use crate::client::legacy::Body;
+use crate::client::legacy::Call;
 use crate::client::output::{Renderers, print_note};
-use crate::client::problem::FieldError;
 use crate::client::text::{cell, counted, escape, items, number};
 use crate::{CliError, print};
 
@@ -54,7 +55,7 @@ pub struct ApplyArgs {
     pub connection: ConnectionArgs,
 }
 
-const RESULT: Renderers = Renderers {
+const RESULT: Renderers<serde_json::Value> = Renderers {
     text: |result, _| match items(result, "changes").len() {
         0 => String::new(),
         _ if result["dry_run"] == true => "dry run: nothing was changed\n".to_owned(),
@@ -72,7 +73,7 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ApplyArgs) ->
     let call = Call::new(Method::POST, &["apply"]);
     // Plan without `--max-affected`, so that even a plan that exceeds the limit is printed.
     let dry_run_call = call.clone().with("dry_run", Some(true)).body(Body::Json(body.clone()));
-    let mut plan = context.client.call(dry_run_call).await.map_err(|error| with_source_paths(error, &layout))?.body;
+    let mut plan = context.client.old_call(dry_run_call).await.map_err(|error| with_source_paths(error, &layout))?.body;
     if context.output.is_human_readable() {
         print(&plan_text(&plan, &layout))?;
     }
@@ -92,7 +93,7 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ApplyArgs) ->
     }
     if args.dry_run || changes.is_empty() {
         plan["dry_run"] = args.dry_run.into();
-        return context.show(&plan, RESULT);
+        return context.old_show(&plan, RESULT);
     }
     // With these ids, the node rejects the request if it needs any change that was not in the plan.
     body["planned"] = changes.iter().map(|change| change["id"].clone()).collect();
@@ -100,10 +101,10 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ApplyArgs) ->
     // If the request fails, part of the plan may still have been applied, for example by an earlier attempt.
     let response = context
         .client
-        .call(call)
+        .old_call(call)
         .await
         .inspect_err(|_| print_note("the plan was not completed: --dry-run shows what remains"))?;
-    context.show(&response.body, RESULT)
+    context.old_show(&response.body, RESULT)
 }
 
 fn request_body(layout: &Layout, args: &ApplyArgs) -> Result<Value, ClientError> {
@@ -144,7 +145,7 @@ fn request_body(layout: &Layout, args: &ApplyArgs) -> Result<Value, ClientError>
 
 /// Rewrites an error so that it points to the source files instead of the request body.
 fn with_source_paths(error: ClientError, layout: &Layout) -> ClientError {
-    let ClientError::Refused(problem) = &error else {
+    let ClientError::Refused(crate::client::problem::Refusal { problem, .. }) = &error else {
         return error;
     };
     let lines: Vec<_> = problem.errors.iter().filter_map(|error| field_error_text(error, layout)).collect();
@@ -165,7 +166,7 @@ fn with_source_paths(error: ClientError, layout: &Layout) -> ClientError {
 
 /// Formats an error about a part of the request body, with the file and position that this part came from. Returns
 /// `None` if it did not come from a file.
-fn field_error_text(error: &FieldError, layout: &Layout) -> Option<String> {
+fn field_error_text(error: &ProblemDetail, layout: &Layout) -> Option<String> {
     let parts: Vec<&str> = error.pointer.as_ref()?.split('/').skip(1).collect();
     let (path, position) = match parts[..] {
         [CONFIGURATIONS, name, "files", index, ..] => {

@@ -16,7 +16,7 @@ use crate::CliError;
 use crate::args::ConnectionArgs;
 use crate::client::configs::{file_bytes, upload};
 use crate::client::error::ClientError;
-use crate::client::http::Call;
+use crate::client::legacy::Call;
 use crate::client::output::{Renderers, print_note};
 use crate::client::text::{cell, counted, items, number};
 use crate::client::{CommandContext, args};
@@ -35,7 +35,7 @@ pub struct ExportArgs {
     pub connection: ConnectionArgs,
 }
 
-const RESULT: Renderers = Renderers {
+const RESULT: Renderers<serde_json::Value> = Renderers {
     text: |result, _| {
         format!(
             "exported {} and {}: {} written, {} removed\n",
@@ -58,8 +58,8 @@ struct Export<'a> {
 
 pub(in crate::client) async fn run(context: &CommandContext, args: ExportArgs) -> Result<(), CliError> {
     let client = &context.client;
-    let groups = client.pages(Call::get(&["groups"]), "items", None).await?;
-    let configurations = client.pages(Call::get(&["configurations"]), "items", None).await?;
+    let groups = client.old_pages(Call::get(&["groups"]), "items", None).await?;
+    let configurations = client.old_pages(Call::get(&["configurations"]), "items", None).await?;
     let directory = &*args.directory;
     fs::create_dir_all(directory).map_err(write_error(directory))?;
     let mut export = Export { directory, existing: Layout::read(directory)?, desired: BTreeMap::new() };
@@ -77,7 +77,7 @@ pub(in crate::client) async fn run(context: &CommandContext, args: ExportArgs) -
     let mut result = export.write(args.force)?;
     result["configurations"] = newest_versions.len().into();
     result["groups"] = items(&groups, "items").len().into();
-    context.show(&result, RESULT)
+    context.old_show(&result, RESULT)
 }
 
 impl Export<'_> {

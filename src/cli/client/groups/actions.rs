@@ -9,7 +9,7 @@ use super::dry_run::diff_hint;
 use super::{CHANGED, DRY_RUN, FileArgs, empty_group_hint, warnings_text};
 use crate::client::CommandContext;
 use crate::client::args::{LimitArgs, VersionName, parse_name, parse_version_name};
-use crate::client::http::Call;
+use crate::client::legacy::Call;
 use crate::client::output::Renderers;
 use crate::client::text::{RenderOptions, cell, counted, items, number, table, version};
 use crate::{CliError, args::Format};
@@ -49,7 +49,7 @@ pub struct ActionArgs {
     pub(super) file: FileArgs,
 }
 
-const PREVIEW: Renderers = Renderers {
+const PREVIEW: Renderers<serde_json::Value> = Renderers {
     text: |response, _: &RenderOptions| preview_text(response),
     names: |response| {
         items(response, "items")
@@ -72,8 +72,8 @@ pub(super) async fn preview(context: &CommandContext, args: PreviewArgs) -> Resu
         .with("priority", args.priority)
         .with("configuration", assign);
     let limit = args.limit.limit;
-    let response = context.client.pages(call, "items", limit).await?;
-    context.show(&response, PREVIEW)
+    let response = context.client.old_pages(call, "items", limit).await?;
+    context.old_show(&response, PREVIEW)
 }
 
 /// Lifts a quarantine or reverts a group. `action` holds the path segments that follow `/groups/{name}`.
@@ -82,16 +82,16 @@ pub(super) async fn post_action(context: &CommandContext, args: ActionArgs, acti
     let call = Call::new(Method::POST, &path)
         .with("dry_run", args.dry_run.then_some(true))
         .with("max_affected", args.max_affected);
-    let response = context.client.call(call).await?;
-    context.show(&response.body, if args.dry_run { DRY_RUN } else { CHANGED })
+    let response = context.client.old_call(call).await?;
+    context.old_show(&response.body, if args.dry_run { DRY_RUN } else { CHANGED })
 }
 
-const DELETED: Renderers = Renderers {
+const DELETED: Renderers<serde_json::Value> = Renderers {
     text: |response, _| format!("{} deleted\n", cell(response, "/name")),
     names: |response| vec![cell(response, "/name")],
 };
 
-const DELETE_DRY_RUN: Renderers = Renderers {
+const DELETE_DRY_RUN: Renderers<serde_json::Value> = Renderers {
     text: |response, _| {
         format!(
             "nothing was changed\nwithout {}, {} would change\n",
@@ -107,15 +107,15 @@ pub(super) async fn delete(context: &CommandContext, args: ActionArgs) -> Result
     let call = Call::new(Method::DELETE, &["groups", &args.name])
         .with("dry_run", args.dry_run.then_some(true))
         .with("max_affected", args.max_affected);
-    let response = context.client.call(call).await?.body;
+    let response = context.client.old_call(call).await?.body;
     if args.dry_run {
-        return context.show(&response, DELETE_DRY_RUN);
+        return context.old_show(&response, DELETE_DRY_RUN);
     }
     // The response has no body, so there is nothing to print as JSON or YAML.
     if matches!(context.output.format, Format::Json | Format::Yaml) {
         return Ok(());
     }
-    context.show(&json!({"name": args.name}), DELETED)
+    context.old_show(&json!({"name": args.name}), DELETED)
 }
 
 fn preview_text(response: &Value) -> String {

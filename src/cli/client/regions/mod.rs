@@ -15,7 +15,8 @@ use serde_json::{Value, json};
 
 use super::args::WatchArgs;
 use super::error::ClientError;
-use super::http::{Body, Call};
+use super::legacy::Body;
+use super::legacy::Call;
 use super::output::{Renderers, print_note};
 use super::text::{RenderOptions, age, cell, items, table, text_at};
 use super::times::parse_seconds;
@@ -86,7 +87,7 @@ fn names(list: &Value) -> Vec<String> {
     items(list, "items").iter().map(|item| cell(item, "/name")).collect()
 }
 
-const INVITED: Renderers = Renderers {
+const INVITED: Renderers<serde_json::Value> = Renderers {
     text: |invitation, _| {
         let (expiry, command) = (cell(invitation, "/expires_at"), cell(invitation, "/command"));
         let name_hint = if command.contains(" NAME ") { "\nReplace NAME with a name for this cluster.\n" } else { "" };
@@ -95,7 +96,7 @@ const INVITED: Renderers = Renderers {
     names: |invitation| vec![cell(invitation, "/token")],
 };
 
-const ADDED: Renderers = Renderers {
+const ADDED: Renderers<serde_json::Value> = Renderers {
     text: |region, _| {
         let (name, grant) = (cell(region, "/name"), cell(region, "/grant"));
         format!("region {name} added, with the grant `{grant}`\ntry: ampora agents list --region {name}\n")
@@ -103,7 +104,7 @@ const ADDED: Renderers = Renderers {
     names: |region| vec![cell(region, "/name")],
 };
 
-const REMOVED: Renderers = Renderers {
+const REMOVED: Renderers<serde_json::Value> = Renderers {
     text: |list, _| {
         let lines = items(list, "items")
             .iter()
@@ -119,7 +120,7 @@ pub(super) async fn run(context: &CommandContext, command: RegionsCommand) -> Re
         RegionsCommand::Add { name, token_file } => {
             let token = read_token(&token_file).map_err(|source| ClientError::File { path: token_file, source })?;
             let call = Call::new(Method::POST, &["regions"]).body(Body::Json(json!({"name": name, "token": token})));
-            context.show(&context.client.get(call).await?, ADDED)
+            context.old_show(&context.client.get(call).await?, ADDED)
         }
         RegionsCommand::List(args) => {
             let events = Call::get(&["events"]).with("kinds", Some("region.*"));
@@ -128,7 +129,7 @@ pub(super) async fn run(context: &CommandContext, command: RegionsCommand) -> Re
         }
         RegionsCommand::Invitations => {
             let list = context.client.get(Call::get(&["regions", "invitations"])).await?;
-            context.show(&list, Renderers { text: invitations_text, names })
+            context.old_show(&list, Renderers { text: invitations_text, names })
         }
         RegionsCommand::Remove { name, only } => remove(context, &name, only.as_deref()).await,
     }
@@ -151,7 +152,7 @@ async fn invite(context: &CommandContext, args: InviteArgs) -> Result<(), CliErr
     if address.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback()) {
         print_note(&format!("note: only this machine can reach {address}; for a cluster elsewhere, set `peer.listen`"));
     }
-    context.show(&invitation, INVITED)
+    context.old_show(&invitation, INVITED)
 }
 
 fn read_token(path: &Path) -> io::Result<String> {
@@ -165,9 +166,10 @@ async fn remove(context: &CommandContext, name: &str, only: Option<&str>) -> Res
     let mut removed = Vec::new();
     for (kind, path) in [("invitation", &["regions", "invitations", name][..]), ("region", &["regions", name])] {
         if only.is_none_or(|only| only == kind) {
-            match context.client.call(Call::new(Method::DELETE, path)).await {
+            match context.client.old_call(Call::new(Method::DELETE, path)).await {
                 Ok(_) => removed.push(json!({"kind": kind, "name": name})),
-                Err(ClientError::Refused(problem)) if problem.code == "region_not_found" => {}
+                Err(ClientError::Refused(crate::client::problem::Refusal { problem, .. }))
+                    if problem.code == "region_not_found" => {}
                 Err(error) => return Err(error.into()),
             }
         }
@@ -175,7 +177,7 @@ async fn remove(context: &CommandContext, name: &str, only: Option<&str>) -> Res
     if removed.is_empty() {
         return Err(CliError::Failed(format!("there is no {} named {name}", only.unwrap_or("region or invitation"))));
     }
-    context.show(&json!({"items": removed}), REMOVED)
+    context.old_show(&json!({"items": removed}), REMOVED)
 }
 
 fn list_text(list: &Value, options: &RenderOptions) -> String {

@@ -5,12 +5,12 @@ use serde_json::Value;
 
 use crate::CliError;
 use crate::client::CommandContext;
-use crate::client::http::Call;
+use crate::client::legacy::Call;
 use crate::client::output::Renderers;
 use crate::client::text::{card, cell, items, number, table};
 
 /// The renderers of `ampora status --region`.
-pub(in crate::client) const SUMMARY: Renderers = Renderers {
+pub(in crate::client) const SUMMARY: Renderers<serde_json::Value> = Renderers {
     text: |summary, _| {
         let counts_text = |field: &str, keys: &[&str]| {
             let counts = keys.iter().map(|key| format!("{} {key}", number(summary, &format!("/{field}/{key}"))));

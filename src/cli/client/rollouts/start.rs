@@ -10,7 +10,8 @@ use crate::CliError;
 use crate::client::CommandContext;
 use crate::client::args::{VersionName, WatchArgs, parse_name, parse_version_name};
 use crate::client::directory::read_yaml;
-use crate::client::http::{Body, Call};
+use crate::client::legacy::Body;
+use crate::client::legacy::Call;
 use crate::client::output::Renderers;
 use crate::client::text::{cell, items};
 use crate::client::times::parse_seconds_or_zero;
@@ -49,7 +50,7 @@ pub struct StartArgs {
     watch: WatchArgs,
 }
 
-const PREVIEW: Renderers = Renderers {
+const PREVIEW: Renderers<serde_json::Value> = Renderers {
     text: |response, _| stages::preview_text(response),
     names: |response| {
         let uids = items(response, "stages").iter().flat_map(|stage| items(stage, "uids"));
@@ -83,9 +84,9 @@ pub(super) async fn run(context: &CommandContext, args: StartArgs) -> Result<(),
     let call = Call::new(Method::POST, &["rollouts"])
         .with("dry_run", args.dry_run.then_some(true))
         .with("max_affected", args.max_affected);
-    let response = context.client.call(call.body(Body::Json(body))).await?.body;
+    let response = context.client.old_call(call.body(Body::Json(body))).await?.body;
     if args.watch.watch {
         return show(context, &cell(&response, "/id"), args.watch).await;
     }
-    context.show(&response, if args.dry_run { PREVIEW } else { DETAILS })
+    context.old_show(&response, if args.dry_run { PREVIEW } else { DETAILS })
 }

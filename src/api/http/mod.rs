@@ -1,0 +1,19 @@
+//! The lowest layer of the API: what all resources share, such as authentication, extractors, paging and problems.
+
+pub mod auth;
+pub mod backend;
+pub(crate) mod body_limiter;
+pub(crate) mod browser;
+pub(crate) mod dashboard;
+pub(crate) mod extract;
+pub(crate) mod freshness;
+pub mod hosts;
+pub mod idempotency;
+pub mod paging;
+pub(crate) mod precondition;
+pub mod problem;
+pub(crate) mod refusal_log;
+pub(crate) mod reject;
+pub(crate) mod request_layer;
+pub(crate) mod route;
+pub mod settings;

@@ -1,0 +1,63 @@
+//! Conditional requests: converts `If-Match` and `If-None-Match` to the revision that a resource must have for a change
+//! to apply.
+
+use http::{HeaderMap, HeaderValue, header};
+
+use crate::http::problem::{Code, Problem};
+
+/// Returns the revision that the resource must have, or `None` if the request has no precondition.
+///
+/// `Some(0)` means that the resource must not exist. `current` is the revision of the resource, if it exists.
+///
+/// # Errors
+///
+/// Returns 400 for an invalid entity tag, and 412 for `If-Match: *` on a missing resource.
+pub(crate) fn expected_revision(headers: &HeaderMap, current: Option<u64>) -> Result<Option<u64>, Problem> {
+    let if_match = single_header(headers, &header::IF_MATCH)?;
+    let if_none_match = single_header(headers, &header::IF_NONE_MATCH)?;
+    match (if_match, if_none_match) {
+        (None, None) => Ok(None),
+        (Some("*"), None) if current.is_some() => Ok(current),
+        (Some("*"), None) => {
+            Err(Problem::at(Code::PreconditionFailed, "/headers/if-match", "the resource does not exist"))
+        }
+        (Some(tag), None) => tag
+            .strip_prefix('"')
+            .and_then(|tag| tag.strip_suffix('"'))
+            .and_then(|tag| tag.parse::<u64>().ok())
+            .filter(|revision| *revision != 0)
+            .map(Some)
+            .ok_or_else(|| {
+                invalid_header(
+                    "/headers/if-match",
+                    "If-Match must be a single ETag of the resource, including its quotes",
+                )
+            }),
+        (None, Some("*")) => Ok(Some(0)),
+        (None, Some(_)) => Err(invalid_header(
+            "/headers/if-none-match",
+            "If-None-Match supports only *, which requires that the resource does not exist",
+        )),
+        (Some(_), Some(_)) => Err(invalid_header("/headers/if-match", "send either If-Match or If-None-Match")),
+    }
+}
+
+fn invalid_header(pointer: &str, detail: &str) -> Problem {
+    Problem::at(Code::InvalidParameter, pointer, detail)
+}
+
+fn single_header<'a>(headers: &'a HeaderMap, name: &http::HeaderName) -> Result<Option<&'a str>, Problem> {
+    let mut values = headers.get_all(name).iter();
+    let Some(value) = values.next() else {
+        return Ok(None);
+    };
+    let value = value.to_str().ok().filter(|_| values.next().is_none());
+    value
+        .map(|value| Some(value.trim()))
+        .ok_or_else(|| invalid_header(&format!("/headers/{name}"), "the header must occur once and be printable ASCII"))
+}
+
+/// Returns the entity tag of a revision.
+pub(crate) fn etag(revision: u64) -> Option<HeaderValue> {
+    HeaderValue::from_str(&format!("\"{revision}\"")).ok()
+}

@@ -1,0 +1,171 @@
+//! Converts rejected proposals and backend errors to API errors ([`Problem`]).
+//!
+//! The matches are exhaustive, so a new rejection does not compile until it has an error code.
+
+use std::sync::Arc;
+
+use ampora_raft::outcome::{Outcome, RegionRejection, Rejection};
+
+use crate::http::backend::{ClusterError, ProposeError};
+use crate::http::problem::{Code, Problem};
+
+impl From<Rejection> for Problem {
+    fn from(rejection: Rejection) -> Problem {
+        let code = match &rejection {
+            Rejection::AlreadyFounded
+            | Rejection::Fenced(_)
+            | Rejection::Gap { .. }
+            | Rejection::CursorMoved
+            | Rejection::NotForOperators
+            | Rejection::StaleRollout(_)
+            | Rejection::LeaseBusy { .. }
+            | Rejection::StaleLease(_)
+            | Rejection::NotUnderLease
+            | Rejection::NodeDraining(_)
+            | Rejection::JoinTokenUnknown
+            | Rejection::JoinTokenExpired
+            | Rejection::JoinTokenSpent
+            | Rejection::NodeIdTaken(_)
+            | Rejection::PeerKeyTaken(_) => Code::Internal,
+            Rejection::UnknownNode(_) => Code::NodeNotFound,
+            Rejection::LevelTooHigh { .. } | Rejection::LevelTooLow { .. } => Code::LevelRefused,
+            Rejection::BodyIncomplete(_) | Rejection::BodyMismatch(_) => Code::BodyIncomplete,
+            Rejection::KeyReused => Code::IdempotencyKeyReused,
+            Rejection::LacksCapability => Code::LacksCapability,
+            Rejection::LimitReached { .. } => Code::LimitReached,
+            Rejection::NothingQuarantined(_) => Code::NothingQuarantined,
+            Rejection::NothingToRevert(_) => Code::NothingToRevert,
+            Rejection::RevisionMismatch { .. } | Rejection::RenderingOutdated(_) => Code::PreconditionFailed,
+            Rejection::SelectorMissing => Code::ValidationFailed,
+            Rejection::TooLarge(_) => Code::PayloadTooLarge,
+            Rejection::UnknownAgent(_) => Code::AgentNotFound,
+            Rejection::UnknownConfiguration(_) => Code::ConfigurationNotFound,
+            Rejection::UnknownDispatch(_) => Code::DispatchNotFound,
+            Rejection::UnknownGroup(_) => Code::GroupNotFound,
+            Rejection::UnknownVersion { .. } => Code::VersionNotFound,
+            Rejection::AgentConnected(_) => Code::AgentConnected,
+            Rejection::UnknownToken(_) => Code::TokenNotFound,
+            Rejection::TokenExists(_) => Code::Internal,
+            Rejection::LastAdminToken => Code::LastAdminToken,
+            Rejection::UnknownRollout(_) => Code::RolloutNotFound,
+            Rejection::RolloutOver(_) => Code::RolloutOver,
+            Rejection::RolloutSettled(_) => Code::RolloutSettled,
+            Rejection::RolloutStarted(_) => Code::RolloutStarted,
+            Rejection::RolloutPaused(_) => Code::RolloutPaused,
+            Rejection::RolloutNotStaged(_) => Code::RolloutNotStaged,
+            Rejection::GateExceeded(_) => Code::GateExceeded,
+            Rejection::NoChange(_) => Code::NoChange,
+            Rejection::VersionQuarantined(_) => Code::VersionQuarantined,
+            Rejection::RolloutOpen { .. } => Code::RolloutOpen,
+            Rejection::InvalidPlan { pointer, detail } => {
+                return Problem::at(Code::ValidationFailed, &**pointer, detail);
+            }
+            Rejection::ConfigurationInUse { .. } => Code::ConfigurationInUse,
+            Rejection::Region(rejection) => region_code(rejection),
+        };
+        Problem::new(code, rejection)
+    }
+}
+
+fn region_code(rejection: &RegionRejection) -> Code {
+    match rejection {
+        RegionRejection::UnknownRegion(_) | RegionRejection::UnknownInvitation(_) => Code::RegionNotFound,
+        RegionRejection::NameTaken(_) | RegionRejection::SameName(_) | RegionRejection::OtherName { .. } => {
+            Code::RegionNameClash
+        }
+        RegionRejection::OwnCluster | RegionRejection::InvitationExpired | RegionRejection::InvitationUsed => {
+            Code::InvitationRefused
+        }
+        RegionRejection::ForeignRollout(_) => Code::RegionForbidden,
+    }
+}
+
+impl From<ClusterError> for Problem {
+    fn from(error: ClusterError) -> Problem {
+        let code = match error {
+            ClusterError::Log(error) => return error.into(),
+            ClusterError::Listener(_) => Code::PeerListenerClosed,
+            ClusterError::Token(_) => Code::ValidationFailed,
+            ClusterError::Refused(_) => Code::JoinRefused,
+            ClusterError::Unreachable(_) => Code::PeerUnreachable,
+            ClusterError::Failed(_) => Code::Internal,
+        };
+        Problem::new(code, error)
+    }
+}
+
+impl From<ProposeError> for Problem {
+    fn from(error: ProposeError) -> Problem {
+        let code = match &error {
+            ProposeError::NotLeader { .. } => Code::NotLeader,
+            ProposeError::Overloaded => Code::Overloaded,
+            ProposeError::OutcomeUnknown => Code::OutcomeUnknown,
+            ProposeError::Stopped => Code::NodeStopping,
+            ProposeError::Unavailable(_) => Code::Unavailable,
+        };
+        Problem::new(code, error)
+    }
+}
+
+/// Converts a rejection to its problem, and any other unexpected outcome to an internal error.
+pub(crate) fn outcome_error(outcome: Outcome) -> Problem {
+    if let Outcome::Rejected(rejection) = outcome {
+        return rejection.into();
+    }
+    tracing::error!(?outcome, "the proposal had an unexpected outcome");
+    Problem::new(Code::Internal, "the proposal had an unexpected outcome")
+}
+
+/// Logs a failure to read a stored body and returns an internal error.
+pub(crate) fn read_error(error: &std::io::Error) -> Problem {
+    tracing::error!(%error, "failed to read a stored body");
+    Problem::new(Code::Internal, "a stored body could not be read")
+}
+
+/// Validates the name of a configuration or group.
+///
+/// # Errors
+///
+/// Returns 422 if the name does not match `[a-z0-9][a-z0-9._-]{0,62}`.
+pub(crate) fn validate_name(name: &str) -> Result<Arc<str>, Problem> {
+    let first = name.bytes().next();
+    let has_valid_start = first.is_some_and(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
+    let has_valid_bytes = name
+        .bytes()
+        .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'.' | b'_' | b'-'));
+    if has_valid_start && has_valid_bytes && name.len() <= NAME_BYTES_MAX {
+        return Ok(Arc::from(name));
+    }
+    Err(Problem::at(
+        Code::ValidationFailed,
+        "/path/name",
+        "a name must have 1 to 63 characters of a-z, 0-9, '.', '_' and '-', and begin with a \
+         letter or digit",
+    ))
+}
+
+/// Maximum length of a name in bytes.
+const NAME_BYTES_MAX: usize = 63;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_must_match_the_documented_pattern() {
+        for valid in ["a", "0", "edge-1.2_x", &"a".repeat(63)] {
+            assert!(validate_name(valid).is_ok(), "{valid}");
+        }
+        for invalid in ["", "-a", ".a", "A", "a/b", "ä", &"a".repeat(64)] {
+            assert!(validate_name(invalid).is_err(), "{invalid}");
+        }
+    }
+
+    #[test]
+    fn a_proposal_with_an_unknown_outcome_may_have_taken_effect() {
+        let problem = Problem::from(ProposeError::OutcomeUnknown);
+        assert_eq!(problem.code().may_have_taken_effect(), "unknown");
+        let problem = Problem::from(ProposeError::Unavailable("no quorum".to_owned()));
+        assert_eq!(problem.code().may_have_taken_effect(), "no");
+    }
+}

@@ -1,0 +1,220 @@
+//! Routes. A route gives an endpoint its handler, the role that it needs, its behavior across regions, and its
+//! description. The router and the OpenAPI document are both built from the routes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ampora_raft::records::Role;
+use ampora_rest::endpoint::{DescribeType, Endpoint, Signature, describe_type};
+use axum::handler::Handler;
+use axum::routing::{MethodFilter, MethodRouter, on};
+use serde_json::Value;
+use utoipa::ToSchema;
+
+use super::auth::Access;
+use super::problem::Code;
+use crate::Api;
+
+pub(crate) const VIEWER: Access = Access::Needs(Role::Viewer);
+pub(crate) const OPERATOR: Access = Access::Needs(Role::Operator);
+pub(crate) const ADMIN: Access = Access::Needs(Role::Admin);
+
+/// An endpoint as this node serves it.
+pub(crate) struct Route {
+    pub(crate) endpoint: &'static Signature,
+    pub(crate) access: Access,
+    pub(crate) handler: MethodRouter<Api>,
+    /// Without a value, other clusters may not call the route, and it rejects the parameter `region`.
+    pub(crate) across_regions: Option<AcrossRegions>,
+    pub(crate) tag: &'static str,
+    /// The long description.
+    pub(crate) text: &'static str,
+    pub(crate) headers: Vec<&'static str>,
+    /// Examples of the request body, by media type.
+    pub(crate) examples: BTreeMap<&'static str, Value>,
+    pub(crate) responses: BTreeMap<u16, ResponseSpec>,
+    /// The error codes that the route can return, apart from those that follow from its endpoint and the middleware.
+    pub(crate) codes: BTreeSet<Code>,
+}
+
+/// The kind of a route that accepts the parameter `region`. It determines how the regions' answers are combined.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AcrossRegions {
+    /// Lists items. The pages from all requested regions are merged into one page.
+    List,
+    /// Counts agents. The counts from all requested regions are added up.
+    Counts,
+    /// Summarizes the fleet. The summaries from all requested regions are added up.
+    Summary,
+    /// Streams events. The events from all requested regions are interleaved.
+    Events,
+    /// Reads one agent, either from a named region or from whichever region has it.
+    Agent,
+    /// Reads an object from a single named region.
+    Object,
+    /// Advances, cancels, pauses, resumes or rolls back a rollout in a single named region.
+    RolloutCommand,
+}
+
+impl AcrossRegions {
+    /// Returns `true` if the route accepts `region=*`.
+    pub(crate) fn allows_all_regions(self) -> bool {
+        !matches!(self, Self::Object | Self::RolloutCommand)
+    }
+}
+
+/// A response whose body is not an RFC 9457 problem document.
+pub(crate) struct ResponseSpec {
+    pub(crate) text: &'static str,
+    /// The media type and schema of the body.
+    pub(crate) content: Option<(&'static str, DescribeType)>,
+    pub(crate) headers: BTreeMap<&'static str, HeaderSpec>,
+}
+
+/// A response header.
+#[derive(Clone, Copy)]
+pub(crate) struct HeaderSpec {
+    pub(crate) text: &'static str,
+    /// Whether the header is always present.
+    pub(crate) required: bool,
+}
+
+impl Route {
+    /// Creates a route that does not change the fleet.
+    pub(crate) fn new<const N: usize, R, Q, B, T: 'static>(
+        endpoint: Endpoint<N, R, Q, B>,
+        access: Access,
+        handler: impl Handler<T, Api>,
+    ) -> Route {
+        let method =
+            MethodFilter::try_from(endpoint.signature.method.clone()).expect("endpoints have standard methods");
+        Route::with_handler(endpoint.signature, access, on(method, handler))
+    }
+
+    /// Creates a route that changes the fleet. It accepts an idempotency key, and has the errors of a proposal.
+    pub(crate) fn write<const N: usize, R, Q, B, T: 'static>(
+        endpoint: Endpoint<N, R, Q, B>,
+        access: Access,
+        handler: impl Handler<T, Api>,
+    ) -> Route {
+        Route::new(endpoint, access, handler).with_idempotency()
+    }
+
+    pub(crate) fn with_handler(endpoint: &'static Signature, access: Access, handler: MethodRouter<Api>) -> Route {
+        let tag = endpoint.path.strip_prefix("/api/v1/").unwrap_or("health");
+        Route {
+            endpoint,
+            access,
+            handler,
+            across_regions: None,
+            tag: tag.split('/').next().unwrap_or(tag),
+            text: "",
+            headers: Vec::new(),
+            examples: BTreeMap::new(),
+            responses: BTreeMap::new(),
+            codes: BTreeSet::new(),
+        }
+    }
+
+    pub(crate) fn with_idempotency(self) -> Route {
+        self.header("Idempotency-Key").with_proposal_errors().errors(&[
+            Code::IdempotencyKeyInvalid,
+            Code::IdempotencyKeyReused,
+            Code::LimitReached,
+            Code::PayloadTooLarge,
+            Code::RequestTimeout,
+            Code::UnsupportedMediaType,
+        ])
+    }
+
+    /// Lets other clusters call the route, and lets operators direct it to other clusters.
+    pub(crate) fn across_regions(mut self, kind: AcrossRegions) -> Route {
+        self.across_regions = Some(kind);
+        self
+    }
+
+    /// Adds the errors that submitting a proposal can cause.
+    pub(crate) fn with_proposal_errors(self) -> Route {
+        self.errors(&[Code::NodeStopping, Code::NotLeader, Code::OutcomeUnknown, Code::Overloaded, Code::Unavailable])
+    }
+
+    /// Overrides the tag under which the operation is listed.
+    pub(crate) fn tag(mut self, tag: &'static str) -> Route {
+        self.tag = tag;
+        self
+    }
+
+    /// Sets the long description.
+    pub(crate) fn description(mut self, text: &'static str) -> Route {
+        self.text = text;
+        self
+    }
+
+    /// Adds a request header.
+    pub(crate) fn header(mut self, name: &'static str) -> Route {
+        self.headers.push(name);
+        self
+    }
+
+    /// Gives an example of the endpoint's JSON body.
+    pub(crate) fn example(mut self, body: Value) -> Route {
+        self.examples.insert("application/json", body);
+        self
+    }
+
+    /// Adds a text request body.
+    pub(crate) fn text_body(mut self, media: &'static str, example: &str) -> Route {
+        self.examples.insert(media, example.into());
+        self
+    }
+
+    /// Adds a status with the endpoint's response.
+    pub(crate) fn returns(self, status: u16, text: &'static str) -> Route {
+        let content = self.endpoint.response.map(|describe| ("application/json", describe));
+        self.add_response(status, text, content)
+    }
+
+    /// Adds a status with another JSON response than that of the endpoint, such as the result of a dry run.
+    pub(crate) fn response<T: ToSchema>(self, status: u16, text: &'static str) -> Route {
+        self.response_as::<T>(status, "application/json", text)
+    }
+
+    /// Adds a status with a response of the given media type.
+    pub(crate) fn response_as<T: ToSchema>(self, status: u16, media: &'static str, text: &'static str) -> Route {
+        self.add_response(status, text, Some((media, describe_type::<T>)))
+    }
+
+    pub(crate) fn add_response(
+        mut self,
+        status: u16,
+        text: &'static str,
+        content: Option<(&'static str, DescribeType)>,
+    ) -> Route {
+        self.responses.insert(status, ResponseSpec { text, content, headers: BTreeMap::new() });
+        self
+    }
+
+    /// Adds a required header to the responses declared so far.
+    pub(crate) fn response_header(self, name: &'static str, text: &'static str) -> Route {
+        let required = true;
+        self.add_response_header(name, HeaderSpec { text, required })
+    }
+
+    /// Adds an optional header to the responses declared so far.
+    pub(crate) fn optional_response_header(self, name: &'static str, text: &'static str) -> Route {
+        let required = false;
+        self.add_response_header(name, HeaderSpec { text, required })
+    }
+
+    fn add_response_header(mut self, name: &'static str, header: HeaderSpec) -> Route {
+        for response in self.responses.values_mut() {
+            response.headers.insert(name, header);
+        }
+        self
+    }
+
+    /// Adds error codes.
+    pub(crate) fn errors(mut self, codes: &[Code]) -> Route {
+        self.codes.extend(codes);
+        self
+    }
+}

@@ -1,0 +1,109 @@
+//! Settings and limits of the admin listener.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::Dashboard;
+use crate::http::hosts::Hosts;
+
+/// Settings of the REST API.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// `cluster.name`.
+    pub cluster_name: Option<Arc<str>>,
+    /// `live.coalesce_ms`: the time between two batches of events.
+    pub event_batch_interval: Duration,
+    /// Whether `opamp.auth` is `token`, in which case agents enroll and get labels from their tokens.
+    pub agents_enroll: bool,
+    /// `dispatch.ownership_ttl_seconds`.
+    pub ownership_ttl_ms: u64,
+    /// The age at which the last backup is considered too old; `None` if no backups are scheduled.
+    pub backup_age_max: Option<Duration>,
+    /// `cluster.voters`.
+    pub voters_max: u32,
+    /// `opamp.max_connections`.
+    pub max_connections: u32,
+    /// Whether `metrics.auth` is `token`.
+    pub metrics_need_token: bool,
+    /// `admin.hosts` and the node's other host names.
+    pub hosts: Hosts,
+    /// `admin.public_url`, without a trailing slash.
+    pub public_url: Option<String>,
+    /// `admin.proxy_auth`.
+    pub proxy_auth: bool,
+    /// `opamp.path`.
+    pub opamp_path: String,
+    /// Whether the OpAMP listener uses TLS.
+    pub opamp_tls: bool,
+    /// The files served at `/`.
+    pub dashboard: Dashboard,
+    /// Limits of one listener.
+    pub limits: Limits,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            cluster_name: None,
+            event_batch_interval: Duration::from_millis(250),
+            agents_enroll: false,
+            ownership_ttl_ms: 10_000,
+            backup_age_max: None,
+            voters_max: 5,
+            max_connections: 100_000,
+            metrics_need_token: false,
+            hosts: Hosts::default(),
+            public_url: None,
+            proxy_auth: false,
+            opamp_path: "/v1/opamp".to_owned(),
+            opamp_tls: false,
+            dashboard: Dashboard::default(),
+            limits: Limits::default(),
+        }
+    }
+}
+
+/// Limits of one admin listener.
+#[derive(Clone, Debug)]
+pub struct Limits {
+    /// Maximum request body size. It is enough for the largest configuration (1 MiB) as base64 in JSON.
+    pub body_bytes: usize,
+    /// Maximum size of path and query. A 4 KiB selector can triple when it is percent-encoded, but
+    /// proxies rarely accept more than 8 KiB.
+    pub uri_bytes: usize,
+    /// Maximum number of concurrent API requests; others fail with `overloaded`. Each request may hold a
+    /// body in memory.
+    pub concurrent_calls: usize,
+    /// Maximum number of open event streams.
+    pub streams: usize,
+    /// Memory for recent events, in bytes.
+    pub event_bytes: usize,
+    /// Timeout for receiving a request body.
+    pub body_timeout: Duration,
+    /// Maximum number of retained snapshots; the oldest is evicted. A snapshot keeps its copy of a
+    /// record in memory even after the record has changed.
+    pub snapshots: usize,
+    /// The time for which a snapshot is retained.
+    pub snapshot_lifetime: Duration,
+    /// Maximum number of concurrent snapshot downloads. Each uses a thread.
+    pub snapshot_readers: usize,
+    /// A snapshot download is aborted if the client reads nothing for this long.
+    pub snapshot_stall_timeout: Duration,
+}
+
+impl Default for Limits {
+    fn default() -> Limits {
+        Limits {
+            body_bytes: 2 * 1024 * 1024,
+            uri_bytes: 8 * 1024,
+            concurrent_calls: 64,
+            streams: 1000,
+            event_bytes: 48 * 1024 * 1024,
+            body_timeout: Duration::from_secs(30),
+            snapshots: 2,
+            snapshot_lifetime: Duration::from_secs(600),
+            snapshot_readers: 2,
+            snapshot_stall_timeout: Duration::from_secs(60),
+        }
+    }
+}

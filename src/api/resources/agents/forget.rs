@@ -1,0 +1,67 @@
+//! `DELETE /agents/{uid}`: removes a disconnected agent from the fleet. Its history is retained.
+
+use ampora_live::state::AgentState;
+use ampora_raft::ids::InstanceUid;
+use ampora_raft::outcome::{Outcome, Rejection};
+use ampora_raft::proposal::{ForgetAgent, Proposal};
+use axum::extract::State;
+use http::StatusCode;
+
+use super::parse_uid;
+use super::response::AgentPresenter;
+use crate::Api;
+use crate::http::extract::{PathParams, WriteRequest};
+use crate::http::problem::{Code, Problem};
+use crate::http::reject::outcome_error;
+
+/// The maximum number of log entries per request. Forgetting an agent ends its deliveries, about 250 per entry, and an
+/// agent has at most one delivery per dispatch.
+const STEPS_MAX: usize = 64;
+
+/// `DELETE /agents/{uid}`.
+pub(crate) async fn forget(
+    State(api): State<Api>,
+    PathParams(uid): PathParams<String>,
+    write: WriteRequest,
+) -> Result<StatusCode, Problem> {
+    let uid = parse_uid(&uid)?;
+    let mut committed = write.propose(&api, forget_proposal(&api, uid)?).await?;
+    for _ in 0..STEPS_MAX {
+        let Outcome::Removed { more, .. } = committed.outcome else {
+            return Err(outcome_error(committed.outcome));
+        };
+        if !more {
+            return Ok(StatusCode::NO_CONTENT);
+        }
+        // Only the first step creates an audit record.
+        let step = forget_proposal(&api, uid)?;
+        committed = api.backend.propose(write.step_origin(), step).await?;
+        if committed.outcome == Outcome::Rejected(Rejection::UnknownAgent(uid)) {
+            return Ok(StatusCode::NO_CONTENT);
+        }
+    }
+    Err(Rejection::AgentConnected(uid).into())
+}
+
+/// Builds the proposal that forgets an agent, based on the state that the API shows for it.
+///
+/// A stale agent is rejected because it may reconnect. An agent that has been silent for too long counts as
+/// disconnected even if its socket is open, so the proposal also ends its session. Unknown and connected agents are not
+/// rejected here but when the proposal is applied, so that a repeated request with the same idempotency key still gets
+/// its original response.
+fn forget_proposal(api: &Api, uid: InstanceUid) -> Result<Proposal, Problem> {
+    let view = api.backend.view();
+    let presenter = AgentPresenter::new(api, &view);
+    let record = view.fleet.agent(uid);
+    let fence = match record.map(|record| (record, presenter.state(record))) {
+        Some((_, AgentState::Stale)) => {
+            return Err(Problem::new(
+                Code::AgentConnected,
+                format_args!("agent {uid} is stale and may reconnect; wait until it is disconnected"),
+            ));
+        }
+        Some((record, AgentState::Disconnected)) => view.fleet.valid_session(record).map(|session| session.fence),
+        Some((_, AgentState::Connected)) | None => None,
+    };
+    Ok(Proposal::ForgetAgent(ForgetAgent { agent: uid, fence }))
+}

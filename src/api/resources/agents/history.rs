@@ -1,0 +1,200 @@
+//! `GET /agents/{uid}/history`: lists the events of an agent, newest first.
+
+use ampora_base::tasks::heavy;
+use ampora_base::timestamp::rfc3339;
+use ampora_history::reader::HistoryError;
+use ampora_raft::ids::InstanceUid;
+use ampora_storage::history::event::{EventKind, StreamId};
+use ampora_storage::history::query::{Item, Position, Query};
+use ampora_view::redact;
+use axum::Json;
+use axum::extract::State;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use utoipa::{IntoParams, ToSchema};
+
+use super::parse_uid;
+use crate::Api;
+use crate::http::extract::parse_time_parameter;
+use crate::http::extract::{PathParams, QueryParams};
+use crate::http::paging::{ListKind, PageRequest};
+use crate::http::problem::{Code, Problem};
+use crate::http::reject::read_error;
+
+/// Size of a position in a `continue` token: time, stream and sequence number.
+const POSITION_BYTES: usize = 8 + 16 + 8;
+
+/// The query of `GET /agents/{uid}/history`.
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct HistoryQuery {
+    /// The inclusive start time, in RFC 3339 format.
+    #[param(format = DateTime, example = "2026-11-24T17:00:00Z")]
+    since: Option<String>,
+    /// The exclusive end time, in RFC 3339 format.
+    #[param(format = DateTime, example = "2026-11-25T17:00:00Z")]
+    until: Option<String>,
+    /// A comma-separated list of `connected`, `disconnected`, `health`, `description`,
+    /// `config_status`, `effective_config` and `packages`.
+    #[param(
+        pattern = "^(connected|disconnected|health|description|config_status|effective_config|packages)(,(connected|disconnected|health|description|config_status|effective_config|packages))*$",
+        example = "health"
+    )]
+    kind: Option<String>,
+    limit: Option<String>,
+    r#continue: Option<String>,
+}
+
+/// A page of history, newest first.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct HistoryList {
+    items: Vec<HistoryItem>,
+    r#continue: Option<String>,
+    applied_index: u64,
+    /// Whether every store that holds part of the history responded.
+    complete: bool,
+}
+
+/// An event in an agent's history.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct HistoryItem {
+    at: String,
+    /// The node that the agent was connected to.
+    node: u64,
+    /// The sequence number of the event within its stream.
+    seq: u64,
+    /// Identifies the process that recorded the event. A node starts a new stream each time it starts.
+    stream: String,
+    kind: &'static str,
+    /// The event data. Its structure depends on `kind`.
+    #[schema(value_type = std::collections::BTreeMap<String, Value>)]
+    body: Value,
+}
+
+impl HistoryItem {
+    fn of(item: Item) -> Self {
+        // Return an unparsable body as text instead of dropping the event.
+        let mut body: Value = serde_json::from_str(&item.body).unwrap_or_else(|_| json!({"unreadable": item.body}));
+        redact::json(&mut body);
+        Self {
+            at: rfc3339(item.position.at_ms),
+            node: item.node.0,
+            seq: item.position.seq,
+            stream: item.position.stream.to_string(),
+            kind: item.kind.as_str(),
+            body,
+        }
+    }
+}
+
+/// `GET /agents/{uid}/history`.
+pub(crate) async fn history(
+    State(api): State<Api>,
+    PathParams(uid): PathParams<String>,
+    QueryParams(query): QueryParams<HistoryQuery>,
+) -> Result<Json<HistoryList>, Problem> {
+    let agent = parse_uid(&uid)?;
+    let page = PageRequest::new(
+        ListKind::History,
+        query.limit.as_deref(),
+        &[Some(&uid), query.since.as_deref(), query.until.as_deref(), query.kind.as_deref()],
+    )?;
+    let (since_ms, until_ms) = parse_time_range(&query)?;
+    let below = page.after(query.r#continue.as_deref())?;
+    let below = below.map(|key| decode_position(&page, &key)).transpose()?;
+    let history_query = Query {
+        agent,
+        since_ms,
+        until_ms,
+        kinds: parse_kinds(query.kind.as_deref())?,
+        below,
+        limit: u16::try_from(page.limit).unwrap_or(u16::MAX),
+    };
+    let view = api.backend.view();
+    let found = api.backend.history(history_query).await.map_err(history_error)?;
+    let items = found.page.items;
+    let is_empty = items.is_empty() && found.page.next.is_none() && below.is_none();
+    // An unreachable store might have events of the agent, so only a complete result justifies a 404.
+    let is_certainly_empty = is_empty && found.complete;
+    if is_certainly_empty && view.fleet.agent(agent).is_none() && !has_history(&api, agent).await? {
+        let text = format_args!("there is no agent {agent} in the fleet or in history");
+        return Err(Problem::new(Code::AgentNotFound, text));
+    }
+    let items = heavy(move || items.into_iter().map(HistoryItem::of).collect());
+    Ok(Json(HistoryList {
+        r#continue: found.page.next.map(|next| page.token(&encode_position(next))),
+        items: items.await.map_err(|error| read_error(&error))?,
+        applied_index: view.applied_index,
+        complete: found.complete,
+    }))
+}
+
+/// Returns whether history has any event for an agent.
+async fn has_history(api: &Api, agent: InstanceUid) -> Result<bool, Problem> {
+    let any_event = Query { agent, since_ms: None, until_ms: None, kinds: Vec::new(), below: None, limit: 1 };
+    let found = api.backend.history(any_event).await.map_err(history_error)?;
+    Ok(!found.page.items.is_empty())
+}
+
+/// Parses `since` and `until` and checks their order.
+fn parse_time_range(query: &HistoryQuery) -> Result<(Option<u64>, Option<u64>), Problem> {
+    let parse_time = |text: &Option<String>, pointer| {
+        let text = text.as_deref();
+        text.map(|text| parse_time_parameter(text, pointer)).transpose()
+    };
+    let since = parse_time(&query.since, "/query/since")?;
+    let until = parse_time(&query.until, "/query/until")?;
+    if since.zip(until).is_some_and(|(since, until)| since >= until) {
+        let text = "since must be before until";
+        return Err(Problem::at(Code::InvalidParameter, "/query/since", text));
+    }
+    Ok((since, until))
+}
+
+fn parse_kinds(names: Option<&str>) -> Result<Vec<EventKind>, Problem> {
+    let Some(names) = names else {
+        return Ok(Vec::new());
+    };
+    let mut kinds = Vec::new();
+    for name in names.split(',') {
+        let Some(kind) = EventKind::from_name(name.trim()) else {
+            let valid_names = EventKind::ALL.map(EventKind::as_str).join(", ");
+            let text = format_args!("kind must be one of {valid_names}");
+            return Err(Problem::at(Code::InvalidParameter, "/query/kind", text));
+        };
+        if !kinds.contains(&kind) {
+            kinds.push(kind);
+        }
+    }
+    Ok(kinds)
+}
+
+fn encode_position(position: Position) -> [u8; POSITION_BYTES] {
+    let mut key = [0; POSITION_BYTES];
+    key[..8].copy_from_slice(&position.at_ms.to_be_bytes());
+    key[8..24].copy_from_slice(&position.stream.0.to_be_bytes());
+    key[24..].copy_from_slice(&position.seq.to_be_bytes());
+    key
+}
+
+fn decode_position(page: &PageRequest, key: &[u8]) -> Result<Position, Problem> {
+    let (at, rest) = key.split_first_chunk().ok_or_else(|| page.invalid_token())?;
+    let (stream, seq) = rest.split_first_chunk().ok_or_else(|| page.invalid_token())?;
+    let seq = seq.try_into().map_err(|_| page.invalid_token())?;
+    Ok(Position {
+        at_ms: u64::from_be_bytes(*at),
+        stream: StreamId(u128::from_be_bytes(*stream)),
+        seq: u64::from_be_bytes(seq),
+    })
+}
+
+/// Converts a history error to a problem.
+pub(super) fn history_error(error: HistoryError) -> Problem {
+    match error {
+        HistoryError::Unavailable(reason) => Problem::new(Code::HistoryUnavailable, reason),
+        HistoryError::Unsupported(reason) => Problem::new(Code::HistoryUnsupported, reason),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,299 @@
+//! The API representation of an agent.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_base::timestamp::rfc3339;
+use ampora_live::row::DesiredVersion;
+use ampora_live::state::{AgentState, ConfigCondition, StateContext};
+use ampora_proto::capabilities;
+use ampora_raft::ids::{InstanceUid, NodeId};
+use ampora_raft::records::{AgentRecord, ConfigStatus, ReleaseReason, Role};
+use ampora_view::names::{status_name, transport_name};
+use ampora_view::redact;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::failure;
+use crate::Api;
+use crate::http::backend::{LastSeen, Presence, View};
+use crate::resources::groups::WouldChange;
+
+/// One agent.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Agent {
+    #[schema(value_type = String, format = "uuid")]
+    instance_uid: InstanceUid,
+    name: Arc<str>,
+    agent_type: Arc<str>,
+    agent_version: Arc<str>,
+    state: AgentState,
+    /// `websocket` or `http`.
+    transport: Option<&'static str>,
+    /// The node that owns the agent's session.
+    owner_node: Option<u64>,
+    /// The fencing number of the session, which increases with each new owner.
+    fence: Option<u64>,
+    /// The labels that the agent reports. Identifying attributes override non-identifying ones with the same key.
+    labels: BTreeMap<Arc<str>, Arc<str>>,
+    /// Whether the reported labels exceeded the size limit. If so, the selector operators `!=`,
+    /// `notin` and `!` do not match a missing label, because it may have been dropped.
+    labels_truncated: bool,
+    /// The keys of the attributes that exceeded the size limit. If there are many, only the first ones are listed.
+    labels_cut: Vec<Arc<str>>,
+    /// Labels set by operators or the enrollment token. They override reported labels.
+    server_labels: BTreeMap<Arc<str>, Arc<str>>,
+    /// The server labels from the enrollment token. They cannot be changed while the token exists.
+    token_labels: BTreeMap<Arc<str>, Arc<str>>,
+    /// Capability names from the OpAMP specification. Unknown bits have names such as `bit16`.
+    capabilities: Vec<String>,
+    custom_capabilities: Vec<Arc<str>>,
+    /// Whether `custom_capabilities` exceeded the size limit. Messages can still be sent for omitted capabilities.
+    custom_capabilities_truncated: bool,
+    health: Option<AgentHealth>,
+    config: AgentConfig,
+    packages: Option<AgentPackages>,
+    /// The group that the agent belongs to.
+    group: Option<Arc<str>>,
+    first_seen: String,
+    last_seen: String,
+    /// Whether `last_seen` comes from the agent's owner instead of being estimated.
+    last_seen_exact: bool,
+    last_change: String,
+    /// True in the response to a dry run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(super) dry_run: Option<bool>,
+    /// The affected agents. Present only in a dry run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(super) would_change: Option<WouldChange>,
+}
+
+/// The health that an agent reports.
+#[derive(Debug, Serialize, ToSchema)]
+struct AgentHealth {
+    healthy: bool,
+    status: Arc<str>,
+    /// The last error. A long one is shortened in the middle.
+    last_error: Arc<str>,
+    /// The failing component, such as `exporter otlp/tempo in traces`, if it is known.
+    component: Option<Arc<str>>,
+    /// A hint on where to find the cause, if `last_error` does not include it.
+    hint: String,
+    since: String,
+}
+
+/// The desired and reported configuration state of an agent.
+#[derive(Debug, Serialize, ToSchema)]
+struct AgentConfig {
+    /// The `hash` of the version that the agent should run.
+    desired_hash: Option<String>,
+    desired: Option<DesiredVersion>,
+    /// The hash in the agent's latest status report.
+    reported_hash: Option<String>,
+    /// The latest status: `unset`, `applying`, `applied` or `failed`.
+    status: &'static str,
+    /// The last error reported for the desired hash.
+    error: Arc<str>,
+    /// The hash of the body that `/effective-config` returns.
+    effective_hash: Option<String>,
+    /// Whether the agent accepts remote configuration but has not confirmed the desired hash.
+    drifted: bool,
+    why: ConfigCondition,
+    /// A suggested action for the operator.
+    hint: Cow<'static, str>,
+}
+
+/// A summary of an agent's package statuses.
+#[derive(Debug, Serialize, ToSchema)]
+struct AgentPackages {
+    offered_hash: String,
+    installed: u32,
+    pending: u32,
+    failed: u32,
+}
+
+/// Builds the API representation of agents from one view of the fleet at one point in time.
+pub(crate) struct AgentPresenter<'a> {
+    api: &'a Api,
+    view: &'a View,
+    context: StateContext,
+    local_node: NodeId,
+    /// Last-seen times of agents that other nodes own.
+    remote_last_seen: BTreeMap<InstanceUid, LastSeen>,
+}
+
+impl<'a> AgentPresenter<'a> {
+    /// Creates a presenter for `view` at the current time.
+    pub(crate) fn new(api: &'a Api, view: &'a View) -> AgentPresenter<'a> {
+        AgentPresenter {
+            api,
+            view,
+            context: api.state_context(),
+            local_node: api.backend.status().node,
+            remote_last_seen: BTreeMap::new(),
+        }
+    }
+
+    /// Fetches the details that are not replicated: each agent's last-seen time and failing component.
+    pub(crate) async fn fetch_live_details(&mut self, records: &[Arc<AgentRecord>]) {
+        let mut agents_by_owner: BTreeMap<NodeId, Vec<InstanceUid>> = BTreeMap::new();
+        for record in records {
+            let session = self.view.fleet.valid_session(record);
+            if let Some(session) = session.filter(|session| session.node != self.local_node) {
+                agents_by_owner.entry(session.node).or_default().push(record.uid);
+            }
+        }
+        let faults = &self.api.live.faults;
+        let load_faults = faults.load(self.api, faults.missing(records.iter()));
+        (self.remote_last_seen, ()) = tokio::join!(self.api.backend.last_seen(agents_by_owner), load_faults);
+    }
+
+    /// Returns the agent's entry in the registry, if this node owns the agent.
+    fn presence(&self, record: &AgentRecord) -> Option<Presence> {
+        self.view.fleet.valid_session(record).filter(|session| session.node == self.local_node)?;
+        self.api.backend.presence(record.uid)
+    }
+
+    /// Returns the time of the agent's last message, and whether it is exact.
+    pub(super) fn last_seen(&self, record: &AgentRecord) -> (String, bool) {
+        let local_ms = self.presence(record).map(|presence| presence.last_seen_ms);
+        let remote_ms = self.remote_last_seen.get(&record.uid).map(|remote| remote.last_seen_ms);
+        // The time at which the session ended also counts as exact, unless it ended because the owner died.
+        let released = record
+            .released()
+            .filter(|released| record.session.is_none() && released.reason != ReleaseReason::OwnerDied);
+        let exact_ms = local_ms.or(remote_ms).or(released.map(|released| released.wall_ms));
+        (rfc3339(exact_ms.unwrap_or(record.last_change_ms)), exact_ms.is_some())
+    }
+
+    /// Returns the connection state of an agent.
+    pub(crate) fn state(&self, record: &AgentRecord) -> AgentState {
+        self.context.state(&self.view.fleet, record)
+    }
+
+    /// Returns the API representation of an agent.
+    pub(crate) fn agent(&self, record: &AgentRecord) -> Agent {
+        self.agent_in_state(record, self.state(record))
+    }
+
+    /// Like [`Self::agent`], but uses the state that the agent had when a list selected it.
+    pub(super) fn agent_in_state(&self, record: &AgentRecord, state: AgentState) -> Agent {
+        let valid_session = self.context.session(&self.view.fleet, record);
+        let transport =
+            self.presence(record).map(|presence| presence.transport).or(valid_session.map(|session| session.transport));
+        let (last_seen, last_seen_exact) = self.last_seen(record);
+        let description = &record.description;
+        Agent {
+            instance_uid: record.uid,
+            name: description.name.clone(),
+            agent_type: description.agent_type.clone(),
+            agent_version: description.agent_version.clone(),
+            state,
+            transport: transport.map(transport_name),
+            owner_node: valid_session.map(|session| session.node.0),
+            fence: valid_session.map(|session| session.fence.0),
+            labels: description.intact_labels().map(|label| (label.key.clone(), label.value.clone())).collect(),
+            labels_truncated: description.truncated,
+            labels_cut: description.cut_keys().cloned().collect(),
+            server_labels: record.server_labels.iter().cloned().collect(),
+            token_labels: self.token_labels(record),
+            capabilities: capability_names(record.capabilities),
+            custom_capabilities: record.custom_capability_names().cloned().collect(),
+            custom_capabilities_truncated: record.has_more_custom_capabilities(),
+            health: record.health.as_ref().map(|health| AgentHealth {
+                healthy: health.healthy,
+                status: redact::shared(&health.status),
+                last_error: redact::shared(&health.last_error),
+                component: self.api.live.faults.get(record),
+                hint: failure::health_hint(record.uid, &health.last_error),
+                since: rfc3339(health.since_ms),
+            }),
+            config: self.config(record, state),
+            packages: packages(record),
+            group: self.view.fleet.desired(record).group.map(|group| group.name.clone()),
+            first_seen: rfc3339(record.first_seen_ms),
+            last_seen,
+            last_seen_exact,
+            last_change: rfc3339(record.last_change_ms),
+            dry_run: None,
+            would_change: None,
+        }
+    }
+
+    fn token_labels(&self, record: &AgentRecord) -> BTreeMap<Arc<str>, Arc<str>> {
+        let labels = self.view.fleet.token_labels(record.uid).iter();
+        labels.cloned().collect()
+    }
+
+    fn config(&self, record: &AgentRecord, state: AgentState) -> AgentConfig {
+        let desired = self.view.fleet.desired(record);
+        let version = desired.version.as_ref();
+        let why = ConfigCondition::of(record, &desired, &self.view.fleet, state);
+        let group = desired.group.as_ref().map_or("", |group| &*group.name);
+        let error = redact::shared(&record.config.error);
+        let is_error_for_desired = version.is_none_or(|version| record.config.failed_hash == Some(version.hash));
+        AgentConfig {
+            desired_hash: version.map(|version| version.hash.to_string()),
+            desired: version.map(DesiredVersion::of),
+            reported_hash: record.config.reported_hash.as_ref().map(hex::encode),
+            // After a rollback or crash, report the failure instead of the agent's latest status.
+            status: status_name(if why == ConfigCondition::Failed {
+                ConfigStatus::Failed
+            } else {
+                record.config.status
+            }),
+            error: if is_error_for_desired { Arc::clone(&error) } else { Arc::from("") },
+            effective_hash: record.effective.map(|hash| hash.to_string()),
+            drifted: why.is_drifted(),
+            why,
+            hint: failure::hint(why, record.uid, &error, group),
+        }
+    }
+}
+
+fn packages(record: &AgentRecord) -> Option<AgentPackages> {
+    let packages = record.packages.as_ref()?;
+    Some(AgentPackages {
+        offered_hash: hex::encode(&packages.offered_hash),
+        installed: packages.installed,
+        pending: packages.pending,
+        failed: packages.failed,
+    })
+}
+
+/// Returns the OpAMP names of capability bits.
+fn capability_names(bits: u64) -> Vec<String> {
+    capabilities::names(bits).into_iter().map(Cow::into_owned).collect()
+}
+
+/// Redacts labels.
+fn redact_labels(labels: BTreeMap<Arc<str>, Arc<str>>) -> BTreeMap<Arc<str>, Arc<str>> {
+    let labels = labels.into_iter().map(|(key, value)| {
+        let value = redact::labelled(&key, &value);
+        (redact::shared(&key), value)
+    });
+    labels.collect()
+}
+
+impl Agent {
+    /// Redacts the agent for viewers. Other roles may edit labels, so they get the original values. Otherwise, an edit
+    /// would save the redacted text.
+    pub(super) fn redacted_for(self, role: Role) -> Agent {
+        if role > Role::Viewer {
+            return self;
+        }
+        Agent {
+            name: redact::shared(&self.name),
+            agent_type: redact::shared(&self.agent_type),
+            agent_version: redact::shared(&self.agent_version),
+            labels: redact_labels(self.labels),
+            server_labels: redact_labels(self.server_labels),
+            token_labels: redact_labels(self.token_labels),
+            custom_capabilities: self.custom_capabilities.iter().map(redact::shared).collect(),
+            ..self
+        }
+    }
+}

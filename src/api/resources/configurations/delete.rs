@@ -1,0 +1,43 @@
+//! `DELETE /configurations/{name}`: removes a configuration that no group uses.
+
+use std::sync::Arc;
+
+use ampora_raft::outcome::{Outcome, Rejection};
+use ampora_raft::proposal::{DeleteConfiguration, Proposal};
+use axum::extract::State;
+use http::StatusCode;
+
+use crate::Api;
+use crate::http::extract::{PathParams, WriteRequest};
+use crate::http::problem::{Code, Problem};
+use crate::http::reject::outcome_error;
+
+/// Maximum number of log entries per request. Each entry removes about seven or more versions, and a configuration has
+/// at most 1000, so this is enough.
+const STEPS_MAX: usize = 256;
+
+/// `DELETE /configurations/{name}`.
+pub(crate) async fn delete(
+    State(api): State<Api>,
+    PathParams(name): PathParams<String>,
+    write: WriteRequest,
+) -> Result<StatusCode, Problem> {
+    let name: Arc<str> = name.into();
+    let proposal = || Proposal::DeleteConfiguration(DeleteConfiguration { name: Arc::clone(&name) });
+    let mut committed = write.propose(&api, proposal()).await?;
+    for _ in 0..STEPS_MAX {
+        let Outcome::Removed { more, .. } = committed.outcome else {
+            return Err(outcome_error(committed.outcome));
+        };
+        if !more {
+            return Ok(StatusCode::NO_CONTENT);
+        }
+        // Only the first step creates an audit record.
+        committed = api.backend.propose(write.step_origin(), proposal()).await?;
+        if matches!(committed.outcome, Outcome::Rejected(Rejection::UnknownConfiguration(_))) {
+            return Ok(StatusCode::NO_CONTENT);
+        }
+    }
+    let detail = "versions of the configuration are left: delete it again";
+    Err(Problem::new(Code::Internal, detail))
+}

@@ -1,0 +1,117 @@
+//! Determines which of the chosen agents an instruction reaches, for `dry_run`, `max_affected` and bulk actions.
+
+use ampora_live::index::AgentIndex;
+use ampora_live::state::AgentState;
+use ampora_raft::fleet::supports_action;
+use ampora_raft::ids::InstanceUid;
+use ampora_raft::records::Action;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::http::problem::{Code, Problem};
+use crate::resources::agents::STRIDE;
+
+/// The chosen agents, divided by whether the instruction reaches them.
+#[derive(Debug, Default)]
+pub(super) struct Recipients {
+    /// The agents that get the instruction.
+    pub(super) agents: Vec<InstanceUid>,
+    /// The number of `agents` that are not connected. They receive the instruction when they connect.
+    disconnected: u32,
+    /// The number of agents that are skipped because they are unknown or not connected.
+    pub(super) offline: u32,
+    /// The number of agents that are skipped because they lack the capability.
+    pub(super) incapable: u32,
+}
+
+/// The result of a dry run.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct DispatchDryRun {
+    /// Eligible agents that are not connected. Only the targets `agent` and `selector` wait for such agents.
+    disconnected: u32,
+    /// Always true.
+    dry_run: bool,
+    /// Agents that would get the instruction.
+    eligible: usize,
+    /// The targeted agents that would not get the instruction, by reason.
+    skipped: Vec<SkippedAgents>,
+}
+
+/// Agents of the target that do not get the instruction.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct SkippedAgents {
+    count: u32,
+    reason: SkipReason,
+}
+
+/// Why agents do not get an instruction. Stale agents and unknown uids count as `offline`.
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum SkipReason {
+    Offline,
+    LacksCapability,
+}
+
+/// Returns the number of skipped agents for each reason that applies to at least one agent.
+pub(super) fn skipped_by_reason(offline: u32, incapable: u32) -> Vec<SkippedAgents> {
+    [(offline, SkipReason::Offline), (incapable, SkipReason::LacksCapability)]
+        .into_iter()
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, reason)| SkippedAgents { count, reason })
+        .collect()
+}
+
+impl Recipients {
+    /// Divides the chosen agents into those that get the instruction and those that are skipped.
+    pub(super) async fn of(
+        index: &AgentIndex,
+        chosen: &[InstanceUid],
+        waits_for_disconnected: bool,
+        action: &Action,
+        required_capabilities: u64,
+    ) -> Self {
+        let mut recipients = Self::default();
+        for chunk in chosen.chunks(STRIDE) {
+            for uid in chunk {
+                let agent = index.agent(*uid);
+                let is_connected = agent.is_some_and(|agent| agent.state == AgentState::Connected);
+                match agent.filter(|_| is_connected || waits_for_disconnected) {
+                    None => recipients.offline += 1,
+                    Some(agent) if supports_action(&agent.record, action, required_capabilities) => {
+                        recipients.agents.push(*uid);
+                        recipients.disconnected += u32::from(!is_connected);
+                    }
+                    Some(_) => recipients.incapable += 1,
+                }
+            }
+            tokio::task::yield_now().await;
+        }
+        recipients
+    }
+
+    /// Checks that the number of recipients does not exceed `max_affected`.
+    ///
+    /// # Errors
+    ///
+    /// Returns 409 `too_many_affected` if it does.
+    pub(super) fn check_max_affected(&self, max_affected: Option<usize>) -> Result<(), Problem> {
+        let eligible = self.agents.len();
+        match max_affected {
+            Some(max) if eligible > max => Err(Problem::at(
+                Code::TooManyAffected,
+                "/max_affected",
+                format_args!("{eligible} agents would get this, {max} are allowed"),
+            )),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    pub(super) fn to_dry_run(&self) -> DispatchDryRun {
+        DispatchDryRun {
+            disconnected: self.disconnected,
+            dry_run: true,
+            eligible: self.agents.len(),
+            skipped: skipped_by_reason(self.offline, self.incapable),
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! `/enrollment-tokens`: manages the credentials of agents. A secret is returned only on creation.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_base::access::secrets;
+use ampora_base::timestamp::rfc3339;
+use ampora_raft::fleet::limits::{
+    SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX, SERVER_LABELS_MAX,
+    TOKEN_USES_MAX,
+};
+use ampora_raft::outcome::Outcome;
+use ampora_raft::proposal::{CreateEnrollmentToken, DeleteEnrollmentToken, Proposal};
+use ampora_raft::records::{EnrollmentToken, Role};
+use ampora_rest::enrollment_tokens::{
+    self as rest, CREATE_ENROLLMENT_TOKEN, DELETE_ENROLLMENT_TOKEN, EnrollmentTokenList, EnrollmentTokenState,
+    LIST_ENROLLMENT_TOKENS, NewEnrollmentToken,
+};
+use ampora_rest::paging::PageQuery;
+use axum::Json;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use http::StatusCode;
+use serde_json::json;
+
+use crate::Api;
+use crate::http::backend::{Now, View};
+use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
+use crate::http::paging::{ListKind, PageRequest, take};
+use crate::http::problem::{Code, Problem};
+use crate::http::reject::outcome_error;
+use crate::http::route::{ADMIN, OPERATOR, Route};
+use crate::resources::tokens::{TokenExpiry, decode_after_id, generate_secret, validate_token_name};
+
+/// Labels as they are stored: pairs of key and value, sorted by key.
+type Labels = Vec<(Arc<str>, Arc<str>)>;
+
+/// Maximum lifetime of a token created with the role operator: 24 hours. Longer lifetimes need the role admin.
+const OPERATOR_TTL_SECONDS_MAX: u64 = 86_400;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(LIST_ENROLLMENT_TOKENS, ADMIN, list).returns(200, "A page of results"),
+        Route::write(CREATE_ENROLLMENT_TOKEN, OPERATOR, create)
+            .description(
+                "The secret is returned only in this response. `uses` counts distinct agents. Expiry only prevents new \
+                 enrollments. A token that lasts more than 24 hours needs the role `admin`.",
+            )
+            .example(json!({"name": "factory", "uses": 100, "ttl_seconds": 86400, "labels": {"env": "prod"}}))
+            .returns(201, "The token"),
+        Route::write(DELETE_ENROLLMENT_TOKEN, ADMIN, delete)
+            .description("Immediately disconnects all agents that enrolled with the token.")
+            .returns(204, "The token was revoked")
+            .errors(&[Code::TokenNotFound]),
+    ]
+}
+
+async fn list(
+    State(api): State<Api>,
+    QueryParams(query): QueryParams<PageQuery>,
+) -> Result<Json<EnrollmentTokenList>, Problem> {
+    let page = PageRequest::new(ListKind::EnrollmentTokens, query.limit.as_deref(), &[])?;
+    let after = decode_after_id(&page, query.r#continue.as_deref())?;
+    let view = api.backend.view();
+    let now = api.backend.now();
+    let tokens = view.fleet.enrollment_tokens(after.as_deref());
+    let (items, next) = take(tokens, &page, |token| token.id.as_bytes());
+    let items = items.into_iter().map(|token| to_body(&view, now, token)).collect();
+    Ok(Json(EnrollmentTokenList { applied_index: view.applied_index, r#continue: next, items }))
+}
+
+async fn create(State(api): State<Api>, reader: ReadRequest, write: WriteRequest) -> Result<Response, Problem> {
+    let form: NewEnrollmentToken = write.json()?;
+    let is_short_lived = form.ttl_seconds.is_some_and(|seconds| seconds <= OPERATOR_TTL_SECONDS_MAX);
+    if reader.caller.role < Role::Admin && !is_short_lived {
+        return Err(Problem::at(
+            Code::Forbidden,
+            "/ttl_seconds",
+            "an enrollment token that lasts more than 24 hours needs the role admin",
+        ));
+    }
+    let now = api.backend.now();
+    let expiry = TokenExpiry::of(form.ttl_seconds, &api.backend.view(), now)?;
+    if form.uses.is_some_and(|uses| !(1..=TOKEN_USES_MAX).contains(&uses)) {
+        return Err(Problem::at(
+            Code::ValidationFailed,
+            "/uses",
+            format_args!("uses must be from 1 to {TOKEN_USES_MAX}; omit it to allow any number of agents"),
+        ));
+    }
+    let (secret, id) = generate_secret(&api);
+    let token = EnrollmentToken {
+        id: id.clone(),
+        name: validate_token_name(&form.name)?,
+        hash: secrets::hash(&secret),
+        uses: form.uses,
+        expires_at_ms: expiry.deadline_ms,
+        expires_wall_ms: expiry.wall_ms,
+        labels: validate_labels(form.labels.unwrap_or_default())?,
+        created_ms: now.wall_ms,
+        created_by: write.origin.actor.clone(),
+    };
+    let proposal = Proposal::CreateEnrollmentToken(CreateEnrollmentToken { token });
+    let committed = write.propose(&api, proposal).await?;
+    let Outcome::EnrollmentToken(created) = committed.outcome else {
+        return Err(outcome_error(committed.outcome));
+    };
+    let mut body = to_body(&api.backend.view(), now, &created);
+    // The IDs differ if the request was replayed. It then returns the original token, whose secret is not stored.
+    if created.id == id {
+        body.token = Some(secret);
+    }
+    Ok((StatusCode::CREATED, Json(body)).into_response())
+}
+
+async fn delete(
+    State(api): State<Api>,
+    PathParams(id): PathParams<String>,
+    write: WriteRequest,
+) -> Result<StatusCode, Problem> {
+    let proposal = Proposal::DeleteEnrollmentToken(DeleteEnrollmentToken { id: id.into() });
+    let committed = write.propose(&api, proposal).await?;
+    if committed.outcome != Outcome::Done {
+        return Err(outcome_error(committed.outcome));
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Validates the server labels of a token and returns them sorted by key.
+fn validate_labels(requested: BTreeMap<String, String>) -> Result<Labels, Problem> {
+    let bytes: usize = requested.iter().map(|(key, value)| key.len() + value.len()).sum();
+    if requested.len() > SERVER_LABELS_MAX || bytes > SERVER_LABELS_BYTES_MAX {
+        return Err(Problem::at(
+            Code::ValidationFailed,
+            "/labels",
+            format_args!(
+                "a token may have at most {SERVER_LABELS_MAX} labels of {SERVER_LABELS_BYTES_MAX} \
+                 bytes in total"
+            ),
+        ));
+    }
+    let is_valid_text = |text: &str, max: usize| text.len() <= max && !text.chars().any(char::is_control);
+    let is_invalid_label = |(key, value): &(&String, &String)| {
+        key.is_empty()
+            || !is_valid_text(key, SERVER_LABEL_KEY_BYTES_MAX)
+            || !is_valid_text(value, SERVER_LABEL_VALUE_BYTES_MAX)
+    };
+    if requested.iter().any(|label| is_invalid_label(&label)) {
+        return Err(Problem::at(
+            Code::ValidationFailed,
+            "/labels",
+            format_args!(
+                "a label must have a key of 1 to {SERVER_LABEL_KEY_BYTES_MAX} bytes and a value of \
+                 up to {SERVER_LABEL_VALUE_BYTES_MAX} bytes, without control characters"
+            ),
+        ));
+    }
+    Ok(requested.into_iter().map(|(key, value)| (key.into(), value.into())).collect())
+}
+
+fn to_body(view: &View, now: Now, token: &EnrollmentToken) -> rest::EnrollmentToken {
+    let used = view.fleet.enrolled_agent_count(&token.id);
+    let state = if token.expires_at_ms.is_some_and(|at| at <= view.fleet.deadline_ms(now.fleet_ms)) {
+        EnrollmentTokenState::Expired
+    } else if token.uses.is_some_and(|uses| used >= uses) {
+        EnrollmentTokenState::Spent
+    } else {
+        EnrollmentTokenState::Active
+    };
+    rest::EnrollmentToken {
+        created_at: rfc3339(token.created_ms),
+        created_by: token.created_by.clone(),
+        expires_at: token.expires_wall_ms.map(rfc3339),
+        id: token.id.clone(),
+        labels: token.labels.iter().cloned().collect(),
+        name: token.name.clone(),
+        state,
+        token: None,
+        used,
+        uses: token.uses,
+    }
+}

@@ -1,0 +1,99 @@
+//! The task that publishes a batch of events once per `live.coalesce_ms`.
+
+use std::sync::Arc;
+
+use ampora_live::events::{AgentChange, EventBatch, EventId, Ring};
+use ampora_live::state::Condition;
+use ampora_live::trend::HealthSample;
+use tokio::sync::{Mutex, watch};
+use tokio::time::MissedTickBehavior;
+use tokio_util::sync::CancellationToken;
+
+use super::batch::{self, Observation};
+use crate::Api;
+use crate::http::problem::Problem;
+use crate::resources::live::blocking;
+
+/// Distributes a node's events to its open streams.
+pub(crate) struct EventBus {
+    /// The buffer of recent batches, from which all streams read.
+    pub(super) ring: watch::Sender<Ring>,
+    /// Cancelled to end all streams.
+    pub(super) closed: CancellationToken,
+    /// The state from which the last batch was computed. The next batch describes the changes since then.
+    last_published: Mutex<Option<Arc<Observation>>>,
+}
+
+impl EventBus {
+    pub(crate) fn new() -> Self {
+        Self { ring: watch::Sender::default(), closed: CancellationToken::new(), last_published: Mutex::default() }
+    }
+
+    /// Returns the ID of the most recently published state.
+    pub(super) fn head(&self) -> Option<EventId> {
+        self.ring.borrow().head()
+    }
+}
+
+impl Api {
+    /// Publishes events and records the health trend of the agents until `stop` is cancelled, then ends all streams.
+    ///
+    /// Events are published even without subscribers. A client of another node may resume its stream on this node, and
+    /// then needs the events that it has missed.
+    pub async fn publish_events(self, stop: CancellationToken) {
+        let _close_on_exit = self.live.bus.closed.clone().drop_guard();
+        let mut ticks = tokio::time::interval(self.settings.event_batch_interval);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while stop.run_until_cancelled(ticks.tick()).await.is_some() {
+            if let Err(problem) = self.publish().await {
+                tracing::error!(?problem, "cannot publish events");
+            }
+        }
+    }
+
+    /// Publishes the changes since the last call as one batch.
+    pub(crate) async fn publish(&self) -> Result<(), Problem> {
+        let bus = &self.live.bus;
+        let mut last_published = bus.last_published.lock().await;
+        let new = Arc::new(Observation::new(self, self.index().await?));
+        let (id, wall_ms) = (new.id(), new.now.wall_ms);
+        let sample = HealthSample {
+            healthy: new.index.count(Condition::Healthy),
+            unhealthy: new.index.count(Condition::Unhealthy),
+            disconnected: new.index.count(Condition::Disconnected),
+        };
+        self.live.trend.lock().record(wall_ms, sample);
+        let batch = match &*last_published {
+            Some(old) if old.id().lineage == id.lineage => self.compare(old, &new).await?,
+            Some(_) | None => {
+                bus.ring.send_modify(|ring| ring.reset(id));
+                None
+            }
+        };
+        // Holds the trimmed batches, so that they are dropped after the lock of the ring is released.
+        let mut trimmed = Vec::new();
+        bus.ring.send_if_modified(|ring| {
+            let has_events = batch.is_some_and(|batch| ring.push(batch));
+            trimmed = ring.trim(wall_ms, self.settings.limits.event_bytes);
+            has_events
+        });
+        *last_published = Some(new);
+        Ok(())
+    }
+
+    /// Returns the events between two observations, or `None` if nothing has changed.
+    async fn compare(&self, old: &Arc<Observation>, new: &Arc<Observation>) -> Result<Option<EventBatch>, Problem> {
+        if new.is_same_as(old) {
+            return Ok(None);
+        }
+        let (before, after) = (Arc::clone(&old.index), Arc::clone(&new.index));
+        let agents = blocking(move || AgentChange::between(&before, &after)).await?;
+        // The event of an unhealthy agent names its failing component. Read the health reports only for open streams.
+        if self.live.bus.ring.receiver_count() > 0 {
+            let health_trees = self.live.faults.missing(agents.iter().map(|change| &change.agent.record));
+            self.live.faults.load(self, health_trees).await;
+        }
+        let (api, old, new) = (self.clone(), Arc::clone(old), Arc::clone(new));
+        blocking(move || Some(batch::between(&api, &old, &new, agents))).await
+    }
+}

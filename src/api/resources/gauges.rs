@@ -1,0 +1,242 @@
+//! Computes fleet gauges when metrics are scraped.
+//!
+//! Only one scrape computes them at a time. After each computation, the values are reused for nine times as long as it
+//! took, so that frequent scrapes keep a thread busy for at most 10% of the time.
+
+use std::collections::BTreeMap;
+
+use ampora_base::telemetry::names;
+use ampora_live::state::{AgentState, ConfigCondition};
+use ampora_raft::fleet::Fleet;
+use ampora_raft::ids::NodeId;
+use ampora_raft::records::{AgentRecord, ConfigStatus, Transport};
+use ampora_rollouts::phase;
+
+use crate::Api;
+use crate::http::backend::RaftStatus;
+use crate::http::backend::{SubsystemHealth, SubsystemState};
+use crate::resources::agents::response::AgentPresenter;
+use crate::resources::backup_age::BackupAge;
+
+/// Number of records to scan before yielding. Each one is matched against the group selectors.
+const STRIDE: usize = 64;
+
+/// Computing the gauges may take at most `1 / TIME_DIVISOR` of the elapsed time.
+const TIME_DIVISOR: u64 = 10;
+
+/// Limits how often the gauges are computed. Holds the earliest time of the next computation, in milliseconds since
+/// boot.
+#[derive(Debug, Default)]
+pub(crate) struct Sampler(tokio::sync::Mutex<u64>);
+
+/// The totals from one scan of the fleet.
+#[derive(Debug, Default)]
+struct GaugeCounts {
+    connected: u32,
+    stale: u32,
+    disconnected: u32,
+    unhealthy: u32,
+    quarantined_groups: u32,
+    websocket_sessions: u32,
+    http_sessions: u32,
+    // The remaining fields count the agents by configuration status. Disconnected agents count as `offline`.
+    drifted: u32,
+    applied: u32,
+    applying: u32,
+    failed: u32,
+    unset: u32,
+    offline: u32,
+}
+
+/// Updates all sampled gauges, unless they were updated too recently.
+pub(crate) async fn sample(api: &Api) {
+    let mut next_ms = api.gauge_sampler.0.lock().await;
+    let began_ms = api.backend.now().boot_ms;
+    if began_ms < *next_ms {
+        return;
+    }
+    update_gauges(api).await;
+    let ended_ms = api.backend.now().boot_ms;
+    let took_ms = ended_ms.saturating_sub(began_ms);
+    *next_ms = ended_ms + took_ms * (TIME_DIVISOR - 1);
+}
+
+async fn update_gauges(api: &Api) {
+    let status = api.backend.status();
+    let is_leader = status.leader == Some(status.node);
+    metrics::gauge!(names::RAFT_TERM).set(to_gauge(status.term));
+    metrics::gauge!(names::RAFT_LEADER).set(f64::from(u8::from(is_leader)));
+    metrics::gauge!(names::RAFT_LAST_LOG_INDEX).set(to_gauge(status.last_log_index));
+    metrics::gauge!(names::RAFT_APPLIED_INDEX).set(to_gauge(status.applied_index));
+    set_replication_lag(&status);
+    // A metric series cannot be deleted, so reset the lag of removed nodes. Otherwise, the last value would remain.
+    for (peer, _) in api.backend.view().fleet.removed_peers() {
+        metrics::gauge!(names::RAFT_REPLICATION_LAG, "peer" => peer.0.to_string()).set(0.0);
+    }
+    metrics::gauge!(names::BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
+    metrics::gauge!(names::MAX_SESSIONS).set(f64::from(api.settings.max_connections));
+    if let Some(backup) = BackupAge::of(api) {
+        metrics::gauge!(names::BACKUP_AGE).set(backup.age);
+        metrics::gauge!(names::BACKUP_AGE_MAX).set(backup.max);
+    }
+    let health = api.backend.health();
+    for (part, state) in
+        [("raft", &health.raft), ("storage", &health.storage), ("history", &health.history), ("opamp", &health.opamp)]
+    {
+        metrics::gauge!(names::HEALTH_STATE, "part" => part).set(severity(state));
+    }
+    set_rollout_gauges(&api.backend.view().fleet);
+    set_agent_gauges(&count_fleet(api).await);
+}
+
+fn set_rollout_gauges(fleet: &Fleet) {
+    let mut counts = BTreeMap::from(phase::STATES.map(|state| (state, 0_u32)));
+    for record in fleet.rollout_records(None) {
+        *counts.entry(phase::state(fleet, record)).or_default() += 1;
+    }
+    for (state, count) in counts {
+        metrics::gauge!(names::ROLLOUTS, "state" => state).set(count);
+    }
+}
+
+/// Sets the replication lag gauges. Followers report zero, which clears the values from when they were the leader.
+fn set_replication_lag(status: &RaftStatus) {
+    let members = status.voters.iter().chain(&status.learners);
+    for peer in members.filter(|peer| **peer != status.node) {
+        let confirmed = status.matched.iter().find(|(node, _)| node == peer);
+        let lag = confirmed.map_or(0, |(_, index)| status.last_log_index.saturating_sub(*index));
+        metrics::gauge!(names::RAFT_REPLICATION_LAG, "peer" => peer.0.to_string()).set(to_gauge(lag));
+    }
+}
+
+async fn count_fleet(api: &Api) -> GaugeCounts {
+    let local_node = api.backend.status().node;
+    let view = api.backend.view();
+    let presenter = AgentPresenter::new(api, &view);
+    let fleet = &view.fleet;
+    // Count only groups whose next version is quarantined. A reverted or replaced version needs no attention.
+    let blocked_groups = fleet.groups(None).filter(|group| fleet.is_next_quarantined(group));
+    let mut counts = GaugeCounts {
+        quarantined_groups: u32::try_from(blocked_groups.count()).unwrap_or(u32::MAX),
+        ..GaugeCounts::default()
+    };
+    let mut after = None;
+    loop {
+        let stride = fleet.agent_records(after).take(STRIDE);
+        let previous = after;
+        for record in stride {
+            after = Some(record.uid);
+            count_agent(&mut counts, record, &presenter, (fleet, local_node));
+        }
+        if after == previous {
+            return counts;
+        }
+        tokio::task::yield_now().await;
+    }
+}
+
+/// Adds one agent to `counts`. Its session counts only if `local_node` holds it.
+fn count_agent(
+    counts: &mut GaugeCounts,
+    record: &AgentRecord,
+    presenter: &AgentPresenter<'_>,
+    (fleet, local_node): (&Fleet, NodeId),
+) {
+    let session = fleet.valid_session(record).filter(|session| session.node == local_node);
+    match session.map(|session| session.transport) {
+        Some(Transport::WebSocket) => counts.websocket_sessions += 1,
+        Some(Transport::Http) => counts.http_sessions += 1,
+        None => {}
+    }
+    if !record.is_described() {
+        return;
+    }
+    let state = presenter.state(record);
+    match state {
+        AgentState::Connected => counts.connected += 1,
+        AgentState::Stale => counts.stale += 1,
+        AgentState::Disconnected => counts.disconnected += 1,
+    }
+    if state == AgentState::Disconnected {
+        counts.offline += 1;
+        return;
+    }
+    if record.health.as_ref().is_some_and(|health| !health.healthy) {
+        counts.unhealthy += 1;
+    }
+    let desired = fleet.desired(record);
+    let config = ConfigCondition::of(record, &desired, fleet, state);
+    count_config(counts, record, config.is_drifted());
+}
+
+/// Counts an agent under one configuration status; `drifted` takes precedence.
+fn count_config(counts: &mut GaugeCounts, record: &AgentRecord, drifted: bool) {
+    let count = match (drifted, record.config.status) {
+        (true, _) => &mut counts.drifted,
+        (false, ConfigStatus::Applied) => &mut counts.applied,
+        (false, ConfigStatus::Applying) => &mut counts.applying,
+        (false, ConfigStatus::Failed) => &mut counts.failed,
+        (false, ConfigStatus::Unset) => &mut counts.unset,
+    };
+    *count += 1;
+}
+
+fn set_agent_gauges(counts: &GaugeCounts) {
+    for (state, count) in
+        [("connected", counts.connected), ("stale", counts.stale), ("disconnected", counts.disconnected)]
+    {
+        metrics::gauge!(names::AGENTS, "state" => state).set(f64::from(count));
+    }
+    for (transport, count) in [("websocket", counts.websocket_sessions), ("http", counts.http_sessions)] {
+        metrics::gauge!(names::ACTIVE_SESSIONS, "transport" => transport).set(f64::from(count));
+    }
+    for (status, count) in [
+        ("drifted", counts.drifted),
+        ("applied", counts.applied),
+        ("applying", counts.applying),
+        ("failed", counts.failed),
+        ("unset", counts.unset),
+        ("offline", counts.offline),
+    ] {
+        metrics::gauge!(names::AGENTS_CONFIG, "status" => status).set(f64::from(count));
+    }
+    metrics::gauge!(names::AGENTS_UNHEALTHY).set(f64::from(counts.unhealthy));
+    metrics::gauge!(names::CONFIG_QUARANTINED).set(f64::from(counts.quarantined_groups));
+}
+
+/// Returns the gauge value for the health of a subsystem.
+fn severity(part: &SubsystemHealth) -> f64 {
+    match part.state {
+        SubsystemState::Ok => 0.0,
+        SubsystemState::Degraded => 1.0,
+        SubsystemState::Failed => 2.0,
+    }
+}
+
+/// Converts an index or term to a gauge value. Both stay far below 2^53, so no precision is lost.
+#[expect(clippy::cast_precision_loss, reason = "gauges are floats, and these numbers stay below 2^53")]
+fn to_gauge(number: u64) -> f64 {
+    number as f64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::STRIDE;
+    use crate::testing::TestApp;
+
+    #[tokio::test]
+    async fn a_scrape_yields_after_each_stride() {
+        let app = TestApp::new();
+        for number in 1..=4 * STRIDE as u128 {
+            app.add_agent(number, &[]);
+        }
+        let mut scrape = Box::pin(app.request(http::Method::GET, "/metrics").send());
+        let mut polls = 0;
+        let response = std::future::poll_fn(|context| {
+            polls += 1;
+            scrape.as_mut().poll(context)
+        });
+        assert_eq!(response.await.status, 200);
+        assert!(polls > 4, "{polls}");
+    }
+}

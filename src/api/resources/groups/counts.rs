@@ -1,0 +1,254 @@
+//! Counts group members and affected agents by scanning one view of the fleet.
+//!
+//! The *target version* of a group is the version that all its members should eventually run.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_live::index::AgentIndex;
+use ampora_raft::fleet::{Desired, Fleet};
+use ampora_raft::ids::{ConfigHash, InstanceUid};
+use ampora_raft::records::{AgentRecord, Group, VersionRef};
+use ampora_view::confirmed::{accepts_config, is_confirmed, running_hash};
+
+use super::scan::AgentScan;
+use crate::http::backend::View;
+
+/// Maximum number of UIDs listed in a dry run. The count is always exact.
+const WOULD_CHANGE_MAX: usize = 1000;
+
+/// Maximum number of groups listed in the `taken_by` field of a response.
+const TAKEN_BY_MAX: usize = 5;
+
+/// The progress of a group's members toward its target version. Only connected members count as
+/// affected, confirmed or failed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct MemberCounts {
+    /// All members.
+    pub(super) matched: usize,
+    /// Members that are not connected.
+    pub(super) disconnected: usize,
+    /// Connected members that accept remote configuration but do not run the target version.
+    pub(super) affected: usize,
+    /// Members that have confirmed the target version.
+    pub(super) confirmed: usize,
+    /// Members on which the assigned version failed.
+    pub(super) failed: usize,
+    /// The number of connected members that run each configuration hash.
+    running_by_hash: BTreeMap<ConfigHash, usize>,
+}
+
+/// The agents that match a group's selector but belong to other groups, as a count for each of those groups.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct OverlapCounts(BTreeMap<Arc<str>, usize>);
+
+impl OverlapCounts {
+    /// Counts an agent that matches the selector of the group `name`, if `desired` places it in another group.
+    pub(super) fn add(&mut self, name: &str, desired: &Desired) {
+        let other = desired.group.as_ref();
+        if let Some(other) = other.filter(|other| *other.name != *name) {
+            *self.0.entry(Arc::clone(&other.name)).or_default() += 1;
+        }
+    }
+
+    /// Returns the groups with the largest counts, in descending order.
+    pub(super) fn largest(self) -> Vec<(Arc<str>, usize)> {
+        let mut groups: Vec<_> = self.0.into_iter().collect();
+        // The sort is stable, so ties stay in name order.
+        groups.sort_by_key(|(_, agents)| std::cmp::Reverse(*agents));
+        groups.truncate(TAKEN_BY_MAX);
+        groups
+    }
+}
+
+/// Returns whether an agent accepts remote configuration but does not run its target version.
+pub(super) fn is_outdated(fleet: &Fleet, desired: &Desired, record: &AgentRecord) -> bool {
+    let group = desired.group.as_deref();
+    let version = group.and_then(|group| fleet.target_version(group));
+    version.is_some_and(|version| accepts_config(record) && !is_confirmed(record, version.hash))
+}
+
+/// Returns the member counts of the named groups. This scans all agents once, unless none of the groups has members.
+pub(crate) fn count_members_by_group(index: &AgentIndex, names: &[Arc<str>]) -> BTreeMap<Arc<str>, MemberCounts> {
+    let fleet = &index.fleet;
+    let groups = names.iter().filter(|name| index.count_members(name) > 0).filter_map(|name| fleet.group(name));
+    let mut groups: BTreeMap<_, _> = groups.map(|group| (&group.name, (group, MemberCounts::default()))).collect();
+    if groups.is_empty() {
+        return BTreeMap::new();
+    }
+    for agent in index.agents(None) {
+        if let Some((group, counts)) = agent.assignment.group.as_ref().and_then(|name| groups.get_mut(name)) {
+            let desired = Desired { group: Some(Arc::clone(group)), version: agent.assignment.desired.clone() };
+            counts.add(fleet, group, &desired, &agent.record);
+        }
+    }
+    groups.into_iter().map(|(name, (_, counts))| (Arc::clone(name), counts)).collect()
+}
+
+/// The counts of the agents that match the selector of one group.
+#[derive(Debug, Default)]
+pub(super) struct GroupCounts {
+    /// The agents that belong to the group.
+    pub(super) members: MemberCounts,
+    /// The agents that belong to other groups.
+    pub(super) taken_by: OverlapCounts,
+}
+
+impl GroupCounts {
+    /// Counts an agent that matches the selector of `group`.
+    fn add(&mut self, fleet: &Fleet, group: &Group, record: &AgentRecord) {
+        let desired = fleet.desired(record);
+        let actual_group = desired.group.as_ref();
+        if actual_group.is_some_and(|actual| actual.name == group.name) {
+            self.members.add(fleet, group, &desired, record);
+        }
+        self.taken_by.add(&group.name, &desired);
+    }
+}
+
+/// Returns the counts of one group. Visits only matching agents.
+pub(super) async fn of_group(view: &View, group: &Group) -> GroupCounts {
+    let mut scan = AgentScan::new(view.fleet.search(Some(&group.selector)));
+    let mut counts = GroupCounts::default();
+    while let Some(agents) = scan.next().await {
+        for record in agents {
+            counts.add(&view.fleet, group, record);
+        }
+    }
+    counts
+}
+
+impl MemberCounts {
+    fn add(&mut self, fleet: &Fleet, group: &Group, desired: &Desired, record: &AgentRecord) {
+        let is_affected = is_outdated(fleet, desired, record);
+        let version = fleet.target_version(group);
+        let runs_target = version.is_some_and(|version| is_confirmed(record, version.hash));
+        self.matched += 1;
+        if !fleet.session_valid(record) {
+            self.disconnected += 1;
+            return;
+        }
+        if let Some(hash) = running_hash(record) {
+            *self.running_by_hash.entry(hash).or_default() += 1;
+        }
+        self.affected += usize::from(is_affected);
+        let has_failed = has_failed(fleet, group, record);
+        // A quarantine makes the settled version the target again. An agent that runs it then counts as confirmed,
+        // although it failed with the quarantined version.
+        self.confirmed += usize::from(runs_target && (!has_failed || fleet.is_next_quarantined(group)));
+        self.failed += usize::from(has_failed);
+    }
+}
+
+/// Maximum number of versions listed in the `running` field of a response.
+const RUNNING_MAX: usize = 5;
+
+impl MemberCounts {
+    /// Returns the most common versions among connected members, with their counts. Hashes that
+    /// match no stored version are omitted.
+    pub(super) fn most_common_versions(&self, fleet: &Fleet, group: &Group) -> Vec<(VersionRef, usize)> {
+        let mut running: Vec<_> = self.running_by_hash.iter().collect();
+        // The sort is stable, so ties stay in hash order.
+        running.sort_by_key(|(_, agents)| std::cmp::Reverse(**agents));
+        let versions = running.into_iter().filter_map(|(hash, agents)| {
+            let version = version_of(fleet, group, *hash)?;
+            Some((version, *agents))
+        });
+        versions.take(RUNNING_MAX).collect()
+    }
+}
+
+/// Resolves a hash to a version. Prefers the group's own versions. Otherwise, returns the newest
+/// version with that hash from the first configuration that contains one.
+fn version_of(fleet: &Fleet, group: &Group, hash: ConfigHash) -> Option<VersionRef> {
+    let assignment = group.assignment.iter();
+    let assigned = assignment.flat_map(|assignment| assignment.next.iter().chain(&assignment.settled));
+    let rollout = fleet.rollout(&group.name);
+    let earlier_versions = rollout.into_iter().flat_map(|rollout| {
+        let quarantined = rollout.quarantined.iter().map(|quarantine| &quarantine.version);
+        rollout.previous.iter().chain(quarantined)
+    });
+    let mut own_versions = assigned.chain(earlier_versions);
+    if let Some(version) = own_versions.find(|version| version.hash == hash) {
+        return Some(version.clone());
+    }
+    // The files of every version are stored as a referenced body. Without one for this hash, skip the search.
+    fleet.body(&hash).filter(|body| body.references > 0)?;
+    fleet.configurations(None).find_map(|configuration| {
+        let mut versions = configuration.versions.iter().rev();
+        let version = versions.find(|version| version.hash == hash)?;
+        Some(VersionRef { configuration: Arc::clone(&configuration.name), version: version.number, hash })
+    })
+}
+
+/// Returns whether the assigned version failed on the agent or made it unhealthy.
+fn has_failed(fleet: &Fleet, group: &Group, record: &AgentRecord) -> bool {
+    let assignment = group.assignment.as_ref();
+    let assigned = assignment.and_then(|assignment| assignment.next.as_ref().or(assignment.settled.as_ref()));
+    let rollout = fleet.rollout(&group.name);
+    // The candidate is the version on trial in a rollout. It lists the agents on which it has failed.
+    let candidate = rollout.and_then(|rollout| rollout.candidate.as_ref());
+    assigned.is_some_and(|version| record.config.failed_hash == Some(version.hash))
+        || candidate.is_some_and(|candidate| candidate.failed.contains(&record.uid))
+}
+
+/// The agents that a change affects.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct AffectedAgents {
+    /// Connected agents whose target changes to a version that they do not run yet.
+    pub(crate) connected: usize,
+    /// Disconnected agents that would change when they reconnect.
+    pub(crate) disconnected: usize,
+    /// The lowest UIDs among the agents counted in `connected`, at most `WOULD_CHANGE_MAX`.
+    pub(crate) first_uids: Vec<InstanceUid>,
+}
+
+/// Compares two states of the fleet and returns the agents that would eventually change.
+///
+/// Also returns the counts of `group` in `after`. This saves a second scan over mostly the same agents.
+pub(super) async fn of_change(before: &Fleet, after: &Fleet, group: Option<&Group>) -> (AffectedAgents, GroupCounts) {
+    let (mut affected, mut counts) = (AffectedAgents::default(), GroupCounts::default());
+    let mut scan = AgentScan::of_change(before, after, group.map(|group| &group.name));
+    while let Some(agents) = scan.next().await {
+        for record in agents {
+            if let Some(group) = group.filter(|group| group.selector.matches(record)) {
+                counts.add(after, group, record);
+            }
+            if !agent_would_change(before, after, record) {
+                continue;
+            }
+            if !before.session_valid(record) {
+                affected.disconnected += 1;
+                continue;
+            }
+            affected.connected += 1;
+            if affected.first_uids.len() < WOULD_CHANGE_MAX {
+                affected.first_uids.push(record.uid);
+            }
+        }
+    }
+    (affected, counts)
+}
+
+/// Returns whether the change from `before` to `after` moves an agent to a target version that it does not run yet.
+///
+/// This is the case if the target version changes. It is also the case if the target version stays the same, and the
+/// agent's desired configuration switches to it from another version.
+pub(crate) fn agent_would_change(before: &Fleet, after: &Fleet, record: &AgentRecord) -> bool {
+    // Look up the old record, because the agent's labels may have changed too.
+    let previous = before.agent(record.uid);
+    let previous = previous.map_or_else(Desired::default, |record| before.desired(record));
+    let current = after.desired(record);
+    let target_hash = |fleet: &Fleet, desired: &Desired| {
+        let group = desired.group.as_deref();
+        group.and_then(|group| fleet.target_version(group)).map(|version| version.hash)
+    };
+    let Some(target) = target_hash(after, &current) else {
+        return false;
+    };
+    let desired_hash = |desired: &Desired| desired.version.as_ref().map(|version| version.hash);
+    let is_same_target = target_hash(before, &previous) == Some(target);
+    let switches_to_target =
+        desired_hash(&previous).is_some_and(|hash| hash != target) && desired_hash(&current) == Some(target);
+    (!is_same_target || switches_to_target) && !is_confirmed(record, target)
+}

@@ -1,0 +1,66 @@
+//! Warns before an unnamed file is assigned to agents that use named files. Some agents ignore the
+//! unnamed file but still report the configuration as applied.
+
+use std::time::Duration;
+
+use ampora_raft::fleet::Fleet;
+use ampora_raft::records::{Group, VersionRef};
+use ampora_view::redact;
+
+use crate::Api;
+use crate::resources::agents::{STRIDE, body_ref};
+
+/// Maximum number of distinct effective configurations to read.
+const SAMPLE_SIZE: usize = 4;
+/// Total timeout for reading the effective configurations, some of which are stored on other nodes.
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns a warning if members may ignore an unnamed file in the group's version.
+pub(super) async fn warning(api: &Api, fleet: &Fleet, group: &Group) -> Option<String> {
+    let version = target_with_unnamed_file(fleet, group)?;
+    let lookup = tokio::time::timeout(READ_TIMEOUT, reported_file_name(api, fleet, group)).await;
+    let name = lookup.ok().flatten()?;
+    let (configuration, number) = (&version.configuration, version.version);
+    Some(format!(
+        "agents of this group use named files, such as {name:?}, and may ignore the file without a \
+         name in {configuration}@{number}: name it with `ampora configs put {configuration} FILE \
+         --as {name}`"
+    ))
+}
+
+/// Returns the group's target version if it contains an unnamed file.
+fn target_with_unnamed_file<'a>(fleet: &Fleet, group: &'a Group) -> Option<&'a VersionRef> {
+    let version = fleet.target_version(group)?;
+    let configuration = fleet.configuration(&version.configuration)?;
+    let mut versions = configuration.versions.iter();
+    let stored = versions.find(|stored| stored.number == version.version)?;
+    let mut files = stored.files.iter();
+    files.any(|file| file.name.is_empty()).then_some(version)
+}
+
+/// Looks among a few members for an effective configuration with only named files, and returns its first file name.
+async fn reported_file_name(api: &Api, fleet: &Fleet, group: &Group) -> Option<String> {
+    let step = fleet.search(Some(&group.selector)).step(None, STRIDE);
+    let mut read_hashes = Vec::new();
+    for record in step.agents {
+        let Some(hash) = record.effective.filter(|hash| !read_hashes.contains(hash)) else {
+            continue;
+        };
+        let desired = fleet.desired(record);
+        if desired.group.is_none_or(|actual| actual.name != group.name) {
+            continue;
+        }
+        if read_hashes.len() == SAMPLE_SIZE {
+            break;
+        }
+        read_hashes.push(hash);
+        let files = api.backend.reported_files(body_ref(record, hash)).await;
+        let files = files.ok().flatten().unwrap_or_default();
+        if files.iter().all(|file| !file.name.is_empty())
+            && let Some(file) = files.first()
+        {
+            return Some(redact::text(&file.name).into_owned());
+        }
+    }
+    None
+}

@@ -1,0 +1,63 @@
+//! Visits the agents that match a group or that a change may affect, and yields to the runtime between chunks.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ampora_raft::fleet::{Fleet, Search};
+use ampora_raft::ids::InstanceUid;
+use ampora_raft::records::AgentRecord;
+
+use crate::resources::agents::STRIDE;
+
+/// Maximum number of selectors to look up in the search index. With more, visiting every agent is cheaper than merging
+/// the results.
+const SELECTORS_MAX: usize = 8;
+
+/// A scan over agents, in UID order.
+pub(crate) struct AgentScan<'a> {
+    search: Search<'a>,
+    /// The UID after which the next chunk starts.
+    cursor: Option<InstanceUid>,
+    is_done: bool,
+}
+
+impl<'a> AgentScan<'a> {
+    pub(crate) fn new(search: Search<'a>) -> Self {
+        Self { search, cursor: None, is_done: false }
+    }
+
+    /// Creates a scan for a change from `before` to `after`.
+    ///
+    /// The scan covers at least the agents whose group or version changes, and the agents that match `group`.
+    pub(crate) fn of_change(before: &'a Fleet, after: &'a Fleet, group: Option<&Arc<str>>) -> Self {
+        let rollouts = after.changed_rollouts(before).into_iter();
+        let names: BTreeSet<_> = rollouts
+            .filter_map(|id| after.rollout_record(id))
+            .map(|rollout| Arc::clone(&rollout.group))
+            .chain(after.changed_groups(before))
+            .chain(group.cloned())
+            .collect();
+        let groups = names.iter().flat_map(|name| [before.group(name), after.group(name)]);
+        let mut selectors: Vec<_> = groups.flatten().map(|group| &group.selector).collect();
+        selectors.dedup();
+        // An agent whose own record has changed may match none of these selectors, so it needs a scan of all agents.
+        if selectors.len() <= SELECTORS_MAX && after.changed_agents(before).is_empty() {
+            Self::new(after.search_any(selectors))
+        } else {
+            Self::new(after.search(None))
+        }
+    }
+
+    /// Returns the next chunk, which may be empty, or `None` at the end.
+    pub(crate) async fn next(&mut self) -> Option<Vec<&'a Arc<AgentRecord>>> {
+        if self.is_done {
+            return None;
+        }
+        if self.cursor.is_some() {
+            tokio::task::yield_now().await;
+        }
+        let step = self.search.step(self.cursor, STRIDE);
+        (self.cursor, self.is_done) = (step.next, step.next.is_none());
+        Some(step.agents)
+    }
+}

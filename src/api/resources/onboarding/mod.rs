@@ -1,0 +1,148 @@
+//! `GET /onboarding/{kind}`: returns the files and commands that connect an agent to this cluster.
+
+mod texts;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use ampora_base::timestamp::rfc3339;
+use axum::Json;
+use axum::extract::State;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use self::texts::Kind;
+use crate::Api;
+use crate::http::browser::RequestedUrl;
+use crate::http::extract::{PathParams, QueryParams};
+use crate::http::problem::{Code, Problem};
+use crate::router::legacy::Operation;
+
+/// The query of `GET /onboarding/{kind}`.
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct OnboardingQuery {
+    /// Labels that the agent should report, as a JSON object of strings.
+    #[param(example = "{\"env\": \"prod\"}")]
+    labels: Option<String>,
+}
+
+/// Instructions for connecting an agent.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Onboarding {
+    about: &'static str,
+    /// The time on this node. An agent with a later `first_seen` first connected after this request.
+    at: String,
+    /// The WebSocket URL for agents.
+    endpoint: String,
+    /// Whether agents need an enrollment token. If so, `{{token}}` marks its place in the steps.
+    needs_token: bool,
+    /// A reason why the agent might not reach the endpoint.
+    note: Option<&'static str>,
+    steps: Vec<Step>,
+}
+
+/// A file to save or a command to run.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = OnboardingStep)]
+struct Step {
+    text: String,
+    title: &'static str,
+}
+
+const LOOPBACK_NOTE: &str =
+    "Only agents on the same machine can reach this address. For others, set opamp.listen and opamp.advertise.";
+
+pub(crate) fn operations() -> Vec<Operation> {
+    vec![
+        Operation::get("/api/v1/onboarding/{kind}", "show_onboarding", "Instructions for connecting an agent")
+            .query::<OnboardingQuery>()
+            .response::<Onboarding>(200, "The instructions"),
+    ]
+}
+
+/// `GET /onboarding/{kind}`.
+pub(crate) async fn show(
+    State(api): State<Api>,
+    PathParams(kind): PathParams<Kind>,
+    QueryParams(query): QueryParams<OnboardingQuery>,
+    url: RequestedUrl,
+) -> Result<Json<Onboarding>, Problem> {
+    let labels: BTreeMap<String, String> = serde_json::from_str(query.labels.as_deref().unwrap_or("{}"))
+        .map_err(|error| Problem::at(Code::InvalidParameter, "/query/labels", error))?;
+    let view = api.backend.view();
+    let node = view.fleet.node(api.backend.status().node);
+    let node = node.ok_or_else(|| Problem::new(Code::Unavailable, "the node is starting"))?;
+    let address = reachable_address(&node.opamp_address, url.authority.host());
+    let is_tls = api.settings.opamp_tls || address.ends_with(":443");
+    let scheme = if is_tls { "wss" } else { "ws" };
+    let endpoint = format!("{scheme}://{address}{}", api.settings.opamp_path);
+    let needs_token = api.settings.agents_enroll;
+    let steps = kind.steps().iter().map(|&(title, text)| {
+        let lines = text.split_inclusive('\n').filter(|line| needs_token || !line.contains("{{token}}"));
+        // The labels are inserted as JSON, which is valid YAML and escapes any special characters.
+        let text = lines
+            .collect::<String>()
+            .replace("{{endpoint}}", &endpoint)
+            .replace("{{http_endpoint}}", &endpoint.replacen("ws", "http", 1))
+            .replace("{{insecure}}", &(!is_tls).to_string())
+            .replace("{{labels}}", &serde_json::json!(labels).to_string());
+        Step { text, title }
+    });
+    let is_loopback = address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
+    Ok(Json(Onboarding {
+        about: kind.about(),
+        at: rfc3339(api.backend.now().wall_ms),
+        steps: steps.collect(),
+        endpoint,
+        needs_token,
+        note: is_loopback.then_some(LOOPBACK_NOTE),
+    }))
+}
+
+/// Replaces a wildcard listen address with the host at which the client reached this node.
+fn reachable_address(advertised: &str, host: &str) -> String {
+    match advertised.parse::<SocketAddr>() {
+        Ok(address) if address.ip().is_unspecified() => format!("{host}:{}", address.port()),
+        _ => advertised.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http::Method;
+    use serde_json::json;
+
+    use super::reachable_address;
+    use crate::http::settings::Settings;
+    use crate::testing::TestApp;
+
+    #[tokio::test]
+    async fn instructions_have_no_placeholder_other_than_a_required_token() {
+        for agents_enroll in [false, true] {
+            let app = TestApp::with(Settings { agents_enroll, ..Settings::default() });
+            for kind in ["supervisor", "extension", "kubernetes", "client"] {
+                let path = format!("/onboarding/{kind}?labels=%7B%22site%22:%22oslo%22%7D");
+                let steps = app.get(&path).await.ok(200)["steps"].to_string();
+                assert!(steps.contains("ws://127.0.0.1:4320/v1/opamp") && steps.contains("oslo"), "{steps}");
+                assert_eq!(steps.matches("{{").count(), usize::from(agents_enroll));
+            }
+            app.get("/onboarding/other").await.problem(400, "invalid_parameter");
+        }
+    }
+
+    #[test]
+    fn a_wildcard_address_is_replaced_with_the_request_host() {
+        assert_eq!(reachable_address("[::]:4320", "a.example"), "a.example:4320");
+        assert_eq!(reachable_address("b.example:443", "a.example"), "b.example:443");
+    }
+
+    #[tokio::test]
+    async fn operators_can_only_create_enrollment_tokens_that_expire_within_a_day() {
+        let app = TestApp::new();
+        for (ttl, status) in [(Some(86_400), 201), (Some(86_401), 403), (None, 403)] {
+            let request = app.request(Method::POST, "/api/v1/enrollment-tokens").role("operator");
+            request.json(&json!({"name": "a", "ttl_seconds": ttl})).send().await.ok(status);
+        }
+    }
+}

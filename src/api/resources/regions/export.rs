@@ -1,0 +1,132 @@
+//! Starts and controls rollouts in another cluster (a *region*). The region validates and runs the rollouts; see
+//! `rollouts::import`.
+
+use std::time::Duration;
+
+use ampora_proto::config::encode_files;
+use ampora_raft::proposal::RegionStep;
+use ampora_raft::records::Grant;
+use ampora_regions::wire::{self, ExportedRollout, OPERATOR_HEADER, ROLLOUT_PATH};
+use ampora_rest::endpoint::IDEMPOTENCY_KEY;
+use axum::Json;
+use axum::extract::{FromRequest, Request};
+use axum::response::{IntoResponse, Response};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use http::{HeaderValue, Method, StatusCode, header};
+use serde_json::{Map, Value, json};
+use url::form_urlencoded::byte_serialize;
+
+use super::read::OBJECT_BYTES_MAX;
+use super::remote::Remote;
+use super::target::RequestTarget;
+use super::{grant, region_proposal, require_done};
+use crate::Api;
+use crate::http::extract::{TOKEN_SEPARATOR, WriteRequest};
+use crate::http::problem::{Code, Problem};
+use crate::resources::configurations::{find_configuration, find_version, read_files};
+use crate::resources::groups::NewAssignment;
+use crate::resources::groups::dry_run::ChangeQuery;
+
+/// The time limit for a write request, which may include the files of a version.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Adds the operator, the request id and the idempotency key of `write` to a request.
+pub(super) fn with_operator_headers(mut request: http::Request<Bytes>, write: &WriteRequest) -> http::Request<Bytes> {
+    let origin = &write.origin;
+    let operator: String = byte_serialize(origin.actor.as_bytes()).collect();
+    let headers = [
+        (OPERATOR_HEADER, Some(&*operator)),
+        ("x-request-id", origin.request_id.split(TOKEN_SEPARATOR).next()),
+        (IDEMPOTENCY_KEY, origin.idempotency.as_ref().map(|idempotency_key| &*idempotency_key.key)),
+    ];
+    for (name, value) in headers {
+        if let Some(value) = value.and_then(|value| HeaderValue::from_str(value).ok()) {
+            request.headers_mut().insert(name, value);
+        }
+    }
+    request
+}
+
+/// Sends an operator's write request to a region. Returns the answer with the additional field `region`.
+async fn post_to_region(
+    api: &Api,
+    remote: &Remote,
+    write: &WriteRequest,
+    target: &str,
+    json: String,
+) -> Result<Map<String, Value>, Problem> {
+    let region = &remote.link.name;
+    if remote.grant == Grant::Read {
+        return Err(grant::read_only_error(&api.own_region()));
+    }
+    let posting = async {
+        let request = with_operator_headers(remote.request(Method::POST, target, json)?, write);
+        wire::parse::<Map<_, _>>(remote.link.call(request, WRITE_TIMEOUT, OBJECT_BYTES_MAX).await?.body())
+    };
+    match posting.await {
+        Ok(mut object) => {
+            object.insert("region".to_owned(), json!(region));
+            Ok(object)
+        }
+        Err(error) if error.is_in_doubt() => Err(Problem::new(Code::OutcomeUnknown, format_args!("{region}: {error}"))),
+        Err(error) => Err(remote.problem(api, &error)),
+    }
+}
+
+/// Sends a command for a rollout. The command may be urgent, so it is sent even if the last contact failed.
+pub(super) async fn send_rollout_command(
+    api: &Api,
+    remote: &Remote,
+    target: &RequestTarget,
+    request: Request,
+) -> Result<Response, Problem> {
+    let write = WriteRequest::from_request(request, api).await?;
+    Ok(Json(post_to_region(api, remote, &write, &target.to_string(), String::new()).await?).into_response())
+}
+
+/// Starts or previews a rollout in another region, using a version from this cluster.
+///
+/// The version's files are sent only if the region does not have them yet.
+pub(crate) async fn start_rollout(
+    api: &Api,
+    region: &str,
+    assignment: &NewAssignment,
+    query: ChangeQuery,
+    write: &WriteRequest,
+) -> Result<Response, Problem> {
+    let remote = api.remote(region)?;
+    remote.check_reachable().map_err(|error| remote.to_missing_region(api, &error))?;
+    let (configuration, _) = find_configuration(api, &assignment.name)?;
+    let number = assignment.version.unwrap_or(configuration.newest);
+    let version = find_version(&configuration, &number.to_string(), "/configuration/version")?;
+    let mut rollout: Value = write.json()?;
+    rollout["configuration"] = json!({"name": assignment.name, "version": number});
+    rollout["max_affected"] = json!(query.max_affected());
+    let target = format!("{ROLLOUT_PATH}?dry_run={}", query.is_dry_run());
+    let send = |files| {
+        let body = json!(ExportedRollout { rollout: &rollout, hash: version.hash.to_string(), files });
+        post_to_region(api, &remote, write, &target, body.to_string())
+    };
+    let answer = match send(None).await {
+        Err(problem) if problem.code() == Code::VersionNotFound => {
+            let files = STANDARD.encode(encode_files(&read_files(api, version.hash).await?));
+            let note = region_proposal(region, None, RegionStep::SendVersion(configuration.name.clone(), number));
+            let audited = note.by_operator(write.client.0.to_string().into());
+            require_done(api.backend.propose(write.step_origin(), audited).await?)?;
+            // A request with files only stores the version and previews the rollout. One without files starts it.
+            let preview = send(Some(files)).await?;
+            if query.is_dry_run() { preview } else { send(None).await? }
+        }
+        answer => answer?,
+    };
+    let id = answer.get("id").and_then(|id| id.as_str()?.parse::<u64>().ok());
+    Ok(match id {
+        Some(id) => {
+            let location = [(header::LOCATION, format!("/api/v1/rollouts/{id}?region={region}"))];
+            (StatusCode::CREATED, location, Json(answer)).into_response()
+        }
+        None => Json(answer).into_response(),
+    })
+}

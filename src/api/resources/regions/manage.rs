@@ -1,0 +1,152 @@
+//! `/regions`: adds, lists and removes regions, which are the other Ampora clusters that this cluster may call.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_base::config::check_cluster_name;
+use ampora_cluster::token::DecodedJoinToken;
+use ampora_raft::fleet::SCALE_LEVEL;
+use ampora_raft::proposal::RegionStep;
+use ampora_raft::records::{Grant, Region, Roster};
+use ampora_regions::wire::{self, ACCEPT_PATH, Acceptance, CONTACT_PATH, Contact, MESSAGE_BYTES_MAX};
+use ampora_regions::{CallError, Link};
+use axum::Json;
+use axum::extract::State;
+use http::{Method, StatusCode};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use utoipa::ToSchema;
+
+use super::export::with_operator_headers;
+use super::remote::{self, READ_TIMEOUT, RegionBody};
+use super::{check_name, contact, region_proposal, require_done};
+use crate::Api;
+use crate::http::extract::{PathParams, QueryParams, WriteRequest};
+use crate::http::problem::{Code, Problem};
+use crate::resources::cluster::NoQuery;
+use crate::resources::groups::dry_run::apply_to_copy;
+
+/// The time limit for accepting an invitation, which includes the time that the other cluster needs to write to its
+/// log.
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// A request to accept an invitation.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NewRegion {
+    /// The name of the inviting cluster. If that cluster has no name yet, it adopts this name.
+    name: Arc<str>,
+    /// The token of the invitation.
+    #[schema(max_length = 4096)]
+    token: String,
+}
+
+/// All regions, by name.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct RegionList {
+    /// The name of this cluster, if it has one.
+    cluster: Option<Arc<str>>,
+    items: Vec<RegionBody>,
+    applied_index: u64,
+}
+
+/// `GET /regions`.
+pub(crate) async fn list(State(api): State<Api>, _: QueryParams<NoQuery>) -> Json<RegionList> {
+    let view = api.backend.view();
+    Json(RegionList {
+        cluster: api.cluster_name(&view.fleet),
+        items: api.remotes().iter().map(|remote| remote.body()).collect(),
+        applied_index: view.applied_index,
+    })
+}
+
+/// `POST /regions`.
+pub(crate) async fn add(
+    State(api): State<Api>,
+    write: WriteRequest,
+) -> Result<(StatusCode, Json<RegionBody>), Problem> {
+    let NewRegion { name, token } = write.json()?;
+    check_name(&name)?;
+    let token = DecodedJoinToken::decode_invitation(&token)
+        .map_err(|why| Problem::at(Code::ValidationFailed, "/token", why))?;
+    let key = token.key().map_err(|error| Problem::new(Code::Internal, error))?;
+    let roster = Roster { lineage: token.cluster, index: 0, keys: token.keys, addresses: token.addresses };
+    // The token works only once, so run all local checks before using it.
+    api.backend.read_barrier().await?;
+    let view = api.backend.view();
+    if write.earlier_outcome(&view.fleet)?.is_none() {
+        // Regions were introduced with this feature level.
+        if view.fleet.meta().feature_level < SCALE_LEVEL {
+            return Err(Problem::new(
+                Code::LevelRefused,
+                format_args!("regions need feature level {SCALE_LEVEL}: finish the upgrade of this cluster"),
+            ));
+        }
+        let own_name = api.cluster_name(&view.fleet);
+        let add_region =
+            |own_name, grant, roster| region_proposal(&name, own_name, RegionStep::Add(Region { grant, roster }));
+        apply_to_copy(&api, &view, write.step_origin(), &add_region(own_name.clone(), Grant::Read, roster.clone()))?;
+        let link = Link::new(Arc::clone(&name), Arc::new(key), roster);
+        let (contact, roster) =
+            accept(&api, &write, &link, own_name).await.map_err(|error| acceptance_error(&name, &error))?;
+        require_done(
+            write.propose(&api, add_region(Some(Arc::clone(&contact.invited)), contact.grant, roster)).await?,
+        )?;
+        api.remote(&name)?.record_contact(api.backend.now().wall_ms, Ok(contact));
+    }
+    Ok((StatusCode::CREATED, Json(api.remote(&name)?.body())))
+}
+
+/// Accepts the invitation in the other cluster. Returns that cluster's response and its roster.
+async fn accept(
+    api: &Api,
+    write: &WriteRequest,
+    link: &Link,
+    own_name: Option<Arc<str>>,
+) -> Result<(Contact, Roster), CallError> {
+    let acceptance =
+        Acceptance { region: Arc::clone(&link.name), invited: own_name, roster: contact::own_roster(api).into() };
+    let request = remote::request("", Method::POST, ACCEPT_PATH, json!(acceptance).to_string())?;
+    let answer = link.call(with_operator_headers(request, write), ACCEPT_TIMEOUT, MESSAGE_BYTES_MAX).await?;
+    let contact: Contact = wire::parse(answer.body())?;
+    check_cluster_name(&contact.invited).map_err(CallError::invalid)?;
+    if acceptance.invited.is_some_and(|own_name| own_name != contact.invited) {
+        return Err(CallError::invalid("it gives this cluster another name"));
+    }
+    let roster = contact.roster_of(link.roster().lineage)?;
+    Ok((contact, roster))
+}
+
+fn acceptance_error(region: &str, error: &CallError) -> Problem {
+    if *error == CallError::KeyRefused {
+        return Problem::new(
+            Code::InvitationRefused,
+            format_args!("{region} does not know this invitation: it was removed or replaced"),
+        );
+    }
+    remote::refusal_problem(region, error)
+        .unwrap_or_else(|| Problem::new(Code::RegionUnreachable, format_args!("{region}: {error}")))
+}
+
+/// `DELETE /regions/{name}`. Also asks the region, if it is reachable, to revoke its invitation for this cluster.
+pub(crate) async fn remove(
+    State(api): State<Api>,
+    PathParams(name): PathParams<String>,
+    write: WriteRequest,
+) -> Result<StatusCode, Problem> {
+    let remote = api.remote(&name);
+    require_done(write.propose(&api, region_proposal(&name, None, RegionStep::Remove)).await?)?;
+    // Notify the region only if it is no longer listed here. If this request is a replay, the region may have been
+    // added again since the original request.
+    if let (Ok(remote), Err(_)) = (remote, api.remote(&name)) {
+        let notify_region = async {
+            remote.check_reachable()?;
+            let request = remote.request(Method::DELETE, CONTACT_PATH, String::new())?;
+            remote.link.call(with_operator_headers(request, &write), READ_TIMEOUT, MESSAGE_BYTES_MAX).await
+        };
+        if let Err(error) = notify_region.await {
+            tracing::warn!(region = name, "a removed region may still have an invitation for this cluster: {error}");
+        }
+    }
+    Ok(StatusCode::NO_CONTENT)
+}

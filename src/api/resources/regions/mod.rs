@@ -1,0 +1,62 @@
+//! Connects this cluster to other Ampora clusters, called *regions*.
+//!
+//! This module implements `/regions`, the query parameter `region`, and the API that other clusters call. See
+//! `docs/regions.md`.
+
+mod contact;
+mod events;
+mod export;
+mod grant;
+mod host;
+pub(crate) mod invitations;
+pub(crate) mod manage;
+mod read;
+mod remote;
+mod spec;
+mod target;
+
+use std::sync::Arc;
+
+use ampora_base::config::{UNNAMED_CLUSTER, check_cluster_name};
+use ampora_raft::fleet::Fleet;
+use ampora_raft::outcome::Outcome;
+use ampora_raft::proposal::{ChangeRegion, Proposal, RegionStep};
+
+pub(crate) use self::events::RegionWatch;
+pub(crate) use self::export::start_rollout;
+pub(crate) use self::grant::{InvitedCluster, RegionKey, calling_cluster, identify};
+pub(crate) use self::read::PageKeys;
+pub(crate) use self::remote::RegionRegistry;
+pub(crate) use self::spec::{describe_fields, describe_parameter, operations};
+pub(crate) use self::target::route_by_region;
+use crate::Api;
+use crate::http::backend::Committed;
+use crate::http::problem::{Code, Problem};
+use crate::http::reject::outcome_error;
+
+impl Api {
+    /// Returns this cluster's name. Until an invitation stores a name in the log, the setting `cluster.name` is used.
+    pub(crate) fn cluster_name(&self, fleet: &Fleet) -> Option<Arc<str>> {
+        fleet.regions().name.as_ref().or(self.settings.cluster_name.as_ref()).cloned()
+    }
+
+    /// Returns the value of `region` that selects this cluster.
+    pub(crate) fn own_region(&self) -> Arc<str> {
+        self.cluster_name(&self.backend.view().fleet).unwrap_or_else(|| UNNAMED_CLUSTER.into())
+    }
+}
+
+/// Builds the Raft proposal that applies `step` to the region or invitation called `name`. `own_name` is the
+/// name of this cluster.
+pub(crate) fn region_proposal(name: &str, own_name: Option<Arc<str>>, step: RegionStep) -> Proposal {
+    Proposal::ChangeRegion(Box::new(ChangeRegion { name: name.into(), own_name, step }))
+}
+
+/// Converts any outcome other than `Done` to an error.
+fn require_done(committed: Committed) -> Result<(), Problem> {
+    if committed.outcome == Outcome::Done { Ok(()) } else { Err(outcome_error(committed.outcome)) }
+}
+
+fn check_name(name: &str) -> Result<(), Problem> {
+    check_cluster_name(name).map_err(|rule| Problem::at(Code::ValidationFailed, "/name", rule))
+}

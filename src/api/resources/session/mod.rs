@@ -1,0 +1,298 @@
+//! `/session`: signs browsers in and out, and creates login links.
+
+mod proxy;
+mod store;
+#[cfg(test)]
+mod tests;
+mod ticket;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_base::timestamp::rfc3339;
+use ampora_raft::records::{BrowserChange, BrowserSession, LoginLink, Token};
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
+use http::header::SET_COOKIE;
+use http::{Method, StatusCode};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use utoipa::ToSchema;
+
+pub(crate) use self::proxy::{has_user_header, proxy_user};
+use self::store::Author;
+pub(crate) use self::store::LocalSessions;
+pub(crate) use self::store::SessionScope;
+pub(crate) use self::ticket::Ticket;
+use crate::Api;
+use crate::http::auth::{self, Caller, Credential, role_name, unauthenticated};
+use crate::http::backend::ProposeError;
+use crate::http::body_limiter::BodySlot;
+use crate::http::browser::{self, RequestedUrl};
+use crate::http::extract;
+use crate::http::extract::{ClientAddr, RequestId};
+use crate::http::problem::{Code, Problem};
+use crate::router::legacy::Operation;
+
+const SESSION_LIFETIME_MS: u64 = 12 * 3_600_000;
+const LINK_LIFETIME_MS: u64 = 60_000;
+
+/// Limits for the sign-in request body, which is read before authentication.
+const BODY_BYTES_MAX: usize = 1024;
+const BODY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// An API token, or the code of a login link.
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase", deny_unknown_fields)]
+enum SignIn {
+    Token(String),
+    Code(String),
+}
+
+/// The current user.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Session {
+    /// When the browser session ends; null for other callers.
+    expires_at: Option<String>,
+    /// The name of the token, or the user name that an authenticating proxy sent.
+    name: Arc<str>,
+    /// Whether the session began while the cluster had no quorum. Such a session has the role `viewer` and works only
+    /// on this node.
+    read_only: bool,
+    #[schema(pattern = "^(viewer|operator|admin)$")]
+    role: ampora_rest::tokens::Role,
+    /// How the request was authenticated.
+    #[schema(pattern = "^(token|cookie|proxy)$")]
+    via: &'static str,
+}
+
+/// A link that signs one browser in.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = LoginLink)]
+pub(crate) struct Link {
+    expires_at: String,
+    /// The login code is in the URL fragment, so that it appears in no access log.
+    url: String,
+}
+
+pub(crate) fn operations() -> Vec<Operation> {
+    const PATH: &str = "/api/v1/session";
+    vec![
+        Operation::get(PATH, "show_session", "The current user").response::<Session>(200, "The user"),
+        Operation::old_new(Method::POST, PATH, "sign_in", "Sign a browser in")
+            .description(
+                "The session has the name and role of the token, lasts at most 12 hours, and ends with the token. A \
+                 token has at most 20; a new one ends the oldest. Without a quorum, the session can only read.",
+            )
+            .json_body::<SignIn>(&json!({"token": "amp_…"}))
+            .response::<Session>(200, "The user")
+            .response_header("Set-Cookie", "The session cookie.")
+            .with_proposal_errors()
+            .errors(&[
+                Code::Forbidden,
+                Code::InvalidParameter,
+                Code::PayloadTooLarge,
+                Code::RequestTimeout,
+                Code::TooManyAttempts,
+                Code::Unauthenticated,
+            ]),
+        Operation::old_new(Method::DELETE, PATH, "sign_out", "Sign a browser out")
+            .description("Ends the session on every node. The cookie is removed even if that fails.")
+            .empty_response(204, "The session has ended")
+            .with_proposal_errors()
+            .errors(&[Code::Forbidden]),
+        Operation::old_new(Method::POST, "/api/v1/session/links", "create_login_link", "Create a login link")
+            .description("The link works once, for 60 seconds. Its session does not outlast that of the caller.")
+            .response::<Link>(201, "The link")
+            .with_proposal_errors()
+            .errors(&[Code::Forbidden]),
+    ]
+}
+
+/// `GET /session`.
+pub(crate) async fn show(State(api): State<Api>, Extension(caller): Extension<Caller>) -> Json<Session> {
+    Json(Session::of(&api, &caller))
+}
+
+/// `POST /session`.
+pub(crate) async fn sign_in(
+    State(api): State<Api>,
+    Extension(request_id): Extension<RequestId>,
+    client: ClientAddr,
+    url: RequestedUrl,
+    request: Request,
+) -> Result<Response, Problem> {
+    let (parts, body) = request.into_parts();
+    if browser::is_same_origin(&parts.uri, &parts.headers) == Some(false) {
+        return Err(browser::cross_origin_error());
+    }
+    let _slot = reserve_anonymous_slot(&api, client)?;
+    let body = extract::read_body(&parts.headers, body, BODY_BYTES_MAX, BODY_TIMEOUT).await?;
+    let make_author = |token| Author { token, request_id, client };
+    let (ticket, failure_detail) = match extract::json(&parts.headers, &body)? {
+        SignIn::Token(text) => (sign_in_with_token(&api, text.trim(), make_author).await?, auth::INVALID_TOKEN),
+        SignIn::Code(code) => (
+            sign_in_with_code(&api, &code, client, make_author).await?,
+            "the link was already used or has expired; `ampora dashboard` creates a new one",
+        ),
+    };
+    let Some((caller, ticket)) = ticket.and_then(|ticket| Some((ticket.caller(&api)?, ticket))) else {
+        auth::count_failure(&api, client)?;
+        return Err(unauthenticated(failure_detail));
+    };
+    let cookie = ticket::cookie(&api, &url, &ticket.to_string(), SESSION_LIFETIME_MS)?;
+    let session = Session::of(&api, &caller);
+    Ok(([(SET_COOKIE, cookie)], Extension(caller), Json(session)).into_response())
+}
+
+async fn sign_in_with_token(
+    api: &Api,
+    text: &str,
+    make_author: impl FnOnce(Arc<Token>) -> Author,
+) -> Result<Option<Ticket>, Problem> {
+    let Some(token) = auth::token_with_secret(api, text) else {
+        return Ok(None);
+    };
+    let lifetime_ms = session_lifetime_ms(api, &token);
+    let make_change =
+        |hash, now_ms| BrowserChange::SignIn(BrowserSession { hash, expires_at_ms: now_ms + lifetime_ms });
+    issue_ticket(api, &make_author(token), SessionScope::Cluster, make_change).await.map(Some)
+}
+
+/// Redeems a login link. If another request redeems it first, a ticket is still returned, but refers to no session.
+async fn sign_in_with_code(
+    api: &Api,
+    code: &str,
+    client: ClientAddr,
+    make_author: impl FnOnce(Arc<Token>) -> Author,
+) -> Result<Option<Ticket>, Problem> {
+    let Some(code) = Ticket::parse(code) else {
+        return Ok(None);
+    };
+    code.catch_up(api, client).await;
+    let (scope, link_hash) = (code.scope(), code.hash());
+    // Check the code locally first, so that guessed codes cause no writes to the Raft log.
+    let has_link = |token: &Arc<Token>| {
+        let sessions = scope.sessions(api, token).unwrap_or_default();
+        sessions.link(&link_hash, scope.now_ms(api)).is_some()
+    };
+    let Some(token) = code.token(api).filter(has_link) else {
+        return Ok(None);
+    };
+    let mut ticket = Ticket::new(api, &token);
+    let change = BrowserChange::RedeemLink { link: link_hash, session: ticket.hash() };
+    ticket.log_index = scope.store_change(api, &make_author(token), change).await?;
+    Ok(Some(ticket))
+}
+
+/// `DELETE /session`.
+pub(crate) async fn sign_out(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Extension(request_id): Extension<RequestId>,
+    client: ClientAddr,
+    url: RequestedUrl,
+) -> Result<Response, Problem> {
+    let clearing_cookie = ticket::cookie(&api, &url, "", 0)?;
+    if let Credential::Session { scope, hash, .. } = caller.credential
+        && let Some(token) = auth::token_with_id(&api, &caller.token)
+    {
+        let author = Author { token, request_id, client };
+        let result = scope.store_change(&api, &author, BrowserChange::SignOut(hash)).await;
+        result.map_err(|error| Problem::from(error).header(SET_COOKIE, clearing_cookie.clone()))?;
+    }
+    Ok((StatusCode::NO_CONTENT, [(SET_COOKIE, clearing_cookie)]).into_response())
+}
+
+/// `POST /session/links`.
+pub(crate) async fn create_link(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Extension(request_id): Extension<RequestId>,
+    client: ClientAddr,
+    url: RequestedUrl,
+) -> Result<(StatusCode, Json<Link>), Problem> {
+    let (scope, left_ms) = match caller.credential {
+        Credential::Token => (SessionScope::Cluster, SESSION_LIFETIME_MS),
+        Credential::Session { scope, left_ms, .. } => (scope, left_ms),
+        Credential::Proxy | Credential::Region => {
+            return Err(Problem::new(Code::Forbidden, "users of a proxy sign in at the proxy"));
+        }
+    };
+    let token = auth::token_with_id(&api, &caller.token).ok_or_else(|| unauthenticated(auth::INVALID_TOKEN))?;
+    let left_ms = left_ms.min(session_lifetime_ms(&api, &token));
+    let make_change = |hash, now_ms| {
+        BrowserChange::CreateLink(LoginLink {
+            hash,
+            expires_at_ms: now_ms + LINK_LIFETIME_MS,
+            session_expires_at_ms: now_ms + left_ms,
+        })
+    };
+    let expires_at = rfc3339(api.backend.now().wall_ms + LINK_LIFETIME_MS);
+    let code = issue_ticket(&api, &Author { token, request_id, client }, scope, make_change).await?;
+    // The public URL may route to another node, so do not use it for a link that is stored only on this node.
+    let public_url = api.settings.public_url.as_ref().filter(|_| code.scope() == SessionScope::Cluster);
+    let url = match public_url {
+        Some(base) => format!("{base}/#{code}"),
+        None if url.is_https => format!("https://{}/#{code}", url.authority),
+        None => format!("http://{}/#{code}", url.authority),
+    };
+    Ok((StatusCode::CREATED, Json(Link { expires_at, url })))
+}
+
+/// Stores a new session or link, and falls back to this node's memory if the log is unavailable.
+///
+/// `make_change` receives the ticket's hash and the current time.
+async fn issue_ticket(
+    api: &Api,
+    author: &Author,
+    scope: SessionScope,
+    make_change: impl Fn([u8; 32], u64) -> BrowserChange,
+) -> Result<Ticket, Problem> {
+    let store = |scope: SessionScope| {
+        let mut ticket = Ticket::new(api, &author.token);
+        let change = make_change(ticket.hash(), scope.now_ms(api));
+        async move {
+            ticket.log_index = scope.store_change(api, author, change).await?;
+            Ok(ticket)
+        }
+    };
+    let stored = match store(scope).await {
+        Err(ProposeError::NotLeader { .. } | ProposeError::Unavailable(_) | ProposeError::OutcomeUnknown) => {
+            store(SessionScope::Node).await
+        }
+        stored => stored,
+    };
+    Ok(stored?)
+}
+
+/// Returns how long a new session of a token lasts.
+fn session_lifetime_ms(api: &Api, token: &Token) -> u64 {
+    let expires_at_ms = token.expires_at_ms.unwrap_or(u64::MAX);
+    SESSION_LIFETIME_MS.min(expires_at_ms.saturating_sub(SessionScope::Cluster.now_ms(api)))
+}
+
+/// Reserves a slot for a request that has to wait before it can be authenticated. The slots are limited in total and
+/// per client address.
+fn reserve_anonymous_slot(api: &Api, client: ClientAddr) -> Result<BodySlot, Problem> {
+    let slot = api.sign_in_limiter.begin(&client.0.to_string().into());
+    slot.ok_or_else(|| Problem::new(Code::Overloaded, "too many sign-ins are in progress"))
+}
+
+impl Session {
+    fn of(api: &Api, caller: &Caller) -> Session {
+        let (via, left_ms) = match caller.credential {
+            Credential::Token => ("token", None),
+            Credential::Session { left_ms, .. } => ("cookie", Some(left_ms)),
+            Credential::Proxy | Credential::Region => ("proxy", None),
+        };
+        Session {
+            expires_at: left_ms.map(|left_ms| rfc3339(api.backend.now().wall_ms + left_ms)),
+            name: caller.actor.clone(),
+            read_only: caller.is_read_only(),
+            role: role_name(caller.role),
+            via,
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Parses and formats *tickets*, the secret values in session cookies and login links, and builds the session cookie.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_base::access::secrets;
+use ampora_raft::records::{Role, Token};
+use http::{HeaderMap, HeaderValue, header};
+
+use super::store::SessionScope;
+use crate::Api;
+use crate::http::auth::{self, Caller, Credential};
+use crate::http::browser::RequestedUrl;
+use crate::http::extract::ClientAddr;
+use crate::http::problem::{Code, Problem};
+
+/// The maximum number of times that a node sleeps while it waits for a ticket's log entry.
+const CATCH_UP_SLEEPS_MAX: u32 = 100;
+const CATCH_UP_SLEEP: Duration = Duration::from_millis(20);
+
+/// Refers to a session or login link. Its text form is `<log index>_<token ID>_<secret>`.
+pub(crate) struct Ticket {
+    /// The log index at which the session or link was stored, or 0 for [`SessionScope::Node`].
+    pub(super) log_index: u64,
+    token_id: Arc<str>,
+    secret: String,
+}
+
+impl Ticket {
+    /// Creates a ticket with a secret of 256 random bits.
+    pub(super) fn new(api: &Api, token: &Token) -> Ticket {
+        Ticket {
+            log_index: 0,
+            token_id: token.id.clone(),
+            secret: hex::encode([api.backend.random(), api.backend.random()].concat()),
+        }
+    }
+
+    pub(super) fn parse(text: &str) -> Option<Ticket> {
+        let (index, rest) = text.split_once('_')?;
+        let (token_id, secret) = rest.rsplit_once('_')?;
+        Some(Ticket { log_index: index.parse().ok()?, token_id: token_id.into(), secret: secret.to_owned() })
+    }
+
+    /// Reads the session cookie of this cluster.
+    pub(crate) fn from_cookie(api: &Api, headers: &HeaderMap) -> Option<Ticket> {
+        headers.get(header::COOKIE)?;
+        let prefix = format!("{}=", cookie_name(api));
+        // Cookies of other applications on the same host may contain any bytes.
+        let lines = headers.get_all(header::COOKIE).iter();
+        let mut pairs = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+        let value = pairs.find_map(|pair| pair.trim_ascii().strip_prefix(prefix.as_bytes()))?;
+        Ticket::parse(std::str::from_utf8(value).ok()?)
+    }
+
+    pub(super) fn hash(&self) -> [u8; 32] {
+        secrets::hash(&self.secret)
+    }
+
+    pub(super) fn scope(&self) -> SessionScope {
+        if self.log_index == 0 { SessionScope::Node } else { SessionScope::Cluster }
+    }
+
+    /// Returns the API token of the ticket, unless it was revoked or has expired.
+    pub(super) fn token(&self, api: &Api) -> Option<Arc<Token>> {
+        auth::token_with_id(api, &self.token_id)
+    }
+
+    /// Returns the user of the session, unless it has ended.
+    pub(crate) fn caller(&self, api: &Api) -> Option<Caller> {
+        let (token, scope, hash) = (self.token(api)?, self.scope(), self.hash());
+        let now_ms = scope.now_ms(api);
+        let left_ms = scope.sessions(api, &token)?.session(&hash, now_ms)?.expires_at_ms - now_ms;
+        Some(Caller {
+            role: match scope {
+                SessionScope::Cluster => token.role,
+                SessionScope::Node => Role::Viewer,
+            },
+            credential: Credential::Session { scope, hash, left_ms },
+            ..Caller::from(&*token)
+        })
+    }
+
+    /// Waits briefly until this node has applied the ticket's log entry. Behind a load balancer, the first
+    /// request after signing in can reach a node before the session has been replicated to it.
+    pub(crate) async fn catch_up(&self, api: &Api, client: ClientAddr) {
+        let is_behind = || api.backend.view().applied_index < self.log_index;
+        if !is_behind() {
+            return;
+        }
+        let Ok(_slot) = super::reserve_anonymous_slot(api, client) else {
+            return;
+        };
+        for _ in (0..CATCH_UP_SLEEPS_MAX).take_while(|_| is_behind()) {
+            tokio::time::sleep(CATCH_UP_SLEEP).await;
+        }
+    }
+}
+
+impl fmt::Display for Ticket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}_{}_{}", self.log_index, self.token_id, self.secret)
+    }
+}
+
+/// Returns the name of the session cookie. Browsers share cookies between the ports of a host, so the name includes a
+/// prefix of the cluster id.
+fn cookie_name(api: &Api) -> String {
+    format!("ampora_session_{:08x}", api.backend.view().fleet.meta().lineage >> 96)
+}
+
+/// Returns the value of `Set-Cookie`. A lifetime of 0 removes the cookie.
+pub(super) fn cookie(api: &Api, url: &RequestedUrl, value: &str, lifetime_ms: u64) -> Result<HeaderValue, Problem> {
+    let (name, seconds) = (cookie_name(api), lifetime_ms.div_ceil(1_000));
+    let secure = if url.is_https { "; Secure" } else { "" };
+    let text = format!("{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}");
+    HeaderValue::try_from(text).map_err(|error| Problem::new(Code::Internal, error))
+}

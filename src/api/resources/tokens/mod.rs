@@ -1,0 +1,179 @@
+//! `/tokens`: manages API tokens. The secret of a token is returned only on creation; only its hash is stored.
+
+use std::sync::Arc;
+
+use ampora_base::access::secrets;
+use ampora_base::timestamp::rfc3339;
+use ampora_raft::outcome::Outcome;
+use ampora_raft::proposal::{CreateToken, DeleteToken, Proposal};
+use ampora_raft::records::Token;
+use ampora_rest::paging::PageQuery;
+use ampora_rest::tokens::{self as rest, CREATE_TOKEN, DELETE_TOKEN, LIST_TOKENS, NewToken, TokenList};
+use axum::Json;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use http::StatusCode;
+use serde_json::json;
+
+use crate::Api;
+use crate::http::auth::{named_role, role_name};
+use crate::http::backend::{Now, View};
+use crate::http::extract::{PathParams, QueryParams, WriteRequest};
+use crate::http::paging::{ListKind, PageRequest, take};
+use crate::http::problem::{Code, Problem};
+use crate::http::reject::outcome_error;
+use crate::http::route::{ADMIN, Route};
+
+/// Maximum token lifetime: ten years.
+pub(crate) const TTL_SECONDS_MAX: u64 = 315_360_000;
+
+/// Maximum length of a token name in bytes.
+const NAME_BYTES_MAX: usize = 63;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(LIST_TOKENS, ADMIN, list).returns(200, "A page of results"),
+        Route::write(CREATE_TOKEN, ADMIN, create)
+            .description("The secret is returned only in this response.")
+            .example(json!({"name": "deploy", "role": "operator", "ttl_seconds": 86400}))
+            .returns(201, "The token"),
+        Route::write(DELETE_TOKEN, ADMIN, delete)
+            .returns(204, "The token was revoked")
+            .errors(&[Code::LastAdminToken, Code::TokenNotFound]),
+    ]
+}
+
+async fn list(State(api): State<Api>, QueryParams(query): QueryParams<PageQuery>) -> Result<Json<TokenList>, Problem> {
+    let page = PageRequest::new(ListKind::Tokens, query.limit.as_deref(), &[])?;
+    let after = decode_after_id(&page, query.r#continue.as_deref())?;
+    let view = api.backend.view();
+    let now = api.backend.now();
+    let tokens = view.fleet.tokens_after(after.as_deref());
+    let (items, continue_token) = take(tokens, &page, |token| token.id.as_bytes());
+    let items = items.into_iter().map(|token| to_body(&view, now, token)).collect();
+    Ok(Json(TokenList { applied_index: view.applied_index, r#continue: continue_token, items }))
+}
+
+/// Decodes a continuation token into the ID after which the page starts.
+pub(crate) fn decode_after_id(page: &PageRequest, token: Option<&str>) -> Result<Option<String>, Problem> {
+    page.after(token)?.map(|key| String::from_utf8(key).map_err(|_| page.invalid_token())).transpose()
+}
+
+async fn create(State(api): State<Api>, write: WriteRequest) -> Result<Response, Problem> {
+    let form: NewToken = write.json()?;
+    let now = api.backend.now();
+    let expiry = TokenExpiry::of(form.ttl_seconds, &api.backend.view(), now)?;
+    let (secret, id) = generate_secret(&api);
+    let token = Token {
+        id: id.clone(),
+        name: validate_token_name(&form.name)?,
+        role: named_role(&form.role)
+            .ok_or_else(|| Problem::at(Code::ValidationFailed, "/role", "role must be viewer, operator or admin"))?,
+        hash: secrets::hash(&secret),
+        created_ms: now.wall_ms,
+        expires_at_ms: expiry.deadline_ms,
+    };
+    let proposal = Proposal::CreateToken(CreateToken { token, expires_wall_ms: expiry.wall_ms });
+    let committed = write.propose(&api, proposal).await?;
+    let Outcome::Token(created) = committed.outcome else {
+        return Err(outcome_error(committed.outcome));
+    };
+    let mut body = to_body(&api.backend.view(), now, &created);
+    // A replayed request returns the original token, whose secret is not stored.
+    if created.id == id {
+        body.token = Some(secret);
+    }
+    Ok((StatusCode::CREATED, Json(body)).into_response())
+}
+
+async fn delete(
+    State(api): State<Api>,
+    PathParams(id): PathParams<String>,
+    write: WriteRequest,
+) -> Result<StatusCode, Problem> {
+    let proposal = Proposal::DeleteToken(DeleteToken { id: id.into() });
+    let committed = write.propose(&api, proposal).await?;
+    if committed.outcome != Outcome::Done {
+        return Err(outcome_error(committed.outcome));
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Generates a 256-bit secret and an independent random ID.
+pub(crate) fn generate_secret(api: &Api) -> (String, Arc<str>) {
+    let mut random = [0; 32];
+    random[..16].copy_from_slice(&api.backend.random());
+    random[16..].copy_from_slice(&api.backend.random());
+    let id = hex::encode(api.backend.random());
+    (secrets::text(random), id[..16].into())
+}
+
+/// The expiry of a token. Both fields are `None` if the token does not expire.
+pub(crate) struct TokenExpiry {
+    /// The expiry that is enforced. It is in *deadline time*: the replicated time plus the periods without a leader.
+    pub(crate) deadline_ms: Option<u64>,
+    /// The expiry that is displayed, in wall time.
+    pub(crate) wall_ms: Option<u64>,
+}
+
+impl TokenExpiry {
+    /// Computes the expiry from an optional lifetime.
+    ///
+    /// # Errors
+    ///
+    /// Returns 422 if `ttl_seconds` is out of range.
+    pub(crate) fn of(ttl_seconds: Option<u64>, view: &View, now: Now) -> Result<TokenExpiry, Problem> {
+        let Some(seconds) = ttl_seconds else {
+            return Ok(TokenExpiry { deadline_ms: None, wall_ms: None });
+        };
+        if !(1..=TTL_SECONDS_MAX).contains(&seconds) {
+            return Err(Problem::at(
+                Code::ValidationFailed,
+                "/ttl_seconds",
+                format_args!("ttl_seconds must be from 1 to {TTL_SECONDS_MAX}"),
+            ));
+        }
+        Ok(TokenExpiry {
+            deadline_ms: Some(view.fleet.deadline_ms(now.fleet_ms) + seconds * 1_000),
+            wall_ms: Some(now.wall_ms + seconds * 1_000),
+        })
+    }
+}
+
+/// Validates a token name, which appears as the actor in logs and audit records.
+pub(crate) fn validate_token_name(name: &str) -> Result<Arc<str>, Problem> {
+    let bytes = name.as_bytes();
+    let has_valid_start = bytes.first().is_some_and(u8::is_ascii_alphanumeric);
+    let has_valid_end = bytes.last().is_some_and(|byte| *byte != b' ');
+    let is_allowed = |byte: &u8| byte.is_ascii_alphanumeric() || b" ._-@+".contains(byte);
+    if has_valid_start && has_valid_end && bytes.len() <= NAME_BYTES_MAX && bytes.iter().all(is_allowed) {
+        return Ok(Arc::from(name));
+    }
+    Err(Problem::at(
+        Code::ValidationFailed,
+        "/name",
+        "a token name must have 1 to 63 characters of A-Z, a-z, 0-9, space, '.', '_', '-', '@' and \
+         '+', and begin with a letter or digit",
+    ))
+}
+
+fn to_body(view: &View, now: Now, token: &Token) -> rest::Token {
+    let metadata = view.fleet.token_note(&token.id);
+    let expired = token.expires_at_ms.is_some_and(|at| at <= view.fleet.deadline_ms(now.fleet_ms));
+    let sessions = view.fleet.browser_sessions(&token.id);
+    let now_ms = view.fleet.deadline_ms(now.fleet_ms);
+    rest::Token {
+        browser_sessions: sessions.map_or(0, |stored| stored.active(now_ms).count()),
+        created_at: rfc3339(token.created_ms),
+        created_by: metadata.map(|metadata| metadata.created_by.clone()),
+        expired,
+        expires_at: metadata.and_then(|metadata| metadata.expires_wall_ms).map(rfc3339),
+        id: token.id.clone(),
+        name: token.name.clone(),
+        role: role_name(token.role),
+        token: None,
+    }
+}
+
+#[cfg(test)]
+mod tests;

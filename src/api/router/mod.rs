@@ -1,0 +1,161 @@
+//! The top layer of the API: the router with its middleware, the listeners, and the OpenAPI document.
+
+pub(crate) mod legacy;
+pub(crate) mod openapi;
+#[cfg(test)]
+mod paging_tests;
+#[cfg(test)]
+mod secrets_tests;
+pub(crate) mod serve;
+
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::middleware::{self, Next};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::get;
+use http::Method;
+
+use crate::Api;
+use crate::http::auth::{self, Access, Caller};
+use crate::http::extract::ClientAddr;
+use crate::http::problem::{Code, Problem};
+use crate::http::request_layer::{self, RequestPermit};
+use crate::http::route::{AcrossRegions, Route, VIEWER};
+use crate::resources::{self, regions, session};
+
+/// Returns all routes of the admin listener.
+pub(crate) fn routes() -> Vec<Route> {
+    [resources::routes(), openapi::routes(), legacy::routes()].into_iter().flatten().collect()
+}
+
+/// Returns the routes for probes and metrics, which can also be served on the separate address `metrics.listen`.
+fn probe_routes() -> Vec<Route> {
+    routes().into_iter().filter(|route| !route.endpoint.path.starts_with("/api/")).collect()
+}
+
+/// Builds the router of the admin listener.
+pub fn admin(api: Api) -> Router {
+    assemble(api, routes())
+}
+
+/// Builds the routers of the admin listener and of `metrics.listen`. The latter takes over the probes and metrics.
+pub fn admin_and_metrics(api: Api) -> (Router, Router) {
+    let not_served_here = async || Problem::new(Code::NotFound, "this path is served at `metrics.listen`");
+    let probes = probe_routes();
+    let mut routes = routes();
+    for route in &mut routes {
+        if route.endpoint.path == "/health/ready" {
+            // Keep this probe for authenticated callers: the dashboard and `ampora status` know only this listener.
+            route.access = VIEWER;
+        } else if probes.iter().any(|probe| probe.endpoint.path == route.endpoint.path) {
+            route.handler = get(not_served_here);
+        }
+    }
+    let common_layer = middleware::from_fn_with_state(api.clone(), request_layer::handle);
+    let metrics = guarded_router(&api, probes).layer(common_layer).with_state(api.clone());
+    (assemble(api, routes), metrics)
+}
+
+/// Returns a router in which each route authenticates and authorizes its caller.
+pub(crate) fn guarded_router(api: &Api, routes: Vec<Route>) -> Router<Api> {
+    let mut router = Router::new();
+    for route in routes {
+        let guard = middleware::from_fn_with_state((api.clone(), route.access, route.across_regions), guard);
+        router = router.route(route.endpoint.path, route.handler.route_layer(guard));
+    }
+    router
+}
+
+fn assemble(api: Api, routes: Vec<Route>) -> Router {
+    guarded_router(&api, routes)
+        .fallback(not_found)
+        .method_not_allowed_fallback(method_not_allowed)
+        .layer(middleware::from_fn_with_state(api.clone(), request_layer::handle))
+        .with_state(api)
+}
+
+/// Authenticates and authorizes a request before passing it to its handler.
+async fn guard(
+    State((api, access, across_regions)): State<(Api, Access, Option<AcrossRegions>)>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let Access::Needs(role) = access else {
+        return next.run(request).await;
+    };
+    let client = request.extensions().get::<ClientAddr>().copied();
+    if let Some((ticket, client)) = session::Ticket::from_cookie(&api, request.headers()).zip(client) {
+        ticket.catch_up(&api, client).await;
+    }
+    let caller = match auth::identify(&api, &request) {
+        Ok(caller) => caller,
+        Err(problem) => return problem.into_response(),
+    };
+    let permit = auth::authorize(&caller, role).and_then(|()| RequestPermit::try_new(&api));
+    let mut response = match permit {
+        Ok(permit) => {
+            request.extensions_mut().insert(caller.clone());
+            request.extensions_mut().insert(permit.clone());
+            let response = regions::route_by_region(&api, across_regions, request, next).await.into_response();
+            drop(permit);
+            response
+        }
+        Err(problem) => problem.into_response(),
+    };
+    response.extensions_mut().insert::<Caller>(caller);
+    response
+}
+
+/// Paths that users are likely to try in a browser. They redirect to the API documentation.
+const DOCS_REDIRECTS: [&str; 4] = ["/api", "/api/", "/api/v1", "/api/v1/"];
+
+/// Handles paths without a route, including the files of the dashboard. Only authenticated callers learn that a path
+/// does not exist.
+async fn not_found(State(api): State<Api>, request: Request) -> Response {
+    let path = request.uri().path();
+    if request.method() == Method::GET && DOCS_REDIRECTS.contains(&path) {
+        return Redirect::temporary("/api/docs").into_response();
+    }
+    if matches!(*request.method(), Method::GET | Method::HEAD)
+        && let Some(file) = api.settings.dashboard.get(path, request.headers())
+    {
+        return file;
+    }
+    match auth::identify(&api, &request) {
+        Err(problem) => problem,
+        Ok(_) => Problem::new(Code::NotFound, format_args!("the path {path} does not exist")),
+    }
+    .into_response()
+}
+
+/// The paths on which no method needs credentials.
+static OPEN_PATHS: LazyLock<BTreeSet<&str>> = LazyLock::new(|| {
+    let (open, guarded): (Vec<_>, Vec<_>) = routes().into_iter().partition(|route| route.access == Access::Open);
+    let paths = |routes: Vec<Route>| routes.iter().map(|route| route.endpoint.path).collect::<BTreeSet<_>>();
+    &paths(open) - &paths(guarded)
+});
+
+/// Handles unsupported methods. Except on the paths of probes and documentation, the caller is authenticated first.
+async fn method_not_allowed(State(api): State<Api>, request: Request) -> Problem {
+    let path = request_layer::matched_path(&request).unwrap_or_else(|| request.uri().path());
+    if OPEN_PATHS.contains(path) {
+        return wrong_method_problem(&request);
+    }
+    match auth::identify(&api, &request) {
+        Err(problem) => problem,
+        Ok(_) => wrong_method_problem(&request),
+    }
+}
+
+fn wrong_method_problem(request: &Request) -> Problem {
+    Problem::new(
+        Code::MethodNotAllowed,
+        format_args!("{} is not allowed at {}", request.method(), request.uri().path()),
+    )
+}
+
+#[cfg(test)]
+mod tests;

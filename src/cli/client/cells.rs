@@ -1,0 +1,77 @@
+//! Formats single values for tables and cards. Every text is escaped, and a missing or empty value becomes a dash.
+
+use std::fmt::Display;
+
+use ampora_base::timestamp::parse_rfc3339;
+
+use super::text::escape;
+
+/// The placeholder for a missing value.
+const MISSING: &str = "-";
+/// Length of an abbreviated hash.
+const HASH_CHARS: usize = 12;
+
+/// Formats a value.
+pub(super) fn cell(value: impl Display) -> String {
+    match value.to_string() {
+        text if text.is_empty() => MISSING.to_owned(),
+        text => escape(&text).into_owned(),
+    }
+}
+
+/// Formats a value that may be missing.
+pub(super) fn optional(value: Option<impl Display>) -> String {
+    value.map_or_else(|| MISSING.to_owned(), cell)
+}
+
+/// Formats values as one cell.
+pub(super) fn joined(values: impl IntoIterator<Item = impl Display>, separator: &str) -> String {
+    cell(values.into_iter().map(|value| value.to_string()).collect::<Vec<_>>().join(separator))
+}
+
+/// Formats a flag as `yes` or `no`.
+#[allow(dead_code)]
+pub(super) fn yes_no(flag: bool) -> &'static str {
+    if flag { "yes" } else { "no" }
+}
+
+/// Abbreviates a hash.
+#[allow(dead_code)]
+pub(super) fn short_hash(hash: &str) -> String {
+    cell(hash).chars().take(HASH_CHARS).collect()
+}
+
+/// Formats the age of a timestamp. A future time is shown as "now".
+pub(super) fn age(timestamp: &str, now_ms: u64) -> String {
+    let Some(at_ms) = parse_rfc3339(timestamp) else {
+        return cell(timestamp);
+    };
+    let seconds = now_ms.saturating_sub(at_ms) / 1000;
+    match seconds {
+        0 => "now".to_owned(),
+        1..=119 => format!("{seconds}s ago"),
+        120..=7_199 => format!("{}m ago", seconds / 60),
+        7_200..=172_799 => format!("{}h ago", seconds / 3600),
+        _ => format!("{}d ago", seconds / 86_400),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn missing_and_empty_values_become_a_dash() {
+        assert_eq!([cell(""), optional(None::<u8>), joined([""; 0], ","), age("", 0)], ["-"; 4]);
+        assert_eq!([cell("\u{1b}"), optional(Some(3)), joined(["a", "b"], ",")], ["\\u{1b}", "3", "a,b"]);
+    }
+
+    #[test]
+    fn ages_have_one_unit() {
+        let at = "1970-01-01T00:00:10.000Z";
+        let ages = [0, 119, 120, 7_200, 172_800].map(|seconds| age(at, (10 + seconds) * 1000));
+        assert_eq!(ages, ["now", "119s ago", "2m ago", "2h ago", "2d ago"]);
+        assert_eq!(age(at, 0), "now");
+        assert_eq!(age("soon", 0), "soon");
+    }
+}

@@ -1,0 +1,71 @@
+//! `/enrollment-tokens`: the credentials with which agents connect.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::paging::PageQuery;
+
+endpoints! {
+    /// List enrollment tokens by ID
+    LIST_ENROLLMENT_TOKENS = GET "/api/v1/enrollment-tokens" query(PageQuery) -> EnrollmentTokenList;
+    /// Create an enrollment token
+    CREATE_ENROLLMENT_TOKEN = POST "/api/v1/enrollment-tokens" body(NewEnrollmentToken) -> EnrollmentToken;
+    /// Revoke an enrollment token
+    DELETE_ENROLLMENT_TOKEN = DELETE "/api/v1/enrollment-tokens/{id}";
+}
+
+named_enum! {
+    /// Whether more agents may enroll with a token. A token is `spent` if no uses are left.
+    EnrollmentTokenState {
+        Active = "active",
+        Spent = "spent",
+        Expired = "expired",
+    }
+}
+
+/// A request to create an enrollment token.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewEnrollmentToken {
+    #[schema(pattern = "^[A-Za-z0-9]([A-Za-z0-9 ._@+-]{0,61}[A-Za-z0-9._@+-])?$")]
+    pub name: String,
+    /// Maximum number of distinct agents that may enroll. Unlimited by default.
+    #[schema(minimum = 1)]
+    pub uses: Option<u32>,
+    /// Seconds after which no new agent may enroll. By default the token does not expire.
+    #[schema(minimum = 1, maximum = 315_360_000)]
+    pub ttl_seconds: Option<u64>,
+    /// Server labels for the agents that enroll with this token.
+    pub labels: Option<BTreeMap<String, String>>,
+}
+
+/// A page of enrollment tokens, sorted by ID.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct EnrollmentTokenList {
+    pub applied_index: u64,
+    pub r#continue: Option<String>,
+    pub items: Vec<EnrollmentToken>,
+}
+
+/// An enrollment token.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct EnrollmentToken {
+    pub created_at: String,
+    /// The name of the creator's token.
+    pub created_by: Arc<str>,
+    pub expires_at: Option<String>,
+    pub id: Arc<str>,
+    pub labels: BTreeMap<Arc<str>, Arc<str>>,
+    pub name: Arc<str>,
+    pub state: EnrollmentTokenState,
+    /// The secret. Returned only on creation, and not when the request is replayed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub token: Option<String>,
+    /// The number of agents enrolled with this token.
+    pub used: u32,
+    pub uses: Option<u32>,
+}

@@ -1,0 +1,25 @@
+//! The REST API as types: its endpoints, their requests and responses, and a client.
+//!
+//! The server, the command line, the links between regions and the tests all use this crate. It depends on no other
+//! crate of the server.
+//!
+//! A resource has one module, which declares its [endpoints](endpoint::Endpoint) and their types. The comments on
+//! endpoints, types and fields are their descriptions in the OpenAPI document. Times are texts in RFC 3339 format.
+//!
+//! A client may be older or newer than the node that it calls. Responses therefore ignore unknown fields, an enum keeps
+//! an unknown name, and a field that is added after a release must be optional. Requests reject unknown fields.
+#![expect(missing_docs, reason = "a field has no description if its name says everything")]
+
+#[macro_use]
+pub mod endpoint;
+#[macro_use]
+mod named_enum;
+
+pub mod client;
+pub mod paging;
+pub mod problem;
+
+pub mod about;
+pub mod enrollment_tokens;
+pub mod regions;
+pub mod tokens;

@@ -1,0 +1,66 @@
+//! `/tokens`: the credentials for this API.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::paging::PageQuery;
+
+endpoints! {
+    /// List API tokens by ID
+    LIST_TOKENS = GET "/api/v1/tokens" query(PageQuery) -> TokenList;
+    /// Create an API token
+    CREATE_TOKEN = POST "/api/v1/tokens" body(NewToken) -> Token;
+    /// Revoke an API token immediately
+    DELETE_TOKEN = DELETE "/api/v1/tokens/{id}";
+}
+
+named_enum! {
+    /// What a caller may do. Each role includes the ones before it.
+    Role {
+        Viewer = "viewer",
+        Operator = "operator",
+        Admin = "admin",
+    }
+}
+
+/// A request to create an API token.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewToken {
+    /// The name that identifies the actor in logs and audit records.
+    #[schema(pattern = "^[A-Za-z0-9]([A-Za-z0-9 ._@+-]{0,61}[A-Za-z0-9._@+-])?$")]
+    pub name: String,
+    pub role: Role,
+    /// The lifetime in seconds. By default the token does not expire.
+    #[schema(minimum = 1, maximum = 315_360_000)]
+    pub ttl_seconds: Option<u64>,
+}
+
+/// A page of tokens, by id.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct TokenList {
+    pub applied_index: u64,
+    pub r#continue: Option<String>,
+    pub items: Vec<Token>,
+}
+
+/// An API token.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Token {
+    /// The number of browsers that are signed in with the token.
+    pub browser_sessions: usize,
+    pub created_at: String,
+    /// The name of the creator's token; null for the initial token.
+    pub created_by: Option<Arc<str>>,
+    pub expired: bool,
+    pub expires_at: Option<String>,
+    pub id: Arc<str>,
+    pub name: Arc<str>,
+    pub role: Role,
+    /// The secret. Returned only on creation, and not when the request is replayed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub token: Option<String>,
+}
