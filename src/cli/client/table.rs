@@ -2,7 +2,10 @@
 
 use std::fmt::Display;
 
-use super::cells::cell;
+use ampora_rest::regions::MissingRegion;
+
+use super::cells::{cell, optional};
+use super::regions::scope::missing_regions_lines;
 use super::text::{RenderOptions, table};
 
 /// A table with one row for each item.
@@ -11,11 +14,28 @@ pub(super) struct Table<'a, T> {
     is_wide: bool,
     headings: Vec<&'static str>,
     rows: Vec<Vec<String>>,
+    /// The regions that did not respond, if the list was requested with `--region`.
+    incomplete: Option<&'a [MissingRegion]>,
 }
 
 impl<'a, T> Table<'a, T> {
     pub(super) fn new(items: &'a [T], options: &RenderOptions) -> Self {
-        Self { items, is_wide: options.is_wide, headings: Vec::new(), rows: vec![Vec::new(); items.len()] }
+        let rows = vec![Vec::new(); items.len()];
+        Self { items, is_wide: options.is_wide, headings: Vec::new(), rows, incomplete: None }
+    }
+
+    /// Adds the column `CLUSTER`, and a line for each region that did not respond. Only a list that was requested with
+    /// `--region` has the field `incomplete`; without it, the table stays as it is.
+    #[allow(dead_code)]
+    pub(super) fn regions<V: Display>(
+        self,
+        incomplete: Option<&'a [MissingRegion]>,
+        region: impl Fn(&'a T) -> Option<V>,
+    ) -> Self {
+        match incomplete {
+            Some(_) => Self { incomplete, ..self }.column("CLUSTER", |item| optional(region(item))),
+            None => self,
+        }
     }
 
     /// Adds a column.
@@ -34,6 +54,9 @@ impl<'a, T> Table<'a, T> {
 
     /// Formats the table, or `empty_text` if it has no rows. Lines are not wrapped, so that UIDs can be copied.
     pub(super) fn render(self, empty_text: &str) -> String {
-        table(&self.headings, self.rows, empty_text)
+        match self.incomplete {
+            Some(missing) => table(&self.headings, self.rows, "nothing found") + &missing_regions_lines(missing),
+            None => table(&self.headings, self.rows, empty_text),
+        }
     }
 }

@@ -1,6 +1,8 @@
 //! Implements `--region`, which directs a command to another cluster (a region) or to all of them, and formats
 //! responses that combine several clusters.
 
+use ampora_rest::regions::MissingRegion;
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::CliError;
@@ -42,12 +44,17 @@ impl CommandContext {
 }
 
 /// Returns one line for each region whose data is missing from a response.
-pub(in crate::client) fn missing_regions_text(response: &Value) -> String {
-    let lines = items(response, "incomplete").iter().map(|missing| {
-        let [region, since, reason] = ["/region", "/since", "/reason"].map(|pointer| cell(missing, pointer));
+pub(in crate::client) fn missing_regions_lines(incomplete: &[MissingRegion]) -> String {
+    let lines = incomplete.iter().map(|MissingRegion { region, since, reason }| {
+        let [region, since, reason] = [&**region, since, reason].map(crate::client::cells::cell);
         format!("incomplete: {region} has been unreachable since {since}: {reason}\n")
     });
     lines.collect()
+}
+
+/// Like [`missing_regions_lines`], for a response of any type.
+pub(in crate::client) fn missing_regions_text(response: &Value) -> String {
+    missing_regions_lines(&Vec::deserialize(&response["incomplete"]).unwrap_or_default())
 }
 
 /// Formats the rows of a list. With `--region`, adds a cluster column and lists the regions that did not respond.
