@@ -176,7 +176,8 @@ mod tests {
 
     #[test]
     fn list() {
-        assert_snapshot!(rendered(LIST, &TokenList { applied_index: 7, r#continue: None, items: tokens() }));
+        let list = TokenList { applied_index: 7, r#continue: None, items: tokens() };
+        assert_snapshot!(rendered(LIST, &list));
     }
 
     #[test]
