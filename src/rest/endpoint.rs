@@ -203,6 +203,20 @@ impl Request {
         self.query.extend(value.map(|value| (name.to_owned(), value)));
     }
 
+    /// Returns a copy in which a query parameter is set or removed. The parameters are sorted.
+    #[must_use]
+    pub fn with(&self, name: &str, value: Option<&str>) -> Self {
+        let mut changed = self.clone();
+        changed.set(name, value.map(str::to_owned));
+        changed.query.sort();
+        changed
+    }
+
+    /// Returns the first value of a query parameter.
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.query.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_str())
+    }
+
     fn add_query(&mut self, query: serde_json::Value) {
         for (name, value) in query.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null()) {
             self.set(name, Some(value.as_str().map_or_else(|| value.to_string(), str::to_owned)));
@@ -213,7 +227,8 @@ impl Request {
     pub fn target(&self) -> String {
         match url::form_urlencoded::Serializer::new(String::new()).extend_pairs(&self.query).finish() {
             query if query.is_empty() => self.path.clone(),
-            query => format!("{}?{query}", self.path),
+            // Leave commas unescaped, because lists of UIDs could otherwise exceed the maximum URI length.
+            query => format!("{}?{}", self.path, query.replace("%2C", ",")),
         }
     }
 

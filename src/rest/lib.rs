@@ -20,6 +20,13 @@ pub mod paging;
 pub mod problem;
 
 pub mod about;
+pub mod between_regions;
+pub mod capacity;
+pub mod cluster;
 pub mod enrollment_tokens;
+pub mod join;
+pub mod probes;
 pub mod regions;
+pub mod session;
+pub mod snapshots;
 pub mod tokens;

@@ -20,7 +20,7 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use serde::de::DeserializeOwned;
 
 use crate::Api;
-use crate::http::auth::Caller;
+use crate::http::auth::{Caller, grant};
 use crate::http::backend::Committed;
 use crate::http::idempotency::{self, idempotency};
 use crate::http::problem::{Code, Problem, ProblemDetail};
@@ -195,7 +195,7 @@ impl WriteRequest {
             api.backend.random(),
         )?;
         Ok(WriteRequest {
-            calling_cluster: crate::resources::regions::calling_cluster(&caller),
+            calling_cluster: grant::calling_cluster(&caller),
             headers: parts.headers,
             body,
             origin: Origin {
@@ -347,4 +347,9 @@ pub(crate) fn parse_time_parameter(text: &str, pointer: &str) -> Result<u64, Pro
         let detail = "the time must be in RFC 3339 format, such as 2026-11-24T17:00:00Z";
         Problem::at(Code::InvalidParameter, pointer, detail)
     })
+}
+
+/// Returns the error for a query parameter that breaks a rule.
+pub(crate) fn invalid_parameter(name: &str, rule: &str) -> Problem {
+    Problem::at(Code::InvalidParameter, format!("/query/{name}"), format_args!("{name} {rule}"))
 }

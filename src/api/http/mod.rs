@@ -2,6 +2,7 @@
 
 pub mod auth;
 pub mod backend;
+pub(crate) mod blocking;
 pub(crate) mod body_limiter;
 pub(crate) mod browser;
 pub(crate) mod dashboard;
@@ -9,6 +10,7 @@ pub(crate) mod extract;
 pub(crate) mod freshness;
 pub mod hosts;
 pub mod idempotency;
+pub(crate) mod index;
 pub mod paging;
 pub(crate) mod precondition;
 pub mod problem;
@@ -17,3 +19,4 @@ pub(crate) mod reject;
 pub(crate) mod request_layer;
 pub(crate) mod route;
 pub mod settings;
+pub(crate) mod state;

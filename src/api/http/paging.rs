@@ -144,11 +144,24 @@ impl PageRequest {
         Ok(Some(body[2 + FILTER_HASH_BYTES..].to_vec()))
     }
 
+    /// Like [`Self::after`], for a list whose keys are texts.
+    pub(crate) fn after_id(&self, token: Option<&str>) -> Result<Option<String>, Problem> {
+        self.after(token)?.map(|key| String::from_utf8(key).map_err(|_| self.invalid_token())).transpose()
+    }
+
     /// Returns the error for a malformed key, which only a forged token can contain.
     #[must_use]
     pub fn invalid_token(&self) -> Problem {
         Problem::at(Code::ContinueInvalid, "/query/continue", "the token is malformed")
     }
+}
+
+/// The keys of the items of a page. List handlers that accept `region` add this extension to their response.
+#[derive(Clone, Debug)]
+pub(crate) struct PageKeys {
+    pub(crate) page: PageRequest,
+    /// Two keys per item: the sort key for merging the regions' pages, and the key for the item's `continue` token.
+    pub(crate) keys: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
 /// Returns the first `N` bytes of a digest.

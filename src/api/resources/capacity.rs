@@ -1,23 +1,22 @@
 //! `GET /capacity`: reports the usage and limit of each resource, for the node that is closest to the limit.
 
 use ampora_cluster::peer::Reading;
+use ampora_rest::capacity::{Capacity, CapacityItem, CapacityUnit, SHOW_CAPACITY, UnmeasuredNode};
+use ampora_rest::paging::NoQuery;
 use axum::Json;
 use axum::extract::State;
-use serde::Serialize;
-use utoipa::ToSchema;
 
 use crate::Api;
 use crate::http::backend::ProposeError;
 use crate::http::extract::QueryParams;
 use crate::http::problem::{Code, Problem};
+use crate::http::route::{Route, VIEWER};
 use crate::resources::backup_age::BackupAge;
-use crate::resources::cluster::NoQuery;
-use crate::router::legacy::Operation;
 
 /// A limited resource; see [`CapacityItem`].
 struct Resource {
     name: &'static str,
-    unit: &'static str,
+    unit: CapacityUnit,
     knob: &'static str,
     advice: &'static str,
 }
@@ -25,119 +24,83 @@ struct Resource {
 const RESOURCES: &[Resource] = &[
     Resource {
         name: "sessions",
-        unit: "sessions",
+        unit: CapacityUnit::Sessions,
         knob: "opamp.max_connections",
         advice: "Raise it together with the open-file limit, or add nodes.",
     },
     Resource {
         name: "agents",
-        unit: "agents",
+        unit: CapacityUnit::Agents,
         knob: "agents.max",
         advice: "Raise it, or lower agents.forget_after_seconds.",
     },
     Resource {
         name: "memory",
-        unit: "bytes",
+        unit: CapacityUnit::Bytes,
         knob: "node.memory_limit_bytes",
         advice: "Give the node more memory. More nodes spread sessions, but not records.",
     },
     Resource {
         name: "files",
-        unit: "files",
+        unit: CapacityUnit::Files,
         knob: "LimitNOFILE",
         advice: "Raise the open-file limit of the process, or add nodes.",
     },
     Resource {
         name: "log",
-        unit: "entries",
+        unit: CapacityUnit::Entries,
         knob: "cluster.log_max_entries",
         advice: "Repair or remove the member that lags. Above the limit, it needs a snapshot.",
     },
     Resource {
         name: "disk",
-        unit: "bytes",
+        unit: CapacityUnit::Bytes,
         knob: "node.data_dir",
         advice: "Enlarge the disk, or lower history.spool_max_bytes.",
     },
     Resource {
         name: "report_lag",
-        unit: "seconds",
+        unit: CapacityUnit::Seconds,
         knob: "nodes",
         advice: "Look for agents in a crash loop and for a slow disk. Otherwise, add nodes.",
     },
     Resource {
         name: "postgres_lag",
-        unit: "seconds",
+        unit: CapacityUnit::Seconds,
         knob: "history.spool_max_bytes",
         advice: "Repair or enlarge Postgres. A larger spool bridges a longer outage.",
     },
     Resource {
         name: "postgres_connections",
-        unit: "connections",
+        unit: CapacityUnit::Connections,
         knob: "postgres.max_pool_size",
         advice: "Lower it, or raise max_connections in Postgres.",
     },
     Resource {
         name: "clock_skew",
-        unit: "seconds",
+        unit: CapacityUnit::Seconds,
         knob: "NTP",
         advice: "Synchronize the clocks of this node and of the one that answered.",
     },
     Resource {
         name: "backup_age",
-        unit: "seconds",
+        unit: CapacityUnit::Seconds,
         knob: "backup.interval_seconds",
         advice: "Set backup.directory or backup.s3. The holder of the backup lease logs failures.",
     },
 ];
 
-/// The resource usage of the cluster, compared with its limits.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Capacity {
-    /// One item for each resource.
-    items: Vec<CapacityItem>,
-    /// The members that did not report their usage, and so are not included in `items`.
-    incomplete: Vec<UnmeasuredNode>,
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(SHOW_CAPACITY, VIEWER, show)
+            .tag("cluster")
+            .description("Asks every member and waits at most four seconds. Also works without a leader.")
+            .returns(200, "The usage of each resource")
+            .errors(&[Code::Unavailable]),
+    ]
 }
 
-/// The usage of a resource. The numbers are null if the resource is not configured or cannot be measured.
-#[derive(Debug, Serialize, ToSchema)]
-struct CapacityItem {
-    #[schema(example = "sessions")]
-    name: &'static str,
-    used: Option<u64>,
-    limit: Option<u64>,
-    /// The unit of `used` and `limit`.
-    unit: &'static str,
-    /// `used` divided by `limit`. It can exceed 1.
-    share: Option<f64>,
-    /// The node that reported the highest share.
-    node_id: Option<u64>,
-    /// The configuration key or other setting that affects this resource.
-    knob: &'static str,
-    /// The recommended action if `share` is high.
-    advice: &'static str,
-}
-
-/// A member that did not report its usage.
-#[derive(Debug, Serialize, ToSchema)]
-struct UnmeasuredNode {
-    node_id: u64,
-    reason: String,
-}
-
-/// Returns the OpenAPI operation of this module.
-pub(crate) fn operation() -> Operation {
-    Operation::get("/api/v1/capacity", "show_capacity", "Compare resource usage with its limits")
-        .tag("cluster")
-        .description("Asks every member and waits at most four seconds. Also works without a leader.")
-        .query::<NoQuery>()
-        .response::<Capacity>(200, "The usage of each resource")
-        .errors(&[Code::Unavailable])
-}
-
-/// `GET /capacity`.
-pub(crate) async fn show(
+async fn show(
     State(api): State<Api>,
     QueryParams(NoQuery {}): QueryParams<NoQuery>,
 ) -> Result<Json<Capacity>, Problem> {
@@ -164,13 +127,13 @@ fn highest_usage(resource: &Resource, readings: &[(Option<u64>, Reading)]) -> Ca
         readings.iter().filter(|(_, reading)| reading.name == resource.name).map(|(node, reading)| (*node, reading));
     let (node_id, highest) = readings.max_by(|a, b| share_of(a.1).total_cmp(&share_of(b.1))).unzip();
     CapacityItem {
-        name: resource.name,
+        name: resource.name.to_owned(),
         used: highest.map(|reading| reading.used),
         limit: highest.map(|reading| reading.limit),
-        unit: resource.unit,
+        unit: resource.unit.clone(),
         share: highest.map(share_of),
         node_id: node_id.flatten(),
-        knob: resource.knob,
-        advice: resource.advice,
+        knob: resource.knob.to_owned(),
+        advice: resource.advice.to_owned(),
     }
 }

@@ -24,13 +24,14 @@ use http::StatusCode;
 use serde_json::json;
 
 use crate::Api;
+use crate::http::auth::generate_secret;
 use crate::http::backend::{Now, View};
 use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use crate::http::paging::{ListKind, PageRequest, take};
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::outcome_error;
 use crate::http::route::{ADMIN, OPERATOR, Route};
-use crate::resources::tokens::{TokenExpiry, decode_after_id, generate_secret, validate_token_name};
+use crate::resources::tokens::{TokenExpiry, validate_token_name};
 
 /// Labels as they are stored: pairs of key and value, sorted by key.
 type Labels = Vec<(Arc<str>, Arc<str>)>;
@@ -60,7 +61,7 @@ async fn list(
     QueryParams(query): QueryParams<PageQuery>,
 ) -> Result<Json<EnrollmentTokenList>, Problem> {
     let page = PageRequest::new(ListKind::EnrollmentTokens, query.limit.as_deref(), &[])?;
-    let after = decode_after_id(&page, query.r#continue.as_deref())?;
+    let after = page.after_id(query.r#continue.as_deref())?;
     let view = api.backend.view();
     let now = api.backend.now();
     let tokens = view.fleet.enrollment_tokens(after.as_deref());

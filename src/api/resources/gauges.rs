@@ -27,7 +27,7 @@ const TIME_DIVISOR: u64 = 10;
 /// Limits how often the gauges are computed. Holds the earliest time of the next computation, in milliseconds since
 /// boot.
 #[derive(Debug, Default)]
-pub(crate) struct Sampler(tokio::sync::Mutex<u64>);
+struct Sampler(tokio::sync::Mutex<u64>);
 
 /// The totals from one scan of the fleet.
 #[derive(Debug, Default)]
@@ -50,7 +50,8 @@ struct GaugeCounts {
 
 /// Updates all sampled gauges, unless they were updated too recently.
 pub(crate) async fn sample(api: &Api) {
-    let mut next_ms = api.gauge_sampler.0.lock().await;
+    let sampler = api.state::<Sampler>();
+    let mut next_ms = sampler.0.lock().await;
     let began_ms = api.backend.now().boot_ms;
     if began_ms < *next_ms {
         return;

@@ -14,7 +14,6 @@ pub(crate) mod events;
 pub(crate) mod findings;
 pub(crate) mod gauges;
 pub(crate) mod groups;
-pub(crate) mod live;
 pub(crate) mod onboarding;
 pub(crate) mod probes;
 pub(crate) mod regions;
@@ -28,6 +27,14 @@ use crate::http::route::Route;
 
 /// Returns the routes of all resources.
 pub(crate) fn routes() -> Vec<Route> {
-    let resources = [enrollment_tokens::routes(), tokens::routes()];
+    let resources = [
+        capacity::routes(),
+        cluster::routes(),
+        enrollment_tokens::routes(),
+        probes::routes(),
+        regions::routes(),
+        session::routes(),
+        tokens::routes(),
+    ];
     resources.into_iter().flatten().collect()
 }

@@ -1,93 +1,58 @@
 //! `/health/*` and `/metrics`: monitoring endpoints, which by default require no token.
 
+use ampora_rest::probes::{
+    HealthReport, HealthStatus, LIVE, Liveness, METRICS, READY, STARTUP, SubsystemReport, Subsystems,
+};
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
-use serde::Serialize;
-use utoipa::ToSchema;
 
 use crate::Api;
-use crate::http::auth;
+use crate::http::auth::{self, Access};
 use crate::http::backend::{NodeHealth, SubsystemHealth, SubsystemState};
 use crate::http::problem::{Code, Problem};
+use crate::http::route::Route;
 use crate::resources::backup_age::BackupAge;
-use crate::router::legacy::Operation;
 
 /// Prometheus' text format.
 const METRICS_TYPE: &str = "text/plain; version=0.0.4";
 
-/// The response of the liveness probe.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Liveness {
-    /// Always `ok`.
-    status: &'static str,
-}
-
-/// The health of a node.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct HealthReport {
-    parts: Subsystems,
-    /// `starting`, or the worst status of any subsystem.
-    #[schema(example = "ok")]
-    status: &'static str,
-}
-
-/// The health of each subsystem.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Subsystems {
-    history: SubsystemReport,
-    opamp: SubsystemReport,
-    raft: SubsystemReport,
-    storage: SubsystemReport,
-}
-
-/// The health of one subsystem.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct SubsystemReport {
-    /// The cause of a degraded or failed status; otherwise empty.
-    reason: String,
-    /// `ok`, `degraded` or `failed`.
-    #[schema(example = "ok")]
-    status: &'static str,
-}
-
-/// Returns the OpenAPI operations of this module.
-pub(crate) fn operations() -> Vec<Operation> {
+pub(super) fn routes() -> Vec<Route> {
     vec![
-        Operation::get("/health/live", "live", "Check liveness").response::<Liveness>(200, "The process is responsive"),
-        Operation::get("/health/ready", "ready", "Check whether the node can serve agents")
+        Route::new(LIVE, Access::Open, live).returns(200, "The process is responsive"),
+        Route::new(READY, Access::Open, ready)
             .description(
                 "Returns 503 only during startup or if a subsystem has failed. Postgres failures \
              count as `degraded`. Reasons include the Postgres address only for authenticated \
              callers.",
             )
-            .response::<HealthReport>(200, "The node is ready")
-            .response::<HealthReport>(503, "The node is not ready"),
-        Operation::get("/health/startup", "startup", "Check whether startup is complete")
-            .response::<HealthReport>(200, "Startup is complete")
-            .response::<HealthReport>(503, "The node is starting"),
-        Operation::get("/metrics", "metrics", "Get Prometheus metrics")
+            .returns(200, "The node is ready")
+            .returns(503, "The node is not ready"),
+        Route::new(STARTUP, Access::Open, startup)
+            .returns(200, "Startup is complete")
+            .returns(503, "The node is starting"),
+        Route::new(METRICS, Access::Open, metrics)
             .description("With `metrics.auth: token`, a token of any role is required.")
             .response_as::<String>(200, "text/plain", "Prometheus' text format 0.0.4")
             .errors(&[Code::TooManyAttempts, Code::Unauthenticated]),
     ]
 }
 
-/// `GET /health/live`: always succeeds.
-pub(crate) async fn live() -> Json<Liveness> {
-    Json(Liveness { status: "ok" })
+/// Always succeeds.
+async fn live() -> Json<Liveness> {
+    Json(Liveness { status: "ok".to_owned() })
 }
 
-/// `GET /health/ready`: returns 503 only during startup or if a subsystem has failed.
-pub(crate) async fn ready(State(api): State<Api>, request: Request) -> Response {
+/// Returns 503 only during startup or if a subsystem has failed.
+async fn ready(State(api): State<Api>, request: Request) -> Response {
     let health = health_for_caller(&api, &request);
     let is_ready = health.started && worst_state(&health) != SubsystemState::Failed;
     probe_response(&health, is_ready)
 }
 
-/// `GET /health/startup`: returns 503 until startup is complete.
-pub(crate) async fn startup(State(api): State<Api>, request: Request) -> Response {
+/// Returns 503 until startup is complete.
+async fn startup(State(api): State<Api>, request: Request) -> Response {
     let health = health_for_caller(&api, &request);
     probe_response(&health, health.started)
 }
@@ -127,8 +92,7 @@ fn anonymize(reason: &str) -> String {
     parts.collect()
 }
 
-/// `GET /metrics`.
-pub(crate) async fn metrics(State(api): State<Api>, request: Request) -> Result<Response, Problem> {
+async fn metrics(State(api): State<Api>, request: Request) -> Result<Response, Problem> {
     if api.settings.metrics_need_token {
         auth::identify(&api, &request)?;
     }
@@ -140,7 +104,7 @@ pub(crate) async fn metrics(State(api): State<Api>, request: Request) -> Result<
 fn probe_response(health: &NodeHealth, is_passing: bool) -> Response {
     let status = if is_passing { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let status_name = match (health.started, worst_state(health)) {
-        (false, _) => "starting",
+        (false, _) => HealthStatus::Starting,
         (true, state) => state_name(state),
     };
     let body = HealthReport {
@@ -167,10 +131,10 @@ fn subsystem_report(subsystem: &SubsystemHealth) -> SubsystemReport {
     SubsystemReport { reason: subsystem.reason.clone(), status: state_name(subsystem.state) }
 }
 
-fn state_name(state: SubsystemState) -> &'static str {
+fn state_name(state: SubsystemState) -> HealthStatus {
     match state {
-        SubsystemState::Ok => "ok",
-        SubsystemState::Degraded => "degraded",
-        SubsystemState::Failed => "failed",
+        SubsystemState::Ok => HealthStatus::Ok,
+        SubsystemState::Degraded => HealthStatus::Degraded,
+        SubsystemState::Failed => HealthStatus::Failed,
     }
 }

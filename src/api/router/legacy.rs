@@ -104,14 +104,9 @@ fn operations() -> Vec<Operation> {
         groups::operations(),
         rollouts::operations(),
         dispatches::operations(),
-        vec![capacity::operation()],
-        cluster::operations(),
-        regions::operations(),
         activity::operations(),
         audit::operations(),
         onboarding::operations(),
-        session::operations(),
-        probes::operations(),
     ]
     .into_iter()
     .flatten()
@@ -128,7 +123,6 @@ fn table() -> Vec<Entry> {
         read("/api/v1/agents/{uid}/components", get(agents::components)),
         read("/api/v1/agents/{uid}/effective-config", get(agents::effective_config)),
         read("/api/v1/agents/{uid}/health", get(agents::health)),
-        read("/api/v1/cluster", get(cluster::show)),
         read("/api/v1/configurations", get(configurations::list)),
         read("/api/v1/configurations/{name}", get(configurations::show)),
         read("/api/v1/configurations/{name}/versions/{version}", get(configurations::version)),
@@ -146,13 +140,8 @@ fn table() -> Vec<Entry> {
     routes.extend(management_routes());
     routes.extend(rollout_routes());
     routes.extend(live_view_routes());
-    routes.extend(snapshot_routes());
-    routes.extend(cluster_routes());
-    routes.extend(region_routes());
     routes.push(read("/api/v1/groups/{name}/preview", get(groups::preview)));
     routes.extend(access_routes());
-    routes.extend(session_routes());
-    routes.extend(probe_routes());
     routes
 }
 
@@ -215,70 +204,7 @@ fn rollout_routes() -> Vec<Entry> {
     ]
 }
 
-/// Returns the routes for backups.
-fn snapshot_routes() -> Vec<Entry> {
-    let admin_route = |method, path, handler| entry(method, path, ADMIN, handler);
-    vec![
-        admin_route(Method::POST, "/api/v1/cluster/snapshots", post(cluster::snapshots::take)),
-        admin_route(Method::GET, "/api/v1/cluster/snapshots/{id}", get(cluster::snapshots::read)),
-    ]
-}
-
-/// Returns the routes for membership, leadership, leases and sessions.
-fn cluster_routes() -> Vec<Entry> {
-    let read = |path, handler| entry(Method::GET, path, VIEWER, handler);
-    let admin_route = |method, path, handler| entry(method, path, ADMIN, handler);
-    vec![
-        read("/api/v1/capacity", get(capacity::show)),
-        read("/api/v1/cluster/leases", get(cluster::leases::list)),
-        read("/api/v1/cluster/sessions", get(cluster::sessions::list)),
-        admin_route(Method::POST, "/api/v1/cluster/join-tokens", post(cluster::join::create_token)),
-        admin_route(Method::GET, "/api/v1/cluster/join-tokens", get(cluster::join_tokens::list)),
-        admin_route(Method::DELETE, "/api/v1/cluster/join-tokens/{id}", delete(cluster::join_tokens::delete)),
-        admin_route(Method::POST, "/api/v1/cluster/join", post(cluster::join::join)),
-        admin_route(Method::POST, "/api/v1/cluster/members", post(cluster::members::set_role)),
-        admin_route(Method::DELETE, "/api/v1/cluster/members/{id}", delete(cluster::members::remove)),
-        admin_route(Method::POST, "/api/v1/cluster/leader", post(cluster::leader::transfer)),
-        admin_route(Method::POST, "/api/v1/cluster/feature-level", post(cluster::leader::finalize)),
-    ]
-}
-
-/// Returns the routes for browser sessions.
-fn session_routes() -> Vec<Entry> {
-    let (path, links) = ("/api/v1/session", "/api/v1/session/links");
-    vec![
-        entry(Method::POST, path, Open, post(session::sign_in)),
-        entry(Method::GET, path, VIEWER, get(session::show)),
-        entry(Method::DELETE, path, VIEWER, delete(session::sign_out)),
-        entry(Method::POST, links, VIEWER, post(session::create_link)),
-    ]
-}
-
 /// Returns the routes for API tokens, enrollment tokens and onboarding.
 fn access_routes() -> Vec<Entry> {
     vec![entry(Method::GET, "/api/v1/onboarding/{kind}", VIEWER, get(onboarding::show))]
-}
-
-/// Returns the routes for probes and metrics, which can also be served on the separate address `metrics.listen`.
-fn probe_routes() -> Vec<Entry> {
-    let open = |path, handler| entry(Method::GET, path, Open, handler);
-    vec![
-        open("/health/live", get(probes::live)),
-        open("/health/ready", get(probes::ready)),
-        open("/health/startup", get(probes::startup)),
-        open("/metrics", get(probes::metrics)),
-    ]
-}
-
-/// Returns the routes that manage regions and invitations.
-fn region_routes() -> [Entry; 6] {
-    let admin = |method, path, handler| entry(method, path, ADMIN, handler);
-    [
-        entry(Method::GET, "/api/v1/regions", VIEWER, get(regions::manage::list)),
-        admin(Method::POST, "/api/v1/regions", post(regions::manage::add)),
-        admin(Method::DELETE, "/api/v1/regions/{name}", delete(regions::manage::remove)),
-        admin(Method::GET, "/api/v1/regions/invitations", get(regions::invitations::list)),
-        admin(Method::POST, "/api/v1/regions/invitations", post(regions::invitations::create)),
-        admin(Method::DELETE, "/api/v1/regions/invitations/{name}", delete(regions::invitations::revoke)),
-    ]
 }

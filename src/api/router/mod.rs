@@ -4,6 +4,7 @@ pub(crate) mod legacy;
 pub(crate) mod openapi;
 #[cfg(test)]
 mod paging_tests;
+mod region_server;
 #[cfg(test)]
 mod secrets_tests;
 pub(crate) mod serve;
@@ -19,12 +20,13 @@ use axum::routing::get;
 use http::Method;
 
 use crate::Api;
+use crate::http::auth::ticket::Ticket;
 use crate::http::auth::{self, Access, Caller};
 use crate::http::extract::ClientAddr;
 use crate::http::problem::{Code, Problem};
 use crate::http::request_layer::{self, RequestPermit};
 use crate::http::route::{AcrossRegions, Route, VIEWER};
-use crate::resources::{self, regions, session};
+use crate::resources::{self, regions};
 
 /// Returns all routes of the admin listener.
 pub(crate) fn routes() -> Vec<Route> {
@@ -60,7 +62,7 @@ pub fn admin_and_metrics(api: Api) -> (Router, Router) {
 }
 
 /// Returns a router in which each route authenticates and authorizes its caller.
-pub(crate) fn guarded_router(api: &Api, routes: Vec<Route>) -> Router<Api> {
+fn guarded_router(api: &Api, routes: Vec<Route>) -> Router<Api> {
     let mut router = Router::new();
     for route in routes {
         let guard = middleware::from_fn_with_state((api.clone(), route.access, route.across_regions), guard);
@@ -87,7 +89,7 @@ async fn guard(
         return next.run(request).await;
     };
     let client = request.extensions().get::<ClientAddr>().copied();
-    if let Some((ticket, client)) = session::Ticket::from_cookie(&api, request.headers()).zip(client) {
+    if let Some((ticket, client)) = Ticket::from_cookie(&api, request.headers()).zip(client) {
         ticket.catch_up(&api, client).await;
     }
     let caller = match auth::identify(&api, &request) {

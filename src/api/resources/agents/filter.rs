@@ -9,6 +9,7 @@ use ampora_raft::selector::Selector;
 use ampora_view::redact;
 
 use super::parse_selector;
+use crate::http::extract::invalid_parameter;
 use crate::http::problem::{Code, Problem};
 
 /// The maximum number of items in `uids`.
@@ -64,9 +65,4 @@ pub(crate) fn parse_uids(text: &str) -> Result<BTreeSet<InstanceUid>, Problem> {
     let uids = split_list(Some(text), "uids", UIDS_MAX)?.into_iter().map(InstanceUid::parse_str);
     let uids: Result<_, _> = uids.collect();
     uids.map_err(|_| invalid_parameter("uids", "is a comma-separated list of UUIDs"))
-}
-
-/// Returns the error for a query parameter that breaks a rule.
-pub(crate) fn invalid_parameter(name: &str, rule: &str) -> Problem {
-    Problem::at(Code::InvalidParameter, format!("/query/{name}"), format_args!("{name} {rule}"))
 }

@@ -15,16 +15,18 @@ use axum::{Extension, Json};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::filter::{invalid_parameter, parse_uids, query_filter, split_list};
+use super::faults::FaultCache;
+use super::filter::{parse_uids, query_filter, split_list};
 use super::past::{self, PastAgentList};
 use super::response::{Agent, AgentPresenter};
 use super::{authorize_selector, parse_selector};
 use crate::Api;
 use crate::http::backend::View;
+use crate::http::extract::invalid_parameter;
 use crate::http::extract::{QueryParams, ReadRequest};
+use crate::http::paging::PageKeys;
 use crate::http::paging::{ListKind, PageRequest, take};
 use crate::http::problem::Problem;
-use crate::resources::regions::PageKeys;
 
 /// The maximum number of label keys in the query parameter `labels`.
 const LABELS_MAX: usize = 32;
@@ -245,7 +247,7 @@ async fn list_current(api: &Api, query: &AgentListQuery, role: Role) -> Result<(
             let full = presenter.agent_in_state(&agent.record, agent.state);
             return AgentItem::Full(Box::new(full.redacted_for(role)));
         }
-        let mut row = AgentRow::of(agent, role, api.live.faults.get(&agent.record));
+        let mut row = AgentRow::of(agent, role, api.state::<FaultCache>().get(&agent.record));
         row.last_seen = Some(presenter.last_seen(&agent.record).0);
         row.labels.extend(labels.iter().filter_map(|key| {
             let value = Key::named(key).value(agent.visible_to(role))??;

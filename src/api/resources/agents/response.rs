@@ -16,6 +16,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::failure;
+use super::faults::FaultCache;
 use crate::Api;
 use crate::http::backend::{LastSeen, Presence, View};
 use crate::resources::groups::WouldChange;
@@ -146,7 +147,7 @@ impl<'a> AgentPresenter<'a> {
                 agents_by_owner.entry(session.node).or_default().push(record.uid);
             }
         }
-        let faults = &self.api.live.faults;
+        let faults = self.api.state::<FaultCache>();
         let load_faults = faults.load(self.api, faults.missing(records.iter()));
         (self.remote_last_seen, ()) = tokio::join!(self.api.backend.last_seen(agents_by_owner), load_faults);
     }
@@ -207,7 +208,7 @@ impl<'a> AgentPresenter<'a> {
                 healthy: health.healthy,
                 status: redact::shared(&health.status),
                 last_error: redact::shared(&health.last_error),
-                component: self.api.live.faults.get(record),
+                component: self.api.state::<FaultCache>().get(record),
                 hint: failure::health_hint(record.uid, &health.last_error),
                 since: rfc3339(health.since_ms),
             }),

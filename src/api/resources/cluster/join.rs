@@ -13,20 +13,19 @@ use ampora_raft::ids::NodeId;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{CreateJoinToken, Proposal};
 use ampora_raft::records;
+use ampora_rest::join::{CREATE_JOIN_TOKEN, JOIN_CLUSTER, Join, JoinToken, Joining, NewJoinToken};
 use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use http::{Method, StatusCode};
-use serde::{Deserialize, Serialize};
+use http::StatusCode;
 use serde_json::json;
-use utoipa::ToSchema;
 
 use crate::Api;
 use crate::http::backend::View;
 use crate::http::extract::WriteRequest;
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::outcome_error;
-use crate::router::legacy::Operation;
+use crate::http::route::{ADMIN, Route};
 
 /// Maximum lifetime of a join token: thirty days.
 const TTL_SECONDS_MAX: u64 = 2_592_000;
@@ -46,97 +45,34 @@ const PORT_OFFSET: u64 = 10;
 /// Maximum number of nodes on one machine for which the suggested commands choose ports.
 const LOCAL_NODES_MAX: u64 = 100;
 
-/// A request to create a join token.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct NewJoinToken {
-    /// The number of nodes that may join with the token. Defaults to 1.
-    #[schema(minimum = 1, maximum = 64)]
-    uses: Option<u32>,
-    /// The lifetime in seconds. Defaults to one hour.
-    #[schema(minimum = 1, maximum = 2_592_000)]
-    ttl_seconds: Option<u64>,
-}
-
-/// A new join token. The secret is omitted when the request is replayed.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = JoinToken)]
-pub(crate) struct CreatedJoinToken {
-    /// A shell command that starts a node and joins it to the cluster.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    command: Option<String>,
-    /// One command per node if the cluster runs on loopback addresses; otherwise only `command`.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(nullable = false)]
-    commands: Vec<String>,
-    expires_at: String,
-    id: Arc<str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    token: Option<String>,
-    uses: u32,
-}
-
-/// A request to join another cluster.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[schema(as = Join)]
-struct JoinClusterBody {
-    /// Allows this node to join even if it has data. That data is set aside and no longer used. By default, only an
-    /// empty node can join.
-    #[serde(default)]
-    discard: bool,
-    /// The `host:port` of a member's peer listener, tried before the addresses in the token.
-    #[schema(max_length = 255)]
-    peer_address: Option<String>,
-    /// A join token of the cluster to join.
-    #[schema(max_length = 4096)]
-    token: String,
-}
-
-/// Confirms that the node was admitted and is restarting as a member of the other cluster.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Joining {
-    /// Always `joining`.
-    state: &'static str,
-}
-
-/// Returns the OpenAPI operations of this module.
-pub(super) fn operations() -> Vec<Operation> {
+pub(super) fn routes() -> Vec<Route> {
     vec![
-        Operation::old_write(Method::POST, "/api/v1/cluster/join-tokens", "create_join_token", "Create a join token")
+        Route::write(CREATE_JOIN_TOKEN, ADMIN, create_token)
             .description(
                 "Opens the peer listener on the responding node. The secret is returned only in this \
              response.",
             )
-            .json_body::<NewJoinToken>(&json!({"uses": 1, "ttl_seconds": 3600}))
-            .response::<CreatedJoinToken>(201, "The token and a command that starts a node with it")
+            .example(json!({"uses": 1, "ttl_seconds": 3600}))
+            .returns(201, "The token and a command that starts a node with it")
             .errors(&[Code::PeerListenerClosed]),
-        Operation::old_write(
-            Method::POST,
-            "/api/v1/cluster/join",
-            "join_cluster",
-            "Join this standalone node to another cluster",
-        )
-        .description(
-            "Nothing changes until the other cluster admits the node. The node then sets its data \
+        Route::write(JOIN_CLUSTER, ADMIN, join)
+            .description(
+                "Nothing changes until the other cluster admits the node. The node then sets its data \
              aside and restarts as a learner. `GET /cluster` shows its progress.",
-        )
-        .json_body::<JoinClusterBody>(&json!({"peer_address": "10.0.0.1:4322", "token": "ampj_…"}))
-        .response::<Joining>(202, "The node was admitted and is restarting")
-        .errors(&[
-            Code::AlreadyMember,
-            Code::HoldsData,
-            Code::JoinRefused,
-            Code::PeerListenerClosed,
-            Code::PeerUnreachable,
-        ]),
+            )
+            .example(json!({"peer_address": "10.0.0.1:4322", "token": "ampj_…"}))
+            .returns(202, "The node was admitted and is restarting")
+            .errors(&[
+                Code::AlreadyMember,
+                Code::HoldsData,
+                Code::JoinRefused,
+                Code::PeerListenerClosed,
+                Code::PeerUnreachable,
+            ]),
     ]
 }
 
-/// `POST /cluster/join-tokens`.
-pub(crate) async fn create_token(State(api): State<Api>, write: WriteRequest) -> Result<Response, Problem> {
+async fn create_token(State(api): State<Api>, write: WriteRequest) -> Result<Response, Problem> {
     let form: NewJoinToken = write.json()?;
     let uses = check_range("/uses", form.uses.unwrap_or(DEFAULT_USES).into(), JOIN_USES_MAX.into())?;
     let uses = u32::try_from(uses).unwrap_or(JOIN_USES_MAX);
@@ -171,14 +107,8 @@ pub(crate) async fn create_token(State(api): State<Api>, write: WriteRequest) ->
     let first_address = new_token.addresses.first().map_or("", |address| &**address);
     let commands = secret.as_deref().map(|token| join_commands(token, first_address, &view, uses));
     let commands = commands.unwrap_or_default();
-    let body = CreatedJoinToken {
-        command: commands.first().cloned(),
-        commands,
-        expires_at,
-        id: stored_id,
-        token: secret,
-        uses,
-    };
+    let body =
+        JoinToken { command: commands.first().cloned(), commands, expires_at, id: stored_id, token: secret, uses };
     Ok((StatusCode::CREATED, Json(body)).into_response())
 }
 
@@ -263,9 +193,8 @@ fn ports_in_use(view: &View) -> BTreeSet<u16> {
     peers.chain(nodes.flatten()).collect()
 }
 
-/// `POST /cluster/join`.
-pub(crate) async fn join(State(api): State<Api>, write: WriteRequest) -> Result<Response, Problem> {
-    let form: JoinClusterBody = write.json()?;
+async fn join(State(api): State<Api>, write: WriteRequest) -> Result<Response, Problem> {
+    let form: Join = write.json()?;
     if let Err(error) = DecodedJoinToken::decode(&form.token) {
         return Err(Problem::at(Code::ValidationFailed, "/token", error));
     }
@@ -293,7 +222,7 @@ pub(crate) async fn join(State(api): State<Api>, write: WriteRequest) -> Result<
     }
     let address = form.peer_address.unwrap_or_default();
     api.backend.join_cluster(address, form.token).await?;
-    let body = Joining { state: "joining" };
+    let body = Joining { state: "joining".to_owned() };
     Ok((StatusCode::ACCEPTED, Json(body)).into_response())
 }
 

@@ -1,17 +1,14 @@
 //! `/cluster/join-tokens`: lists and revokes join tokens.
 
-use std::sync::Arc;
-
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{DeleteJoinToken, Proposal};
 use ampora_raft::records;
+use ampora_rest::join::{DELETE_JOIN_TOKEN, JoinTokenList, JoinTokenState, JoinTokenSummary, LIST_JOIN_TOKENS};
 use ampora_rest::paging::PageQuery;
 use axum::Json;
 use axum::extract::State;
-use http::{Method, StatusCode};
-use serde::Serialize;
-use utoipa::ToSchema;
+use http::StatusCode;
 
 use crate::Api;
 use crate::http::backend::{Now, View};
@@ -19,59 +16,26 @@ use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::paging::{ListKind, PageRequest, take};
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::outcome_error;
-use crate::resources::tokens::decode_after_id;
-use crate::router::legacy::Operation;
+use crate::http::route::{ADMIN, Route};
 
-/// A page of join tokens, sorted by ID.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct JoinTokenList {
-    applied_index: u64,
-    r#continue: Option<String>,
-    items: Vec<JoinTokenSummary>,
-}
-
-/// A join token without its secret.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct JoinTokenSummary {
-    created_at: String,
-    /// The name of the creator's token.
-    created_by: Arc<str>,
-    expires_at: String,
-    id: Arc<str>,
-    /// The nodes that joined with the token.
-    nodes: Vec<u64>,
-    /// `active`, `spent` (no uses are left) or `expired`.
-    state: &'static str,
-    /// The number of nodes that may join with the token.
-    uses: u32,
-}
-
-/// Returns the OpenAPI operations that list and revoke join tokens.
-pub(super) fn operations() -> Vec<Operation> {
+pub(super) fn routes() -> Vec<Route> {
     vec![
-        Operation::get("/api/v1/cluster/join-tokens", "list_join_tokens", "List join tokens by ID")
+        Route::new(LIST_JOIN_TOKENS, ADMIN, list)
             .description("Spent and expired tokens are listed until new tokens displace them.")
-            .query::<PageQuery>()
-            .response::<JoinTokenList>(200, "A page of results"),
-        Operation::old_write(
-            Method::DELETE,
-            "/api/v1/cluster/join-tokens/{id}",
-            "delete_join_token",
-            "Revoke a join token",
-        )
-        .description("Nodes that joined with it stay members.")
-        .empty_response(204, "The token was revoked")
-        .errors(&[Code::TokenNotFound]),
+            .returns(200, "A page of results"),
+        Route::write(DELETE_JOIN_TOKEN, ADMIN, delete)
+            .description("Nodes that joined with it stay members.")
+            .returns(204, "The token was revoked")
+            .errors(&[Code::TokenNotFound]),
     ]
 }
 
-/// `GET /cluster/join-tokens`.
-pub(crate) async fn list(
+async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<PageQuery>,
 ) -> Result<Json<JoinTokenList>, Problem> {
     let page = PageRequest::new(ListKind::JoinTokens, query.limit.as_deref(), &[])?;
-    let after = decode_after_id(&page, query.r#continue.as_deref())?;
+    let after = page.after_id(query.r#continue.as_deref())?;
     let (view, now) = (api.backend.view(), api.backend.now());
     let tokens = view.fleet.join_tokens();
     let tokens = tokens.filter(|token| after.as_deref().is_none_or(|after| &*token.id > after));
@@ -83,8 +47,7 @@ pub(crate) async fn list(
     }))
 }
 
-/// `DELETE /cluster/join-tokens/{id}`.
-pub(crate) async fn delete(
+async fn delete(
     State(api): State<Api>,
     PathParams(id): PathParams<String>,
     write: WriteRequest,
@@ -108,9 +71,9 @@ fn summarize(view: &View, now: Now, token: &records::JoinToken) -> JoinTokenSumm
         id: token.id.clone(),
         nodes: token.redeemed.iter().map(|(_, node)| node.0).collect(),
         state: match token.expires_ms <= now_deadline_ms {
-            true => "expired",
-            false if is_spent => "spent",
-            false => "active",
+            true => JoinTokenState::Expired,
+            false if is_spent => JoinTokenState::Spent,
+            false => JoinTokenState::Active,
         },
         uses: token.uses,
     }

@@ -6,12 +6,12 @@ use ampora_raft::fleet::{FEATURE_LEVEL, first_version};
 use ampora_raft::ids::NodeId;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Proposal, SetFeatureLevel, TransferLeader};
+use ampora_rest::cluster::{
+    FeatureLevel, FinalizeQuery, Leader, NewFeatureLevel, NewLeader, SET_FEATURE_LEVEL, TRANSFER_LEADER,
+};
 use axum::Json;
 use axum::extract::State;
-use http::Method;
-use serde::{Deserialize, Serialize};
 use serde_json::json;
-use utoipa::{IntoParams, ToSchema};
 
 use super::members::{current_voters, require_member, stored_result, stores_roles_in_log};
 use crate::Api;
@@ -19,75 +19,23 @@ use crate::http::backend::{MemberStep, RaftStatus, View};
 use crate::http::extract::{QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::outcome_error;
-use crate::router::legacy::Operation;
+use crate::http::route::{ADMIN, Route};
 
-/// A request to transfer leadership.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct NewLeader {
-    /// The new leader. Defaults to any other voter.
-    node_id: Option<u64>,
-}
-
-/// A request to raise the feature level.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct NewFeatureLevel {
-    /// The new level. Defaults to the highest that every node supports.
-    #[schema(minimum = 1)]
-    level: Option<u16>,
-}
-
-/// The current leader.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Leader {
-    leader_id: Option<u64>,
-}
-
-/// The feature level of the cluster.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct FeatureLevel {
-    feature_level: u16,
-    /// The feature level before this request.
-    previous_level: u16,
-    /// The consequences that cannot be undone, one sentence each. Empty if the level stays the same.
-    irreversible: Vec<String>,
-    /// Whether the request was a dry run, which changes nothing.
-    dry_run: bool,
-}
-
-/// The parameters of `POST /cluster/feature-level`.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct FinalizeQuery {
-    /// Reports the consequences without raising the level.
-    dry_run: Option<bool>,
-}
-
-/// Returns the OpenAPI operations of this module.
-pub(super) fn operations() -> Vec<Operation> {
-    let quorum_errors = [Code::NodeNotFound, Code::QuorumWouldBeLost];
+pub(super) fn routes() -> Vec<Route> {
     vec![
-        Operation::old_write(Method::POST, "/api/v1/cluster/leader", "transfer_leader", "Transfer leadership")
-            .json_body::<NewLeader>(&json!({"node_id": 2}))
-            .response::<Leader>(200, "The new leader")
-            .errors(&quorum_errors),
-        Operation::old_write(
-            Method::POST,
-            "/api/v1/cluster/feature-level",
-            "set_feature_level",
-            "Raise the feature level after upgrading all nodes",
-        )
-        .description("This cannot be undone: nodes that do not support the level can no longer join.")
-        .query::<FinalizeQuery>()
-        .json_body::<NewFeatureLevel>(&json!({}))
-        .response::<FeatureLevel>(200, "The level")
-        .errors(&[Code::LevelRefused]),
+        Route::write(TRANSFER_LEADER, ADMIN, transfer)
+            .example(json!({"node_id": 2}))
+            .returns(200, "The new leader")
+            .errors(&[Code::NodeNotFound, Code::QuorumWouldBeLost]),
+        Route::write(SET_FEATURE_LEVEL, ADMIN, finalize)
+            .description("This cannot be undone: nodes that do not support the level can no longer join.")
+            .example(json!({}))
+            .returns(200, "The level")
+            .errors(&[Code::LevelRefused]),
     ]
 }
 
-/// `POST /cluster/leader`.
-pub(crate) async fn transfer(State(api): State<Api>, write: WriteRequest) -> Result<Json<Leader>, Problem> {
+async fn transfer(State(api): State<Api>, write: WriteRequest) -> Result<Json<Leader>, Problem> {
     let form: NewLeader = write.json()?;
     let (view, status) = (api.backend.view(), api.backend.status());
     let target = form.node_id.map(NodeId);
@@ -123,8 +71,7 @@ fn check_transfer(view: &View, status: &RaftStatus, target: Option<NodeId>) -> R
     result.map_err(|error| Problem::new(Code::QuorumWouldBeLost, error))
 }
 
-/// `POST /cluster/feature-level`.
-pub(crate) async fn finalize(
+async fn finalize(
     State(api): State<Api>,
     QueryParams(query): QueryParams<FinalizeQuery>,
     write: WriteRequest,

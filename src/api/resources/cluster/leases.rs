@@ -2,53 +2,28 @@
 //!
 //! A named lease entitles one node to run a cluster-wide background task, such as advancing rollouts.
 
-use std::sync::Arc;
-
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::Lease;
+use ampora_rest::cluster::{LIST_LEASES, LeaseList, NamedLease};
+use ampora_rest::paging::NoQuery;
 use axum::Json;
 use axum::extract::State;
-use serde::Serialize;
-use utoipa::ToSchema;
 
-use super::NoQuery;
 use crate::Api;
 use crate::http::extract::QueryParams;
 use crate::http::problem::Problem;
-use crate::router::legacy::Operation;
+use crate::http::route::{Route, VIEWER};
 
-/// All named leases.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct LeaseList {
-    applied_index: u64,
-    items: Vec<NamedLease>,
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(LIST_LEASES, VIEWER, list)
+            .description("Shows which node performs each cluster-wide task, according to the responding node.")
+            .returns(200, "All leases, by name"),
+    ]
 }
 
-/// The lease of a task that only one node performs at a time.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct NamedLease {
-    /// The holder's epoch when it acquired the lease. A node gets a new epoch each time it registers.
-    epoch: u64,
-    /// Milliseconds of fleet time until the lease expires, if it is not renewed. Null if the lease is
-    /// not held or does not expire, as on a standalone node.
-    expires_in_ms: Option<u64>,
-    /// The fencing number, which increases with each new holder.
-    fence: u64,
-    /// Whether the holder is still live in that epoch.
-    held: bool,
-    name: Arc<str>,
-    node_id: u64,
-}
-
-pub(super) fn operation() -> Operation {
-    Operation::get("/api/v1/cluster/leases", "list_leases", "List named leases")
-        .description("Shows which node performs each cluster-wide task, according to the responding node.")
-        .query::<NoQuery>()
-        .response::<LeaseList>(200, "All leases, by name")
-}
-
-/// `GET /cluster/leases`. It is not paginated, because there are at most [`ampora_raft::fleet::limits::LEASES_MAX`].
-pub(crate) async fn list(
+/// The list is not paginated, because there are at most [`ampora_raft::fleet::limits::LEASES_MAX`].
+async fn list(
     State(api): State<Api>,
     QueryParams(NoQuery {}): QueryParams<NoQuery>,
 ) -> Result<Json<LeaseList>, Problem> {

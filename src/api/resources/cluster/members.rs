@@ -10,12 +10,11 @@ use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Proposal, RemoveNode, SetMemberRole};
 use ampora_raft::records::MemberRole;
 use ampora_raft::rows::{IdempotencyRow, Row, RowKey};
+use ampora_rest::cluster::{self as rest, Membership, NodeRole, REMOVE_MEMBER, SET_MEMBER_ROLE};
 use axum::Json;
 use axum::extract::State;
-use http::{Method, StatusCode};
-use serde::{Deserialize, Serialize};
+use http::StatusCode;
 use serde_json::json;
-use utoipa::ToSchema;
 
 use super::member_ids;
 use crate::Api;
@@ -23,67 +22,39 @@ use crate::http::backend::{MemberStep, RaftStatus, View};
 use crate::http::extract::{PathParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::outcome_error;
-use crate::router::legacy::Operation;
+use crate::http::route::{ADMIN, Route};
 
-/// A request to change a member's role.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[schema(as = MemberRole)]
-struct NewMemberRole {
-    node_id: u64,
-    /// `voter` or `learner`.
-    #[schema(pattern = "^(voter|learner)$")]
-    role: String,
-}
-
-/// The voters and learners of the cluster.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Membership {
-    leader_id: Option<u64>,
-    learners: Vec<u64>,
-    voters: Vec<u64>,
-}
-
-/// Returns the OpenAPI operations of this module.
-pub(super) fn operations() -> Vec<Operation> {
+pub(super) fn routes() -> Vec<Route> {
     let quorum_errors = [Code::NodeNotFound, Code::QuorumWouldBeLost];
     vec![
-        Operation::old_write(Method::POST, "/api/v1/cluster/members", "set_member_role", "Promote or demote a member")
+        Route::write(SET_MEMBER_ROLE, ADMIN, set_role)
             .description(
                 "The role persists across leader changes. A member that cannot vote yet is promoted \
              once it has caught up and the number of voters stays odd.",
             )
-            .json_body::<NewMemberRole>(&json!({"node_id": 3, "role": "learner"}))
-            .response::<Membership>(200, "The membership")
-            .response::<Membership>(202, "The current membership; the change is pending")
+            .example(json!({"node_id": 3, "role": "learner"}))
+            .returns(200, "The membership")
+            .returns(202, "The current membership; the change is pending")
             .errors(&quorum_errors)
             .errors(&[Code::VotersLimit]),
-        Operation::old_write(
-            Method::DELETE,
-            "/api/v1/cluster/members/{id}",
-            "remove_member",
-            "Remove a node permanently",
-        )
-        .description(
-            "Its ID is never reused. If the node is still running, it stops serving and reports \
+        Route::write(REMOVE_MEMBER, ADMIN, remove)
+            .description(
+                "Its ID is never reused. If the node is still running, it stops serving and reports \
              the reason.",
-        )
-        .response::<Membership>(200, "The membership")
-        .errors(&quorum_errors),
+            )
+            .returns(200, "The membership")
+            .errors(&quorum_errors),
     ]
 }
 
-/// `POST /cluster/members`: records the desired role in the log, for the leader to carry out.
-pub(crate) async fn set_role(
-    State(api): State<Api>,
-    write: WriteRequest,
-) -> Result<(StatusCode, Json<Membership>), Problem> {
-    let form: NewMemberRole = write.json()?;
+/// Records the desired role in the log, for the leader to carry out.
+async fn set_role(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCode, Json<Membership>), Problem> {
+    let form: rest::MemberRole = write.json()?;
     let node = NodeId(form.node_id);
-    let role = match form.role.as_str() {
-        "voter" => MemberRole::Voter,
-        "learner" => MemberRole::Learner,
-        _ => {
+    let role = match form.role {
+        NodeRole::Voter => MemberRole::Voter,
+        NodeRole::Learner => MemberRole::Learner,
+        NodeRole::Other(_) => {
             return Err(Problem::at(Code::ValidationFailed, "/role", "role must be voter or learner"));
         }
     };
@@ -153,8 +124,8 @@ async fn set_role_directly(api: &Api, status: &RaftStatus, node: NodeId, role: M
     change_voters(api, status, node, new_voters).await
 }
 
-/// `DELETE /cluster/members/{id}`: demotes the node if it is a voter, then removes it.
-pub(crate) async fn remove(
+/// Demotes the node if it is a voter, then removes it.
+async fn remove(
     State(api): State<Api>,
     PathParams(id): PathParams<u64>,
     write: WriteRequest,

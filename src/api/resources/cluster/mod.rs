@@ -1,16 +1,16 @@
 //! `GET /cluster`: reports this node's view of the cluster, even without a leader.
 
 pub(crate) mod join;
-pub(crate) mod join_tokens;
-pub(crate) mod leader;
-pub(crate) mod leases;
-pub(crate) mod members;
+mod join_tokens;
+mod leader;
+mod leases;
+mod members;
 #[cfg(test)]
 mod membership_tests;
 #[cfg(test)]
 mod ownership_tests;
-pub(crate) mod sessions;
-pub(crate) mod snapshots;
+mod sessions;
+mod snapshots;
 #[cfg(test)]
 mod tests;
 
@@ -20,131 +20,35 @@ use std::sync::Arc;
 use ampora_live::state::AgentState;
 use ampora_raft::ids::NodeId;
 use ampora_raft::records::{self, AgentRecord, ConfigStatus};
+use ampora_rest::cluster::{AgentCounts, Cluster, ClusterNode, NodeRole, SHOW_CLUSTER};
 pub(crate) use ampora_rest::paging::NoQuery;
 use axum::Json;
 use axum::extract::State;
-use serde::Serialize;
-use utoipa::ToSchema;
 
 use crate::Api;
 use crate::http::backend::{Progress, RaftStatus, View};
 use crate::http::extract::QueryParams;
 use crate::http::problem::Problem;
+use crate::http::route::{Route, VIEWER};
 use crate::resources::agents::{AgentPresenter, STRIDE};
-use crate::router::legacy::Operation;
 
-/// The responding node's view of the cluster.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Cluster {
-    /// The number of agents in the fleet.
-    agents: usize,
-    agents_by_state: AgentCounts,
-    applied_index: u64,
-    /// The random identity (lineage) of the cluster. A restored cluster gets a new one.
-    cluster_id: String,
-    /// The feature level that every node supports, as finalized after the last upgrade.
-    feature_level: u16,
-    last_log_index: u64,
-    /// Milliseconds since the responding node last heard from the leader. On the leader, since it heard from a quorum.
-    leader_contact_ms: Option<u64>,
-    leader_id: Option<u64>,
-    /// The ID of the responding node.
-    node_id: u64,
-    nodes: Vec<ClusterNode>,
-    /// Whether the cluster has a quorum and accepts changes.
-    quorum: bool,
-    snapshot_index: u64,
-    term: u64,
+pub(super) fn routes() -> Vec<Route> {
+    let status = Route::new(SHOW_CLUSTER, VIEWER, show)
+        .description("Also works without a leader.")
+        .returns(200, "The responding node's view of the cluster");
+    let parts = [
+        join::routes,
+        join_tokens::routes,
+        leader::routes,
+        leases::routes,
+        members::routes,
+        sessions::routes,
+        snapshots::routes,
+    ];
+    parts.into_iter().flat_map(|routes| routes()).chain([status]).collect()
 }
 
-/// Agent counts by state. Apart from `config_failed`, each agent is counted exactly once.
-#[derive(Clone, Copy, Debug, Default, Serialize, ToSchema)]
-pub(crate) struct AgentCounts {
-    /// Connected agents that report being healthy.
-    healthy: usize,
-    /// Connected agents that report being unhealthy.
-    unhealthy: usize,
-    /// Connected agents that do not report health.
-    unknown: usize,
-    stale: usize,
-    disconnected: usize,
-    /// Agents whose latest configuration status is `failed`.
-    config_failed: usize,
-}
-
-/// A member of the cluster.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct ClusterNode {
-    /// Empty until the node has registered.
-    admin_address: Arc<str>,
-    /// The highest feature level that the node supports; null unless it is registered as a peer.
-    feature_level: Option<u16>,
-    /// Whether an operator made the node a learner, which prevents automatic promotion.
-    held: bool,
-    id: u64,
-    /// The number of committed entries that the node lacks, according to the leader. If the leader
-    /// is unavailable, this is null for every node except the responding one.
-    lag: Option<u64>,
-    live: bool,
-    name: Arc<str>,
-    opamp_address: Arc<str>,
-    peer_address: Option<Arc<str>>,
-    /// `voter` or `learner`.
-    role: &'static str,
-    /// The number of agent sessions that the node owns.
-    sessions: usize,
-    version: Arc<str>,
-}
-
-impl AgentCounts {
-    fn add(&mut self, view: &View, record: &AgentRecord, state: AgentState) {
-        if !record.is_described() {
-            return;
-        }
-        let is_healthy = record.health.as_ref().map(|health| health.healthy);
-        let count = match (state, is_healthy) {
-            (AgentState::Connected, Some(true)) => &mut self.healthy,
-            (AgentState::Connected, Some(false)) => &mut self.unhealthy,
-            (AgentState::Connected, None) => &mut self.unknown,
-            (AgentState::Stale, _) => &mut self.stale,
-            (AgentState::Disconnected, _) => &mut self.disconnected,
-        };
-        *count += 1;
-        // The latest status is not enough: a supervisor also reports APPLIED after it has rolled back, and while its
-        // collector crashes. So also check whether the desired version failed earlier.
-        let is_desired = |hash| {
-            let desired = view.fleet.desired(record).version;
-            desired.is_some_and(|version| version.hash == hash)
-        };
-        let has_failed =
-            record.config.status == ConfigStatus::Failed || record.config.failed_hash.is_some_and(is_desired);
-        self.config_failed += usize::from(has_failed);
-    }
-}
-
-/// Returns the OpenAPI operations of this module.
-pub(crate) fn operations() -> Vec<Operation> {
-    let mut operations = snapshots::operations();
-    operations.extend(join::operations());
-    operations.extend(join_tokens::operations());
-    operations.extend(members::operations());
-    operations.extend(leader::operations());
-    operations.push(leases::operation());
-    operations.push(sessions::operation());
-    operations.push(
-        Operation::get("/api/v1/cluster", "show_cluster", "Get the cluster status")
-            .description("Also works without a leader.")
-            .query::<NoQuery>()
-            .response::<Cluster>(200, "The responding node's view of the cluster"),
-    );
-    operations
-}
-
-/// `GET /cluster`.
-pub(crate) async fn show(
-    State(api): State<Api>,
-    QueryParams(NoQuery {}): QueryParams<NoQuery>,
-) -> Result<Json<Cluster>, Problem> {
+async fn show(State(api): State<Api>, QueryParams(NoQuery {}): QueryParams<NoQuery>) -> Result<Json<Cluster>, Problem> {
     let view = api.backend.view();
     let status = api.backend.status();
     let presenter = AgentPresenter::new(&api, &view);
@@ -210,7 +114,7 @@ pub(crate) fn describe_node(
         name: node_text(|node| &node.name),
         opamp_address: node_text(|node| &node.opamp_address),
         peer_address: peer.map(|peer| peer.address.clone()),
-        role: if status.voters.contains(&id) { "voter" } else { "learner" },
+        role: if status.voters.contains(&id) { NodeRole::Voter } else { NodeRole::Learner },
         sessions,
         version: node_text(|node| &node.version),
     }
@@ -237,7 +141,7 @@ async fn count_agents(view: &View, presenter: &AgentPresenter<'_>) -> (BTreeMap<
         for record in view.fleet.agent_records(after).take(STRIDE) {
             visited += 1;
             after = Some(record.uid);
-            agents_by_state.add(view, record, presenter.state(record));
+            count_agent(&mut agents_by_state, view, record, presenter.state(record));
             if let Some(session) = record.session
                 && view.fleet.session_valid(record)
             {
@@ -249,4 +153,28 @@ async fn count_agents(view: &View, presenter: &AgentPresenter<'_>) -> (BTreeMap<
         }
         tokio::task::yield_now().await;
     }
+}
+
+/// Adds an agent to the counts.
+fn count_agent(counts: &mut AgentCounts, view: &View, record: &AgentRecord, state: AgentState) {
+    if !record.is_described() {
+        return;
+    }
+    let is_healthy = record.health.as_ref().map(|health| health.healthy);
+    let count = match (state, is_healthy) {
+        (AgentState::Connected, Some(true)) => &mut counts.healthy,
+        (AgentState::Connected, Some(false)) => &mut counts.unhealthy,
+        (AgentState::Connected, None) => &mut counts.unknown,
+        (AgentState::Stale, _) => &mut counts.stale,
+        (AgentState::Disconnected, _) => &mut counts.disconnected,
+    };
+    *count += 1;
+    // The latest status is not enough: a supervisor also reports APPLIED after it has rolled back, and while its
+    // collector crashes. So also check whether the desired version failed earlier.
+    let is_desired = |hash| {
+        let desired = view.fleet.desired(record).version;
+        desired.is_some_and(|version| version.hash == hash)
+    };
+    let has_failed = record.config.status == ConfigStatus::Failed || record.config.failed_hash.is_some_and(is_desired);
+    counts.config_failed += usize::from(has_failed);
 }

@@ -3,71 +3,30 @@
 //! A node *claims* a session when the agent connects to it. The session's *fence* is a number that increases with each
 //! claim, so that writes from a previous owner can be rejected.
 
-use std::sync::Arc;
-
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{AgentRecord, Session};
+use ampora_rest::cluster::{AgentSession, AgentSessionList, LIST_SESSIONS, SessionQuery};
 use ampora_view::names::transport_name;
 use axum::Json;
 use axum::extract::State;
-use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
 
 use crate::Api;
 use crate::http::extract::QueryParams;
 use crate::http::paging::{ListKind, PageRequest};
 use crate::http::problem::{Code, Problem};
+use crate::http::route::{Route, VIEWER};
 use crate::resources::agents::STRIDE;
-use crate::router::legacy::Operation;
 
-/// The query of `GET /cluster/sessions`.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct SessionQuery {
-    /// Lists only the sessions of this node.
-    #[param(pattern = "^[0-9]{1,19}$", example = "1")]
-    node: Option<String>,
-    /// The page size, from 1 to 1000.
-    limit: Option<String>,
-    /// The token from the previous page.
-    r#continue: Option<String>,
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(LIST_SESSIONS, VIEWER, list)
+            .description("Shows which node owns each agent, according to the responding node.")
+            .returns(200, "A page of sessions, in uid order"),
+    ]
 }
 
-/// A page of sessions, in uid order.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct AgentSessionList {
-    applied_index: u64,
-    r#continue: Option<String>,
-    items: Vec<AgentSession>,
-}
-
-/// An agent's session and its owner.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct AgentSession {
-    /// The instance uid.
-    agent: String,
-    /// The owner's epoch when it claimed the session. A node gets a new epoch each time it registers.
-    epoch: u64,
-    /// The fencing number, which increases with each claim.
-    fence: u64,
-    node_id: u64,
-    node_name: Option<Arc<str>>,
-    /// `websocket` or `http`.
-    transport: &'static str,
-    /// Whether the owner is still live in that epoch. If not, the agent has no owner.
-    valid: bool,
-}
-
-pub(super) fn operation() -> Operation {
-    Operation::get("/api/v1/cluster/sessions", "list_sessions", "List agent sessions")
-        .description("Shows which node owns each agent, according to the responding node.")
-        .query::<SessionQuery>()
-        .response::<AgentSessionList>(200, "A page of sessions, in uid order")
-}
-
-/// `GET /cluster/sessions`.
-pub(crate) async fn list(
+async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<SessionQuery>,
 ) -> Result<Json<AgentSessionList>, Problem> {
@@ -121,7 +80,7 @@ fn describe_session(fleet: &Fleet, record: &AgentRecord, session: Session) -> Ag
         fence: session.fence.0,
         node_id: session.node.0,
         node_name: fleet.node(session.node).map(|node| node.name.clone()),
-        transport: transport_name(session.transport),
+        transport: transport_name(session.transport).into(),
         valid: fleet.session_valid(record),
     }
 }

@@ -13,6 +13,8 @@ use ampora_base::timestamp::rfc3339;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{NoteSnapshot, Proposal, SnapshotStep};
+use ampora_rest::paging::NoQuery;
+use ampora_rest::snapshots::{READ_SNAPSHOT, Snapshot, TAKE_SNAPSHOT};
 use ampora_storage::backup::{self, BodyRemoved, Header};
 use axum::Json;
 use axum::body::Body;
@@ -20,22 +22,19 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::{Stream, stream};
-use http::{HeaderValue, Method, StatusCode, header};
+use http::{HeaderValue, StatusCode, header};
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use sha2::{Digest, Sha256};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_util::sync::CancellationToken;
-use utoipa::ToSchema;
 
-use super::NoQuery;
 use crate::Api;
 use crate::http::backend::Backend;
 use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::outcome_error;
-use crate::http::settings::Limits;
-use crate::router::legacy::Operation;
+use crate::http::route::{ADMIN, Route};
 
 /// Number of chunks buffered per download, of about 256 KiB each.
 const CHUNKS_BUFFERED: usize = 4;
@@ -47,9 +46,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The snapshots that this node retains.
-pub(crate) struct Snapshots {
+#[derive(Default)]
+struct Snapshots {
     retained: Mutex<VecDeque<Arc<RetainedSnapshot>>>,
-    download_permits: Arc<Semaphore>,
 }
 
 /// A snapshot that is held in memory until it expires or is evicted.
@@ -62,11 +61,6 @@ struct RetainedSnapshot {
 }
 
 impl Snapshots {
-    /// Creates an empty store.
-    pub(crate) fn new(limits: &Limits) -> Self {
-        Self { retained: Mutex::default(), download_permits: Arc::new(Semaphore::new(limits.snapshot_readers)) }
-    }
-
     /// Adds a snapshot, evicting the oldest if there are more than `max`.
     fn insert(&self, retained: Arc<RetainedSnapshot>, max: usize) {
         let mut snapshots = self.retained.lock();
@@ -84,14 +78,17 @@ impl Snapshots {
     }
 }
 
-/// Periodically drops expired snapshots until `stop` is cancelled.
-pub(crate) async fn sweep(api: Api, stop: CancellationToken) {
-    let mut interval = tokio::time::interval(SWEEP_INTERVAL);
-    loop {
-        tokio::select! {
-            // Any lookup drops the expired snapshots.
-            _ = interval.tick() => drop(api.snapshots.get("", api.backend.now().boot_ms)),
-            () = stop.cancelled() => return,
+impl Api {
+    /// Periodically drops expired snapshots until `stop` is cancelled.
+    pub async fn sweep_snapshots(self, stop: CancellationToken) {
+        let snapshots = self.state::<Snapshots>();
+        let mut interval = tokio::time::interval(SWEEP_INTERVAL);
+        loop {
+            tokio::select! {
+                // Any lookup drops the expired snapshots.
+                _ = interval.tick() => drop(snapshots.get("", self.backend.now().boot_ms)),
+                () = stop.cancelled() => return,
+            }
         }
     }
 }
@@ -101,44 +98,21 @@ pub(crate) async fn sweep(api: Api, stop: CancellationToken) {
 #[serde(deny_unknown_fields)]
 struct EmptyBody {}
 
-/// A snapshot that can be downloaded.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Snapshot {
-    /// The number of agents in the snapshot.
-    agents: usize,
-    /// The index of the last log entry in the snapshot.
-    applied_index: u64,
-    created_at: String,
-    /// The time at which the snapshot is dropped, unless newer ones evict it earlier.
-    expires_at: String,
-    id: String,
-    lineage: String,
-    /// The node that holds the snapshot.
-    node_id: u64,
-    /// Always `ready`.
-    state: &'static str,
-}
-
-const COLLECTION_PATH: &str = "/api/v1/cluster/snapshots";
-
-/// Returns the OpenAPI operations of this module.
-pub(super) fn operations() -> Vec<Operation> {
+pub(super) fn routes() -> Vec<Route> {
     vec![
-        Operation::old_write(Method::POST, COLLECTION_PATH, "take_snapshot", "Take a snapshot")
+        Route::write(TAKE_SNAPSHOT, ADMIN, take)
             .description(
                 "The responding node retains up to two snapshots for ten minutes each. The request \
                  is audited.",
             )
-            .query::<NoQuery>()
             .errors(&[Code::InvalidJson, Code::ValidationFailed])
-            .response::<Snapshot>(201, "The snapshot")
+            .returns(201, "The snapshot")
             .response_header("Location", "The download path"),
-        Operation::get("/api/v1/cluster/snapshots/{id}", "read_snapshot", "Download a snapshot as a backup")
+        Route::new(READ_SNAPSHOT, ADMIN, read)
             .description(
                 "Must be sent to the node that took the snapshot. An interrupted download lacks the \
              end marker. The request is audited.",
             )
-            .query::<NoQuery>()
             .response_as::<String>(200, "application/octet-stream", "The backup")
             .response_header("Content-Disposition", "A suggested file name")
             .errors(&[Code::SnapshotNotFound])
@@ -146,10 +120,8 @@ pub(super) fn operations() -> Vec<Operation> {
     ]
 }
 
-/// `POST /cluster/snapshots`.
-///
 /// A replayed request returns the same snapshot as long as it is retained.
-pub(crate) async fn take(
+async fn take(
     State(api): State<Api>,
     QueryParams(NoQuery {}): QueryParams<NoQuery>,
     write: WriteRequest,
@@ -163,16 +135,16 @@ pub(crate) async fn take(
     if committed.outcome != Outcome::Done {
         return Err(outcome_error(committed.outcome));
     }
-    let retained = match api.snapshots.get(&id, api.backend.now().boot_ms) {
+    let retained = match api.state::<Snapshots>().get(&id, api.backend.now().boot_ms) {
         Some(retained) => retained,
         None => {
             let retained = Arc::new(capture(&api, id));
             let max = api.settings.limits.snapshots;
-            api.snapshots.insert(Arc::clone(&retained), max);
+            api.state::<Snapshots>().insert(Arc::clone(&retained), max);
             retained
         }
     };
-    let location = format!("/api/v1/cluster/snapshots/{}", retained.header.id);
+    let location = READ_SNAPSHOT.at([&retained.header.id]).request.path;
     let mut response = (StatusCode::CREATED, Json(describe_snapshot(&retained))).into_response();
     if let Ok(location) = HeaderValue::from_str(&location) {
         response.headers_mut().insert(header::LOCATION, location);
@@ -215,24 +187,24 @@ fn describe_snapshot(retained: &RetainedSnapshot) -> Snapshot {
         id: header.id.clone(),
         lineage: format!("{:032x}", header.lineage),
         node_id: header.node.0,
-        state: "ready",
+        state: "ready".to_owned(),
     }
 }
 
-/// `GET /cluster/snapshots/{id}`: streams a snapshot in the backup format.
-pub(crate) async fn read(
+/// Streams a snapshot in the backup format.
+async fn read(
     State(api): State<Api>,
     QueryParams(NoQuery {}): QueryParams<NoQuery>,
     PathParams(id): PathParams<String>,
     reader: ReadRequest,
 ) -> Result<Response, Problem> {
-    let snapshot = api.snapshots.get(&id, api.backend.now().boot_ms).ok_or_else(|| {
+    let snapshot = api.state::<Snapshots>().get(&id, api.backend.now().boot_ms).ok_or_else(|| {
         Problem::new(
             Code::SnapshotNotFound,
             "the snapshot has expired or was not taken on this node: take a new one here",
         )
     })?;
-    let permit = Arc::clone(&api.snapshots.download_permits).try_acquire_owned();
+    let permit = Arc::clone(&api.download_permits).try_acquire_owned();
     let Ok(permit) = permit else {
         return Err(Problem::new(Code::Overloaded, "too many snapshot downloads are in progress"));
     };

@@ -12,6 +12,7 @@ use serde_json::json;
 
 use crate::Api;
 use crate::http::backend::{Now, Progress, RaftStatus, View};
+use crate::resources::agents::faults::FaultCache;
 use crate::resources::cluster;
 use crate::resources::configurations;
 use crate::resources::dispatches;
@@ -84,7 +85,7 @@ pub(super) fn between(api: &Api, old: &Observation, new: &Observation, agent_cha
     builder.add_configuration_events();
     builder.add_group_events();
     for mut change in agent_changes {
-        change.component = api.live.faults.get(&change.agent.record);
+        change.component = api.state::<FaultCache>().get(&change.agent.record);
         change.first_index = builder.unreported.remove(&Subject::Agent(change.agent.uid));
         has_unlogged_changes |= change.first_index.is_none();
         builder.events.push(change.into());

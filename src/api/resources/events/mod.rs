@@ -21,12 +21,13 @@ use serde::Deserialize;
 use tokio::sync::OwnedSemaphorePermit;
 use utoipa::IntoParams;
 
-pub(crate) use self::publish::EventBus;
+use self::publish::EventBus;
 use crate::Api;
 use crate::http::auth;
+use crate::http::extract::invalid_parameter;
 use crate::http::extract::{QueryParams, ReadRequest};
 use crate::http::problem::{Code, Problem};
-use crate::resources::agents::filter::{invalid_parameter, parse_uids, query_filter, split_list};
+use crate::resources::agents::filter::{parse_uids, query_filter, split_list};
 use crate::resources::regions::RegionWatch;
 use crate::router::legacy::Operation;
 
@@ -109,7 +110,7 @@ pub(crate) async fn subscribe(
     if reader.caller.credential == auth::Credential::Region {
         selection.kinds.retain(|kind| is_shared(kind.as_str()));
     }
-    let bus = &api.live.bus;
+    let bus = api.state::<EventBus>();
     let slot = Arc::clone(&api.stream_permits)
         .try_acquire_owned()
         .map_err(|_| Problem::new(Code::Overloaded, "this node has reached its limit of event streams"))?;
@@ -162,7 +163,7 @@ impl OpenStream {
             self.resume(EventId::parse(&after)).await;
         }
         loop {
-            let closed = &self.api.live.bus.closed;
+            let closed = self.api.state::<EventBus>().closed.clone();
             let caller = auth::identify(&self.api, &self.request).ok()?;
             if caller.role != self.role || closed.is_cancelled() {
                 return None;
@@ -197,7 +198,7 @@ impl OpenStream {
     /// Resumes the stream after the event `id`. If the node that issued `id` is ahead, first waits briefly for this
     /// node to catch up.
     async fn resume(&mut self, id: Option<EventId>) {
-        let bus = &self.api.live.bus;
+        let bus = self.api.state::<EventBus>();
         let is_behind = |(head, id): (EventId, EventId)| head.lineage == id.lineage && head.index < id.index;
         let catch_up = async {
             while bus.head().zip(id).is_some_and(is_behind) && !bus.closed.is_cancelled() {

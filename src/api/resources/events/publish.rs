@@ -4,17 +4,19 @@ use std::sync::Arc;
 
 use ampora_live::events::{AgentChange, EventBatch, EventId, Ring};
 use ampora_live::state::Condition;
-use ampora_live::trend::HealthSample;
+use ampora_live::trend::{HealthSample, Trend};
 use tokio::sync::{Mutex, watch};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use super::batch::{self, Observation};
 use crate::Api;
+use crate::http::blocking::blocking;
 use crate::http::problem::Problem;
-use crate::resources::live::blocking;
+use crate::resources::agents::faults::FaultCache;
 
 /// Distributes a node's events to its open streams.
+#[derive(Default)]
 pub(crate) struct EventBus {
     /// The buffer of recent batches, from which all streams read.
     pub(super) ring: watch::Sender<Ring>,
@@ -25,10 +27,6 @@ pub(crate) struct EventBus {
 }
 
 impl EventBus {
-    pub(crate) fn new() -> Self {
-        Self { ring: watch::Sender::default(), closed: CancellationToken::new(), last_published: Mutex::default() }
-    }
-
     /// Returns the ID of the most recently published state.
     pub(super) fn head(&self) -> Option<EventId> {
         self.ring.borrow().head()
@@ -41,7 +39,7 @@ impl Api {
     /// Events are published even without subscribers. A client of another node may resume its stream on this node, and
     /// then needs the events that it has missed.
     pub async fn publish_events(self, stop: CancellationToken) {
-        let _close_on_exit = self.live.bus.closed.clone().drop_guard();
+        let _close_on_exit = self.state::<EventBus>().closed.clone().drop_guard();
         let mut ticks = tokio::time::interval(self.settings.event_batch_interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while stop.run_until_cancelled(ticks.tick()).await.is_some() {
@@ -53,7 +51,7 @@ impl Api {
 
     /// Publishes the changes since the last call as one batch.
     pub(crate) async fn publish(&self) -> Result<(), Problem> {
-        let bus = &self.live.bus;
+        let bus = self.state::<EventBus>();
         let mut last_published = bus.last_published.lock().await;
         let new = Arc::new(Observation::new(self, self.index().await?));
         let (id, wall_ms) = (new.id(), new.now.wall_ms);
@@ -62,7 +60,7 @@ impl Api {
             unhealthy: new.index.count(Condition::Unhealthy),
             disconnected: new.index.count(Condition::Disconnected),
         };
-        self.live.trend.lock().record(wall_ms, sample);
+        self.state::<parking_lot::Mutex<Trend>>().lock().record(wall_ms, sample);
         let batch = match &*last_published {
             Some(old) if old.id().lineage == id.lineage => self.compare(old, &new).await?,
             Some(_) | None => {
@@ -89,9 +87,10 @@ impl Api {
         let (before, after) = (Arc::clone(&old.index), Arc::clone(&new.index));
         let agents = blocking(move || AgentChange::between(&before, &after)).await?;
         // The event of an unhealthy agent names its failing component. Read the health reports only for open streams.
-        if self.live.bus.ring.receiver_count() > 0 {
-            let health_trees = self.live.faults.missing(agents.iter().map(|change| &change.agent.record));
-            self.live.faults.load(self, health_trees).await;
+        if self.state::<EventBus>().ring.receiver_count() > 0 {
+            let faults = self.state::<FaultCache>();
+            let health_trees = faults.missing(agents.iter().map(|change| &change.agent.record));
+            faults.load(self, health_trees).await;
         }
         let (api, old, new) = (self.clone(), Arc::clone(old), Arc::clone(new));
         blocking(move || Some(batch::between(&api, &old, &new, agents))).await

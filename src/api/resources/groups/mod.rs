@@ -39,12 +39,12 @@ pub(crate) use self::spec::operations;
 use crate::Api;
 use crate::http::backend::View;
 use crate::http::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
+use crate::http::paging::PageKeys;
 use crate::http::paging::{ListKind, PageRequest, take};
 use crate::http::precondition;
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::{outcome_error, validate_name};
 use crate::resources::agents::filter::parse_group_selector;
-use crate::resources::regions::PageKeys;
 
 /// Maximum number of attempts to substitute the variables of a group and propose the change.
 ///

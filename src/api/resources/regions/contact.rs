@@ -8,14 +8,13 @@ use ampora_cluster::origin;
 use ampora_raft::proposal::RegionStep;
 use ampora_raft::records::Roster;
 use ampora_regions::CallError;
-use ampora_regions::wire::{self, CONTACT_PATH, Contact, MESSAGE_BYTES_MAX, WireRoster};
+use ampora_regions::wire::{self, MESSAGE_BYTES_MAX};
+use ampora_rest::between_regions::{Contact, EXCHANGE_ROSTERS, WireRoster};
 use futures_util::future::BoxFuture;
-use http::Method;
-use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use super::region_proposal;
-use super::remote::Remote;
+use super::remote::{RegionRegistry, Remote};
 use crate::Api;
 
 /// The pause between two contacts.
@@ -27,22 +26,22 @@ const ROSTER_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the keys and addresses of this cluster. Voters come first, so that they are included even if the lists are
 /// truncated.
-pub(super) fn own_roster(api: &Api) -> Roster {
+pub(super) fn own_roster(api: &Api) -> WireRoster {
     let (view, status) = (api.backend.view(), api.backend.status());
     let mut peers: Vec<_> = view.fleet.peers().collect();
     peers.sort_by_key(|peer| !status.voters.contains(&peer.id));
     let mut keys: Vec<_> = peers.iter().take(Roster::KEYS_MAX).map(|peer| peer.key).collect();
     if keys.is_empty() {
         // A standalone node has no peer record until its listener opens.
-        keys.extend(api.regions.key_and_tasks.get().map(|(key, _)| key.key_hash()));
+        keys.extend(api.state::<RegionRegistry>().key_and_tasks.get().map(|(key, _)| key.key_hash()));
     }
     let addresses = peers.iter().take(Roster::ADDRESSES_MAX);
-    Roster {
+    wire::describe_roster(Roster {
         lineage: view.fleet.meta().lineage,
         index: view.applied_index,
         keys,
         addresses: addresses.map(|peer| Arc::clone(&peer.address)).collect(),
-    }
+    })
 }
 
 /// Contacts a region repeatedly, until the future is dropped. Records each result, and any newer roster.
@@ -67,11 +66,11 @@ pub(super) fn contact_periodically(api: Api, remote: Arc<Remote>) -> BoxFuture<'
 }
 
 async fn attempt_contact(api: &Api, remote: &Remote) -> Result<Contact, CallError> {
-    let roster_json = json!(WireRoster::from(own_roster(api))).to_string();
-    let request = remote.request(Method::POST, CONTACT_PATH, roster_json)?;
+    let request = remote.request(&EXCHANGE_ROSTERS.call().body(&own_roster(api)).request)?;
     let answer = remote.link.call(request, ATTEMPT_TIMEOUT, MESSAGE_BYTES_MAX).await?;
     let contact: Contact = wire::parse(answer.body())?;
-    remote.link.update_roster(&contact.roster_of(remote.link.roster().lineage)?);
+    let (_, roster) = wire::parse_contact(&contact, remote.link.roster().lineage)?;
+    remote.link.update_roster(&roster);
     if !contact.summary.cluster.quorum {
         // The node that answered has no quorum, but another node of the region may have one.
         remote.link.disconnect();

@@ -15,17 +15,17 @@ use ampora_live::events::{LiveKind, encode};
 use ampora_regions::cursor::Cursor;
 use ampora_regions::frames::{EventData, Frame, FrameParser, is_shared};
 use ampora_regions::{CallError, RegionEvents};
+use ampora_rest::endpoint::Request;
 use axum::body::Body;
 use axum::response::Response;
 use futures_util::future::{join_all, ready};
 use futures_util::stream::{self, BoxStream, StreamExt};
-use http::Method;
 use serde_json::json;
 use serde_json::value::to_raw_value;
 use tokio::time::{sleep, timeout};
 
 use super::remote::{READ_TIMEOUT, Remote};
-use super::target::{LocalCall, RequestTarget, Scope};
+use super::target::{LocalCall, Scope};
 use crate::Api;
 use crate::http::problem::{Code, Problem};
 use crate::http::request_layer::RequestPermit;
@@ -71,7 +71,7 @@ impl RegionWatch {
 struct RegionEventReader {
     api: Api,
     remote: Arc<Remote>,
-    target: RequestTarget,
+    target: Request,
     /// The last event id received from the region.
     last_id: Option<String>,
     /// Whether events may have been lost because there was no id to resume from.
@@ -83,8 +83,7 @@ struct RegionEventReader {
 impl RegionEventReader {
     async fn connect(&mut self) -> Result<(), CallError> {
         self.remote.check_reachable()?;
-        let target = self.target.with("after", self.last_id.as_deref()).to_string();
-        let request = self.remote.request(Method::GET, &target, String::new())?;
+        let request = self.remote.request(&self.target.with("after", self.last_id.as_deref()))?;
         let body = self.remote.link.open(request, READ_TIMEOUT).await?;
         self.connection = Some((body, FrameParser::default()));
         Ok(())
@@ -206,7 +205,7 @@ pub(super) async fn merged(api: &Api, scope: Scope, mut local: LocalCall) -> Res
 }
 
 /// Returns the request for this cluster's part of a merged stream, which always includes `region.changed`.
-fn own_target(scope: &Scope, resume_cursor: Option<&Cursor>) -> RequestTarget {
+fn own_target(scope: &Scope, resume_cursor: Option<&Cursor>) -> Request {
     let changed = LiveKind::RegionChanged.as_str();
     let target = match (scope.named_region(), scope.target.get("kinds")) {
         (Some(_), _) => scope.target.with("kinds", Some(changed)).with("dispatch", None),

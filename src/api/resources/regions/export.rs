@@ -6,8 +6,9 @@ use std::time::Duration;
 use ampora_proto::config::encode_files;
 use ampora_raft::proposal::RegionStep;
 use ampora_raft::records::Grant;
-use ampora_regions::wire::{self, ExportedRollout, OPERATOR_HEADER, ROLLOUT_PATH};
-use ampora_rest::endpoint::IDEMPOTENCY_KEY;
+use ampora_regions::wire::{self, ExportedRollout};
+use ampora_rest::between_regions::{IMPORT_ROLLOUT, OPERATOR_HEADER};
+use ampora_rest::endpoint::{self, IDEMPOTENCY_KEY};
 use axum::Json;
 use axum::extract::{FromRequest, Request};
 use axum::response::{IntoResponse, Response};
@@ -20,9 +21,9 @@ use url::form_urlencoded::byte_serialize;
 
 use super::read::OBJECT_BYTES_MAX;
 use super::remote::Remote;
-use super::target::RequestTarget;
-use super::{grant, region_proposal, require_done};
+use super::{region_proposal, require_done};
 use crate::Api;
+use crate::http::auth::grant;
 use crate::http::extract::{TOKEN_SEPARATOR, WriteRequest};
 use crate::http::problem::{Code, Problem};
 use crate::resources::configurations::{find_configuration, find_version, read_files};
@@ -54,15 +55,14 @@ async fn post_to_region(
     api: &Api,
     remote: &Remote,
     write: &WriteRequest,
-    target: &str,
-    json: String,
+    request: endpoint::Request,
 ) -> Result<Map<String, Value>, Problem> {
     let region = &remote.link.name;
     if remote.grant == Grant::Read {
         return Err(grant::read_only_error(&api.own_region()));
     }
     let posting = async {
-        let request = with_operator_headers(remote.request(Method::POST, target, json)?, write);
+        let request = with_operator_headers(remote.request(&request)?, write);
         wire::parse::<Map<_, _>>(remote.link.call(request, WRITE_TIMEOUT, OBJECT_BYTES_MAX).await?.body())
     };
     match posting.await {
@@ -79,11 +79,12 @@ async fn post_to_region(
 pub(super) async fn send_rollout_command(
     api: &Api,
     remote: &Remote,
-    target: &RequestTarget,
+    target: &endpoint::Request,
     request: Request,
 ) -> Result<Response, Problem> {
     let write = WriteRequest::from_request(request, api).await?;
-    Ok(Json(post_to_region(api, remote, &write, &target.to_string(), String::new()).await?).into_response())
+    let command = endpoint::Request { method: Method::POST, ..target.clone() };
+    Ok(Json(post_to_region(api, remote, &write, command).await?).into_response())
 }
 
 /// Starts or previews a rollout in another region, using a version from this cluster.
@@ -104,10 +105,10 @@ pub(crate) async fn start_rollout(
     let mut rollout: Value = write.json()?;
     rollout["configuration"] = json!({"name": assignment.name, "version": number});
     rollout["max_affected"] = json!(query.max_affected());
-    let target = format!("{ROLLOUT_PATH}?dry_run={}", query.is_dry_run());
     let send = |files| {
         let body = json!(ExportedRollout { rollout: &rollout, hash: version.hash.to_string(), files });
-        post_to_region(api, &remote, write, &target, body.to_string())
+        let request = IMPORT_ROLLOUT.call().raw_body("application/json", body.to_string().into()).request;
+        post_to_region(api, &remote, write, request.with("dry_run", Some(&query.is_dry_run().to_string())))
     };
     let answer = match send(None).await {
         Err(problem) if problem.code() == Code::VersionNotFound => {

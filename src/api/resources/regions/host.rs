@@ -1,175 +1,54 @@
-//! Serves requests from the clusters that this cluster has invited. They arrive on the peer listener, which also
-//! accepts the connections of this cluster's own nodes.
+//! Answers the calls that only other clusters make.
 //!
 //! A *roster* lists the keys and addresses of a cluster's nodes.
 
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_base::net::{self, HttpLimits, HttpVersion};
 use ampora_base::tasks::Tasks;
-use ampora_cluster::Peering;
-use ampora_cluster::peer::{KeyHash, RegionHandler, RegionStream};
 use ampora_raft::proposal::{Origin, Proposal, RegionStep};
-use ampora_raft::records::{Grant, Role, Roster};
-use ampora_regions::wire::{
-    ACCEPT_PATH, Acceptance, CONTACT_PATH, Contact, MESSAGE_BYTES_MAX, ROLLOUT_PATH, WireRoster,
+use ampora_raft::records::{Grant, Roster};
+use ampora_regions::wire::{self, MESSAGE_BYTES_MAX};
+use ampora_rest::between_regions::{
+    ACCEPT_INVITATION, Acceptance, Contact, EXCHANGE_ROSTERS, GIVE_UP_INVITATION, IMPORT_ROLLOUT, WireRoster,
 };
-use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::routing::post;
-use axum::{Extension, Json, Router, middleware};
-use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
+use axum::{Extension, Json};
+use http::StatusCode;
 use http::request::Parts;
-use http::{Method, StatusCode};
-use hyper::body::Incoming;
-use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
 use tokio::time::sleep;
-use tokio_util::task::AbortOnDropHandle;
-use tower::ServiceExt;
 
-use super::grant::{self, InvitedCluster, RegionKey};
 use super::{check_name, contact, region_proposal, require_done};
 use crate::Api;
 use crate::http::auth::Access;
+use crate::http::auth::grant::{self, InvitedCluster, RegionKey};
 use crate::http::extract::{self, ClientAddr, RequestId};
 use crate::http::problem::{Code, Problem};
-use crate::http::request_layer;
-use crate::http::route::Route;
+use crate::http::route::{OPERATOR, Route};
 use crate::resources::groups::dry_run::apply_to_copy;
 use crate::resources::rollouts;
 use crate::resources::summary::FleetSummary;
-use crate::router;
 
-/// How often a node looks for new regions, and for connections whose key is no longer trusted.
-const CHECK_PERIOD: Duration = Duration::from_millis(500);
 /// The time limit for receiving a request body when a caller accepts an invitation or sends its roster.
-const MESSAGE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const MESSAGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The minimum interval at which this node writes an invited cluster's roster to the log.
 const ROSTER_WRITE_INTERVAL: Duration = Duration::from_secs(2);
-/// The maximum number of event streams that one invited cluster may have open.
-const STREAMS_MAX: usize = 128;
-
-const LIMITS: HttpLimits = HttpLimits {
-    head_timeout: MESSAGE_TIMEOUT,
-    head_bytes: 32 * 1024,
-    idle_timeout: Duration::from_secs(30),
-    write_timeout: Duration::from_secs(10),
-    listener: "peer",
-};
-
-/// Handles the connections of invited clusters.
-#[derive(Clone)]
-struct RegionServer {
-    api: Api,
-    /// One router per invitation, keyed by the invitation's hash. The key `None` is for unknown callers.
-    routers: Arc<Mutex<BTreeMap<Option<KeyHash>, Router>>>,
-    tasks: Tasks,
-    /// The runtime of the API. The peer listener runs on Raft's runtime, which requests must not delay.
-    runtime: Handle,
-}
-
-impl Api {
-    /// Serves the clusters that this cluster has invited, and periodically calls its regions, until `tasks` is stopped.
-    pub fn connect_regions(&self, peering: &Peering, tasks: &Tasks) {
-        drop(self.regions.key_and_tasks.set((Arc::clone(&peering.key), tasks.clone())));
-        let server: Arc<dyn RegionHandler> = Arc::new(RegionServer {
-            api: Api { scan_limiter: Some(Arc::new(Semaphore::new(1))), ..self.clone() },
-            routers: Arc::default(),
-            // Use a separate task group, so that shutdown does not wait for the connections of other clusters.
-            tasks: tasks.child_group(),
-            runtime: Handle::current(),
-        });
-        peering.set_region_handler(&server);
-        let (api, stop) = (self.clone(), tasks.stopping());
-        tasks.spawn(async move {
-            // Keep the handler alive for as long as this task runs.
-            let _server = server;
-            while stop.run_until_cancelled(sleep(CHECK_PERIOD)).await.is_some() {
-                // Starts contacting new regions and stops contacting removed ones.
-                api.remotes();
-            }
-        });
-    }
-}
 
 /// Held while the roster of an invited cluster is written to the log.
 #[derive(Clone, Default)]
-struct RosterWriteLock(Arc<tokio::sync::Mutex<()>>);
+pub(crate) struct RosterWriteLock(Arc<tokio::sync::Mutex<()>>);
 
-impl RegionServer {
-    fn router_for(&self, request: &Request) -> Router {
-        let invited = InvitedCluster::of(&self.api, request.headers(), request.extensions().get());
-        let view = self.api.backend.view();
-        let invitations = &view.fleet.regions().invitations;
-        let mut routers = self.routers.lock();
-        routers.retain(|hash, _| hash.is_none_or(|hash| invitations.values().any(|stored| stored.hash == hash)));
-        let entry = routers.entry(invited.ok().map(|invited| invited.invitation.hash));
-        entry.or_insert_with(|| build_router(&self.api)).clone()
-    }
-}
-
-/// Builds a router with limits of its own, so that one cluster cannot lock out local operators or other clusters.
-fn build_router(shared: &Api) -> Router {
-    let api = &Api {
-        request_permits: Arc::new(Semaphore::new(shared.settings.limits.concurrent_calls)),
-        stream_permits: Arc::new(Semaphore::new(STREAMS_MAX)),
-        body_limiter: Arc::default(),
-        ..shared.clone()
-    };
-    let mut routes = router::routes();
-    routes.retain(|route| route.across_regions.is_some());
-    routes.push(Route {
-        access: Access::Needs(Role::Operator),
-        handler: post(rollouts::import),
-        ..Route::old_new(Method::POST, ROLLOUT_PATH, "", "")
-    });
-    router::guarded_router(api, routes)
-        .route(ACCEPT_PATH, post(accept))
-        .route(CONTACT_PATH, post(exchange_rosters).delete(leave))
-        .fallback(grant::deny)
-        .method_not_allowed_fallback(grant::deny)
-        .layer(Extension(RosterWriteLock::default()))
-        .layer(middleware::from_fn_with_state(api.clone(), request_layer::handle))
-        .with_state(api.clone())
-}
-
-impl RegionHandler for RegionServer {
-    fn trusts(&self, key: &KeyHash) -> bool {
-        // Used and expired tokens are included, so that their holders learn why they are refused.
-        let view = self.api.backend.view();
-        view.fleet.regions().invitations.values().any(|stored| stored.hash == *key || stored.has_node(key))
-    }
-
-    fn serve(&self, stream: RegionStream, key: KeyHash, peer: SocketAddr) -> BoxFuture<'static, ()> {
-        let (server, server_for_requests) = (self.clone(), self.clone());
-        let handler = move |request: http::Request<Incoming>| {
-            let mut request = request.map(Body::new);
-            request.extensions_mut().insert(RegionKey(key));
-            request.extensions_mut().insert(ClientAddr(peer.ip().to_canonical()));
-            server_for_requests.router_for(&request).oneshot(request).map(|Ok(response)| response)
-        };
-        let _runtime = self.runtime.enter();
-        let task = self.tasks.spawn(async move {
-            let trust_revoked = async {
-                while server.trusts(&key) {
-                    sleep(CHECK_PERIOD).await;
-                }
-            };
-            tokio::select! {
-                _ = net::serve_http(stream, HttpVersion::Http2, handler, LIMITS, &server.tasks) => {}
-                () = trust_revoked => {}
-            }
-        });
-        AbortOnDropHandle::new(task).map(drop).boxed()
-    }
+/// Returns the routes that only the peer listener serves. The open ones need no role, because their handlers check the
+/// caller's key.
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(ACCEPT_INVITATION, Access::Open, accept),
+        Route::new(EXCHANGE_ROSTERS, Access::Open, exchange_rosters),
+        Route::new(GIVE_UP_INVITATION, Access::Open, leave),
+        Route::write(IMPORT_ROLLOUT, OPERATOR, rollouts::import),
+    ]
 }
 
 /// Accepts the invitation whose token the caller holds.
@@ -252,8 +131,7 @@ async fn read_message<T: DeserializeOwned>(request: Request) -> Result<(Parts, T
 }
 
 fn validate_roster(roster: &WireRoster) -> Result<Roster, Problem> {
-    roster
-        .to_roster()
+    wire::parse_roster(roster)
         .ok_or_else(|| Problem::new(Code::ValidationFailed, "the keys or addresses are malformed or too many"))
 }
 
@@ -277,8 +155,8 @@ async fn contact_response(api: &Api, invited: Arc<str>, grant: Grant) -> Result<
     let summary = FleetSummary::of(api, &*api.index().await?, &api.backend.status());
     Ok(Json(Contact {
         invited,
-        grant,
-        roster: contact::own_roster(api).into(),
+        grant: wire::grant_name(grant),
+        roster: contact::own_roster(api),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         summary: serde_json::from_value(json!(summary)).map_err(|error| Problem::new(Code::Internal, error))?,
     }))

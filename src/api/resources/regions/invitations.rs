@@ -5,81 +5,51 @@ use std::sync::Arc;
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::proposal::RegionStep;
 use ampora_raft::records::{Grant, Invitation};
+use ampora_regions::wire::{grant_name, named_grant};
+use ampora_rest::paging::NoQuery;
+use ampora_rest::regions::{
+    self as rest, CreatedInvitation, INVITE_REGION, InvitationList, InvitationState, LIST_INVITATIONS, NewInvitation,
+    REMOVE_INVITATION,
+};
 use axum::Json;
 use axum::extract::State;
 use http::StatusCode;
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use serde_json::json;
 
 use super::{check_name, region_proposal, require_done};
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
+use crate::http::route::{ADMIN, Route};
 use crate::resources::agents::filter::parse_group_selector;
-use crate::resources::cluster::NoQuery;
 use crate::resources::cluster::join::{generate_token, token_ttl_ms};
 
-/// A request to invite another cluster.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct NewInvitation {
-    /// The name of the other cluster.
-    name: String,
-    /// `read` (the default) or `rollouts`.
-    #[schema(value_type = Option<String>, pattern = "^(read|rollouts)$")]
-    grant: Option<Grant>,
-    /// Allows rollouts only in groups whose members all match this selector. It does not restrict reads.
-    #[schema(format = "ampora-selector", max_length = 1024)]
-    selector: Option<String>,
-    /// Allows rollouts only in groups of at most this many agents, connected or not.
-    max_affected: Option<u32>,
-    /// The time in which the token must be used, in seconds. Defaults to one hour.
-    #[schema(minimum = 1, maximum = 2_592_000)]
-    ttl_seconds: Option<u64>,
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(LIST_INVITATIONS, ADMIN, list).returns(200, "At most 16 invitations"),
+        Route::write(INVITE_REGION, ADMIN, create)
+            .description("Opens the peer listener, and replaces an invitation of the same name that was not accepted.")
+            .example(json!({"name": "us-1", "grant": "read"}))
+            .returns(201, "The token, which is shown only once")
+            .errors(&[Code::InvalidSelector, Code::PeerListenerClosed, Code::RegionNameClash, Code::ReservedKey]),
+        Route::write(REMOVE_INVITATION, ADMIN, revoke)
+            .description("Its requests and streams end at once. Its rollouts continue if they have made offers.")
+            .returns(204, "The invitation was removed")
+            .errors(&[Code::RegionNotFound]),
+    ]
 }
 
-/// A new invitation.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct CreatedInvitation {
-    /// The single-use invitation token. Null when the request is replayed.
-    token: Option<String>,
-    /// A shell command that accepts the invitation in the other cluster. Null when the request is replayed.
-    command: Option<String>,
-    /// The peer addresses to which the other cluster will connect.
-    addresses: Vec<Arc<str>>,
-    expires_at: String,
-}
-
-/// All invitations, by name.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct InvitationList {
-    items: Vec<InvitationBody>,
-    applied_index: u64,
-}
-
-/// The permission for another cluster to call this cluster.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Invitation)]
-struct InvitationBody {
-    name: Arc<str>,
-    /// `pending`, `expired` or `accepted`.
-    state: &'static str,
-    /// `read` or `rollouts`.
-    grant: &'static str,
-    selector: Option<Arc<str>>,
-    max_affected: Option<u32>,
-    /// The number of nodes in the invited cluster whose keys are known.
-    nodes: usize,
-}
-
-/// `POST /regions/invitations`.
-pub(crate) async fn create(
-    State(api): State<Api>,
-    write: WriteRequest,
-) -> Result<(StatusCode, Json<CreatedInvitation>), Problem> {
+async fn create(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCode, Json<CreatedInvitation>), Problem> {
     let form: NewInvitation = write.json()?;
+    let name = form.grant.unwrap_or(rest::Grant::Read);
+    let grant = named_grant(&name).ok_or_else(|| {
+        Problem::at(
+            Code::ValidationFailed,
+            "/grant",
+            format_args!("unknown variant `{name}`, expected `read` or `rollouts`"),
+        )
+    })?;
     check_name(&form.name)?;
-    let grant = form.grant.unwrap_or_default();
     if let Some(selector) = &form.selector {
         parse_group_selector(selector, "/selector")?;
     }
@@ -121,18 +91,17 @@ pub(crate) async fn create(
     Ok((StatusCode::CREATED, Json(body)))
 }
 
-/// `GET /regions/invitations`.
-pub(crate) async fn list(State(api): State<Api>, _: QueryParams<NoQuery>) -> Json<InvitationList> {
+async fn list(State(api): State<Api>, _: QueryParams<NoQuery>) -> Json<InvitationList> {
     let view = api.backend.view();
     let now_ms = view.fleet.deadline_ms(api.backend.now().fleet_ms);
-    let items = view.fleet.regions().invitations.iter().map(|(name, invitation)| InvitationBody {
+    let items = view.fleet.regions().invitations.iter().map(|(name, invitation)| rest::Invitation {
         name: Arc::clone(name),
         state: match invitation.roster {
-            Some(_) => "accepted",
-            None if invitation.expires_ms <= now_ms => "expired",
-            None => "pending",
+            Some(_) => InvitationState::Accepted,
+            None if invitation.expires_ms <= now_ms => InvitationState::Expired,
+            None => InvitationState::Pending,
         },
-        grant: invitation.grant.as_str(),
+        grant: grant_name(invitation.grant),
         selector: invitation.selector.clone(),
         max_affected: invitation.max_affected,
         nodes: invitation.roster.as_ref().map_or(0, |roster| roster.keys.len()),
@@ -140,8 +109,7 @@ pub(crate) async fn list(State(api): State<Api>, _: QueryParams<NoQuery>) -> Jso
     Json(InvitationList { items: items.collect(), applied_index: view.applied_index })
 }
 
-/// `DELETE /regions/invitations/{name}`.
-pub(crate) async fn revoke(
+async fn revoke(
     State(api): State<Api>,
     PathParams(name): PathParams<String>,
     write: WriteRequest,

@@ -8,50 +8,53 @@ use ampora_cluster::token::DecodedJoinToken;
 use ampora_raft::fleet::SCALE_LEVEL;
 use ampora_raft::proposal::RegionStep;
 use ampora_raft::records::{Grant, Region, Roster};
-use ampora_regions::wire::{self, ACCEPT_PATH, Acceptance, CONTACT_PATH, Contact, MESSAGE_BYTES_MAX};
+use ampora_regions::wire::{self, MESSAGE_BYTES_MAX};
 use ampora_regions::{CallError, Link};
+use ampora_rest::between_regions::{ACCEPT_INVITATION, Acceptance, Contact, GIVE_UP_INVITATION};
+use ampora_rest::paging::NoQuery;
+use ampora_rest::regions::{self as rest, ADD_REGION, LIST_REGIONS, NewRegion, REMOVE_REGION, RegionList};
 use axum::Json;
 use axum::extract::State;
-use http::{Method, StatusCode};
-use serde::{Deserialize, Serialize};
+use http::StatusCode;
 use serde_json::json;
-use utoipa::ToSchema;
 
 use super::export::with_operator_headers;
-use super::remote::{self, READ_TIMEOUT, RegionBody};
+use super::remote::{self, READ_TIMEOUT};
 use super::{check_name, contact, region_proposal, require_done};
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
-use crate::resources::cluster::NoQuery;
+use crate::http::route::{ADMIN, Route, VIEWER};
 use crate::resources::groups::dry_run::apply_to_copy;
 
 /// The time limit for accepting an invitation, which includes the time that the other cluster needs to write to its
 /// log.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A request to accept an invitation.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct NewRegion {
-    /// The name of the inviting cluster. If that cluster has no name yet, it adopts this name.
-    name: Arc<str>,
-    /// The token of the invitation.
-    #[schema(max_length = 4096)]
-    token: String,
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(LIST_REGIONS, VIEWER, list).returns(200, "At most 16 regions"),
+        Route::write(ADD_REGION, ADMIN, add)
+            .description(
+                "Connects to an address in the token. A cluster without a name takes the one in the invitation.",
+            )
+            .example(json!({"name": "eu-1", "token": "ampr_…"}))
+            .returns(201, "The region")
+            .errors(&[
+                Code::InvitationRefused,
+                Code::LevelRefused,
+                Code::RegionNameClash,
+                Code::RegionNotFound,
+                Code::RegionUnreachable,
+            ]),
+        Route::write(REMOVE_REGION, ADMIN, remove)
+            .description("If the region is reachable, it also removes its invitation.")
+            .returns(204, "The region was removed")
+            .errors(&[Code::RegionNotFound]),
+    ]
 }
 
-/// All regions, by name.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct RegionList {
-    /// The name of this cluster, if it has one.
-    cluster: Option<Arc<str>>,
-    items: Vec<RegionBody>,
-    applied_index: u64,
-}
-
-/// `GET /regions`.
-pub(crate) async fn list(State(api): State<Api>, _: QueryParams<NoQuery>) -> Json<RegionList> {
+async fn list(State(api): State<Api>, _: QueryParams<NoQuery>) -> Json<RegionList> {
     let view = api.backend.view();
     Json(RegionList {
         cluster: api.cluster_name(&view.fleet),
@@ -60,11 +63,7 @@ pub(crate) async fn list(State(api): State<Api>, _: QueryParams<NoQuery>) -> Jso
     })
 }
 
-/// `POST /regions`.
-pub(crate) async fn add(
-    State(api): State<Api>,
-    write: WriteRequest,
-) -> Result<(StatusCode, Json<RegionBody>), Problem> {
+async fn add(State(api): State<Api>, write: WriteRequest) -> Result<(StatusCode, Json<rest::Region>), Problem> {
     let NewRegion { name, token } = write.json()?;
     check_name(&name)?;
     let token = DecodedJoinToken::decode_invitation(&token)
@@ -87,34 +86,31 @@ pub(crate) async fn add(
             |own_name, grant, roster| region_proposal(&name, own_name, RegionStep::Add(Region { grant, roster }));
         apply_to_copy(&api, &view, write.step_origin(), &add_region(own_name.clone(), Grant::Read, roster.clone()))?;
         let link = Link::new(Arc::clone(&name), Arc::new(key), roster);
-        let (contact, roster) =
-            accept(&api, &write, &link, own_name).await.map_err(|error| acceptance_error(&name, &error))?;
-        require_done(
-            write.propose(&api, add_region(Some(Arc::clone(&contact.invited)), contact.grant, roster)).await?,
-        )?;
+        let refused = |error| acceptance_error(&name, &error);
+        let contact = accept(&api, &write, &link, own_name).await.map_err(refused)?;
+        let (grant, roster) = wire::parse_contact(&contact, token.cluster).map_err(refused)?;
+        require_done(write.propose(&api, add_region(Some(Arc::clone(&contact.invited)), grant, roster)).await?)?;
         api.remote(&name)?.record_contact(api.backend.now().wall_ms, Ok(contact));
     }
     Ok((StatusCode::CREATED, Json(api.remote(&name)?.body())))
 }
 
-/// Accepts the invitation in the other cluster. Returns that cluster's response and its roster.
+/// Accepts the invitation in the other cluster. Returns that cluster's response.
 async fn accept(
     api: &Api,
     write: &WriteRequest,
     link: &Link,
     own_name: Option<Arc<str>>,
-) -> Result<(Contact, Roster), CallError> {
-    let acceptance =
-        Acceptance { region: Arc::clone(&link.name), invited: own_name, roster: contact::own_roster(api).into() };
-    let request = remote::request("", Method::POST, ACCEPT_PATH, json!(acceptance).to_string())?;
+) -> Result<Contact, CallError> {
+    let acceptance = Acceptance { region: Arc::clone(&link.name), invited: own_name, roster: contact::own_roster(api) };
+    let request = remote::request("", &ACCEPT_INVITATION.call().body(&acceptance).request)?;
     let answer = link.call(with_operator_headers(request, write), ACCEPT_TIMEOUT, MESSAGE_BYTES_MAX).await?;
     let contact: Contact = wire::parse(answer.body())?;
     check_cluster_name(&contact.invited).map_err(CallError::invalid)?;
     if acceptance.invited.is_some_and(|own_name| own_name != contact.invited) {
         return Err(CallError::invalid("it gives this cluster another name"));
     }
-    let roster = contact.roster_of(link.roster().lineage)?;
-    Ok((contact, roster))
+    Ok(contact)
 }
 
 fn acceptance_error(region: &str, error: &CallError) -> Problem {
@@ -128,8 +124,8 @@ fn acceptance_error(region: &str, error: &CallError) -> Problem {
         .unwrap_or_else(|| Problem::new(Code::RegionUnreachable, format_args!("{region}: {error}")))
 }
 
-/// `DELETE /regions/{name}`. Also asks the region, if it is reachable, to revoke its invitation for this cluster.
-pub(crate) async fn remove(
+/// Also asks the region, if it is reachable, to revoke its invitation for this cluster.
+async fn remove(
     State(api): State<Api>,
     PathParams(name): PathParams<String>,
     write: WriteRequest,
@@ -141,7 +137,7 @@ pub(crate) async fn remove(
     if let (Ok(remote), Err(_)) = (remote, api.remote(&name)) {
         let notify_region = async {
             remote.check_reachable()?;
-            let request = remote.request(Method::DELETE, CONTACT_PATH, String::new())?;
+            let request = remote.request(&GIVE_UP_INVITATION.call().request)?;
             remote.link.call(with_operator_headers(request, &write), READ_TIMEOUT, MESSAGE_BYTES_MAX).await
         };
         if let Err(error) = notify_region.await {

@@ -6,10 +6,9 @@
 mod contact;
 mod events;
 mod export;
-mod grant;
-mod host;
-pub(crate) mod invitations;
-pub(crate) mod manage;
+pub(crate) mod host;
+mod invitations;
+mod manage;
 mod read;
 mod remote;
 mod spec;
@@ -24,15 +23,17 @@ use ampora_raft::proposal::{ChangeRegion, Proposal, RegionStep};
 
 pub(crate) use self::events::RegionWatch;
 pub(crate) use self::export::start_rollout;
-pub(crate) use self::grant::{InvitedCluster, RegionKey, calling_cluster, identify};
-pub(crate) use self::read::PageKeys;
-pub(crate) use self::remote::RegionRegistry;
-pub(crate) use self::spec::{describe_fields, describe_parameter, operations};
+pub(crate) use self::spec::{describe_fields, describe_parameter};
 pub(crate) use self::target::route_by_region;
 use crate::Api;
 use crate::http::backend::Committed;
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::outcome_error;
+use crate::http::route::Route;
+
+pub(super) fn routes() -> Vec<Route> {
+    manage::routes().into_iter().chain(invitations::routes()).collect()
+}
 
 impl Api {
     /// Returns this cluster's name. Until an invitation stores a name in the log, the setting `cluster.name` is used.

@@ -6,6 +6,7 @@ use ampora_regions::cursor::{Cursor, SEPARATOR};
 use ampora_regions::pages::{self, Position, RegionPage};
 use ampora_regions::totals::{CountTotals, SummaryTotals};
 use ampora_regions::{CallError, wire};
+use ampora_rest::endpoint::Request;
 use ampora_rest::regions::MissingRegion;
 use axum::body::{Body, to_bytes};
 use axum::response::{IntoResponse, Response};
@@ -15,14 +16,14 @@ use http::{HeaderMap, HeaderValue, header};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::remote::{Remote, refusal_problem};
-use super::target::{LocalCall, RequestTarget, Scope};
+use super::remote::{RegionRegistry, Remote, refusal_problem};
+use super::target::{LocalCall, Scope};
 use crate::Api;
+use crate::http::blocking::blocking;
 use crate::http::freshness::{CONSISTENT, STALE};
-use crate::http::paging::{ListKind, PageRequest};
+use crate::http::paging::{ListKind, PageKeys, PageRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::request_layer::RequestPermit;
-use crate::resources::live::blocking;
 
 /// The maximum size of a page from a region.
 const PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -30,14 +31,6 @@ const PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
 const TOTALS_BYTES_MAX: usize = 512 * 1024;
 /// The maximum size of any other answer.
 pub(super) const OBJECT_BYTES_MAX: usize = 2 * 1024 * 1024;
-
-/// The keys of the items of a page. List handlers that accept `region` add this extension to their response.
-#[derive(Clone, Debug)]
-pub(crate) struct PageKeys {
-    pub(crate) page: PageRequest,
-    /// Two keys per item: the sort key for merging the regions' pages, and the key for the item's `continue` token.
-    pub(crate) keys: Vec<(Vec<u8>, Vec<u8>)>,
-}
 
 /// Adds the field `positions` to a page: the sort key and `continue` token of each item. Responses without
 /// [`PageKeys`] are returned unchanged.
@@ -81,7 +74,7 @@ impl ClusterAnswers {
         scope: &Scope,
         local: LocalCall,
         bytes_max: usize,
-        target_of: &(dyn Fn(&str) -> RequestTarget + Sync),
+        target_of: &(dyn Fn(&str) -> Request + Sync),
     ) -> Result<Self, Problem> {
         let permit = local.request.extensions().get::<RequestPermit>().cloned();
         let own = async {
@@ -98,7 +91,7 @@ impl ClusterAnswers {
         };
         let mut calls = Vec::new();
         for remote in &scope.remotes {
-            let target = target_of(&remote.link.name).to_string();
+            let target = target_of(&remote.link.name);
             calls.push(async move { (Arc::clone(remote), remote.get(&target, bytes_max).await) });
         }
         let (own, others) = tokio::try_join!(own, async { Ok(join_all(calls).await) })?;
@@ -150,7 +143,7 @@ impl ClusterAnswers {
         if self.is_stale() {
             headers.insert(STALE, HeaderValue::from_static("true"));
         }
-        let guard = Arc::clone(&self.api.regions.merge_lock).lock_owned().await;
+        let guard = Arc::clone(&self.api.state::<RegionRegistry>().merge_lock).lock_owned().await;
         let merging = blocking(move || {
             let _guard = guard;
             merge(&self)
@@ -169,7 +162,7 @@ pub(super) async fn list(api: &Api, scope: &Scope, local: LocalCall) -> Result<R
     let target = &scope.target;
     let filters = target.with("limit", None).with("continue", None).with("labels", None).with(CONSISTENT, None);
     let page =
-        PageRequest::new(ListKind::Regions, target.get("limit"), &[Some(&scope.region), Some(&filters.to_string())])?;
+        PageRequest::new(ListKind::Regions, target.get("limit"), &[Some(&scope.region), Some(&filters.target())])?;
     let mut cursor = match target.get("continue") {
         None => Cursor::default(),
         Some(token) => {

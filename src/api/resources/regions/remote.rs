@@ -14,16 +14,16 @@ use ampora_cluster::peer::NodeKey;
 use ampora_raft::outcome::{RegionRejection, Rejection};
 use ampora_raft::records::{Grant, Region};
 use ampora_regions::error::printable;
-use ampora_regions::wire::{Contact, REGION_HEADER, RegionSummary};
+use ampora_regions::wire::grant_name;
 use ampora_regions::{CallError, Link};
-use ampora_rest::regions::MissingRegion;
+use ampora_rest::between_regions::{Contact, REGION_HEADER};
+use ampora_rest::endpoint::Request;
+use ampora_rest::regions::{self as rest, MissingRegion, RegionState};
 use bytes::Bytes;
-use http::{Method, Request, Response, header};
+use http::Response;
 use parking_lot::Mutex;
-use serde::Serialize;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
-use utoipa::ToSchema;
 
 use super::contact;
 use crate::Api;
@@ -36,7 +36,7 @@ const READS_MAX: usize = 32;
 
 /// The regions that this node is calling.
 #[derive(Default)]
-pub(crate) struct RegionRegistry {
+pub(super) struct RegionRegistry {
     /// The key of this node, and the tasks that contact regions. Until they are set, no region is called.
     pub(super) key_and_tasks: OnceLock<(Arc<NodeKey>, Tasks)>,
     remotes: Mutex<BTreeMap<Arc<str>, Arc<Remote>>>,
@@ -68,35 +68,24 @@ struct RemoteHealth {
     last_success: Option<(u64, Contact)>,
 }
 
-/// The state of a region, as observed by the responding node since that node started.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = Region)]
-pub(crate) struct RegionBody {
-    name: Arc<str>,
-    /// `reachable` or `unreachable`.
-    pub(super) state: &'static str,
-    /// The time at which the region entered this state.
-    since: String,
-    /// The cause, if the region is unreachable.
-    reason: Option<String>,
-    last_contact: Option<String>,
-    /// The version of the node that answered last.
-    version: Option<String>,
-    /// `read` or `rollouts`.
-    grant: &'static str,
-    /// The known peer addresses.
-    addresses: Vec<Arc<str>>,
-    /// The summary that the region reported at the last successful contact.
-    summary: Option<RegionSummary>,
-}
-
 impl Api {
+    /// Lets this node call its regions. It authenticates with `key`, and contacts them in `tasks`.
+    pub(crate) fn enable_region_calls(&self, key: Arc<NodeKey>, tasks: Tasks) {
+        drop(self.state::<RegionRegistry>().key_and_tasks.set((key, tasks)));
+    }
+
+    /// Starts contacting new regions and stops contacting removed ones.
+    pub(crate) fn update_remotes(&self) {
+        self.remotes();
+    }
+
     /// Returns all regions, sorted by name. Also starts contacting new regions and stops contacting removed ones.
     pub(super) fn remotes(&self) -> Vec<Arc<Remote>> {
-        let Some((key, tasks)) = self.regions.key_and_tasks.get() else {
+        let registry = self.state::<RegionRegistry>();
+        let Some((key, tasks)) = registry.key_and_tasks.get() else {
             return Vec::new();
         };
-        let mut remotes = self.regions.remotes.lock();
+        let mut remotes = registry.remotes.lock();
         let regions = Arc::clone(self.backend.view().fleet.regions());
         remotes.retain(|name, remote| {
             let is_same = |region: &Region| (region.roster.lineage, region.grant) == (remote.lineage, remote.grant);
@@ -140,20 +129,21 @@ impl Api {
     }
 }
 
-/// Builds a request to a region. The host is a placeholder, because the server is identified by its TLS key.
-pub(super) fn request(own_name: &str, method: Method, target: &str, json: String) -> Result<Request<Bytes>, CallError> {
-    Request::builder()
-        .method(method)
-        .uri(format!("https://localhost{target}"))
+/// Encodes a request to a region. The host is a placeholder, because the server is identified by its TLS key.
+pub(super) fn request(own_name: &str, request: &Request) -> Result<http::Request<Bytes>, CallError> {
+    let mut encoded = http::Request::builder()
+        .method(&request.method)
+        .uri(format!("https://localhost{}", request.target()))
         .header(REGION_HEADER, own_name)
-        .header(header::CONTENT_TYPE, "application/json")
-        .body(json.into())
-        .map_err(|error| CallError::Connect(error.to_string()))
+        .body(request.body.as_ref().map(|(_, bytes)| bytes.clone()).unwrap_or_default())
+        .map_err(|error| CallError::Connect(error.to_string()))?;
+    encoded.headers_mut().extend(request.headers());
+    Ok(encoded)
 }
 
 impl Remote {
-    pub(super) fn request(&self, method: Method, target: &str, json: String) -> Result<Request<Bytes>, CallError> {
-        request(&self.own_name, method, target, json)
+    pub(super) fn request(&self, target: &Request) -> Result<http::Request<Bytes>, CallError> {
+        request(&self.own_name, target)
     }
 
     /// Fails if the last contact failed, so that no request waits for a region that is known to be unreachable.
@@ -162,11 +152,10 @@ impl Remote {
     }
 
     /// Reads from the region. The answer counts against the limit on concurrent reads until it is dropped.
-    pub(super) async fn get(&self, target: &str, bytes_max: usize) -> Result<Response<Bytes>, CallError> {
+    pub(super) async fn get(&self, target: &Request, bytes_max: usize) -> Result<Response<Bytes>, CallError> {
         self.check_reachable()?;
         let permit = Arc::clone(&self.read_permits).try_acquire_owned().map_err(|_| CallError::Busy)?;
-        let request = self.request(Method::GET, target, String::new())?;
-        let mut answer = self.link.call(request, READ_TIMEOUT, bytes_max).await?;
+        let mut answer = self.link.call(self.request(target)?, READ_TIMEOUT, bytes_max).await?;
         answer.extensions_mut().insert(Arc::new(permit));
         Ok(answer)
     }
@@ -195,19 +184,19 @@ impl Remote {
     }
 
     /// Returns the API representation of this region.
-    pub(super) fn body(&self) -> RegionBody {
+    pub(super) fn body(&self) -> rest::Region {
         let health = self.health.lock();
         let last_success = health.last_success.as_ref();
         let reason = health.failure.as_ref().map(CallError::to_string);
         let reason = reason.or_else(|| last_success.is_none().then(|| "the first contact is in progress".to_owned()));
-        RegionBody {
+        rest::Region {
             name: Arc::clone(&self.link.name),
-            state: if reason.is_none() { "reachable" } else { "unreachable" },
+            state: if reason.is_none() { RegionState::Reachable } else { RegionState::Unreachable },
             since: rfc3339(health.since_ms),
             reason,
             last_contact: last_success.map(|(wall_ms, _)| rfc3339(*wall_ms)),
             version: last_success.map(|(_, contact)| printable(&contact.version)),
-            grant: self.grant.as_str(),
+            grant: grant_name(self.grant),
             addresses: self.link.roster().addresses,
             summary: last_success.map(|(_, contact)| contact.summary.clone()),
         }

@@ -1,20 +1,13 @@
-//! The OpenAPI description of `/regions`, and of the query parameter `region`, which directs a request to other
-//! clusters.
+//! Describes the query parameter `region`, which directs a request to other clusters, for the OpenAPI document.
 
 use std::collections::BTreeMap;
 
 use ampora_rest::regions::MissingRegion;
-use http::Method;
 use serde_json::{Value, json};
 use utoipa::{PartialSchema, ToSchema};
 
-use super::invitations::{CreatedInvitation, InvitationList, NewInvitation};
-use super::manage::{NewRegion, RegionList};
-use super::remote::RegionBody;
 use crate::http::problem::Code;
 use crate::http::route::AcrossRegions;
-use crate::resources::cluster::NoQuery;
-use crate::router::legacy::Operation;
 
 /// The schemas that get the field `region`.
 const SCHEMAS_WITH_REGION: [&str; 10] = [
@@ -32,49 +25,6 @@ const SCHEMAS_WITH_REGION: [&str; 10] = [
 /// The schemas that get the field `incomplete`.
 const SCHEMAS_WITH_INCOMPLETE: [&str; 6] =
     ["Agent", "AgentList", "CountsByKey", "FleetSummary", "GroupList", "RolloutList"];
-
-pub(crate) fn operations() -> Vec<Operation> {
-    let (regions, invitations) = ("/api/v1/regions", "/api/v1/regions/invitations");
-    vec![
-        Operation::get(regions, "list_regions", "List the clusters that this one may call")
-            .query::<NoQuery>()
-            .response::<RegionList>(200, "At most 16 regions"),
-        Operation::old_write(Method::POST, regions, "add_region", "Accept the invitation of another cluster")
-            .description(
-                "Connects to an address in the token. A cluster without a name takes the one in the invitation.",
-            )
-            .json_body::<NewRegion>(&json!({"name": "eu-1", "token": "ampr_…"}))
-            .response::<RegionBody>(201, "The region")
-            .errors(&[
-                Code::InvitationRefused,
-                Code::LevelRefused,
-                Code::RegionNameClash,
-                Code::RegionNotFound,
-                Code::RegionUnreachable,
-            ]),
-        Operation::old_write(Method::DELETE, "/api/v1/regions/{name}", "remove_region", "Remove a region")
-            .description("If the region is reachable, it also removes its invitation.")
-            .empty_response(204, "The region was removed")
-            .errors(&[Code::RegionNotFound]),
-        Operation::get(invitations, "list_invitations", "List the clusters that may call this one")
-            .query::<NoQuery>()
-            .response::<InvitationList>(200, "At most 16 invitations"),
-        Operation::old_write(Method::POST, invitations, "invite_region", "Invite another cluster")
-            .description("Opens the peer listener, and replaces an invitation of the same name that was not accepted.")
-            .json_body::<NewInvitation>(&json!({"name": "us-1", "grant": "read"}))
-            .response::<CreatedInvitation>(201, "The token, which is shown only once")
-            .errors(&[Code::InvalidSelector, Code::PeerListenerClosed, Code::RegionNameClash, Code::ReservedKey]),
-        Operation::old_write(
-            Method::DELETE,
-            "/api/v1/regions/invitations/{name}",
-            "remove_invitation",
-            "End the access of another cluster",
-        )
-        .description("Its requests and streams end at once. Its rollouts continue if they have made offers.")
-        .empty_response(204, "The invitation was removed")
-        .errors(&[Code::RegionNotFound]),
-    ]
-}
 
 /// Returns the parameter `region` and its errors.
 pub(crate) fn describe_parameter(route_kind: AcrossRegions) -> (Value, Vec<Code>) {

@@ -1,57 +1,22 @@
 //! Routes an authorized request by its query parameter `region`: to the local handler, to other clusters, or to both.
 
-use std::fmt;
 use std::sync::Arc;
 
+use ampora_rest::endpoint;
 use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::Response;
-use http::Uri;
+use http::{Method, Uri};
 use url::form_urlencoded;
 
-use super::grant::RegionKey;
 use super::remote::Remote;
 use super::{events, export, read};
 use crate::Api;
+use crate::http::auth::grant::RegionKey;
+use crate::http::extract::invalid_parameter;
 use crate::http::freshness;
 use crate::http::problem::{Code, Problem};
 use crate::http::route::AcrossRegions;
-use crate::resources::agents::filter::invalid_parameter;
-
-/// The path and the decoded query of a request.
-#[derive(Clone, Debug)]
-pub(super) struct RequestTarget {
-    path: String,
-    query: Vec<(String, String)>,
-}
-
-impl RequestTarget {
-    pub(super) fn new(path: &str, query: &str) -> Self {
-        Self { path: path.to_owned(), query: form_urlencoded::parse(query.as_bytes()).into_owned().collect() }
-    }
-
-    /// Returns the first value of a query parameter.
-    pub(super) fn get(&self, name: &str) -> Option<&str> {
-        self.query.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
-    }
-
-    /// Returns a copy in which a parameter is replaced or removed. The parameters are sorted.
-    pub(super) fn with(&self, name: &str, value: Option<&str>) -> Self {
-        let mut changed = self.clone();
-        changed.query.retain(|(key, _)| key != name);
-        changed.query.extend(value.map(|value| (name.to_owned(), value.to_owned())));
-        changed.query.sort();
-        changed
-    }
-}
-
-impl fmt::Display for RequestTarget {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(&self.query).finish();
-        // Leave commas unescaped, because lists of UIDs could otherwise exceed the maximum URI length.
-        write!(f, "{}?{}", self.path, query.replace("%2C", ","))
-    }
-}
 
 /// A request together with the local handler that can answer it.
 pub(super) struct LocalCall {
@@ -61,9 +26,9 @@ pub(super) struct LocalCall {
 
 impl LocalCall {
     /// Runs the local handler, with the path and query replaced by `target`.
-    pub(super) async fn run(mut self, api: &Api, target: &RequestTarget) -> Result<Response, Problem> {
+    pub(super) async fn run(mut self, api: &Api, target: &endpoint::Request) -> Result<Response, Problem> {
         *self.request.uri_mut() =
-            Uri::try_from(target.to_string()).map_err(|error| Problem::new(Code::UriTooLong, error))?;
+            Uri::try_from(target.target()).map_err(|error| Problem::new(Code::UriTooLong, error))?;
         let mut response = freshness::serve_read(api, self.request, self.next).await;
         response.extensions_mut().remove::<Problem>().map_or(Ok(response), Err)
     }
@@ -73,8 +38,8 @@ impl LocalCall {
 pub(super) struct Scope {
     /// The value of the query parameter `region`: the name of a cluster, or `*` for all.
     pub(super) region: String,
-    /// The path and query of the request, without the parameter `region`.
-    pub(super) target: RequestTarget,
+    /// A `GET` with the path and query of the request, without the parameter `region`.
+    pub(super) target: endpoint::Request,
     /// The name of this cluster.
     pub(super) own_name: Arc<str>,
     /// The other clusters to call. Empty if the request names this cluster.
@@ -99,7 +64,8 @@ pub(crate) async fn route_by_region(
     request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
-    let target = RequestTarget::new(request.uri().path(), request.uri().query().unwrap_or_default());
+    let mut target = endpoint::Request::new(Method::GET, request.uri().path().to_owned());
+    target.query = form_urlencoded::parse(request.uri().query().unwrap_or_default().as_bytes()).into_owned().collect();
     // Only requests from other clusters have a `RegionKey`.
     if request.extensions().get::<RegionKey>().is_some() {
         return serve_other_cluster(api, LocalCall { request, next }, &target).await;
@@ -142,7 +108,7 @@ pub(crate) async fn route_by_region(
 }
 
 /// Answers a request from another cluster, using only the data of this cluster.
-async fn serve_other_cluster(api: &Api, local: LocalCall, target: &RequestTarget) -> Result<Response, Problem> {
+async fn serve_other_cluster(api: &Api, local: LocalCall, target: &endpoint::Request) -> Result<Response, Problem> {
     if target.get("region").or(target.get("at")).is_some() {
         return Err(Problem::new(
             Code::RegionForbidden,

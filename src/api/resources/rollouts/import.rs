@@ -24,13 +24,13 @@ use super::plan::invalid;
 use super::preview::{RolloutPreview, visit_members};
 use super::start::{NewRollout, RolloutStarter, created_response};
 use crate::Api;
+use crate::http::auth::grant::InvitedCluster;
 use crate::http::extract::{QueryParams, WriteRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::{outcome_error, validate_name};
 use crate::resources::agents::parse_selector;
 use crate::resources::configurations::{check, file_metadata, staging_proposals};
 use crate::resources::groups::dry_run::{ChangeQuery, apply_to_copy};
-use crate::resources::regions::InvitedCluster;
 
 /// The maximum number of configurations that one invited cluster may store.
 const CONFIGURATIONS_MAX: usize = 100;

@@ -25,10 +25,11 @@ pub(crate) use self::spec::operations;
 pub(crate) use self::start::start;
 use crate::Api;
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
+use crate::http::paging::PageKeys;
 use crate::http::paging::{ListKind, PageRequest, take};
 use crate::http::problem::{Code, Problem};
 use crate::http::reject::outcome_error;
-use crate::resources::regions::{self, PageKeys};
+use crate::resources::regions;
 
 /// The query of `GET /rollouts`.
 #[derive(Debug, Deserialize, IntoParams)]

@@ -1,39 +1,33 @@
 //! `/session`: signs browsers in and out, and creates login links.
 
-mod proxy;
-mod store;
 #[cfg(test)]
 mod tests;
-mod ticket;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::records::{BrowserChange, BrowserSession, LoginLink, Token};
+use ampora_rest::session::{
+    self as rest, Authentication, CREATE_LOGIN_LINK, SHOW_SESSION, SIGN_IN, SIGN_OUT, Session, SignIn,
+};
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
+use http::StatusCode;
 use http::header::SET_COOKIE;
-use http::{Method, StatusCode};
-use serde::{Deserialize, Serialize};
 use serde_json::json;
-use utoipa::ToSchema;
 
-pub(crate) use self::proxy::{has_user_header, proxy_user};
-use self::store::Author;
-pub(crate) use self::store::LocalSessions;
-pub(crate) use self::store::SessionScope;
-pub(crate) use self::ticket::Ticket;
 use crate::Api;
-use crate::http::auth::{self, Caller, Credential, role_name, unauthenticated};
+use crate::http::auth::sessions::{Author, SessionScope};
+use crate::http::auth::ticket::{self, Ticket, reserve_anonymous_slot};
+use crate::http::auth::{self, Access, Caller, Credential, role_name, unauthenticated};
 use crate::http::backend::ProposeError;
-use crate::http::body_limiter::BodySlot;
 use crate::http::browser::{self, RequestedUrl};
 use crate::http::extract;
 use crate::http::extract::{ClientAddr, RequestId};
 use crate::http::problem::{Code, Problem};
-use crate::router::legacy::Operation;
+use crate::http::route::{Route, VIEWER};
 
 const SESSION_LIFETIME_MS: u64 = 12 * 3_600_000;
 const LINK_LIFETIME_MS: u64 = 60_000;
@@ -42,51 +36,16 @@ const LINK_LIFETIME_MS: u64 = 60_000;
 const BODY_BYTES_MAX: usize = 1024;
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An API token, or the code of a login link.
-#[derive(Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase", deny_unknown_fields)]
-enum SignIn {
-    Token(String),
-    Code(String),
-}
-
-/// The current user.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Session {
-    /// When the browser session ends; null for other callers.
-    expires_at: Option<String>,
-    /// The name of the token, or the user name that an authenticating proxy sent.
-    name: Arc<str>,
-    /// Whether the session began while the cluster had no quorum. Such a session has the role `viewer` and works only
-    /// on this node.
-    read_only: bool,
-    #[schema(pattern = "^(viewer|operator|admin)$")]
-    role: ampora_rest::tokens::Role,
-    /// How the request was authenticated.
-    #[schema(pattern = "^(token|cookie|proxy)$")]
-    via: &'static str,
-}
-
-/// A link that signs one browser in.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = LoginLink)]
-pub(crate) struct Link {
-    expires_at: String,
-    /// The login code is in the URL fragment, so that it appears in no access log.
-    url: String,
-}
-
-pub(crate) fn operations() -> Vec<Operation> {
-    const PATH: &str = "/api/v1/session";
+pub(super) fn routes() -> Vec<Route> {
     vec![
-        Operation::get(PATH, "show_session", "The current user").response::<Session>(200, "The user"),
-        Operation::old_new(Method::POST, PATH, "sign_in", "Sign a browser in")
+        Route::new(SHOW_SESSION, VIEWER, show).returns(200, "The user"),
+        Route::new(SIGN_IN, Access::Open, sign_in)
             .description(
                 "The session has the name and role of the token, lasts at most 12 hours, and ends with the token. A \
                  token has at most 20; a new one ends the oldest. Without a quorum, the session can only read.",
             )
-            .json_body::<SignIn>(&json!({"token": "amp_…"}))
-            .response::<Session>(200, "The user")
+            .example(json!({"token": "amp_…"}))
+            .returns(200, "The user")
             .response_header("Set-Cookie", "The session cookie.")
             .with_proposal_errors()
             .errors(&[
@@ -97,26 +56,24 @@ pub(crate) fn operations() -> Vec<Operation> {
                 Code::TooManyAttempts,
                 Code::Unauthenticated,
             ]),
-        Operation::old_new(Method::DELETE, PATH, "sign_out", "Sign a browser out")
+        Route::new(SIGN_OUT, VIEWER, sign_out)
             .description("Ends the session on every node. The cookie is removed even if that fails.")
-            .empty_response(204, "The session has ended")
+            .returns(204, "The session has ended")
             .with_proposal_errors()
             .errors(&[Code::Forbidden]),
-        Operation::old_new(Method::POST, "/api/v1/session/links", "create_login_link", "Create a login link")
+        Route::new(CREATE_LOGIN_LINK, VIEWER, create_link)
             .description("The link works once, for 60 seconds. Its session does not outlast that of the caller.")
-            .response::<Link>(201, "The link")
+            .returns(201, "The link")
             .with_proposal_errors()
             .errors(&[Code::Forbidden]),
     ]
 }
 
-/// `GET /session`.
-pub(crate) async fn show(State(api): State<Api>, Extension(caller): Extension<Caller>) -> Json<Session> {
-    Json(Session::of(&api, &caller))
+async fn show(State(api): State<Api>, Extension(caller): Extension<Caller>) -> Json<Session> {
+    Json(describe_session(&api, &caller))
 }
 
-/// `POST /session`.
-pub(crate) async fn sign_in(
+async fn sign_in(
     State(api): State<Api>,
     Extension(request_id): Extension<RequestId>,
     client: ClientAddr,
@@ -142,7 +99,7 @@ pub(crate) async fn sign_in(
         return Err(unauthenticated(failure_detail));
     };
     let cookie = ticket::cookie(&api, &url, &ticket.to_string(), SESSION_LIFETIME_MS)?;
-    let session = Session::of(&api, &caller);
+    let session = describe_session(&api, &caller);
     Ok(([(SET_COOKIE, cookie)], Extension(caller), Json(session)).into_response())
 }
 
@@ -186,8 +143,7 @@ async fn sign_in_with_code(
     Ok(Some(ticket))
 }
 
-/// `DELETE /session`.
-pub(crate) async fn sign_out(
+async fn sign_out(
     State(api): State<Api>,
     Extension(caller): Extension<Caller>,
     Extension(request_id): Extension<RequestId>,
@@ -205,14 +161,13 @@ pub(crate) async fn sign_out(
     Ok((StatusCode::NO_CONTENT, [(SET_COOKIE, clearing_cookie)]).into_response())
 }
 
-/// `POST /session/links`.
-pub(crate) async fn create_link(
+async fn create_link(
     State(api): State<Api>,
     Extension(caller): Extension<Caller>,
     Extension(request_id): Extension<RequestId>,
     client: ClientAddr,
     url: RequestedUrl,
-) -> Result<(StatusCode, Json<Link>), Problem> {
+) -> Result<(StatusCode, Json<rest::LoginLink>), Problem> {
     let (scope, left_ms) = match caller.credential {
         Credential::Token => (SessionScope::Cluster, SESSION_LIFETIME_MS),
         Credential::Session { scope, left_ms, .. } => (scope, left_ms),
@@ -238,7 +193,7 @@ pub(crate) async fn create_link(
         None if url.is_https => format!("https://{}/#{code}", url.authority),
         None => format!("http://{}/#{code}", url.authority),
     };
-    Ok((StatusCode::CREATED, Json(Link { expires_at, url })))
+    Ok((StatusCode::CREATED, Json(rest::LoginLink { expires_at, url })))
 }
 
 /// Stores a new session or link, and falls back to this node's memory if the log is unavailable.
@@ -273,26 +228,17 @@ fn session_lifetime_ms(api: &Api, token: &Token) -> u64 {
     SESSION_LIFETIME_MS.min(expires_at_ms.saturating_sub(SessionScope::Cluster.now_ms(api)))
 }
 
-/// Reserves a slot for a request that has to wait before it can be authenticated. The slots are limited in total and
-/// per client address.
-fn reserve_anonymous_slot(api: &Api, client: ClientAddr) -> Result<BodySlot, Problem> {
-    let slot = api.sign_in_limiter.begin(&client.0.to_string().into());
-    slot.ok_or_else(|| Problem::new(Code::Overloaded, "too many sign-ins are in progress"))
-}
-
-impl Session {
-    fn of(api: &Api, caller: &Caller) -> Session {
-        let (via, left_ms) = match caller.credential {
-            Credential::Token => ("token", None),
-            Credential::Session { left_ms, .. } => ("cookie", Some(left_ms)),
-            Credential::Proxy | Credential::Region => ("proxy", None),
-        };
-        Session {
-            expires_at: left_ms.map(|left_ms| rfc3339(api.backend.now().wall_ms + left_ms)),
-            name: caller.actor.clone(),
-            read_only: caller.is_read_only(),
-            role: role_name(caller.role),
-            via,
-        }
+fn describe_session(api: &Api, caller: &Caller) -> Session {
+    let (via, left_ms) = match caller.credential {
+        Credential::Token => (Authentication::Token, None),
+        Credential::Session { left_ms, .. } => (Authentication::Cookie, Some(left_ms)),
+        Credential::Proxy | Credential::Region => (Authentication::Proxy, None),
+    };
+    Session {
+        expires_at: left_ms.map(|left_ms| rfc3339(api.backend.now().wall_ms + left_ms)),
+        name: caller.actor.clone(),
+        read_only: caller.is_read_only(),
+        role: role_name(caller.role),
+        via,
     }
 }

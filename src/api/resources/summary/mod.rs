@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ampora_live::index::AgentIndex;
 use ampora_live::state::{Condition, ConfigCondition};
-use ampora_live::trend::TrendPoint;
+use ampora_live::trend::{Trend, TrendPoint};
 use ampora_raft::records::RolloutState;
 use axum::Json;
 use axum::extract::State;
@@ -126,7 +126,7 @@ pub(crate) async fn show(
 ) -> Result<Json<FleetSummary>, Problem> {
     let index = api.index().await?;
     let mut summary = FleetSummary::of(&api, &index, &api.backend.status());
-    summary.trend = api.live.trend.lock().points();
+    summary.trend = api.state::<parking_lot::Mutex<Trend>>().lock().points();
     Ok(Json(summary))
 }
 

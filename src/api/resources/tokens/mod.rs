@@ -16,7 +16,7 @@ use http::StatusCode;
 use serde_json::json;
 
 use crate::Api;
-use crate::http::auth::{named_role, role_name};
+use crate::http::auth::{generate_secret, named_role, role_name};
 use crate::http::backend::{Now, View};
 use crate::http::extract::{PathParams, QueryParams, WriteRequest};
 use crate::http::paging::{ListKind, PageRequest, take};
@@ -45,18 +45,13 @@ pub(super) fn routes() -> Vec<Route> {
 
 async fn list(State(api): State<Api>, QueryParams(query): QueryParams<PageQuery>) -> Result<Json<TokenList>, Problem> {
     let page = PageRequest::new(ListKind::Tokens, query.limit.as_deref(), &[])?;
-    let after = decode_after_id(&page, query.r#continue.as_deref())?;
+    let after = page.after_id(query.r#continue.as_deref())?;
     let view = api.backend.view();
     let now = api.backend.now();
     let tokens = view.fleet.tokens_after(after.as_deref());
     let (items, continue_token) = take(tokens, &page, |token| token.id.as_bytes());
     let items = items.into_iter().map(|token| to_body(&view, now, token)).collect();
     Ok(Json(TokenList { applied_index: view.applied_index, r#continue: continue_token, items }))
-}
-
-/// Decodes a continuation token into the ID after which the page starts.
-pub(crate) fn decode_after_id(page: &PageRequest, token: Option<&str>) -> Result<Option<String>, Problem> {
-    page.after(token)?.map(|key| String::from_utf8(key).map_err(|_| page.invalid_token())).transpose()
 }
 
 async fn create(State(api): State<Api>, write: WriteRequest) -> Result<Response, Problem> {
@@ -97,15 +92,6 @@ async fn delete(
         return Err(outcome_error(committed.outcome));
     }
     Ok(StatusCode::NO_CONTENT)
-}
-
-/// Generates a 256-bit secret and an independent random ID.
-pub(crate) fn generate_secret(api: &Api) -> (String, Arc<str>) {
-    let mut random = [0; 32];
-    random[..16].copy_from_slice(&api.backend.random());
-    random[16..].copy_from_slice(&api.backend.random());
-    let id = hex::encode(api.backend.random());
-    (secrets::text(random), id[..16].into())
 }
 
 /// The expiry of a token. Both fields are `None` if the token does not expire.

@@ -1,4 +1,10 @@
-//! Authenticates callers by an API token, a session cookie or the headers of a trusted proxy, and checks their role.
+//! Authenticates callers by an API token, a session cookie, the headers of a trusted proxy or the key of another
+//! cluster, and checks their role.
+
+pub(crate) mod grant;
+mod proxy;
+pub(crate) mod sessions;
+pub(crate) mod ticket;
 
 use std::sync::Arc;
 
@@ -7,13 +13,14 @@ use ampora_raft::records::{Role, Token};
 use ampora_rest::tokens::Role as RoleName;
 use http::{HeaderMap, HeaderValue, header};
 
+use self::grant::RegionKey;
+use self::sessions::SessionScope;
+use self::ticket::Ticket;
 use crate::Api;
 use crate::http::backend::View;
 use crate::http::browser;
 use crate::http::extract::ClientAddr;
 use crate::http::problem::{Code, Problem};
-use crate::resources::regions::{self, RegionKey};
-use crate::resources::session::{self, SessionScope, Ticket};
 
 /// Maximum length of a token. A generated one has 47 characters: `amp_` and 256 bits in base64.
 const TOKEN_BYTES_MAX: usize = 256;
@@ -83,7 +90,7 @@ impl Caller {
 /// 401 without valid credentials, 429 after too many invalid tokens, 403 for a cross-origin write.
 pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Caller, Problem> {
     if request.extensions().get::<RegionKey>().is_some() {
-        return regions::identify(api, request);
+        return grant::identify(api, request);
     }
     let headers = request.headers();
     let found = match bearer_token(headers) {
@@ -100,7 +107,7 @@ pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Calle
     }
     Err(if bearer_token(headers).is_some() {
         challenge_error(INVALID_TOKEN, "Bearer realm=\"ampora\", error=\"invalid_token\"")
-    } else if session::has_user_header(request) {
+    } else if proxy::has_user_header(request) {
         unauthenticated("X-Forwarded-User is ignored unless `admin.proxy_auth` is true")
     } else {
         unauthenticated("send the header \"Authorization: Bearer amp_…\"")
@@ -110,7 +117,7 @@ pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Calle
 /// Checks the credentials that a browser sends automatically, and guards against cross-site request forgery.
 fn authenticate_browser<B>(api: &Api, request: &http::Request<B>) -> Result<Option<Caller>, Problem> {
     let headers = request.headers();
-    let user = session::proxy_user(api, request)?.or_else(|| Ticket::from_cookie(api, headers)?.caller(api));
+    let user = proxy::proxy_user(api, request)?.or_else(|| Ticket::from_cookie(api, headers)?.caller(api));
     if user.is_some() && !request.method().is_safe() && browser::is_same_origin(request.uri(), headers) != Some(true) {
         return Err(browser::cross_origin_error());
     }
@@ -124,6 +131,15 @@ pub(crate) fn count_failure(api: &Api, client: ClientAddr) -> Result<(), Problem
         Problem::new(Code::TooManyAttempts, "too many invalid tokens came from this address")
             .header(header::RETRY_AFTER, HeaderValue::from(too_many.retry_after_seconds))
     })
+}
+
+/// Generates a 256-bit secret and an independent random ID.
+pub(crate) fn generate_secret(api: &Api) -> (String, Arc<str>) {
+    let mut random = [0; 32];
+    random[..16].copy_from_slice(&api.backend.random());
+    random[16..].copy_from_slice(&api.backend.random());
+    let id = hex::encode(api.backend.random());
+    (secrets::text(random), id[..16].into())
 }
 
 /// Returns the token with this secret, unless it has expired.

@@ -8,9 +8,10 @@ use ampora_base::access::secrets;
 use ampora_raft::records::{Role, Token};
 use http::{HeaderMap, HeaderValue, header};
 
-use super::store::SessionScope;
+use super::sessions::SessionScope;
 use crate::Api;
 use crate::http::auth::{self, Caller, Credential};
+use crate::http::body_limiter::BodySlot;
 use crate::http::browser::RequestedUrl;
 use crate::http::extract::ClientAddr;
 use crate::http::problem::{Code, Problem};
@@ -22,14 +23,14 @@ const CATCH_UP_SLEEP: Duration = Duration::from_millis(20);
 /// Refers to a session or login link. Its text form is `<log index>_<token ID>_<secret>`.
 pub(crate) struct Ticket {
     /// The log index at which the session or link was stored, or 0 for [`SessionScope::Node`].
-    pub(super) log_index: u64,
+    pub(crate) log_index: u64,
     token_id: Arc<str>,
     secret: String,
 }
 
 impl Ticket {
     /// Creates a ticket with a secret of 256 random bits.
-    pub(super) fn new(api: &Api, token: &Token) -> Ticket {
+    pub(crate) fn new(api: &Api, token: &Token) -> Ticket {
         Ticket {
             log_index: 0,
             token_id: token.id.clone(),
@@ -37,7 +38,7 @@ impl Ticket {
         }
     }
 
-    pub(super) fn parse(text: &str) -> Option<Ticket> {
+    pub(crate) fn parse(text: &str) -> Option<Ticket> {
         let (index, rest) = text.split_once('_')?;
         let (token_id, secret) = rest.rsplit_once('_')?;
         Some(Ticket { log_index: index.parse().ok()?, token_id: token_id.into(), secret: secret.to_owned() })
@@ -54,16 +55,16 @@ impl Ticket {
         Ticket::parse(std::str::from_utf8(value).ok()?)
     }
 
-    pub(super) fn hash(&self) -> [u8; 32] {
+    pub(crate) fn hash(&self) -> [u8; 32] {
         secrets::hash(&self.secret)
     }
 
-    pub(super) fn scope(&self) -> SessionScope {
+    pub(crate) fn scope(&self) -> SessionScope {
         if self.log_index == 0 { SessionScope::Node } else { SessionScope::Cluster }
     }
 
     /// Returns the API token of the ticket, unless it was revoked or has expired.
-    pub(super) fn token(&self, api: &Api) -> Option<Arc<Token>> {
+    pub(crate) fn token(&self, api: &Api) -> Option<Arc<Token>> {
         auth::token_with_id(api, &self.token_id)
     }
 
@@ -89,7 +90,7 @@ impl Ticket {
         if !is_behind() {
             return;
         }
-        let Ok(_slot) = super::reserve_anonymous_slot(api, client) else {
+        let Ok(_slot) = reserve_anonymous_slot(api, client) else {
             return;
         };
         for _ in (0..CATCH_UP_SLEEPS_MAX).take_while(|_| is_behind()) {
@@ -104,6 +105,13 @@ impl fmt::Display for Ticket {
     }
 }
 
+/// Reserves a slot for a request that has to wait before it can be authenticated. The slots are limited in total and
+/// per client address.
+pub(crate) fn reserve_anonymous_slot(api: &Api, client: ClientAddr) -> Result<BodySlot, Problem> {
+    let slot = api.sign_in_limiter.begin(&client.0.to_string().into());
+    slot.ok_or_else(|| Problem::new(Code::Overloaded, "too many sign-ins are in progress"))
+}
+
 /// Returns the name of the session cookie. Browsers share cookies between the ports of a host, so the name includes a
 /// prefix of the cluster id.
 fn cookie_name(api: &Api) -> String {
@@ -111,7 +119,7 @@ fn cookie_name(api: &Api) -> String {
 }
 
 /// Returns the value of `Set-Cookie`. A lifetime of 0 removes the cookie.
-pub(super) fn cookie(api: &Api, url: &RequestedUrl, value: &str, lifetime_ms: u64) -> Result<HeaderValue, Problem> {
+pub(crate) fn cookie(api: &Api, url: &RequestedUrl, value: &str, lifetime_ms: u64) -> Result<HeaderValue, Problem> {
     let (name, seconds) = (cookie_name(api), lifetime_ms.div_ceil(1_000));
     let secure = if url.is_https { "; Secure" } else { "" };
     let text = format!("{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}");

@@ -2,8 +2,8 @@
 
 use ampora_raft::records::Role;
 
+use super::{Caller, Credential, named_role, unauthenticated};
 use crate::Api;
-use crate::http::auth::{Caller, Credential, named_role, unauthenticated};
 use crate::http::browser::{Ingress, single_header};
 use crate::http::problem::Problem;
 
@@ -15,7 +15,7 @@ const USER_BYTES_MAX: usize = 128;
 ///
 /// # Errors
 /// 401 if a header is invalid or repeated. A repeated header could contain a value forged by the client.
-pub(crate) fn proxy_user<B>(api: &Api, request: &http::Request<B>) -> Result<Option<Caller>, Problem> {
+pub(super) fn proxy_user<B>(api: &Api, request: &http::Request<B>) -> Result<Option<Caller>, Problem> {
     if !api.settings.proxy_auth || !has_user_header(request) {
         return Ok(None);
     }
@@ -39,6 +39,6 @@ pub(crate) fn proxy_user<B>(api: &Api, request: &http::Request<B>) -> Result<Opt
 }
 
 /// Returns whether a request comes from a trusted proxy and names a user.
-pub(crate) fn has_user_header<B>(request: &http::Request<B>) -> bool {
+pub(super) fn has_user_header<B>(request: &http::Request<B>) -> bool {
     Ingress::of(request.extensions()).is_trusted_proxy && request.headers().contains_key(USER_HEADER)
 }

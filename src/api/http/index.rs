@@ -2,44 +2,32 @@
 
 use std::sync::Arc;
 
-use ampora_base::tasks::Tasks;
 use ampora_live::index::AgentIndex;
 use ampora_live::state::StateContext;
-use ampora_live::trend::Trend;
 use futures_util::future::OptionFuture;
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::Api;
-use crate::http::problem::{Code, Problem};
-use crate::resources::agents::faults::FaultCache;
-use crate::resources::events::EventBus;
+use crate::http::blocking::blocking;
+use crate::http::problem::Problem;
 
 /// The maximum number of queries that scan the index at the same time. This leaves the other cores for serving agents.
 const SCANS_MAX: usize = 2;
 
-/// The in-memory state that a node derives from the fleet to answer API queries.
-pub(crate) struct LiveState {
+/// The latest index, and the limits on its use.
+pub(crate) struct SharedIndex {
     index: Arc<tokio::sync::Mutex<Arc<AgentIndex>>>,
     scan_permits: Arc<Semaphore>,
     /// Lets only one count or suggestion query run at a time, so that one of `scan_permits` remains for list queries.
     count_limiter: Arc<Semaphore>,
-    pub(crate) bus: EventBus,
-    /// The failing components of unhealthy agents.
-    pub(crate) faults: FaultCache,
-    /// The recent numbers of healthy, unhealthy and disconnected agents.
-    pub(crate) trend: Mutex<Trend>,
 }
 
-impl LiveState {
-    pub(crate) fn new() -> Self {
+impl Default for SharedIndex {
+    fn default() -> Self {
         Self {
             index: Arc::default(),
             scan_permits: Arc::new(Semaphore::new(SCANS_MAX)),
             count_limiter: Arc::new(Semaphore::new(1)),
-            bus: EventBus::new(),
-            faults: FaultCache::default(),
-            trend: Mutex::default(),
         }
     }
 }
@@ -59,7 +47,7 @@ impl Api {
     /// Returns the agent index, updated with every log entry that this node had applied before the call.
     pub(crate) async fn index(&self) -> Result<Arc<AgentIndex>, Problem> {
         let min_applied_index = self.backend.view().applied_index;
-        let mut index = Arc::clone(&self.live.index).lock_owned().await;
+        let mut index = Arc::clone(&self.shared_index.index).lock_owned().await;
         let context = self.state_context();
         if index.is_current(min_applied_index, context) {
             return Ok(Arc::clone(&index));
@@ -75,7 +63,7 @@ impl Api {
 
     /// Returns a handle whose scans run one at a time, so that count queries cannot block list queries.
     pub(crate) fn for_counts(mut self) -> Self {
-        let limiter = || Arc::clone(&self.live.count_limiter);
+        let limiter = || Arc::clone(&self.shared_index.count_limiter);
         self.scan_limiter.get_or_insert_with(limiter);
         self
     }
@@ -86,7 +74,7 @@ impl Api {
         query: impl FnOnce(Arc<AgentIndex>) -> T + Send + 'static,
     ) -> Result<T, Problem> {
         let limiter_permit = OptionFuture::from(self.scan_limiter.clone().map(Semaphore::acquire_owned)).await;
-        let permit = Arc::clone(&self.live.scan_permits).acquire_owned().await;
+        let permit = Arc::clone(&self.shared_index.scan_permits).acquire_owned().await;
         let index = self.index().await?;
         blocking(move || {
             let _permits = (limiter_permit, permit);
@@ -94,10 +82,4 @@ impl Api {
         })
         .await
     }
-}
-
-/// Runs work on a blocking thread.
-pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Problem> {
-    let result = Tasks::new().spawn_blocking(work).await;
-    result.map_err(|error| Problem::new(Code::Internal, error))
 }

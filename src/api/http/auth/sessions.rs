@@ -25,17 +25,17 @@ pub(crate) enum SessionScope {
 pub(crate) type LocalSessions = Mutex<BTreeMap<[u8; 32], Arc<BrowserSessions>>>;
 
 /// The token whose sessions change, and the request details for the audit record.
-pub(super) struct Author {
-    pub(super) token: Arc<Token>,
-    pub(super) request_id: RequestId,
-    pub(super) client: ClientAddr,
+pub(crate) struct Author {
+    pub(crate) token: Arc<Token>,
+    pub(crate) request_id: RequestId,
+    pub(crate) client: ClientAddr,
 }
 
 impl SessionScope {
     /// Returns the current time on the clock that decides when sessions of this scope expire.
     ///
     /// The replicated clock does not advance without a leader, so sessions stored on this node use boot time.
-    pub(super) fn now_ms(self, api: &Api) -> u64 {
+    pub(crate) fn now_ms(self, api: &Api) -> u64 {
         let now = api.backend.now();
         match self {
             SessionScope::Cluster => api.backend.view().fleet.deadline_ms(now.fleet_ms),
@@ -44,7 +44,7 @@ impl SessionScope {
     }
 
     /// Returns the sessions and login links of `token` in this scope.
-    pub(super) fn sessions(self, api: &Api, token: &Token) -> Option<Arc<BrowserSessions>> {
+    pub(crate) fn sessions(self, api: &Api, token: &Token) -> Option<Arc<BrowserSessions>> {
         match self {
             SessionScope::Cluster => api.backend.view().fleet.browser_sessions(&token.id).cloned(),
             SessionScope::Node => api.local_sessions.lock().get(&token.hash).cloned(),
@@ -54,7 +54,7 @@ impl SessionScope {
     /// Stores a change to the sessions of the author's token.
     ///
     /// Returns the log index of the change, or 0 for [`SessionScope::Node`].
-    pub(super) async fn store_change(
+    pub(crate) async fn store_change(
         self,
         api: &Api,
         author: &Author,

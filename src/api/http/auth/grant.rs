@@ -5,8 +5,8 @@ use std::sync::Arc;
 use ampora_cluster::peer::KeyHash;
 use ampora_raft::records::{Grant, Invitation, Role};
 use ampora_regions::error::printable;
-use ampora_regions::wire::{OPERATOR_HEADER, REGION_HEADER};
-use axum::extract::{FromRequestParts, Request};
+use ampora_rest::between_regions::{OPERATOR_HEADER, REGION_HEADER};
+use axum::extract::FromRequestParts;
 use http::HeaderMap;
 use http::request::Parts;
 
@@ -21,7 +21,7 @@ const TOKEN_PREFIX: &str = "region:";
 
 /// The key with which the calling node authenticated its connection. Only the peer listener sets this extension.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct RegionKey(pub(super) KeyHash);
+pub(crate) struct RegionKey(pub(crate) KeyHash);
 
 /// An authenticated cluster and its invitation.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ impl InvitedCluster {
     /// Looks up the calling cluster by its name, then checks its key.
     ///
     /// The key alone does not identify a cluster: keys are public, so another cluster could list them as its own.
-    pub(super) fn of(api: &Api, headers: &HeaderMap, key: Option<&RegionKey>) -> Result<Self, Problem> {
+    pub(crate) fn of(api: &Api, headers: &HeaderMap, key: Option<&RegionKey>) -> Result<Self, Problem> {
         let name = headers.get(REGION_HEADER).and_then(|name| name.to_str().ok()).unwrap_or_default();
         match (api.backend.view().fleet.regions().invitations.get(name), key) {
             (Some(invitation), Some(key)) if invitation.has_node(&key.0) => {
@@ -76,26 +76,20 @@ pub(crate) fn calling_cluster(caller: &Caller) -> Option<Arc<str>> {
 }
 
 /// Returns the name of the operator for whom another cluster makes a request.
-pub(super) fn operator_name(headers: &HeaderMap) -> Option<String> {
+pub(crate) fn operator_name(headers: &HeaderMap) -> Option<String> {
     let (name, _) = url::form_urlencoded::parse(headers.get(OPERATOR_HEADER)?.as_bytes()).next()?;
     Some(printable(&name[..name.floor_char_boundary(OPERATOR_BYTES_MAX)]))
 }
 
 /// Returns the name under which another cluster's operator appears in logs and audit records.
-pub(super) fn actor_name(operator: Option<String>, cluster: &str) -> Arc<str> {
+pub(crate) fn actor_name(operator: Option<String>, cluster: &str) -> Arc<str> {
     format!("{}@{cluster}", operator.unwrap_or_default()).into()
 }
 
 /// Returns the error for a change requested by a cluster whose invitation allows only reads.
-pub(super) fn read_only_error(cluster: &str) -> Problem {
+pub(crate) fn read_only_error(cluster: &str) -> Problem {
     Problem::new(
         Code::RegionReadOnly,
         format_args!("the invitation of {cluster} has the grant `read`, which allows no changes"),
     )
-}
-
-/// Rejects a request for a route that other clusters may not call.
-pub(super) async fn deny(api: axum::extract::State<Api>, request: Request) -> Problem {
-    let denied = || Problem::new(Code::RegionForbidden, "this call is not available to other clusters");
-    identify(&api, &request).err().unwrap_or_else(denied)
 }
