@@ -140,7 +140,7 @@ async fn reload_on_sighup(sources: &Sources, startup_config: &Config, logs: &Log
 fn keys_needing_restart(before: &Config, after: &Config) -> Vec<&'static str> {
     config::keys()
         .filter(|key| key.name != "log.level" && key.display(before) != key.display(after))
-        .map(|key| key.name)
+        .map(|key| key.name.as_str())
         .collect()
 }
 

@@ -1,7 +1,55 @@
-//! The definition of a configuration key: its name, documentation, and accessors for [`Config`].
-//! The keys are declared in `sections`.
+//! Configuration keys, and the macro that declares a section together with its keys.
+
+use std::fmt;
 
 use super::{Config, raw::RawValue};
+
+/// Declares a section: its struct, its `Default`, and `keys()`. Each entry has this form:
+///
+/// ```text
+/// /// The description, which documents both the field and the key.
+/// field as key_name: Type = default => syntax;
+/// ```
+///
+/// Without `as`, the key has the name of the field. Without `= default`, the default is that of the type. `syntax` is
+/// a [`Syntax`](super::syntax::Syntax), or the keys within the field, such as those of a nested section.
+macro_rules! section {
+    (
+        $(#[$attribute:meta])*
+        $section:ident {
+            $($(#[doc = $doc:literal])+ $field:ident $(as $name:ident)?: $type:ty $(= $default:expr)? => $syntax:expr;)+
+        }
+    ) => {
+        $(#[$attribute])*
+        #[derive(Debug, Clone, PartialEq, Eq)]
+        pub struct $section {
+            $($(#[doc = $doc])+ pub $field: $type,)+
+        }
+
+        impl Default for $section {
+            fn default() -> Self {
+                Self { $($field: section!(@first $($default,)? <$type>::default()),)+ }
+            }
+        }
+
+        impl $section {
+            /// Returns the keys of this section. Each name starts with a dot.
+            pub(in crate::config) fn keys() -> Vec<$crate::config::key::Key<Self>> {
+                let mut keys = Vec::new();
+                $(keys.extend($crate::config::key::field::<Self, $type>(
+                    concat!(".", section!(@first $(stringify!($name),)? stringify!($field))),
+                    concat!($($doc),+),
+                    $syntax,
+                    |section| &section.$field,
+                    |section| &mut section.$field,
+                ));)+
+                keys
+            }
+        }
+    };
+    (@first $first:expr $(, $other:expr)?) => { $first };
+}
+pub(super) use section;
 
 /// Whether a key is implemented.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,50 +78,60 @@ pub enum DisplayValue {
 }
 
 /// One key of the configuration.
-#[derive(Debug, Clone, Copy)]
-pub struct ConfigKey {
-    /// The dotted name in `snake_case`, such as `node.drain_seconds`. The unit, if any, comes last.
-    pub name: &'static str,
+pub type ConfigKey = Key<Config>;
+
+/// Parses a value and stores it in a `T`.
+type Setter<T> = Box<dyn Fn(&mut T, &RawValue) -> Result<(), String> + Send + Sync>;
+
+/// Returns the printable form of a value in a `T`.
+pub(super) type Getter<T> = Box<dyn Fn(&T) -> DisplayValue + Send + Sync>;
+
+/// A key that sets a `T` or a part of it.
+pub struct Key<T> {
+    /// The dotted name in `snake_case`, such as `node.drain_seconds`. The unit, if any, comes last. For any `T` but
+    /// [`Config`], this is only the end of the name.
+    pub name: String,
     /// The accepted type and range, for the documentation.
-    pub accepts: &'static str,
-    /// The default, for the documentation. It is either prose or a literal value that matches
-    /// [`Config::default`].
-    pub default: &'static str,
-    /// The description, for the documentation.
-    pub description: &'static str,
-    /// Whether the key is implemented.
-    pub status: KeyStatus,
-    /// Parses a value and stores it in the configuration.
-    pub(super) set: fn(&mut Config, &RawValue) -> Result<(), String>,
-    /// Reads the value from the configuration in its printable form.
-    pub(super) get: fn(&Config) -> DisplayValue,
+    pub(super) accepts: String,
+    /// What applies while the key is unset, for the documentation.
+    pub(super) if_unset: &'static str,
+    /// The description, for the documentation. It is `None` for a key that names the file of a secret.
+    pub(super) description: Option<&'static str>,
+    pub(super) status: KeyStatus,
+    pub(super) set: Setter<T>,
+    pub(super) get: Getter<T>,
 }
 
-impl ConfigKey {
+impl<T> Key<T> {
     /// Returns the value of this key in `config`, with secrets redacted.
-    pub fn display(&self, config: &Config) -> DisplayValue {
+    pub fn display(&self, config: &T) -> DisplayValue {
         (self.get)(config)
     }
 }
 
-impl DisplayValue {
-    pub(super) fn number(value: impl Into<u64>) -> Self {
-        Self::Number(value.into())
+impl<T> fmt::Debug for Key<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)
     }
+}
 
-    pub(super) fn optional<T>(value: Option<T>, display: impl FnOnce(T) -> Self) -> Self {
-        value.map_or(Self::Unset, display)
-    }
-
-    pub(super) fn text(value: impl ToString) -> Self {
-        Self::Text(value.to_string())
-    }
-
-    pub(super) fn path(value: &std::path::Path) -> Self {
-        Self::Text(value.display().to_string())
-    }
-
-    pub(super) fn seconds(value: std::time::Duration) -> Self {
-        Self::Number(value.as_secs())
-    }
+/// Turns the keys of a field into keys of the struct that has the field. Their names get the prefix `name`.
+/// `description` applies to the key that sets the field itself.
+pub(super) fn field<S: 'static, T: 'static>(
+    name: &str,
+    description: &'static str,
+    keys: impl Into<Vec<Key<T>>>,
+    field: fn(&S) -> &T,
+    field_mut: fn(&mut S) -> &mut T,
+) -> Vec<Key<S>> {
+    let lift = |key: Key<T>| Key {
+        name: format!("{name}{}", key.name),
+        accepts: key.accepts,
+        if_unset: key.if_unset,
+        description: if key.name.is_empty() { Some(description.trim()) } else { key.description },
+        status: key.status,
+        set: Box::new(move |parent, raw| (key.set)(field_mut(parent), raw)),
+        get: Box::new(move |parent| (key.get)(field(parent))),
+    };
+    keys.into().into_iter().map(lift).collect()
 }

@@ -176,7 +176,7 @@ impl Layer {
         let settings_with_value = self.settings.iter().filter(|setting| setting.raw.value != Value::Unset);
         for setting in settings_with_value {
             let secret_name = setting.key.name.strip_suffix("_file").filter(|name| keys().any(|key| key.name == *name));
-            let key_name = secret_name.unwrap_or(setting.key.name);
+            let key_name = secret_name.unwrap_or(&setting.key.name);
             let Some(previous) = seen.insert(key_name, setting) else {
                 continue;
             };

@@ -108,7 +108,7 @@ fn find_file(sources: &Sources) -> Option<PathBuf> {
 /// The value is validated even if a later source overrides it, so that a mistake does not stay hidden until the
 /// override is removed.
 fn merge_setting(merged: &mut BTreeMap<&'static str, Setting>, setting: Setting, problems: &mut Vec<ConfigProblem>) {
-    let name = setting.key.name;
+    let name = setting.key.name.as_str();
     if setting.raw.value == Value::Unset {
         merged.remove(name);
         return;

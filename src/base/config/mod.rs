@@ -16,6 +16,7 @@ mod raw;
 mod secret;
 pub mod sections;
 mod spelling;
+mod syntax;
 mod target;
 #[cfg(test)]
 mod tests;
@@ -30,9 +31,8 @@ pub use self::{
     secret::{REDACTED, Secret},
     sections::{
         AdminSection, AgentsSection, AuditSection, Auth, BackupSection, ClusterSection, Config, DispatchSection,
-        HistorySection, IpNetwork, JOIN_TOKEN_PREFIX, JoinBy, LiveSection, LogFormat, LogSection, MetricsSection,
-        NodeSection, OpampSection, PeerSection, PostgresSection, PostgresTls, RolloutSection, S3Section, TlsSection,
-        keys,
+        HistorySection, JOIN_TOKEN_PREFIX, JoinBy, LiveSection, LogFormat, LogSection, MetricsSection, NodeSection,
+        OpampSection, PeerSection, PostgresSection, PostgresTls, RolloutSection, S3Section, TlsSection, keys,
     },
     target::{TargetNode, locate_admin},
 };

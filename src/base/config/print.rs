@@ -17,7 +17,7 @@ pub fn format_yaml(config: &Config) -> String {
     let mut open_sections: Vec<&str> = Vec::new();
     for key in sections::keys() {
         let mut path: Vec<&str> = key.name.split('.').collect();
-        let leaf = path.pop().unwrap_or(key.name);
+        let leaf = path.pop().unwrap_or(&key.name);
         let shared_depth = open_sections.iter().zip(&path).take_while(|(a, b)| a == b).count();
         for (depth, section) in path.iter().enumerate().skip(shared_depth) {
             push_line(&mut text, depth, &format!("{section}:"));
@@ -33,6 +33,7 @@ pub fn format_yaml(config: &Config) -> String {
 pub fn format_key_reference() -> String {
     let mut text = String::new();
     let mut section = "";
+    let defaults = Config::default();
     for key in sections::keys() {
         let prefix = key.name.split('.').next().unwrap_or_default();
         if prefix != section {
@@ -44,8 +45,16 @@ pub fn format_key_reference() -> String {
             KeyStatus::Implemented => "yes",
             KeyStatus::Planned => "later",
         };
-        let line =
-            format!("| `{}` | {} | {} | {} | {takes_effect} |", key.name, key.accepts, key.default, key.description);
+        let default = match key.display(&defaults) {
+            DisplayValue::Unset => key.if_unset.to_owned(),
+            DisplayValue::Text(text) => text,
+            DisplayValue::Number(_) | DisplayValue::Flag(_) | DisplayValue::List(_) | DisplayValue::Redacted => {
+                format_value(key, &defaults)
+            }
+        };
+        let file_description = || format!("File that holds `{}`.", key.name.trim_end_matches("_file"));
+        let description = key.description.map_or_else(file_description, str::to_owned);
+        let line = format!("| `{}` | {} | {default} | {description} | {takes_effect} |", key.name, key.accepts);
         push_line(&mut text, 0, &line);
     }
     text
@@ -53,7 +62,7 @@ pub fn format_key_reference() -> String {
 
 fn format_value(key: &ConfigKey, config: &Config) -> String {
     match key.display(config) {
-        DisplayValue::Unset => format!("null # {}", key.default),
+        DisplayValue::Unset => format!("null # {}", key.if_unset),
         DisplayValue::Number(number) => number.to_string(),
         DisplayValue::Flag(flag) => flag.to_string(),
         DisplayValue::Text(text) => quoted(&text),

@@ -7,7 +7,6 @@ use std::{
     net::SocketAddr,
     ops::RangeInclusive,
     path::{Path, PathBuf},
-    time::Duration,
 };
 
 use super::secret::{REDACTED, Secret};
@@ -43,43 +42,12 @@ impl RawValue {
         }
     }
 
-    pub(super) fn integer(&self, range: RangeInclusive<u64>) -> Result<u64, String> {
+    pub(super) fn integer(&self, range: &RangeInclusive<u64>) -> Result<u64, String> {
         let text = self.text()?;
-        let invalid = || format!("expected a whole number {}, found `{text}`", describe_range(&range));
+        let invalid = || format!("expected a whole number {}, found `{text}`", describe_range(range));
         let digits = text.replace('_', "");
         let number: u64 = digits.parse().map_err(|_| invalid())?;
         if range.contains(&number) { Ok(number) } else { Err(invalid()) }
-    }
-
-    /// Parses a `u32` within `range`.
-    pub(super) fn count(&self, range: RangeInclusive<u32>) -> Result<u32, String> {
-        let range_u64 = u64::from(*range.start())..=u64::from(*range.end());
-        self.integer(range_u64).map(|number| u32::try_from(number).unwrap_or(u32::MAX))
-    }
-
-    pub(super) fn seconds(&self, range: RangeInclusive<u64>) -> Result<Duration, String> {
-        self.integer(range).map(Duration::from_secs)
-    }
-
-    pub(super) fn millis(&self, range: RangeInclusive<u64>) -> Result<Duration, String> {
-        self.integer(range).map(Duration::from_millis)
-    }
-
-    pub(super) fn flag(&self) -> Result<bool, String> {
-        match self.text()? {
-            "true" => Ok(true),
-            "false" => Ok(false),
-            text => Err(format!("expected true or false, found `{text}`")),
-        }
-    }
-
-    pub(super) fn one_of<T: Copy>(&self, choices: &[(&str, T)]) -> Result<T, String> {
-        let text = self.text()?;
-        if let Some((_, value)) = choices.iter().find(|(name, _)| *name == text) {
-            return Ok(*value);
-        }
-        let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
-        Err(format!("expected one of {}, found `{text}`", names.join(", ")))
     }
 
     pub(super) fn socket_address(&self) -> Result<SocketAddr, String> {
@@ -129,16 +97,15 @@ impl RawValue {
         Ok(Secret::new(text.to_owned()))
     }
 
-    /// Treats the value as the path of a file. Returns the path and the secret in the file, without trailing line
-    /// breaks.
-    pub(super) fn secret_file(&self) -> Result<(PathBuf, Secret<String>), String> {
+    /// Treats the value as the path of a file. Returns the secret in the file, without trailing line breaks.
+    pub(super) fn secret_file(&self) -> Result<Secret<String>, String> {
         let path = self.path()?;
         let text = read_bounded(&path, SECRET_FILE_BYTES_MAX)?;
         let text = text.trim_end_matches(['\r', '\n']);
         if text.is_empty() {
             return Err(format!("{} is empty", path.display()));
         }
-        Ok((path, Secret::new(text.to_owned())))
+        Ok(Secret::from_file(text.to_owned(), path))
     }
 }
 
@@ -173,9 +140,9 @@ mod tests {
 
     #[test]
     fn integer_errors_name_the_range() {
-        assert_eq!(raw_text("10_485_760").integer(1..=u64::MAX), Ok(10_485_760));
+        assert_eq!(raw_text("10_485_760").integer(&(1..=u64::MAX)), Ok(10_485_760));
         for bad in ["0", "11", "-1", "1.5", "ten", "99999999999999999999"] {
-            let error = raw_text(bad).integer(1..=10).unwrap_err();
+            let error = raw_text(bad).integer(&(1..=10)).unwrap_err();
             assert_eq!(error, format!("expected a whole number from 1 to 10, found `{bad}`"));
         }
     }
@@ -213,8 +180,8 @@ mod tests {
         let file = dir.path().join("password");
         std::fs::write(&file, "s3cret\r\n").unwrap();
         let raw_text = |name: &str| RawValue { value: Value::Text(name.to_owned()), base_dir: dir.path().to_owned() };
-        let (path, secret) = raw_text("password").secret_file().unwrap();
-        assert_eq!((path, secret.expose().as_str()), (file.clone(), "s3cret"));
+        let secret = raw_text("password").secret_file().unwrap();
+        assert_eq!((secret.file(), secret.expose().as_str()), (Some(file.as_path()), "s3cret"));
         std::fs::write(&file, "\n").unwrap();
         assert!(raw_text("password").secret_file().unwrap_err().ends_with("is empty"));
         assert_eq!(raw_text("/dev/zero").secret_file().unwrap_err(), "/dev/zero is larger than 65536 bytes");

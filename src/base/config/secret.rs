@@ -1,6 +1,9 @@
 //! A wrapper for secrets that prints and serializes as a placeholder.
 
-use std::fmt;
+use std::{
+    fmt,
+    path::{Path, PathBuf},
+};
 
 use serde::{Serialize, Serializer};
 
@@ -9,17 +12,30 @@ pub const REDACTED: &str = "[REDACTED]";
 
 /// Holds a value that must not reach logs, error messages or printed configurations.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Secret<T>(T);
+pub struct Secret<T> {
+    value: T,
+    file: Option<PathBuf>,
+}
 
 impl<T> Secret<T> {
     /// Wraps a value.
     pub const fn new(value: T) -> Self {
-        Self(value)
+        Self { value, file: None }
+    }
+
+    /// Wraps a value that was read from `file`.
+    pub(super) const fn from_file(value: T, file: PathBuf) -> Self {
+        Self { value, file: Some(file) }
+    }
+
+    /// Returns the file from which the loader read the value, if it did.
+    pub(super) fn file(&self) -> Option<&Path> {
+        self.file.as_deref()
     }
 
     /// Returns the secret value.
     pub const fn expose(&self) -> &T {
-        &self.0
+        &self.value
     }
 }
 

@@ -1,7 +1,12 @@
 //! Resolves key names and suggests corrections. Accepts `snake_case` and the legacy spelling of
 //! Ampora's predecessor, which is case-insensitive and has no underscores.
 
-use super::{key::ConfigKey, sections};
+use strsim::osa_distance;
+
+use super::{
+    key::ConfigKey,
+    sections::{self, key_names},
+};
 
 /// Names are truncated to this length before they are compared or printed.
 const NAME_BYTES_MAX: usize = 80;
@@ -60,10 +65,10 @@ const OBSOLETE_PATHS: &[(&[&str], &str)] = &[
 
 /// Resolves a key path. Current keys take precedence over legacy settings.
 pub(super) fn resolve(path: &[&str]) -> ResolvedKey {
-    if let Some(key) = sections::keys().find(|key| path_matches(path, key.name)) {
+    if let Some(key) = sections::keys().find(|key| path_matches(path, &key.name)) {
         return ResolvedKey::Key(key);
     }
-    if sections::keys().any(|key| is_prefix_of(path, key.name)) {
+    if key_names().any(|name| is_prefix_of(path, name)) {
         return ResolvedKey::Section;
     }
     let normalized: Vec<String> = path.iter().map(|segment| segment.to_lowercase()).collect();
@@ -96,7 +101,7 @@ pub(super) fn unknown_key_message(path: &[&str]) -> String {
         return format!("unknown key `{name}`; the nearest section is `{suggestion}`");
     }
     if path.len() > 1
-        && let Some(suggestion) = nearest(&name, sections::keys().map(|key| key.name))
+        && let Some(suggestion) = nearest(&name, key_names())
     {
         return format!("unknown key `{name}`; the nearest known key is `{suggestion}`");
     }
@@ -104,7 +109,7 @@ pub(super) fn unknown_key_message(path: &[&str]) -> String {
     let Some(section) = sections.iter().find(|known| segment_matches(section, known)) else {
         return format!("unknown key `{name}`; the sections are {}", sections.join(", "));
     };
-    let keys = sections::keys().filter_map(|key| key.name.strip_prefix(section)?.strip_prefix('.'));
+    let keys = key_names().filter_map(|key| key.strip_prefix(section)?.strip_prefix('.'));
     let keys: Vec<&str> = keys.collect();
     format!("unknown key `{name}`; the keys of `{section}` are {}", keys.join(", "))
 }
@@ -123,31 +128,26 @@ pub(super) fn suggest_variable(name: &str) -> Option<String> {
     let matches_without_section =
         |key: &str| normalize(key.split_once('.').map_or(key, |(_, rest)| rest)) == normalized;
     let unique_match_without_section = || {
-        let mut keys = sections::keys().map(|key| key.name).filter(|key| matches_without_section(key));
+        let mut keys = key_names().filter(|key| matches_without_section(key));
         keys.next().filter(|_| keys.next().is_none())
     };
     let nearest_match = || {
-        let keys = sections::keys().map(|key| key.name);
-        let limit = VARIABLE_EDITS_MAX + 1;
-        let candidates = (normalized.len() >= VARIABLE_CHARS_MIN).then_some(keys)?;
-        candidates
-            .filter_map(|key| Some((distance_below(limit, &normalized, &normalize(key))?, key)))
-            .min()
-            .map(|(_, key)| key)
+        let candidates = (normalized.chars().count() >= VARIABLE_CHARS_MIN).then(key_names)?;
+        let distances = candidates.map(|key| (osa_distance(&normalized, &normalize(key)), key));
+        distances.min().filter(|(edits, _)| *edits <= VARIABLE_EDITS_MAX).map(|(_, key)| key)
     };
-    let exact_match = sections::keys().find(|key| normalize(key.name) == normalized);
-    let key = exact_match.map(|key| key.name).or_else(unique_match_without_section).or_else(nearest_match)?;
+    let exact_match = key_names().find(|key| normalize(key) == normalized);
+    let key = exact_match.or_else(unique_match_without_section).or_else(nearest_match)?;
     Some(format!("AMPORA_{}", key.to_uppercase().replace('.', "__")))
 }
 
 /// Converts a name to lower case and removes its separators.
-fn normalize(name: &str) -> Vec<char> {
-    let letters = truncate(name).to_lowercase();
-    letters.chars().filter(|letter| !"._".contains(*letter)).collect()
+fn normalize(name: &str) -> String {
+    truncate(name).to_lowercase().replace(['.', '_'], "")
 }
 
 fn section_names() -> Vec<&'static str> {
-    let mut names: Vec<&str> = sections::keys().filter_map(|key| key.name.split('.').next()).collect();
+    let mut names: Vec<&str> = key_names().filter_map(|key| key.split('.').next()).collect();
     names.dedup();
     names
 }
@@ -181,60 +181,18 @@ fn matches_pattern(normalized: &[&str], pattern: &[&str]) -> bool {
 /// Returns the name with the smallest edit distance from `input`. If no name is close enough, returns one that starts
 /// with `input`.
 fn nearest<'a>(input: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let letters_of = |text: &str| -> Vec<char> {
-        let lowercase = truncate(text).to_lowercase();
-        lowercase.chars().filter(|letter| *letter != '_').collect()
-    };
+    let letters_of = |text: &str| truncate(text).to_lowercase().replace('_', "");
     let input = letters_of(input);
-    let mut nearest = None;
+    let length = input.chars().count();
+    let names: Vec<(String, &str)> = names.map(|name| (letters_of(name), name)).collect();
     // A name is close enough if at most a third of the letters differ. Two edits are always allowed.
-    let mut best_distance = (input.len() / 3).max(2) + 1;
-    let mut prefix_match = None;
-    for name in names {
-        if prefix_match.is_none() && input.len() >= 3 && letters_of(name).starts_with(&input) {
-            prefix_match = Some(name);
-        }
-        // Most names can be ruled out by length, without normalizing them.
-        let underscores = name.bytes().filter(|byte| *byte == b'_').count();
-        if (name.len() - underscores).abs_diff(input.len()) >= best_distance {
-            continue;
-        }
-        if let Some(edits) = distance_below(best_distance, &input, &letters_of(name)) {
-            (best_distance, nearest) = (edits, Some(name));
-        }
-    }
-    nearest.or(prefix_match)
-}
-
-/// Returns the edit distance (insertions, deletions, substitutions, transpositions) if it is below
-/// `limit`. Stops as soon as the limit is reached.
-fn distance_below(limit: usize, a: &[char], b: &[char]) -> Option<usize> {
-    if a.len().abs_diff(b.len()) >= limit {
-        return None;
-    }
-    let mut second_last_row: Vec<usize> = Vec::new();
-    let mut last_row: Vec<usize> = (0..=b.len()).collect();
-    let mut row: Vec<usize> = Vec::with_capacity(b.len() + 1);
-    for (i, x) in a.iter().enumerate() {
-        row.clear();
-        row.push(i + 1);
-        for (j, y) in b.iter().enumerate() {
-            let substitution_cost = last_row[j] + usize::from(x != y);
-            let mut best = substitution_cost.min(last_row[j + 1] + 1).min(row[j] + 1);
-            if i > 0 && j > 0 && *x == b[j - 1] && a[i - 1] == *y {
-                best = best.min(second_last_row[j - 1] + 1);
-            }
-            row.push(best);
-        }
-        // Include the previous row, because a transposition skips the current one.
-        let least = row.iter().chain(&last_row).min().copied();
-        if least.is_some_and(|least| least >= limit) {
-            return None;
-        }
-        std::mem::swap(&mut second_last_row, &mut last_row);
-        std::mem::swap(&mut last_row, &mut row);
-    }
-    last_row.last().copied().filter(|edits| *edits < limit)
+    let edits_max = (length / 3).max(2);
+    // Most names can be ruled out by their length, which is much cheaper than the distance.
+    let candidates = names.iter().filter(|(letters, _)| letters.len().abs_diff(length) <= edits_max);
+    let distances = candidates.map(|(letters, name)| (osa_distance(&input, letters), *name));
+    let closest = distances.filter(|(edits, _)| *edits <= edits_max).min_by_key(|(edits, _)| *edits);
+    let prefix_match = || names.iter().find(|(letters, _)| length >= 3 && letters.starts_with(&input));
+    closest.map(|(_, name)| name).or_else(|| prefix_match().map(|(_, name)| *name))
 }
 
 fn truncate(text: &str) -> String {
@@ -251,19 +209,19 @@ mod tests {
 
     fn key_of(path: &[&str]) -> Option<&'static str> {
         match resolve(path) {
-            ResolvedKey::Key(key) => Some(key.name),
+            ResolvedKey::Key(key) => Some(&key.name),
             ResolvedKey::Section | ResolvedKey::Connection(_) | ResolvedKey::Obsolete(_) | ResolvedKey::Unknown => None,
         }
     }
 
     #[test]
     fn every_key_is_found_in_both_spellings() {
-        for key in sections::keys() {
-            let canonical: Vec<&str> = key.name.split('.').collect();
-            assert_eq!(key_of(&canonical), Some(key.name));
+        for key in key_names() {
+            let canonical: Vec<&str> = key.split('.').collect();
+            assert_eq!(key_of(&canonical), Some(key));
             let legacy: Vec<String> = canonical.iter().map(|segment| segment.replace('_', "").to_uppercase()).collect();
             let legacy: Vec<&str> = legacy.iter().map(String::as_str).collect();
-            assert_eq!(key_of(&legacy), Some(key.name));
+            assert_eq!(key_of(&legacy), Some(key));
         }
     }
 
@@ -344,18 +302,6 @@ mod tests {
             "AMPORA_",
         ] {
             assert_eq!(suggest_variable(other), None, "{other}");
-        }
-    }
-
-    #[test]
-    fn distance_counts_edits() {
-        for (a, b, edits) in [("", "abc", 3), ("abc", "abc", 0), ("abcd", "acbd", 1), ("kitten", "sitting", 3)] {
-            let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
-            for (a, b) in [(&a, &b), (&b, &a)] {
-                assert_eq!(distance_below(usize::MAX, a, b), Some(edits), "{a:?} {b:?}");
-                assert_eq!(distance_below(edits + 1, a, b), Some(edits));
-                assert_eq!(distance_below(edits, a, b), None);
-            }
         }
     }
 

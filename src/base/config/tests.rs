@@ -49,22 +49,6 @@ fn no_sources_give_the_defaults() {
 }
 
 #[test]
-fn documented_defaults_match_the_default_config() {
-    let config = Config::default();
-    for key in keys() {
-        let display = match key.display(&config) {
-            DisplayValue::Unset => continue,
-            DisplayValue::Number(number) => number.to_string(),
-            DisplayValue::Flag(flag) => flag.to_string(),
-            DisplayValue::Text(text) => text,
-            DisplayValue::List(items) => items.join(","),
-            DisplayValue::Redacted => REDACTED.to_owned(),
-        };
-        assert_eq!(display, key.default, "{}", key.name);
-    }
-}
-
-#[test]
 fn flags_override_variables_and_variables_override_the_file() {
     let file = "opamp: {max_connections: 1}\nnode: {id: 1}\nlog: {level: warn}\n";
     let variables = [("AMPORA_OPAMP__MAX_CONNECTIONS", "2"), ("AMPORA_LOG__LEVEL", "error,ampora=debug")];

@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use http::HeaderMap;
+use ipnet::IpNet;
 use rustls::server::Acceptor;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -15,7 +16,6 @@ use super::forwarded;
 use super::proxy_header::{self, ProxyHeader};
 use super::serve::HttpVersion;
 use super::stream::{MaybeTlsStream, PeekableTcp};
-use crate::config::IpNetwork;
 use crate::telemetry::names;
 
 /// The first byte of a TLS handshake record.
@@ -37,7 +37,7 @@ pub fn begins_tls(bytes: &[u8]) -> bool {
 pub struct ConnectionAcceptor {
     listener: &'static str,
     certificates: Option<Arc<Certificates>>,
-    trusted_proxies: Arc<[IpNetwork]>,
+    trusted_proxies: Arc<[IpNet]>,
 }
 
 /// A connection that is ready for HTTP.
@@ -89,7 +89,7 @@ impl AcceptError {
 
 impl ConnectionAcceptor {
     /// Creates an acceptor. `listener` is the listener's name in the configuration, such as `opamp`.
-    pub fn new(listener: &'static str, certificates: Option<Arc<Certificates>>, trusted_proxies: &[IpNetwork]) -> Self {
+    pub fn new(listener: &'static str, certificates: Option<Arc<Certificates>>, trusted_proxies: &[IpNet]) -> Self {
         if certificates.is_some() {
             metrics::counter!(names::TLS_HANDSHAKE_FAILURES, "listener" => listener).absolute(0);
         }
@@ -111,9 +111,9 @@ impl ConnectionAcceptor {
         forwarded::client_address(last_hop, headers, |address| self.is_trusted(address))
     }
 
-    /// Returns `true` if the address belongs to a trusted proxy.
+    /// Returns `true` if the address belongs to a trusted proxy. IPv4-mapped addresses are treated as IPv4.
     pub fn is_trusted(&self, address: IpAddr) -> bool {
-        self.trusted_proxies.iter().any(|network| network.contains(address))
+        self.trusted_proxies.iter().any(|network| network.contains(&address.to_canonical()))
     }
 
     /// Reads the PROXY header and performs the TLS handshake, where they apply.

@@ -46,17 +46,17 @@ fn parse_address(text: &[u8]) -> Option<IpAddr> {
 #[cfg(test)]
 mod tests {
     use http::HeaderValue;
+    use ipnet::IpNet;
 
     use super::*;
-    use crate::config::IpNetwork;
 
     fn client_of(peer: &str, lines: &[&str]) -> String {
-        let trusted: [IpNetwork; 2] = ["10.0.0.0/8", "fd00::/8"].map(|text| text.parse().unwrap());
+        let trusted: [IpNet; 2] = ["10.0.0.0/8", "fd00::/8"].map(|text| text.parse().unwrap());
         let mut headers = HeaderMap::new();
         for line in lines {
             headers.append(FORWARDED_FOR, HeaderValue::from_str(line).unwrap());
         }
-        let is_trusted = |address| trusted.iter().any(|network| network.contains(address));
+        let is_trusted = |address| trusted.iter().any(|network| network.contains(&address));
         client_address(peer.parse().unwrap(), &headers, is_trusted).to_string()
     }
 

@@ -4,69 +4,67 @@ mod backup;
 mod fleet;
 mod history;
 mod listeners;
-mod network;
 mod node;
 mod opamp;
+
+use std::sync::LazyLock;
 
 pub use self::{
     backup::{BackupSection, S3Section},
     fleet::{AgentsSection, ClusterSection, DispatchSection, JOIN_TOKEN_PREFIX, JoinBy, RolloutSection},
     history::{AuditSection, HistorySection, LiveSection, PostgresSection, PostgresTls},
     listeners::{AdminSection, MetricsSection, PeerSection, TlsSection},
-    network::IpNetwork,
     node::{LogFormat, LogSection, NodeSection},
     opamp::{Auth, OpampSection},
 };
-use super::key::ConfigKey;
+use super::key::{ConfigKey, section};
 
-/// The complete configuration of one node, validated.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Config {
-    /// Keys under `node`.
-    pub node: NodeSection,
-    /// Keys under `opamp`: the agents' listener and what is offered to agents.
-    pub opamp: OpampSection,
-    /// Keys under `admin`: REST, dashboard, health and metrics.
-    pub admin: AdminSection,
-    /// Keys under `peer`: the listener for other nodes.
-    pub peer: PeerSection,
-    /// Keys under `metrics`.
-    pub metrics: MetricsSection,
-    /// Keys under `agents`: limits on the number of agents and their retention.
-    pub agents: AgentsSection,
-    /// Keys under `rollout`.
-    pub rollout: RolloutSection,
-    /// Keys under `cluster`.
-    pub cluster: ClusterSection,
-    /// Keys under `dispatch`: leases.
-    pub dispatch: DispatchSection,
-    /// Keys under `postgres`.
-    pub postgres: PostgresSection,
-    /// Keys under `history`.
-    pub history: HistorySection,
-    /// Keys under `audit`.
-    pub audit: AuditSection,
-    /// Keys under `live`: the API's event stream.
-    pub live: LiveSection,
-    /// Keys under `backup`.
-    pub backup: BackupSection,
-    /// Keys under `log`.
-    pub log: LogSection,
+section! {
+    /// The complete configuration of one node, validated.
+    Config {
+        /// Keys under `node`.
+        node: NodeSection => NodeSection::keys();
+        /// Keys under `opamp`: the agents' listener and what is offered to agents.
+        opamp: OpampSection => OpampSection::keys();
+        /// Keys under `admin`: REST, dashboard, health and metrics.
+        admin: AdminSection => AdminSection::keys();
+        /// Keys under `peer`: the listener for other nodes.
+        peer: PeerSection => PeerSection::keys();
+        /// Keys under `metrics`.
+        metrics: MetricsSection => MetricsSection::keys();
+        /// Keys under `agents`: limits on the number of agents and their retention.
+        agents: AgentsSection => AgentsSection::keys();
+        /// Keys under `rollout`.
+        rollout: RolloutSection => RolloutSection::keys();
+        /// Keys under `cluster`.
+        cluster: ClusterSection => ClusterSection::keys();
+        /// Keys under `dispatch`: leases.
+        dispatch: DispatchSection => DispatchSection::keys();
+        /// Keys under `postgres`.
+        postgres: PostgresSection => PostgresSection::keys();
+        /// Keys under `history`.
+        history: HistorySection => HistorySection::keys();
+        /// Keys under `audit`.
+        audit: AuditSection => AuditSection::keys();
+        /// Keys under `live`: the API's event stream.
+        live: LiveSection => LiveSection::keys();
+        /// Keys under `backup`.
+        backup: BackupSection => BackupSection::keys();
+        /// Keys under `log`.
+        log: LogSection => LogSection::keys();
+    }
 }
 
 /// Returns all keys, in the order of the documentation and of printed configurations.
 pub fn keys() -> impl Iterator<Item = &'static ConfigKey> {
-    [
-        node::NODE_KEYS,
-        opamp::KEYS,
-        listeners::ADMIN_KEYS,
-        listeners::PEER_AND_METRICS_KEYS,
-        fleet::KEYS,
-        history::POSTGRES_KEYS,
-        history::HISTORY_AUDIT_AND_LIVE_KEYS,
-        backup::KEYS,
-        node::LOG_KEYS,
-    ]
-    .into_iter()
-    .flatten()
+    static KEYS: LazyLock<Vec<ConfigKey>> = LazyLock::new(|| {
+        let without_dot = |key: ConfigKey| ConfigKey { name: key.name.trim_start_matches('.').to_owned(), ..key };
+        Config::keys().into_iter().map(without_dot).collect()
+    });
+    KEYS.iter()
+}
+
+/// Returns the names of all keys, in the same order.
+pub(super) fn key_names() -> impl Iterator<Item = &'static str> {
+    keys().map(|key| key.name.as_str())
 }
