@@ -57,7 +57,7 @@ impl Tasks {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        // Tokio compiles its task machinery once for each type of future. Boxing keeps that out of the binary.
+        // Tokio compiles its task machinery once for each type of future. Boxing saves that compile time.
         self.tracker.spawn(task.boxed())
     }
 

@@ -5,7 +5,6 @@
 
 use std::fmt;
 use std::io;
-use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -88,6 +87,14 @@ impl SledKv {
             error
         })
     }
+
+    /// Iterates over the pairs from `from` (inclusive) to `to` (exclusive).
+    fn pairs(&self, from: &[u8], to: &[u8]) -> impl DoubleEndedIterator<Item = io::Result<Pair>> {
+        self.db.range(from..to).map(|pair| {
+            let (key, value) = self.report_if_error(pair)?;
+            Ok((key.to_vec(), value.to_vec()))
+        })
+    }
 }
 
 impl Kv for SledKv {
@@ -97,47 +104,11 @@ impl Kv for SledKv {
     }
 
     fn range(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Vec<Pair>> {
-        let bounds = (Bound::Included(from), Bound::Excluded(to));
-        self.db
-            .range::<&[u8], _>(bounds)
-            .take(limit)
-            .map(|pair| {
-                let (key, value) = self.report_if_error(pair)?;
-                Ok((key.to_vec(), value.to_vec()))
-            })
-            .collect()
+        self.pairs(from, to).take(limit).collect()
     }
 
-    /// Finds the last key byte by byte, with at most nine forward seeks for each byte. The reverse iterator of sled
-    /// would be faster, but it adds 1 MiB of static data to the binary. Only startup and log truncation need this
-    /// method.
     fn last(&self, from: &[u8], to: &[u8]) -> io::Result<Option<Pair>> {
-        let Some(mut last) = self.range(from, to, 1)?.pop() else {
-            return Ok(None);
-        };
-        let mut prefix = Vec::new();
-        loop {
-            // The result starts with `prefix`. Find its next byte by binary search among the bytes that are greater
-            // than the byte of `last` at that position.
-            let known_byte = last.0.get(prefix.len());
-            let greater: Vec<u8> = (0..=u8::MAX).filter(|byte| Some(byte) > known_byte).collect();
-            let mut candidates = greater.as_slice();
-            while let Some(&byte) = candidates.get(candidates.len() / 2) {
-                let (lower, upper) = candidates.split_at(candidates.len() / 2);
-                let probe = [prefix.as_slice(), &[byte]].concat();
-                match self.range(&probe, to, 1)?.pop() {
-                    Some(found) if found.0.starts_with(&prefix) => {
-                        last = found;
-                        candidates = &upper[1..];
-                    }
-                    Some(_) | None => candidates = lower,
-                }
-            }
-            match last.0.get(prefix.len()) {
-                Some(&byte) => prefix.push(byte),
-                None => return Ok(Some(last)),
-            }
-        }
+        self.pairs(from, to).next_back().transpose()
     }
 
     fn batch(&self, ops: Vec<Op>) -> io::Result<()> {
