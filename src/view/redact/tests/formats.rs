@@ -113,11 +113,13 @@ fn a_value_with_many_aliases_is_redacted_only_once() {
 /// A quadratic search, which rescans the line for each match, would take many minutes on these inputs.
 #[test]
 fn long_lines_are_redacted_in_linear_time() {
-    for part in ["pw=a&", "://a:b/"] {
-        let line = part.repeat(50_000);
+    for (part, redacted_part) in [("pw=a&", "pw=[REDACTED]&"), ("://a:b/", "://a:b/")] {
+        let line = part.repeat(50_000) + " token=S3CRETx9";
         let (sender, receiver) = std::sync::mpsc::sync_channel(1);
         std::thread::spawn(move || sender.send(body(line.as_bytes())));
-        let redacted = receiver.recv_timeout(std::time::Duration::from_secs(60));
-        assert!(redacted.is_ok(), "{part}");
+        let redacted = receiver.recv_timeout(std::time::Duration::from_secs(60)).unwrap();
+        let expected = redacted_part.repeat(50_000) + " token=[REDACTED]";
+        // `assert_eq!` would print both lines in full.
+        assert!(redacted == expected, "{part}: {redacted:.100}");
     }
 }
