@@ -5,12 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use ampora_base::timestamp::parse_rfc3339;
 use anyhow::Context;
 use futures_util::{StreamExt, stream};
 use reqwest::Method;
 use serde_json::{Value, json};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -189,9 +188,8 @@ impl DispatchResults {
 }
 
 fn ms_since_queued(delivery: &Value, end: &str) -> Option<i128> {
-    let at = |name: &str| OffsetDateTime::parse(delivery[name].as_str()?, &Rfc3339).ok();
-    let duration = at(end)? - at("queued_at")?;
-    Some(duration.whole_milliseconds())
+    let at = |name: &str| parse_rfc3339(delivery[name].as_str()?).map(i128::from);
+    Some(at(end)? - at("queued_at")?)
 }
 
 /// Returns a percentile.

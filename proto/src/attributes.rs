@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use jiff::Timestamp;
 use serde_json::{Map, Value, json};
-use time::OffsetDateTime;
 
 use crate::InstanceUid;
 use crate::wire::{self, any_value};
@@ -161,13 +161,7 @@ fn time_json(unix_nano: u64) -> Value {
     if unix_nano == 0 {
         return Value::Null;
     }
-    let Ok(time) = OffsetDateTime::from_unix_timestamp_nanos(i128::from(unix_nano)) else {
-        return Value::Null;
-    };
-    let (year, month, day) = time.to_calendar_date();
-    let (hour, minute, second, millisecond) = time.to_hms_milli();
-    let month = u8::from(month);
-    Value::from(format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millisecond:03}Z"))
+    Timestamp::from_nanosecond(unix_nano.into()).map_or(Value::Null, |time| format!("{time:.3}").into())
 }
 
 #[cfg(test)]

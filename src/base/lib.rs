@@ -8,4 +8,5 @@ pub mod net;
 pub mod process;
 pub mod tasks;
 pub mod telemetry;
-pub mod timestamp;
+
+pub use ampora_storage::timestamp;

@@ -21,3 +21,4 @@ pub mod replay;
 pub mod restore;
 pub mod rows;
 pub mod store;
+pub mod timestamp;

@@ -127,8 +127,7 @@ fn agents_that_vanish_during_the_soak_time_roll_the_version_back() {
 fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
     let rings = Rings::new(Cluster::of_one(), &[1], 100, Profile::Idle);
     let file = rings.cluster.home_of(1).join("plan.yaml");
-    let soon = time::OffsetDateTime::now_utc() + time::Duration::SECOND;
-    let soon = soon.format(&time::format_description::well_known::Rfc3339).unwrap();
+    let soon = jiff::Timestamp::now() + jiff::SignedDuration::from_secs(1);
     let stages = "[{percent: 25, advance: manual}, {percent: 50}, {percent: 100}]";
     std::fs::write(&file, format!("start_at: {soon}\nstages: {stages}")).unwrap();
     let (file, first) = (file.to_str().unwrap(), rings.newest_rollout_id());

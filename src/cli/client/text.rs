@@ -4,9 +4,9 @@
 
 use std::borrow::Cow;
 
+use ampora_base::timestamp::parse_rfc3339;
 use comfy_table::{Table, presets};
 use serde_json::Value;
-use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 /// The placeholder for a missing value.
 const MISSING: &str = "-";
@@ -127,7 +127,7 @@ pub(super) fn age(value: &Value, pointer: &str, now_ms: u64) -> String {
     let Some(text) = value.pointer(pointer).and_then(Value::as_str) else {
         return MISSING.to_owned();
     };
-    let Some(age_ms) = parse_wall_ms(text).map(|at_ms| now_ms.saturating_sub(at_ms)) else {
+    let Some(age_ms) = parse_rfc3339(text).map(|at_ms| now_ms.saturating_sub(at_ms)) else {
         return escape(text).into_owned();
     };
     let seconds = age_ms / 1000;
@@ -138,11 +138,6 @@ pub(super) fn age(value: &Value, pointer: &str, now_ms: u64) -> String {
         7_200..=172_799 => format!("{}h ago", seconds / 3600),
         _ => format!("{}d ago", seconds / 86_400),
     }
-}
-
-fn parse_wall_ms(text: &str) -> Option<u64> {
-    let at = OffsetDateTime::parse(text, &Rfc3339).ok()?;
-    u64::try_from(at.unix_timestamp_nanos() / 1_000_000).ok()
 }
 
 /// Truncates text to `chars_max` characters, ending with an ellipsis.

@@ -5,10 +5,12 @@
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use crate::timestamp::to_utc;
+
 /// Length of a day in milliseconds. Unix time has no leap seconds.
 pub const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// The last millisecond that can be formatted: the end of the year 9999.
+/// The last millisecond that is stored: the end of the year 9999.
 const TIMESTAMP_MS_MAX: u64 = 253_402_300_799_999;
 
 /// A day, counted from 1970-01-01.
@@ -38,43 +40,17 @@ impl Day {
         Self(self.0.saturating_sub(days))
     }
 
-    /// Returns the year, month and day of the Gregorian calendar.
-    fn to_gregorian(self) -> (u64, u64, u64) {
-        // count from 0000-03-01 in eras of 400 years, so that the leap day is the last day of a year
-        let days = self.0.saturating_add(719_468);
-        let (era, era_day) = (days / 146_097, days % 146_097);
-        let year = (era_day - era_day / 1460 + era_day / 36_524 - era_day / 146_096) / 365;
-        let year_day = era_day - (365 * year + year / 4 - year / 100);
-        // 0 is March
-        let month = (5 * year_day + 2) / 153;
-        let day = year_day - (153 * month + 2) / 5 + 1;
-        let is_next_year = month >= 10;
-        let month = if is_next_year { month - 9 } else { month + 3 };
-        (era * 400 + year + u64::from(is_next_year), month, day)
-    }
-
     /// Returns the name of the day's partition of `agent_status_history`.
     pub fn partition_name(self) -> String {
-        let (year, month, day) = self.to_gregorian();
-        format!("agent_status_history_{year:04}{month:02}{day:02}")
+        format!("agent_status_history_{}", to_utc(self.start_ms()).strftime("%Y%m%d"))
     }
 }
 
 /// Formats the day as `2026-11-26`.
 impl fmt::Display for Day {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (year, month, day) = self.to_gregorian();
-        write!(f, "{year:04}-{month:02}-{day:02}")
+        to_utc(self.start_ms()).date().fmt(f)
     }
-}
-
-/// Formats a time as RFC 3339 in UTC with milliseconds. Times are clamped to the end of the year 9999.
-pub fn rfc3339(at_ms: u64) -> String {
-    let at_ms = at_ms.min(TIMESTAMP_MS_MAX);
-    let (day, ms) = (Day::of(at_ms), at_ms % DAY_MS);
-    let (seconds, ms) = (ms / 1000, ms % 1000);
-    let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-    format!("{day}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
 }
 
 /// Converts milliseconds since 1970 to a query parameter. Times after the year 9999 are clamped, because Postgres
@@ -104,8 +80,6 @@ mod tests {
             assert_eq!(Day::of(at_ms).to_string(), day);
             assert_eq!(Day::of(at_ms).partition_name(), name);
         }
-        assert_eq!(rfc3339(1_764_201_599_999), "2025-11-26T23:59:59.999Z");
-        assert_eq!(rfc3339(u64::MAX), "9999-12-31T23:59:59.999Z");
         assert_eq!(Day(u64::MAX).start_ms(), u64::MAX);
     }
 

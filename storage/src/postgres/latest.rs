@@ -18,6 +18,7 @@ use super::rows::Parameter;
 use super::{Error, PooledConnection, Purpose, cursor, days};
 use crate::history::event::{EventKind, SpooledEvent};
 use crate::history::export::Batch;
+use crate::timestamp::rfc3339;
 
 /// Merges new events into the state of each agent, keeping the newer event of each kind.
 ///
@@ -160,7 +161,7 @@ fn state_json(batch: &Batch<'_>, bodies: &BatchBodies<'_>, lineage: u64, kinds: 
             state,
             "{comma}\"{}\":{{\"at\":\"{}\",\"node\":{},\"order\":[{},{},{},{},\"{}\"],\"body\":{}}}",
             kind.as_str(),
-            days::rfc3339(event.at_ms),
+            rfc3339(event.at_ms),
             stream.node.0.cast_signed(),
             lineage,
             event.fence.0,

@@ -7,11 +7,11 @@ use std::borrow::Cow;
 
 use tokio_postgres::types::Type;
 
-use super::days;
 use super::jsonb::Jsonb;
 use super::storable::{escaped, storable, with_time};
 use super::{Error, PooledConnection, Purpose};
 use crate::history::event::SpooledEvent;
+use crate::timestamp::rfc3339;
 
 /// Maximum number of rejected bodies per batch that are searched for individually. After that, all bodies are escaped.
 const LOCATED_BODIES_MAX: usize = 8;
@@ -37,7 +37,7 @@ impl<'a> BatchBodies<'a> {
             (false, false) => storable(&event.body),
             (false, true) => Cow::Owned(with_time(&event.body, event.at_ms)),
             (true, false) => Cow::Owned(escaped(&event.body, None)),
-            (true, true) => Cow::Owned(escaped(&event.body, Some(&days::rfc3339(event.at_ms)))),
+            (true, true) => Cow::Owned(escaped(&event.body, Some(&rfc3339(event.at_ms)))),
         }
     }
 

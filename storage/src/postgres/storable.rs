@@ -14,7 +14,7 @@ use std::fmt::Write as _;
 
 use serde::Deserialize;
 
-use super::days;
+use crate::timestamp::rfc3339;
 
 /// Deepest nesting of objects and arrays. Common JSON parsers accept this depth.
 const DEPTH_MAX: usize = 100;
@@ -38,7 +38,7 @@ pub fn storable(body: &str) -> Cow<'_, str> {
 
 /// Adds the event's time to the body. This is needed when the row is stored with a different time to fit a partition.
 pub(super) fn with_time(body: &str, at_ms: u64) -> String {
-    let at = days::rfc3339(at_ms);
+    let at = rfc3339(at_ms);
     let object = storable(body);
     let Some(unclosed) = object.trim_end().strip_suffix('}') else {
         return escaped(body, Some(&at));
