@@ -11,6 +11,7 @@ use ampora_proto::frame::encode_offer;
 use ampora_raft::consensus::Consensus;
 use ampora_raft::ids::ConfigHash;
 use bytes::Bytes;
+use lru::LruCache;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
@@ -28,12 +29,10 @@ pub struct OfferCache {
     loading: Mutex<BTreeMap<ConfigHash, Arc<OnceCell<LoadedOffer>>>>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct OfferLru {
-    /// Each offer, with the value of `use_counter` at its last use.
-    by_hash: BTreeMap<ConfigHash, (Bytes, u64)>,
-    by_last_use: BTreeMap<u64, ConfigHash>,
-    use_counter: u64,
+    offers: LruCache<ConfigHash, Bytes>,
+    /// The total size of `offers`, which limits the cache.
     bytes: usize,
 }
 
@@ -94,31 +93,24 @@ impl OfferCache {
     }
 }
 
+impl Default for OfferLru {
+    fn default() -> Self {
+        Self { offers: LruCache::unbounded(), bytes: 0 }
+    }
+}
+
 impl OfferLru {
     fn find(&mut self, hash: ConfigHash) -> Option<Bytes> {
-        let (offer, last_use) = self.by_hash.get_mut(&hash)?;
-        self.by_last_use.remove(last_use);
-        self.use_counter += 1;
-        *last_use = self.use_counter;
-        self.by_last_use.insert(self.use_counter, hash);
-        Some(offer.clone())
+        self.offers.get(&hash).cloned()
     }
 
     fn insert(&mut self, hash: ConfigHash, offer: Bytes) {
-        if self.by_hash.contains_key(&hash) {
-            return;
-        }
-        self.use_counter += 1;
         self.bytes += offer.len();
-        self.by_last_use.insert(self.use_counter, hash);
-        self.by_hash.insert(hash, (offer, self.use_counter));
-        while self.bytes > CACHE_BYTES_MAX {
-            let Some((_, oldest)) = self.by_last_use.pop_first() else {
-                return;
-            };
-            if let Some((offer, _)) = self.by_hash.remove(&oldest) {
-                self.bytes -= offer.len();
-            }
+        self.bytes -= self.offers.put(hash, offer).map_or(0, |replaced| replaced.len());
+        while self.bytes > CACHE_BYTES_MAX
+            && let Some((_, oldest)) = self.offers.pop_lru()
+        {
+            self.bytes -= oldest.len();
         }
     }
 }

@@ -1,7 +1,9 @@
 //! Parses the PROXY protocol header (versions 1 and 2), in which a TCP proxy sends the client
 //! address. The caller decides which proxies to trust.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
+
+use ppp::{v1, v2};
 
 /// The maximum size of a header in bytes, including the TLV extensions of version 2.
 pub(super) const BYTES_MAX: usize = 2048;
@@ -11,9 +13,6 @@ const V1_SIGNATURE: &[u8] = b"PROXY ";
 
 /// The maximum size of a version 1 header, including CRLF.
 const V1_BYTES_MAX: usize = 107;
-
-/// The signature of version 2.
-const V2_SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
 
 /// The size of the fixed part of a version 2 header.
 const V2_FIXED_BYTES: usize = 16;
@@ -41,71 +40,44 @@ pub(super) fn parse(bytes: &[u8]) -> ProxyHeader {
     if bytes.starts_with(V1_SIGNATURE) {
         return parse_v1(bytes);
     }
-    if bytes.starts_with(V2_SIGNATURE) {
-        return parse_v2(bytes).unwrap_or(ProxyHeader::Incomplete);
+    if bytes.starts_with(v2::PROTOCOL_PREFIX) {
+        return parse_v2(bytes);
     }
-    if !bytes.is_empty() && !V1_SIGNATURE.starts_with(bytes) && !V2_SIGNATURE.starts_with(bytes) {
+    if !bytes.is_empty() && !V1_SIGNATURE.starts_with(bytes) && !v2::PROTOCOL_PREFIX.starts_with(bytes) {
         return ProxyHeader::Absent;
     }
     ProxyHeader::Incomplete
 }
 
 fn parse_v1(bytes: &[u8]) -> ProxyHeader {
-    let searched_bytes = &bytes[..bytes.len().min(V1_BYTES_MAX)];
-    let Some(end) = searched_bytes.windows(2).position(|pair| pair == b"\r\n") else {
-        return if bytes.len() < V1_BYTES_MAX { ProxyHeader::Incomplete } else { ProxyHeader::Malformed };
+    let Ok(header) = v1::Header::try_from(bytes) else {
+        // The errors of `ppp` do not tell a line that is still arriving from a whole line that lacks fields.
+        let has_ended = bytes.len() >= V1_BYTES_MAX || bytes.windows(2).any(|pair| pair == b"\r\n");
+        return if has_ended { ProxyHeader::Malformed } else { ProxyHeader::Incomplete };
     };
-    let Ok(line) = std::str::from_utf8(&bytes[V1_SIGNATURE.len()..end]) else {
-        return ProxyHeader::Malformed;
+    let client = match header.addresses {
+        v1::Addresses::Tcp4(addresses) => Some(addresses.source_address.into()),
+        v1::Addresses::Tcp6(addresses) => Some(addresses.source_address.to_canonical()),
+        v1::Addresses::Unknown => None,
     };
-    let mut words = line.split(' ');
-    let family = words.next();
-    let client: Result<Option<IpAddr>, _> = match (family, words.next()) {
-        (Some("UNKNOWN"), _) => Ok(None),
-        (Some("TCP4"), Some(source)) => source.parse().map(|ip: Ipv4Addr| Some(ip.into())),
-        (Some("TCP6"), Some(source)) => (source.parse()).map(|ip: Ipv6Addr| Some(IpAddr::from(ip).to_canonical())),
-        (Some(_) | None, _) => return ProxyHeader::Malformed,
-    };
-    // The destination address and both ports must follow.
-    let is_complete = family == Some("UNKNOWN") || words.count() == 3;
-    match client {
-        Ok(client) if is_complete => ProxyHeader::Present { bytes: end + 2, client },
-        Ok(_) | Err(_) => ProxyHeader::Malformed,
-    }
+    ProxyHeader::Present { bytes: header.header.len(), client }
 }
 
-/// Parses a version 2 header. Returns `None` if it is incomplete.
-fn parse_v2(bytes: &[u8]) -> Option<ProxyHeader> {
-    let head = bytes.get(V2_SIGNATURE.len()..V2_FIXED_BYTES)?;
-    let length = usize::from(u16::from_be_bytes([head[2], head[3]]));
-    let end = V2_FIXED_BYTES + length;
-    if end > BYTES_MAX {
-        return Some(ProxyHeader::Malformed);
-    }
-    let body = bytes.get(V2_FIXED_BYTES..end)?;
-    // The first byte holds the version and the command. The high half of the second holds the address family.
-    let client = match (head[0], head[1] >> 4) {
-        // LOCAL: the proxy's own connection.
-        (0x20, _) => None,
-        // PROXY over IPv4. Two addresses and two ports take 12 bytes.
-        (0x21, 0x1) => {
-            let Some(source) = body.first_chunk::<4>().filter(|_| length >= 12) else {
-                return Some(ProxyHeader::Malformed);
-            };
-            Some(IpAddr::from(*source))
-        }
-        // PROXY over IPv6. Two addresses and two ports take 36 bytes.
-        (0x21, 0x2) => {
-            let Some(source) = body.first_chunk::<16>().filter(|_| length >= 36) else {
-                return Some(ProxyHeader::Malformed);
-            };
-            Some(IpAddr::from(*source).to_canonical())
-        }
-        // AF_UNSPEC or AF_UNIX.
-        (0x21, 0x0 | 0x3) => None,
-        _ => return Some(ProxyHeader::Malformed),
+fn parse_v2(bytes: &[u8]) -> ProxyHeader {
+    let header = match v2::Header::try_from(bytes) {
+        Ok(header) if header.len() <= BYTES_MAX => header,
+        Err(v2::ParseError::Incomplete(_)) => return ProxyHeader::Incomplete,
+        Err(v2::ParseError::Partial(_, rest)) if V2_FIXED_BYTES + rest <= BYTES_MAX => return ProxyHeader::Incomplete,
+        Ok(_) | Err(_) => return ProxyHeader::Malformed,
     };
-    Some(ProxyHeader::Present { bytes: end, client })
+    let client = match header.addresses {
+        // The connection is the proxy's own.
+        _ if header.command == v2::Command::Local => None,
+        v2::Addresses::IPv4(addresses) => Some(addresses.source_address.into()),
+        v2::Addresses::IPv6(addresses) => Some(addresses.source_address.to_canonical()),
+        v2::Addresses::Unspecified | v2::Addresses::Unix(_) => None,
+    };
+    ProxyHeader::Present { bytes: header.len(), client }
 }
 
 #[cfg(test)]
@@ -118,7 +90,7 @@ mod tests {
     }
 
     fn version2(command: u8, family: u8, body: &[u8]) -> Vec<u8> {
-        let mut bytes = V2_SIGNATURE.to_vec();
+        let mut bytes = v2::PROTOCOL_PREFIX.to_vec();
         bytes.extend([command, family]);
         bytes.extend(u16::try_from(body.len()).unwrap().to_be_bytes());
         bytes.extend(body);
@@ -149,6 +121,7 @@ mod tests {
         let with_options = version2(0x21, 0x21, &body);
         assert_eq!(parse(&with_options), present(59, Some("2001:db8::7")));
         assert_eq!(parse(&version2(0x20, 0, &[])), present(16, None));
+        assert_eq!(parse(&version2(0x20, 0x11, &[1; 12])), present(28, None));
         assert_eq!(parse(&version2(0x21, 0, &[])), present(16, None));
         assert_eq!(parse(&version2(0x21, 0x31, &[0; 216])), present(232, None));
     }
@@ -196,5 +169,6 @@ mod tests {
         assert_eq!(parse(&version2(0x22, 0x11, &[1; 12])), ProxyHeader::Malformed);
         assert_eq!(parse(&version2(0x21, 0x41, &[1; 12])), ProxyHeader::Malformed);
         assert_eq!(parse(&version2(0x21, 0x11, &[0; BYTES_MAX])), ProxyHeader::Malformed);
+        assert_eq!(parse(&version2(0x21, 0x11, &[0; BYTES_MAX])[..V2_FIXED_BYTES]), ProxyHeader::Malformed);
     }
 }
