@@ -39,6 +39,8 @@ pub fn is_detected(mutant: Mutant, violations: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use strum::VariantArray;
+
     use super::*;
 
     /// Each invariant has a mutant that no other invariant is expected to detect.
@@ -64,8 +66,8 @@ mod tests {
             "paused_means_paused",
             "rollback_reaches_all",
         ] {
-            let mut mutants = Mutant::ALL.iter();
-            assert!(mutants.any(|(mutant, _)| expected(*mutant) == [name]), "{name}");
+            let mut mutants = Mutant::VARIANTS.iter();
+            assert!(mutants.any(|mutant| expected(*mutant) == [name]), "{name}");
         }
     }
 

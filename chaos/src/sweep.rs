@@ -9,6 +9,7 @@ use std::process::{Child, Command, Stdio};
 use ampora_raft::mutants::Mutant;
 use anyhow::Context;
 use clap::Args;
+use strum::VariantArray;
 
 use crate::mutants;
 
@@ -34,11 +35,10 @@ pub struct Sweep {
 /// # Errors
 /// Fails if there is no bug with this name, or if the program was built without mutants.
 pub fn activate(name: &str) -> anyhow::Result<()> {
-    let found = Mutant::ALL.iter().find(|(_, candidate)| *candidate == name);
-    let (mutant, _) = found.with_context(|| format!("there is no bug {name}"))?;
+    let mutant: Mutant = name.parse().ok().with_context(|| format!("there is no bug {name}"))?;
     #[cfg(feature = "mutants")]
     {
-        ampora_raft::mutants::activate(*mutant);
+        ampora_raft::mutants::activate(mutant);
         Ok(())
     }
     #[cfg(not(feature = "mutants"))]
@@ -61,8 +61,9 @@ pub fn run(plan: &Sweep, program: &Path, out: &mut impl Write) -> anyhow::Result
         Ok(true)
     })?;
     let mut found: usize = 0;
-    let selected_mutants = if plan.mutants { Mutant::ALL } else { &[] };
-    for (mutant, name) in selected_mutants {
+    let selected_mutants = if plan.mutants { Mutant::VARIANTS } else { &[] };
+    for mutant in selected_mutants {
+        let name = &mutant.to_string();
         let seeds: Vec<u64> = (1..=SEEDS_PER_MUTANT).collect();
         let mut found_by = None;
         run_on_all_cores(program, &seeds, Some(name), |seed, text| {

@@ -4,7 +4,8 @@
 //! `false`.
 
 /// A deliberate bug.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, strum::EnumString, strum::VariantArray)]
+#[strum(serialize_all = "kebab-case")]
 #[repr(u8)]
 pub enum Mutant {
     /// Leases expire by the leader's wall clock.
@@ -59,38 +60,6 @@ pub enum Mutant {
     FenceSurvivesEpoch,
     /// The reports that are held back during a claim are not released when the claim ends.
     ClaimUnsettled,
-}
-
-impl Mutant {
-    /// All mutants with their names.
-    pub const ALL: &[(Self, &str)] = &[
-        (Self::WallClock, "wall-clock"),
-        (Self::FullTtl, "full-ttl"),
-        (Self::AckBeforeFlush, "ack-before-flush"),
-        (Self::FenceIgnored, "fence-ignored"),
-        (Self::RestartBeforeMark, "restart-before-mark"),
-        (Self::ReportsOutOfOrder, "reports-out-of-order"),
-        (Self::PurgeBeyondRows, "purge-beyond-rows"),
-        (Self::MonotonicTime, "monotonic-time"),
-        (Self::LocalReads, "local-reads"),
-        (Self::NoSlowStart, "no-slow-start"),
-        (Self::ReplaySkips, "replay-skips"),
-        (Self::RevisionIgnored, "revision-ignored"),
-        (Self::ActsPastLease, "acts-past-lease"),
-        (Self::HolderSure, "holder-sure"),
-        (Self::DeadUnfinished, "dead-unfinished"),
-        (Self::AgentForgotten, "agent-forgotten"),
-        (Self::LogKept, "log-kept"),
-        (Self::OldDiskAccepted, "old-disk-accepted"),
-        (Self::CopyAccepted, "copy-accepted"),
-        (Self::JoinAddressIgnored, "join-address-ignored"),
-        (Self::LeaderClockTrusted, "leader-clock-trusted"),
-        (Self::StageLeaks, "stage-leaks"),
-        (Self::PauseIgnored, "pause-ignored"),
-        (Self::RollbackKeepsSent, "rollback-keeps-sent"),
-        (Self::FenceSurvivesEpoch, "fence-survives-epoch"),
-        (Self::ClaimUnsettled, "claim-unsettled"),
-    ];
 }
 
 #[cfg(feature = "mutants")]

@@ -3,7 +3,8 @@
 use serde_json::Value;
 
 /// The role of a component in a collector.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum ComponentKind {
     /// Receives telemetry.
     Receiver,
@@ -24,13 +25,7 @@ impl ComponentKind {
     /// Returns the singular name of the kind.
     #[must_use]
     pub fn name(self) -> &'static str {
-        match self {
-            Self::Receiver => "receiver",
-            Self::Processor => "processor",
-            Self::Exporter => "exporter",
-            Self::Connector => "connector",
-            Self::Extension => "extension",
-        }
+        self.into()
     }
 
     /// Returns the name of the kind's section in configurations and component reports.

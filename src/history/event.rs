@@ -61,7 +61,8 @@ pub enum AgentEvent {
 }
 
 /// Why a session ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum DisconnectReason {
     /// The agent sent a disconnect message.
     Goodbye,
@@ -78,17 +79,6 @@ pub enum DisconnectReason {
 }
 
 impl DisconnectReason {
-    fn as_str(self) -> &'static str {
-        match self {
-            Self::Goodbye => "goodbye",
-            Self::Lost => "lost",
-            Self::Drained => "drained",
-            Self::Moved => "moved",
-            Self::Forgotten => "forgotten",
-            Self::OwnerDied(_) => "owner_died",
-        }
-    }
-
     /// Returns the disconnect reason that corresponds to the reason for which `owner` released the agent.
     pub fn from_release(reason: ReleaseReason, owner: NodeId) -> Self {
         match reason {
@@ -142,7 +132,7 @@ pub fn to_stored(pending: &PendingEvent, stored_documents: &BTreeSet<BodyHash>) 
             serialize_within_limit(&ConnectedJson { fence, transport: transport_name(*transport) })
         }
         AgentEvent::Disconnected(reason) => {
-            let mut value = json!({ "reason": reason.as_str(), "fence": fence });
+            let mut value = json!({ "reason": <&str>::from(reason), "fence": fence });
             if let DisconnectReason::OwnerDied(owner) = reason {
                 value["owner_node"] = owner.0.into();
             }

@@ -45,24 +45,12 @@ impl RaftRequest {
 
     /// A short name for logs and metrics.
     pub fn name(&self) -> &'static str {
-        match &self.0 {
-            Request::Append(_) => "append",
-            Request::Vote(_) => "vote",
-            Request::PreVote(_) => "pre_vote",
-            Request::Snapshot(_) => "snapshot",
-            Request::TransferLeader(_) => "transfer_leader",
-            Request::Propose { .. } => "propose",
-            Request::Renew { .. } => "renew",
-            Request::ReadIndex => "read_index",
-            Request::Member(_) => "member",
-            Request::Progress => "progress",
-            Request::MemberState => "member_state",
-            Request::BeginAgain => "begin_again",
-        }
+        (&self.0).into()
     }
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub(super) enum Request {
     Append(AppendEntriesRequest<TypeConfig>),
     Vote(VoteRequest<TypeConfig>),

@@ -66,7 +66,8 @@ impl Stage {
 }
 
 /// A condition that stops a rollout. New variants must be added at the end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Gate {
     /// Too many agents reported that the version failed.
     Failed,
@@ -82,11 +83,7 @@ impl Gate {
 
     /// The name in the API and in metrics.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Failed => "failed",
-            Self::Unhealthy => "unhealthy",
-            Self::Disconnected => "disconnected",
-        }
+        self.into()
     }
 }
 

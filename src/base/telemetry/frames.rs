@@ -5,11 +5,13 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use metrics::{Counter, Histogram};
+use strum::VariantArray;
 
 use super::names;
 
 /// The kind of a message, by its most significant content.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case")]
 pub enum MessageKind {
     /// A message without any report.
     Heartbeat,
@@ -33,39 +35,9 @@ pub enum MessageKind {
     ConnectionSettings,
 }
 
-impl MessageKind {
-    /// All kinds, ordered by discriminant.
-    const ALL: [Self; 10] = [
-        Self::Heartbeat,
-        Self::Disconnect,
-        Self::Description,
-        Self::ConfigStatus,
-        Self::EffectiveConfig,
-        Self::Health,
-        Self::PackageStatuses,
-        Self::Components,
-        Self::Custom,
-        Self::ConnectionSettings,
-    ];
-
-    fn label(self) -> &'static str {
-        match self {
-            Self::Heartbeat => "heartbeat",
-            Self::Disconnect => "disconnect",
-            Self::Description => "description",
-            Self::ConfigStatus => "config_status",
-            Self::EffectiveConfig => "effective_config",
-            Self::Health => "health",
-            Self::PackageStatuses => "package_statuses",
-            Self::Components => "components",
-            Self::Custom => "custom",
-            Self::ConnectionSettings => "connection_settings",
-        }
-    }
-}
-
 /// The reason why a frame, body or connection was rejected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case")]
 pub enum RejectReason {
     /// Larger than `opamp.max_message_bytes`, in either direction.
     Oversize,
@@ -79,29 +51,21 @@ pub enum RejectReason {
     Overload,
 }
 
-impl RejectReason {
-    const ALL: [Self; 5] = [Self::Oversize, Self::Malformed, Self::Capability, Self::Auth, Self::Overload];
-
-    fn label(self) -> &'static str {
-        match self {
-            Self::Oversize => "oversize",
-            Self::Malformed => "malformed",
-            Self::Capability => "capability",
-            Self::Auth => "auth",
-            Self::Overload => "overload",
-        }
-    }
-}
-
+/// The counters are in the order of the variants, so a discriminant is an index.
 struct Handles {
-    received: [Counter; MessageKind::ALL.len()],
-    rejected: [Counter; RejectReason::ALL.len()],
+    received: Vec<Counter>,
+    rejected: Vec<Counter>,
     duration: Histogram,
 }
 
+/// Returns one counter for each variant of `T`. Its `label` holds the name of the variant.
+fn counters<T: VariantArray + Copy + Into<&'static str>>(name: &'static str, label: &'static str) -> Vec<Counter> {
+    T::VARIANTS.iter().map(|variant| metrics::counter!(name, label => (*variant).into())).collect()
+}
+
 static HANDLES: LazyLock<Handles> = LazyLock::new(|| Handles {
-    received: MessageKind::ALL.map(|kind| metrics::counter!(names::FRAMES_RECEIVED, "kind" => kind.label())),
-    rejected: RejectReason::ALL.map(|reason| metrics::counter!(names::FRAMES_REJECTED, "reason" => reason.label())),
+    received: counters::<MessageKind>(names::FRAMES_RECEIVED, "kind"),
+    rejected: counters::<RejectReason>(names::FRAMES_REJECTED, "reason"),
     duration: metrics::histogram!(names::FRAME_DURATION),
 });
 
@@ -124,19 +88,4 @@ pub fn count_rejected(reason: RejectReason) {
 /// Records the time taken to answer a message.
 pub fn record_answer_time(took: Duration) {
     HANDLES.duration.record(took.as_secs_f64());
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn discriminants_index_the_tables() {
-        for (index, kind) in MessageKind::ALL.into_iter().enumerate() {
-            assert_eq!(kind as usize, index, "{}", kind.label());
-        }
-        for (index, reason) in RejectReason::ALL.into_iter().enumerate() {
-            assert_eq!(reason as usize, index, "{}", reason.label());
-        }
-    }
 }

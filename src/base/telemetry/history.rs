@@ -2,11 +2,13 @@
 //! these events.
 
 use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram};
+use strum::VariantArray;
 
 use super::names;
 
 /// The reason why an event was dropped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case")]
 pub enum DropReason {
     /// The queue in memory was full.
     QueueFull,
@@ -29,35 +31,9 @@ pub enum DropReason {
 }
 
 impl DropReason {
-    const ALL: [Self; 9] = [
-        Self::Superseded,
-        Self::QueueFull,
-        Self::Collapsed,
-        Self::SpoolFull,
-        Self::SpoolFailed,
-        Self::Stopped,
-        Self::Damaged,
-        Self::SetBack,
-        Self::Overdue,
-    ];
-
-    fn label(self) -> &'static str {
-        match self {
-            Self::QueueFull => "queue_full",
-            Self::Superseded => "superseded",
-            Self::Collapsed => "collapsed",
-            Self::SpoolFull => "spool_full",
-            Self::SpoolFailed => "spool_failed",
-            Self::Stopped => "stopped",
-            Self::Damaged => "damaged",
-            Self::SetBack => "set_back",
-            Self::Overdue => "overdue",
-        }
-    }
-
     /// Counts `events` as dropped for this reason.
     pub fn count(self, events: u64) {
-        counter!(names::HISTORY_DROPPED, "reason" => self.label()).increment(events);
+        counter!(names::HISTORY_DROPPED, "reason" => <&str>::from(self)).increment(events);
     }
 }
 
@@ -78,7 +54,7 @@ pub(super) fn register() {
     describe_gauge!(names::DB_POOL, "Connections to Postgres, by state; `waiting` counts callers that wait for one");
     describe_counter!(names::HISTORY_DROPPED, "History events dropped, by reason");
     counter!(names::HISTORY_WRITTEN).absolute(0);
-    for reason in DropReason::ALL {
-        counter!(names::HISTORY_DROPPED, "reason" => reason.label()).absolute(0);
+    for reason in DropReason::VARIANTS {
+        counter!(names::HISTORY_DROPPED, "reason" => <&str>::from(reason)).absolute(0);
     }
 }

@@ -1,11 +1,13 @@
 //! Metrics of the event stream.
 
 use metrics::{Gauge, counter, describe_counter, describe_gauge, gauge};
+use strum::VariantArray;
 
 use super::names;
 
 /// The reason why a subscriber must fetch the current state again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr, VariantArray)]
+#[strum(serialize_all = "snake_case")]
 pub enum ResyncReason {
     /// This node cannot continue from the event id of the client.
     Expired,
@@ -18,11 +20,7 @@ pub enum ResyncReason {
 impl ResyncReason {
     /// Returns the name used in events and metrics.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Expired => "expired",
-            Self::Slow => "slow",
-            Self::Restored => "restored",
-        }
+        self.into()
     }
 }
 
@@ -62,7 +60,7 @@ pub(super) fn register() {
     count_delivered("agent.changed", 0);
     count_coalesced(0);
     counter!(names::LIVE_DROPPED).absolute(0);
-    for reason in [ResyncReason::Expired, ResyncReason::Slow, ResyncReason::Restored] {
+    for reason in ResyncReason::VARIANTS {
         counter!(names::LIVE_RESYNCS, "reason" => reason.as_str()).absolute(0);
     }
     subscriber_gauge().set(0);

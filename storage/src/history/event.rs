@@ -30,7 +30,8 @@ impl std::fmt::Debug for StreamId {
 /// The kind of an event.
 ///
 /// Only add variants at the end: spools store their numbers, and tables and REST responses use their names.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum EventKind {
     /// A node took over the session of the agent.
     Connected,
@@ -62,15 +63,7 @@ impl EventKind {
 
     /// Returns the name of the kind in tables and in REST responses.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Connected => "connected",
-            Self::Disconnected => "disconnected",
-            Self::Health => "health",
-            Self::Description => "description",
-            Self::ConfigStatus => "config_status",
-            Self::EffectiveConfig => "effective_config",
-            Self::Packages => "packages",
-        }
+        self.into()
     }
 
     /// Returns the kind with this name.

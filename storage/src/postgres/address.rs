@@ -139,9 +139,9 @@ impl UrlParts {
             "sslmode" => match value.as_str() {
                 // these silently fall back to plain text, so the stricter default applies instead
                 "allow" | "prefer" => {}
-                mode => match SslSetting::from_name(mode) {
-                    Some(tls) => self.tls = Some(tls),
-                    None => return invalid("disable, require, verify-ca or verify-full"),
+                mode => match mode.parse() {
+                    Ok(tls) => self.tls = Some(tls),
+                    Err(_) => return invalid("disable, require, verify-ca or verify-full"),
                 },
             },
             "sslrootcert" if value == "system" => self.authorities = Some(Authorities::System),

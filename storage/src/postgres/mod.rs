@@ -46,7 +46,8 @@ pub use rows::CursorMove;
 pub use tls::SslSetting;
 
 /// The server to which a query was sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum ServerRole {
     /// The server to which history is written.
     Primary,
@@ -57,10 +58,7 @@ pub enum ServerRole {
 impl ServerRole {
     /// Returns the value of the metric label `target`.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Primary => "primary",
-            Self::Replica => "replica",
-        }
+        self.into()
     }
 }
 

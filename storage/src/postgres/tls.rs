@@ -20,8 +20,9 @@ use super::Error;
 /// Largest file of certificate authorities, in bytes. The complete list of an operating system has about 250 kB.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
-/// The TLS mode of a connection: `postgres.tls`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The TLS mode of a connection. It is parsed from `sslmode` in a URL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString)]
+#[strum(serialize_all = "kebab-case")]
 pub enum SslSetting {
     /// No encryption.
     Disable,
@@ -32,19 +33,6 @@ pub enum SslSetting {
     VerifyCa,
     /// Encrypted, and the certificate must be signed by a known authority and match the host name.
     VerifyFull,
-}
-
-impl SslSetting {
-    /// Parses a value of `postgres.tls` or of `sslmode` in a URL.
-    pub fn from_name(name: &str) -> Option<Self> {
-        match name {
-            "disable" => Some(Self::Disable),
-            "require" => Some(Self::Require),
-            "verify-ca" => Some(Self::VerifyCa),
-            "verify-full" => Some(Self::VerifyFull),
-            _ => None,
-        }
-    }
 }
 
 /// The certificate authorities that are trusted.

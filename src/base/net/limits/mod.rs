@@ -9,7 +9,8 @@ pub use write_timeout::WriteTimeout;
 use crate::telemetry::names;
 
 /// The reason why the server closed a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum CutReason {
     /// The peer sent no complete request in time.
     Silent,
@@ -21,10 +22,5 @@ pub enum CutReason {
 
 /// Counts a connection that the server closed.
 pub fn count_cut(listener: &'static str, why: CutReason) {
-    let reason = match why {
-        CutReason::Silent => "silent",
-        CutReason::Overloaded => "overloaded",
-        CutReason::Unread => "unread",
-    };
-    metrics::counter!(names::CONNECTIONS_CUT, "listener" => listener, "reason" => reason).increment(1);
+    metrics::counter!(names::CONNECTIONS_CUT, "listener" => listener, "reason" => <&str>::from(why)).increment(1);
 }
