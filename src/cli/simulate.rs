@@ -44,7 +44,7 @@ pub struct SimulateAgents {
     /// Heartbeats in flight on each socket, with `--profile flat-out`
     #[arg(long, default_value_t = 1)]
     pub in_flight: usize,
-    /// Bytes of the effective configuration that each agent reports
+    /// Bytes of the effective configuration that each agent reports; a supervisor always reports 24 kB
     #[arg(long, default_value_t = 300)]
     pub effective_bytes: usize,
     /// Continue after a lost connection without sending the full state again, as newer clients do

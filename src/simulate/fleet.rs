@@ -9,11 +9,15 @@ use std::time::Duration;
 use ampora_base::clock::SystemClock;
 use ampora_base::net::trust::ServerTrust;
 use ampora_base::tasks::Tasks;
+use ampora_raft::time::Clock;
 use url::Url;
 
-use super::plan::SimulationPlan;
-use super::socket::{self, ServerEndpoint};
+use super::agent::SimulatedAgent;
+use super::behavior::Agent;
+use super::plan::{Profile, SimulationPlan};
+use super::socket::{self, ServerEndpoint, SocketAgents};
 use super::stats::{RunStats, SimulationSummary};
+use super::supervisor::{Distribution, Supervisor};
 
 /// The interval between batches of new sockets.
 const OPENING_PERIOD: Duration = Duration::from_millis(20);
@@ -57,6 +61,8 @@ impl SimulatedFleet {
             endpoints.push(ServerEndpoint::of(url, resolve_address(url).await?, trust)?);
         }
         let endpoints: Arc<[ServerEndpoint]> = endpoints.into();
+        let distribution = (plan.profile == Profile::Supervisor).then(Distribution::new);
+        let distribution = distribution.transpose().map_err(io::Error::other)?.map(Arc::new);
         let fleet = Self {
             stats: Arc::new(RunStats::new()),
             tasks: Tasks::new(),
@@ -64,7 +70,13 @@ impl SimulatedFleet {
             connected_after_ms: None,
             plan,
         };
-        fleet.tasks.spawn(open_sockets(fleet.plan.clone(), fleet.stats.clone(), endpoints, fleet.tasks.clone()));
+        fleet.tasks.spawn(open_sockets(
+            fleet.plan.clone(),
+            fleet.stats.clone(),
+            endpoints,
+            distribution,
+            fleet.tasks.clone(),
+        ));
         Ok(fleet)
     }
 
@@ -112,7 +124,13 @@ async fn resolve_address(url: &Url) -> io::Result<SocketAddr> {
     addresses.next().ok_or_else(|| io::Error::other(format!("{host} has no address")))
 }
 
-async fn open_sockets(plan: Arc<SimulationPlan>, stats: Arc<RunStats>, endpoints: Arc<[ServerEndpoint]>, tasks: Tasks) {
+async fn open_sockets(
+    plan: Arc<SimulationPlan>,
+    stats: Arc<RunStats>,
+    endpoints: Arc<[ServerEndpoint]>,
+    distribution: Option<Arc<Distribution>>,
+    tasks: Tasks,
+) {
     let stopping = tasks.stopping();
     let mut tick = tokio::time::interval(OPENING_PERIOD);
     let per_second = u64::from(plan.connects_per_second);
@@ -127,6 +145,18 @@ async fn open_sockets(plan: Arc<SimulationPlan>, stats: Arc<RunStats>, endpoints
             }
         }
         credit_thousandths -= 1000;
-        tasks.spawn(socket::keep_connected(plan.clone(), stats.clone(), endpoints.clone(), number, stopping.clone()));
+        let agents = plan.agents_of(number).map(|number| match &distribution {
+            Some(distribution) => Box::new(Supervisor::new(&plan, number, distribution.clone())) as Box<dyn Agent>,
+            None => Box::new(SimulatedAgent::new(&plan, number, SystemClock.wall_ms())),
+        });
+        let agents = SocketAgents::new(agents);
+        tasks.spawn(socket::keep_connected(
+            plan.clone(),
+            stats.clone(),
+            endpoints.clone(),
+            number,
+            agents,
+            stopping.clone(),
+        ));
     }
 }

@@ -1,13 +1,15 @@
 //! Simulated agents on real sockets, for load tests and demos.
 //!
-//! They behave like supervisors: they apply offers and restart on request. They only need the
-//! server's address.
+//! They apply offers and restart on request, and only need the server's address.
 
 mod agent;
+mod behavior;
 mod fleet;
+mod message;
 mod plan;
 mod socket;
 mod stats;
+mod supervisor;
 
 pub use fleet::{ProgressCallback, SimulatedFleet};
 pub use plan::{BAD_MARKER, PlanError, Profile, SimulationPlan};

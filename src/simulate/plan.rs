@@ -14,6 +14,8 @@ pub enum Profile {
     /// A heartbeat at the interval, nothing else.
     #[default]
     Idle,
+    /// Sends what a real supervisor with a contrib collector sends: bursts of large reports, then heartbeats.
+    Supervisor,
     /// Reports a new health message every second, and a new effective configuration every ten seconds.
     Chatty,
     /// Becomes unhealthy every five seconds, each time with a new process ID in the message.
@@ -49,7 +51,7 @@ pub struct SimulationPlan {
     pub heartbeat: Duration,
     /// Heartbeats in flight per socket, for [`Profile::FlatOut`].
     pub in_flight: usize,
-    /// Bytes of the effective configuration that each agent reports when it connects.
+    /// Bytes of the effective configuration that each agent reports when it connects. A supervisor ignores it.
     pub effective_bytes: usize,
     /// Whether agents resume after a reconnect, as opamp-go does since 0.23, instead of resending
     /// their full state.
@@ -72,6 +74,9 @@ pub enum PlanError {
     /// The named parameter is 0, but must be at least 1.
     #[error("{0} has to be at least 1")]
     Zero(&'static str),
+    /// Several supervisors would share a socket.
+    #[error("each supervisor needs a socket of its own")]
+    SharedSocket,
 }
 
 impl SimulationPlan {
@@ -99,6 +104,9 @@ impl SimulationPlan {
                 return Err(PlanError::Zero(name));
             }
         }
+        if self.profile == Profile::Supervisor && self.per_socket > 1 {
+            return Err(PlanError::SharedSocket);
+        }
         Ok(())
     }
 
@@ -124,23 +132,31 @@ impl SimulationPlan {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn plan() -> SimulationPlan {
-        SimulationPlan {
+impl SimulationPlan {
+    /// Returns a valid plan for one agent.
+    pub(super) fn example() -> Self {
+        Self {
             urls: vec![Url::parse("ws://127.0.0.1:4320/v1/opamp").unwrap()],
-            agents: 250,
-            per_socket: 100,
+            agents: 1,
+            per_socket: 1,
             profile: Profile::Idle,
             connects_per_second: 100,
             heartbeat: Duration::from_secs(30),
             in_flight: 1,
-            effective_bytes: 0,
+            effective_bytes: 300,
             resume: false,
             labels: Vec::new(),
             seed: 1,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn plan() -> SimulationPlan {
+        SimulationPlan { agents: 250, per_socket: 100, ..SimulationPlan::example() }
     }
 
     #[test]
@@ -168,5 +184,7 @@ mod tests {
         assert_eq!(https_plan.check(), Err(PlanError::Scheme("https".to_owned())));
         let without_agents = SimulationPlan { agents: 0, ..plan() };
         assert_eq!(without_agents.check(), Err(PlanError::Zero("the number of agents")));
+        let supervisors = SimulationPlan { profile: Profile::Supervisor, ..plan() };
+        assert_eq!(supervisors.check(), Err(PlanError::SharedSocket));
     }
 }

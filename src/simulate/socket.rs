@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
+use std::iter;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -23,18 +24,23 @@ use tokio_rustls::client::TlsStream;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
+use tokio_tungstenite::tungstenite::protocol::frame::Frame;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
 use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use url::Url;
 use uuid::Uuid;
 
-use super::agent::SimulatedAgent;
+use super::behavior::Agent;
 use super::plan::{Profile, SimulationPlan};
 use super::stats::{RunStats, increment};
 
 /// The size of the WebSocket read and write buffers.
 const BUFFER_BYTES: usize = 4096;
+
+/// The size of the fragments in which a supervisor sends a message.
+const FRAGMENT_BYTES: usize = 4096;
 
 /// The initial reconnect delay. It doubles up to [`RETRY_MAX`].
 const RETRY_FIRST: Duration = Duration::from_millis(500);
@@ -83,11 +89,9 @@ pub(super) async fn keep_connected(
     stats: Arc<RunStats>,
     endpoints: Arc<[ServerEndpoint]>,
     socket_number: usize,
+    mut socket_agents: SocketAgents,
     stop: CancellationToken,
 ) {
-    let wall_ms = SystemClock.wall_ms();
-    let agents = plan.agents_of(socket_number).map(|number| SimulatedAgent::new(&plan, number, wall_ms));
-    let mut socket_agents = SocketAgents::new(agents);
     let mut backoff = RETRY_FIRST;
     let mut endpoint_index = socket_number;
     loop {
@@ -164,14 +168,14 @@ async fn connect(
 }
 
 /// The agents of one socket, and the replies that they wait for.
-struct SocketAgents {
-    agents: BTreeMap<Uuid, SimulatedAgent>,
+pub(super) struct SocketAgents {
+    agents: BTreeMap<Uuid, Box<dyn Agent>>,
     /// The send times of unanswered messages. Replies arrive in the same order.
     send_times_us: VecDeque<u64>,
 }
 
 impl SocketAgents {
-    fn new(agents: impl Iterator<Item = SimulatedAgent>) -> Self {
+    pub(super) fn new(agents: impl Iterator<Item = Box<dyn Agent>>) -> Self {
         Self { agents: agents.map(|agent| (agent.uid(), agent)).collect(), send_times_us: VecDeque::new() }
     }
 
@@ -184,13 +188,14 @@ impl SocketAgents {
         stop: &CancellationToken,
     ) -> bool {
         self.send_times_us.clear();
-        let first_messages: Vec<_> = self.agents.values_mut().map(|agent| agent.first_message(plan)).collect();
-        if self.send(&mut stream, first_messages, stats).await.is_err() {
+        let first_messages: Vec<_> =
+            self.agents.values_mut().map(|agent| agent.first_message(plan, SystemClock.wall_ms())).collect();
+        if self.send(&mut stream, first_messages, plan, stats).await.is_err() {
             return false;
         }
         if plan.profile == Profile::FlatOut {
             let heartbeats = self.heartbeats(plan.in_flight.saturating_sub(1));
-            if self.send(&mut stream, heartbeats, stats).await.is_err() {
+            if self.send(&mut stream, heartbeats, plan, stats).await.is_err() {
                 return false;
             }
         }
@@ -198,6 +203,8 @@ impl SocketAgents {
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         tick.reset_after(jittered(period(plan)).min(period(plan)));
         loop {
+            // Only supervisors have due messages, and each of them is alone on its socket.
+            let due_ms = self.agents.values().next().and_then(|agent| agent.next_due_ms());
             let outgoing = tokio::select! {
                 incoming = stream.next() => match self.receive_all(&mut stream, incoming, plan, stats) {
                     Some(outgoing) => outgoing,
@@ -206,13 +213,17 @@ impl SocketAgents {
                 _ = tick.tick(), if plan.profile != Profile::FlatOut => {
                     self.agents.values_mut().map(|agent| agent.periodic_message(plan.profile)).collect()
                 }
+                Some(()) = sleep_until(due_ms) => {
+                    let wall_ms = SystemClock.wall_ms();
+                    self.agents.values_mut().flat_map(|agent| iter::from_fn(move || agent.due_message(wall_ms))).collect()
+                }
                 () = stop.cancelled() => {
                     // The server may already have closed the connection.
                     drop(stream.close(None).await);
                     return true;
                 }
             };
-            if self.send(&mut stream, outgoing, stats).await.is_err() {
+            if self.send(&mut stream, outgoing, plan, stats).await.is_err() {
                 return false;
             }
         }
@@ -249,10 +260,16 @@ impl SocketAgents {
     /// Builds `count` heartbeats of the socket's first agent.
     fn heartbeats(&mut self, count: usize) -> Vec<Vec<u8>> {
         let first = self.agents.values_mut().next();
-        first.map_or_else(Vec::new, |agent| (0..count).map(|_| agent.heartbeat()).collect())
+        first.map_or_else(Vec::new, |agent| (0..count).map(|_| agent.periodic_message(Profile::FlatOut)).collect())
     }
 
-    async fn send(&mut self, stream: &mut ClientSocket, frames: Vec<Vec<u8>>, stats: &RunStats) -> Result<(), Error> {
+    async fn send(
+        &mut self,
+        stream: &mut ClientSocket,
+        frames: Vec<Vec<u8>>,
+        plan: &SimulationPlan,
+        stats: &RunStats,
+    ) -> Result<(), Error> {
         if frames.is_empty() {
             return Ok(());
         }
@@ -261,7 +278,11 @@ impl SocketAgents {
             if self.send_times_us.len() < SEND_TIMES_MAX {
                 self.send_times_us.push_back(SystemClock.micros());
             }
-            stream.feed(Message::Binary(Bytes::from(frame))).await?;
+            if plan.profile == Profile::Supervisor {
+                feed_in_fragments(stream, frame.into()).await?;
+            } else {
+                stream.feed(Message::Binary(frame.into())).await?;
+            }
         }
         stream.flush().await
     }
@@ -283,7 +304,7 @@ impl SocketAgents {
         let Some(mut agent) = self.agents.remove(&uid) else {
             return Vec::new();
         };
-        let reaction = agent.receive(plan, message);
+        let reaction = agent.receive(plan, message, SystemClock.wall_ms());
         if reaction.offered {
             increment(&stats.offers);
             stats.last_offer_us.fetch_max(SystemClock.micros(), Ordering::Relaxed);
@@ -301,17 +322,39 @@ impl SocketAgents {
         }
         let mut outgoing = reaction.responses;
         if plan.profile == Profile::FlatOut && outgoing.is_empty() {
-            outgoing.push(agent.heartbeat());
+            outgoing.push(agent.periodic_message(Profile::FlatOut));
         }
         self.agents.insert(agent.uid(), agent);
         outgoing
     }
 }
 
+/// Sleeps until a wall time. Returns `None` at once if there is none.
+async fn sleep_until(wall_ms: Option<u64>) -> Option<()> {
+    tokio::time::sleep(Duration::from_millis(wall_ms?.saturating_sub(SystemClock.wall_ms()))).await;
+    Some(())
+}
+
+/// Writes a message in fragments, as opamp-go does. This also keeps the write buffer of the socket small.
+async fn feed_in_fragments(stream: &mut ClientSocket, mut message: Bytes) -> Result<(), Error> {
+    let mut kind = Data::Binary;
+    while !message.is_empty() {
+        let fragment = message.split_to(message.len().min(FRAGMENT_BYTES));
+        stream.feed(Message::Frame(Frame::message(fragment, OpCode::Data(kind), message.is_empty()))).await?;
+        kind = Data::Continue;
+    }
+    Ok(())
+}
+
 /// Returns the interval between the periodic messages of the plan's profile.
 fn period(plan: &SimulationPlan) -> Duration {
     match plan.profile {
-        Profile::Idle | Profile::FlatOut | Profile::Refusing | Profile::Breaking | Profile::Silent => plan.heartbeat,
+        Profile::Idle
+        | Profile::Supervisor
+        | Profile::FlatOut
+        | Profile::Refusing
+        | Profile::Breaking
+        | Profile::Silent => plan.heartbeat,
         Profile::Chatty => Duration::from_secs(1),
         Profile::CrashLooping => Duration::from_secs(5),
     }
@@ -323,21 +366,9 @@ mod tests {
 
     #[test]
     fn an_undecodable_message_is_not_a_failed_connect() {
-        let plan = SimulationPlan {
-            urls: Vec::new(),
-            agents: 0,
-            per_socket: 1,
-            profile: Profile::Idle,
-            connects_per_second: 1,
-            heartbeat: Duration::from_secs(30),
-            in_flight: 1,
-            effective_bytes: 0,
-            resume: false,
-            labels: Vec::new(),
-            seed: 1,
-        };
+        let plan = SimulationPlan::example();
         let stats = RunStats::new();
-        let mut agents = SocketAgents::new(std::iter::empty());
+        let mut agents = SocketAgents::new(iter::empty());
         assert!(agents.receive(&plan, &stats, &[0x00, 0xFF]).is_empty());
         let summary = stats.summary(0, None);
         assert_eq!(summary.messages_undecodable, 1);

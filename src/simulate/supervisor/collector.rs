@@ -1,0 +1,121 @@
+//! What a collector with one configuration reports: its effective configuration and the tree of its health.
+
+use std::collections::BTreeMap;
+
+use ampora_proto::wire;
+use serde_json::{Map, Value};
+use uuid::Uuid;
+
+use crate::message::single_file;
+
+/// The size of an effective configuration. It is missed by less than one scrape job, unless the offer alone is larger.
+const EFFECTIVE_BYTES: usize = 24_000;
+
+/// The configuration on the supervisor's own disk, with the defaults that a collector fills in.
+const LOCAL_CONFIG: &str = include_str!("local.yaml");
+
+/// Stands for the uid in [`LOCAL_CONFIG`], and is as long as one.
+const UID_PLACEHOLDER: &str = "uuuuuuuu-uuuu-uuuu-uuuu-uuuuuuuuuuuu";
+
+/// The path of the scrape jobs in [`LOCAL_CONFIG`]. Copies of its one job fill up the effective configuration.
+const JOBS_POINTER: &str = "/receivers/prometheus~1local/config/scrape_configs";
+
+/// How far the launch of a collector has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    Stopped,
+    ExtensionsStarting,
+    PipelinesStarting,
+    Running,
+}
+
+/// A collector with one configuration. Its reports differ between agents only in the uid and in times.
+#[derive(Debug)]
+pub(super) struct Collector {
+    /// The effective configuration, with [`UID_PLACEHOLDER`].
+    effective: String,
+    /// The names of the extensions in the tree of health.
+    extensions: Vec<String>,
+    /// The names of the pipelines in that tree, each with the names of its components.
+    pipelines: Vec<(String, Vec<String>)>,
+}
+
+impl Collector {
+    /// Merges the offered files into the local configuration. It fails if a file is not a YAML mapping.
+    pub(super) fn new(offered: Option<&wire::AgentConfigMap>) -> Result<Self, yaml_serde::Error> {
+        let mut config: Value = yaml_serde::from_str(LOCAL_CONFIG)?;
+        let mut files: Vec<_> = offered.iter().flat_map(|offered| &offered.config_map).collect();
+        files.sort_by_key(|(name, _)| name.is_empty());
+        for (_, file) in files {
+            let settings: Option<Map<String, Value>> = yaml_serde::from_slice(&file.body)?;
+            merge(&mut config, settings.into());
+        }
+        let service = &config["service"];
+        let pipelines = service["pipelines"].as_object().into_iter().flatten().map(|(name, pipeline)| {
+            let components = ["receiver", "processor", "exporter"].map(|kind| component_names(pipeline, kind));
+            (format!("pipeline:{name}"), components.concat())
+        });
+        let (extensions, pipelines) = (component_names(service, "extension"), pipelines.collect());
+        Ok(Self { effective: format_with_jobs(config)?, extensions, pipelines })
+    }
+
+    /// Returns the effective configuration of the agent `uid`.
+    pub(super) fn effective_config(&self, uid: Uuid) -> wire::EffectiveConfig {
+        let body = self.effective.replace(UID_PLACEHOLDER, &uid.to_string());
+        wire::EffectiveConfig { config_map: Some(single_file(body.into(), "")) }
+    }
+
+    /// Returns the health in a phase that began at `unix_nano`.
+    pub(super) fn health(&self, phase: Phase, unix_nano: u64) -> wire::ComponentHealth {
+        let pipelines = match phase {
+            Phase::Stopped => return wire::ComponentHealth::default(),
+            Phase::ExtensionsStarting => &[],
+            Phase::PipelinesStarting | Phase::Running => self.pipelines.as_slice(),
+        };
+        let healthy = phase == Phase::Running;
+        let node = |component_health_map| wire::ComponentHealth {
+            healthy,
+            status: if healthy { "StatusOK" } else { "StatusStarting" }.to_owned(),
+            status_time_unix_nano: unix_nano,
+            component_health_map,
+            ..wire::ComponentHealth::default()
+        };
+        let group = |names: &[String]| node(names.iter().map(|name| (name.clone(), node(BTreeMap::new()))).collect());
+        let groups = pipelines.iter().map(|(name, components)| (name.clone(), group(components)));
+        let root = node(groups.chain([("extensions".to_owned(), group(&self.extensions))]).collect());
+        wire::ComponentHealth { start_time_unix_nano: if healthy { unix_nano } else { 0 }, ..root }
+    }
+}
+
+/// Merges mappings key by key. Any other value replaces the old one, except that `null` keeps it.
+fn merge(old: &mut Value, new: Value) {
+    match (old, new) {
+        (Value::Object(old), Value::Object(new)) => {
+            for (key, value) in new {
+                merge(old.entry(key).or_insert(Value::Null), value);
+            }
+        }
+        (_, Value::Null) => {}
+        (old, new) => *old = new,
+    }
+}
+
+/// Returns names such as `receiver:otlp` for the components of one kind that `parent` lists.
+fn component_names(parent: &Value, kind: &str) -> Vec<String> {
+    let ids = parent[format!("{kind}s")].as_array().into_iter().flatten().filter_map(Value::as_str);
+    ids.map(|id| format!("{kind}:{id}")).collect()
+}
+
+/// Formats a configuration as YAML, with as many scrape jobs as it takes to reach [`EFFECTIVE_BYTES`].
+fn format_with_jobs(mut config: Value) -> Result<String, yaml_serde::Error> {
+    let mut text = yaml_serde::to_string(&config)?;
+    while text.len() < EFFECTIVE_BYTES
+        && let Some(Value::Array(jobs)) = config.pointer_mut(JOBS_POINTER)
+        && let Some(first) = jobs.first()
+    {
+        let name = format!("service-{:02}", jobs.len());
+        jobs.push(yaml_serde::from_str(&first.to_string().replace("service-00", &name))?);
+        text = yaml_serde::to_string(&config)?;
+    }
+    Ok(text)
+}
