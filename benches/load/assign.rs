@@ -1,9 +1,9 @@
-//! Assigns a configuration to many connected agents at once, and measures the time until the last agent receives it.
+//! Connects many agents to a new node (a *cold start*), and then assigns a configuration to all of them at once.
 //!
-//! Also reports the time until all agents are registered, the server's memory before and after they connect, and the
-//! longest response time of the API during the rollout.
+//! For both phases, it reports the time, and the node's processor time, memory, disk space and dropped history events.
 
 use std::convert::Infallible;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
@@ -18,6 +18,12 @@ use super::process::Server;
 /// Options of the measurement.
 #[derive(Debug, Args)]
 pub(crate) struct Assign {
+    /// The build of Ampora to measure [default: the one beside this program]
+    #[arg(long)]
+    program: Option<PathBuf>,
+    /// Behaviour of the agents
+    #[arg(long, value_enum, default_value_t)]
+    profile: Profile,
     /// Number of agents
     #[arg(long, default_value_t = 18_000)]
     agents: usize,
@@ -36,17 +42,17 @@ pub(crate) struct Assign {
 const DEADLINE: Duration = Duration::from_secs(120);
 
 const CLAIMS_METRIC: &str = r#"ampora_session_ownership_acquires_total{outcome="granted"}"#;
-const DROPPED_METRIC: &str = r#"ampora_history_dropped_total{reason="queue_full"}"#;
 
 impl Assign {
     pub(crate) async fn run(&self) -> anyhow::Result<Value> {
-        let server = Server::ampora(None, &[]).await?;
+        let program = self.program.clone().map_or_else(|| super::sibling_program("ampora"), Ok)?;
+        let server = Server::with_program(&program, tempfile::tempdir()?, None, &[]).await?;
         let (empty_bytes, started_us) = (server.memory()?, SystemClock.micros());
-        let mut fleet = SimulatedFleet::start(SimulationPlan {
+        let plan = SimulationPlan {
             urls: vec![server.agents.clone()],
             agents: self.agents,
             per_socket: self.per_socket,
-            profile: Profile::Idle,
+            profile: self.profile,
             connects_per_second: self.rate,
             heartbeat: Duration::from_secs(30),
             in_flight: 1,
@@ -54,13 +60,14 @@ impl Assign {
             resume: false,
             labels: Vec::new(),
             seed: 1,
-        })
-        .await?;
+        };
+        plan.check()?;
+        let mut fleet = SimulatedFleet::start(plan).await?;
         let no_progress: ProgressCallback = Box::new(|_| {});
         fleet.run(None, &no_progress).await;
         let known_after = self.wait_until_known(&server, started_us).await?;
         tokio::time::sleep(Duration::from_secs(15)).await;
-        let (idle_bytes, start_cpu) = (server.memory()?, server.cpu_seconds()?);
+        let cold_start = self.cost(&server, 0.0).await?;
         let mut body = "receivers: {nop: }\n".to_owned();
         body.push_str(&"# filler\n".repeat(self.bytes / 9));
         let path = "/configurations/load/versions";
@@ -72,26 +79,35 @@ impl Assign {
             Err(error) = probe(&server, &mut slowest_probe) => return Err(error),
         };
         let offered_us = fleet.summary().last_offer_boot_us.saturating_sub(began_us);
-        let cpu_used = server.cpu_seconds()? - cpu_before;
-        let peak_bytes = server.peak_memory()?;
-        let dropped = server.metric(DROPPED_METRIC).await?;
+        let assignment = self.cost(&server, cpu_before).await?;
         let summary = fleet.stop().await;
         ensure!(summary.offers_applied == u64::try_from(self.agents)?, "an agent was offered the configuration twice");
         Ok(json!({
             "agents": self.agents,
             "empty_bytes": empty_bytes,
             "all_known_ms": known_after.as_millis(),
-            "start_processor_seconds": start_cpu,
-            "idle_bytes": idle_bytes,
-            "peak_bytes": peak_bytes,
-            "history_events_dropped": dropped,
+            "cold_start": cold_start,
             "configuration_bytes": self.bytes,
             "assignment_answered_ms": answered_after.as_millis(),
             "slowest_probe_ms": slowest_probe.as_millis(),
             "last_offer_ms": offered_us / 1000,
             "all_shown_applied_ms": applied_after.as_millis(),
-            "processor_seconds": cpu_used,
+            "assignment": assignment,
+            "messages_sent": summary.messages_sent,
             "connections_lost": summary.connections_lost,
+        }))
+    }
+
+    /// Waits for the end of a phase that began at the processor time `cpu_before`. Returns the processor time of the
+    /// phase, and the other costs since the start of the node.
+    async fn cost(&self, server: &Server, cpu_before: f64) -> anyhow::Result<Value> {
+        server.wait_until_quiet().await?;
+        Ok(json!({
+            "processor_seconds": server.cpu_seconds()? - cpu_before,
+            "memory_bytes": server.memory()?,
+            "peak_memory_bytes": server.peak_memory()?,
+            "disk_bytes_per_agent": server.disk()? / u64::try_from(self.agents)?,
+            "history_events_dropped": server.dropped_events().await?,
         }))
     }
 

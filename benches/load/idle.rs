@@ -13,6 +13,9 @@ use super::process::Server;
 /// Options of the measurement.
 #[derive(Debug, Args)]
 pub(crate) struct Idle {
+    /// Behaviour of the agents
+    #[arg(long, value_enum, default_value_t)]
+    profile: Profile,
     /// Number of agents in the smaller crowd
     #[arg(long, default_value_t = 2_000)]
     few: usize,
@@ -63,7 +66,7 @@ impl Idle {
             urls: vec![server.agents.clone()],
             agents,
             per_socket: 1,
-            profile: Profile::Idle,
+            profile: self.profile,
             connects_per_second: self.rate,
             heartbeat: Duration::from_secs(30),
             in_flight: 1,

@@ -36,7 +36,7 @@ enum Benchmark {
     /// How many messages are answered per second of processor time, compared with a plain echo server and a server
     /// based on opamp-go?
     Throughput(throughput::Throughput),
-    /// How long does it take until many agents have received a new configuration at once?
+    /// What do a cold start and one new configuration for all agents cost, and how long do they take?
     Assign(assign::Assign),
     /// How long does it take to request the full state of all agents after the server was killed?
     Returning(returning::Returning),

@@ -1,6 +1,8 @@
 //! Runs a server as a child process and reads its resource usage.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -19,6 +21,13 @@ const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Time limit for the start of a server.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A server is quiet if it uses less than this share of a processor for [`QUIET_PERIOD`]. Heartbeats stay below it.
+const QUIET_SHARE: f64 = 0.15;
+const QUIET_PERIOD: Duration = Duration::from_secs(3);
+
+/// Time limit for a server to become quiet.
+const QUIET_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// How long an idle HTTP connection stays in the pool. Must be shorter than a node's idle timeout of ten seconds.
 pub(crate) const POOL_IDLE: Duration = Duration::from_secs(5);
@@ -167,14 +176,46 @@ impl Server {
 
     /// Returns the value of a metric, or 0 if it is missing. `name` includes the labels.
     pub(crate) async fn metric(&self, name: &str) -> anyhow::Result<f64> {
-        let (admin, _) = self.admin.as_ref().context("this server has no metrics")?;
-        let response = self.client.get(format!("{admin}/metrics")).send().await?;
-        let text = response.text().await?;
+        let text = self.metrics().await?;
         let value = text.lines().find_map(|line| {
             let rest = line.strip_prefix(name)?;
             rest.strip_prefix(' ')?.parse().ok()
         });
         Ok(value.unwrap_or(0.0))
+    }
+
+    /// Returns the number of history events that the node has dropped, for each reason that has occurred.
+    pub(crate) async fn dropped_events(&self) -> anyhow::Result<BTreeMap<String, u64>> {
+        let text = self.metrics().await?;
+        let counts = text.lines().filter_map(|line| {
+            let (reason, count) = line.strip_prefix("ampora_history_dropped_total{reason=\"")?.split_once("\"} ")?;
+            Some((reason.to_owned(), count.parse().ok().filter(|count| *count > 0)?))
+        });
+        Ok(counts.collect())
+    }
+
+    async fn metrics(&self) -> anyhow::Result<String> {
+        let (admin, _) = self.admin.as_ref().context("this server has no metrics")?;
+        Ok(self.client.get(format!("{admin}/metrics")).send().await?.text().await?)
+    }
+
+    /// Returns the disk space that the data directory takes, in bytes.
+    pub(crate) fn disk(&self) -> anyhow::Result<u64> {
+        Ok(allocated_bytes(self.data.as_ref().context("this server has no data directory")?.path())?)
+    }
+
+    /// Waits until the server has worked off its queues, so that its processor time includes all the work of a phase.
+    pub(crate) async fn wait_until_quiet(&self) -> anyhow::Result<()> {
+        let quiet = async {
+            loop {
+                let before = self.cpu_seconds()?;
+                tokio::time::sleep(QUIET_PERIOD).await;
+                if self.cpu_seconds()? - before < QUIET_SHARE * QUIET_PERIOD.as_secs_f64() {
+                    return Ok(());
+                }
+            }
+        };
+        tokio::time::timeout(QUIET_TIMEOUT, quiet).await.context("the server stayed busy")?
     }
 
     /// Returns the processor time so far, in seconds.
@@ -219,6 +260,21 @@ impl Server {
 /// Returns the resident memory of a process in bytes.
 pub(crate) fn resident_bytes(pid: u32) -> anyhow::Result<u64> {
     read_status_bytes(pid, "VmRSS:")
+}
+
+/// Returns the size of the blocks that a file or a directory takes, as `du` does. The node may delete files meanwhile.
+fn allocated_bytes(path: &Path) -> std::io::Result<u64> {
+    let metadata = match path.symlink_metadata() {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(0),
+        metadata => metadata?,
+    };
+    let mut bytes = metadata.blocks() * 512;
+    if metadata.is_dir() {
+        for entry in path.read_dir()? {
+            bytes += allocated_bytes(&entry?.path())?;
+        }
+    }
+    Ok(bytes)
 }
 
 fn read_status_bytes(pid: u32, name: &'static str) -> anyhow::Result<u64> {
