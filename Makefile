@@ -67,8 +67,8 @@ clean:
 
 test-build: setup-test web-tools
 	tests/interop/build.sh
-	tests/listeners/proxies.sh
-	tests/postgres/servers.sh
+	tests/kit/nodes/proxy/install.sh
+	tests/kit/postgres/install.sh
 	cargo test --workspace --locked --no-run
 
 test: test-build
@@ -144,13 +144,13 @@ collector-files:
 # needs root on Linux with iproute2 and nftables. Prints a table of results, like the one in docs/capacity.md.
 # FIELD=regions and FIELD="paging --agents 100000" test several clusters; docs/regions.md keeps their results.
 field:
-	cargo build --locked --release -p ampora -p ampora-chaos --bin ampora --bin field
+	cargo build --locked --release -p ampora -p ampora-field --bin ampora --bin field
 	$(TARGET)/release/field $(FIELD)
 
 # Runs the Postgres failures of tests/history one at a time, while ten thousand agents report.
 TROUBLE_AGENTS ?= 10000
-trouble: tests/postgres/servers.sh
-	tests/postgres/servers.sh
+trouble: tests/kit/postgres/install.sh
+	tests/kit/postgres/install.sh
 	TROUBLE_AGENTS=$(TROUBLE_AGENTS) cargo test --locked --release --test system history::outages:: -- --test-threads 1
 
 # Compares the instruction count of the hot path with the stored baseline.

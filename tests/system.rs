@@ -16,4 +16,11 @@ mod operations;
 mod peer;
 mod regions;
 mod rollout;
-mod support;
+mod simulated;
+
+use std::sync::LazyLock;
+
+use ampora_test_kit::Program;
+
+/// The program under test.
+static AMPORA: LazyLock<Program> = LazyLock::new(|| Program::new(env!("CARGO_BIN_EXE_ampora")));

@@ -13,6 +13,7 @@ use clap::Args;
 use reqwest::Method;
 use serde_json::{Value, json};
 
+use super::cluster::WAIT;
 use super::process::Server;
 
 /// Options of the measurement.
@@ -38,16 +39,13 @@ pub(crate) struct Assign {
     bytes: usize,
 }
 
-/// Time limit for each wait: for all agents to register, to receive the configuration, and to confirm it.
-const DEADLINE: Duration = Duration::from_secs(120);
-
 const CLAIMS_METRIC: &str = r#"ampora_session_ownership_acquires_total{outcome="granted"}"#;
 
 impl Assign {
     pub(crate) async fn run(&self) -> anyhow::Result<Value> {
         let program = self.program.clone().map_or_else(|| super::sibling_program("ampora"), Ok)?;
         let server = Server::with_program(&program, tempfile::tempdir()?, None, &[]).await?;
-        let (empty_bytes, started_us) = (server.memory()?, SystemClock.micros());
+        let (empty_bytes, started_us) = (server.memory(), SystemClock.micros());
         let plan = SimulationPlan {
             urls: vec![server.agents.clone()],
             agents: self.agents,
@@ -104,8 +102,8 @@ impl Assign {
         server.wait_until_quiet().await?;
         Ok(json!({
             "processor_seconds": server.cpu_seconds()? - cpu_before,
-            "memory_bytes": server.memory()?,
-            "peak_memory_bytes": server.peak_memory()?,
+            "memory_bytes": server.memory(),
+            "peak_memory_bytes": server.peak_memory(),
             "disk_bytes_per_agent": server.disk()? / u64::try_from(self.agents)?,
             "history_events_dropped": server.dropped_events().await?,
         }))
@@ -113,10 +111,8 @@ impl Assign {
 
     /// Waits until all agents are in the fleet.
     async fn wait_until_known(&self, server: &Server, began_us: u64) -> anyhow::Result<Duration> {
-        while server.metric(CLAIMS_METRIC).await? < self.agents as f64 {
-            ensure!(SystemClock.elapsed(began_us) < DEADLINE, "not all agents were claimed");
-            tokio::time::sleep(Duration::from_millis(500)).await;
-        }
+        let check = async || server.metric(CLAIMS_METRIC).await.is_ok_and(|claims| claims >= self.agents as f64);
+        WAIT.every(Duration::from_millis(500)).until_async("all agents are claimed", check).await?;
         Ok(SystemClock.elapsed(began_us))
     }
 
@@ -128,16 +124,11 @@ impl Assign {
         let began_us = SystemClock.micros();
         server.request(Method::PUT, "/groups/all", body).await?;
         let answered_after = SystemClock.elapsed(began_us);
-        let all_applied = async {
-            loop {
-                let group = server.request(Method::GET, "/groups/all", None).await?;
-                if group["confirmed"].as_u64() == u64::try_from(self.agents).ok() {
-                    return anyhow::Ok((answered_after, SystemClock.elapsed(began_us)));
-                }
-                tokio::time::sleep(Duration::from_millis(200)).await;
-            }
+        let check = async || {
+            server.request(Method::GET, "/groups/all", None).await.is_ok_and(|group| group["confirmed"] == self.agents)
         };
-        tokio::time::timeout(DEADLINE, all_applied).await?
+        WAIT.until_async("all agents have applied the configuration", check).await?;
+        Ok((answered_after, SystemClock.elapsed(began_us)))
     }
 }
 

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use ampora_simulate::{Profile, SimulatedFleet, SimulationPlan};
+use ampora_test_kit::{Wait, within};
 use anyhow::Context;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -19,8 +20,8 @@ use super::process::Server;
 /// `opamp.accept_rate_per_second` of every node: the default.
 pub(crate) const ACCEPT_RATE: u32 = 2_000;
 
-/// Maximum time to wait for a condition.
-const WAIT_LIMIT: Duration = Duration::from_secs(120);
+/// How long and how often a condition is checked. The checks must cost the nodes little.
+pub(crate) const WAIT: Wait = within(Duration::from_secs(120)).every(Duration::from_millis(200));
 
 /// The running nodes, by the slot that determines their address.
 #[derive(Default)]
@@ -73,7 +74,7 @@ impl Cluster {
         &mut self,
         slot: u8,
         program: &Path,
-        data: TempDir,
+        home: TempDir,
         token: Option<&str>,
     ) -> anyhow::Result<()> {
         let listeners = [("opamp", 4320), ("admin", 4321), ("peer", 4322)];
@@ -81,7 +82,7 @@ impl Cluster {
         settings.push(format!("opamp.accept_rate_per_second={ACCEPT_RATE}"));
         settings.extend(token.map(|token| format!("cluster.join={token}")));
         let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
-        self.nodes.insert(slot, Server::with_program(program, data, None, &settings).await?);
+        self.nodes.insert(slot, Server::with_program(program, home, None, &settings).await?);
         Ok(())
     }
 
@@ -91,7 +92,7 @@ impl Cluster {
         self.start(slot, program, tempfile::tempdir()?, created["token"].as_str()).await
     }
 
-    /// Drains a node and returns its data directory.
+    /// Drains a node and returns its home.
     pub(crate) async fn stop(&mut self, slot: u8) -> anyhow::Result<TempDir> {
         self.nodes.remove(&slot).context("the slot is empty")?.stop().await
     }
@@ -108,13 +109,8 @@ impl Cluster {
     }
 
     async fn wait_for(&self, path: &str, is_met: impl Fn(&Value) -> bool) -> anyhow::Result<()> {
-        let wait = async {
-            while !is_met(&self.get(path).await?) {
-                tokio::time::sleep(Duration::from_millis(200)).await;
-            }
-            Ok(())
-        };
-        tokio::time::timeout(WAIT_LIMIT, wait).await.with_context(|| format!("waiting for {path}"))?
+        let check = async || self.get(path).await.map(|body| is_met(&body).then_some(())).transpose();
+        WAIT.until_async(path, check).await?
     }
 
     /// Waits until all nodes are live voters, and this many agents are connected and healthy.

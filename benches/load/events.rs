@@ -3,7 +3,6 @@
 //! Labels of agents are changed through the first of three nodes, and all subscribers are on the third.
 
 use std::collections::BTreeMap;
-use std::process::Stdio;
 use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
@@ -12,7 +11,6 @@ use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use reqwest::{Method, Response};
 use serde_json::{Value, json};
-use tokio::process::Command;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -41,25 +39,17 @@ pub(crate) struct EventLoad {
 impl EventLoad {
     pub(crate) async fn run(&self) -> anyhow::Result<Value> {
         let first = Server::ampora(None, &["peer.listen=127.0.0.1:0"]).await?;
-        let body = Some(("application/json", json!({"uses": 2}).to_string()));
-        let token = first.request(Method::POST, "/cluster/join-tokens", body).await?;
-        let join = format!("cluster.join={}", token["token"].as_str().context("no join token")?);
+        let join = first.node()?.join_setting(2);
         let settings = ["peer.listen=127.0.0.1:0", &join];
         let _second = Server::ampora(None, &settings).await?;
         let third = Server::ampora(None, &settings).await?;
-        let _agents = Command::new(super::sibling_program("ampora")?)
-            .args(["simulate", "agents", "--opamp-url", first.agents.as_str()])
-            .args(["--count", &self.agents.to_string()])
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .kill_on_drop(true)
-            .spawn()?;
+        let _agents = first.node()?.simulate_agents(&format!("--count {}", self.agents));
         timeout(TIME_LIMIT, self.measure(&first, &third)).await?
     }
 
     async fn measure(&self, writer: &Server, reader: &Server) -> anyhow::Result<Value> {
         let uids = self.wait_for_uids(reader).await?;
-        let memory = reader.memory()?;
+        let memory = reader.memory();
         let mut other_subscribers = JoinSet::new();
         for _ in 1..self.subscribers {
             let mut stream = reader.subscribe("agent.changed").await?;
@@ -85,7 +75,7 @@ impl EventLoad {
             "events_delivered": delivered,
             "events_per_processor_second": delivered / cpu_used,
             "resyncs": reader.metric("ampora_live_bus_resyncs_total{reason=\"slow\"}").await?,
-            "peak_memory_growth_bytes": reader.peak_memory()?.saturating_sub(memory),
+            "peak_memory_growth_bytes": reader.peak_memory().saturating_sub(memory),
             "request_to_event_ms": {"median": delay_ms(50), "p99": delay_ms(99)},
         }))
     }

@@ -15,12 +15,13 @@ use ampora_raft::records::{
 };
 use ampora_raft::rows::{Row, RowKey};
 use ampora_storage::store::{Store, StoreOptions};
+use ampora_test_kit::memory_bytes;
 use anyhow::Context;
 use clap::Args;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::process::{self, Server};
+use super::process::Server;
 
 /// Options of the measurement.
 #[derive(Debug, Args)]
@@ -76,12 +77,12 @@ impl FleetSizes {
     async fn measure_fleet(&self, agents: usize) -> anyhow::Result<FleetCost> {
         let server = Server::ampora(None, &[]).await?;
         create_groups(&server).await?;
-        let data = server.stop().await?;
-        let fleet_bytes = fill_in_subprocess(data.path(), agents).await?;
-        let server = Server::with_data(data, None, &[]).await?;
+        let home = server.stop().await?;
+        let fleet_bytes = fill_in_subprocess(&home.path().join("data"), agents).await?;
+        let server = Server::with_home(home, None, &[]).await?;
         // The first list request blocks until the node has built its index of agents.
         let first_page = server.request(Method::GET, SORTED_PAGE, None).await?;
-        let memory = server.memory()?;
+        let memory = server.memory();
         let mut requests = timed_requests();
         requests.extend(DASHBOARD_REQUESTS.map(|(name, path)| (name, Method::GET, path, None)));
         let mut latencies = Vec::new();
@@ -195,7 +196,7 @@ impl Fill {
 
 /// Returns the memory usage, in bytes, of a fleet with this number of agents.
 fn fleet_memory(agents: usize) -> anyhow::Result<u64> {
-    let before = process::resident_bytes(std::process::id())?;
+    let before = memory_bytes(std::process::id(), "VmRSS");
     let mut interner = StringInterner::default();
     let meta = Row::Meta(Arc::new(FleetMeta::default()));
     let records = (0..agents).map(|n| {
@@ -204,7 +205,7 @@ fn fleet_memory(agents: usize) -> anyhow::Result<u64> {
         (RowKey::Agent(record.uid), Row::Agent(Arc::new(record)))
     });
     let fleet = Fleet::load(std::iter::once((RowKey::Meta, meta)).chain(records))?;
-    let after = process::resident_bytes(std::process::id())?;
+    let after = memory_bytes(std::process::id(), "VmRSS");
     drop(fleet);
     Ok(after.saturating_sub(before))
 }

@@ -84,7 +84,7 @@ impl Idle {
         let before = server.cpu_seconds()?;
         tokio::time::sleep(rest).await;
         let processor_share = (server.cpu_seconds()? - before) / rest.as_secs_f64();
-        let bytes = server.memory()?;
+        let bytes = server.memory();
         let summary = fleet.stop().await;
         Ok(IdleCost { bytes, processor_share, summary })
     }

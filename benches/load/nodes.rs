@@ -76,8 +76,8 @@ async fn phase(cluster: &Cluster, work: impl Future<Output = anyhow::Result<()>>
     let (mut cpu, mut memory, mut peak) = (0.0_f64, 0, 0);
     for (node, before) in cluster.nodes.values().zip(before?) {
         cpu = cpu.max(node.cpu_seconds()? - before);
-        memory = memory.max(node.memory()?);
-        peak = peak.max(node.peak_memory()?);
+        memory = memory.max(node.memory());
+        peak = peak.max(node.peak_memory());
     }
     Ok(json!({
         "ms": SystemClock.elapsed(began_us).as_millis(),

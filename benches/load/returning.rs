@@ -37,7 +37,7 @@ const BYTES: &str = "ampora_opamp_full_state_bytes_total";
 
 impl Returning {
     pub(crate) async fn run(&self) -> anyhow::Result<Value> {
-        let mut server = Server::ampora(None, &[]).await?;
+        let server = Server::ampora(None, &[]).await?;
         let mut fleet = SimulatedFleet::start(SimulationPlan {
             urls: vec![server.agents.clone()],
             agents: self.agents,
@@ -56,8 +56,8 @@ impl Returning {
         fleet.run(None, &no_progress).await;
         // wait until the reports are in the log and every agent has sent a heartbeat
         tokio::time::sleep(Duration::from_secs(35)).await;
-        let before = (server.memory()?, fleet.summary());
-        server.kill_and_start(self.lost).await?;
+        let before = (server.memory(), fleet.summary());
+        let server = server.kill_and_start(self.lost).await?;
         server.reset_peak_memory()?;
         let began_us = SystemClock.micros();
         let cpu_before = server.cpu_seconds()?;
@@ -81,7 +81,7 @@ impl Returning {
         }
         let deferred = server.metric("ampora_opamp_full_states_deferred_total").await?;
         let cpu_used = server.cpu_seconds()? - cpu_before;
-        let (peak, after) = (server.peak_memory()?, server.memory()?);
+        let (peak, after) = (server.peak_memory(), server.memory());
         let summary = fleet.stop().await;
         Ok(json!({
             "agents": self.agents,

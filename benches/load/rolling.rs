@@ -46,8 +46,8 @@ impl Upgrade {
         let mut result = run_under_load(&mut cluster, fleet, async |cluster, _| {
             // The first node is also downgraded once, which must be possible until the upgrade is finalized.
             for (slot, program) in [(2, &self.new), (2, &self.old), (2, &self.new), (1, &self.new), (0, &self.new)] {
-                let data = cluster.stop(slot).await?;
-                cluster.start(slot, program, data, None).await?;
+                let home = cluster.stop(slot).await?;
+                cluster.start(slot, program, home, None).await?;
                 cluster.wait_until_healthy(self.agents).await?;
             }
             finalized = cluster.send(Method::POST, "/cluster/feature-level", json!({})).await?;
@@ -64,8 +64,8 @@ impl Upgrade {
 }
 
 /// Returns the message with which an old build refuses a data directory.
-async fn refusal_message(old: &Path, data: &Path) -> anyhow::Result<String> {
-    let serve = Command::new(old).args(["serve", "--data-dir"]).arg(data).kill_on_drop(true).output();
+async fn refusal_message(old: &Path, home: &Path) -> anyhow::Result<String> {
+    let serve = Command::new(old).args(["serve", "--data-dir"]).arg(home.join("data")).kill_on_drop(true).output();
     let output = tokio::time::timeout(Duration::from_secs(30), serve)
         .await
         .context("the old build kept running instead of refusing the data directory")??;

@@ -71,12 +71,12 @@ impl Storm {
         let no_progress: ProgressCallback = Box::new(|_| {});
         fleet.run(None, &no_progress).await;
         tokio::time::sleep(Duration::from_secs(8)).await;
-        let (before, replies_before) = (server.memory()?, fleet.summary().replies);
+        let (before, replies_before) = (server.memory(), fleet.summary().replies);
         server.reset_peak_memory()?;
         let cpu_before = server.cpu_seconds()?;
         let flood = Flood::start(kind, sockets, server.agents_address()?);
         tokio::time::sleep(Duration::from_secs(self.seconds)).await;
-        let (peak, cpu_used) = (server.peak_memory()?, server.cpu_seconds()? - cpu_before);
+        let (peak, cpu_used) = (server.peak_memory(), server.cpu_seconds()? - cpu_before);
         let (opened, summary) = (flood.opened(), fleet.summary());
         let mut counted = serde_json::Map::new();
         for (name, metric) in COUNTERS {
@@ -87,7 +87,7 @@ impl Storm {
         }
         drop(flood);
         tokio::time::sleep(COOLDOWN).await;
-        let after = server.memory()?;
+        let after = server.memory();
         fleet.stop().await;
         Ok(json!({
             "sockets": sockets,

@@ -81,7 +81,7 @@ impl Throughput {
         }
         for _ in 0..Duration::from_secs(self.seconds).as_millis() / TURN.as_millis() {
             for Contestant { server, .. } in &contestants {
-                server.run_for(TURN).await?;
+                server.run_for(TURN).await;
             }
         }
         let mut rates = Vec::new();
@@ -96,7 +96,7 @@ impl Throughput {
     /// Connects the agents, lets the server warm up, and leaves it suspended.
     async fn warm_up(&self, server: Server, in_flight: usize) -> anyhow::Result<Contestant> {
         let fleet = HeartbeatFleet::connect(&server, self.connections, in_flight).await?;
-        server.run_for(WARM_UP).await?;
+        server.run_for(WARM_UP).await;
         Ok(Contestant { replies_before: fleet.replies()?, cpu_before: server.cpu_seconds()?, server, fleet })
     }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use ampora_base::timestamp::parse_rfc3339;
+use ampora_test_kit::{Response, Stopwatch};
 use anyhow::Context;
 use futures_util::{StreamExt, stream};
 use reqwest::Method;
@@ -13,8 +14,7 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::operator::{ApiResponse, Operator};
-use crate::wait::Stopwatch;
+use crate::operator::Operator;
 
 /// Number of dispatches that are queried in parallel.
 const PARALLEL_QUERIES: usize = 8;
@@ -54,7 +54,7 @@ pub(crate) struct Responses {
 }
 
 impl Responses {
-    fn record(&mut self, response: &ApiResponse) {
+    fn record(&mut self, response: &Response) {
         let text = |name: &str| response.body[name].as_str().unwrap_or_default().to_owned();
         if response.is_success() {
             self.accepted.push(text("id"));
@@ -74,7 +74,7 @@ impl Responses {
 }
 
 /// Asks the node in `slot` to restart an agent.
-pub(crate) async fn restart(operator: &Operator, slot: u64, uid: &str) -> ApiResponse {
+pub(crate) async fn restart(operator: &Operator, slot: u64, uid: &str) -> Response {
     let body = json!({"action": {"restart": {}}, "target": {"agent": uid}});
     operator.request(slot, Method::POST, "/dispatches", Some(&body)).await
 }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use ampora_test_kit::Response;
 use reqwest::Method;
-use reqwest::header::HeaderMap;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -14,24 +14,6 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time limit for a change. A proposal waits up to ten seconds for its outcome.
 pub(crate) const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// A response. The status is 0 if there was none.
-#[derive(Debug)]
-pub(crate) struct ApiResponse {
-    pub(crate) status: u16,
-    pub(crate) headers: HeaderMap,
-    pub(crate) body: Value,
-}
-
-impl ApiResponse {
-    fn none() -> Self {
-        Self { status: 0, headers: HeaderMap::new(), body: Value::Null }
-    }
-
-    pub(crate) fn is_success(&self) -> bool {
-        (200..300).contains(&self.status)
-    }
-}
 
 /// The response of `GET /cluster`.
 #[derive(Clone, Debug, Deserialize)]
@@ -88,7 +70,7 @@ impl Operator {
         method: Method,
         path: &str,
         request_body: Option<&Value>,
-    ) -> ApiResponse {
+    ) -> Response {
         let timeout = match method {
             Method::GET => READ_TIMEOUT,
             _ => CHANGE_TIMEOUT,
@@ -100,9 +82,9 @@ impl Operator {
             request = request.json(request_body);
         }
         let Ok(response) = request.send().await else {
-            return ApiResponse::none();
+            return Response::default();
         };
-        ApiResponse {
+        Response {
             status: response.status().as_u16(),
             headers: response.headers().clone(),
             body: response.json().await.unwrap_or_default(),
@@ -110,7 +92,7 @@ impl Operator {
     }
 
     /// Reads a path.
-    pub(crate) async fn get(&self, slot: u64, path: &str) -> ApiResponse {
+    pub(crate) async fn get(&self, slot: u64, path: &str) -> Response {
         self.request(slot, Method::GET, path, None).await
     }
 
@@ -120,7 +102,7 @@ impl Operator {
     }
 
     /// Makes a minimal change: creates a group without members.
-    pub(crate) async fn write(&self, slot: u64, group: &str) -> ApiResponse {
+    pub(crate) async fn write(&self, slot: u64, group: &str) -> Response {
         let body = json!({"selector": "missing=here"});
         let path = format!("/groups/{group}");
         self.request(slot, Method::PUT, &path, Some(&body)).await
@@ -134,12 +116,4 @@ impl Operator {
             Err(_) => String::new(),
         }
     }
-}
-
-/// Returns the value of a metric, or `None` if it is missing. `name` includes the labels.
-pub(crate) fn metric(text: &str, name: &str) -> Option<f64> {
-    text.lines().find_map(|line| {
-        let rest = line.strip_prefix(name)?;
-        rest.strip_prefix(' ')?.parse().ok()
-    })
 }

@@ -5,17 +5,17 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ampora_simulate::SimulatedFleet;
+use ampora_test_kit::{Node, Signal, Stopwatch};
 use anyhow::Context;
 use reqwest::Method;
 use serde_json::json;
 
 use crate::dispatches::Targets;
-use crate::node::Node;
 use crate::operator::{Cluster, Operator};
 use crate::report::Report;
-use crate::wait::{Stopwatch, until};
+use crate::wait::until;
 use crate::watch::{PeakCounts, Watch};
-use crate::{Arguments, crowds};
+use crate::{Arguments, crowds, node};
 
 /// Maximum time to wait for the cluster to reach an expected state on its own.
 pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(60);
@@ -44,8 +44,8 @@ pub(crate) struct Testbed {
 impl Testbed {
     /// Starts three nodes that are voters.
     pub(crate) async fn start_cluster(arguments: Arguments, home: PathBuf) -> anyhow::Result<Self> {
-        let first = Node::start(&home, 1, None).await?;
-        let operator = Operator::new(first.token()?)?;
+        let first = node::start(&home, 1, None).await?;
+        let operator = Operator::new(first.token.clone())?;
         let mut testbed = Self {
             arguments,
             operator,
@@ -79,7 +79,7 @@ impl Testbed {
     /// Starts a node, or starts it again with the same flags.
     pub(crate) async fn start(&mut self, slot: u64) -> anyhow::Result<()> {
         let join_token = self.join_token.as_deref().filter(|_| slot != 1);
-        let node = Node::start(&self.home, slot, join_token).await?;
+        let node = node::start(&self.home, slot, join_token).await?;
         self.nodes.insert(slot, node);
         Ok(())
     }
@@ -92,7 +92,8 @@ impl Testbed {
 
     /// Kills a node without a shutdown.
     pub(crate) fn kill(&mut self, slot: u64) -> anyhow::Result<()> {
-        self.nodes.remove(&slot).context("no such node")?.kill()
+        self.nodes.remove(&slot).context("no such node")?.kill();
+        Ok(())
     }
 
     /// Returns the running nodes.
@@ -251,12 +252,8 @@ impl Testbed {
             crowd.stop().await;
         }
         for node in self.nodes.values() {
-            node.request_shutdown()?;
+            node.process.signal(Signal::TERM);
         }
-        let mut codes = Vec::new();
-        for node in self.nodes.values_mut() {
-            codes.push(node.wait_for_exit().await?.code().unwrap_or(-1));
-        }
-        Ok(codes)
+        Ok(self.nodes.values().map(|node| node.process.wait_for_exit().code().unwrap_or(-1)).collect())
     }
 }

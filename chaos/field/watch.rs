@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use crate::operator::{Operator, metric};
+use crate::operator::Operator;
 use crate::report::note;
 
 /// Interval between queries. Each query makes a node count all its agents.
@@ -61,7 +61,7 @@ async fn monitor_node(operator: Operator, slot: u64, counts: Arc<Mutex<BTreeMap<
         let text = operator.metrics(slot).await;
         let count = |state: &str| {
             let name = format!("ampora_agents{{state=\"{state}\"}}");
-            metric(&text, &name).and_then(|count| format!("{count:.0}").parse::<u64>().ok())
+            ampora_test_kit::sample(&text, &name).and_then(|count| format!("{count:.0}").parse::<u64>().ok())
         };
         if let (Some(stale), Some(disconnected)) = (count("stale"), count("disconnected")) {
             let mut counts = counts.lock();

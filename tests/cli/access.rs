@@ -1,14 +1,12 @@
 //! Tests the commands for API tokens and enrollment tokens, and the file that holds the first admin token.
 
 use std::fs;
-use std::time::Duration;
 
+use ampora_test_kit::{Node, eventually};
 use serde_json::Value;
 
 use super::{assert_contains, json, run, run_line};
-use crate::support::{Node, eventually, start, start_in};
-
-const TIMEOUT: Duration = Duration::from_secs(30);
+use crate::AMPORA;
 
 fn text<'a>(value: &'a Value, field: &str) -> &'a str {
     value[field].as_str().unwrap()
@@ -21,7 +19,7 @@ fn exit_code_with(node: &Node, token: &str) -> Option<i32> {
 
 #[test]
 fn a_token_can_be_created_used_and_revoked() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     let created = json(&node, "tokens create ci --role viewer");
     let token = text(&created, "token");
     assert_eq!(exit_code_with(&node, token), Some(0));
@@ -44,21 +42,21 @@ fn a_token_can_be_created_used_and_revoked() {
 
 #[test]
 fn an_expired_token_is_rejected_and_removed() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     let created = json(&node, "tokens create short --role operator --ttl 1");
     let token = text(&created, "token");
-    eventually("the token is rejected", TIMEOUT, || (exit_code_with(&node, token) == Some(1)).then_some(()));
+    eventually("the token is rejected", || exit_code_with(&node, token) == Some(1));
     // creating a token triggers the removal of expired tokens
-    eventually("the token is removed", TIMEOUT, || {
+    eventually("the token is removed", || {
         json(&node, "tokens create other --role viewer --ttl 1");
         let list = run_line(&node, "tokens list -o name").ok();
-        (!list.contains(text(&created, "id"))).then_some(())
+        !list.contains(text(&created, "id"))
     });
 }
 
 #[test]
 fn enrollment_tokens_can_be_created_listed_and_revoked() {
-    let node = start(&["--set", "opamp.auth=token"]);
+    let node = AMPORA.start(&["opamp.auth=token"]);
     let words = "enrollment create edge --uses 3 --ttl 24h --label env=prod --label site=b";
     let created = run_line(&node, words).ok();
     assert_contains(&created, &["uses     0 of 3\n", "labels   env=prod,site=b\n", "token    amp_"]);
@@ -75,8 +73,7 @@ fn enrollment_tokens_can_be_created_listed_and_revoked() {
 
 #[test]
 fn a_missing_or_revoked_admin_token_is_replaced_at_startup() {
-    let home = tempfile::tempdir().unwrap();
-    let node = start_in(home.path(), &[]);
+    let mut node = AMPORA.start(&[]);
     let file = node.data_dir().join("admin.token");
     let first = node.token.clone();
     let admins = run_line(&node, "tokens list -o name").ok();
@@ -84,8 +81,8 @@ fn a_missing_or_revoked_admin_token_is_replaced_at_startup() {
     assert_contains(&last, &["code: last_admin_token"]);
     // if the file is missing at startup, the node creates a new token and revokes the old one
     fs::remove_file(&file).unwrap();
-    assert!(node.stop().success());
-    let node = start_in(home.path(), &[]);
+    node.stop();
+    node.start_again();
     let second = node.token.clone();
     assert_ne!(first, second);
     assert_eq!(exit_code_with(&node, &first), Some(1));
@@ -97,8 +94,8 @@ fn a_missing_or_revoked_admin_token_is_replaced_at_startup() {
     assert_eq!(revoked.code, Some(0), "{}", revoked.err);
     assert_contains(&revoked.err, &["tokens that admin created still work", "(boss)"]);
     assert_eq!(exit_code_with(&node, &second), Some(1));
-    assert!(node.stop().success());
-    let node = start_in(home.path(), &[]);
+    node.stop();
+    node.start_again();
     assert_ne!(node.token, second);
     for (token, code) in [(&second, 1), (&node.token, 0), (&boss_token, 0)] {
         assert_eq!(exit_code_with(&node, token), Some(code));

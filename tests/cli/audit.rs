@@ -2,17 +2,17 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use ampora_raft::records::AuditRecord;
 use ampora_raft::rows::{Row, RowKey};
 use ampora_storage::codec::{EnvelopeKind, decode, encode};
 use ampora_storage::kv::{Kv, Op, SledKv};
 use ampora_storage::parts;
+use ampora_test_kit::{Node, eventually};
 use serde_json::Value;
 
 use super::{assert_contains, json, run_line, run_with_input};
-use crate::support::{Node, eventually, start, start_in};
+use crate::AMPORA;
 
 /// Makes changes that result in four records: one for a version and three for a group.
 fn make_changes(node: &Node) {
@@ -25,7 +25,7 @@ fn make_changes(node: &Node) {
 
 #[test]
 fn changes_can_be_listed_verified_and_exported() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     assert_contains(&run_line(&node, "audit list").ok(), &["no records: "]);
     assert_contains(&run_line(&node, "audit verify").ok(), &["chain    intact\nrecords  0\n"]);
     assert_eq!(run_line(&node, "audit export").ok(), "");
@@ -55,17 +55,16 @@ fn changes_can_be_listed_verified_and_exported() {
 
 #[test]
 fn the_chain_continues_after_a_shutdown_and_a_kill() {
-    let home = tempfile::tempdir().unwrap();
-    let node = start_in(home.path(), &[]);
+    let mut node = AMPORA.start(&[]);
     make_changes(&node);
     let before = run_line(&node, "audit export").ok();
     node.kill();
-    let node = start_in(home.path(), &[]);
+    node.start_again();
     assert_eq!(run_line(&node, "audit export").ok(), before);
     run_line(&node, "groups delete prod").ok();
     let before = run_line(&node, "audit export").ok();
-    assert!(node.stop().success());
-    let node = start_in(home.path(), &[]);
+    node.stop();
+    node.start_again();
     assert_eq!(run_line(&node, "audit export").ok(), before);
     assert_contains(&run_line(&node, "audit verify").ok(), &["intact\nrecords  5\n"]);
 }
@@ -100,16 +99,15 @@ fn forge(home: &Path, seq: u64, change: fn(&mut AuditRecord)) {
 /// Creates four audit records, stops the node, calls `tamper` and restarts the node. Returns the errors of
 /// `audit verify` and `audit export`.
 fn errors_after_tampering(tamper: impl FnOnce(&Path)) -> (String, String) {
-    let home = tempfile::tempdir().unwrap();
-    let node = start_in(home.path(), &[]);
+    let mut node = AMPORA.start(&[]);
     make_changes(&node);
-    assert!(node.stop().success());
-    tamper(home.path());
+    node.stop();
+    tamper(node.home());
     // the threads of a closed store release its lock a moment later
-    let store = std::fs::File::open(home.path().join("data/store/db")).unwrap();
-    eventually("the lock of the store", Duration::from_secs(30), || store.try_lock().ok());
+    let store = std::fs::File::open(node.home().join("data/store/db")).unwrap();
+    eventually("the lock of the store", || store.try_lock().ok());
     drop(store);
-    let node = start_in(home.path(), &[]);
+    node.start_again();
     let verified = run_line(&node, "audit verify");
     assert_contains(&verified.out, &["chain    broken\n"]);
     let exported = run_line(&node, "audit export");

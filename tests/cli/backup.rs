@@ -6,15 +6,12 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
+use ampora_test_kit::{Agent, Node, Output, eventually};
 use serde_json::{Value, json};
 
-use super::agent::{Agent, CAPABLE};
-use super::{CommandResult, assert_contains, json, run, run_line, run_with_input};
-use crate::support::{Node, ampora, eventually, start, start_in};
-
-const TIMEOUT: Duration = Duration::from_secs(30);
+use super::{CAPABLE, assert_contains, connect_agent, disconnect, json, run, run_line, run_with_input};
+use crate::AMPORA;
 
 /// A restore adds this to fences and epochs, so that they exceed any that the original cluster issued.
 const FENCE_JUMP: u64 = 1 << 32;
@@ -22,28 +19,17 @@ const FENCE_JUMP: u64 = 1 << 32;
 /// The flag with which a server requests the full state of an agent.
 const REPORT_FULL_STATE: u64 = 1;
 
-fn connect_agent(node: &Node, number: u8) -> Agent {
-    let agent = Agent::connect(node.opamp_addr, number, CAPABLE);
-    eventually("the report of the agent", TIMEOUT, || {
-        let list = json(node, &format!("agents list -q host-{number}"));
-        (!list["items"].as_array()?.is_empty()).then_some(())
-    });
-    agent
-}
-
 fn save(node: &Node, file: &Path) -> Value {
     let file = file.to_str().unwrap();
     let text = run(node, &["backup", "save", file, "-o", "json"]).ok();
     serde_json::from_str(&text).unwrap()
 }
 
-fn run_backup(home: &Path, words: &[&str], file: &Path) -> CommandResult {
-    let mut command = ampora(home);
-    command.arg("backup").args(words).arg(file);
-    CommandResult::run(command)
+fn run_backup(home: &Path, words: &[&str], file: &Path) -> Output {
+    Output::of(AMPORA.command(home).arg("backup").args(words).arg(file))
 }
 
-/// Restores a backup into the data directory of a node that is later started with `start_in(home)`.
+/// Restores a backup into the data directory of a node that is later started with `AMPORA.start_in(home)`.
 fn restore(home: &Path, file: &Path) -> Value {
     let words = ["restore", "--data-dir", "data", "-o", "json"];
     serde_json::from_str(&run_backup(home, &words, file).ok()).unwrap()
@@ -68,7 +54,7 @@ fn read_all_files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 fn fence(node: &Node, agent: &Agent) -> u64 {
-    let output = json(node, &format!("agents show {}", agent.uid()));
+    let output = json(node, &format!("agents show {}", agent.uid));
     output["fence"].as_u64().unwrap_or_default()
 }
 
@@ -101,7 +87,7 @@ fn write(node: &Node, writer: usize, acked: &Acked, stop: &AtomicBool) {
 }
 
 fn wait_for_more_acks(acked: &Acked, count: usize) -> BTreeMap<String, String> {
-    eventually("acknowledged versions", TIMEOUT, || {
+    eventually("acknowledged versions", || {
         let acked = acked.lock().unwrap();
         (acked.len() > count).then(|| acked.clone())
     })
@@ -135,10 +121,10 @@ fn save_under_load(source: &Node, file: &Path) -> (BTreeMap<String, String>, Val
 fn a_restore_keeps_acknowledged_writes_and_raises_fences() {
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("fleet.backup");
-    let source = start(&[]);
+    let source = AMPORA.start(&[]);
     run_with_input(&source, &["configs", "put", "edge", "-"], &large_config()).ok();
     run_line(&source, "groups put prod --selector env=prod --config edge").ok();
-    let mut agents: Vec<Agent> = (1..=3).map(|n| connect_agent(&source, n)).collect();
+    let mut agents: Vec<Agent> = (1..=3).map(|n| connect_agent(&source, n, CAPABLE)).collect();
     let last_fence = agents.iter().map(|agent| fence(&source, agent)).max();
     let (before, saved) = save_under_load(&source, &file);
     let agents_before = stable_agent_fields(&source);
@@ -164,7 +150,7 @@ fn a_restore_keeps_acknowledged_writes_and_raises_fences() {
 
     let home = home.path().join("one");
     fs::write(home.join("data/admin.token"), format!("{token}\n")).expect("written");
-    let node = start_in(&home, &[]);
+    let node = AMPORA.start_in(&home, &[]);
     assert_eq!(node.token, token, "the admin token in the backup stays valid");
     assert_eq!(json(&node, "cluster status")["cluster_id"], lineages[0].as_str());
     assert_eq!(stable_agent_fields(&node), agents_before);
@@ -183,37 +169,35 @@ fn a_restore_keeps_acknowledged_writes_and_raises_fences() {
     );
 
     for agent in &mut agents {
-        agent.move_to(node.opamp_addr);
-        let response = agent.poll();
+        agent.poll_at(node.opamp_addr);
+        let response = agent.send_heartbeat();
         assert_eq!(response.flags & REPORT_FULL_STATE, REPORT_FULL_STATE);
         // the agent gets a response before its session is in the log
-        eventually("the session of the agent", TIMEOUT, || {
-            (fence(&node, agent) > last_fence.unwrap_or_default() + FENCE_JUMP).then_some(())
-        });
+        eventually("the session of the agent", || fence(&node, agent) > last_fence.unwrap_or_default() + FENCE_JUMP);
     }
     // the cluster works normally, also after a kill and a restart
     run_with_input(&node, &["configs", "put", "edge", "-"], "after: 1\n").ok();
     node.kill();
-    let node = start_in(&home, &[]);
+    let node = AMPORA.start_in(&home, &[]);
     let newest = run_line(&node, "configs show edge --raw").ok();
     assert_eq!(newest, "after: 1\n");
     assert_eq!(stable_agent_fields(&node), agents_before);
     assert_audit_chain_intact(&node);
-    assert!(node.stop().success());
+    node.stop();
 }
 
 #[test]
 fn a_restore_without_the_token_file_revokes_the_admin_token() {
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("fleet.backup");
-    let source = start(&[]);
+    let source = AMPORA.start(&[]);
     let created = json(&source, "tokens create watcher --role viewer");
     let viewer = created["token"].as_str().expect("text");
     save(&source, &file);
     let token = source.token.clone();
-    assert!(source.stop().success());
+    source.stop();
     restore(home.path(), &file);
-    let node = start_in(home.path(), &["--set", "node.id=1"]);
+    let node = AMPORA.start_in(home.path(), &["node.id=1"]);
     assert_ne!(node.token, token);
     run_line(&node, "status").ok();
     let refused = run(&node, &["agents", "list", "--token", &token]).failed(1);
@@ -225,12 +209,12 @@ fn a_restore_without_the_token_file_revokes_the_admin_token() {
 fn a_restored_cluster_has_one_node_with_the_configured_id() {
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("fleet.backup");
-    let source = start(&[]);
+    let source = AMPORA.start(&[]);
     save(&source, &file);
-    assert!(source.stop().success());
+    source.stop();
     let words = ["restore", "--data-dir", "data", "--set", "node.id=7"];
     run_backup(home.path(), &words, &file).ok();
-    let node = start_in(home.path(), &[]);
+    let node = AMPORA.start_in(home.path(), &[]);
     let cluster = json(&node, "cluster status");
     assert_eq!((&cluster["node_id"], &cluster["leader_id"]), (&json!(7), &json!(7)));
     let live = cluster["nodes"].as_array().expect("a list").iter();
@@ -243,19 +227,20 @@ fn a_restored_cluster_has_one_node_with_the_configured_id() {
 fn a_queued_restart_reaches_its_agent_at_most_once() {
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("fleet.backup");
-    let source = start(&[]);
-    let mut agent = connect_agent(&source, 1);
-    let words = format!("agents restart {} --no-wait -o json", agent.uid());
+    let source = AMPORA.start(&[]);
+    let mut agent = connect_agent(&source, 1, CAPABLE);
+    let words = format!("agents restart {} --no-wait -o json", agent.uid);
     let accepted: Value = serde_json::from_str(&run_line(&source, &words).ok()).expect("JSON");
     save(&source, &file);
-    assert!(agent.poll().command.is_some(), "the original cluster delivers the restart");
+    assert!(agent.send_heartbeat().command.is_some(), "the original cluster delivers the restart");
     source.kill();
     restore(home.path(), &file);
-    let node = start_in(home.path(), &[]);
-    agent.move_to(node.opamp_addr);
+    let node = AMPORA.start_in(home.path(), &[]);
+    agent.poll_at(node.opamp_addr);
     for _ in 0..3 {
-        assert!(agent.poll().command.is_none(), "the restored cluster does not deliver it again");
+        agent.send_heartbeat();
     }
+    assert_eq!(agent.restarts, 1, "the restored cluster does not deliver it again");
     let id = accepted["id"].to_string();
     let dispatch = json(&node, &format!("dispatch show {}", id.trim_matches('"')));
     assert_eq!(dispatch["state"], "done");
@@ -269,19 +254,15 @@ fn a_queued_restart_reaches_its_agent_at_most_once() {
 fn a_restored_cluster_requests_the_full_state_even_without_a_sequence_gap() {
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("fleet.backup");
-    let source = start(&[]);
-    let mut agent = connect_agent(&source, 1);
-    agent.leave();
-    eventually("the disconnect", TIMEOUT, || {
-        let output = json(&source, &format!("agents show {}", agent.uid()));
-        (output["state"] == "disconnected").then_some(())
-    });
+    let source = AMPORA.start(&[]);
+    let mut agent = connect_agent(&source, 1, CAPABLE);
+    disconnect(&source, &mut agent);
     save(&source, &file);
     source.kill();
     restore(home.path(), &file);
-    let node = start_in(home.path(), &[]);
-    agent.move_to(node.opamp_addr);
-    let response = agent.poll();
+    let node = AMPORA.start_in(home.path(), &[]);
+    agent.poll_at(node.opamp_addr);
+    let response = agent.send_heartbeat();
     assert_eq!(response.flags & REPORT_FULL_STATE, REPORT_FULL_STATE);
 }
 
@@ -289,10 +270,10 @@ fn a_restored_cluster_requests_the_full_state_even_without_a_sequence_gap() {
 fn damaged_files_are_rejected_and_nothing_is_written() {
     let home = tempfile::tempdir().unwrap();
     let intact = home.path().join("fleet.backup");
-    let source = start(&[]);
+    let source = AMPORA.start(&[]);
     run_with_input(&source, &["configs", "put", "edge", "-"], &large_config()).ok();
     save(&source, &intact);
-    assert!(source.stop().success());
+    source.stop();
     let bytes = fs::read(&intact).unwrap();
     let changed = |change: fn(&mut Vec<u8>)| {
         let mut bytes = bytes.clone();
@@ -328,12 +309,12 @@ fn damaged_files_are_rejected_and_nothing_is_written() {
 fn a_directory_in_use_is_rejected_and_not_changed() {
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("fleet.backup");
-    let node = start_in(home.path(), &[]);
+    let node = AMPORA.start_in(home.path(), &[]);
     save(&node, &file);
     let words = ["restore", "--data-dir", "data"];
     let refused = || run_backup(home.path(), &words, &file).failed(1);
-    assert_contains(&refused(), &["is in use by another process", &node.pid().to_string()]);
-    assert!(node.stop().success());
+    assert_contains(&refused(), &["is in use by another process", &node.process.pid().to_string()]);
+    node.stop();
     let before = read_all_files(&home.path().join("data"));
     assert_contains(&refused(), &["is not empty: a backup is restored into an empty directory only"]);
     assert_eq!(read_all_files(&home.path().join("data")), before);
@@ -351,16 +332,13 @@ fn a_directory_in_use_is_rejected_and_not_changed() {
 fn an_unfinished_restore_cannot_be_opened() {
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("fleet.backup");
-    let source = start(&[]);
+    let source = AMPORA.start(&[]);
     save(&source, &file);
-    assert!(source.stop().success());
+    source.stop();
     restore(home.path(), &file);
     fs::write(home.path().join("data/restoring"), "").expect("written");
     let message = "did not finish: empty the directory and restore the backup again";
-    let mut serve = ampora(home.path());
-    serve.args(["serve", "--data-dir", "data"]);
-    serve.args(["--set", "opamp.listen=127.0.0.1:0", "--set", "admin.listen=127.0.0.1:0"]);
-    assert_contains(&CommandResult::run(serve).failed(1), &[message]);
+    assert_contains(&AMPORA.start_failing(home.path(), &[]), &[message]);
     let words = ["restore", "--data-dir", "data"];
     assert_contains(&run_backup(home.path(), &words, &file).failed(1), &[message]);
 }
@@ -369,7 +347,7 @@ fn an_unfinished_restore_cannot_be_opened() {
 fn a_saved_file_is_private_and_only_replaced_on_request() {
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("fleet.backup");
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     let first = save(&node, &file);
     let mode = fs::metadata(&file).expect("a file").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);

@@ -3,49 +3,52 @@
 
 use std::process::Stdio;
 
-use super::agent::{Agent, CAPABLE};
-use super::fleet::{TIMEOUT, connect_agent};
-use super::{Background, CommandResult, assert_contains, command_for, run_line};
-use crate::support::{Node, eventually, start};
+use ampora_test_kit::{Agent, Node, Output, Process, TIMEOUT, eventually, within};
+
+use super::{CAPABLE, assert_contains, command_for, connect_agent, run_line};
+use crate::AMPORA;
 
 /// Restarts all agents. If `recover` is set, they report that they are healthy afterwards. Returns the command's result
 /// and the number of restarts that the agents received.
-fn restart_all(node: &Node, agents: &mut [Agent], recover: bool) -> (CommandResult, usize) {
+fn restart_all(node: &Node, agents: &mut [Agent], recover: bool) -> (Output, usize) {
     let mut command = command_for(node, &["agents", "restart", "--selector", "*", "--yes"]);
-    let mut command = Background::start(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
+    let command = Process::spawn(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
     let mut restarts = 0;
-    eventually("the end of the restart", 4 * TIMEOUT, || {
+    within(4 * TIMEOUT).until("the end of the restart", || {
         for agent in &mut *agents {
-            if agent.poll().command.is_some() {
+            if agent.send_heartbeat().command.is_some() {
                 restarts += 1;
-                for is_healthy in [false, true, recover] {
-                    agent.report_health(is_healthy);
+                agent.report_unhealthy("");
+                agent.report_healthy();
+                if !recover {
+                    agent.report_unhealthy("");
                 }
             }
         }
-        command.try_wait()
+        command.exit_status()
     });
-    (command.wait_for_result(), restarts)
+    (command.wait_for_output(), restarts)
 }
 
 #[test]
 fn a_restart_skips_disconnected_agents_and_runs_in_batches() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     let mut agents: Vec<_> = (1..=12).map(|n| connect_agent(&node, n, CAPABLE)).collect();
     connect_agent(&node, 13, CAPABLE).leave();
-    eventually("the disconnect", TIMEOUT, || {
+    eventually("the disconnect", || {
         let dry_run = run_line(&node, "agents restart --selector * --dry-run").ok();
-        dry_run.contains("skipped: 1 not connected").then_some(())
+        dry_run.contains("skipped: 1 not connected")
     });
     let (result, restarts) = restart_all(&node, &mut agents, true);
     assert_contains(&result.ok(), &["12 succeeded", "1 not connected", "batch       2"]);
     assert_eq!(restarts, 12);
-    assert_eq!(connect_agent(&node, 13, CAPABLE).poll().command, None);
+    let mut returned = connect_agent(&node, 13, CAPABLE);
+    assert_eq!((returned.restarts, returned.send_heartbeat().command), (0, None));
 }
 
 #[test]
 fn a_restart_stops_after_a_batch_that_stays_unhealthy() {
-    let node = start(&["--set", "rollout.confirm_timeout_seconds=1"]);
+    let node = AMPORA.start(&["rollout.confirm_timeout_seconds=1"]);
     let mut agents: Vec<_> = (1..=12).map(|n| connect_agent(&node, n, CAPABLE)).collect();
     let (result, restarts) = restart_all(&node, &mut agents, false);
     assert_contains(&result.out, &["2 cancelled"]);

@@ -3,12 +3,11 @@
 use std::fs;
 use std::path::Path;
 
+use ampora_test_kit::{Node, Output, eventually};
 use tempfile::TempDir;
 
-use super::agent::CAPABLE;
-use super::fleet::{TIMEOUT, connect_agent};
-use super::{CommandResult, assert_contains, json, run_line, run_with_input};
-use crate::support::{Node, eventually, start};
+use super::{CAPABLE, assert_contains, connect_agent, json, run_line, run_with_input};
+use crate::AMPORA;
 
 const EDGE: (&str, &str) = ("configurations/edge.yaml", "rate: ${ampora:rate}\n");
 const PROD: (&str, &str) = (
@@ -34,23 +33,23 @@ fn directory(files: &[(&str, &str)]) -> TempDir {
     directory
 }
 
-fn apply(node: &Node, directory: impl AsRef<Path>, options: &str) -> CommandResult {
+fn apply(node: &Node, directory: impl AsRef<Path>, options: &str) -> Output {
     run_line(node, &format!("apply -f {} {options}", directory.as_ref().display()))
 }
 
-fn export(node: &Node, directory: &TempDir, options: &str) -> CommandResult {
+fn export(node: &Node, directory: &TempDir, options: &str) -> Output {
     run_line(node, &format!("export {} {options}", directory.path().display()))
 }
 
 #[test]
 fn applying_a_directory_is_idempotent_and_reversible() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     let mut agent = connect_agent(&node, 1, CAPABLE);
     let first = directory(&[("groups/README.md", "Ours."), ("groups/.keep", "")]);
     assert_contains(&apply(&node, &first, "--dry-run").ok(), &["create group prod (1 agent)", "nothing was changed"]);
     assert_contains(&apply(&node, &first, "--max-affected 0").failed(1), &["too_many_affected"]);
     assert_contains(&apply(&node, &first, "--max-affected 1").ok(), &["applied 2 changes"]);
-    let offer = eventually("the offer", TIMEOUT, || agent.poll().remote_config);
+    let offer = eventually("the offer", || agent.send_heartbeat().remote_config);
     assert_contains(&format!("{offer:?}"), &["rate: 1.10"]);
     let original = json(&node, "groups show prod");
     assert_eq!(apply(&node, &first, "--prune").ok(), "nothing to change: 2 unchanged\n");
@@ -72,7 +71,7 @@ fn applying_a_directory_is_idempotent_and_reversible() {
 
 #[test]
 fn an_invalid_file_is_reported_and_changes_nothing() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     let (version, group) = ("configurations/z.yaml", "groups/z.yaml");
     let pipeline = "service:\n  pipelines:\n    logs: {receivers: [a], exporters: [b]}\n";
     let large = "#".repeat(1024 * 1024 + 1);
@@ -111,7 +110,7 @@ fn an_invalid_file_is_reported_and_changes_nothing() {
 
 #[test]
 fn an_export_reproduces_the_directory() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     let files = [
         ("configurations/parts/_.yaml", "a: 1\r\n"),
         ("configurations/parts/team/b.yaml", "password: hunter22\n"),
@@ -139,7 +138,7 @@ fn an_export_reproduces_the_directory() {
 
 #[test]
 fn the_commands_of_the_ci_examples_work() {
-    let (node, fleet) = (start(&[]), directory(&[]));
+    let (node, fleet) = (AMPORA.start(&[]), directory(&[]));
     for example in [include_str!("../../deploy/ci/github-actions.yml"), include_str!("../../deploy/ci/gitlab-ci.yml")] {
         let commands = example.lines().filter_map(|line| line.split_once("ampora apply -f fleet"));
         let outputs: Vec<_> = commands.map(|(_, options)| apply(&node, &fleet, options).ok()).collect();
@@ -150,7 +149,7 @@ fn the_commands_of_the_ci_examples_work() {
 
 #[test]
 fn symlinks_and_missing_directories_cause_no_deletions() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     let fleet = directory(&[("configurations/a/part.yaml", "a: 1")]);
     apply(&node, &fleet, "").ok();
     std::os::unix::fs::symlink("a", fleet.path().join("configurations/b")).unwrap();

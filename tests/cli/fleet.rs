@@ -1,41 +1,28 @@
 //! Tests the commands that show connected agents, assign configurations to them, and restart them.
 
-use std::{process::Stdio, time::Duration};
+use std::process::Stdio;
 
+use ampora_proto::capabilities::agent::REPORTS_STATUS;
 use ampora_proto::wire;
+use ampora_test_kit::{Process, Signal, eventually};
 
-use super::agent::{Agent, CAPABLE, STATUS_ONLY};
-use super::{Background, assert_contains, command_for, json, run, run_line, run_with_input};
-use crate::support::{Node, eventually, start};
-
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Connects an agent and waits until the node has processed its report.
-pub(crate) fn connect_agent(node: &Node, number: u8, capabilities: u64) -> Agent {
-    let agent = Agent::connect(node.opamp_addr, number, capabilities);
-    eventually("the report of the agent", TIMEOUT, || {
-        let list = json(node, &format!("agents list -q host-{number}"));
-        let mut items = list["items"].as_array()?.iter();
-        items.find(|item| item["instance_uid"] == agent.uid().as_str())?;
-        Some(())
-    });
-    agent
-}
+use super::{CAPABLE, assert_contains, command_for, connect_agent, json, run, run_line, run_with_input};
+use crate::AMPORA;
 
 #[test]
 fn agents_can_be_listed_and_filtered() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     let first = connect_agent(&node, 1, CAPABLE);
-    let second = connect_agent(&node, 2, STATUS_ONLY);
+    let second = connect_agent(&node, 2, REPORTS_STATUS);
     let list = run_line(&node, "agents list").ok();
     assert_eq!(list.lines().count(), 3, "{list}");
-    assert_contains(&list, &[&first.uid(), "connected  healthy"]);
+    assert_contains(&list, &[&first.uid.to_string(), "connected  healthy"]);
     assert_contains(&list, &["host-1\\u{1b}[2J"]);
     assert!(!list.contains('\u{1b}'), "{list}");
     let names = |words: &str| run_line(&node, &format!("agents list {words} -o name")).ok();
-    let both = format!("{}\n{}\n", first.uid(), second.uid());
+    let both = format!("{}\n{}\n", first.uid, second.uid);
     assert_eq!(names("--selector env=prod"), both);
-    assert_eq!(names("-q HOST-2"), format!("{}\n", second.uid()));
+    assert_eq!(names("-q HOST-2"), format!("{}\n", second.uid));
     assert_eq!(names("--state disconnected"), "");
     let none = run_line(&node, "agents list --group none").failed(1);
     assert_contains(&none, &["code: group_not_found"]);
@@ -51,10 +38,10 @@ fn agents_can_be_listed_and_filtered() {
 
 #[test]
 fn an_agent_can_be_selected_by_its_name_or_a_prefix_of_its_uid() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     let first = connect_agent(&node, 1, CAPABLE);
     connect_agent(&node, 2, CAPABLE);
-    let uid = first.uid();
+    let uid = first.uid.to_string();
     let name = json(&node, &format!("agents show {uid}"))["name"].clone();
     let name = name.as_str().unwrap();
     for text in [name, &uid, &uid.to_uppercase()] {
@@ -69,7 +56,7 @@ fn an_agent_can_be_selected_by_its_name_or_a_prefix_of_its_uid() {
 
 #[test]
 fn restarting_many_agents_requires_confirmation() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     let agents: Vec<_> = (1..=11).map(|n| connect_agent(&node, n, CAPABLE)).collect();
     let restart = "agents restart --selector env=prod --no-wait -o name";
     let refused = run_line(&node, restart).failed(1);
@@ -86,7 +73,7 @@ fn restarting_many_agents_requires_confirmation() {
 
 #[test]
 fn an_empty_group_gets_a_hint_about_the_group_that_takes_precedence() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     let _agent = connect_agent(&node, 1, CAPABLE);
     let none = run_line(&node, "groups put lab --selector env=lab").ok();
     assert_contains(&none, &["0 agents", "hint: no agent has these labels yet"]);
@@ -101,8 +88,8 @@ fn an_empty_group_gets_a_hint_about_the_group_that_takes_precedence() {
 
 #[test]
 fn agents_can_be_shown_completely_and_in_parts() {
-    let node = start(&[]);
-    let uid = connect_agent(&node, 1, CAPABLE).uid();
+    let node = AMPORA.start(&[]);
+    let uid = connect_agent(&node, 1, CAPABLE).uid.to_string();
     let output = run_line(&node, &format!("agents show {uid}")).ok();
     assert_contains(&output, &["AcceptsRestartCommand", "env=prod"]);
     assert_contains(&output, &["connected by http to node 1"]);
@@ -116,50 +103,50 @@ fn agents_can_be_shown_completely_and_in_parts() {
 
 #[test]
 fn a_watched_list_is_printed_again_when_it_changes() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     let output_file = node.data_dir().join("shown");
     let read = || std::fs::read_to_string(&output_file).unwrap_or_default();
     let output = std::fs::File::create(&output_file).unwrap();
     let mut command = command_for(&node, &["agents", "watch", "--filter", "state=connected", "--sort", "-name"]);
-    let mut watch = Background::start(command.stdout(output));
-    eventually("the empty list", TIMEOUT, || read().starts_with("no agents\n").then_some(()));
-    let mut agent = Agent::connect(node.opamp_addr, 1, STATUS_ONLY);
-    eventually("the list with the agent", TIMEOUT, || {
+    let watch = Process::spawn(command.stdout(output));
+    eventually("the empty list", || read().starts_with("no agents\n"));
+    let mut agent = connect_agent(&node, 1, REPORTS_STATUS);
+    eventually("the list with the agent", || {
         let text = read();
-        (text.contains("LAST SEEN") && text.contains(&agent.uid())).then_some(())
+        text.contains("LAST SEEN") && text.contains(&agent.uid.to_string())
     });
     agent.leave();
-    eventually("the list without the agent", TIMEOUT, || (read().matches("no agents\n").count() > 1).then_some(()));
-    watch.interrupt();
-    let ended = eventually("the end of the watch", TIMEOUT, || watch.try_wait());
-    assert_eq!(ended, Some(0));
+    eventually("the list without the agent", || read().matches("no agents\n").count() > 1);
+    watch.signal(Signal::INT);
+    assert_eq!(watch.wait_for_exit().code(), Some(0));
 }
 
 #[test]
 fn a_configuration_reaches_the_agents_of_a_group() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     let mut agent = connect_agent(&node, 1, CAPABLE);
     run_with_input(&node, &["configs", "put", "edge", "-"], "a: 1\n").ok();
     let put = "groups put all --selector * --config edge";
     let dry_run = run_line(&node, &format!("{put} --dry-run")).ok();
-    assert_contains(&dry_run, &["1 agent would change", &agent.uid()]);
+    assert_contains(&dry_run, &["1 agent would change", &agent.uid.to_string()]);
     let over_limit = run_line(&node, &format!("{put} --max-affected 0")).failed(1);
     assert_contains(&over_limit, &["code: too_many_affected"]);
     let preview = "groups preview all --selector * --config edge";
-    assert_contains(&run_line(&node, preview).ok(), &["all would match 1 agent, 1 agent would change", &agent.uid()]);
+    assert_contains(
+        &run_line(&node, preview).ok(),
+        &["all would match 1 agent, 1 agent would change", &agent.uid.to_string()],
+    );
     let changing = run_line(&node, &format!("{preview} -o name")).ok();
-    assert_eq!(changing.trim(), agent.uid());
+    assert_eq!(changing.trim(), agent.uid.to_string());
     let created = run_line(&node, put).ok();
     assert_contains(&created, &["1 agent, 0 confirmed, 1 to change"]);
 
-    let hash = eventually("an offer", TIMEOUT, || Some(agent.poll().remote_config?.config_hash));
-    agent.report_applied(&hash);
-    eventually("a confirmation", TIMEOUT, || (json(&node, "groups show all")["confirmed"] == 1).then_some(()));
+    agent.wait_for_offers(1);
+    agent.apply();
+    eventually("a confirmation", || json(&node, "groups show all")["confirmed"] == 1);
     let list = run_line(&node, "agents list -o wide").ok();
     assert_contains(&list, &["applied", "edge@1"]);
-    eventually("a settled version", TIMEOUT, || {
-        (json(&node, "groups show all")["settled"]["version"] == 1).then_some(())
-    });
+    eventually("a settled version", || json(&node, "groups show all")["settled"]["version"] == 1);
 
     run_with_input(&node, &["configs", "put", "edge", "-"], "a: 2\n").ok();
     run_line(&node, "groups put all --config edge").ok();
@@ -171,41 +158,41 @@ fn a_configuration_reaches_the_agents_of_a_group() {
 
 #[test]
 fn the_restart_command_waits_until_the_agent_has_restarted() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     let mut agent = connect_agent(&node, 1, CAPABLE);
-    let mut command = command_for(&node, &["agents", "restart", &agent.uid()]);
+    let mut command = command_for(&node, &["agents", "restart", &agent.uid.to_string()]);
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut restart = Background::start(&mut command);
-    eventually("the command", TIMEOUT, || {
-        let command = agent.poll().command?;
+    let restart = Process::spawn(&mut command);
+    eventually("the command", || {
+        let command = agent.send_heartbeat().command?;
         assert_eq!(command.r#type, i32::from(wire::CommandType::Restart));
         Some(())
     });
-    assert_eq!(restart.try_wait(), None, "the command waits for the result");
-    agent.report_health(false);
-    agent.report_health(true);
-    let printed = restart.wait_for_result().ok();
-    assert_contains(&printed, &["deliveries  1 succeeded\n", &agent.uid()]);
+    assert_eq!(restart.exit_status(), None, "the command waits for the result");
+    agent.report_unhealthy("");
+    agent.report_healthy();
+    let printed = restart.wait_for_output().ok();
+    assert_contains(&printed, &["deliveries  1 succeeded\n", &agent.uid.to_string()]);
 }
 
 #[test]
 fn an_interrupted_command_reports_that_the_dispatch_continues() {
-    let node = start(&["--set", "log.level=debug"]);
+    let node = AMPORA.start(&["log.level=debug"]);
     let agent = connect_agent(&node, 1, CAPABLE);
-    let mut command = command_for(&node, &["agents", "restart", &agent.uid()]);
+    let mut command = command_for(&node, &["agents", "restart", &agent.uid.to_string()]);
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut restart = Background::start(&mut command);
-    eventually("a query of the dispatch", TIMEOUT, || node.log().contains("/api/v1/dispatches/1").then_some(()));
-    restart.interrupt();
-    let printed = restart.wait_for_result().failed(1);
+    let restart = Process::spawn(&mut command);
+    node.wait_for_log("/api/v1/dispatches/1");
+    restart.signal(Signal::INT);
+    let printed = restart.wait_for_output().failed(1);
     assert_contains(&printed, &["`ampora dispatch show 1`"]);
 }
 
 #[test]
 fn a_command_fails_if_an_instruction_does_not_succeed_everywhere() {
-    let node = start(&[]);
-    let incapable = connect_agent(&node, 1, STATUS_ONLY);
-    let refused = run_line(&node, &format!("agents restart {}", incapable.uid())).failed(1);
+    let node = AMPORA.start(&[]);
+    let incapable = connect_agent(&node, 1, REPORTS_STATUS);
+    let refused = run_line(&node, &format!("agents restart {}", incapable.uid)).failed(1);
     assert_contains(&refused, &["code: lacks_capability"]);
     let skipped = run_line(&node, "agents restart --selector env=prod").failed(1);
     assert_contains(&skipped, &["reached no agent: 1 without the capability"]);
@@ -216,9 +203,9 @@ fn a_command_fails_if_an_instruction_does_not_succeed_everywhere() {
 
 #[test]
 fn a_queued_delivery_can_be_cancelled_or_expire() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     let agent = connect_agent(&node, 1, CAPABLE);
-    let restart = format!("agents restart {}", agent.uid());
+    let restart = format!("agents restart {}", agent.uid);
     let id = run_line(&node, &format!("{restart} --no-wait -o name")).ok();
     let output = json(&node, &format!("dispatch show {id}"));
     assert_eq!(output["counts"]["queued"], 1, "{output}");

@@ -1,17 +1,17 @@
 //! Tests labeling and forgetting agents, comparing versions, the limit on the number of agents, and idempotency keys
 //! across restarts.
 
-use serde_json::{Value, json};
+use ampora_test_kit::{Node, eventually};
+use reqwest::Method;
+use serde_json::json;
 
-use super::agent::{Agent, CAPABLE};
-use super::fleet::{TIMEOUT, connect_agent};
-use super::{assert_contains, json, run, run_line, run_with_input};
-use crate::support::{Node, eventually, start, start_in};
+use super::{CAPABLE, assert_contains, connect_agent, disconnect, json, new_agent, run, run_line, run_with_input};
+use crate::AMPORA;
 
 #[test]
 fn labels_can_be_added_previewed_and_removed() {
-    let node = start(&[]);
-    let uid = connect_agent(&node, 1, CAPABLE).uid();
+    let node = AMPORA.start(&[]);
+    let uid = connect_agent(&node, 1, CAPABLE).uid.to_string();
     run_with_input(&node, &["configs", "put", "edge", "-"], "a: 1\n").ok();
     run_line(&node, "groups put edge --selector env=edge --config edge").ok();
     let printed = run_line(&node, &format!("agents label {uid} team=core zone=a")).ok();
@@ -36,33 +36,29 @@ fn labels_can_be_added_previewed_and_removed() {
 
 #[test]
 fn an_agent_can_be_removed_once_it_is_disconnected() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     let mut agent = connect_agent(&node, 1, CAPABLE);
-    let forget = format!("agents forget {}", agent.uid());
+    let forget = format!("agents forget {}", agent.uid);
     let refused = run_line(&node, &forget).failed(1);
     assert_contains(&refused, &["code: agent_connected", "only a disconnected agent"]);
-    let id = run_line(&node, &format!("agents restart {} --no-wait -o name", agent.uid()));
+    let id = run_line(&node, &format!("agents restart {} --no-wait -o name", agent.uid));
     let id = id.ok();
     // cancel the restart, because it would otherwise be delivered in the response to the agent's disconnect message
     run_line(&node, &format!("dispatch cancel {id}")).ok();
-    agent.leave();
-    eventually("the disconnect", TIMEOUT, || {
-        let output = json(&node, &format!("agents show {}", agent.uid()));
-        (output["state"] == "disconnected").then_some(())
-    });
-    let dispatch_request = format!("agents push {} --no-wait -o name", agent.uid());
+    disconnect(&node, &mut agent);
+    let dispatch_request = format!("agents push {} --no-wait -o name", agent.uid);
     let id = run_line(&node, &dispatch_request).ok();
-    assert_contains(&run_line(&node, &forget).ok(), &[&agent.uid(), "forgotten"]);
+    assert_contains(&run_line(&node, &forget).ok(), &[&agent.uid.to_string(), "forgotten"]);
     let dispatch = json(&node, &format!("dispatch show {id}"));
     assert_eq!(dispatch["deliveries"][0]["error"], "agent_forgotten");
     assert_contains(&run_line(&node, &forget).failed(1), &["code: agent_not_found"]);
     let reconnected = connect_agent(&node, 1, CAPABLE);
-    assert_eq!(reconnected.uid(), agent.uid(), "the agent may connect again");
+    assert_eq!(reconnected.uid.to_string(), agent.uid.to_string(), "the agent may connect again");
 }
 
 #[test]
 fn differences_are_shown_as_patches() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     for body in ["a: 1\nb: 2\n", "a: 1\nb: 3\n"] {
         run_with_input(&node, &["configs", "put", "edge", "-"], body).ok();
     }
@@ -76,45 +72,23 @@ fn differences_are_shown_as_patches() {
     run_line(&node, "configs diff edge 1 x").failed(2);
 }
 
-/// Sends a request with an idempotency key. Returns the status and the response.
-fn send_with_key(node: &Node, method: &str, path: &str, key: &str, body: &Value) -> (u16, Value) {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async {
-        let method = method.parse().unwrap();
-        let url = format!("{}/api/v1{path}", node.admin_url);
-        let call = reqwest::Client::new().request(method, url);
-        let call = call.bearer_auth(&node.token).header("idempotency-key", key);
-        let response = call.json(body).send().await.unwrap();
-        let status = response.status().as_u16();
-        (status, response.json().await.unwrap_or(Value::Null))
-    })
-}
-
 #[test]
 fn a_repeated_key_returns_the_same_response_after_restarts() {
-    let home = tempfile::tempdir().unwrap();
-    let mut node = start_in(home.path(), &[]);
-    let uid = connect_agent(&node, 1, CAPABLE).uid();
+    let mut node = AMPORA.start(&[]);
+    let uid = connect_agent(&node, 1, CAPABLE).uid.to_string();
     let dispatch_request = json!({"action": {"restart": {}}, "target": {"agent": uid}});
     let group = json!({"selector": "*"});
     let other = json!({"selector": "env=prod"});
-    let (status, first) = send_with_key(&node, "POST", "/dispatches", "order", &dispatch_request);
-    assert_eq!(status, 202);
-    let (status, created) = send_with_key(&node, "PUT", "/groups/g", "group", &group);
-    assert_eq!(status, 201);
-    for is_killed in [true, false] {
-        if is_killed {
-            node.kill();
-        } else {
-            assert!(node.stop().success());
-        }
-        node = start_in(home.path(), &[]);
-        let (status, again) = send_with_key(&node, "POST", "/dispatches", "order", &dispatch_request);
-        assert_eq!((status, &again["id"]), (202, &first["id"]));
-        let (status, again) = send_with_key(&node, "PUT", "/groups/g", "group", &group);
-        assert_eq!((status, &again["revision"]), (201, &created["revision"]));
-        let (status, refused) = send_with_key(&node, "PUT", "/groups/g", "group", &other);
-        assert_eq!((status, &refused["code"]), (409, &json!("idempotency_key_reused")));
+    let first = node.keyed(Method::POST, "/dispatches", &dispatch_request, "order").expect_status(202);
+    let created = node.keyed(Method::PUT, "/groups/g", &group, "group").expect_status(201);
+    for end in [Node::kill, Node::stop] {
+        end(&node);
+        node.start_again();
+        let again = node.keyed(Method::POST, "/dispatches", &dispatch_request, "order").expect_status(202);
+        assert_eq!(again["id"], first["id"]);
+        let again = node.keyed(Method::PUT, "/groups/g", &group, "group").expect_status(201);
+        assert_eq!(again["revision"], created["revision"]);
+        node.keyed(Method::PUT, "/groups/g", &other, "group").expect_problem(409, "idempotency_key_reused");
         let dispatches = json(&node, "dispatch list");
         assert_eq!(dispatches["items"].as_array().map(Vec::len), Some(1), "{dispatches}");
     }
@@ -122,26 +96,22 @@ fn a_repeated_key_returns_the_same_response_after_restarts() {
 
 #[test]
 fn the_agent_limit_evicts_the_longest_disconnected_unlabeled_agent() {
-    let node = start(&["--set", "agents.max=3"]);
+    let node = AMPORA.start(&["agents.max=3"]);
     let mut departed = [3, 2, 1].map(|number| connect_agent(&node, number, CAPABLE));
-    run_line(&node, &format!("agents label {} rack=7", departed[0].uid())).ok();
+    run_line(&node, &format!("agents label {} rack=7", departed[0].uid)).ok();
     for agent in &mut departed {
-        agent.leave();
-        eventually("the disconnect", TIMEOUT, || {
-            let output = json(&node, &format!("agents show {}", agent.uid()));
-            (output["state"] == "disconnected").then_some(())
-        });
+        disconnect(&node, agent);
     }
     assert_contains(&run_line(&node, "status").ok(), &["opamp ok: 3 of 3 agents"]);
     let are_listed = || {
         let list = run_line(&node, "agents list -o name").ok();
-        departed.each_ref().map(|agent| list.contains(&agent.uid()))
+        departed.each_ref().map(|agent| list.contains(&agent.uid.to_string()))
     };
     connect_agent(&node, 4, CAPABLE);
     assert_eq!(are_listed(), [true, false, true]);
     connect_agent(&node, 5, CAPABLE);
     assert_eq!(are_listed(), [true, false, false]);
-    let mut refused = Agent::connect(node.opamp_addr, 6, CAPABLE);
-    eventually("a refusal", TIMEOUT, || refused.poll().error_response);
+    let mut refused = new_agent(&node, 6, CAPABLE);
+    eventually("a refusal", || refused.exchange(refused.full_state()).error_response);
     assert_contains(&run_line(&node, "status").ok(), &["degraded: new agents are refused"]);
 }

@@ -1,7 +1,7 @@
 //! Tests of the command line: runs the real program against a real node.
 
 mod access;
-mod agent;
+
 mod audit;
 mod backup;
 mod bulk;
@@ -11,113 +11,65 @@ mod housekeeping;
 mod node_discovery;
 mod resources;
 
-use std::{
-    io::Write,
-    process::{Child, Command, Output, Stdio},
-};
+use std::io::Write;
+use std::process::{Command, Stdio};
 
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
+use ampora_proto::capabilities::agent::{
+    ACCEPTS_REMOTE_CONFIG, ACCEPTS_RESTART_COMMAND, REPORTS_HEALTH, REPORTS_REMOTE_CONFIG, REPORTS_STATUS,
 };
+use ampora_test_kit::{Agent, Node, Output, eventually};
 use serde_json::Value;
 
-use crate::support::Node;
+/// The capabilities of an agent that accepts configurations and restarts, but does not report its effective configuration.
+const CAPABLE: u64 =
+    REPORTS_STATUS | REPORTS_HEALTH | REPORTS_REMOTE_CONFIG | ACCEPTS_REMOTE_CONFIG | ACCEPTS_RESTART_COMMAND;
 
-/// The result of a command.
-#[derive(Debug)]
-struct CommandResult {
-    code: Option<i32>,
-    out: String,
-    err: String,
+/// Returns a polling agent that has sent nothing yet. `number` determines its instance UID and its host name, which
+/// contains a control sequence.
+fn new_agent(node: &Node, number: u8, capabilities: u64) -> Agent {
+    let mut agent = Agent::new("");
+    agent.uid = uuid::Uuid::from_bytes([number; 16]);
+    agent.capabilities = capabilities;
+    agent.labels = vec![("env".into(), "prod".into()), ("host.name".into(), format!("host-{number}\u{1b}[2J"))];
+    agent.poll_at(node.opamp_addr);
+    agent
 }
 
-impl CommandResult {
-    /// Runs a command until it ends.
-    fn run(mut command: Command) -> CommandResult {
-        CommandResult::from_output(command.output().unwrap())
-    }
-
-    fn from_output(output: Output) -> CommandResult {
-        let text = |bytes| String::from_utf8(bytes).unwrap();
-        CommandResult { code: output.status.code(), out: text(output.stdout), err: text(output.stderr) }
-    }
-
-    /// Asserts that the command succeeded and wrote nothing to standard error. Returns its standard output.
-    fn ok(self) -> String {
-        assert_eq!((self.code, self.err.as_str()), (Some(0), ""), "{}", self.out);
-        self.out
-    }
-
-    /// Asserts that the command exited with `code`. Returns its standard error.
-    fn failed(self, code: i32) -> String {
-        assert_eq!(self.code, Some(code), "{}{}", self.out, self.err);
-        self.err
-    }
+/// Connects a [`new_agent`], and waits until the node has processed its report.
+fn connect_agent(node: &Node, number: u8, capabilities: u64) -> Agent {
+    let mut agent = new_agent(node, number, capabilities);
+    agent.hello();
+    node.until(&format!("/agents?q=host-{number}"), "the report of the agent", |list| {
+        list.to_string().contains(&agent.uid.to_string())
+    });
+    agent
 }
 
-/// A command that runs in the background. The process is killed on drop, so that a failed test leaves no process
-/// behind.
-struct Background(Option<Child>);
-
-impl Background {
-    /// Starts the command.
-    fn start(command: &mut Command) -> Background {
-        Background(Some(command.spawn().unwrap()))
-    }
-
-    fn child(&mut self) -> &mut Child {
-        self.0.as_mut().unwrap()
-    }
-
-    /// Returns the exit code if the command has ended.
-    fn try_wait(&mut self) -> Option<Option<i32>> {
-        let status = self.child().try_wait().unwrap()?;
-        Some(status.code())
-    }
-
-    /// Sends the same signal as Ctrl-C.
-    fn interrupt(&mut self) {
-        let pid = i32::try_from(self.child().id()).unwrap();
-        kill(Pid::from_raw(pid), Signal::SIGINT).unwrap();
-    }
-
-    /// Waits until the command has ended and returns its result.
-    fn wait_for_result(mut self) -> CommandResult {
-        let child = self.0.take().unwrap();
-        CommandResult::from_output(child.wait_with_output().unwrap())
-    }
-}
-
-impl Drop for Background {
-    fn drop(&mut self) {
-        if let Some(child) = &mut self.0 {
-            // killing fails if the process has already ended
-            drop(child.kill());
-            drop(child.wait());
-        }
-    }
+/// Disconnects an agent, and waits until the command line shows that.
+fn disconnect(node: &Node, agent: &mut Agent) {
+    agent.leave();
+    eventually("the disconnect", || json(node, &format!("agents show {}", agent.uid))["state"] == "disconnected");
 }
 
 /// Returns a command that runs in a node's directory and finds the node through its configuration.
 fn command_for(node: &Node, words: &[&str]) -> Command {
-    let mut command = node.ampora();
+    let mut command = node.command();
     command.args(["--data-dir", "data", "--set", "admin.listen=127.0.0.1:0"]).args(words);
     command
 }
 
 /// Runs a command and returns its result.
-fn run(node: &Node, words: &[&str]) -> CommandResult {
-    CommandResult::run(command_for(node, words))
+fn run(node: &Node, words: &[&str]) -> Output {
+    Output::of(&mut command_for(node, words))
 }
 
 /// Like [`run`], but splits a command line at whitespace.
-fn run_line(node: &Node, words: &str) -> CommandResult {
+fn run_line(node: &Node, words: &str) -> Output {
     run(node, &words.split_whitespace().collect::<Vec<_>>())
 }
 
 /// Like [`run`], with text on standard input.
-fn run_with_input(node: &Node, words: &[&str], input: &str) -> CommandResult {
+fn run_with_input(node: &Node, words: &[&str], input: &str) -> Output {
     let mut command = command_for(node, words);
     command.stdin(Stdio::piped());
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -125,7 +77,7 @@ fn run_with_input(node: &Node, words: &[&str], input: &str) -> CommandResult {
     let mut stdin = child.stdin.take().unwrap();
     stdin.write_all(input.as_bytes()).unwrap();
     drop(stdin);
-    CommandResult::from_output(child.wait_with_output().unwrap())
+    child.wait_with_output().unwrap().into()
 }
 
 /// Runs a command with `-o json`, asserts that it succeeds, and returns the parsed output.

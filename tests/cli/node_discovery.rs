@@ -1,7 +1,9 @@
 //! Tests how the command line finds a node and its token, and the errors that it prints if it cannot.
 
-use super::{CommandResult, assert_contains, run};
-use crate::support::{ampora, start, start_in};
+use ampora_test_kit::Output;
+
+use super::{assert_contains, run};
+use crate::AMPORA;
 
 #[test]
 fn invalid_arguments_exit_with_code_two() {
@@ -29,9 +31,7 @@ fn invalid_arguments_exit_with_code_two() {
         &["agents", "list", "--config", "absent.yaml"],
         &["--url", "http://127.0.0.1:1", "serve"],
     ] {
-        let mut command = ampora(home.path());
-        command.args(words);
-        let result = CommandResult::run(command);
+        let result = AMPORA.run(home.path(), words);
         assert_eq!((result.code, result.out.as_str()), (Some(2), ""), "{words:?} {}", result.err);
         assert!(!result.err.is_empty(), "{words:?}");
     }
@@ -49,9 +49,7 @@ fn an_unreachable_node_is_reported_with_a_hint() {
         &["cluster", "status", "--set", "admin.listen=127.0.0.1:0"],
     ];
     for words in words {
-        let mut command = ampora(home.path());
-        command.args(*words);
-        let printed = CommandResult::run(command).failed(1);
+        let printed = AMPORA.run(home.path(), words).failed(1);
         assert!(printed.contains("cannot reach http://127.0.0.1:"), "{printed}");
         assert!(printed.contains("`ampora serve`"), "{printed}");
     }
@@ -59,30 +57,27 @@ fn an_unreachable_node_is_reported_with_a_hint() {
 
 #[test]
 fn a_stopped_node_is_not_confused_with_another_one() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     let home = tempfile::tempdir().unwrap();
-    let other = start_in(home.path(), &[]);
+    let other = AMPORA.start_in(home.path(), &[]);
     let data = other.data_dir().display().to_string();
-    assert!(other.stop().success());
-    let port = node.admin_url.rsplit_once(':').unwrap().1;
-    let listen = format!("admin.listen=127.0.0.1:{port}");
-    let mut command = ampora(home.path());
-    command.args(["status", "--data-dir", &data, "--set", &listen]);
-    let printed = CommandResult::run(command).failed(1);
+    other.stop();
+    let listen = format!("admin.listen={}", node.admin_addr);
+    let printed = AMPORA.run(home.path(), &["status", "--data-dir", &data, "--set", &listen]).failed(1);
     assert_contains(&printed, &[&format!("no node runs on {data}\n"), "ampora serve"]);
 }
 
 #[test]
 fn the_node_and_the_token_are_found_by_flags_environment_and_file() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     assert_contains(&run(&node, &["agents", "list"]).ok(), &["no agents\n"]);
     let elsewhere = tempfile::tempdir().unwrap();
     let command = |words: &[&str], environment: &[(&str, &str)]| {
-        let mut command = ampora(elsewhere.path());
+        let mut command = AMPORA.command(elsewhere.path());
         command.args(words).envs(environment.iter().copied());
-        CommandResult::run(command)
+        Output::of(&mut command)
     };
-    let url = node.admin_url.as_str();
+    let url = &*node.admin_url();
     let token = node.token.as_str();
     let list = ["agents", "list"];
     let without_token = command(&list, &[("AMPORA_URL", url)]).failed(1);
@@ -114,12 +109,10 @@ fn the_node_and_the_token_are_found_by_flags_environment_and_file() {
 
 #[test]
 fn the_status_and_cluster_commands_describe_the_node() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     let status = run(&node, &["status"]).ok();
     assert!(status.contains("status   ok\n") && status.contains("nodes    1 of 1 live\n"), "{status}");
-    let mut without_token = ampora(node.data_dir().join("bodies").as_path());
-    without_token.args(["status", "--url", &node.admin_url]);
-    let partial_status = CommandResult::run(without_token).ok();
+    let partial_status = AMPORA.run(&node.data_dir().join("bodies"), &["status", "--url", &node.admin_url()]).ok();
     assert!(partial_status.contains("status   ok\n") && partial_status.contains("not known: "), "{partial_status}");
     let cluster = run(&node, &["cluster", "status", "-o", "wide"]).ok();
     assert!(cluster.contains("voter, leader") && cluster.contains(&node.opamp_addr.to_string()), "{cluster}");
@@ -128,10 +121,23 @@ fn the_status_and_cluster_commands_describe_the_node() {
 
 #[test]
 fn a_closed_stdout_pipe_is_not_an_error() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     let mut command = super::command_for(&node, &["cluster", "status", "-o", "json"]);
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     command.stdout(writer);
-    assert_eq!(CommandResult::run(command).code, Some(0));
+    assert_eq!(Output::of(&mut command).code, Some(0));
+}
+
+#[test]
+fn a_node_can_be_started_stopped_and_killed() {
+    let mut node = AMPORA.start(&[]);
+    let token = node.token.clone();
+    node.stop();
+    node.start_again();
+    assert_eq!(node.token, token);
+    assert_ne!(node.opamp_addr.port(), 0);
+    node.kill();
+    node.start_again();
+    AMPORA.run(node.home(), &["status", "--url", &node.admin_url()]).succeeded();
 }

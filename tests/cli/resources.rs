@@ -1,13 +1,13 @@
 //! Tests the commands for configurations, groups and dispatches (instructions to agents), in every output format.
 
 use super::{assert_contains, json, run, run_line, run_with_input};
-use crate::support::start;
+use crate::AMPORA;
 
 const UNKNOWN_UID: &str = "01890a5d-ac96-774b-bcce-b302099a8057";
 
 #[test]
 fn configurations_can_be_created_listed_and_shown() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     let first = "receivers:\r\n  otlp: {}\n";
     let put = ["configs", "put", "edge", "-"];
     let created = run_with_input(&node, &put, first).ok();
@@ -38,7 +38,7 @@ fn configurations_can_be_created_listed_and_shown() {
 
 #[test]
 fn configuration_errors_contain_the_location_and_a_hint() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     let put = ["configs", "put", "edge", "-"];
     let broken = run_with_input(&node, &put, "a: [\n").failed(1);
     assert_contains(&broken, &["code: invalid_yaml", "line 2, column 1"]);
@@ -55,7 +55,7 @@ fn configuration_errors_contain_the_location_and_a_hint() {
 
 #[test]
 fn groups_can_be_created_listed_shown_and_deleted() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     run_with_input(&node, &["configs", "put", "edge", "-"], "a: 1\n").ok();
     let put = "groups put prod --selector env=prod --config edge@1 --priority 10 --max-affected 0";
     let dry_run = run_line(&node, &format!("{put} --dry-run")).ok();
@@ -91,7 +91,7 @@ fn groups_can_be_created_listed_shown_and_deleted() {
 
 #[test]
 fn group_errors_contain_the_location_and_the_reason() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     run_line(&node, "groups put prod --selector *").ok();
     let selector = ["groups", "put", "x", "--selector", "env in (a"];
     let refused = run(&node, &selector).failed(1);
@@ -108,7 +108,7 @@ fn group_errors_contain_the_location_and_the_reason() {
 
 #[test]
 fn lists_can_be_empty_and_are_merged_from_pages() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     assert_contains(&run_line(&node, "agents list").ok(), &["no agents\n"]);
     let agents = json(&node, "agents list");
     assert_eq!(agents["items"].as_array().map(Vec::len), Some(0));
@@ -128,7 +128,7 @@ fn lists_can_be_empty_and_are_merged_from_pages() {
 
 #[test]
 fn dispatches_can_be_rejected_listed_and_cancelled() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     for words in ["agents restart", "agents push", "agents show"] {
         let unknown = run_line(&node, &format!("{words} {UNKNOWN_UID}")).failed(1);
         assert_contains(&unknown, &["code: agent_not_found", "`ampora agents list`"]);

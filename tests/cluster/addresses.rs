@@ -2,7 +2,9 @@
 
 use std::net::TcpListener;
 
-use crate::support::cluster::Cluster;
+use ampora_test_kit::Cluster;
+
+use crate::AMPORA;
 
 /// Returns the setting that moves a node's peer listener to another local address.
 fn listen_at_new_address(slot: u64) -> String {
@@ -17,45 +19,45 @@ fn move_nodes(cluster: &mut Cluster, subnet: u8, slots: &[u64]) {
     for &slot in slots {
         let port = if slot == 1 { first.port() } else { 0 };
         let listen = format!("peer.listen=127.0.{subnet}.{slot}:{port}");
-        cluster.args_with(slot, &["--set", &listen, "--set", &join]);
+        cluster.configure(slot, &[&listen, &join]);
     }
     cluster.start_together(slots);
 }
 
 #[test]
 fn two_nodes_with_new_addresses_find_the_third_and_each_other() {
-    let mut cluster = Cluster::of_three();
-    cluster.put_group(1, "before");
+    let mut cluster = AMPORA.cluster_of_three(&[]);
+    cluster[1].put_group("before");
     for slot in [1, 2, 3] {
         cluster.kill(slot);
     }
     for slot in [2, 3] {
-        cluster.args_with(slot, &["--set", &listen_at_new_address(slot)]);
+        cluster.configure(slot, &[&listen_at_new_address(slot)]);
     }
     cluster.start_together(&[1, 2, 3]);
-    cluster.wait_for_three_voters(1);
-    cluster.put_group(2, "after");
+    cluster[1].wait_for_three_voters();
+    cluster[2].put_group("after");
     cluster.kill(1);
-    cluster.put_group(3, "without-the-first");
+    cluster[3].put_group("without-the-first");
 }
 
 #[test]
 fn three_nodes_with_new_addresses_find_each_other_by_one_configured_address() {
-    let mut cluster = Cluster::of_three();
-    cluster.put_group(1, "before");
+    let mut cluster = AMPORA.cluster_of_three(&[]);
+    cluster[1].put_group("before");
     for slot in [1, 2, 3] {
         cluster.kill(slot);
     }
     move_nodes(&mut cluster, 1, &[1, 2, 3]);
-    cluster.wait_for_three_voters(1);
-    cluster.put_group(2, "after");
+    cluster[1].wait_for_three_voters();
+    cluster[2].put_group("after");
 
     // Node 3 is down while the others move again. It has only their old addresses, but the leader can reach it.
     for slot in [1, 2, 3] {
         cluster.kill(slot);
     }
     move_nodes(&mut cluster, 2, &[1, 2]);
-    cluster.put_group(2, "moved-again");
+    cluster[2].put_group("moved-again");
     cluster.start_again(3);
-    cluster.put_group(3, "through-the-third");
+    cluster[3].put_group("through-the-third");
 }

@@ -1,11 +1,10 @@
 //! Tests that the cluster detects two agents that connect to different nodes with the same instance UID, and assigns
 //! one of them a new UID.
 
+use ampora_test_kit::{Agent, eventually};
 use serde_json::Value;
 
-use crate::support::agent::Agent;
-use crate::support::cluster::{Cluster, TIMEOUT};
-use crate::support::eventually;
+use crate::AMPORA;
 
 /// A short WebSocket ping interval, so that nodes soon know which agents are connected.
 const SETTINGS: [&str; 1] = ["opamp.ping_interval_seconds=3"];
@@ -15,34 +14,30 @@ const EXTRA_HEARTBEATS: usize = 20;
 
 #[test]
 fn two_agents_with_one_uid_receive_different_uids() {
-    let cluster = Cluster::three_with(&SETTINGS);
-    let mut first = Agent::connected("first", cluster.node(1).opamp_addr);
+    let cluster = AMPORA.cluster_of_three(&SETTINGS);
+    let mut first = Agent::connected("first", cluster[1].opamp_addr);
     let uid = first.uid;
     first.hello();
-    let owner_of = |slot: u64, agent: &Agent| {
-        let path = format!("/agents/{}", agent.uid);
-        let (_, view) = cluster.try_request(slot, reqwest::Method::GET, &path, None);
-        view["owner_node"].as_u64()
-    };
-    eventually("the first agent is served", TIMEOUT, || {
+    eventually("the first agent is served", || {
         first.listen();
-        (owner_of(1, &first) == Some(1)).then_some(())
+        cluster[1].try_get(&first.path())["owner_node"] == 1
     });
-    let mut second = Agent::connected("second", cluster.node(2).opamp_addr);
+    let mut second = Agent::new("second");
     second.uid = uid;
+    second.connect(cluster[2].opamp_addr);
     second.hello();
     // if a UID switches connections twice within a minute, the server concludes that two agents share it
-    eventually("the agents are distinguished", TIMEOUT, || {
+    eventually("the agents are distinguished", || {
         for agent in [&mut first, &mut second] {
             agent.send_heartbeat();
             agent.listen();
         }
-        (first.renamed + second.renamed > 0).then_some(())
+        first.renamed + second.renamed > 0
     });
     for agent in [&mut first, &mut second] {
         agent.hello();
     }
-    cluster.until(3, "/agents", "each agent is served by its node", |view| {
+    cluster[3].until("/agents", "each agent is served by its node", |view| {
         // an agent that does not answer pings is disconnected
         first.listen();
         second.listen();

@@ -4,12 +4,11 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
+use ampora_test_kit::{Agent, Cluster, Node, TIMEOUT, eventually};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::support::agent::Agent;
-use crate::support::cluster::{Cluster, TIMEOUT};
-use crate::support::{Node, eventually};
+use crate::AMPORA;
 
 /// Number of keep-alive comments after which a wait fails. A node sends one after 15 s without events.
 const COMMENTS_MAX: usize = 6;
@@ -22,7 +21,7 @@ pub(crate) struct Events {
 
 impl Events {
     pub(crate) fn open(node: &Node, token: &str, kinds: &str, last_id: &str) -> Self {
-        let address = node.admin_url.trim_start_matches("http://");
+        let address = node.admin_addr;
         let mut socket = TcpStream::connect(address).unwrap();
         socket.set_read_timeout(Some(4 * TIMEOUT)).unwrap();
         let headers = format!("host: {address}\r\nauthorization: Bearer {token}\r\nlast-event-id: {last_id}");
@@ -89,10 +88,9 @@ impl Events {
 
 /// Creates a viewer token and waits until the nodes in `slots` list it. Returns its secret and its API path.
 fn create_viewer_token(cluster: &Cluster, slots: &[u64]) -> (String, String) {
-    let (_, token) = cluster.change(1, Method::POST, "/tokens", &json!({"name": "watcher", "role": "viewer"}));
+    let token = cluster[1].change(Method::POST, "/tokens", &json!({"name": "watcher", "role": "viewer"}));
     for slot in slots {
-        cluster
-            .until(*slot, "/tokens", "the token is known", |list| list.to_string().contains("watcher").then_some(()));
+        cluster[*slot].until("/tokens", "the token is known", |list| list.to_string().contains("watcher"));
     }
     let field = |name: &str| token[name].as_str().unwrap();
     (field("token").to_owned(), format!("/tokens/{}", field("id")))
@@ -101,58 +99,54 @@ fn create_viewer_token(cluster: &Cluster, slots: &[u64]) -> (String, String) {
 #[test]
 fn a_stream_continues_on_another_node_after_the_leader_is_killed() {
     // With a low `coalesce_ms`, a node often publishes the new leader before it applies an entry of the new term.
-    let mut cluster = Cluster::three_with(&["opamp.auth=open", "live.coalesce_ms=20"]);
+    let mut cluster = AMPORA.cluster_of_three(&["opamp.auth=open", "live.coalesce_ms=20"]);
     let (token, token_path) = create_viewer_token(&cluster, &[1, 2, 3]);
-    let leader = cluster.leader(1);
+    let leader = cluster[1].leader();
     let other = cluster.other_node(leader);
-    let mut events = Events::open(cluster.node(leader), &token, "", "");
-    let mut agent = Agent::connected("watched", cluster.node(other).opamp_addr);
-    agent.hello();
+    let mut events = Events::open(&cluster[leader], &token, "", "");
+    let agent = Agent::connected("watched", cluster[other].opamp_addr);
     let row = json!({"instance_uid": agent.uid});
     events.expect(&[("agent.connected", row.clone())]);
 
     // On a busy machine, another node may have become the leader meanwhile.
     let last_seen_term = events.last_id.rsplit('-').next().unwrap().parse::<u64>().unwrap();
     cluster.kill(leader);
-    cluster.write_until(other, "missed", 3 * TIMEOUT);
+    cluster[other].put_group_within(3 * TIMEOUT, "missed");
     drop(agent);
-    let mut events = Events::open(cluster.node(other), &token, "", &events.last_id);
+    let mut events = Events::open(&cluster[other], &token, "", &events.last_id);
     let mut expected = vec![
         ("group.changed", json!({"name": "missed"})),
         ("agent.disconnected", row),
         ("node.changed", json!({"id": leader, "live": false})),
     ];
-    if cluster.get(other, "/cluster")["term"] != last_seen_term {
+    if cluster[other].get("/cluster")["term"] != last_seen_term {
         expected.push(("leader.changed", json!({})));
     }
     events.expect(&expected);
-    let summary = cluster.get(other, "/summary");
+    let summary = cluster[other].get("/summary");
     assert!(summary["attention"].to_string().contains("node_down"), "{summary}");
 
-    eventually("the token is revoked", TIMEOUT, || {
-        matches!(cluster.try_request(other, Method::DELETE, &token_path, None).0, 204 | 404).then_some(())
-    });
+    eventually("the token is revoked", || matches!(cluster[other].delete(&token_path).status, 204 | 404));
     events.expect_end();
 }
 
 #[test]
 fn every_node_reports_when_heartbeats_stop_and_resume() {
-    let cluster = Cluster::three_with(&["opamp.auth=open", "opamp.heartbeat_window_seconds=2"]);
-    let mut agent = Agent::connected("quiet", cluster.node(2).opamp_addr);
-    agent.hello();
+    let cluster = AMPORA.cluster_of_three(&["opamp.auth=open", "opamp.heartbeat_window_seconds=2"]);
+    let mut agent = Agent::connected("quiet", cluster[2].opamp_addr);
     for _ in 0..3 {
         agent.send_heartbeat();
     }
     for (state, sends_heartbeats) in [("disconnected", false), ("connected", true)] {
         for slot in [1, 2, 3] {
-            cluster.until(slot, &format!("/agents?filter=state%3D{state}"), state, |list| {
+            cluster[slot].until(&format!("/agents?filter=state%3D{state}"), state, |list| {
                 if sends_heartbeats {
-                    agent.send_heartbeat()
+                    agent.send_heartbeat();
                 } else {
-                    agent.listen()
+                    agent.listen();
                 }
                 // The socket stays open, so the agent keeps its owner.
-                (list["items"][0]["owner_node"] == 2).then_some(())
+                list["items"][0]["owner_node"] == 2
             });
         }
     }
@@ -160,26 +154,49 @@ fn every_node_reports_when_heartbeats_stop_and_resume() {
 
 #[test]
 fn a_single_node_counts_its_streams_and_ends_them_when_it_stops() {
-    let mut cluster = Cluster::of_one();
+    let mut cluster = AMPORA.cluster_of_one(&[]);
     let (token, _) = create_viewer_token(&cluster, &[1]);
-    let mut events = Events::open(cluster.node(1), &token, "group.*", "");
-    drop(Events::open(cluster.node(1), &token, "", ""));
-    cluster.put_group(1, "first");
+    let mut events = Events::open(&cluster[1], &token, "group.*", "");
+    drop(Events::open(&cluster[1], &token, "", ""));
+    cluster[1].put_group("first");
     events.expect(&[("group.changed", json!({"name": "first"}))]);
-    eventually("the closed stream is released", TIMEOUT, || {
-        (cluster.metric(1, "ampora_live_bus_subscribers") == 1.0).then_some(())
-    });
+    eventually("the closed stream is released", || cluster[1].metric("ampora_live_bus_subscribers") == 1.0);
     let delivered = "ampora_live_bus_events_total{event_type=\"group.changed\",direction=\"delivered\"}";
-    assert!(cluster.metric(1, delivered) >= 1.0);
-    assert_eq!(cluster.get(1, "/summary")["trend"][0]["healthy"], 0);
+    assert!(cluster[1].metric(delivered) >= 1.0);
+    assert_eq!(cluster[1].get("/summary")["trend"][0]["healthy"], 0);
 
-    let last_id = events.last_id.clone();
-    cluster.put_group(1, "second");
     cluster.stop(1);
     events.expect_end();
+}
+
+#[test]
+fn a_resumed_stream_begins_with_the_missed_change() {
+    let node = AMPORA.start(&[]);
+    let last_id = id_after_a_change(&node);
+    node.put_group("missed");
+    let batch = Events::open(&node, &node.token, "group.*", &last_id).batch("the missed change").unwrap();
+    assert_eq!([&batch[0]["kind"], &batch[0]["object"]["name"]], ["group.changed", "missed"], "{batch:?}");
+}
+
+/// The node restarts with an older disk, so it does not have the state that the event ID names.
+#[test]
+fn a_stream_that_cannot_be_resumed_after_a_restart_has_expired() {
+    let mut cluster = AMPORA.cluster_of_one(&[]);
+    let copy = cluster.snapshot(1);
+    // An idle node writes two entries per second, so it needs longer than any wait to reach the ID again.
+    (0..2 * TIMEOUT.as_secs()).for_each(|number| cluster[1].put_group(&format!("lost-{number}")));
+    let last_id = id_after_a_change(&cluster[1]);
+    cluster.kill(1);
+    cluster.restore_disk(1, &copy);
     cluster.start_again(1);
-    let batch = Events::open(cluster.node(1), &token, "group.*", &last_id).batch("any event").unwrap();
-    // The node sends the missed change only if it was still replaying its log when it began to publish events.
-    // Otherwise it reports that the event ID has expired.
-    assert!(batch[0]["object"]["reason"] == "expired" || batch[0]["object"]["name"] == "second", "{batch:?}");
+    let batch = Events::open(&cluster[1], &cluster[1].token, "group.*", &last_id).batch("a resync").unwrap();
+    assert_eq!([&batch[0]["kind"], &batch[0]["object"]["reason"]], ["resync", "expired"], "{batch:?}");
+}
+
+/// Changes a group, and returns the event ID with which a stream reports the change.
+fn id_after_a_change(node: &Node) -> String {
+    let mut events = Events::open(node, &node.token, "group.*", "");
+    node.put_group("seen");
+    events.expect(&[("group.changed", json!({"name": "seen"}))]);
+    events.last_id
 }

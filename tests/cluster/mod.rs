@@ -17,13 +17,15 @@ mod reported_bodies;
 mod restored;
 mod runtime_join;
 mod seeds;
+mod upgrade;
 mod versions;
 
 use std::time::Duration;
 
+use ampora_test_kit::{Cluster, roles, within};
 use serde_json::json;
 
-use crate::support::cluster::{Cluster, roles};
+use crate::AMPORA;
 
 /// Time limit for the first write after the leader was killed. It normally takes 0.9 to 1.7 s; the limit allows for a
 /// busy machine.
@@ -34,15 +36,15 @@ const DEAD_WITHIN: Duration = Duration::from_secs(40);
 
 #[test]
 fn three_nodes_accept_writes_anywhere_and_survive_each_failure() {
-    let mut cluster = Cluster::of_three();
+    let mut cluster = AMPORA.cluster_of_three(&[]);
     for slot in [1, 2, 3] {
         let group = format!("by-{slot}");
-        cluster.put_group(slot, &group);
-        let read_back = cluster.get(slot, &format!("/groups/{group}"));
+        cluster[slot].put_group(&group);
+        let read_back = cluster[slot].get(&format!("/groups/{group}"));
         assert_eq!(read_back["name"], group, "a node can read its own write");
     }
     for slot in [1, 2, 3] {
-        cluster.until(slot, "/groups", "every node has every write", |groups| {
+        cluster[slot].until("/groups", "every node has every write", |groups| {
             (groups["items"].as_array()?.len() == 3).then_some(())
         });
     }
@@ -53,95 +55,89 @@ fn three_nodes_accept_writes_anywhere_and_survive_each_failure() {
 }
 
 fn check_killed_leader_is_replaced(cluster: &mut Cluster) {
-    let leader = cluster.leader(1);
+    let leader = cluster[1].leader();
     let other = cluster.other_node(leader);
     cluster.kill(leader);
-    cluster.write_until(other, "after-kill", NEXT_WRITE_WITHIN);
+    cluster[other].put_group_within(NEXT_WRITE_WITHIN, "after-kill");
     // the node restarts with its original flags, although their join token is already used up
     cluster.start_again(leader);
-    cluster.until(leader, "/groups/after-kill", "the node has the missed change", |group| {
-        group["name"].as_str().map(drop)
-    });
-    cluster.wait_for_three_voters(leader);
+    cluster[leader]
+        .until("/groups/after-kill", "the node has the missed change", |group| group["name"].as_str().map(drop));
+    cluster[leader].wait_for_three_voters();
 }
 
 fn check_stopped_leader_is_replaced(cluster: &mut Cluster) {
-    let leader = cluster.leader(1);
+    let leader = cluster[1].leader();
     let other = cluster.other_node(leader);
     cluster.stop(leader);
-    cluster.write_until(other, "after-stop", NEXT_WRITE_WITHIN);
+    cluster[other].put_group_within(NEXT_WRITE_WITHIN, "after-stop");
     cluster.start_again(leader);
-    cluster.wait_for_three_voters(other);
+    cluster[other].wait_for_three_voters();
 }
 
 fn check_demotion_and_promotion(cluster: &Cluster) {
-    let leader = cluster.leader(1);
+    let leader = cluster[1].leader();
     let other = cluster.other_node(leader);
-    let printed = cluster.run(leader, &["cluster", "demote", &other.to_string()]);
+    let printed = cluster[leader].run(&["cluster", "demote", &other.to_string()]);
     assert!(printed.contains(&format!("learners  {other}")), "{printed}");
-    cluster.until(leader, "/cluster", "the node is a learner", |view| {
-        (roles(view).get(&other)?.0 == "learner").then_some(())
-    });
-    let printed = cluster.run(leader, &["cluster", "promote", &other.to_string()]);
+    cluster[leader]
+        .until("/cluster", "the node is a learner", |view| (roles(view).get(&other)?.0 == "learner").then_some(()));
+    let printed = cluster[leader].run(&["cluster", "promote", &other.to_string()]);
     assert!(printed.contains("voters    1, 2, 3"), "{printed}");
-    let printed = cluster.run(leader, &["cluster", "transfer-leader", &other.to_string()]);
+    let printed = cluster[leader].run(&["cluster", "transfer-leader", &other.to_string()]);
     assert_eq!(printed, format!("node {other} leads\n"));
-    cluster.until(leader, "/cluster", "the other node leads", |view| (view["leader_id"] == other).then_some(()));
+    cluster[leader].until("/cluster", "the other node leads", |view| view["leader_id"] == other);
 }
 
 fn check_removed_node_exits(cluster: &mut Cluster) {
-    let leader = cluster.leader(1);
+    let leader = cluster[1].leader();
     let removed = cluster.other_node(leader);
-    let printed = cluster.run(leader, &["cluster", "remove", &removed.to_string()]);
+    let printed = cluster[leader].run(&["cluster", "remove", &removed.to_string()]);
     assert!(printed.contains("learners  -"), "{printed}");
     let (status, log) = cluster.wait_for_exit(removed);
     assert_eq!(status.code(), Some(1), "{log}");
     assert!(log.contains("was removed from its cluster"), "{log}");
-    let (status, printed) = cluster.start_failing(removed, &[]);
-    assert_eq!(status.code(), Some(1), "{printed}");
+    let printed = cluster.start_failing(removed, &[]);
     assert!(printed.contains("was removed from its cluster"), "{printed}");
-    cluster.until(leader, "/cluster", "two nodes are left", |view| (roles(view).len() == 2).then_some(()));
-    let (status, response) = cluster.try_request(leader, reqwest::Method::DELETE, "/cluster/members/9", None);
-    assert_eq!((status, &response["code"]), (404, &json!("node_not_found")));
+    cluster[leader].until("/cluster", "two nodes are left", |view| roles(view).len() == 2);
+    cluster[leader].delete("/cluster/members/9").expect_problem(404, "node_not_found");
 }
 
 #[test]
 fn without_a_quorum_a_node_serves_stale_reads_and_rejects_changes() {
-    let mut cluster = Cluster::of_three();
-    cluster.put_group(1, "before");
+    let mut cluster = AMPORA.cluster_of_three(&[]);
+    cluster[1].put_group("before");
     // from here on, only two of three voters are live
     cluster.kill(3);
-    cluster.until(1, "/cluster", "node 3 has expired", |view| (!roles(view).get(&3)?.1).then_some(()));
-    let refused = cluster.run_failing(1, &["cluster", "remove", "2"]);
+    cluster[1].until("/cluster", "node 3 has expired", |view| (!roles(view).get(&3)?.1).then_some(()));
+    let refused = cluster[1].try_run(&["cluster", "remove", "2"]).failed(1);
     assert!(refused.contains("leaves 2 voters of which 1 is live: quorum needs 2"), "{refused}");
     cluster.kill(2);
-    cluster.until(1, "/cluster", "the quorum is lost", |view| (view["quorum"] == false).then_some(()));
-    let view = cluster.run(1, &["cluster", "status"]);
+    cluster[1].until("/cluster", "the quorum is lost", |view| view["quorum"] == false);
+    let view = cluster[1].run(&["cluster", "status"]);
     assert!(view.contains("quorum   no"), "{view}");
-    assert_eq!(cluster.get(1, "/groups/before")["name"], "before");
+    assert_eq!(cluster[1].get("/groups/before")["name"], "before");
     let body = json!({"selector": "a=b"});
-    let (status, response) = cluster.try_request(1, reqwest::Method::PUT, "/groups/never", Some(&body));
-    assert!(matches!(status, 503 | 504), "{response}");
+    let response = cluster[1].put("/groups/never", &body);
+    assert!(matches!(response.status, 503 | 504), "{response}");
     let quorum_message = "1 of 3 voters is in reach, 2 are needed";
-    crate::support::eventually("an error with the number of voters", DEAD_WITHIN, || {
-        let put = reqwest::Method::PUT;
-        let (_, response) = cluster.try_request(1, put, "/groups/never", Some(&body));
-        (response["detail"] == quorum_message).then_some(())
+    within(DEAD_WITHIN).until("an error with the number of voters", || {
+        cluster[1].put("/groups/never", &body)["detail"] == quorum_message
     });
-    let view = cluster.run(1, &["status"]);
+    let view = cluster[1].run(&["status"]);
     assert!(view.contains("nodes      1 of 3 live"), "{view}");
     assert!(view.contains("none: 1 of 3 voters answers"), "{view}");
-    crate::support::eventually("a log line for each outage", DEAD_WITHIN, || {
-        let log = cluster.node(1).log();
+    within(DEAD_WITHIN).until("a log line for each outage", || {
+        let log = cluster[1].log();
         let outages = log.matches("has not answered for").count();
         assert!(outages <= 2 && !log.contains("openraft"), "{log}");
-        (outages == 2 && log.contains(quorum_message)).then_some(())
+        outages == 2 && log.contains(quorum_message)
     });
     // restarting one of the two killed nodes restores the quorum
     cluster.start_again(2);
-    cluster.write_until(1, "afterwards", NEXT_WRITE_WITHIN);
+    cluster[1].put_group_within(NEXT_WRITE_WITHIN, "afterwards");
     cluster.start_again(3);
-    cluster.until_within(DEAD_WITHIN, 3, "/groups/afterwards", "the node has caught up", |group| {
+    cluster[3].until_within(DEAD_WITHIN, "/groups/afterwards", "the node has caught up", |group| {
         group["name"].as_str().map(drop)
     });
 }

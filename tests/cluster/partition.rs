@@ -2,12 +2,11 @@
 //!
 //! Checks how both sides behave, and that the cluster recovers without help.
 
+use ampora_test_kit::{Agent, Cluster, eventually};
 use reqwest::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::support::agent::Agent;
-use crate::support::cluster::{Cluster, TIMEOUT};
-use crate::support::eventually;
+use crate::AMPORA;
 
 /// A liveness lease that expires quickly but can still be renewed on a busy machine. A node may send offers and
 /// commands to its agents only while it holds this lease.
@@ -21,18 +20,12 @@ const HEARTBEATS: usize = 5;
 
 /// Returns how often a node's liveness lease has expired.
 fn lease_losses(cluster: &Cluster, slot: u64) -> usize {
-    cluster.node(slot).log().matches(LEASE_LOST).count()
-}
-
-/// Waits until a node shows an agent in the expected state.
-fn wait_for_agent(cluster: &Cluster, slot: u64, agent: &Agent, what: &str, condition: impl Fn(&Value) -> bool) {
-    let path = format!("/agents/{}", agent.uid);
-    cluster.until(slot, &path, what, |view| condition(view).then_some(()));
+    cluster[slot].log().matches(LEASE_LOST).count()
 }
 
 /// Waits until a node shows that `owner` serves the agent and that it runs this configuration.
 fn wait_for_config(cluster: &Cluster, slot: u64, agent: &Agent, owner: u64, hash: &str) {
-    wait_for_agent(cluster, slot, agent, "the agent runs the desired configuration", |view| {
+    cluster[slot].until(&agent.path(), "the agent runs the desired configuration", |view| {
         let config = &view["config"];
         view["owner_node"] == owner
             && view["state"] == "connected"
@@ -44,8 +37,7 @@ fn wait_for_config(cluster: &Cluster, slot: u64, agent: &Agent, owner: u64, hash
 
 /// Connects an agent to a node and waits until it runs the desired configuration.
 fn configured_agent(cluster: &Cluster, slot: u64, label: &str, hash: &str) -> Agent {
-    let mut agent = Agent::connected(label, cluster.node(slot).opamp_addr);
-    agent.hello();
+    let mut agent = Agent::connected(label, cluster[slot].opamp_addr);
     agent.wait_for_offers(1);
     agent.apply();
     wait_for_config(cluster, slot, &agent, slot, hash);
@@ -55,62 +47,52 @@ fn configured_agent(cluster: &Cluster, slot: u64, label: &str, hash: &str) -> Ag
 /// Waits until the other nodes report a new leader, and returns it.
 fn wait_for_new_leader(cluster: &Cluster, old_leader: u64) -> u64 {
     let other = cluster.other_node(old_leader);
-    let mut leader = 0;
-    cluster.until(other, "/cluster", "a new leader", |view| {
-        leader = view["leader_id"].as_u64()?;
-        (leader != old_leader && view["quorum"] == true).then_some(())
+    let view = cluster[other].until("/cluster", "a new leader", |view| {
+        view["leader_id"].is_u64() && view["leader_id"] != old_leader && view["quorum"] == true
     });
-    leader
+    view["leader_id"].as_u64().unwrap()
 }
 
 /// Checks that a node without a quorum rejects changes with the right error, and still serves reads.
 fn assert_rejects_changes(cluster: &Cluster, slot: u64) {
     let body = json!({"selector": "a=b"});
-    eventually("the node knows that it has no quorum", TIMEOUT, || {
-        (cluster.get(slot, "/cluster")["quorum"] == false).then_some(())
-    });
-    let (status, reply) = cluster.try_request(slot, Method::PUT, "/groups/never", Some(&body));
-    assert_eq!(status, 503, "{reply}");
+    eventually("the node knows that it has no quorum", || cluster[slot].get("/cluster")["quorum"] == false);
+    let reply = cluster[slot].put("/groups/never", &body).expect_status(503);
     assert_eq!(reply["code"], "not_leader", "{reply}");
     assert_eq!(reply["retryable"], true, "{reply}");
     assert_eq!(reply["may_have_taken_effect"], "no", "{reply}");
     let consistent = "/groups?consistent=true";
-    let (status, reply) = cluster.try_request(slot, Method::GET, consistent, None);
-    assert_eq!(status, 503, "{reply}");
-    let (status, headers, reply) = cluster.try_request_with_headers(slot, Method::GET, "/groups", None);
-    assert_eq!(status, 200, "{reply}");
+    cluster[slot].try_get(consistent).expect_status(503);
+    let ampora_test_kit::Response { status, headers, body } = cluster[slot].try_get("/groups");
+    assert_eq!(status, 200, "{body}");
     assert_eq!(headers["ampora-stale"], "true", "{headers:?}");
     assert!(headers.contains_key("ampora-leader-contact-ms"));
 }
 
 #[test]
 fn an_isolated_leader_answers_agents_but_makes_no_offers_until_it_reconnects() {
-    let cluster = Cluster::three_on_a_net(&SETTINGS);
-    let minority = cluster.leader(1);
-    let before = cluster.assign(1, "stays", "first: 1\n");
-    let other = cluster.assign(1, "other", "other: 1\n");
-    cluster.assign(1, "moves", "first: 1\n");
+    let cluster = AMPORA.cluster_on_a_net(&SETTINGS);
+    let minority = cluster[1].leader();
+    let before = cluster[1].assign("stays", "first: 1\n");
+    let other = cluster[1].assign("other", "other: 1\n");
+    cluster[1].assign("moves", "first: 1\n");
     let mut staying = configured_agent(&cluster, minority, "stays", &before);
     let mut relabeled = configured_agent(&cluster, minority, "stays", &before);
-    let mut moving = Agent::connected("moves", cluster.node(minority).opamp_addr);
-    moving.hello();
+    let mut moving = Agent::connected("moves", cluster[minority].opamp_addr);
     moving.wait_for_offers(1);
     moving.apply();
     let losses_before = lease_losses(&cluster, minority);
 
     cluster.net().isolate(minority);
     let majority = wait_for_new_leader(&cluster, minority);
-    eventually("the lease of the old leader has ended", TIMEOUT, || {
-        (lease_losses(&cluster, minority) > losses_before).then_some(())
-    });
+    eventually("the lease of the old leader has ended", || lease_losses(&cluster, minority) > losses_before);
     assert_rejects_changes(&cluster, minority);
-    let (status, _, reply) = cluster.try_request_with_headers(majority, Method::GET, "/groups/never", None);
-    assert_eq!(status, 404, "{reply}");
+    cluster[majority].try_get("/groups/never").expect_status(404);
 
     // on the majority side: changes succeed, and an agent that reconnects there receives its new configuration
-    let after = cluster.assign(majority, "stays", "second: 2\n");
-    let moved = cluster.assign(majority, "moves", "second: 2\n");
-    moving.connect(cluster.node(majority).opamp_addr);
+    let after = cluster[majority].assign("stays", "second: 2\n");
+    let moved = cluster[majority].assign("moves", "second: 2\n");
+    moving.connect(cluster[majority].opamp_addr);
     moving.send_heartbeat();
     moving.wait_for_offers(2);
     moving.apply();
@@ -146,34 +128,31 @@ fn an_isolated_leader_answers_agents_but_makes_no_offers_until_it_reconnects() {
     }
     for slot in [1, 2, 3] {
         wait_for_config(&cluster, slot, &moving, majority, &moved);
-        let listed = cluster.get(slot, "/agents");
+        let listed = cluster[slot].get("/agents");
         assert_eq!(listed["items"].as_array().map(Vec::len), Some(3));
         let body = json!({"selector": "a=b"});
         let path = format!("/groups/healed-{slot}");
-        let (status, reply) = cluster.change(slot, Method::PUT, &path, &body);
-        assert_eq!(status, 201, "{reply}");
+        cluster[slot].change(Method::PUT, &path, &body).expect_status(201);
     }
-    cluster.wait_for_three_voters(minority);
-    let (status, reply) = cluster.try_request(minority, Method::GET, "/groups/never", None);
-    assert_eq!(status, 404, "the rejected change did not happen: {reply}");
+    cluster[minority].wait_for_three_voters();
+    // The rejected change did not happen.
+    cluster[minority].try_get("/groups/never").expect_status(404);
 }
 
 #[test]
 fn a_follower_that_cannot_send_requests_makes_no_offers() {
-    let cluster = Cluster::three_on_a_net(&SETTINGS);
-    let leader = cluster.leader(1);
+    let cluster = AMPORA.cluster_on_a_net(&SETTINGS);
+    let leader = cluster[1].leader();
     let follower = cluster.other_node(leader);
-    let before = cluster.assign(leader, "stays", "first: 1\n");
+    let before = cluster[leader].assign("stays", "first: 1\n");
     let mut agent = configured_agent(&cluster, follower, "stays", &before);
     let losses_before = lease_losses(&cluster, follower);
 
     cluster.net().block_outbound(follower);
-    eventually("the lease of the follower has ended", TIMEOUT, || {
-        (lease_losses(&cluster, follower) > losses_before).then_some(())
-    });
-    let after = cluster.assign(leader, "stays", "second: 2\n");
+    eventually("the lease of the follower has ended", || lease_losses(&cluster, follower) > losses_before);
+    let after = cluster[leader].assign("stays", "second: 2\n");
     // the follower still receives the log, which determines the desired configuration
-    wait_for_agent(&cluster, follower, &agent, "the follower knows the new configuration", |view| {
+    cluster[follower].until(&agent.path(), "the follower knows the new configuration", |view| {
         view["config"]["desired_hash"] == after.as_str()
     });
     for _ in 0..HEARTBEATS {
@@ -181,11 +160,8 @@ fn a_follower_that_cannot_send_requests_makes_no_offers() {
         agent.listen();
         assert_eq!(agent.offers.len(), 1, "no offer after the end of the lease");
     }
-    let body = json!({"action": {"restart": {}}, "target": {"agent": agent.uid.to_string()}});
-    let (status, reply) = cluster.change(leader, Method::POST, "/dispatches", &body);
-    assert_eq!(status, 202, "{reply}");
-    let dispatch = format!("/dispatches/{}", reply["id"].as_str().unwrap());
-    cluster.until(follower, &dispatch, "the follower knows the restart", |view| view["id"].as_str().map(drop));
+    let dispatch = cluster[leader].restart_agent(agent.uid);
+    cluster[follower].until(&dispatch, "the follower knows the restart", |view| view["id"].as_str().map(drop));
     for _ in 0..HEARTBEATS {
         agent.send_heartbeat();
         agent.listen();
@@ -198,10 +174,7 @@ fn a_follower_that_cannot_send_requests_makes_no_offers() {
     for slot in [1, 2, 3] {
         wait_for_config(&cluster, slot, &agent, follower, &after);
     }
-    eventually("the restart", TIMEOUT, || {
-        agent.listen();
-        (agent.restarts > 0).then_some(())
-    });
+    agent.wait_until("the restart", |agent| agent.restarts > 0);
     agent.send_heartbeat();
     agent.listen();
     assert_eq!((agent.offers.len(), agent.restarts), (2, 1), "each is delivered once");

@@ -5,13 +5,12 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
+use ampora_test_kit::proxy::cluster::{haproxy, nginx};
+use ampora_test_kit::{Agent, Cluster, Process, TIMEOUT};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::support::agent::Agent;
-use crate::support::cluster::{Cluster, TIMEOUT};
-use crate::support::front::{haproxy, nginx};
-use crate::support::proxy::Proxy;
+use crate::AMPORA;
 
 /// Number of polls without a pause. Each node receives a third of them.
 const POLLS: usize = 30;
@@ -27,16 +26,16 @@ const SETTINGS: [&str; 2] = ["opamp.auth=open", "opamp.trusted_proxies=127.0.0.1
 /// Waits until all nodes agree on the agent's session. Returns the node that owns it and its fence, a number that
 /// increases with every change of owner.
 fn owner(cluster: &Cluster, agent: &Agent) -> (u64, u64) {
-    let path = format!("/agents/{}", agent.uid);
+    let path = agent.path();
     let mut found = None;
-    cluster.until(1, &path, "all nodes show one owner", |first_view| {
+    cluster[1].until(&path, "all nodes show one owner", |first_view| {
         let owner_of = |view: &Value| {
             (view["state"] == "connected").then_some(())?;
             let owner = (view["owner_node"].as_u64()?, view["fence"].as_u64()?);
             (view["labels"]["conf"] == agent.label.as_str()).then_some(owner)
         };
         found = owner_of(first_view);
-        let other_owners = [2, 3].map(|slot| owner_of(&cluster.get(slot, &path)));
+        let other_owners = [2, 3].map(|slot| owner_of(&cluster[slot].get(&path)));
         (found.is_some() && other_owners == [found, found]).then_some(())
     });
     found.unwrap()
@@ -45,11 +44,11 @@ fn owner(cluster: &Cluster, agent: &Agent) -> (u64, u64) {
 /// Waits until every node shows that the agent runs the desired configuration.
 fn wait_for_config(cluster: &Cluster, agent: &Agent, hash: &str) {
     for slot in [1, 2, 3] {
-        let path = format!("/agents/{}", agent.uid);
-        cluster.until(slot, &path, "the agent runs the desired configuration", |view| {
+        let path = agent.path();
+        cluster[slot].until(&path, "the agent runs the desired configuration", |view| {
             let config = &view["config"];
             let runs = config["reported_hash"] == hash && config["desired_hash"] == hash;
-            (runs && config["status"] == "applied" && config["drifted"] == false).then_some(())
+            runs && config["status"] == "applied" && config["drifted"] == false
         });
     }
 }
@@ -58,7 +57,6 @@ fn wait_for_config(cluster: &Cluster, agent: &Agent, hash: &str) {
 fn check_new_agents(cluster: &Cluster, proxy_address: SocketAddr, hash: &str) {
     for _ in 0..NEW_AGENTS {
         let mut agent = Agent::polling("through", proxy_address);
-        agent.hello();
         agent.wait_for_offers(1);
         agent.apply();
         agent.send_heartbeat();
@@ -73,13 +71,13 @@ fn check_new_agents(cluster: &Cluster, proxy_address: SocketAddr, hash: &str) {
 /// Returns how often a node took over a session because the owner did not answer a forwarded poll in time.
 fn takeovers(cluster: &Cluster) -> f64 {
     let claimed = "ampora_opamp_polls_forwarded_total{outcome=\"claimed\"}";
-    [1, 2, 3].map(|slot| cluster.metric(slot, claimed)).iter().sum()
+    [1, 2, 3].map(|slot| cluster[slot].metric(claimed)).iter().sum()
 }
 
 /// Returns how often nodes lost their lease because the machine was busy.
 fn lease_losses(cluster: &Cluster) -> usize {
     let words = ["cannot renew the liveness lease without a quorum", "registering a new epoch"];
-    let logs = [1, 2, 3].map(|slot| cluster.node(slot).log());
+    let logs = [1, 2, 3].map(|slot| cluster[slot].log());
     let lease_losses = logs.iter().flat_map(|log| log.lines());
     lease_losses.filter(|line| words.iter().any(|words| line.contains(words))).count()
 }
@@ -92,7 +90,7 @@ fn poll_across_a_config_change(cluster: &Cluster, agents: &mut [Agent; 2], text:
             agent.send_heartbeat();
         }
     }
-    let hash = cluster.assign(2, "through", text);
+    let hash = cluster[2].assign("through", text);
     for (agent, before) in agents.iter_mut().zip(offers) {
         agent.wait_for_offers(before + 1);
         agent.apply();
@@ -118,32 +116,31 @@ fn check_owner_failover(cluster: &mut Cluster, agents: [Agent; 2], proxy_address
     }
     cluster.kill(killed);
     let other = cluster.other_node(killed);
-    cluster.write_until(other, "after-kill", TIMEOUT);
-    let hash = cluster.assign(other, "through", "last: 1\n");
+    cluster[other].put_group_within(TIMEOUT, "after-kill");
+    let hash = cluster[other].assign("through", "last: 1\n");
     for agent in [&mut http_agent, &mut ws_agent] {
         let before = agent.offers.len();
         agent.wait_for_offers(before + 1);
         agent.apply();
-        let path = format!("/agents/{}", agent.uid);
-        cluster.until(other, &path, "the agent runs the desired configuration at another node", |view| {
+        let path = agent.path();
+        cluster[other].until(&path, "the agent runs the desired configuration at another node", |view| {
             let config = &view["config"];
             let runs = config["reported_hash"] == hash.as_str() && view["state"] == "connected";
-            (runs && view["owner_node"] != killed && config["drifted"] == false).then_some(())
+            runs && view["owner_node"] != killed && config["drifted"] == false
         });
         agent.send_heartbeat();
         assert_eq!((agent.offers.len(), agent.renamed), (before + 1, 0));
     }
 }
 
-fn check_one_session_through_proxy(start: impl FnOnce(&Cluster, &Path) -> (Proxy, SocketAddr)) {
-    let mut cluster = Cluster::three_with(&SETTINGS);
+fn check_one_session_through_proxy(start: impl FnOnce(&Cluster, &Path) -> (Process, SocketAddr)) {
+    let mut cluster = AMPORA.cluster_of_three(&SETTINGS);
     let dir = TempDir::new().unwrap();
     let (_proxy, proxy_address) = start(&cluster, dir.path());
-    let first = cluster.assign(1, "through", "first: 1\n");
+    let first = cluster[1].assign("through", "first: 1\n");
 
     let mut agents = [Agent::polling("through", proxy_address), Agent::connected("through", proxy_address)];
     for agent in &mut agents {
-        agent.hello();
         agent.wait_for_offers(1);
         agent.apply();
         wait_for_config(&cluster, agent, &first);
@@ -166,7 +163,7 @@ fn check_one_session_through_proxy(start: impl FnOnce(&Cluster, &Path) -> (Proxy
     let (owners, hash) = undisturbed.unwrap();
     let forwarded = "ampora_opamp_polls_forwarded_total{outcome=\"answered\"}";
     for slot in [1, 2, 3].into_iter().filter(|slot| *slot != owners[0].0) {
-        let received = cluster.metric(slot, forwarded);
+        let received = cluster[slot].metric(forwarded);
         assert!(received > 5.0, "node {slot} forwarded only {received} polls");
     }
     check_new_agents(&cluster, proxy_address, &hash);

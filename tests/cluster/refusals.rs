@@ -4,23 +4,15 @@ use std::time::{Duration, Instant};
 
 use ampora_base::config::Secret;
 use ampora_cluster::token::DecodedJoinToken;
+use ampora_test_kit::{Cluster, eventually, roles};
 use serde_json::json;
 
-use crate::support::cluster::{Cluster, TIMEOUT, roles};
-use crate::support::eventually;
+use crate::AMPORA;
 
 /// Starts a new node with a join token and asserts that it fails. Returns its error output.
-fn join(cluster: &mut Cluster, slot: u64, token: &str, extra_flags: &[&str]) -> String {
+fn join(cluster: &mut Cluster, slot: u64, token: &str, extra_settings: &[&str]) -> String {
     let join = format!("cluster.join={token}");
-    let flags = [&["--set", &join], extra_flags].concat();
-    let (status, printed) = cluster.start_failing(slot, &flags);
-    assert_eq!(status.code(), Some(1), "{printed}");
-    printed
-}
-
-/// Waits until the log of node 1 contains `words`. A separate thread writes the log, so lines may appear late.
-fn wait_for_log(cluster: &Cluster, words: &str) {
-    eventually(words, TIMEOUT, || cluster.node(1).log().contains(words).then_some(()));
+    cluster.start_failing(slot, &[&[&*join], extra_settings].concat())
 }
 
 /// Applies `change` to a token and encodes it again with a valid checksum.
@@ -32,12 +24,14 @@ fn forged(text: &str, change: impl FnOnce(&mut DecodedJoinToken)) -> String {
 
 #[test]
 fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
-    let mut cluster = Cluster::of_one();
-    let valid = cluster.join_token(1, &json!({"uses": 1}));
-    let short_lived = cluster.join_token(1, &json!({"uses": 1, "ttl_seconds": 1}));
+    let mut cluster = AMPORA.cluster_of_one(&[]);
+    let valid = cluster[1].join_token(1);
+    let short_lived = cluster[1].post("/cluster/join-tokens", &json!({"uses": 1, "ttl_seconds": 1})).expect_status(201)
+        ["token"]
+        .take();
     let issued = Instant::now();
-    let mut assert_refused = |token: &str, slot, extra_flags: &[&str], reason: &str| {
-        let printed = join(&mut cluster, slot, token, extra_flags);
+    let mut assert_refused = |token: &str, slot, extra_settings: &[&str], reason: &str| {
+        let printed = join(&mut cluster, slot, token, extra_settings);
         assert!(printed.contains(reason), "{reason}: {printed}");
         let identity_file = cluster.home_of(slot).join("data/identity.json");
         assert!(!identity_file.exists(), "the new node is unchanged");
@@ -51,16 +45,15 @@ fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
     assert_refused(&foreign, 14, &[], "make a new token");
     let unknown = forged(&valid, |token| token.keys = vec![[1; 32]]);
     assert_refused(&unknown, 15, &[], "no member of the cluster could be reached");
-    assert_refused(&valid, 16, &["--set", "node.id=1"], "node id 1 is taken");
-    eventually("the token has expired", TIMEOUT, || (issued.elapsed() > Duration::from_millis(1_500)).then_some(()));
-    assert_refused(&short_lived, 17, &[], "the join token has expired");
+    assert_refused(&valid, 16, &["node.id=1"], "node id 1 is taken");
+    eventually("the token has expired", || issued.elapsed() > Duration::from_millis(1_500));
+    assert_refused(short_lived.as_str().unwrap(), 17, &[], "the join token has expired");
     // the token comes from a file, and no node responds at the address
-    let file = cluster.node(1).data_dir().join("token");
+    let file = cluster[1].data_dir().join("token");
     std::fs::write(&file, "ampj_AAAA\n").unwrap();
     let file = format!("cluster.join_token_file={}", file.display());
-    let flags = ["--set", "cluster.join=127.0.0.1:1", "--set", &file];
-    let (status, printed) = cluster.start_failing(18, &flags);
-    assert_eq!(status.code(), Some(1), "{printed}");
+    let settings = ["cluster.join=127.0.0.1:1", &file];
+    let printed = cluster.start_failing(18, &settings);
     assert!(printed.contains("the join token is damaged"), "{printed}");
 
     for reason in [
@@ -70,13 +63,13 @@ fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
         "join_token_expired",
         "node_id_taken",
     ] {
-        wait_for_log(&cluster, reason);
+        cluster[1].wait_for_log(reason);
     }
-    assert_eq!(roles(&cluster.get(1, "/cluster")).len(), 1, "the cluster is unchanged");
+    assert_eq!(roles(&cluster[1].get("/cluster")).len(), 1, "the cluster is unchanged");
     // the original token can still be used, but only once
-    cluster.start(2, &["--set", &format!("cluster.join={valid}")]);
+    cluster.start(2, &[&format!("cluster.join={valid}")]);
     let printed = join(&mut cluster, 19, &valid, &[]);
     assert!(printed.contains("the join token is used up"), "{printed}");
-    wait_for_log(&cluster, "join_token_spent");
-    assert_eq!(roles(&cluster.get(1, "/cluster")).len(), 2);
+    cluster[1].wait_for_log("join_token_spent");
+    assert_eq!(roles(&cluster[1].get("/cluster")).len(), 2);
 }

@@ -1,20 +1,20 @@
 //! Tests nodes that start from a copied data directory: an outdated copy, a copy that runs beside the original, and
 //! copies of all nodes that were taken at different times.
 
+use ampora_test_kit::{Cluster, TIMEOUT, eventually};
 use serde_json::Value;
 
-use crate::support::cluster::{Cluster, TIMEOUT};
-use crate::support::eventually;
+use crate::AMPORA;
 
 fn groups(cluster: &Cluster, slot: u64) -> Vec<String> {
-    let items = cluster.get(slot, "/groups?limit=1000")["items"].clone();
+    let items = cluster[slot].get("/groups?limit=1000")["items"].clone();
     let items = items.as_array().cloned().unwrap_or_default();
     let names = items.iter().filter_map(|group| group["name"].as_str());
     names.map(str::to_owned).collect()
 }
 
 fn wait_for_groups(cluster: &Cluster, slot: u64, expected: &[String]) {
-    cluster.until(slot, "/groups?limit=1000", "the node has every group", |view| {
+    cluster[slot].until("/groups?limit=1000", "the node has every group", |view| {
         let items = view["items"].as_array()?;
         let names = items.iter().filter_map(|group| group["name"].as_str());
         names.eq(expected).then_some(())
@@ -23,35 +23,35 @@ fn wait_for_groups(cluster: &Cluster, slot: u64, expected: &[String]) {
 
 #[test]
 fn a_node_with_an_old_disk_starts_over_and_becomes_a_voter_again() {
-    let mut cluster = Cluster::of_three();
-    let leader = cluster.leader(1);
+    let mut cluster = AMPORA.cluster_of_three(&[]);
+    let leader = cluster[1].leader();
     let restored = cluster.other_node(leader);
-    cluster.put_group(leader, "a-before");
+    cluster[leader].put_group("a-before");
     let copy = cluster.snapshot(restored);
     for group in ["b-after", "c-after"] {
-        cluster.put_group(restored, group);
+        cluster[restored].put_group(group);
     }
     wait_for_recorded_progress(&cluster, leader);
     cluster.stop(restored);
-    cluster.put_group(leader, "d-while-off");
+    cluster[leader].put_group("d-while-off");
     let expected = groups(&cluster, leader);
     cluster.restore_disk(restored, &copy);
     cluster.start_again(restored);
     assert_eq!(groups(&cluster, restored), expected, "the node is only ready when it has everything");
-    let log = cluster.node(restored).log();
+    let log = cluster[restored].log();
     assert!(log.contains("this node has lost entries of the log"), "{log}");
     // the node is a voter again: once the third node is killed, the quorum depends on the restored node
-    cluster.wait_for_three_voters(leader);
+    cluster[leader].wait_for_three_voters();
     // wait for the membership change to complete, because until then a quorum of the previous voters is needed
-    eventually("the voters have changed once more", TIMEOUT, || {
-        let logs = [1, 2, 3].map(|slot| cluster.node(slot).log());
+    eventually("the voters have changed once more", || {
+        let logs = [1, 2, 3].map(|slot| cluster[slot].log());
         let step = "SetVoters({NodeId(1), NodeId(2), NodeId(3)})";
         let changes = logs.iter().map(|log| log.matches(step).count());
-        (changes.sum::<usize>() >= 2).then_some(())
+        changes.sum::<usize>() >= 2
     });
     let third = (1..=3).find(|slot| ![leader, restored].contains(slot));
     cluster.kill(third.unwrap());
-    cluster.put_group(restored, "e-by-two");
+    cluster[restored].put_group("e-by-two");
     let expected = groups(&cluster, restored);
     assert_eq!(expected.len(), 5, "{expected:?}");
     wait_for_groups(&cluster, leader, &expected);
@@ -61,39 +61,40 @@ fn a_node_with_an_old_disk_starts_over_and_becomes_a_voter_again() {
 /// as the only voter.
 #[test]
 fn the_founder_with_an_old_disk_rejoins_its_cluster() {
-    let mut cluster = Cluster::of_three();
+    let mut cluster = AMPORA.cluster_of_three(&[]);
     let copy = cluster.snapshot(1);
-    cluster.put_group(1, "after");
-    wait_for_recorded_progress(&cluster, cluster.leader(1));
+    cluster[1].put_group("after");
+    wait_for_recorded_progress(&cluster, cluster[1].leader());
     cluster.kill(1);
     cluster.restore_disk(1, &copy);
     cluster.start_again(1);
     assert_eq!(groups(&cluster, 1), ["after"]);
-    assert!(cluster.node(1).log().contains("rebuilding from an empty log"));
-    assert!(!cluster.node(1).data_dir().join("catching-up.json").exists());
-    cluster.wait_for_three_voters(1);
-    cluster.put_group(1, "rejoined");
+    assert!(cluster[1].log().contains("rebuilding from an empty log"));
+    assert!(!cluster[1].data_dir().join("catching-up.json").exists());
+    cluster[1].wait_for_three_voters();
+    cluster[1].put_group("rejoined");
 }
 
 /// The leader that tracked how far the node had replicated is killed. The next leader reads that progress from the log.
 #[test]
 fn the_next_leader_detects_an_old_disk() {
-    let mut cluster = Cluster::of_three();
-    let leader = cluster.leader(1);
+    let mut cluster = AMPORA.cluster_of_three(&[]);
+    let leader = cluster[1].leader();
     let restored = cluster.other_node(leader);
     let copy = cluster.snapshot(restored);
-    cluster.put_group(restored, "after");
+    cluster[restored].put_group("after");
     let third = (1..=3).find(|slot| ![leader, restored].contains(slot));
     let third = third.unwrap();
     wait_for_recorded_progress(&cluster, leader);
     cluster.kill(restored);
-    let addresses = cluster.kill_in_place(leader);
-    cluster.start_in_place(&addresses);
-    let next = cluster.leader(third);
+    cluster.keep_addresses(leader);
+    cluster.kill(leader);
+    cluster.start_again(leader);
+    let next = cluster[third].leader();
     cluster.restore_disk(restored, &copy);
     cluster.start_again(restored);
     wait_for_groups(&cluster, restored, &groups(&cluster, next));
-    let log = cluster.node(restored).log();
+    let log = cluster[restored].log();
     assert!(log.contains("this node has lost entries of the log"), "{log}");
 }
 
@@ -103,41 +104,38 @@ const PROGRESS_ENTRIES: u64 = 30;
 
 fn wait_for_recorded_progress(cluster: &Cluster, leader: u64) {
     let applied = |view: &Value| view["applied_index"].as_u64();
-    let first = applied(&cluster.get(leader, "/cluster")).unwrap();
+    let first = applied(&cluster[leader].get("/cluster")).unwrap();
     let what = "the leader has recorded the progress of its members";
-    cluster.until_within(4 * TIMEOUT, leader, "/cluster", what, |view| {
-        (applied(view)? >= first + PROGRESS_ENTRIES).then_some(())
-    });
+    cluster[leader]
+        .until_within(4 * TIMEOUT, "/cluster", what, |view| (applied(view)? >= first + PROGRESS_ENTRIES).then_some(()));
 }
 
 #[test]
 fn a_copy_of_a_running_node_exits_and_the_original_continues() {
-    let mut cluster = Cluster::of_three();
-    let leader = cluster.leader(1);
+    let mut cluster = AMPORA.cluster_of_three(&[]);
+    let leader = cluster[1].leader();
     let original = cluster.other_node(leader);
     let copy = cluster.snapshot(original);
-    cluster.put_group(leader, "after");
+    cluster[leader].put_group("after");
     // start the copy in its own directory, as if on another machine
     let home = cluster.home_of(4);
     std::fs::rename(copy, home.join("data")).unwrap();
-    let (status, printed) = cluster.start_failing(4, &[]);
-    assert_eq!(status.code(), Some(1), "{printed}");
+    let printed = cluster.start_failing(4, &[]);
     let node = format!("node {original} already runs at 127.0.0.{original}:");
     assert!(printed.contains(&node), "{printed}");
-    let words = "a copy of the data directory of this node";
-    eventually("the original logs it", TIMEOUT, || cluster.node(original).log().contains(words).then_some(()));
-    cluster.put_group(original, "served-on");
-    cluster.wait_for_three_voters(leader);
+    cluster[original].wait_for_log("a copy of the data directory of this node");
+    cluster[original].put_group("served-on");
+    cluster[leader].wait_for_three_voters();
     assert_eq!(groups(&cluster, original).len(), 2);
 }
 
 #[test]
 fn nodes_restored_from_different_times_converge() {
-    let mut cluster = Cluster::of_three();
+    let mut cluster = AMPORA.cluster_of_three(&[]);
     let mut copies = Vec::new();
     for slot in [1, 2, 3] {
         for group in 0..20 {
-            cluster.put_group(1, &format!("group-{slot}-{group:02}"));
+            cluster[1].put_group(&format!("group-{slot}-{group:02}"));
         }
         copies.push((slot, cluster.snapshot(slot)));
     }
@@ -150,19 +148,19 @@ fn nodes_restored_from_different_times_converge() {
     // the newest copy is started last, when the others have already continued without it
     cluster.start_together(&[1, 2]);
     for group in 0..20 {
-        cluster.put_group(1, &format!("later-{group:02}"));
+        cluster[1].put_group(&format!("later-{group:02}"));
     }
     cluster.start_again(3);
     let expected = groups(&cluster, 1);
     assert!(expected.contains(&"later-19".to_owned()), "{expected:?}");
     for slot in [1, 2, 3] {
-        cluster.until_within(4 * TIMEOUT, slot, "/groups?limit=1000", "all nodes have the same groups", |view| {
+        cluster[slot].until_within(4 * TIMEOUT, "/groups?limit=1000", "all nodes have the same groups", |view| {
             let items = view["items"].as_array()?;
             let names = items.iter().filter_map(|group| group["name"].as_str());
             names.eq(&expected).then_some(())
         });
     }
-    cluster.wait_for_three_voters(1);
-    let groups_at = |slot| -> Value { cluster.get(slot, "/groups?limit=1000")["items"].clone() };
+    cluster[1].wait_for_three_voters();
+    let groups_at = |slot| -> Value { cluster[slot].get("/groups?limit=1000")["items"].clone() };
     assert_eq!((groups_at(1), groups_at(1)), (groups_at(2), groups_at(3)));
 }

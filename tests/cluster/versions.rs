@@ -15,13 +15,12 @@ use ampora_cluster::peer::{
 use ampora_cluster::token::DecodedJoinToken;
 use ampora_raft::consensus::{RaftRequest, RaftResponse};
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
+use ampora_test_kit::{TIMEOUT, eventually, roles};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
-use serde_json::json;
 
-use crate::support::cluster::{Cluster, TIMEOUT, roles};
-use crate::support::eventually;
+use crate::AMPORA;
 
 fn key() -> NodeKey {
     let dir = tempfile::tempdir().unwrap();
@@ -35,8 +34,8 @@ fn runtime() -> tokio::runtime::Runtime {
 
 #[test]
 fn a_node_with_a_lower_feature_level_cannot_join() {
-    let cluster = Cluster::of_one();
-    let token = DecodedJoinToken::decode(&cluster.join_token(1, &json!({}))).unwrap();
+    let cluster = AMPORA.cluster_of_one(&[]);
+    let token = DecodedJoinToken::decode(&cluster[1].join_token(1)).unwrap();
     let (token_key, node_key) = (token.key().unwrap(), key());
     let (address, keys) = (&token.addresses[0], &token.keys);
     let join_request = |level| JoinRequest {
@@ -57,11 +56,11 @@ fn a_node_with_a_lower_feature_level_cannot_join() {
     };
     assert_eq!(&*code, "incompatible_version");
     assert!(text.contains("use a newer version"), "{text}");
-    eventually("both sides report the reason", TIMEOUT, || {
-        let log = cluster.node(1).log();
-        (log.contains("incompatible_version") && log.contains("0.0.1")).then_some(())
+    eventually("both sides report the reason", || {
+        let log = cluster[1].log();
+        log.contains("incompatible_version") && log.contains("0.0.1")
     });
-    assert_eq!(roles(&cluster.get(1, "/cluster")).len(), 1, "the cluster is unchanged");
+    assert_eq!(roles(&cluster[1].get("/cluster")).len(), 1, "the cluster is unchanged");
 }
 
 /// A member that claims to run another version and answers every join request with `join_response`.
@@ -101,7 +100,7 @@ impl PeerHandler for FakeMember {
 #[test]
 fn a_rejected_node_exits_and_prints_the_reason() {
     let _guard = crate::peer::node::LISTENER_LOCK.blocking_lock();
-    let mut cluster = Cluster::of_one();
+    let mut cluster = AMPORA.cluster_of_one(&[]);
     let (runtime, tasks, node_key, trust) = (runtime(), Tasks::new(), key(), TrustedKeys::new());
     let mut token = DecodedJoinToken {
         cluster: 7,
@@ -121,10 +120,9 @@ fn a_rejected_node_exits_and_prints_the_reason() {
     let opened = runtime.block_on(PeerListener::open(any_port, &node_key, trust, Arc::new(member), &tasks));
     token.addresses = vec![opened.unwrap().to_string().into()];
     let flag = format!("cluster.join={}", token.encode());
-    let (status, printed) = cluster.start_failing(11, &["--set", &flag]);
+    let printed = cluster.start_failing(11, &[&flag]);
     tasks.stop();
     runtime.shutdown_timeout(Duration::from_secs(1));
-    assert_eq!(status.code(), Some(1), "{printed}");
     assert!(printed.contains("the cluster uses feature level 99"), "{printed}");
     assert!(!cluster.home_of(11).join("data/identity.json").exists());
 }

@@ -280,13 +280,13 @@ fn connect(server: &Server, via: Via, token: Option<&str>) -> Link {
         Via::WebSocket => {
             let bearer = token.map(|token| format!("Bearer {token}"));
             let headers: Vec<_> = bearer.iter().map(|bearer| ("Authorization", bearer.as_str())).collect();
-            let opened = Ws::try_open(server.opamp, Server::PATH, &headers);
+            let opened = Ws::try_open(server.opamp_addr, Server::PATH, &headers);
             match opened {
                 Ok(ws) => Link::WebSocket(Box::new(ws)),
                 Err(status) => panic!("the upgrade was rejected with status {status}"),
             }
         }
-        Via::Http => Link::Http(Http::connect(server.opamp)),
+        Via::Http => Link::Http(Http::connect(server.opamp_addr)),
     }
 }
 

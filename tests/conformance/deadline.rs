@@ -1,8 +1,8 @@
-//! Waits for conditions with a time limit.
+//! The time limit of this suite, and bounds on response times.
 
 use std::time::Duration;
 
-use ampora_base::clock::SystemClock;
+use ampora_test_kit::{Outcome, within};
 
 /// Time limit for conditions. It is longer than any delay of the server (5 s before the second report of an agent),
 /// and allows for a busy machine.
@@ -11,43 +11,10 @@ pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Number of responses that even a stalled client receives: one before the stall, the stalled one, and one after it.
 const RESPONSES_DESPITE_DELAY: u32 = 3;
 
-/// Interval between checks of a condition.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// Measures the time since its creation.
-pub(crate) struct Stopwatch(u64);
-
-impl Stopwatch {
-    /// Starts a stopwatch.
-    pub(crate) fn now() -> Stopwatch {
-        Stopwatch(SystemClock.micros())
-    }
-
-    /// Returns the time since the start.
-    pub(crate) fn elapsed(&self) -> Duration {
-        SystemClock.elapsed(self.0)
-    }
-}
-
-/// Calls `check` until it returns a value.
-///
-/// # Panics
-/// Panics if there is no value within [`WAIT_TIMEOUT`].
-pub(crate) fn until<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
-    let stopwatch = Stopwatch::now();
-    loop {
-        if let Some(found) = check() {
-            return found;
-        }
-        let waited = stopwatch.elapsed();
-        assert!(waited < WAIT_TIMEOUT, "{what} did not happen in {waited:?}");
-        pause();
-    }
-}
-
-/// Waits until a condition is true.
-pub(crate) fn until_true(what: &str, mut check: impl FnMut() -> bool) {
-    until(what, || check().then_some(()));
+/// Repeats `check` until its condition is met, and panics after [`WAIT_TIMEOUT`].
+#[track_caller]
+pub(crate) fn until<O: Outcome>(what: &str, check: impl FnMut() -> O) -> O::Value {
+    within(WAIT_TIMEOUT).until(what, check)
 }
 
 /// Tracks response times. One slow response is tolerated, because a busy machine may stall.
@@ -83,9 +50,4 @@ impl Latencies {
     pub(crate) fn assert_progress(&self) {
         assert!(self.responses > RESPONSES_DESPITE_DELAY, "only {} responses", self.responses);
     }
-}
-
-/// Pauses until the next check.
-pub(crate) fn pause() {
-    std::thread::park_timeout(POLL_INTERVAL);
 }

@@ -15,19 +15,21 @@ mod messages;
 mod row;
 mod rows;
 mod server;
-#[path = "../support/node.rs"]
-#[expect(dead_code, reason = "each suite uses a part of the shared code")]
-mod support;
+
 mod tls;
 mod ws;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::process::ExitCode;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 
+use ampora_test_kit::Program;
 use libtest_mimic::{Arguments, Trial};
 use row::{Proof, Row};
+
+/// The program under test.
+static AMPORA: LazyLock<Program> = LazyLock::new(|| Program::new(env!("CARGO_BIN_EXE_ampora")));
 
 /// Number of tests that run in parallel. It is larger than the number of cores, because the tests mostly wait for a
 /// server.

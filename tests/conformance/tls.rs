@@ -93,7 +93,7 @@ impl TlsServer {
     /// Polls like a client that prefers HTTP/2.
     pub(crate) fn poll_by_h2(&self, body: &[u8]) -> ServerToAgent {
         let certificate = reqwest::Certificate::from_der(&self.certificate).unwrap();
-        let url = format!("https://localhost:{}/v1/opamp", self.server.opamp.port());
+        let url = format!("https://localhost:{}/v1/opamp", self.server.opamp_addr.port());
         let polling = async {
             let client = reqwest::Client::builder()
                 .no_proxy()
@@ -119,7 +119,7 @@ impl TlsServer {
         bytes: &[u8],
         is_complete: impl Fn(&[u8]) -> bool,
     ) -> (Option<String>, Vec<u8>) {
-        let mut stream = self.connect(self.server.opamp, protocols);
+        let mut stream = self.connect(self.server.opamp_addr, protocols);
         stream.write_all(bytes).unwrap();
         let mut response = Vec::new();
         while !is_complete(&response) {

@@ -1,15 +1,16 @@
 //! Clients that make all kinds of changes and remember what was acknowledged.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+use std::thread;
+use std::time::Duration;
 
+use ampora_test_kit::{Api, Node, Response, send};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use reqwest::{Method, StatusCode};
+use reqwest::Method;
 use serde_json::{Value, json};
-
-use super::process::{Api, status_and_json};
 
 /// A configuration body that is generated from a seed.
 #[derive(Clone, Copy, Debug)]
@@ -76,133 +77,158 @@ impl Client {
         Self { name, results: WriteResults::default(), rng: StdRng::seed_from_u64(seed) }
     }
 
-    /// Makes changes one after another until `stop` is set or the server does not respond.
-    pub(crate) async fn run(&mut self, api: &Api, round: usize, stop: Arc<AtomicBool>) {
-        while !stop.load(Ordering::Relaxed) {
-            let answered = match self.rng.random_range(0..10) {
-                0..6 => self.create_version(api, round).await,
-                6..9 => self.put_group(api).await,
-                _ => self.dispatch(api).await,
+    /// Makes changes one after another until the server does not respond.
+    fn run(&mut self, api: &Api, round: usize) {
+        loop {
+            let reply = match self.rng.random_range(0..10) {
+                0..6 => self.create_version(api, round),
+                6..9 => self.put_group(api),
+                _ => self.dispatch(api),
             };
-            if answered.is_none() {
+            if reply.is_none() {
                 return;
             }
         }
     }
 
-    async fn create_version(&mut self, api: &Api, round: usize) -> Option<()> {
+    fn create_version(&mut self, api: &Api, round: usize) -> Option<()> {
         let body = Body::random(&mut self.rng);
         let name = format!("c{}-{}-{round}", self.name, self.results.uploads / VERSIONS_PER_CONFIG);
         self.results.uploads += 1;
-        let response = api.version(&name, body.text()).send().await.ok()?;
-        let (status, created) = complete_response(response).await?;
-        assert_eq!(status, StatusCode::CREATED, "{created}");
+        let created = answered(upload(api, &name, body.text()))?.expect_status(201);
+        self.record_version(name, body, &created);
+        Some(())
+    }
+
+    fn record_version(&mut self, name: String, body: Body, created: &Value) {
         let number = created["version"].as_u64().unwrap();
         let hash = created["hash"].as_str().unwrap().to_owned();
         let before = self.results.versions.insert((name, number), (body, hash));
         assert!(before.is_none(), "a version number was used twice");
-        Some(())
     }
 
-    async fn put_group(&mut self, api: &Api) -> Option<()> {
+    fn put_group(&mut self, api: &Api) -> Option<()> {
         let name = format!("g{}-{}", self.name, self.rng.random_range(0..5));
         self.results.priority += 1;
         let priority = self.results.priority;
         let priorities = self.results.groups.entry(name.clone()).or_insert((0, 0));
         priorities.1 = priority;
-        let response = api
-            .request(Method::PUT, &format!("/api/v1/groups/{name}"))
-            .json(&json!({"selector": "env=prod", "priority": priority}))
-            .send()
-            .await
-            .ok()?;
-        let (status, created) = complete_response(response).await?;
-        assert!(status.is_success(), "{status} {created}");
+        answered(api.put(&format!("/groups/{name}"), &json!({"selector": "env=prod", "priority": priority})))?
+            .expect_success();
         priorities.0 = priority;
         Some(())
     }
 
-    async fn dispatch(&mut self, api: &Api) -> Option<()> {
+    fn dispatch(&mut self, api: &Api) -> Option<()> {
         self.results.dispatch_count += 1;
         let key = format!("d{}-{}", self.name, self.results.dispatch_count);
         self.results.pending_key = Some(key.clone());
-        let id = create_dispatch(api, &key).await?;
+        let id = create_dispatch(api, &key)?;
         self.results.dispatches.insert(key, id);
         self.results.pending_key = None;
         Some(())
     }
 
     /// Repeats the dispatch request that got no response, if any. The same key must not create a second dispatch.
-    pub(crate) async fn retry(&mut self, api: &Api) {
+    pub(crate) fn retry(&mut self, api: &Api) {
         if let Some(key) = self.results.pending_key.take() {
-            let id = create_dispatch(api, &key).await.expect("the node responds");
+            let id = create_dispatch(api, &key).expect("the node responds");
             self.results.dispatches.insert(key, id);
         }
     }
 }
 
+/// Creates a version of a configuration from the bytes of a YAML file.
+pub(crate) fn upload(api: &Api, name: &str, yaml: Vec<u8>) -> Response {
+    let request = api.request(Method::POST, &format!("/configurations/{name}/versions"), &Value::Null);
+    send(request.header("content-type", "text/yaml").body(yaml))
+}
+
+/// Returns the response, or `None` if it is missing or truncated because the process was killed.
+fn answered(response: Response) -> Option<Response> {
+    (response.status != 0).then_some(response)
+}
+
 /// Creates a dispatch for a selector that matches no agent. The dispatch finishes immediately and remains visible.
-async fn create_dispatch(api: &Api, key: &str) -> Option<String> {
-    let response = api
-        .request(Method::POST, "/api/v1/dispatches")
-        .header("idempotency-key", key)
-        .json(&json!({"action": {"restart": {}}, "target": {"selector": "env=none"}}))
-        .send()
-        .await
-        .ok()?;
-    let (status, created) = complete_response(response).await?;
-    assert_eq!(status, StatusCode::ACCEPTED, "{created}");
+fn create_dispatch(api: &Api, key: &str) -> Option<String> {
+    let body = json!({"action": {"restart": {}}, "target": {"selector": "env=none"}});
+    let created = answered(api.keyed(Method::POST, "/dispatches", &body, key))?.expect_status(202);
     created["id"].as_str().map(str::to_owned)
 }
 
-/// Returns the status and JSON body, or `None` if the response is truncated because the process was killed.
-async fn complete_response(response: reqwest::Response) -> Option<(StatusCode, Value)> {
-    let status = response.status();
-    let bytes = response.bytes().await.ok()?;
-    Some((status, serde_json::from_slice(&bytes).ok()?))
-}
-
 /// Checks that a client's acknowledged changes exist. Only versions from `round` are checked, or all if it is 0.
-pub(crate) async fn verify(api: &Api, results: &WriteResults, round: usize) {
+pub(crate) fn verify(api: &Api, results: &WriteResults, round: usize) {
     let round_suffix = format!("-{round}");
     for ((name, number), (body, hash)) in &results.versions {
         if round == 0 || name.ends_with(&round_suffix) {
-            let path = format!("/api/v1/configurations/{name}/versions/{number}");
-            let (status, found) = api.get(&path).await;
-            assert_eq!(status, StatusCode::OK, "lost {name} {number}");
+            let path = format!("/configurations/{name}/versions/{number}");
+            let found = api.try_get(&path);
+            assert_eq!(found.status, 200, "lost {name} {number}");
             assert_eq!(found["hash"].as_str(), Some(&**hash));
             let bytes = found["files"][0]["body"].as_str().expect("text").as_bytes();
             assert!(bytes == body.text(), "{name} {number} has different content");
         }
     }
     for (name, (acknowledged, requested)) in &results.groups {
-        let (status, found) = api.get(&format!("/api/v1/groups/{name}")).await;
-        if *acknowledged > 0 || status != StatusCode::NOT_FOUND {
-            assert_eq!(status, StatusCode::OK, "lost {name}");
+        let found = api.try_get(&format!("/groups/{name}"));
+        if *acknowledged > 0 || found.status != 404 {
+            assert_eq!(found.status, 200, "lost {name}");
             let priority = found["priority"].as_i64().unwrap();
             assert!((*acknowledged..=*requested).contains(&priority), "{name}: {priority}");
         }
     }
     for (key, id) in &results.dispatches {
-        let (status, _) = api.get(&format!("/api/v1/dispatches/{id}")).await;
-        assert_eq!(status, StatusCode::OK, "lost dispatch {id} of {key}");
+        let found = api.try_get(&format!("/dispatches/{id}"));
+        assert_eq!(found.status, 200, "lost dispatch {id} of {key}");
     }
 }
 
-/// Returns the number of dispatches of the node.
-pub(crate) async fn count_dispatches(api: &Api) -> usize {
-    let (mut count, mut next) = (0, None::<String>);
-    loop {
-        let mut request = api.request(Method::GET, "/api/v1/dispatches?limit=1000");
-        if let Some(next) = &next {
-            request = request.query(&[("continue", next)]);
-        }
-        let (status, page) = status_and_json(request.send().await.expect("the node responds")).await;
-        assert_eq!(status, StatusCode::OK, "{page}");
-        count += page["items"].as_array().map_or(0, Vec::len);
-        match page["continue"].as_str() {
-            Some(more) => next = Some(more.to_owned()),
-            None => return count,
-        }
+/// Checks that the node has all acknowledged changes, and one dispatch for each key. Returns the number of versions.
+pub(crate) fn verify_all(api: &Api, clients: &mut [Client]) -> usize {
+    let (mut versions, mut dispatches) = (0, 0);
+    for client in clients {
+        client.retry(api);
+        verify(api, &client.results, 0);
+        versions += client.results.versions.len();
+        dispatches += client.results.dispatches.len();
     }
+    let pages = api.pages("/dispatches?limit=1000");
+    let stored: usize = pages.iter().map(|page| page["items"].as_array().unwrap().len()).sum();
+    assert_eq!(stored, dispatches, "one dispatch for each key");
+    println!("{versions} versions and {dispatches} dispatches were acknowledged");
+    versions
+}
+
+/// Checks that the store keeps no value in a file of its own.
+pub(crate) fn assert_no_blobs(data: &Path) {
+    let blobs = std::fs::read_dir(data.join("store/blobs"));
+    assert_eq!(blobs.map_or(0, Iterator::count), 0, "blobs/ is not empty");
+}
+
+/// Runs all clients for `duration`, calls `interrupt`, and kills the node. Returns the result of `interrupt`.
+pub(crate) fn load_and_kill<T>(
+    node: &Node,
+    clients: &mut [Client],
+    round: usize,
+    duration: Duration,
+    interrupt: impl FnOnce() -> T,
+) -> T {
+    thread::scope(|scope| {
+        for client in clients {
+            scope.spawn(move || client.run(node, round));
+        }
+        thread::sleep(duration);
+        // The clients end with the node, so it is killed even after a panic.
+        let result = catch_unwind(AssertUnwindSafe(interrupt));
+        node.kill();
+        result.unwrap()
+    })
+}
+
+/// Returns the random decisions of a run, and prints their seed. `AMPORA_SEED` sets it.
+pub(crate) fn seeded_rng() -> StdRng {
+    let seed =
+        std::env::var("AMPORA_SEED").map_or_else(|_| rand::random_range(0..1_000_000), |seed| seed.parse().unwrap());
+    println!("AMPORA_SEED={seed}");
+    StdRng::seed_from_u64(seed)
 }

@@ -1,14 +1,10 @@
 //! Crash tests with the real program on a real disk: killing it at random moments under load, a full disk, and
 //! unusable data directories.
-#![expect(
-    clippy::disallowed_methods,
-    clippy::print_stderr,
-    reason = "a test of a real process needs a real clock, random numbers and output"
-)]
+#![expect(clippy::print_stdout, reason = "a test prints its seed and the size of its load")]
 
 mod directory;
 pub(crate) mod disk;
 mod kills;
 mod load;
+mod mount;
 mod power_cuts;
-mod process;

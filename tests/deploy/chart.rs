@@ -3,10 +3,11 @@
 use std::process::Command;
 use std::sync::LazyLock;
 
+use ampora_test_kit::source;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{items, output, source, text};
+use super::{items, output, text};
 
 /// The arguments without which the chart does not render.
 pub(super) const MINIMAL: &str = "--set image.repository=ampora,admin.insecure=true";

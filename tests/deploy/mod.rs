@@ -6,21 +6,11 @@ mod monitoring;
 mod pods;
 mod statefulset;
 
-use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use ampora_test_kit::{TIMEOUT, within};
 use serde_json::Value;
-
-use crate::support::Running;
-
-/// Time limit for a condition.
-const TIMEOUT: Duration = Duration::from_secs(180);
-
-/// Returns the absolute path of a file of this repository.
-fn source(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
-}
 
 /// Runs a command. Returns its standard output on success, and both output streams as the error otherwise.
 fn output(command: &mut Command) -> Result<String, String> {
@@ -33,12 +23,8 @@ fn output(command: &mut Command) -> Result<String, String> {
 }
 
 /// Waits for a condition that is expensive to check.
-fn wait_for(what: &str, mut is_met: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !is_met() {
-        assert!(began.elapsed() < TIMEOUT, "not reached: {what}");
-        std::thread::park_timeout(Duration::from_millis(500));
-    }
+fn wait_for(what: &str, is_met: impl FnMut() -> bool) {
+    within(3 * TIMEOUT).every(Duration::from_millis(500)).until(what, is_met);
 }
 
 fn items(list: &Value) -> &[Value] {

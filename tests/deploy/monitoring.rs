@@ -6,16 +6,17 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::TcpListener;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use nix::sys::signal::Signal;
+use ampora_test_kit::Signal;
+use ampora_test_kit::postgres::{Listen, Server, Version, sql_at};
+use ampora_test_kit::{Cluster, Process, source};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{Running, items, output, source, text, wait_for};
+use super::{items, output, text, wait_for};
+use crate::AMPORA;
 use crate::listeners::certificates::Authority;
-use crate::support::cluster::Cluster;
-use crate::support::postgres::{Listen, Server, Version, sql_at};
 
 const RULES: &str = include_str!("../../deploy/prometheus/ampora-rules.yml");
 const DASHBOARD: &str = include_str!("../../deploy/grafana/ampora.json");
@@ -34,7 +35,7 @@ const SCALED_DOWN: [(&str, &str); 9] = [
 ];
 
 struct Prometheus {
-    _process: Running,
+    _process: Process,
     address: String,
     home: TempDir,
 }
@@ -57,16 +58,17 @@ impl Prometheus {
         fs::write(home.path().join("rules.yml"), rules).unwrap();
         fs::write(home.path().join("prometheus.yml"), config.to_string()).unwrap();
         let address = TcpListener::bind("127.0.0.9:0").unwrap().local_addr().unwrap().to_string();
-        let process = Command::new("prometheus")
-            .args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"])
-            .args(["--log.level=error", "--web.listen-address", &address])
-            .current_dir(&home)
-            .spawn();
-        Self { _process: Running(process.unwrap()), address, home }
+        let process = Process::spawn(
+            Command::new("prometheus")
+                .args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"])
+                .args(["--log.level=error", "--web.listen-address", &address])
+                .current_dir(&home),
+        );
+        Self { _process: process, address, home }
     }
 
     fn scrape(&self, cluster: &Cluster) {
-        let targets = [1, 2, 3].map(|slot| cluster.node(slot).admin_url.replace("http://", ""));
+        let targets = [1, 2, 3].map(|slot| cluster[slot].admin_addr);
         fs::write(self.home.path().join("targets.json"), json!([{"targets": targets}]).to_string()).unwrap();
         wait_for("three nodes are scraped", || self.has_result("sum(up) == 3"));
     }
@@ -107,13 +109,6 @@ fn alert_names<'a>(text: &'a str, prefix: &str) -> BTreeSet<&'a str> {
     suffixes.filter_map(|rest| rest.split(['\n', ',', '`']).next()).collect()
 }
 
-fn simulate_agents(cluster: &Cluster, slot: u64, options: &str) -> Running {
-    let node = cluster.node(slot);
-    let line = format!("simulate agents --opamp-url ws://{}/v1/opamp {options}", node.opamp_addr);
-    let mut command = node.ampora();
-    Running(command.args(line.split(' ')).stderr(Stdio::null()).spawn().unwrap())
-}
-
 #[test]
 fn every_alert_has_a_unit_test_and_a_runbook_line() {
     let tests = source("deploy/prometheus/ampora-rules-test.yml");
@@ -129,7 +124,7 @@ fn every_alert_fires_and_every_panel_has_data() {
     let prometheus = Prometheus::start();
     let postgres = Server::start(Version::Distribution, Listen::Socket, &[]);
     let url = postgres.database().url;
-    let mut cluster = Cluster::three_with(&[
+    let mut cluster = AMPORA.cluster_of_three(&[
         &format!("postgres.url={url}"),
         "opamp.max_connections=20",
         "backup.directory=missing",
@@ -138,7 +133,7 @@ fn every_alert_fires_and_every_panel_has_data() {
     ]);
     prometheus.wait_for_alerts(&["NotScraped"]);
     prometheus.scrape(&cluster);
-    let region = Cluster::of_one();
+    let region = AMPORA.cluster_of_one(&[]);
     crate::regions::connect(&region, "eu", &cluster, &json!({"name": "us"}));
     prometheus.assert_fires_after(&["RegionUnreachable"], || drop(region));
     trigger_agent_alerts(&prometheus, &cluster);
@@ -154,30 +149,30 @@ fn every_alert_fires_and_every_panel_has_data() {
 
 fn trigger_agent_alerts(prometheus: &Prometheus, cluster: &Cluster) {
     let excess_agents = prometheus.assert_fires_after(&["NodeFull", "MessagesRejected"], || {
-        simulate_agents(cluster, 1, "--count 22 --profile refusing --label conf=edge --seed 1")
+        cluster[1].simulate_agents("--count 22 --profile refusing --label conf=edge --seed 1")
     });
     prometheus.assert_fires_after(&["VersionQuarantined", "ConfigNotApplied", "WebhookFailing"], || {
-        cluster.assign(1, "edge", "bad: simulate-bad\n")
+        cluster[1].assign("edge", "bad: simulate-bad\n")
     });
-    cluster.assign(1, "edge", "good: 1\n");
+    cluster[1].assign("edge", "good: 1\n");
     prometheus.assert_fires_after(&["AgentsUnhealthy"], || {
-        simulate_agents(cluster, 2, "--count 2 --profile crash-looping --seed 2")
+        cluster[2].simulate_agents("--count 2 --profile crash-looping --seed 2")
     });
     prometheus.assert_fires_after(&["AgentsLost"], || drop(excess_agents));
     prometheus.assert_fires_after(&["DispatchesMissAgents"], || {
         let line = "agents restart --selector conf=edge --include-offline --no-wait --yes";
-        cluster.run(1, &Vec::from_iter(line.split(' ')))
+        cluster[1].run(&Vec::from_iter(line.split(' ')))
     });
-    let _many_agents = simulate_agents(cluster, 2, "--count 300 --per-socket 50 --label conf=edge --seed 3");
+    let _many_agents = cluster[2].simulate_agents("--count 300 --per-socket 50 --label conf=edge --seed 3");
     let mut versions = 2..;
     wait_for("ReportsDelayed", || {
-        cluster.assign(1, "edge", &format!("good: {}\n", versions.next().unwrap()));
+        cluster[1].assign("edge", &format!("good: {}\n", versions.next().unwrap()));
         prometheus.has_fired("ReportsDelayed")
     });
 }
 
 fn trigger_postgres_alerts(prometheus: &Prometheus, cluster: &Cluster, postgres: &Server, url: &str) {
-    let _agents = simulate_agents(cluster, 1, "--count 15 --profile crash-looping --seed 4");
+    let _agents = cluster[1].simulate_agents("--count 15 --profile crash-looping --seed 4");
     prometheus.wait_for_alerts(&["FleetChatty"]);
     sql_at(
         url,
@@ -197,7 +192,8 @@ fn trigger_postgres_alerts(prometheus: &Prometheus, cluster: &Cluster, postgres:
 }
 
 fn trigger_node_alerts(prometheus: &Prometheus, cluster: &mut Cluster) {
-    let addresses = cluster.kill_in_place(1);
+    cluster.keep_addresses(1);
+    cluster.kill(1);
     wait_for("a node is down", || prometheus.has_result("ALERTS{alertname='AmporaNodeDown'}"));
     prometheus.wait_for_alerts(&["LeaseFlapping"]);
     prometheus.assert_fires_after(&["CertificateExpires"], || {
@@ -209,22 +205,22 @@ fn trigger_node_alerts(prometheus: &Prometheus, cluster: &mut Cluster) {
         ] {
             fs::write(cluster.home_of(1).join(name), content).unwrap();
         }
-        cluster.start_in_place(&addresses);
+        cluster.start_again(1);
     });
 
-    cluster.wait_for_three_voters(2);
+    cluster[2].wait_for_three_voters();
     cluster.kill(1);
     let lagging = "ALERTS{alertname='AmporaReplicationLagging', peer='1'}";
     let mut groups = 0..;
     wait_for("the dead node lags", || {
-        cluster.put_group(2, &format!("group-{}", groups.next().unwrap()));
+        cluster[2].put_group(&format!("group-{}", groups.next().unwrap()));
         prometheus.has_result(lagging)
     });
-    cluster.run(2, &["cluster", "remove", "1"]);
+    cluster[2].run(&["cluster", "remove", "1"]);
     wait_for("a removed node does not lag", || !prometheus.has_result(lagging));
 
     // Pause the only remaining follower, so that the leader loses its quorum.
-    let follower = if cluster.leader(2) == 2 { 3 } else { 2 };
-    cluster.node(follower).signal(Signal::SIGSTOP);
+    let follower = if cluster[2].leader() == 2 { 3 } else { 2 };
+    cluster[follower].process.signal(Signal::STOP);
     wait_for("there is no leader", || prometheus.has_result("ALERTS{alertname='AmporaNoLeader'}"));
 }

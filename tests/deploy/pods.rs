@@ -8,12 +8,14 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use ampora_test_kit::{Process, source};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use super::chart::Release;
-use super::{Running, items, output, source, text};
+use super::{items, output, text};
+use crate::AMPORA;
 
 /// The maximum number of pods. A network namespace is created for each in advance.
 const PODS: usize = 3;
@@ -27,7 +29,7 @@ pub(super) struct Pods {
     /// The name of the bridge's network namespace. The names of the pods' namespaces start with it.
     network: String,
     /// The address and process of each running pod.
-    running: BTreeMap<usize, (String, Running)>,
+    running: BTreeMap<usize, (String, Process)>,
     start_count: u8,
 }
 
@@ -74,7 +76,7 @@ impl Pods {
         let mut command = self.container_command(pod);
         command.args(items(&self.spec()["containers"][0]["args"]).iter().map(text));
         command.stdout(log.try_clone().unwrap()).stderr(log);
-        self.running.insert(pod, (address, Running(command.spawn().unwrap())));
+        self.running.insert(pod, (address, Process::spawn(&mut command)));
         self.publish_dns_names();
     }
 
@@ -158,7 +160,7 @@ impl Pods {
             .args([self.path(pod, "root"), self.path(pod, "volume")])
             .arg(self.mount_path(claim))
             .arg(format!("{}:{}", security["runAsUser"], security["runAsGroup"]))
-            .arg(env!("CARGO_BIN_EXE_ampora"));
+            .arg(AMPORA.path());
         command
     }
 

@@ -3,37 +3,37 @@
 
 use std::thread;
 
+use ampora_test_kit::postgres::{Database, Listen, PASSWORD, Server, Version};
+use ampora_test_kit::{Cluster, TIMEOUT, within};
 use rcgen::{CertificateParams, KeyPair};
 
-use super::fleet::Fleet;
-use super::setup::{ExpectedResponses, postgres_setting};
+use super::setup::{
+    ExpectedResponses, assert_no_password_logged, assert_operational, assert_recent_events, history_page,
+    postgres_setting, wait_for_agents, wait_for_degraded, wait_for_export,
+};
 use super::tables::Tables;
-use crate::support::cluster::{Cluster, TIMEOUT};
-use crate::support::postgres::{Database, Listen, PASSWORD, Server, Version};
-use crate::support::{ampora, eventually};
+use crate::AMPORA;
+use crate::simulated::Fleet;
 
 const AGENTS: usize = 20;
 
 /// Runs `ampora migrate` and returns its output.
 fn migrate(url: &str) -> String {
     let home = tempfile::tempdir().unwrap();
-    let output =
-        ampora(home.path()).args(["migrate", "--set", &postgres_setting(url)]).output().expect("the binary runs");
-    assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout).unwrap()
+    AMPORA.run(home.path(), &["migrate", "--set", &postgres_setting(url)]).succeeded()
 }
 
 /// Checks that connects and disconnects of agents are written exactly once.
 fn assert_exports_once(cluster: &Cluster, tables: &Tables<'_>) {
-    cluster.wait_for_export(1);
+    wait_for_export(&cluster[1]);
     let before = tables.events("disconnected");
-    let fleet = Fleet::quiet(AGENTS, &[cluster.node(1).opamp_addr]);
-    let uid = cluster.agents(1, AGENTS).swap_remove(0);
-    cluster.assert_operational(1, &uid);
+    let fleet = Fleet::quiet(AGENTS, &cluster[1]);
+    let uid = wait_for_agents(&cluster[1], AGENTS).swap_remove(0);
+    assert_operational(&cluster[1], &uid);
     fleet.stop();
     tables.wait_for_events("disconnected", before + AGENTS as u64);
     tables.assert_complete();
-    assert_eq!(cluster.page(1, &uid, "kind=connected")["complete"], true);
+    assert_eq!(history_page(&cluster[1], &uid, "kind=connected")["complete"], true);
 }
 
 #[test]
@@ -44,8 +44,8 @@ fn two_nodes_that_start_at_once_create_the_tables_once() {
     let nodes = [0, 1].map(|_| {
         let url = url.clone();
         thread::spawn(move || {
-            let cluster = Cluster::one_with(&[&url]);
-            cluster.wait_for_export(1);
+            let cluster = AMPORA.cluster_of_one(&[&url]);
+            wait_for_export(&cluster[1]);
             cluster
         })
     });
@@ -67,19 +67,19 @@ fn a_new_cluster_continues_in_the_tables_of_its_predecessor() {
     let url = postgres_setting(&database.url);
     let mut previous_max_order = 0;
     for cluster_count in 1..=2 {
-        let cluster = Cluster::one_with(&[&url]);
+        let cluster = AMPORA.cluster_of_one(&[&url]);
         assert_exports_once(&cluster, &tables);
-        eventually("its audit records are written", 2 * TIMEOUT, || {
+        within(2 * TIMEOUT).until("its audit records are written", || {
             let count = tables.number("SELECT count(DISTINCT lineage) FROM audit_events");
-            (count == cluster_count).then_some(())
+            count == cluster_count
         });
         // the agents have the same instance UIDs; their latest state must come from the newer cluster, although its
         // fences are smaller
         let disconnected_sql = "FROM agent_latest WHERE kind = 'disconnected' AND \
                       (state #>> '{disconnected,order,0}')::bigint";
-        eventually("the latest states of its agents are written", 2 * TIMEOUT, || {
+        within(2 * TIMEOUT).until("the latest states of its agents are written", || {
             let count = tables.number(&format!("SELECT count(*) {disconnected_sql} > {previous_max_order}"));
-            (count == AGENTS as u64).then_some(())
+            count == AGENTS as u64
         });
         previous_max_order =
             tables.number("SELECT max((state #>> '{disconnected,order,0}')::bigint) FROM agent_latest");
@@ -100,21 +100,21 @@ fn a_newer_schema_is_not_changed_and_its_version_is_reported() {
         "INSERT INTO ampora_schema_history SELECT 999, 'later', applied_on, checksum \
          FROM ampora_schema_history WHERE version = 1",
     );
-    let cluster = Cluster::one_with(&[&postgres_setting(&database.url)]);
-    cluster.wait_for_degraded(1, &["version 999"]);
-    let fleet = Fleet::quiet(AGENTS, &[cluster.node(1).opamp_addr]);
-    let uid = cluster.agents(1, AGENTS).swap_remove(0);
-    cluster.assert_operational(1, &uid);
+    let cluster = AMPORA.cluster_of_one(&[&postgres_setting(&database.url)]);
+    wait_for_degraded(&cluster[1], &["version 999"]);
+    let fleet = Fleet::quiet(AGENTS, &cluster[1]);
+    let uid = wait_for_agents(&cluster[1], AGENTS).swap_remove(0);
+    assert_operational(&cluster[1], &uid);
     let path = format!("/agents/{uid}/history");
-    cluster.until(1, &path, "the history is available", |page| page["items"][0]["at"].as_str().map(drop));
-    cluster.wait_for_degraded(1, &["version 999"]);
+    cluster[1].until(&path, "the history is available", |page| page["items"][0]["at"].as_str().map(drop));
+    wait_for_degraded(&cluster[1], &["version 999"]);
     let history_tables = ["agent_status_history", "audit_events", "dispatch_envelopes", "agent_latest"];
     for table in history_tables {
         let rows = tables.number(&format!("SELECT count(*) FROM {table}"));
         assert_eq!(rows, 0, "{table}");
     }
     tables.sql("DELETE FROM ampora_schema_history WHERE version = 999");
-    cluster.wait_for_export(1);
+    wait_for_export(&cluster[1]);
     fleet.stop();
     tables.wait_for_events("disconnected", AGENTS as u64);
     tables.assert_complete();
@@ -126,8 +126,8 @@ fn export_works_through_a_pooler_once_the_tables_exist() {
     let database = server.database();
     let pooler = server.pooler("transaction", 4);
     let url = pooler.url(&database.name);
-    let cluster = Cluster::one_with(&[&postgres_setting(&url)]);
-    let reason = cluster.wait_for_degraded(1, &["transaction mode"]);
+    let cluster = AMPORA.cluster_of_one(&[&postgres_setting(&url)]);
+    let reason = wait_for_degraded(&cluster[1], &["transaction mode"]);
     assert!(reason.contains("ampora migrate"), "{reason}");
     migrate(&database.url);
     let tables = Tables { server, database: &database };
@@ -164,16 +164,16 @@ fn a_node_starts_despite_a_wrong_password_host_or_certificate() {
         (format!("{valid_url}?sslmode=verify-full&sslrootcert=/nowhere.pem"), "/nowhere.pem"),
     ];
     for (url, reason) in cases {
-        let cluster = Cluster::one_with(&[&postgres_setting(&url)]);
-        cluster.wait_for_degraded(1, &[reason]);
-        let fleet = Fleet::quiet(AGENTS, &[cluster.node(1).opamp_addr]);
-        let uid = cluster.agents(1, AGENTS).swap_remove(0);
-        cluster.assert_operational(1, &uid);
-        cluster.assert_recent_events(1, &uid, ExpectedResponses::Incomplete);
+        let cluster = AMPORA.cluster_of_one(&[&postgres_setting(&url)]);
+        wait_for_degraded(&cluster[1], &[reason]);
+        let fleet = Fleet::quiet(AGENTS, &cluster[1]);
+        let uid = wait_for_agents(&cluster[1], AGENTS).swap_remove(0);
+        assert_operational(&cluster[1], &uid);
+        assert_recent_events(&cluster[1], &uid, ExpectedResponses::Incomplete);
         fleet.stop();
-        cluster.assert_no_password_logged(1);
+        assert_no_password_logged(&cluster[1]);
     }
-    let cluster = Cluster::one_with(&[&postgres_setting(&format!("{valid_url}?sslmode=require"))]);
+    let cluster = AMPORA.cluster_of_one(&[&postgres_setting(&format!("{valid_url}?sslmode=require"))]);
     let tables = Tables { server: &server, database: &database };
     assert_exports_once(&cluster, &tables);
 }

@@ -1,51 +1,41 @@
 //! Without Postgres, each node stores a part of the history. Every node must still return
 //! one complete history for an agent that has moved between them.
 
+use ampora_test_kit::{Agent, Cluster, eventually};
 use serde_json::{Value, json};
 
-use crate::support::agent::Agent;
-use crate::support::cluster::{Cluster, TIMEOUT};
-use crate::support::eventually;
+use crate::AMPORA;
 
 /// Waits until all nodes report the node in `slot` as the agent's owner.
 fn wait_for_owner(cluster: &Cluster, agent: &Agent, slot: u64) {
-    let path = format!("/agents/{}", agent.uid);
+    let path = agent.path();
     for observer in [1, 2, 3] {
-        cluster.until(observer, &path, "all nodes report the owner", |view| {
-            (view["state"] == "connected" && view["owner_node"] == slot).then_some(())
+        cluster[observer].until(&path, "all nodes report the owner", |view| {
+            view["state"] == "connected" && view["owner_node"] == slot
         });
     }
 }
 
 /// Returns all history items from a node, read in small pages, or `None` if a node did not respond in time.
 fn read_all_pages(cluster: &Cluster, slot: u64, uid: &str) -> Option<Vec<Value>> {
-    let mut items = Vec::new();
-    let mut next = String::new();
-    loop {
-        let page = cluster.page(slot, uid, &format!("limit=2{next}"));
-        (page["complete"] == true).then_some(())?;
-        items.extend(page["items"].as_array()?.iter().cloned());
-        let Some(token) = page["continue"].as_str() else {
-            return Some(items);
-        };
-        next = format!("&continue={token}");
-    }
+    let pages = cluster[slot].pages(&format!("/agents/{uid}/history?limit=2"));
+    let items = pages.iter().flat_map(|page| page["items"].as_array().unwrap());
+    pages.iter().all(|page| page["complete"] == true).then(|| items.cloned().collect())
 }
 
 #[test]
 fn all_nodes_return_the_same_history_and_report_missing_parts() {
-    let mut cluster = Cluster::of_three();
-    let mut agent = Agent::connected("moves", cluster.node(1).opamp_addr);
-    agent.hello();
+    let mut cluster = AMPORA.cluster_of_three(&[]);
+    let mut agent = Agent::connected("moves", cluster[1].opamp_addr);
     wait_for_owner(&cluster, &agent, 1);
     for slot in [2, 3] {
-        agent.connect(cluster.node(slot).opamp_addr);
+        agent.connect(cluster[slot].opamp_addr);
         agent.hello();
         wait_for_owner(&cluster, &agent, slot);
         agent.report_unhealthy(&format!("seen by {slot}"));
     }
     let uid = agent.uid.to_string();
-    let items = eventually("all nodes return the same complete history", TIMEOUT, || {
+    let items = eventually("all nodes return the same complete history", || {
         let first = read_all_pages(&cluster, 1, &uid)?;
         let (second, third) = (read_all_pages(&cluster, 2, &uid)?, read_all_pages(&cluster, 3, &uid)?);
         let of_kind = |kind| first.iter().filter(move |item| item["kind"] == kind);
@@ -59,17 +49,17 @@ fn all_nodes_return_the_same_history_and_report_missing_parts() {
     let path = format!("/agents/{uid}/history?limit=1000");
     let full_history = json!(items);
     let wait_for_full_history = |cluster: &Cluster, what: &str| {
-        cluster.until(2, &path, what, |page| (page["complete"] == true && page["items"] == full_history).then_some(()));
+        cluster[2].until(&path, what, |page| page["complete"] == true && page["items"] == full_history);
     };
     wait_for_full_history(&cluster, "the complete history in one page");
 
     cluster.kill(1);
     let from_other_nodes = items.iter().filter(|item| item["node"] != 1);
     let remaining = json!(from_other_nodes.collect::<Vec<_>>());
-    cluster.until(2, &path, "the events stored on the surviving nodes", |page| {
+    cluster[2].until(&path, "the events stored on the surviving nodes", |page| {
         // a page is not complete while a node is unavailable
         assert_eq!(page["complete"], false, "{page}");
-        (page["items"] == remaining).then_some(())
+        page["items"] == remaining
     });
     cluster.start_again(1);
     wait_for_full_history(&cluster, "the complete history again");

@@ -4,13 +4,18 @@
 //! Agents and operators must not be affected, the readiness report must contain the reason, and every event must be
 //! stored exactly once afterwards.
 
-use super::fleet::Fleet;
-use super::setup::{ExpectedResponses, postgres_setting};
+use ampora_simulate::{Profile, SimulationPlan};
+use ampora_test_kit::postgres::{Database, Listen, PASSWORD, Server, Version};
+use ampora_test_kit::{TIMEOUT, within};
+
+use super::setup::{
+    ExpectedResponses, assert_no_password_logged, assert_operational, assert_recent_events, history_page,
+    postgres_setting, wait_for_agents, wait_for_degraded, wait_for_export,
+};
 use super::tables::{Tables, dropped};
 use super::wire::Wire;
-use crate::support::cluster::{Cluster, TIMEOUT};
-use crate::support::eventually;
-use crate::support::postgres::{Database, Listen, PASSWORD, Server, Version};
+use crate::AMPORA;
+use crate::simulated::{Fleet, plan};
 
 /// Returns the number of agents. `make trouble` uses ten thousand.
 fn agent_count() -> usize {
@@ -33,28 +38,28 @@ impl<T, B: FnOnce() -> T, E: FnOnce(T)> Outage<'_, B, E> {
     /// Causes the problem while agents send reports, then ends it.
     fn run(self) {
         let (tables, agents) = (self.tables, agent_count());
-        let cluster = Cluster::one_with(self.settings);
-        let fleet = Fleet::chatty(agents, &[cluster.node(1).opamp_addr]);
+        let cluster = AMPORA.cluster_of_one(self.settings);
+        let fleet = Fleet::chatty(agents, &cluster[1]);
         tables.wait_for_events("connected", agents as u64);
-        cluster.wait_for_export(1);
-        let uids = cluster.agents(1, agents);
+        wait_for_export(&cluster[1]);
+        let uids = wait_for_agents(&cluster[1], agents);
 
         let outage = (self.begin)();
-        cluster.wait_for_degraded(1, self.reasons);
-        cluster.assert_operational(1, &uids[0]);
-        cluster.assert_recent_events(1, &uids[1], self.responses);
-        cluster.wait_for_degraded(1, self.reasons);
+        wait_for_degraded(&cluster[1], self.reasons);
+        assert_operational(&cluster[1], &uids[0]);
+        assert_recent_events(&cluster[1], &uids[1], self.responses);
+        wait_for_degraded(&cluster[1], self.reasons);
         (self.end)(outage);
 
-        cluster.wait_for_export(1);
+        wait_for_export(&cluster[1]);
         assert_eq!(fleet.summary().restarts, 1);
         fleet.stop();
         tables.wait_for_events("disconnected", agents as u64);
         tables.assert_counters_match(&cluster, 1);
         tables.assert_complete();
-        let page = cluster.page(1, &uids[0], "kind=connected,disconnected");
+        let page = history_page(&cluster[1], &uids[0], "kind=connected,disconnected");
         assert_eq!(page["complete"], true, "{page}");
-        cluster.assert_no_password_logged(1);
+        assert_no_password_logged(&cluster[1]);
     }
 }
 
@@ -87,12 +92,12 @@ fn stopped_and_started_again() {
 #[test]
 fn stopped_while_no_agent_reports() {
     let (server, database) = start_postgres(&[]);
-    let cluster = Cluster::one_with(&[&postgres_setting(&server.tcp_url(&database.name))]);
-    cluster.wait_for_export(1);
+    let cluster = AMPORA.cluster_of_one(&[&postgres_setting(&server.tcp_url(&database.name))]);
+    wait_for_export(&cluster[1]);
     server.stop();
-    cluster.wait_for_degraded(1, &UNAVAILABLE);
+    wait_for_degraded(&cluster[1], &UNAVAILABLE);
     server.start_again();
-    cluster.wait_for_export(1);
+    wait_for_export(&cluster[1]);
 }
 
 #[test]
@@ -197,21 +202,24 @@ fn unavailable_until_the_spool_overflows() {
     let agents = agent_count().max(OVERFLOW_AGENTS_MIN);
     let cap = SPOOL_BYTES.max(agents as u64 * SPOOL_BYTES_PER_AGENT);
     let spool_setting = format!("history.spool_max_bytes={cap}");
-    let cluster = Cluster::one_with(&[&postgres_setting(&server.tcp_url(&database.name)), &spool_setting]);
-    cluster.wait_for_export(1);
+    let cluster = AMPORA.cluster_of_one(&[&postgres_setting(&server.tcp_url(&database.name)), &spool_setting]);
+    wait_for_export(&cluster[1]);
     server.stop();
-    cluster.wait_for_degraded(1, &UNAVAILABLE);
-    let fleet = Fleet::with_large_configs(agents, &[cluster.node(1).opamp_addr], EFFECTIVE_BYTES);
-    eventually("the spool is full", 4 * TIMEOUT, || (dropped(&cluster, 1, "collapsed") > 0.0).then_some(()));
+    wait_for_degraded(&cluster[1], &UNAVAILABLE);
+    let fleet = Fleet::start(SimulationPlan {
+        effective_bytes: EFFECTIVE_BYTES,
+        ..plan(&[&cluster[1]], agents, Profile::Chatty)
+    });
+    within(4 * TIMEOUT).until("the spool is full", || dropped(&cluster, 1, "collapsed") > 0.0);
     #[expect(clippy::cast_precision_loss, reason = "metrics are floats")]
     let bytes_max = (cap + OVERSHOOT_BYTES) as f64;
     for _ in 0..20 {
-        let bytes = cluster.metric(1, "ampora_history_spool_bytes");
+        let bytes = cluster[1].metric("ampora_history_spool_bytes");
         assert!(bytes < bytes_max, "{bytes}");
-        cluster.wait_for_degraded(1, &UNAVAILABLE);
+        wait_for_degraded(&cluster[1], &UNAVAILABLE);
     }
     server.start_again();
-    cluster.wait_for_export(1);
+    wait_for_export(&cluster[1]);
     fleet.stop();
     tables.wait_for_events("disconnected", agents as u64);
     tables.assert_counters_match(&cluster, 1);

@@ -2,22 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use reqwest::Method;
+use ampora_test_kit::postgres::{Server, Version};
+use ampora_test_kit::{Agent, Cluster, eventually};
 use serde_json::{Value, json};
 
 use super::setup::postgres_setting;
 use super::tables::Tables;
-use crate::support::agent::Agent;
-use crate::support::cluster::{Cluster, TIMEOUT};
-use crate::support::eventually;
-use crate::support::postgres::{Server, Version};
+use crate::AMPORA;
 
 /// Selects the current time in Postgres. The node runs on the same machine, so both use the same clock.
 const NOW: &str = "SELECT to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD\"T\"HH24:MI:SS.MS\"Z\"')";
 
 /// Returns the fleet at a past time, as printed by `agents list --at`, keyed by instance UID.
 fn fleet_at(cluster: &Cluster, time: &str) -> BTreeMap<String, Value> {
-    let text = cluster.run(1, &["agents", "list", "--at", time, "-o", "json"]);
+    let text = cluster[1].run(&["agents", "list", "--at", time, "-o", "json"]);
     let list: Value = serde_json::from_str(&text).unwrap();
     let items = list["items"].as_array().unwrap().iter();
     items.map(|agent| (agent["instance_uid"].as_str().unwrap().to_owned(), agent.clone())).collect()
@@ -28,32 +26,27 @@ fn past_states_are_returned_after_agents_change_and_are_removed() {
     let server = Server::shared(Version::Newest);
     let database = server.database();
     let tables = Tables { server, database: &database };
-    let cluster = Cluster::one_with(&[&postgres_setting(&database.url)]);
+    let cluster = AMPORA.cluster_of_one(&[&postgres_setting(&database.url)]);
     let before = tables.sql(NOW);
-    let mut first = Agent::connected("one", cluster.node(1).opamp_addr);
-    first.hello();
+    let mut first = Agent::connected("one", cluster[1].opamp_addr);
     tables.wait_for_events("health", 1);
     let while_healthy = tables.sql(NOW);
     first.report_unhealthy("ill");
     first.report_label("two");
-    let mut second = Agent::connected("one", cluster.node(1).opamp_addr);
-    second.hello();
+    let second = Agent::connected("one", cluster[1].opamp_addr);
     tables.wait_for_events("health", 3);
     tables.wait_for_events("description", 3);
     // Only agents in `agent_latest` are listed, and that table is written later than the events.
-    eventually("both agents are in agent_latest", TIMEOUT, || {
-        (tables.number("SELECT count(*) FROM agent_latest") == 2).then_some(())
-    });
+    eventually("both agents are in agent_latest", || tables.number("SELECT count(*) FROM agent_latest") == 2);
     let while_unhealthy = tables.sql(NOW);
     let (first_uid, second_uid) = (first.uid.to_string(), second.uid.to_string());
     drop(first);
-    eventually("the disconnect is stored", TIMEOUT, || {
+    eventually("the disconnect is stored", || {
         let disconnected_sql = "SELECT count(*) FROM agent_latest WHERE state ? 'disconnected'";
-        (tables.number(disconnected_sql) == 1).then_some(())
+        tables.number(disconnected_sql) == 1
     });
     let after_disconnect = tables.sql(NOW);
-    let (status, _) = cluster.try_request(1, Method::DELETE, &format!("/agents/{first_uid}"), None);
-    assert!(matches!(status, 200 | 204), "{status}");
+    cluster[1].delete(&format!("/agents/{first_uid}")).expect_status(204);
 
     assert_eq!(fleet_at(&cluster, &before), BTreeMap::new());
     let snapshot = fleet_at(&cluster, &while_healthy);
@@ -70,20 +63,18 @@ fn past_states_are_returned_after_agents_change_and_are_removed() {
     let snapshot = fleet_at(&cluster, &after_disconnect);
     assert_eq!(snapshot[&first_uid]["state"], "disconnected");
     assert_eq!(snapshot[&second_uid]["state"], "connected");
-    let table = cluster.run(1, &["agents", "list", "--at", &while_unhealthy]);
+    let table = cluster[1].run(&["agents", "list", "--at", &while_unhealthy]);
     assert!(table.contains(&first_uid) && table.contains("connected"), "{table}");
 }
 
 #[test]
 fn past_states_are_not_available_without_postgres() {
-    let cluster = Cluster::of_one();
+    let cluster = AMPORA.cluster_of_one(&[]);
     let path = "/agents?at=2026-01-01T00:00:00Z";
-    let (status, response) = cluster.try_request(1, Method::GET, path, None);
-    assert_eq!((status, &response["code"]), (409, &json!("history_unsupported")));
-    let printed = cluster.run_failing(1, &["agents", "list", "--at", "2026-01-01T00:00:00Z"]);
+    cluster[1].try_get(path).expect_problem(409, "history_unsupported");
+    let printed = cluster[1].try_run(&["agents", "list", "--at", "2026-01-01T00:00:00Z"]).failed(1);
     assert!(printed.contains("postgres.url"), "{printed}");
     for (path, expected_status) in [("/agents?at=yesterday", 400), ("/agents?at=2026-01-01T00:00:00Z&q=x", 409)] {
-        let (status, response) = cluster.try_request(1, Method::GET, path, None);
-        assert_eq!(status, expected_status, "{response}");
+        cluster[1].try_get(path).expect_status(expected_status);
     }
 }

@@ -1,13 +1,12 @@
 //! Tests that no history is lost when a node shuts down or is killed.
 
-use nix::sys::signal::Signal;
+use ampora_test_kit::postgres::{Database, Listen, Server, Version};
+use ampora_test_kit::{Signal, eventually};
 
-use super::fleet::Fleet;
-use super::setup::postgres_setting;
+use super::setup::{history_page, postgres_setting, wait_for_agents, wait_for_export};
 use super::tables::Tables;
-use crate::support::cluster::{Cluster, TIMEOUT};
-use crate::support::eventually;
-use crate::support::postgres::{Database, Listen, Server, Version};
+use crate::AMPORA;
+use crate::simulated::Fleet;
 
 const AGENTS: usize = 200;
 
@@ -16,16 +15,16 @@ fn flushed_events_survive_a_kill_and_are_exported_after_the_next_start() {
     let server = Server::start(Version::Newest, Listen::Socket, &[]);
     let database = server.database();
     let tables = Tables { server: &server, database: &database };
-    let mut cluster = Cluster::one_with(&[&postgres_setting(&database.url)]);
-    let fleet = Fleet::chatty(AGENTS, &[cluster.node(1).opamp_addr]);
+    let mut cluster = AMPORA.cluster_of_one(&[&postgres_setting(&database.url)]);
+    let fleet = Fleet::chatty(AGENTS, &cluster[1]);
     tables.wait_for_events("connected", AGENTS as u64);
     let first_stream = tables.streams()[0].id.clone();
     // With Postgres stopped, new events exist only in the node's local files (the spool) when it is killed.
     server.stop();
-    let uid = cluster.agents(1, AGENTS).swap_remove(0);
-    let health_page = || cluster.page(1, &uid, "limit=1000&kind=health");
+    let uid = wait_for_agents(&cluster[1], AGENTS).swap_remove(0);
+    let health_page = || history_page(&cluster[1], &uid, "limit=1000&kind=health");
     let count_before = health_page()["items"].as_array().unwrap().len();
-    eventually("more events are flushed", TIMEOUT, || {
+    eventually("more events are flushed", || {
         let items = health_page()["items"].as_array()?.len();
         (items > count_before + 2).then_some(())
     });
@@ -35,15 +34,13 @@ fn flushed_events_survive_a_kill_and_are_exported_after_the_next_start() {
     server.start_again();
 
     cluster.start_again(1);
-    cluster.wait_for_export(1);
+    wait_for_export(&cluster[1]);
     let newest = spooled[0]["seq"].as_u64().unwrap();
     let condition = format!("stream = '{first_stream}' AND seq = {newest}");
     let sql = format!("SELECT count(*) FROM agent_status_history WHERE {condition}");
-    eventually("the events that were flushed before the kill are in the table", TIMEOUT, || {
-        (tables.number(&sql) == 1).then_some(())
-    });
-    let fleet = Fleet::chatty(AGENTS, &[cluster.node(1).opamp_addr]);
-    eventually("the second start has a stream of its own", TIMEOUT, || (tables.streams().len() == 2).then_some(()));
+    eventually("the events that were flushed before the kill are in the table", || tables.number(&sql) == 1);
+    let fleet = Fleet::chatty(AGENTS, &cluster[1]);
+    eventually("the second start has a stream of its own", || tables.streams().len() == 2);
     fleet.leave();
     cluster.stop(1);
     tables.assert_complete();
@@ -66,25 +63,25 @@ fn a_postgres_server_that_is_added_later_receives_the_existing_history() {
     let server = Server::shared(Version::Distribution);
     let database = server.database();
     let tables = Tables { server, database: &database };
-    let mut cluster = Cluster::of_one();
-    let fleet = Fleet::chatty(AGENTS, &[cluster.node(1).opamp_addr]);
-    let uid = cluster.agents(1, AGENTS).swap_remove(0);
+    let mut cluster = AMPORA.cluster_of_one(&[]);
+    let fleet = Fleet::chatty(AGENTS, &cluster[1]);
+    let uid = wait_for_agents(&cluster[1], AGENTS).swap_remove(0);
     let health_path = format!("/agents/{uid}/history?kind=health");
-    cluster.until(1, &health_path, "some health events", |page| (page["items"].as_array()?.len() > 2).then_some(()));
+    cluster[1].until(&health_path, "some health events", |page| (page["items"].as_array()?.len() > 2).then_some(()));
     fleet.stop();
     let disconnects_path = format!("/agents/{uid}/history?kind=disconnected");
-    cluster.until(1, &disconnects_path, "the disconnect is recorded", |page| {
+    cluster[1].until(&disconnects_path, "the disconnect is recorded", |page| {
         (page["items"].as_array()?.len() == 1).then_some(())
     });
-    let audit = cluster.get(1, "/audit?limit=1000")["items"].clone();
+    let audit = cluster[1].get("/audit?limit=1000")["items"].clone();
     let audit = audit.as_array().unwrap().len() as u64;
-    let page = cluster.page(1, &uid, "limit=1000");
+    let page = history_page(&cluster[1], &uid, "limit=1000");
     let local_events: Vec<_> =
         { page["items"].as_array().unwrap().iter() }.map(|item| (item["kind"].clone(), item["seq"].clone())).collect();
     cluster.stop(1);
 
-    cluster.start(1, &["--set", &postgres_setting(&database.url)]);
-    cluster.wait_for_export(1);
+    cluster.start(1, &[&postgres_setting(&database.url)]);
+    wait_for_export(&cluster[1]);
     tables.wait_for_events("disconnected", AGENTS as u64);
     let table = exported_events(server, &database, &uid);
     assert_eq!(
@@ -92,8 +89,8 @@ fn a_postgres_server_that_is_added_later_receives_the_existing_history() {
         { table.iter() }.map(|(kind, seq)| (kind.as_str().into(), (*seq).into())).collect::<Vec<_>>()
     );
     tables.assert_complete();
-    eventually("the complete audit log", TIMEOUT, || (tables.verified_audit_records() >= audit).then_some(()));
-    assert_eq!(cluster.page(1, &uid, "limit=1000")["items"], page["items"]);
+    eventually("the complete audit log", || tables.verified_audit_records() >= audit);
+    assert_eq!(history_page(&cluster[1], &uid, "limit=1000")["items"], page["items"]);
 }
 
 #[test]
@@ -103,23 +100,23 @@ fn disconnects_caused_by_a_shutdown_are_in_history_after_a_restart() {
     let tables = Tables { server, database: &database };
     for settings in [vec![], vec![postgres_setting(&database.url)]] {
         let settings: Vec<_> = settings.iter().map(String::as_str).collect();
-        let mut cluster = Cluster::one_with(&settings);
-        let fleet = Fleet::quiet(AGENTS, &[cluster.node(1).opamp_addr]);
-        let uids = cluster.agents(1, AGENTS);
-        cluster.node(1).signal(Signal::SIGTERM);
+        let mut cluster = AMPORA.cluster_of_one(&settings);
+        let fleet = Fleet::quiet(AGENTS, &cluster[1]);
+        let uids = wait_for_agents(&cluster[1], AGENTS);
+        cluster[1].process.signal(Signal::TERM);
         let (status, log) = cluster.wait_for_exit(1);
         assert!(status.success(), "{log}");
         fleet.leave();
         cluster.start_again(1);
         for uid in uids.iter().take(5) {
             let path = format!("/agents/{uid}/history?limit=1");
-            cluster.until(1, &path, "the last event is a drain", |page| {
+            cluster[1].until(&path, "the last event is a drain", |page| {
                 let last = &page["items"][0];
-                (last["kind"] == "disconnected" && last["body"]["reason"] == "drained").then_some(())
+                last["kind"] == "disconnected" && last["body"]["reason"] == "drained"
             });
         }
         if !settings.is_empty() {
-            cluster.wait_for_export(1);
+            wait_for_export(&cluster[1]);
             tables.wait_for_events("disconnected", AGENTS as u64);
             let drained = "SELECT count(*) FROM agent_status_history WHERE body ->> 'reason' = 'drained'";
             assert_eq!(tables.number(drained), AGENTS as u64);

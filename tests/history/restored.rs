@@ -3,19 +3,19 @@
 //! Every record must be written exactly once. A restored cluster gets a new *lineage*, a random ID that distinguishes
 //! its audit records from those of the original cluster.
 
+use ampora_test_kit::postgres::{Server, Version};
+use ampora_test_kit::{Cluster, TIMEOUT, eventually, within};
 use serde_json::Value;
 
-use super::fleet::Fleet;
-use super::setup::postgres_setting;
+use super::setup::{assert_operational, postgres_setting, wait_for_agents, wait_for_export};
 use super::tables::Tables;
-use crate::support::cluster::{Cluster, TIMEOUT};
-use crate::support::postgres::{Server, Version};
-use crate::support::{ampora, eventually};
+use crate::AMPORA;
+use crate::simulated::Fleet;
 
 const AGENTS: usize = 10;
 
 fn newest_audit_seq(cluster: &Cluster, slot: u64) -> u64 {
-    let page = cluster.get(slot, "/audit?limit=1");
+    let page = cluster[slot].get("/audit?limit=1");
     page["items"][0]["seq"].as_u64().unwrap()
 }
 
@@ -24,42 +24,38 @@ fn each_record_and_delivery_is_written_once_despite_a_restore() {
     let server = Server::shared(Version::Newest);
     let database = server.database();
     let tables = Tables { server, database: &database };
-    let mut cluster = Cluster::one_with(&[&postgres_setting(&database.url)]);
-    let fleet = Fleet::quiet(AGENTS, &[cluster.node(1).opamp_addr]);
-    let uids = cluster.agents(1, AGENTS);
-    cluster.assert_operational(1, &uids[0]);
-    cluster.assert_operational(1, &uids[1]);
+    let mut cluster = AMPORA.cluster_of_one(&[&postgres_setting(&database.url)]);
+    let fleet = Fleet::quiet(AGENTS, &cluster[1]);
+    let uids = wait_for_agents(&cluster[1], AGENTS);
+    assert_operational(&cluster[1], &uids[0]);
+    assert_operational(&cluster[1], &uids[1]);
     let file = cluster.home_of(1).join("fleet.backup");
     let file = file.to_str().unwrap().to_owned();
     let seq_before_save = newest_audit_seq(&cluster, 1);
-    cluster.run(1, &["backup", "save", &file]);
-    cluster.assert_operational(1, &uids[2]);
-    cluster.assert_operational(1, &uids[3]);
+    cluster[1].run(&["backup", "save", &file]);
+    assert_operational(&cluster[1], &uids[2]);
+    assert_operational(&cluster[1], &uids[3]);
     let audit_seq = newest_audit_seq(&cluster, 1);
     let deliveries_sql = "SELECT count(*) FROM dispatch_envelopes WHERE state = 'succeeded'";
-    eventually("the first cluster's records are exported", TIMEOUT, || {
+    eventually("the first cluster's records are exported", || {
         let is_exported = tables.exist() && tables.verified_audit_records() == audit_seq;
-        (is_exported && tables.number(deliveries_sql) == 4).then_some(())
+        is_exported && tables.number(deliveries_sql) == 4
     });
     fleet.stop();
     cluster.stop(1);
 
-    let home = cluster.home_of(2);
-    let mut restore = ampora(&home);
-    restore.args(["backup", "restore", &file, "--data-dir", "data", "-o", "json"]);
-    let output = restore.output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    let restored: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let restored = AMPORA.run(&cluster.home_of(2), &["backup", "restore", &file, "--data-dir", "data", "-o", "json"]);
+    let restored: Value = serde_json::from_str(&restored.succeeded()).unwrap();
     let lineage = restored["lineage"].as_str().unwrap().to_owned();
     cluster.start(2, &[]);
-    cluster.wait_for_export(2);
-    let fleet = Fleet::quiet(AGENTS, &[cluster.node(2).opamp_addr]);
-    cluster.assert_operational(2, &uids[4]);
-    cluster.assert_operational(2, &uids[5]);
+    wait_for_export(&cluster[2]);
+    let fleet = Fleet::quiet(AGENTS, &cluster[2]);
+    assert_operational(&cluster[2], &uids[4]);
+    assert_operational(&cluster[2], &uids[5]);
     let last = newest_audit_seq(&cluster, 2);
     let newest_sql = format!("SELECT coalesce(max(seq), 0) FROM audit_events WHERE lineage = '{lineage}'");
-    eventually("the second cluster's records are exported", TIMEOUT, || {
-        (tables.number(&newest_sql) == last && tables.number(deliveries_sql) == 6).then_some(())
+    eventually("the second cluster's records are exported", || {
+        tables.number(&newest_sql) == last && tables.number(deliveries_sql) == 6
     });
     // Records in the backup keep the lineage of the first cluster. The new lineage starts right after them.
     let first = format!("SELECT min(seq) FROM audit_events WHERE lineage = '{lineage}'");
@@ -76,17 +72,17 @@ fn an_older_copy_of_the_database_receives_the_missing_records_again() {
     let server = Server::shared(Version::Oldest);
     let database = server.database();
     let tables = Tables { server, database: &database };
-    let cluster = Cluster::one_with(&[&postgres_setting(&database.url)]);
-    let fleet = Fleet::quiet(AGENTS, &[cluster.node(1).opamp_addr]);
-    let uids = cluster.agents(1, AGENTS);
-    cluster.assert_operational(1, &uids[0]);
-    cluster.assert_operational(1, &uids[1]);
+    let cluster = AMPORA.cluster_of_one(&[&postgres_setting(&database.url)]);
+    let fleet = Fleet::quiet(AGENTS, &cluster[1]);
+    let uids = wait_for_agents(&cluster[1], AGENTS);
+    assert_operational(&cluster[1], &uids[0]);
+    assert_operational(&cluster[1], &uids[1]);
     let wait_until_exported = || {
         let audit_seq = newest_audit_seq(&cluster, 1);
         let deliveries_sql = "SELECT count(*) FROM dispatch_envelopes WHERE state = 'succeeded'";
-        eventually("all deliveries", 2 * TIMEOUT, || {
+        within(2 * TIMEOUT).until("all deliveries", || {
             let is_exported = tables.exist() && tables.verified_audit_records() == audit_seq;
-            (is_exported && tables.number(deliveries_sql) == 2).then_some(())
+            is_exported && tables.number(deliveries_sql) == 2
         });
     };
     wait_until_exported();
@@ -96,7 +92,7 @@ fn an_older_copy_of_the_database_receives_the_missing_records_again() {
          DELETE FROM dispatch_envelopes; \
          UPDATE history_cursor SET seq = 0 WHERE stream LIKE 'dispatch:%'",
     );
-    cluster.put_group(1, "later");
+    cluster[1].put_group("later");
     wait_until_exported();
     fleet.stop();
     tables.assert_complete();
@@ -108,25 +104,23 @@ fn a_node_with_an_older_disk_exports_all_its_new_records() {
     let server = Server::shared(Version::Newest);
     let database = server.database();
     let tables = Tables { server, database: &database };
-    let mut cluster = Cluster::one_with(&[&postgres_setting(&database.url)]);
-    cluster.put_group(1, "kept");
+    let mut cluster = AMPORA.cluster_of_one(&[&postgres_setting(&database.url)]);
+    cluster[1].put_group("kept");
     let copy = cluster.snapshot(1);
     for group in 0..20 {
-        cluster.put_group(1, &format!("lost-{group}"));
+        cluster[1].put_group(&format!("lost-{group}"));
     }
     let audit_seq = newest_audit_seq(&cluster, 1);
-    eventually("the node's records are exported", TIMEOUT, || {
-        (tables.exist() && tables.verified_audit_records() == audit_seq).then_some(())
-    });
+    eventually("the node's records are exported", || tables.exist() && tables.verified_audit_records() == audit_seq);
     cluster.kill(1);
     cluster.restore_disk(1, &copy);
     cluster.start_again(1);
     for (before, after) in [(0, 8), (8, 30)] {
         for group in before..after {
-            cluster.put_group(1, &format!("new-{group}"));
+            cluster[1].put_group(&format!("new-{group}"));
         }
         let new_records_sql = "SELECT count(*) FROM audit_events WHERE target LIKE 'new-%'";
-        eventually("all new records of the node", TIMEOUT, || (tables.number(new_records_sql) == after).then_some(()));
+        eventually("all new records of the node", || tables.number(new_records_sql) == after);
         assert_eq!(tables.verified_audit_records(), audit_seq + after);
     }
 }

@@ -2,9 +2,9 @@
 //!
 //! A *stream* is the sequence of numbered events that a node records between two starts.
 
-use crate::support::cluster::{Cluster, TIMEOUT};
-use crate::support::eventually;
-use crate::support::postgres::{Database, Server};
+use ampora_test_kit::postgres::{Database, Server};
+use ampora_test_kit::{Cluster, eventually};
+use ampora_test_kit::{TIMEOUT, within};
 
 /// Reasons for which a numbered event is not written to the table.
 const DROP_REASONS: [&str; 3] = ["collapsed", "spool_full", "damaged"];
@@ -49,9 +49,7 @@ impl Tables<'_> {
 
     /// Waits until the table has `events` events of the given kind, and asserts that it has no more.
     pub(crate) fn wait_for_events(&self, kind: &str, events: u64) {
-        eventually("the events are in the table", 2 * TIMEOUT, || {
-            (self.exist() && self.events(kind) >= events).then_some(())
-        });
+        within(2 * TIMEOUT).until("the events are in the table", || self.exist() && self.events(kind) >= events);
         assert_eq!(self.events(kind), events, "{kind}");
     }
 
@@ -102,8 +100,8 @@ impl Tables<'_> {
         let written = "ampora_history_written_total";
         #[expect(clippy::cast_precision_loss, reason = "metrics are floats")]
         let (rows, last) = (stream.rows as f64, stream.last as f64);
-        eventually("the written events are counted", TIMEOUT, || (cluster.metric(slot, written) >= rows).then_some(()));
-        let written = cluster.metric(slot, written);
+        eventually("the written events are counted", || cluster[slot].metric(written) >= rows);
+        let written = cluster[slot].metric(written);
         let dropped_total: f64 = DROP_REASONS.map(|reason| dropped(cluster, slot, reason)).iter().sum();
         assert!((written - rows).abs() < 0.5, "{written} of {stream:?}");
         let accounted = written + dropped_total;
@@ -127,5 +125,5 @@ impl Tables<'_> {
 /// Returns how many events a node has dropped for the given reason.
 pub(crate) fn dropped(cluster: &Cluster, slot: u64, reason: &str) -> f64 {
     let name = format!("ampora_history_dropped_total{{reason=\"{reason}\"}}");
-    cluster.metric(slot, &name)
+    cluster[slot].metric(&name)
 }

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use ampora_test_kit::{Stopwatch, within};
+
 use super::clients::{Supervisor, Transport};
 use super::library::{Agent, Library};
-use super::server::Server;
 use super::testbed::{Testbed, pipeline};
-use super::wait::until;
 
 /// Minimum duration of the test. Every fault happens at least once.
 const DURATION_MIN: Duration = Duration::from_secs(120);
@@ -47,15 +47,15 @@ struct Clients {
 }
 
 impl Clients {
-    async fn start(testbed: &Testbed) -> Self {
-        let opamp = &testbed.server.opamp;
+    fn start(testbed: &Testbed) -> Self {
+        let opamp = &testbed.opamp;
         let dir = testbed.client_dir("supervisor");
         let supervisor = Supervisor::start(&dir, opamp, Transport::WebSocket);
         let mut agents = Vec::new();
         for (library, transport) in LIBRARIES {
             let dir = testbed.client_dir(&format!("{}-{}", library.name(), transport.name()));
             let agent = Agent::start_with_short_interval(&dir, opamp, library, transport);
-            let uid = agent.uid().await;
+            let uid = agent.uid();
             agents.push((agent, uid));
         }
         Self { agents, supervisor }
@@ -68,22 +68,21 @@ impl Clients {
     }
 
     /// Waits until at least `count` agents have more failures than in `before`.
-    async fn wait_for_failures(&self, before: &[usize], count: usize) {
-        until("agents report connection failures", RECOVERY_TIMEOUT, async || {
+    fn wait_for_failures(&self, before: &[usize], count: usize) {
+        within(RECOVERY_TIMEOUT).until("agents report connection failures", || {
             let failures = self.failures();
             let increased = failures.iter().zip(before).filter(|(now, then)| now > then);
             let text = format!("{before:?}, {failures:?}");
             (increased.count() >= count).then_some(()).ok_or(text)
-        })
-        .await;
+        });
     }
 
     /// Waits until all agents run a configuration that contains `marker` and have reported it to the server. No agent
     /// may have changed its identity.
-    async fn wait_for_config(&mut self, testbed: &Testbed, marker: &str) {
+    fn wait_for_config(&self, testbed: &Testbed, marker: &str) {
         let expected = LIBRARIES.len() + 1;
-        until("all agents are configured", RECOVERY_TIMEOUT, async || {
-            let records = testbed.rest().agents().await;
+        within(RECOVERY_TIMEOUT).until("all agents are configured", || {
+            let records = testbed.agents();
             let pending = records.iter().filter(|record| {
                 let config = &record["config"];
                 record["state"] != "connected"
@@ -100,71 +99,64 @@ impl Clients {
             (records.len() == expected && pending.is_empty() && outdated.is_empty())
                 .then_some(())
                 .ok_or_else(|| format!("{} known, late: {pending:#?}, {outdated:?}", records.len()))
-        })
-        .await;
-        let records = testbed.rest().agents().await;
-        for (agent, uid) in &mut self.agents {
+        });
+        let records = testbed.agents();
+        for (agent, uid) in &self.agents {
             agent.assert_no_errors();
             let has_uid = |record: &&serde_json::Value| record["instance_uid"] == uid.as_str();
             assert!(records.iter().any(|record| has_uid(&record)), "{agent:?}");
         }
         let supervisor = records.iter().find(|record| record["agent_type"] == "otelcol");
         let uid = supervisor.unwrap()["instance_uid"].as_str().unwrap();
-        testbed.wait_effective(uid, marker).await;
+        testbed.wait_effective(uid, marker);
         assert!(self.supervisor.collector().is_some());
     }
 }
 
 /// Checks that no agent has sent an invalid message.
-async fn assert_nothing_malformed(testbed: &Testbed) {
-    let (other_rejections, _) = testbed.rest().rejection_counts().await;
+fn assert_nothing_malformed(testbed: &Testbed) {
+    let (other_rejections, _) = testbed.rejection_counts();
     assert_eq!(other_rejections, 0.0, "messages were rejected for other reasons than overload");
 }
 
 /// Causes a fault, and starts the server again while the agents still try to reconnect.
-async fn inject_fault(fault: Fault, testbed: Testbed, clients: &Clients) -> Testbed {
-    let Testbed { server, dir } = testbed;
+fn inject_fault(fault: Fault, testbed: &mut Testbed, clients: &Clients) {
     let before = clients.failures();
-    let stopped = match fault {
-        Fault::Stopped | Fault::Overloaded => server.stop().await,
-        Fault::Killed => server.kill().await,
-    };
-    clients.wait_for_failures(&before, LIBRARIES.len()).await;
-    let server = match fault {
-        Fault::Stopped | Fault::Killed => Server::restart(stopped).await,
-        Fault::Overloaded => {
-            let overloaded = Server::restart(stopped.with(&[OVERLOAD_SETTING])).await;
-            let before = clients.failures();
-            clients.wait_for_failures(&before, LIBRARIES.len() - WITHOUT_REJECTION).await;
-            let (other_rejections, refused) = overloaded.rest.rejection_counts().await;
-            assert_eq!(other_rejections, 0.0);
-            assert!(refused > 0.0, "no agent was rejected");
-            Server::restart(overloaded.stop().await.with(&[])).await
-        }
-    };
-    Testbed { server, dir }
+    match fault {
+        Fault::Stopped | Fault::Overloaded => testbed.node.stop(),
+        Fault::Killed => testbed.node.kill(),
+    }
+    clients.wait_for_failures(&before, LIBRARIES.len());
+    if matches!(fault, Fault::Overloaded) {
+        testbed.node.settings.push(OVERLOAD_SETTING.to_owned());
+        testbed.node.start_again();
+        clients.wait_for_failures(&clients.failures(), LIBRARIES.len() - WITHOUT_REJECTION);
+        let (other_rejections, refused) = testbed.rejection_counts();
+        assert_eq!(other_rejections, 0.0);
+        assert!(refused > 0.0, "no agent was rejected");
+        testbed.node.stop();
+        testbed.node.settings.pop();
+    }
+    testbed.node.start_again();
 }
 
-#[tokio::test]
-async fn clients_survive_all_faults() {
-    let mut min_duration = Box::pin(tokio::time::sleep(DURATION_MIN));
-    let mut testbed = Testbed::new(&[]).await;
-    testbed.rest().create_version("edge", &pipeline("round-0")).await;
-    testbed.rest().assign("edge").await;
-    let mut clients = Clients::start(&testbed).await;
-    clients.wait_for_config(&testbed, "round-0").await;
+#[test]
+fn clients_survive_all_faults() {
+    let began = Stopwatch::now();
+    let mut testbed = Testbed::new(&[]);
+    testbed.deploy(&pipeline("round-0"));
+    let clients = Clients::start(&testbed);
+    clients.wait_for_config(&testbed, "round-0");
     let faults = [Fault::Overloaded, Fault::Stopped, Fault::Killed];
     for (round, fault) in (1..).zip(faults.into_iter().cycle()) {
-        let has_elapsed = tokio::time::timeout(Duration::ZERO, min_duration.as_mut());
-        if round > faults.len() && has_elapsed.await.is_ok() {
+        if round > faults.len() && began.elapsed() >= DURATION_MIN {
             break;
         }
-        assert_nothing_malformed(&testbed).await;
-        testbed = inject_fault(fault, testbed, &clients).await;
+        assert_nothing_malformed(&testbed);
+        inject_fault(fault, &mut testbed, &clients);
         let marker = format!("round-{round}");
-        testbed.rest().create_version("edge", &pipeline(&marker)).await;
-        testbed.rest().assign("edge").await;
-        clients.wait_for_config(&testbed, &marker).await;
+        testbed.deploy(&pipeline(&marker));
+        clients.wait_for_config(&testbed, &marker);
     }
-    assert_nothing_malformed(&testbed).await;
+    assert_nothing_malformed(&testbed);
 }

@@ -4,9 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use nix::sys::signal::Signal;
-
-use super::process::Process;
+use ampora_test_kit::{Output, Process, Signal};
 
 /// The transport between a client and the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,10 +28,7 @@ impl Transport {
 pub(crate) fn build(part: &str) -> PathBuf {
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap();
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/interop/build.sh");
-    let output = Command::new(script).arg(part).env("CARGO_TARGET_DIR", target).output().unwrap();
-    let printed = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{printed}");
-    PathBuf::from(String::from_utf8(output.stdout).unwrap().trim())
+    PathBuf::from(Output::of(Command::new(script).arg(part).env("CARGO_TARGET_DIR", target)).succeeded().trim())
 }
 
 /// Time within which a collector must be healthy after a change.
@@ -171,14 +166,14 @@ telemetry: {{logs: {{level: debug, output_paths: [stdout]}}}}
 
     fn launch(dir: &Path, collector_version: CollectorVersion) -> Self {
         let program = collector_version.build("supervisor").join("opampsupervisor");
-        let arguments = ["--config", "supervisor.yaml"];
-        Self { process: Process::start("supervisor", &program, &arguments, dir), dir: dir.to_owned() }
+        let words = [program.to_str().unwrap(), "--config", "supervisor.yaml"];
+        Self { process: Process::with_children(dir, "supervisor", &words), dir: dir.to_owned() }
     }
 
     /// Shuts the supervisor down. It stops its collector and sends a disconnect message.
-    pub(crate) async fn stop(self) -> PathBuf {
-        self.process.signal(Signal::SIGINT);
-        self.process.wait_for_exit().await;
+    pub(crate) fn stop(self) -> PathBuf {
+        self.process.signal(Signal::INT);
+        self.process.wait_for_exit();
         self.dir
     }
 
@@ -189,7 +184,15 @@ telemetry: {{logs: {{level: debug, output_paths: [stdout]}}}}
 
     /// Returns the process ID of the collector, if it is running.
     pub(crate) fn collector(&self) -> Option<u32> {
-        self.process.children().last().copied()
+        let parent = self.process.pid().to_string();
+        let pids = fs::read_dir("/proc").unwrap().filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
+        let children = pids.filter(|pid: &u32| {
+            let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+            // the name in parentheses may contain anything
+            stat.rsplit(')').next().unwrap_or_default().split_whitespace().nth(1) == Some(&parent)
+        });
+        // The highest ID normally belongs to the child that started last.
+        children.max()
     }
 
     /// Returns how often the supervisor was offered a configuration, over all its runs.
@@ -208,7 +211,7 @@ telemetry: {{logs: {{level: debug, output_paths: [stdout]}}}}
     }
 
     fn count_in_output(&self, text: &str) -> usize {
-        self.process.output().matches(text).count()
+        self.process.log().matches(text).count()
     }
 }
 
@@ -252,7 +255,7 @@ service:
     /// Starts a collector with files in this directory.
     pub(crate) fn run(dir: &Path, arguments: &[&str]) -> Self {
         let program = build("collector").join("otelcol");
-        Self { process: Process::start("collector", &program, arguments, dir) }
+        Self { process: Process::with_children(dir, "collector", &[&[program.to_str().unwrap()], arguments].concat()) }
     }
 
     /// Kills the collector.
@@ -261,9 +264,9 @@ service:
     }
 
     /// Shuts the collector down.
-    pub(crate) async fn stop(self) {
-        self.process.signal(Signal::SIGINT);
-        let status = self.process.wait_for_exit().await;
+    pub(crate) fn stop(self) {
+        self.process.signal(Signal::INT);
+        let status = self.process.wait_for_exit();
         assert!(status.success(), "the collector ended with {status}");
     }
 }

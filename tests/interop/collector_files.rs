@@ -14,10 +14,11 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::clients::build;
+use crate::AMPORA;
 
 /// Runs `ampora check collector` on a file. Returns the name of the violated rule for each error.
 fn error_rules(file: &Path) -> Vec<Value> {
-    let mut check = Command::new(env!("CARGO_BIN_EXE_ampora"));
+    let mut check = Command::new(AMPORA.path());
     let output = check.args(["check", "collector", "-o", "json"]).arg(file).output().unwrap();
     let report: Value =
         serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}: {output:?}", file.display()));

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
+use ampora_test_kit::TIMEOUT;
 use serde_json::Value;
 
 use super::clients::{CollectorVersion, Supervisor, Transport};
-use super::testbed::{PIPELINE_SECRET, Testbed, pipeline};
-use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
+use super::testbed::{PIPELINE_SECRET, POLL_TIMEOUT, Testbed, pipeline};
 
 /// Number of attempts in case the supervisor hits the race described at [`check_preassigned_config`]. The race is rare,
 /// so hitting it every time indicates a bug.
@@ -24,15 +24,10 @@ pub(crate) fn assert_described(agent: &Value, transport: Transport, collector_ve
 }
 
 /// Checks that the API lists the collector's components, grouped by kind.
-pub(crate) async fn assert_components(testbed: &Testbed, uid: &str) {
+pub(crate) fn assert_components(testbed: &Testbed, uid: &str) {
     let path = format!("/agents/{uid}/components");
-    let response = until("components are known", TIMEOUT, async || {
-        let response = testbed.rest().get(&path).await.try_status(200)?;
-        // An agent first reports only the hash of its components.
-        let text = response.to_string();
-        (!response["components"].is_null()).then_some(response).ok_or(text)
-    })
-    .await;
+    // An agent first reports only the hash of its components.
+    let response = testbed.node.until(&path, "components are known", |response| !response["components"].is_null());
     assert!(response["hash"].is_string(), "{response:#}");
     let components = response["components"].to_string();
     for name in ["otlp", "nop", "batch", "debug", "opamp"] {
@@ -45,24 +40,19 @@ pub(crate) async fn assert_components(testbed: &Testbed, uid: &str) {
 }
 
 /// Checks the health of an agent with one trace pipeline.
-pub(crate) async fn assert_health_tree(testbed: &Testbed, uid: &str) {
+pub(crate) fn assert_health_tree(testbed: &Testbed, uid: &str) {
     let path = format!("/agents/{uid}/health");
-    until("the pipeline is in the health tree", TIMEOUT, async || {
-        let health = testbed.rest().get(&path).await.try_status(200)?;
-        let text = format!("{health:#}");
-        (health["healthy"] == true
+    testbed.node.until(&path, "the pipeline is in the health tree", |health| {
+        health["healthy"] == true
             && health["start_time"].is_string()
-            && health["components"]["pipeline:traces"]["healthy"] == true)
-            .then_some(())
-            .ok_or(text)
-    })
-    .await;
+            && health["components"]["pipeline:traces"]["healthy"] == true
+    });
 }
 
-async fn check_first_connection(transport: Transport) {
-    let testbed = Testbed::new(&[]).await;
-    let supervisor = Supervisor::start(&testbed.client_dir("agent"), &testbed.server.opamp, transport);
-    let agent = testbed.wait_connected(TIMEOUT).await;
+fn check_first_connection(transport: Transport) {
+    let testbed = Testbed::new(&[]);
+    let supervisor = Supervisor::start(&testbed.client_dir("agent"), &testbed.opamp, transport);
+    let agent = testbed.wait_connected(TIMEOUT);
     let uid = agent["instance_uid"].as_str().unwrap();
     assert_described(&agent, transport, CollectorVersion::Newest);
     let labels = &agent["labels"];
@@ -83,7 +73,7 @@ async fn check_first_connection(transport: Transport) {
     }
     assert_eq!(agent["config"]["status"], "unset", "{agent:#}");
     assert_eq!(agent["config"]["desired_hash"], Value::Null, "{agent:#}");
-    assert_components(&testbed, uid).await;
+    assert_components(&testbed, uid);
 
     for (query, count) in [
         ("selector=env=interop,team in (core)", 1),
@@ -91,23 +81,23 @@ async fn check_first_connection(transport: Transport) {
         ("state=connected", 1),
         ("state=stale", 0),
     ] {
-        let list = testbed.rest().get(&format!("/agents?{query}")).await.expect_status(200);
+        let list = testbed.node.get(&format!("/agents?{query}"));
         assert_eq!(list["items"].as_array().unwrap().len(), count, "{query}");
     }
     // no configuration was assigned, so the collector has only the extension
-    testbed.wait_effective(uid, "opamp").await;
-    testbed.wait_for_agent(uid, "the agent is healthy", TIMEOUT, |agent| agent["health"]["healthy"] == true).await;
+    testbed.wait_effective(uid, "opamp");
+    testbed.wait_for_agent(uid, "the agent is healthy", TIMEOUT, |agent| agent["health"]["healthy"] == true);
     assert_eq!(supervisor.offers(), 0);
 }
 
-#[tokio::test]
-async fn a_supervisor_reports_its_state() {
-    check_first_connection(Transport::WebSocket).await;
+#[test]
+fn a_supervisor_reports_its_state() {
+    check_first_connection(Transport::WebSocket);
 }
 
-#[tokio::test]
-async fn a_supervisor_reports_its_state_over_http() {
-    check_first_connection(Transport::Http).await;
+#[test]
+fn a_supervisor_reports_its_state_over_http() {
+    check_first_connection(Transport::Http);
 }
 
 /// Returns the configuration that the supervisor has passed to its collector.
@@ -120,9 +110,9 @@ fn collector_config(dir: &Path) -> String {
 /// At startup, a supervisor builds its configuration twice, concurrently. If an offer arrives in between, it may
 /// write the older configuration last and still report APPLIED. This cannot be detected from outside and is not a
 /// fault of the server, so the test is repeated.
-async fn check_preassigned_config(transport: Transport) {
+fn check_preassigned_config(transport: Transport) {
     for _ in 0..ATTEMPTS_MAX {
-        if try_preassigned_config(transport).await {
+        if try_preassigned_config(transport) {
             return;
         }
     }
@@ -130,28 +120,28 @@ async fn check_preassigned_config(transport: Transport) {
 }
 
 /// Runs one attempt. Returns `false` if the supervisor hit its race condition.
-async fn try_preassigned_config(transport: Transport) -> bool {
-    let testbed = Testbed::new(&[]).await;
-    testbed.rest().create_version("edge", &pipeline("first")).await;
-    let group = testbed.rest().assign("edge").await;
+fn try_preassigned_config(transport: Transport) -> bool {
+    let testbed = Testbed::new(&[]);
+    testbed.node.create_version("edge", &pipeline("first"));
+    let group = testbed.assign();
     assert_eq!(group["matched"], 0, "{group:#}");
     let dir = testbed.client_dir("agent");
-    let supervisor = Supervisor::start(&dir, &testbed.server.opamp, transport);
-    let agent = testbed.wait_connected(TIMEOUT).await;
+    let supervisor = Supervisor::start(&dir, &testbed.opamp, transport);
+    let agent = testbed.wait_connected(TIMEOUT);
     let uid = agent["instance_uid"].as_str().unwrap();
-    let agent = testbed.wait_applied(uid, POLL_TIMEOUT).await;
+    let agent = testbed.wait_applied(uid, POLL_TIMEOUT);
     if !collector_config(&dir).contains("interop.marker") {
         return false;
     }
     assert_eq!(agent["group"], "everyone");
     assert_eq!(agent["config"]["desired"]["name"], "edge");
-    let effective = testbed.wait_effective(uid, "interop.marker: first").await;
+    let effective = testbed.wait_effective(uid, "interop.marker: first");
     assert!(!effective.contains(PIPELINE_SECRET), "{effective}");
     assert!(effective.contains("interop.api_key: \"[REDACTED]\""), "{effective}");
-    assert_health_tree(&testbed, uid).await;
-    assert_components(&testbed, uid).await;
+    assert_health_tree(&testbed, uid);
+    assert_components(&testbed, uid);
     assert_eq!(supervisor.offers(), 1);
-    let group = testbed.rest().get("/groups/everyone").await.expect_status(200);
+    let group = testbed.node.get("/groups/everyone");
     assert_eq!(
         (&group["matched"], &group["confirmed"], &group["failed"]),
         (&1.into(), &1.into(), &0.into()),
@@ -160,12 +150,12 @@ async fn try_preassigned_config(transport: Transport) -> bool {
     true
 }
 
-#[tokio::test]
-async fn a_configuration_assigned_in_advance_is_applied() {
-    check_preassigned_config(Transport::WebSocket).await;
+#[test]
+fn a_configuration_assigned_in_advance_is_applied() {
+    check_preassigned_config(Transport::WebSocket);
 }
 
-#[tokio::test]
-async fn a_configuration_assigned_in_advance_is_applied_over_http() {
-    check_preassigned_config(Transport::Http).await;
+#[test]
+fn a_configuration_assigned_in_advance_is_applied_over_http() {
+    check_preassigned_config(Transport::Http);
 }

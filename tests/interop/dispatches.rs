@@ -3,26 +3,21 @@
 
 use std::time::Duration;
 
+use ampora_test_kit::TIMEOUT;
 use serde_json::{Value, json};
 
 use super::clients::{Settings, Supervisor, Transport};
 use super::configurations::{start_configured, wait_failed};
-use super::testbed::{Testbed, pipeline};
-use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
+use super::testbed::{POLL_TIMEOUT, Testbed, pipeline};
 
 /// Time limit for pushing an unchanged configuration. The agent does not respond, which counts as success after 60 s.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(100);
 
 /// Creates a dispatch and waits until it is finished.
-pub(crate) async fn dispatch(testbed: &Testbed, body: &Value, within: Duration) -> Value {
-    let accepted = testbed.rest().post("/dispatches", body).await.expect_status(202);
+pub(crate) fn dispatch(testbed: &Testbed, body: &Value, limit: Duration) -> Value {
+    let accepted = testbed.node.post("/dispatches", body).expect_status(202);
     let path = format!("/dispatches/{}", accepted["id"].as_str().unwrap());
-    let done = until("the dispatch is done", within, async || {
-        let view = testbed.rest().get(&path).await.expect_status(200);
-        let text = format!("{view:#}");
-        (view["state"] == "done").then_some(view).ok_or(text)
-    });
-    done.await
+    testbed.node.until_within(limit, &path, "the dispatch is done", |view| view["state"] == "done")
 }
 
 /// Checks that the only delivery has succeeded.
@@ -39,56 +34,53 @@ pub(crate) fn assert_succeeded(done: &Value, uid: &str) {
     }
 }
 
-async fn check_restart(transport: Transport, target: impl Fn(&str) -> Value) {
-    let testbed = Testbed::new(&[]).await;
-    let (supervisor, uid) = start_configured(&testbed, transport).await;
+fn check_restart(transport: Transport, target: impl Fn(&str) -> Value) {
+    let testbed = Testbed::new(&[]);
+    let (supervisor, uid) = start_configured(&testbed, transport);
     let before = supervisor.collector().unwrap();
     let body = json!({"action": {"restart": {}}, "target": target(&uid)});
-    let done = dispatch(&testbed, &body, POLL_TIMEOUT).await;
+    let done = dispatch(&testbed, &body, POLL_TIMEOUT);
     assert_succeeded(&done, &uid);
     let after = supervisor.collector().unwrap();
     assert_ne!(before, after, "the collector is the same process");
-    testbed.wait_applied(&uid, POLL_TIMEOUT).await;
+    testbed.wait_applied(&uid, POLL_TIMEOUT);
     // the instruction is carried out once
     assert_eq!(supervisor.restarts(), 1);
 }
 
-#[tokio::test]
-async fn an_agent_can_be_restarted_by_its_uid() {
-    check_restart(Transport::WebSocket, |uid| json!({"agent": uid})).await;
+#[test]
+fn an_agent_can_be_restarted_by_its_uid() {
+    check_restart(Transport::WebSocket, |uid| json!({"agent": uid}));
 }
 
-#[tokio::test]
-async fn agents_can_be_restarted_by_selector_over_http() {
-    check_restart(Transport::Http, |_| json!({"selector": "env=interop && !gone"})).await;
+#[test]
+fn agents_can_be_restarted_by_selector_over_http() {
+    check_restart(Transport::Http, |_| json!({"selector": "env=interop && !gone"}));
 }
 
 /// If only the start time changes, the server writes it to the Raft log at most once a minute. The new value may
 /// therefore appear well after the restart.
-#[tokio::test]
-async fn a_restart_changes_the_start_time() {
-    let testbed = Testbed::new(&[]).await;
-    let (_supervisor, uid) = start_configured(&testbed, Transport::WebSocket).await;
+#[test]
+fn a_restart_changes_the_start_time() {
+    let testbed = Testbed::new(&[]);
+    let (_supervisor, uid) = start_configured(&testbed, Transport::WebSocket);
     let path = format!("/agents/{uid}/health");
-    let started = testbed.rest().get(&path).await.expect_status(200)["start_time"].take();
+    let started = testbed.node.get(&path)["start_time"].take();
     assert!(started.is_string());
     let body = json!({"action": {"restart": {}}, "target": {"agent": uid}});
-    assert_succeeded(&dispatch(&testbed, &body, TIMEOUT).await, &uid);
-    until("the new start time is available", POLL_TIMEOUT, async || {
-        let health = testbed.rest().get(&path).await.expect_status(200);
-        let text = format!("{started} before, now {health:#}");
-        (health["healthy"] == true && health["start_time"] != started).then_some(()).ok_or(text)
-    })
-    .await;
+    assert_succeeded(&dispatch(&testbed, &body, TIMEOUT), &uid);
+    testbed.node.until_within(POLL_TIMEOUT, &path, "the new start time is available", |health| {
+        health["healthy"] == true && health["start_time"] != started
+    });
 }
 
-#[tokio::test]
-async fn an_unchanged_configuration_can_be_pushed_again() {
-    let testbed = Testbed::new(&[]).await;
-    let (supervisor, uid) = start_configured(&testbed, Transport::WebSocket).await;
+#[test]
+fn an_unchanged_configuration_can_be_pushed_again() {
+    let testbed = Testbed::new(&[]);
+    let (supervisor, uid) = start_configured(&testbed, Transport::WebSocket);
     let collector = supervisor.collector();
     let body = json!({"action": {"push_config": {}}, "target": {"agent": uid}});
-    let done = dispatch(&testbed, &body, PUSH_TIMEOUT).await;
+    let done = dispatch(&testbed, &body, PUSH_TIMEOUT);
     assert_succeeded(&done, &uid);
     // the configuration was offered twice, but it is unchanged, so nothing happens
     assert_eq!(supervisor.offers(), 2);
@@ -97,24 +89,23 @@ async fn an_unchanged_configuration_can_be_pushed_again() {
 
 /// The supervisor reports a configuration as failed if the collector was not healthy in time, although it may be
 /// healthy later.
-#[tokio::test]
-async fn a_failed_configuration_can_be_pushed_again_and_applied() {
-    let testbed = Testbed::new(&[]).await;
+#[test]
+fn a_failed_configuration_can_be_pushed_again_and_applied() {
+    let testbed = Testbed::new(&[]);
     let dir = testbed.client_dir("agent");
-    let mut settings = Settings::new(&testbed.server.opamp, Transport::WebSocket);
+    let mut settings = Settings::new(&testbed.opamp, Transport::WebSocket);
     settings.apply_timeout = "1ms";
     let supervisor = Supervisor::with(&dir, &settings);
-    let agent = testbed.wait_connected(TIMEOUT).await;
+    let agent = testbed.wait_connected(TIMEOUT);
     let uid = agent["instance_uid"].as_str().unwrap();
-    testbed.rest().create_version("edge", &pipeline("first")).await;
-    testbed.rest().assign("edge").await;
-    wait_failed(&testbed, uid, "timeout").await;
-    testbed.wait_effective(uid, "interop.marker: first").await;
+    testbed.deploy(&pipeline("first"));
+    wait_failed(&testbed, uid, "timeout");
+    testbed.wait_effective(uid, "interop.marker: first");
     assert_eq!(supervisor.offers(), 1);
 
     let body = json!({"action": {"push_config": {}}, "target": {"agent": uid}});
-    let done = dispatch(&testbed, &body, PUSH_TIMEOUT).await;
+    let done = dispatch(&testbed, &body, PUSH_TIMEOUT);
     assert_succeeded(&done, uid);
-    testbed.wait_applied(uid, TIMEOUT).await;
+    testbed.wait_applied(uid, TIMEOUT);
     assert_eq!(supervisor.offers(), 2);
 }

@@ -6,14 +6,13 @@
 use std::fs;
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use ampora_test_kit::{Cluster, proxy};
+use serde_json::Value;
 use tempfile::TempDir;
 
 use super::clients::{Supervisor, Transport};
-use super::testbed::pipeline;
-use super::wait::POLL_TIMEOUT;
-use crate::support::cluster::Cluster;
-use crate::support::front;
+use super::testbed::{POLL_TIMEOUT, pipeline};
+use crate::AMPORA;
 
 const SETTINGS: [&str; 2] = ["opamp.auth=open", "opamp.trusted_proxies=127.0.0.1"];
 
@@ -30,14 +29,12 @@ fn owner(view: &Value) -> u64 {
 /// Waits until a node other than `excluded` serves the agent and the agent runs the desired configuration. An
 /// `excluded` of 0 allows any node.
 fn wait_until_managed(cluster: &Cluster, slot: u64, uid: &str, excluded: u64, hash: &str) -> Value {
-    let mut found = Value::Null;
     let path = format!("/agents/{uid}");
-    cluster.until_within(POLL_TIMEOUT, slot, &path, "the agent runs the desired configuration", |view| {
+    let found = cluster[slot].until_within(POLL_TIMEOUT, &path, "the agent runs the desired configuration", |view| {
         let config = &view["config"];
         let runs_config = config["reported_hash"] == hash && config["status"] == "applied";
         let is_served = view["state"] == "connected" && view["owner_node"] != excluded;
-        found = view.clone();
-        (runs_config && is_served && view["health"]["healthy"] == true).then_some(())
+        runs_config && is_served && view["health"]["healthy"] == true
     });
     assert_eq!(found["config"]["drifted"], false, "{found:#}");
     found
@@ -46,7 +43,7 @@ fn wait_until_managed(cluster: &Cluster, slot: u64, uid: &str, excluded: u64, ha
 /// Waits until exactly one agent is listed, and returns its instance UID.
 fn wait_for_only_agent(cluster: &Cluster) -> String {
     let mut uid = String::new();
-    cluster.until(1, "/agents", "one agent is connected", |view| {
+    cluster[1].until("/agents", "one agent is connected", |view| {
         let agents = view["items"].as_array()?;
         let agent = agents.first().filter(|agent| agent["agent_type"] != "")?;
         agent["instance_uid"].as_str()?.clone_into(&mut uid);
@@ -61,45 +58,39 @@ fn check_restart_survives_leader_loss(cluster: &mut Cluster, uid: &str, owner: u
     // send the request to the agent's owner and make another node the leader, so that the owner survives the kill
     let receiver = owner;
     let leader = cluster.other_node(owner);
-    if cluster.leader(owner) != leader {
-        cluster.run(owner, &["cluster", "transfer-leader", &leader.to_string()]);
-        cluster
-            .until(owner, "/cluster", "leadership is transferred", |view| (view["leader_id"] == leader).then_some(()));
+    if cluster[owner].leader() != leader {
+        cluster[owner].run(&["cluster", "transfer-leader", &leader.to_string()]);
+        cluster[owner].until("/cluster", "leadership is transferred", |view| view["leader_id"] == leader);
     }
-    let body = json!({"action": {"restart": {}}, "target": {"agent": uid}});
-    let (status, accepted) = cluster.post(receiver, "/dispatches", &body);
+    let path = cluster[receiver].restart_agent(uid);
     cluster.kill(leader);
-    assert_eq!(status, 202, "{accepted:#}");
-    let path = format!("/dispatches/{}", accepted["id"].as_str().unwrap());
-    let mut done = Value::Null;
-    cluster.until_within(POLL_TIMEOUT, receiver, &path, "the restart is done", |view| {
-        done = view.clone();
-        (view["state"] == "done").then_some(())
-    });
+    let done =
+        cluster[receiver].until_within(POLL_TIMEOUT, &path, "the restart is done", |view| view["state"] == "done");
     assert_eq!(done["counts"]["succeeded"], 1, "{done:#}");
 }
 
 #[test]
 fn a_supervisor_is_managed_while_nodes_are_killed() {
-    let mut cluster = Cluster::three_with(&SETTINGS);
+    let mut cluster = AMPORA.cluster_of_three(&SETTINGS);
     let dir = TempDir::new().unwrap();
-    let (_proxy, proxy_address) = front::haproxy(&cluster, dir.path());
-    let first = cluster.assign_to(1, "edge", SELECTOR, &pipeline("first"));
+    let (_proxy, proxy_address) = proxy::cluster::haproxy(&cluster, dir.path());
+    let first = cluster[1].assign_to("edge", SELECTOR, &pipeline("first"));
     let home = dir.path().join("agent");
     fs::create_dir(&home).unwrap();
     let supervisor = Supervisor::start(&home, &proxy_address.to_string(), Transport::WebSocket);
     let uid = wait_for_only_agent(&cluster);
     let killed = owner(&wait_until_managed(&cluster, 1, &uid, 0, &first));
 
-    let addresses = cluster.kill_in_place(killed);
+    cluster.keep_addresses(killed);
+    cluster.kill(killed);
     let other = cluster.other_node(killed);
-    cluster.write_until(other, "after-kill", FAILOVER_TIMEOUT);
-    let second = cluster.assign_to(other, "edge", SELECTOR, &pipeline("second"));
+    cluster[other].put_group_within(FAILOVER_TIMEOUT, "after-kill");
+    let second = cluster[other].assign_to("edge", SELECTOR, &pipeline("second"));
     let new_owner = owner(&wait_until_managed(&cluster, other, &uid, killed, &second));
     assert_eq!(supervisor.offers(), 2, "each version is offered once");
 
-    cluster.start_in_place(&addresses);
-    cluster.wait_for_three_voters(other);
+    cluster.start_again(killed);
+    cluster[other].wait_for_three_voters();
     let before = supervisor.collector().unwrap();
     check_restart_survives_leader_loss(&mut cluster, &uid, new_owner);
     wait_until_managed(&cluster, new_owner, &uid, 0, &second);

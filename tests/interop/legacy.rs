@@ -5,13 +5,14 @@
 //!
 //! The server must reject it without any effect on other agents.
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+use ampora_test_kit::{TIMEOUT, eventually};
 
 use super::clients::Transport;
 use super::library::{Agent, Library};
 use super::testbed::{Testbed, pipeline};
-use super::wait::{TIMEOUT, until};
 
 const ULID: &str = "01J9ZC3V5M8Q2R4T6W8Y0A2C4E";
 
@@ -43,23 +44,23 @@ fn second_message() -> Vec<u8> {
     [uid, vec![0x10, 2, 0x20, 7], field(5, &[0x08, 1])].concat()
 }
 
-async fn exchange(testbed: &Testbed, request: &[u8], is_complete: impl Fn(&[u8]) -> bool) -> Vec<u8> {
-    let mut stream = TcpStream::connect(&testbed.server.opamp).await.unwrap();
-    stream.write_all(request).await.unwrap();
-    read(&mut stream, is_complete).await
+fn exchange(testbed: &Testbed, request: &[u8], is_complete: impl Fn(&[u8]) -> bool) -> Vec<u8> {
+    let mut stream = TcpStream::connect(&testbed.opamp).unwrap();
+    stream.write_all(request).unwrap();
+    read(&mut stream, is_complete)
 }
 
-async fn read(stream: &mut TcpStream, is_complete: impl Fn(&[u8]) -> bool) -> Vec<u8> {
+fn read(stream: &mut TcpStream, is_complete: impl Fn(&[u8]) -> bool) -> Vec<u8> {
     let mut response = Vec::new();
-    let reading = async {
-        while !is_complete(&response) && response.len() < RESPONSE_BYTES_MAX {
-            if stream.read_buf(&mut response).await.unwrap() == 0 {
-                break;
-            }
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let mut buffer = [0; 1024];
+    while !is_complete(&response) && response.len() < RESPONSE_BYTES_MAX {
+        match stream.read(&mut buffer) {
+            Ok(0) => break,
+            Ok(count) => response.extend(&buffer[..count]),
+            Err(error) => panic!("{error}: {}", String::from_utf8_lossy(&response)),
         }
-    };
-    let reading = tokio::time::timeout(TIMEOUT, reading).await;
-    assert!(reading.is_ok(), "{}", String::from_utf8_lossy(&response));
+    }
     response
 }
 
@@ -77,41 +78,34 @@ fn assert_refused(message: &[u8]) {
     assert!(message.len() < 512, "{} bytes", message.len());
 }
 
-async fn start_healthy_agent(testbed: &Testbed) -> (Agent, String) {
-    testbed.rest().create_version("edge", &pipeline("first")).await;
-    testbed.rest().assign("edge").await;
+fn start_healthy_agent(testbed: &Testbed) -> (Agent, String) {
+    testbed.deploy(&pipeline("first"));
     let dir = testbed.client_dir("agent");
     let transport = Transport::WebSocket;
-    let agent = Agent::start(&dir, &testbed.server.opamp, Library::Go023, transport);
-    let uid = agent.uid().await;
-    agent.wait_listed(testbed).await;
-    agent.wait_applied(testbed, &uid, "first").await;
+    let agent = Agent::start(&dir, &testbed.opamp, Library::Go023, transport);
+    let uid = agent.uid();
+    agent.wait_listed(testbed);
+    agent.wait_applied(testbed, &uid, "first");
     (agent, uid)
 }
 
-async fn assert_agent_unaffected(testbed: &Testbed, refusals: f64, mut agent: Agent, uid: &str) {
-    until("the rejections are counted", TIMEOUT, async || {
-        let rejected = testbed.rest().metric("ampora_opamp_frames_rejected_total");
-        let rejected = rejected.await;
-        let malformed = rejected.iter().any(|(labels, count)| labels.contains("\"malformed\"") && *count == refusals);
-        malformed.then_some(()).ok_or(format!("{rejected:?}"))
-    })
-    .await;
-    assert_eq!(testbed.rest().agents().await.len(), 1);
-    testbed.rest().create_version("edge", &pipeline("second")).await;
-    testbed.rest().assign("edge").await;
-    agent.wait_applied(testbed, uid, "second").await;
+fn assert_agent_unaffected(testbed: &Testbed, refusals: f64, agent: Agent, uid: &str) {
+    let malformed = "ampora_opamp_frames_rejected_total{reason=\"malformed\"}";
+    eventually("the rejections are counted", || testbed.node.metric(malformed) == refusals);
+    assert_eq!(testbed.agents().len(), 1);
+    testbed.deploy(&pipeline("second"));
+    agent.wait_applied(testbed, uid, "second");
     assert_eq!(agent.connects(), 1);
     agent.assert_no_errors();
 }
 
-#[tokio::test]
-async fn a_legacy_client_is_rejected_over_http() {
-    let testbed = Testbed::new(&[]).await;
-    let (agent, uid) = start_healthy_agent(&testbed).await;
+#[test]
+fn a_legacy_client_is_rejected_over_http() {
+    let testbed = Testbed::new(&[]);
+    let (agent, uid) = start_healthy_agent(&testbed);
     // the client continues after any status except 404
     let head = b"HEAD /v1/opamp HTTP/1.1\r\nhost: ampora\r\n\r\n";
-    let response = exchange(&testbed, head, has_complete_head).await;
+    let response = exchange(&testbed, head, has_complete_head);
     let response = String::from_utf8(response).unwrap();
     assert!(response.starts_with("HTTP/1.1 "), "{response}");
     assert!(!response.starts_with("HTTP/1.1 404"), "{response}");
@@ -123,7 +117,7 @@ async fn a_legacy_client_is_rejected_over_http() {
             body.len()
         );
         let request = [post.as_bytes(), &body].concat();
-        let response = exchange(&testbed, &request, |_| false).await;
+        let response = exchange(&testbed, &request, |_| false);
         let head = response.windows(4).position(|window| window == b"\r\n\r\n");
         let (head, message) = response.split_at(head.unwrap() + 4);
         let head = String::from_utf8(head.to_vec()).unwrap().to_lowercase();
@@ -132,18 +126,18 @@ async fn a_legacy_client_is_rejected_over_http() {
         assert!(head.contains(content_type), "{head}");
         assert_refused(message);
     }
-    assert_agent_unaffected(&testbed, REFUSALS, agent, &uid).await;
+    assert_agent_unaffected(&testbed, REFUSALS, agent, &uid);
 }
 
-#[tokio::test]
-async fn a_legacy_client_is_rejected_over_websocket() {
-    let testbed = Testbed::new(&[]).await;
-    let (agent, uid) = start_healthy_agent(&testbed).await;
-    let mut stream = TcpStream::connect(&testbed.server.opamp).await.unwrap();
+#[test]
+fn a_legacy_client_is_rejected_over_websocket() {
+    let testbed = Testbed::new(&[]);
+    let (agent, uid) = start_healthy_agent(&testbed);
+    let mut stream = TcpStream::connect(&testbed.opamp).unwrap();
     let upgrade_request = b"GET /v1/opamp HTTP/1.1\r\nhost: ampora\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
         sec-websocket-version: 13\r\nsec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
-    stream.write_all(upgrade_request).await.unwrap();
-    let upgrade_response = read(&mut stream, has_complete_head).await;
+    stream.write_all(upgrade_request).unwrap();
+    let upgrade_response = read(&mut stream, has_complete_head);
     assert!(upgrade_response.starts_with(b"HTTP/1.1 101"), "{upgrade_response:?}");
 
     for body in [first_message(), second_message()] {
@@ -151,12 +145,12 @@ async fn a_legacy_client_is_rejected_over_websocket() {
         let length = u8::try_from(body.len()).unwrap();
         assert!(length < 126);
         let frame = [&[0x82, 0x80 | length, 0, 0, 0, 0], body.as_slice()].concat();
-        stream.write_all(&frame).await.unwrap();
+        stream.write_all(&frame).unwrap();
         let is_complete = |response: &[u8]| response.len() > 2 && response.len() >= 2 + usize::from(response[1]);
-        let response = read(&mut stream, is_complete).await;
+        let response = read(&mut stream, is_complete);
         assert_eq!(response[0], 0x82, "{response:?}");
         assert_eq!(response[2], 0, "no header: {response:?}");
         assert_refused(&response[3..]);
     }
-    assert_agent_unaffected(&testbed, REFUSALS, agent, &uid).await;
+    assert_agent_unaffected(&testbed, REFUSALS, agent, &uid);
 }

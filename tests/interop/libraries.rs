@@ -1,23 +1,21 @@
 //! Tests of each client library: it reports its state, receives configurations, and keeps its identity when the
 //! server restarts.
 
-use std::cell::Cell;
 use std::time::Duration;
 
+use ampora_test_kit::{Node, Stopwatch, TIMEOUT, eventually, sum_of_samples, within};
 use serde_json::Value;
 
 use super::clients::Transport;
 use super::configurations::wait_failed;
 use super::library::{Agent, Library};
-use super::server::{Server, StoppedServer};
-use super::testbed::{Testbed, pipeline};
-use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
+use super::testbed::{POLL_TIMEOUT, Testbed, pipeline};
 
 /// Number of polls to wait for. A server that wrongly repeats a rejected offer would have done so by then.
 const POLLS: f64 = 3.0;
 
-/// A client counts as idle after this many consecutive checks without a new message.
-const IDLE_CHECKS: u32 = 100;
+/// A client counts as idle after this time without a new message.
+const IDLE_TIME: Duration = Duration::from_secs(5);
 
 /// Time limit for agents that the server has asked to wait for up to a minute.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(150);
@@ -29,21 +27,15 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(6);
 /// Number of attempts to shut down within [`STOP_TIMEOUT`], because a busy machine may stall.
 const STOP_ATTEMPTS: usize = 3;
 
-async fn start(testbed: &Testbed, library: Library, transport: Transport) -> (Agent, String) {
+fn start(testbed: &Testbed, library: Library, transport: Transport) -> (Agent, String) {
     let dir = testbed.client_dir("agent");
-    let agent = Agent::start(&dir, &testbed.server.opamp, library, transport);
-    let uid = agent.uid().await;
+    let agent = Agent::start(&dir, &testbed.opamp, library, transport);
+    let uid = agent.uid();
     (agent, uid)
 }
 
-async fn assign(testbed: &Testbed, yaml: &str) {
-    testbed.rest().create_version("edge", yaml).await;
-    testbed.rest().assign("edge").await;
-}
-
-async fn frames_received(testbed: &Testbed) -> f64 {
-    let counts = testbed.rest().metric("ampora_opamp_frames_received_total");
-    counts.await.into_iter().map(|(_, count)| count).sum()
+fn frames_received(testbed: &Testbed) -> f64 {
+    sum_of_samples(&testbed.node.metrics(), "ampora_opamp_frames_received_total", &[])
 }
 
 fn assert_described(record: &Value, uid: &str, library: Library, transport: Transport) {
@@ -56,107 +48,94 @@ fn assert_described(record: &Value, uid: &str, library: Library, transport: Tran
     assert_eq!(capabilities, library.capabilities());
 }
 
-async fn check_configuration(library: Library, transport: Transport) {
-    let testbed = Testbed::new(&[]).await;
-    let (mut agent, uid) = start(&testbed, library, transport).await;
-    let record = agent.wait_listed(&testbed).await;
+fn check_configuration(library: Library, transport: Transport) {
+    let testbed = Testbed::new(&[]);
+    let (agent, uid) = start(&testbed, library, transport);
+    let record = agent.wait_listed(&testbed);
     assert_described(&record, &uid, library, transport);
     assert_eq!(record["config"]["status"], "unset", "{record:#}");
     for marker in ["first", "second"] {
-        assign(&testbed, &pipeline(marker)).await;
-        agent.wait_applied(&testbed, &uid, marker).await;
+        testbed.deploy(&pipeline(marker));
+        agent.wait_applied(&testbed, &uid, marker);
         if library.capabilities().contains(&"ReportsEffectiveConfig") {
-            testbed.wait_effective(&uid, marker).await;
+            testbed.wait_effective(&uid, marker);
         }
     }
     assert_eq!(agent.offers(), 2);
 
-    assign(&testbed, "refuse-me: true").await;
-    wait_failed(&testbed, &uid, "this agent refuses it").await;
+    testbed.deploy("refuse-me: true");
+    wait_failed(&testbed, &uid, "this agent refuses it");
     if transport == Transport::Http {
-        let received = frames_received(&testbed).await;
-        until("the agent polls", TIMEOUT, async || {
-            let more = frames_received(&testbed).await - received;
+        let received = frames_received(&testbed);
+        eventually("the agent polls", || {
+            let more = frames_received(&testbed) - received;
             (more >= POLLS).then_some(()).ok_or(more.to_string())
-        })
-        .await;
+        });
     }
     assert_eq!(agent.offers(), 3, "a failed configuration was offered again");
-    assign(&testbed, &pipeline("healed")).await;
-    agent.wait_applied(&testbed, &uid, "healed").await;
+    testbed.deploy(&pipeline("healed"));
+    agent.wait_applied(&testbed, &uid, "healed");
     assert_eq!(agent.offers(), 4);
 
     agent.assert_no_errors();
     assert_eq!(agent.failures(), 0);
-    assert_eq!(testbed.rest().rejection_counts().await, (0.0, 0.0));
+    assert_eq!(testbed.rejection_counts(), (0.0, 0.0));
 }
 
-async fn check_server_restart(
-    library: Library,
-    transport: Transport,
-    stop_server: impl AsyncFn(Server) -> StoppedServer,
-) {
-    let mut testbed = Testbed::new(&[]).await;
-    assign(&testbed, &pipeline("first")).await;
-    let (mut agent, uid) = start(&testbed, library, transport).await;
-    agent.wait_listed(&testbed).await;
-    let before = agent.wait_applied(&testbed, &uid, "first").await;
+fn check_server_restart(library: Library, transport: Transport, stop_server: fn(&Node)) {
+    let mut testbed = Testbed::new(&[]);
+    testbed.deploy(&pipeline("first"));
+    let (agent, uid) = start(&testbed, library, transport);
+    agent.wait_listed(&testbed);
+    let before = agent.wait_applied(&testbed, &uid, "first");
     let (offers, connects) = (agent.offers(), agent.connects());
     if agent.is_silent() {
-        wait_until_all_idle(&testbed).await;
+        wait_until_all_idle(&testbed);
     }
 
-    let stopped = stop_server(testbed.server).await;
-    until("the agent reports a failure", TIMEOUT, async || {
-        let failures = agent.failures();
-        (failures > 0).then_some(()).ok_or_else(String::new)
-    })
-    .await;
-    testbed.server = Server::restart(stopped).await;
+    stop_server(&testbed.node);
+    eventually("the agent reports a failure", || agent.failures() > 0);
+    testbed.node.start_again();
     if agent.is_silent() {
-        wait_for_idle_reconnect(&testbed, &agent, connects).await;
+        wait_for_idle_reconnect(&testbed, &agent, connects);
     }
-    let after = testbed
-        .wait_for_agent(&uid, "the agent has reconnected", POLL_TIMEOUT, |after| {
-            after["fence"].as_u64() > before["fence"].as_u64() && after["state"] == "connected"
-        })
-        .await;
+    let after = testbed.wait_for_agent(&uid, "the agent has reconnected", POLL_TIMEOUT, |after| {
+        after["fence"].as_u64() > before["fence"].as_u64() && after["state"] == "connected"
+    });
     for field in ["first_seen", "group", "agent_type", "capabilities"] {
         assert_eq!(after[field], before[field], "{field}");
     }
-    agent.wait_applied(&testbed, &uid, "first").await;
+    agent.wait_applied(&testbed, &uid, "first");
     assert_eq!(agent.offers(), offers, "the current configuration was offered again");
 
-    assign(&testbed, &pipeline("second")).await;
-    agent.wait_applied(&testbed, &uid, "second").await;
-    assert_eq!(testbed.rest().agents().await.len(), 1);
-    assert_eq!(testbed.rest().rejection_counts().await, (0.0, 0.0));
+    testbed.deploy(&pipeline("second"));
+    agent.wait_applied(&testbed, &uid, "second");
+    assert_eq!(testbed.agents().len(), 1);
+    assert_eq!(testbed.rejection_counts(), (0.0, 0.0));
     agent.assert_no_errors();
 }
 
 /// Waits until no agent has sent anything for a while. Otherwise an agent would queue messages during the outage and
 /// send them to the restarted server.
-async fn wait_until_all_idle(testbed: &Testbed) {
-    let received = Cell::new((frames_received(testbed).await, 0));
-    until("all agents are idle", TIMEOUT, async || {
-        let (count, checks) = received.get();
-        let now = frames_received(testbed).await;
-        let checks = if now == count { checks + 1 } else { 0 };
-        received.set((now, checks));
-        (checks >= IDLE_CHECKS).then_some(()).ok_or(now.to_string())
-    })
-    .await;
+fn wait_until_all_idle(testbed: &Testbed) {
+    let (mut count, mut since) = (frames_received(testbed), Stopwatch::now());
+    eventually("all agents are idle", || {
+        let now = frames_received(testbed);
+        if now != count {
+            (count, since) = (now, Stopwatch::now());
+        }
+        since.elapsed() >= IDLE_TIME
+    });
 }
 
 /// Waits until an agent has reconnected and is idle. The server must keep the connection until the agent sends
 /// something.
-async fn wait_for_idle_reconnect(testbed: &Testbed, agent: &Agent, connects: usize) {
-    until("the agent has connected again", POLL_TIMEOUT, async || {
+fn wait_for_idle_reconnect(testbed: &Testbed, agent: &Agent, connects: usize) {
+    within(POLL_TIMEOUT).until("the agent has connected again", || {
         let more = agent.connects() - connects;
-        (more > 0).then_some(()).ok_or_else(String::new)
-    })
-    .await;
-    let agents = testbed.rest().agents().await;
+        more > 0
+    });
+    let agents = testbed.agents();
     assert_ne!(agents[0]["state"], "connected", "{:#}", agents[0]);
     agent.touch();
 }
@@ -165,21 +144,21 @@ async fn wait_for_idle_reconnect(testbed: &Testbed, agent: &Agent, connects: usi
 macro_rules! clients {
     ($($name:ident: $library:ident over $transport:ident;)*) => {$(
         mod $name {
-            use super::{Library, Server, Transport};
+            use super::{Library, Node, Transport};
 
-            #[tokio::test]
-            async fn receives_configurations() {
-                super::check_configuration(Library::$library, Transport::$transport).await;
+            #[test]
+            fn receives_configurations() {
+                super::check_configuration(Library::$library, Transport::$transport);
             }
 
-            #[tokio::test]
-            async fn reconnects_after_a_shutdown_of_the_server() {
-                super::check_server_restart(Library::$library, Transport::$transport, Server::stop).await;
+            #[test]
+            fn reconnects_after_a_shutdown_of_the_server() {
+                super::check_server_restart(Library::$library, Transport::$transport, Node::stop);
             }
 
-            #[tokio::test]
-            async fn reconnects_after_the_server_was_killed() {
-                super::check_server_restart(Library::$library, Transport::$transport, Server::kill).await;
+            #[test]
+            fn reconnects_after_the_server_was_killed() {
+                super::check_server_restart(Library::$library, Transport::$transport, Node::kill);
             }
         }
     )*};
@@ -198,65 +177,63 @@ clients! {
 
 /// Checks that the disconnect message is processed. Python sends it twice. Go sends it once (WebSocket only), and so
 /// does Java (on either transport).
-async fn check_disconnect(library: Library, transport: Transport) {
-    let testbed = Testbed::new(&[]).await;
-    let (agent, uid) = start(&testbed, library, transport).await;
-    agent.wait_listed(&testbed).await;
-    agent.stop().await;
-    testbed.wait_released(&uid).await;
-    assert_eq!(testbed.rest().rejection_counts().await, (0.0, 0.0));
-    assert_eq!(testbed.rest().agents().await.len(), 1);
+fn check_disconnect(library: Library, transport: Transport) {
+    let testbed = Testbed::new(&[]);
+    let (agent, uid) = start(&testbed, library, transport);
+    agent.wait_listed(&testbed);
+    agent.stop();
+    testbed.wait_released(&uid);
+    assert_eq!(testbed.rejection_counts(), (0.0, 0.0));
+    assert_eq!(testbed.agents().len(), 1);
 }
 
-#[tokio::test]
-async fn the_disconnect_message_from_go_is_processed() {
-    check_disconnect(Library::Go023, Transport::WebSocket).await;
+#[test]
+fn the_disconnect_message_from_go_is_processed() {
+    check_disconnect(Library::Go023, Transport::WebSocket);
 }
 
-#[tokio::test]
-async fn both_disconnect_messages_from_python_are_processed() {
-    check_disconnect(Library::Python, Transport::Http).await;
+#[test]
+fn both_disconnect_messages_from_python_are_processed() {
+    check_disconnect(Library::Python, Transport::Http);
 }
 
-#[tokio::test]
-async fn the_disconnect_message_from_java_is_processed() {
-    check_disconnect(Library::Java, Transport::WebSocket).await;
+#[test]
+fn the_disconnect_message_from_java_is_processed() {
+    check_disconnect(Library::Java, Transport::WebSocket);
 }
 
-#[tokio::test]
-async fn the_disconnect_message_from_java_is_processed_over_http() {
-    check_disconnect(Library::Java, Transport::Http).await;
+#[test]
+fn the_disconnect_message_from_java_is_processed_over_http() {
+    check_disconnect(Library::Java, Transport::Http);
 }
 
 /// The Java client loses its first message over WebSocket, and the next one has no description.
 ///
 /// The agent is neither listed nor configured until it reports its description with the following message.
-#[tokio::test]
-async fn a_java_agent_is_served_once_it_has_reported_its_description() {
-    let testbed = Testbed::new(&[]).await;
-    assign(&testbed, &pipeline("first")).await;
-    let (agent, uid) = start(&testbed, Library::Java, Transport::WebSocket).await;
-    until("the agent is counted as undescribed", TIMEOUT, async || {
-        let counts = testbed.rest().metric("ampora_agents_undescribed").await;
-        let is_counted = counts.iter().any(|(_, count)| *count > 0.0);
-        is_counted.then_some(()).ok_or_else(String::new)
-    })
-    .await;
-    assert!(testbed.rest().agents().await.is_empty());
-    agent.wait_listed(&testbed).await;
-    let record = agent.wait_applied(&testbed, &uid, "first").await;
+#[test]
+fn a_java_agent_is_served_once_it_has_reported_its_description() {
+    let testbed = Testbed::new(&[]);
+    testbed.deploy(&pipeline("first"));
+    let (agent, uid) = start(&testbed, Library::Java, Transport::WebSocket);
+    eventually("the agent is counted as undescribed", || {
+        sum_of_samples(&testbed.node.metrics(), "ampora_agents_undescribed", &[]) > 0.0
+    });
+    assert!(testbed.agents().is_empty());
+    agent.wait_listed(&testbed);
+    let record = agent.wait_applied(&testbed, &uid, "first");
     assert_described(&record, &uid, Library::Java, Transport::WebSocket);
 }
 
 /// The Java client never answers a Close frame. A shutdown of the server must not wait for it.
-#[tokio::test]
-async fn a_shutdown_does_not_wait_for_the_response_to_a_close_frame() {
+#[test]
+fn a_shutdown_does_not_wait_for_the_response_to_a_close_frame() {
     for _ in 0..STOP_ATTEMPTS {
-        let testbed = Testbed::new(&[]).await;
-        let (agent, _) = start(&testbed, Library::Java, Transport::WebSocket).await;
-        agent.wait_listed(&testbed).await;
-        let stopped = tokio::time::timeout(STOP_TIMEOUT, testbed.server.stop());
-        if stopped.await.is_ok() {
+        let testbed = Testbed::new(&[]);
+        let (agent, _) = start(&testbed, Library::Java, Transport::WebSocket);
+        agent.wait_listed(&testbed);
+        let began = Stopwatch::now();
+        testbed.node.stop();
+        if began.elapsed() < STOP_TIMEOUT {
             return;
         }
     }
@@ -265,12 +242,12 @@ async fn a_shutdown_does_not_wait_for_the_response_to_a_close_frame() {
 
 /// Agents above the limit receive UNAVAILABLE in a message. They retry after the delay that the server or their library
 /// sets, and are accepted when another agent has left.
-#[tokio::test]
-async fn agents_above_the_limit_are_accepted_when_another_agent_has_left() {
-    let mut testbed = Testbed::new(&["agents.max=1"]).await;
-    assign(&testbed, &pipeline("first")).await;
-    let (_first, first) = start(&testbed, Library::Go023, Transport::WebSocket).await;
-    testbed.wait_connected(TIMEOUT).await;
+#[test]
+fn agents_above_the_limit_are_accepted_when_another_agent_has_left() {
+    let mut testbed = Testbed::new(&["agents.max=1"]);
+    testbed.deploy(&pipeline("first"));
+    let (_first, first) = start(&testbed, Library::Go023, Transport::WebSocket);
+    testbed.wait_connected(TIMEOUT);
     let mut rejected_agents = Vec::new();
     for (library, transport) in [
         (Library::Go025, Transport::Http),
@@ -280,29 +257,26 @@ async fn agents_above_the_limit_are_accepted_when_another_agent_has_left() {
         (Library::Java, Transport::Http),
     ] {
         let dir = testbed.client_dir(&format!("{}-{}", library.name(), transport.name()));
-        let agent = Agent::start_with_short_interval(&dir, &testbed.server.opamp, library, transport);
-        until("the agent is rejected", TIMEOUT, async || {
-            let refusals = agent.refusals();
-            (refusals > 0).then_some(()).ok_or_else(String::new)
-        })
-        .await;
-        let uid = agent.uid().await;
+        let agent = Agent::start_with_short_interval(&dir, &testbed.opamp, library, transport);
+        eventually("the agent is rejected", || agent.refusals() > 0);
+        let uid = agent.uid();
         rejected_agents.push((agent, uid));
     }
-    let listed = testbed.rest().agents().await;
+    let listed = testbed.agents();
     assert_eq!(listed.len(), 1, "{listed:#?}");
     assert_eq!(listed[0]["instance_uid"], first);
-    let (other_rejections, _) = testbed.rest().rejection_counts().await;
+    let (other_rejections, _) = testbed.rejection_counts();
     assert_eq!(other_rejections, 0.0);
 
-    testbed.server = Server::restart(testbed.server.stop().await.with(&[])).await;
+    testbed.node.stop();
+    testbed.node.settings.pop();
+    testbed.node.start_again();
     for (agent, uid) in &rejected_agents {
-        until("the agent is listed", ADMISSION_TIMEOUT, async || {
-            let agents = testbed.rest().agents().await;
+        within(ADMISSION_TIMEOUT).until("the agent is listed", || {
+            let agents = testbed.agents();
             let is_listed = agents.iter().any(|record| record["instance_uid"] == uid.as_str());
             is_listed.then_some(()).ok_or(format!("{agents:#?}"))
-        })
-        .await;
-        agent.wait_applied(&testbed, uid, "first").await;
+        });
+        agent.wait_applied(&testbed, uid, "first");
     }
 }

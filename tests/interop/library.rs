@@ -5,13 +5,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use nix::sys::signal::Signal;
+use ampora_test_kit::{Process, Signal, TIMEOUT, eventually};
 use serde_json::Value;
 
 use super::clients::{Transport, build};
-use super::process::Process;
-use super::testbed::Testbed;
-use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
+use super::testbed::{POLL_TIMEOUT, Testbed};
 
 /// A version of a client library.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,8 +89,8 @@ impl Agent {
         let name = library.name();
         let program = build(name).join(name);
         let endpoint = format!("{scheme}://{opamp}/v1/opamp");
-        let arguments = [&[endpoint.as_str(), name], extra_args].concat();
-        let process = Process::start("agent", &program, &arguments, dir);
+        let process =
+            Process::with_children(dir, "agent", &[&[program.to_str().unwrap(), &endpoint, name], extra_args].concat());
         Self::from_process(process, dir, library, transport)
     }
 
@@ -106,8 +104,7 @@ impl Agent {
         let program = build(name).join(name).display().to_string();
         let endpoint = format!("{scheme}://{opamp}/v1/opamp");
         let ca_variable = format!("SSL_CERT_FILE={}", authority.display());
-        let arguments = [ca_variable.as_str(), &program, &endpoint, name];
-        let process = Process::start("agent", Path::new("env"), &arguments, dir);
+        let process = Process::with_children(dir, "agent", &[&ca_variable, &program, &endpoint, name]);
         Self::from_process(process, dir, Library::Go023, transport)
     }
 
@@ -121,13 +118,12 @@ impl Agent {
     }
 
     /// Returns the instance UID that the agent has chosen, in the format of the REST API.
-    pub(crate) async fn uid(&self) -> String {
-        let uid = until("the agent has printed its UID", TIMEOUT, async || {
-            let printed = self.process.output();
+    pub(crate) fn uid(&self) -> String {
+        let uid = eventually("the agent has printed its UID", || {
+            let printed = self.process.log();
             let uid = printed.lines().find_map(|line| line.strip_prefix("uid "));
             uid.map(|uid| uid.replace('-', "")).ok_or(printed)
         });
-        let uid = uid.await;
         let groups = [0..8, 8..12, 12..16, 16..20, 20..32];
         groups.map(|group| uid[group].to_owned()).join("-")
     }
@@ -154,7 +150,7 @@ impl Agent {
 
     /// Returns how often the server has reported that it is unavailable.
     pub(crate) fn refusals(&self) -> usize {
-        let printed = self.process.output();
+        let printed = self.process.log();
         let lines = printed.lines().filter(|line| {
             let line = line.to_lowercase();
             line.contains("unavailable") || line.starts_with("error ")
@@ -168,14 +164,14 @@ impl Agent {
     }
 
     fn count_lines_starting_with(&self, prefix: &str) -> usize {
-        let printed = self.process.output();
+        let printed = self.process.log();
         printed.lines().filter(|line| line.starts_with(prefix)).count()
     }
 
     /// Checks that the agent is running, has kept its instance UID and has received no error.
-    pub(crate) fn assert_no_errors(&mut self) {
+    pub(crate) fn assert_no_errors(&self) {
         self.process.assert_running();
-        let printed = self.process.output();
+        let printed = self.process.log();
         for word in ["rekeyed ", "error ", "cannot start "] {
             let received = printed.lines().any(|line| line.starts_with(word));
             assert!(!received, "{:?}: {word}\n{printed}", self.library);
@@ -183,21 +179,20 @@ impl Agent {
     }
 
     /// Waits until the server lists the agent as connected, and returns its record.
-    pub(crate) async fn wait_listed(&self, testbed: &Testbed) -> Value {
+    pub(crate) fn wait_listed(&self, testbed: &Testbed) -> Value {
         if self.is_silent() {
-            until("the agent is connected", TIMEOUT, async || {
+            eventually("the agent is connected", || {
                 let connects = self.connects();
-                (connects > 0).then_some(()).ok_or_else(|| self.process.output())
-            })
-            .await;
+                (connects > 0).then_some(()).ok_or_else(|| self.process.log())
+            });
             self.touch();
         }
-        testbed.wait_connected(TIMEOUT).await
+        testbed.wait_connected(TIMEOUT)
     }
 
     /// Waits until the server reports that the agent runs the desired configuration, and the agent's own copy contains
     /// `marker`.
-    pub(crate) async fn wait_applied(&self, testbed: &Testbed, uid: &str, marker: &str) -> Value {
+    pub(crate) fn wait_applied(&self, testbed: &Testbed, uid: &str, marker: &str) -> Value {
         let is_applied = |agent: &Value| {
             let config = &agent["config"];
             self.applied_config().contains(marker)
@@ -206,12 +201,12 @@ impl Agent {
                 && config["reported_hash"] == config["desired_hash"]
                 && config["drifted"] == false
         };
-        testbed.wait_for_agent(uid, "the configuration is applied", POLL_TIMEOUT, is_applied).await
+        testbed.wait_for_agent(uid, "the configuration is applied", POLL_TIMEOUT, is_applied)
     }
 
     /// Shuts the agent down.
-    pub(crate) async fn stop(self) {
-        self.process.signal(Signal::SIGINT);
-        self.process.wait_for_exit().await;
+    pub(crate) fn stop(self) {
+        self.process.signal(Signal::INT);
+        self.process.wait_for_exit();
     }
 }

@@ -1,26 +1,30 @@
-//! The environment of a test: a directory with a server, and functions that wait for the state of agents.
+//! The environment of a test: a directory with a node, and functions that wait for the state of agents.
 
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use serde_json::Value;
+use ampora_test_kit::{Node, TIMEOUT, free_port, sum_of_samples, within};
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::rest::Rest;
-use super::server::Server;
-use super::wait::{POLL_TIMEOUT, TIMEOUT, until};
+use crate::AMPORA;
 
-/// A running server, and a directory for the files of its clients.
+/// Time limit for conditions that depend on the next poll of a supervisor over HTTP, which comes every 30 s.
+pub(crate) const POLL_TIMEOUT: Duration = Duration::from_secs(105);
+
+/// A running node, and a directory for the files of its clients.
 #[derive(Debug)]
 pub(crate) struct Testbed {
-    pub(crate) server: Server,
-    pub(crate) dir: TestDir,
+    pub(crate) node: Node,
+    /// The address for agents, `host:port`. It stays the same after a restart.
+    pub(crate) opamp: String,
+    dir: TestDir,
 }
 
 /// A directory that is kept if the test fails. It contains the logs of all processes.
 #[derive(Debug)]
-pub(crate) struct TestDir(TempDir);
+struct TestDir(TempDir);
 
 impl Drop for TestDir {
     fn drop(&mut self) {
@@ -32,14 +36,16 @@ impl Drop for TestDir {
 }
 
 impl Testbed {
-    pub(crate) async fn new(settings: &[&str]) -> Self {
+    pub(crate) fn new(settings: &[&str]) -> Self {
         let dir = TempDir::with_prefix_in("interop-", env!("CARGO_TARGET_TMPDIR")).unwrap();
         let dir = TestDir(dir);
         // A version that fails on the only agent of a group is rolled back after this time. The long timeout keeps such
         // a rollback from interfering with the tests.
-        let settings = [&["rollout.confirm_timeout_seconds=600"], settings].concat();
-        let server = Server::start(dir.0.path(), &settings).await;
-        Self { server, dir }
+        let timeout = "rollout.confirm_timeout_seconds=600";
+        // An ephemeral port could be taken while the node restarts.
+        let opamp = format!("127.0.0.1:{}", free_port());
+        let node = AMPORA.start_in(dir.0.path(), &[&[timeout, &format!("opamp.listen={opamp}")], settings].concat());
+        Self { node, opamp, dir }
     }
 
     /// Creates a directory for a client.
@@ -49,14 +55,44 @@ impl Testbed {
         dir
     }
 
-    pub(crate) fn rest(&self) -> &Rest {
-        &self.server.rest
+    /// Assigns the newest version of `edge` to all agents. Returns their group.
+    pub(crate) fn assign(&self) -> Value {
+        let group =
+            json!({"selector": "*", "configuration": {"name": "edge"}, "pace": "all-at-once", "allow_missing": true});
+        self.node.put("/groups/everyone", &group).expect_success()
+    }
+
+    /// Creates the next version of `edge`, and assigns it to all agents.
+    pub(crate) fn deploy(&self, yaml: &str) {
+        self.node.create_version("edge", yaml);
+        self.assign();
+    }
+
+    pub(crate) fn agents(&self) -> Vec<Value> {
+        self.node.get("/agents")["items"].as_array().unwrap().clone()
+    }
+
+    pub(crate) fn agent(&self, uid: &str) -> Value {
+        self.node.get(&format!("/agents/{uid}"))
+    }
+
+    /// Returns two counts of rejected messages: those with any reason except `overload`, and those with `overload`.
+    pub(crate) fn rejection_counts(&self) -> (f64, f64) {
+        let metrics = self.node.metrics();
+        let count = |labels| sum_of_samples(&metrics, "ampora_opamp_frames_rejected_total", labels);
+        let overload = count(&["\"overload\""]);
+        (count(&[]) - overload, overload)
+    }
+
+    /// Returns the log messages about rejected agents.
+    pub(crate) fn refusals(&self) -> Vec<String> {
+        self.node.log().lines().filter(|line| line.contains("an agent was refused")).map(str::to_owned).collect()
     }
 
     /// Waits until there is exactly one agent, which is connected and has reported its description, and returns it.
-    pub(crate) async fn wait_connected(&self, within: Duration) -> Value {
-        until("one agent is connected", within, async || {
-            let mut agents = self.rest().agents().await;
+    pub(crate) fn wait_connected(&self, limit: Duration) -> Value {
+        within(limit).until("one agent is connected", || {
+            let mut agents = self.agents();
             match agents.pop() {
                 Some(agent) if agents.is_empty() && agent["state"] == "connected" && agent["agent_type"] != "" => {
                     Ok(agent)
@@ -64,44 +100,36 @@ impl Testbed {
                 last => Err(format!("{last:#?} and {} others", agents.len())),
             }
         })
-        .await
     }
 
     /// Waits until an agent has the expected state and returns it.
-    pub(crate) async fn wait_for_agent(
+    pub(crate) fn wait_for_agent(
         &self,
         uid: &str,
         what: &str,
-        within: Duration,
+        limit: Duration,
         condition: impl Fn(&Value) -> bool,
     ) -> Value {
-        until(what, within, async || {
-            let agent = self.rest().agent(uid).await;
-            if condition(&agent) { Ok(agent) } else { Err(format!("{agent:#}")) }
-        })
-        .await
+        self.node.until_within(limit, &format!("/agents/{uid}"), what, condition)
     }
 
     /// Waits until an agent has disconnected and no node owns its session, and returns it. The session is released
     /// through the Raft log shortly after the disconnect.
-    pub(crate) async fn wait_released(&self, uid: &str) -> Value {
+    pub(crate) fn wait_released(&self, uid: &str) -> Value {
         self.wait_for_agent(uid, "the agent is gone", TIMEOUT, |agent| {
             agent["state"] == "disconnected" && agent["owner_node"].is_null()
         })
-        .await
     }
 
     /// Waits until an agent runs the desired configuration and is healthy, and returns it.
-    pub(crate) async fn wait_applied(&self, uid: &str, within: Duration) -> Value {
-        let agent = self
-            .wait_for_agent(uid, "the configuration is applied", within, |agent| {
-                let config = &agent["config"];
-                config["status"] == "applied"
-                    && config["desired_hash"].is_string()
-                    && config["reported_hash"] == config["desired_hash"]
-                    && agent["health"]["healthy"] == true
-            })
-            .await;
+    pub(crate) fn wait_applied(&self, uid: &str, limit: Duration) -> Value {
+        let agent = self.wait_for_agent(uid, "the configuration is applied", limit, |agent| {
+            let config = &agent["config"];
+            config["status"] == "applied"
+                && config["desired_hash"].is_string()
+                && config["reported_hash"] == config["desired_hash"]
+                && agent["health"]["healthy"] == true
+        });
         let config = &agent["config"];
         assert_eq!(config["drifted"], false, "{agent:#}");
         assert_eq!(config["why"], "current", "{agent:#}");
@@ -110,18 +138,16 @@ impl Testbed {
     }
 
     /// Waits until the effective configuration of an agent contains `text`, and returns it.
-    pub(crate) async fn wait_effective(&self, uid: &str, text: &str) -> String {
+    pub(crate) fn wait_effective(&self, uid: &str, text: &str) -> String {
         let path = format!("/agents/{uid}/effective-config");
-        let body = until("the effective configuration contains the text", POLL_TIMEOUT, async || {
-            let response = self.rest().get(&path).await;
-            let response = response.try_status(200)?;
+        let mut body = String::new();
+        self.node.until_within(POLL_TIMEOUT, &path, "the effective configuration contains the text", |response| {
             assert_eq!(response["redacted"], true);
-            let files = response["files"].as_array().unwrap();
-            let bodies = files.iter().map(|file| file["body"].as_str().unwrap());
-            let body = join_attributes(&bodies.collect::<Vec<_>>().join("\n"));
-            body.contains(text).then_some(body.clone()).ok_or(body)
+            let bodies = response["files"].as_array().unwrap().iter().map(|file| file["body"].as_str().unwrap());
+            body = join_attributes(&bodies.collect::<Vec<_>>().join("\n"));
+            body.contains(text)
         });
-        body.await
+        body
     }
 }
 

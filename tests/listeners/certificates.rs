@@ -5,7 +5,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use ampora_test_kit::Node;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, date_time_ymd};
+
+use crate::AMPORA;
 
 /// A certificate authority.
 pub(crate) struct Authority {
@@ -57,9 +60,8 @@ pub(crate) struct Home {
 }
 
 /// Returns the TLS settings of a listener whose files are in the home directory.
-pub(crate) fn tls_args(listener: &str) -> [String; 4] {
-    let set = |key| format!("{listener}.tls.{key}_file={key}.pem");
-    ["--set".to_owned(), set("cert"), "--set".to_owned(), set("key")]
+pub(crate) fn tls_settings(listener: &str) -> [String; 2] {
+    ["cert", "key"].map(|key| format!("{listener}.tls.{key}_file={key}.pem"))
 }
 
 impl Home {
@@ -90,9 +92,9 @@ impl Home {
     }
 
     /// Starts a node in this directory, with TLS enabled on the named `listeners`.
-    pub(crate) fn start(&self, listeners: &[&str], extra_args: &[&str]) -> crate::support::Node {
-        let tls: Vec<String> = listeners.iter().flat_map(|listener| tls_args(listener)).collect();
-        let args: Vec<&str> = tls.iter().map(String::as_str).chain(extra_args.iter().copied()).collect();
-        crate::support::start_in(self.dir(), &args)
+    pub(crate) fn start(&self, listeners: &[&str], settings: &[&str]) -> Node {
+        let tls: Vec<String> = listeners.iter().flat_map(|listener| tls_settings(listener)).collect();
+        let settings: Vec<&str> = tls.iter().map(String::as_str).chain(settings.iter().copied()).collect();
+        AMPORA.start_in(self.dir(), &settings)
     }
 }

@@ -3,10 +3,10 @@
 use std::{
     net::{IpAddr, SocketAddr},
     sync::Arc,
-    time::Duration,
 };
 
 use ampora_proto::wire;
+use ampora_test_kit::TIMEOUT;
 use futures_util::{SinkExt, StreamExt};
 use prost::Message as _;
 use reqwest::{Certificate, Client, ClientBuilder, Response};
@@ -24,9 +24,6 @@ use tokio_tungstenite::{
     WebSocketStream, client_async,
     tungstenite::{Error, Message},
 };
-
-/// Time limit for all operations, generous enough for a busy machine.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns the encoded first message of an agent whose instance UID is the byte `number` repeated 16 times.
 pub(crate) fn first_message(number: u8) -> Vec<u8> {
@@ -143,12 +140,4 @@ pub(crate) async fn send_raw(endpoint: SocketAddr, bytes: &[u8]) -> String {
     let end = timeout(TIMEOUT, tcp.read_to_end(&mut response)).await;
     drop(end.unwrap());
     String::from_utf8_lossy(&response).into_owned()
-}
-
-/// Returns the value of a sample in `/metrics`.
-pub(crate) async fn metric(client: &Client, admin: &str, sample: &str) -> Option<f64> {
-    let text = client.get(format!("{admin}/metrics")).send().await.unwrap();
-    let text = text.text().await.unwrap();
-    let line = text.lines().find(|line| line.starts_with(sample))?;
-    line.rsplit(' ').next()?.parse().ok()
 }

@@ -3,18 +3,12 @@
 use std::path::Path;
 
 use super::certificates::{Authority, Home};
-use crate::support::{Node, ampora};
-
-/// Returns the exit code and the output of a command.
-fn output(dir: &Path, args: &[&str]) -> (Option<i32>, String) {
-    let output = ampora(dir).args(args).output().unwrap();
-    let printed = [output.stdout, output.stderr].concat();
-    (output.status.code(), String::from_utf8(printed).unwrap())
-}
+use crate::AMPORA;
 
 /// Returns the output of a command as `Ok` if it succeeded, otherwise as `Err`.
 fn run(dir: &Path, args: &[&str]) -> Result<String, String> {
-    match output(dir, args) {
+    let output = AMPORA.run(dir, args);
+    match (output.code, output.printed()) {
         (Some(0), printed) => Ok(printed),
         (code, printed) => {
             assert_eq!(code, Some(1), "{printed}");
@@ -23,36 +17,33 @@ fn run(dir: &Path, args: &[&str]) -> Result<String, String> {
     }
 }
 
-fn remote_args<'a>(node: &'a Node, extra_args: &[&'a str]) -> Vec<&'a str> {
-    let command = ["agents", "list", "--url", &node.admin_url];
-    [&command[..], &["--token", &node.token], extra_args].concat()
-}
-
 #[test]
 fn the_local_node_is_trusted_automatically_and_remote_nodes_need_a_ca_file() {
     let home = Home::new();
     let node = home.start(&["admin"], &[]);
+    let url = node.admin_url();
+    let remote_args = ["agents", "list", "--url", &url, "--token", &node.token];
     let local_args = ["agents", "list", "--data-dir", "data"];
     assert!(run(home.dir(), &local_args).unwrap().starts_with("no agents\n"));
     let status = run(home.dir(), &["status", "--data-dir", "data"]).unwrap();
     assert!(status.contains("status   ok\n"), "{status}");
 
     let other_dir = tempfile::tempdir().unwrap();
-    let untrusted = run(other_dir.path(), &remote_args(&node, &[])).unwrap_err();
+    let untrusted = run(other_dir.path(), &remote_args).unwrap_err();
     assert!(
         untrusted.contains("presents a certificate that is not trusted") && untrusted.contains("--ca-file"),
         "{untrusted}"
     );
     let file = home.path("ca.pem").display().to_string();
-    let trusted = remote_args(&node, &["--ca-file", &file]);
+    let trusted = [&remote_args[..], &["--ca-file", &file]].concat();
     assert!(run(other_dir.path(), &trusted).unwrap().starts_with("no agents\n"));
-    let mut by_variable = ampora(other_dir.path());
-    by_variable.args(remote_args(&node, &[])).env("AMPORA_CA_FILE", &file);
+    let mut by_variable = AMPORA.command(other_dir.path());
+    by_variable.args(remote_args).env("AMPORA_CA_FILE", &file);
     assert!(by_variable.output().unwrap().status.success());
     std::fs::write(other_dir.path().join("other.pem"), Authority::new().pem).unwrap();
-    let wrong = remote_args(&node, &["--ca-file", "other.pem"]);
+    let wrong = [&remote_args[..], &["--ca-file", "other.pem"]].concat();
     assert!(run(other_dir.path(), &wrong).unwrap_err().contains("not trusted"));
-    let missing = remote_args(&node, &["--ca-file", "none.pem"]);
+    let missing = [&remote_args[..], &["--ca-file", "none.pem"]].concat();
     let printed = run(other_dir.path(), &missing).unwrap_err();
     assert!(printed.contains("cannot read none.pem: No such file"), "{printed}");
 
@@ -66,7 +57,7 @@ fn the_local_node_is_trusted_automatically_and_remote_nodes_need_a_ca_file() {
 #[test]
 fn a_client_certificate_is_sent_if_the_server_requests_one() {
     let home = Home::new();
-    let node = home.start(&["admin"], &["--set", "admin.tls.client_ca_file=ca.pem"]);
+    let node = home.start(&["admin"], &["admin.tls.client_ca_file=ca.pem"]);
     let local_args = ["agents", "list", "--data-dir", "data"];
     assert!(run(home.dir(), &local_args).is_err());
     let pair = home.authority.sign(2040);

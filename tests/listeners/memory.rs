@@ -1,13 +1,14 @@
 //! Admission of agents near `node.memory_limit_bytes`.
 
+use ampora_test_kit::{Node, TIMEOUT};
 use reqwest::{Client, Response};
 
-use super::clients::{TIMEOUT, first_message, poll};
-use crate::support::{Node, eventually, start};
+use super::clients::{first_message, poll};
+use crate::AMPORA;
 
 /// Starts a node with a memory limit, and sends the first message of an agent to it.
 async fn first_poll(limit_bytes: u64) -> (Node, Response) {
-    let node = start(&["--set", &format!("node.memory_limit_bytes={limit_bytes}")]);
+    let node = AMPORA.start(&[&format!("node.memory_limit_bytes={limit_bytes}")]);
     let client = Client::builder().no_proxy().timeout(TIMEOUT);
     let url = format!("http://{}", node.opamp_addr);
     let response = poll(&client.build().unwrap(), &url, first_message(1), &[]).await;
@@ -23,8 +24,5 @@ async fn agents_are_refused_only_near_the_memory_limit() {
     let (node, response) = first_poll(64 << 20).await;
     assert_eq!(response.status(), 503);
     assert!(response.headers().contains_key("retry-after"));
-    eventually("the warning", TIMEOUT, || {
-        let is_logged = node.log().contains("close to node.memory_limit_bytes");
-        is_logged.then_some(())
-    });
+    node.wait_for_log("close to node.memory_limit_bytes");
 }

@@ -1,14 +1,14 @@
 //! The separate listener for probes and metrics.
 
+use ampora_test_kit::TIMEOUT;
 use reqwest::Client;
 use serde_json::Value;
 
-use super::clients::TIMEOUT;
-use crate::support::start;
+use crate::AMPORA;
 
 #[tokio::test]
 async fn probes_and_metrics_move_to_their_own_listener() {
-    let node = start(&["--set", "metrics.listen=127.0.0.1:0"]);
+    let node = AMPORA.start(&["metrics.listen=127.0.0.1:0"]);
     let running = std::fs::read(node.data_dir().join("node.json")).unwrap();
     let running: Value = serde_json::from_slice(&running).unwrap();
     let metrics_url = format!("http://{}", running["metrics_address"].as_str().unwrap());
@@ -22,21 +22,17 @@ async fn probes_and_metrics_move_to_their_own_listener() {
 
     for path in ["/metrics", "/health/live", "/health/startup"] {
         assert_eq!(get(&metrics_url, path).await.0, 200, "{path}");
-        let (status, body) = get(&node.admin_url, path).await;
+        let (status, body) = get(&node.admin_url(), path).await;
         assert_eq!(status, 404, "{path}");
         assert!(body.contains("metrics.listen"), "{body}");
     }
     // The metrics listener has no TLS, so it must serve neither the API nor the dashboard.
     for path in ["/api/v1/cluster", "/api/docs", "/"] {
         assert_eq!(get(&metrics_url, path).await.0, 404, "{path}");
-        assert_eq!(get(&node.admin_url, path).await.0, 200, "{path}");
+        assert_eq!(get(&node.admin_url(), path).await.0, 200, "{path}");
     }
-    let mut status = node.ampora();
-    status.args(["status", "--data-dir", "data"]);
-    let output = status.output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    let printed = String::from_utf8(output.stdout).unwrap();
+    let printed = AMPORA.run(node.home(), &["status", "--data-dir", "data"]).succeeded();
     assert!(!printed.contains("returned no report"), "{printed}");
-    let anonymous = client.get(format!("{}/health/ready", node.admin_url));
+    let anonymous = client.get(format!("{}/health/ready", node.admin_url()));
     assert_eq!(anonymous.send().await.unwrap().status(), 401);
 }

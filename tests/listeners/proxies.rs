@@ -1,23 +1,18 @@
 //! Tests how the client address of a request is determined. Trusted proxies may set it with `X-Forwarded-For` or the
 //! PROXY protocol; other clients may not.
 
-use std::net::SocketAddr;
-
+use ampora_test_kit::{Node, eventually};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::certificates::Home;
-use super::clients::{TIMEOUT, connect_tls, first_message, http_client, poll, send_raw, tls_config};
-use crate::support::{Node, eventually, start};
+use super::clients::{connect_tls, first_message, http_client, poll, send_raw, tls_config};
+use crate::AMPORA;
 
-const TRUST_PROXIES: [&str; 8] = [
-    "--set",
+const TRUST_PROXIES: [&str; 4] = [
     "opamp.auth=open",
-    "--set",
     "admin.hosts=x",
-    "--set",
     "opamp.trusted_proxies=127.0.0.0/8,198.51.100.0/24",
-    "--set",
     "admin.trusted_proxies=127.0.0.1",
 ];
 
@@ -32,11 +27,6 @@ fn proxy_v2() -> Vec<u8> {
     header
 }
 
-fn admin_addr(node: &Node) -> SocketAddr {
-    let url = node.admin_url.split_once("://").unwrap().1;
-    url.parse().unwrap()
-}
-
 /// Returns a request that is rejected and that can be found in the log by its ID.
 fn request_with_id(id: &str, extra_headers: &str) -> Vec<u8> {
     format!(
@@ -47,7 +37,7 @@ fn request_with_id(id: &str, extra_headers: &str) -> Vec<u8> {
 
 /// Returns the client address that was logged for the request with this ID.
 pub(crate) fn logged_client_address(node: &Node, id: &str) -> String {
-    let line = eventually("the request in the log", TIMEOUT, || {
+    let line = eventually("the request in the log", || {
         let log = node.log();
         let line = log.lines().find(|line| line.contains(id));
         line.map(str::to_owned)
@@ -59,18 +49,18 @@ pub(crate) fn logged_client_address(node: &Node, id: &str) -> String {
 
 /// Waits until the log contains a message about this client of the agent listener.
 pub(crate) fn wait_for_client_log(node: &Node, client: &str, expected_text: &str) {
-    eventually(client, TIMEOUT, || {
+    eventually(client, || {
         let log = node.log();
         let mut lines = log.lines().filter(|line| line.contains(expected_text));
         let address_field = format!("\"client.address\":\"{client}\"");
-        lines.any(|line| line.contains(&address_field)).then_some(())
+        lines.any(|line| line.contains(&address_field))
     });
 }
 
 #[tokio::test]
 async fn the_address_of_an_operator_behind_a_trusted_proxy_is_logged() {
-    let node = start(&TRUST_PROXIES);
-    let endpoint = admin_addr(&node);
+    let node = AMPORA.start(&TRUST_PROXIES);
+    let endpoint = node.admin_addr;
     let forwarded = "x-forwarded-for: 203.0.113.1, 192.0.2.8\r\n";
     for (id, proxy_header, extra_headers, client) in [
         ("id-direct", Vec::new(), "", "127.0.0.1"),
@@ -88,8 +78,8 @@ async fn the_address_of_an_operator_behind_a_trusted_proxy_is_logged() {
 
 #[tokio::test]
 async fn an_untrusted_client_cannot_set_another_address() {
-    let node = start(&["--set", "admin.hosts=x"]);
-    let endpoint = admin_addr(&node);
+    let node = AMPORA.start(&["admin.hosts=x"]);
+    let endpoint = node.admin_addr;
     let response = send_raw(endpoint, &request_with_id("id-header", "x-forwarded-for: 192.0.2.8\r\n")).await;
     assert!(response.starts_with("HTTP/1.1 401 "), "{response}");
     assert_eq!(logged_client_address(&node, "id-header"), "127.0.0.1");
@@ -104,9 +94,9 @@ async fn an_untrusted_client_cannot_set_another_address() {
 #[tokio::test]
 async fn an_invalid_header_from_a_trusted_proxy_is_a_bad_request() {
     let home = Home::new();
-    let node = start(&TRUST_PROXIES);
+    let node = AMPORA.start(&TRUST_PROXIES);
     let secure = home.start(&["opamp"], &TRUST_PROXIES);
-    for endpoint in [node.opamp_addr, admin_addr(&node), secure.opamp_addr] {
+    for endpoint in [node.opamp_addr, node.admin_addr, secure.opamp_addr] {
         for header in [
             &b"PROXY TCP4 192.0.2.700 10.0.0.1 1 2\r\n"[..],
             b"PROXY and much more without an end, until nobody wants to hear any more of it, which is after one \
@@ -122,7 +112,7 @@ async fn an_invalid_header_from_a_trusted_proxy_is_a_bad_request() {
 #[tokio::test]
 async fn the_address_of_an_agent_behind_a_trusted_proxy_is_logged() {
     let home = Home::new();
-    let debug = ["--set", "log.level=ampora::opamp=debug"];
+    let debug = ["log.level=ampora::opamp=debug"];
     let node = home.start(&["opamp"], &[&TRUST_PROXIES[..], &debug].concat());
     let client = http_client(&home.authority.pem, |client| client);
     let url = format!("https://{}", node.opamp_addr);

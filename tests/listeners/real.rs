@@ -2,43 +2,24 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use ampora_test_kit::{Node, free_port, proxy};
 use reqwest::{Client, Version};
 use rustls::version::TLS13;
 
 use super::certificates::Home;
 use super::clients::{Socket, first_message, http_client, poll, tls_config};
 use super::proxies::{logged_client_address, wait_for_client_log};
-use crate::support::Node;
-use crate::support::free_port;
-use crate::support::proxy::{self, Proxy, install};
 
 /// The source address of test clients. It differs from the proxy's address, which is the only one that the node trusts.
 const CLIENT: [u8; 4] = [127, 0, 0, 9];
 
-const ARGS: [&str; 10] = [
-    "--set",
+const SETTINGS: [&str; 5] = [
     "opamp.auth=open",
-    "--set",
     "admin.hosts=ampora.example.com",
-    "--set",
     "opamp.trusted_proxies=127.0.0.1",
-    "--set",
     "admin.trusted_proxies=127.0.0.1",
-    "--set",
     "log.level=info,ampora::opamp=debug",
 ];
-
-fn write(home: &Home, name: &str, replacements: &[(&str, &str)]) {
-    proxy::write(home.dir(), name, replacements);
-}
-
-fn run(home: &Home, program: &str, args: &[&str], ports: &[u16]) -> Proxy {
-    proxy::run(home.dir(), program, args, ports)
-}
-
-fn admin_address(node: &Node) -> String {
-    node.admin_url.trim_start_matches("http://").to_owned()
-}
 
 fn proxied_client(home: &Home, name: &str, port: u16) -> Client {
     let proxy_address = SocketAddr::from(([127, 0, 0, 1], port));
@@ -105,30 +86,23 @@ async fn check_events_proxied(home: &Home, node: &Node, name: &str, port: u16) {
 
 #[tokio::test]
 async fn nginx_forwards_agents_and_operators() {
-    install();
     let home = Home::new();
     home.put(&home.authority.sign_for(&["agents.example.com", "ampora.example.com"]));
-    let node = home.start(&[], &ARGS);
+    let node = home.start(&[], &SETTINGS);
     let port = free_port();
     let path = |name: &str| home.path(name).display().to_string();
-    write(
-        &home,
+    let _proxy = proxy::nginx(
+        home.dir(),
         "nginx.conf",
+        port,
         &[
-            ("/run/nginx.pid", &path("nginx.pid")),
-            ("/var/log/nginx/error.log", "stderr"),
             ("/etc/ampora/proxy/cert.pem", &path("cert.pem")),
             ("/etc/ampora/proxy/key.pem", &path("key.pem")),
             ("listen      443 ", &format!("listen 127.0.0.1:{port} ")),
-            ("worker_processes auto", "worker_processes 2"),
-            ("worker_rlimit_nofile 65536", "worker_rlimit_nofile 1024"),
-            ("worker_connections 32768", "worker_connections 256"),
             ("127.0.0.1:4320", &node.opamp_addr.to_string()),
-            ("127.0.0.1:4321", &admin_address(&node)),
+            ("127.0.0.1:4321", &node.admin_addr.to_string()),
         ],
     );
-    let args = ["-p", ".", "-c", &path("nginx.conf"), "-g", "daemon off;"];
-    let _proxy = run(&home, "nginx", &args, &[port]);
     check_agents_proxied(&home, &node, "agents.example.com", port).await;
     check_operators_proxied(&home, &node, "ampora.example.com", port).await;
     check_events_proxied(&home, &node, "ampora.example.com", port).await;
@@ -145,29 +119,24 @@ async fn nginx_forwards_agents_and_operators() {
 
 #[tokio::test]
 async fn haproxy_forwards_agents_and_operators() {
-    install();
     let home = Home::new();
     let pair = home.authority.sign_for(&["agents.example.com", "ampora.example.com"]);
     home.put(&pair);
     home.write("both.pem", &format!("{}{}", pair.certificate, pair.key));
-    let node = home.start(&["opamp"], &ARGS);
+    let node = home.start(&["opamp"], &SETTINGS);
     let (agents, operators) = (free_port(), free_port());
     let path = |name: &str| home.path(name).display().to_string();
-    write(
-        &home,
+    let _proxy = proxy::haproxy(
+        home.dir(),
         "haproxy.cfg",
+        [agents, operators],
         &[
-            ("maxconn 30000", "maxconn 256"),
-            ("bind :443", &format!("bind 127.0.0.1:{agents}")),
-            ("bind :8443", &format!("bind 127.0.0.1:{operators}")),
             ("/etc/ampora/proxy/both.pem", &path("both.pem")),
-            ("port 4321", &format!("port {}", admin_address(&node).rsplit(':').next().unwrap())),
+            ("port 4321", &format!("port {}", node.admin_addr.port())),
             ("127.0.0.1:4320", &node.opamp_addr.to_string()),
-            ("127.0.0.1:4321", &admin_address(&node)),
+            ("127.0.0.1:4321", &node.admin_addr.to_string()),
         ],
     );
-    let args = ["-db", "-f", &path("haproxy.cfg")];
-    let _proxy = run(&home, "haproxy", &args, &[agents, operators]);
     check_agents_proxied(&home, &node, "agents.example.com", agents).await;
     check_operators_proxied(&home, &node, "ampora.example.com", operators).await;
     check_events_proxied(&home, &node, "ampora.example.com", operators).await;

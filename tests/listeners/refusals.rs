@@ -1,17 +1,14 @@
 //! Tests the errors that a node prints when invalid certificate files prevent it from starting.
 
-use super::certificates::{Authority, Home, tls_args};
-use crate::support::ampora;
+use super::certificates::{Authority, Home, tls_settings};
+use crate::AMPORA;
 
 fn startup_error(home: &Home, more: &[&str]) -> String {
-    let mut command = ampora(home.dir());
-    command.args(["serve", "--data-dir", "data"]);
-    command.args(tls_args("opamp")).args(more);
-    let output = command.output().unwrap();
-    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    let tls = tls_settings("opamp");
+    let printed = AMPORA.start_failing(home.dir(), &[&tls.each_ref().map(String::as_str), more].concat());
     let has_data_dir = home.path("data").try_exists().unwrap();
     assert!(!has_data_dir, "the data directory should not be created");
-    String::from_utf8(output.stderr).unwrap()
+    printed
 }
 
 #[test]
@@ -37,6 +34,6 @@ fn invalid_certificates_are_reported_and_the_node_does_not_start() {
         assert!(!printed.contains("panicked"), "{printed}");
     }
     home.put(&good);
-    let printed = startup_error(&home, &["--set", "opamp.tls.client_ca_file=none.pem"]);
+    let printed = startup_error(&home, &["opamp.tls.client_ca_file=none.pem"]);
     assert!(printed.contains("`opamp.tls.client_ca_file` (none.pem) cannot be read: No such file"), "{printed}");
 }

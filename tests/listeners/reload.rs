@@ -2,12 +2,11 @@
 //!
 //! New connections get the new certificate, existing ones continue, and an invalid certificate is rejected.
 
-use nix::sys::signal::Signal;
+use ampora_test_kit::{Node, Signal, TIMEOUT, eventually, within};
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 
 use super::certificates::{CertifiedPem, Home};
-use super::clients::{Socket, TIMEOUT, http_client, metric, presented_certificate, tls_config};
-use crate::support::{Node, eventually};
+use super::clients::{Socket, http_client, presented_certificate, tls_config};
 
 fn der(pair: &CertifiedPem) -> Vec<u8> {
     let der = CertificateDer::from_pem_slice(pair.certificate.as_bytes());
@@ -15,18 +14,8 @@ fn der(pair: &CertifiedPem) -> Vec<u8> {
 }
 
 async fn wait_for_certificate(home: &Home, node: &Node, pair: &CertifiedPem) {
-    let wanted = der(pair);
-    let polling = async {
-        while presented_certificate(node.opamp_addr, &home.authority.pem).await.as_ref() != Some(&wanted) {
-            tokio::task::yield_now().await;
-        }
-    };
-    let result = tokio::time::timeout(TIMEOUT, polling).await;
-    result.unwrap();
-}
-
-fn wait_for_log(node: &Node, expected_text: &str) {
-    eventually(expected_text, TIMEOUT, || node.log().contains(expected_text).then_some(()));
+    let is_presented = async || presented_certificate(node.opamp_addr, &home.authority.pem).await == Some(der(pair));
+    within(TIMEOUT).until_async("the new certificate", is_presented).await.unwrap();
 }
 
 #[tokio::test]
@@ -39,25 +28,18 @@ async fn a_changed_certificate_is_loaded_without_closing_connections() {
 
     let second = home.authority.sign(2041);
     home.put(&second);
-    node.signal(Signal::SIGHUP);
+    node.process.signal(Signal::HUP);
     wait_for_certificate(&home, &node, &second).await;
     let third = home.authority.sign(2042);
     home.put(&third);
     wait_for_certificate(&home, &node, &third).await;
 
     socket.request(1).await;
-    let client = http_client(&home.authority.pem, |client| client);
     let expiry = "ampora_tls_certificate_expiry_seconds{listener=\"opamp\"}";
     let reloaded = "ampora_tls_reloads_total{listener=\"opamp\",result=\"reloaded\"}";
     // the metrics change as soon as the certificate is in use; it expires on the first day of 2042
     for (sample, value) in [(expiry, 2_272_147_200.0), (reloaded, 2.0)] {
-        let counted = async {
-            while metric(&client, &node.admin_url, sample).await != Some(value) {
-                tokio::task::yield_now().await;
-            }
-        };
-        let counted = tokio::time::timeout(TIMEOUT, counted).await;
-        assert!(counted.is_ok(), "{sample}");
+        eventually(sample, || node.metric(sample) == value);
     }
 }
 
@@ -67,7 +49,6 @@ async fn an_invalid_certificate_is_rejected_and_the_old_one_stays_in_use() {
     let old = home.authority.sign(2040);
     home.put(&old);
     let node = home.start(&["opamp"], &[]);
-    let client = http_client(&home.authority.pem, |client| client);
     let refused = "ampora_tls_reloads_total{listener=\"opamp\",result=\"refused\"}";
     let other = home.authority.sign(2041);
     let mut count = 0.0;
@@ -78,17 +59,17 @@ async fn an_invalid_certificate_is_rejected_and_the_old_one_stays_in_use() {
     ] {
         home.put(&old);
         home.write(name, content);
-        node.signal(Signal::SIGHUP);
-        wait_for_log(&node, expected_text);
+        node.process.signal(Signal::HUP);
+        node.wait_for_log(expected_text);
         assert!(node.log().contains("the old ones stay in use"));
         let old_der = Some(der(&old));
         assert_eq!(presented_certificate(node.opamp_addr, &home.authority.pem).await, old_der);
-        let new_count = metric(&client, &node.admin_url, refused).await.unwrap();
+        let new_count = node.metric(refused);
         assert!(new_count > count, "{new_count} {count}");
         count = new_count;
     }
     std::fs::remove_file(home.path("cert.pem")).unwrap();
-    wait_for_log(&node, "cannot be read: No such file");
+    node.wait_for_log("cannot be read: No such file");
     home.put(&other);
     wait_for_certificate(&home, &node, &other).await;
 }
@@ -99,17 +80,17 @@ async fn an_expired_certificate_is_served_with_a_warning() {
     home.put(&home.authority.sign(2001));
     let node = home.start(&["opamp"], &[]);
     let problem = "the certificate in opamp.tls.cert_file has expired";
-    wait_for_log(&node, problem);
+    node.wait_for_log(problem);
     let client = http_client(&home.authority.pem, |client| client);
     let refused = client.get(format!("https://{}/v1/opamp", node.opamp_addr));
     assert!(refused.send().await.is_err());
     let ready = async || {
-        let response = client.get(format!("{}/health/ready", node.admin_url)).send();
+        let response = client.get(format!("{}/health/ready", node.admin_url())).send();
         response.await.unwrap().text().await.unwrap()
     };
     let health = ready().await;
     assert!(health.contains("degraded") && health.contains(problem), "{health}");
     home.put(&home.authority.sign(2100));
-    wait_for_log(&node, "new certificates are in use");
+    node.wait_for_log("new certificates are in use");
     assert!(!ready().await.contains(problem));
 }

@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use super::clients::TIMEOUT;
-use crate::support::agent::Agent;
-use crate::support::{eventually, start};
+use ampora_test_kit::{Agent, eventually};
+
+use crate::AMPORA;
 
 /// Returns the processor time, in clock ticks, that the threads with this name have spent in user mode.
 fn user_ticks(pid: u32, thread_name: &str) -> u64 {
@@ -20,11 +20,13 @@ fn user_ticks(pid: u32, thread_name: &str) -> u64 {
 
 #[test]
 fn agents_are_served_by_threads_of_their_own() {
-    let node = start(&[]);
+    let node = AMPORA.start(&[]);
     let mut agent = Agent::connected("busy", node.opamp_addr);
     // Idle threads never get this far.
-    eventually("work on the threads for agents", TIMEOUT, || {
-        (0..100).for_each(|_| agent.send_heartbeat());
-        (user_ticks(node.pid(), "opamp") >= 5).then_some(())
+    eventually("work on the threads for agents", || {
+        for _ in 0..100 {
+            agent.send_heartbeat();
+        }
+        user_ticks(node.process.pid(), "opamp") >= 5
     });
 }

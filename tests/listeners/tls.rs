@@ -3,12 +3,13 @@
 
 use std::time::{Duration, Instant};
 
+use ampora_test_kit::{TIMEOUT, eventually, within};
 use reqwest::{Identity, Version};
 use rustls::version::{TLS12, TLS13};
 use tokio_tungstenite::tungstenite::Error;
 
 use super::certificates::{Authority, Home};
-use super::clients::{Socket, TIMEOUT, connect_tls, first_message, http_client, metric, poll, send_raw, tls_config};
+use super::clients::{Socket, connect_tls, first_message, http_client, poll, send_raw, tls_config};
 
 #[tokio::test]
 async fn agents_can_use_websocket_and_polls_with_both_http_versions() {
@@ -30,7 +31,7 @@ async fn agents_can_use_websocket_and_polls_with_both_http_versions() {
     other.alpn_protocols = vec![b"spdy/1".to_vec()];
     let refused = connect_tls(node.opamp_addr, other).await;
     assert!(refused.is_err(), "the protocol is not supported");
-    assert!(node.stop().success());
+    node.stop();
 }
 
 #[tokio::test]
@@ -42,12 +43,13 @@ async fn operators_can_use_both_http_versions() {
         (http_client(authority, |client| client), Version::HTTP_2),
         (http_client(authority, reqwest::ClientBuilder::http1_only), Version::HTTP_11),
     ] {
-        let url = format!("{}/api/v1/agents", node.admin_url);
+        let url = format!("{}/api/v1/agents", node.admin_url());
         let response = client.get(url).bearer_auth(&node.token).send().await;
         let response = response.unwrap();
         assert_eq!((response.status().as_u16(), response.version()), (200, version));
     }
-    assert!(node.stop().success(), "an idle HTTP/2 connection does not prevent the shutdown");
+    // an idle HTTP/2 connection does not prevent the shutdown
+    node.stop();
 }
 
 #[tokio::test]
@@ -67,7 +69,7 @@ async fn a_client_without_tls_receives_an_error() {
 #[tokio::test]
 async fn client_certificates_are_required_if_an_authority_is_configured() {
     let home = Home::new();
-    let node = home.start(&["opamp"], &["--set", "opamp.tls.client_ca_file=ca.pem"]);
+    let node = home.start(&["opamp"], &["opamp.tls.client_ca_file=ca.pem"]);
     let authority = &home.authority.pem;
     let url = format!("https://{}", node.opamp_addr);
     let client_with = |pair: super::certificates::CertifiedPem| {
@@ -92,8 +94,7 @@ async fn client_certificates_are_required_if_an_authority_is_configured() {
     let refused = "ampora_opamp_frames_rejected_total{reason=\"auth\"}";
     // The client receives the TLS alert before the server counts the failure.
     for name in [failures, refused] {
-        let counted = async { while metric(&trusted, &node.admin_url, name).await.is_none_or(|count| count < 3.0) {} };
-        tokio::time::timeout(TIMEOUT, counted).await.expect(name);
+        eventually(name, || node.metric(name) >= 3.0);
     }
 }
 
@@ -101,7 +102,7 @@ async fn client_certificates_are_required_if_an_authority_is_configured() {
 async fn an_incomplete_handshake_times_out() {
     let home = Home::new();
     let node = home.start(&["opamp", "admin"], &[]);
-    let admin = node.admin_url.trim_start_matches("https://").parse().unwrap();
+    let admin = node.admin_addr;
     let min_wait = Duration::from_secs(5);
     #[expect(clippy::disallowed_methods, reason = "the test measures real time")]
     let timed = async |bytes| {
@@ -119,7 +120,7 @@ async fn an_incomplete_handshake_times_out() {
 #[tokio::test]
 async fn a_full_listener_completes_the_handshake_and_returns_503() {
     let home = Home::new();
-    let node = home.start(&["opamp"], &["--set", "opamp.max_connections=1"]);
+    let node = home.start(&["opamp"], &["opamp.max_connections=1"]);
     let settings = || tls_config(&home.authority.pem, &[&TLS13]);
     let mut first = Socket::open(node.opamp_addr, settings()).await.unwrap();
     first.request(1).await;
@@ -133,27 +134,18 @@ async fn a_full_listener_completes_the_handshake_and_returns_503() {
         Ok(_) => panic!("the limit is one connection"),
     }
     drop(first);
-    let reconnect = async {
-        while Socket::open(node.opamp_addr, settings()).await.is_err() {
-            tokio::task::yield_now().await;
-        }
-    };
-    let free = tokio::time::timeout(TIMEOUT, reconnect).await;
-    free.unwrap();
+    within(TIMEOUT).until_async("a free slot", async || Socket::open(node.opamp_addr, settings()).await).await.unwrap();
 }
 
 /// A token is sent inside TLS, so the server learns only after the handshake whether a client has one.
 #[tokio::test]
 async fn clients_without_a_token_do_not_use_up_the_accept_rate_of_agents() {
     let home = Home::new();
-    let more = ["--set", "opamp.auth=token", "--set", "opamp.accept_rate_per_second=1"];
+    let more = ["opamp.auth=token", "opamp.accept_rate_per_second=1"];
     let node = home.start(&["opamp"], &more);
     let authority = &home.authority.pem;
     let client = http_client(authority, |client| client);
-    let path = format!("{}/api/v1/enrollment-tokens", node.admin_url);
-    let created = client.post(path).bearer_auth(&node.token);
-    let created = created.json(&serde_json::json!({"name": "edge"})).send().await;
-    let created: serde_json::Value = created.unwrap().json().await.unwrap();
+    let created = node.post("/enrollment-tokens", &serde_json::json!({"name": "edge"})).expect_status(201);
     let token = format!("Bearer {}", created["token"].as_str().unwrap());
     let (mut rejected, mut closed) = (0, 0);
     for _ in 0..20 {
@@ -178,7 +170,7 @@ async fn clients_without_a_token_do_not_use_up_the_accept_rate_of_agents() {
 #[tokio::test]
 async fn a_connection_storm_is_rejected_before_the_handshakes() {
     let home = Home::new();
-    let node = home.start(&["opamp"], &["--set", "opamp.accept_rate_per_second=1"]);
+    let node = home.start(&["opamp"], &["opamp.accept_rate_per_second=1"]);
     let authority = &home.authority.pem;
     let (mut open, mut rejected, mut closed) = (Vec::new(), 0, 0);
     for number in 0..20 {

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use ampora_test_kit::{TIMEOUT, within};
+
 use super::runbook::Runbook;
-use super::{TIMEOUT, run_local, wait_for};
-use crate::support::cluster::Cluster;
-use crate::support::eventually;
+use super::{run_local, wait_for};
+use crate::AMPORA;
 
 fn backups(directory: &Path) -> BTreeSet<String> {
     let names = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
@@ -16,12 +17,12 @@ fn backups(directory: &Path) -> BTreeSet<String> {
 
 #[test]
 fn a_failing_schedule_is_reported_and_a_working_one_keeps_the_newest_backups() {
-    let mut cluster = Cluster::one_with(&["backup.directory=mount", "backup.interval_seconds=1", "backup.keep=2"]);
+    let mut cluster = AMPORA.cluster_of_one(&["backup.directory=mount", "backup.interval_seconds=1", "backup.keep=2"]);
     let (home, mut runbook) = (cluster.home_of(1), Runbook::open("backup-overdue.md", &[]));
-    cluster.put_group(1, "saved");
+    cluster[1].put_group("saved");
     wait_for(&cluster, 1, "/summary", |summary| summary["attention"][0]["code"] == "backup_overdue");
-    assert!(cluster.metric(1, "ampora_backup_age_seconds") >= 2.0);
-    eventually("the failure is logged", TIMEOUT, || cluster.node(1).log().find("cannot write to"));
+    assert!(cluster[1].metric("ampora_backup_age_seconds") >= 2.0);
+    within(2 * TIMEOUT).until("the failure is logged", || cluster[1].log().find("cannot write to"));
     runbook.run(&home, &["the scheduled backup is overdue", "backup_age (backup."]);
     runbook.run(&home, &["by-hand.backup"]);
 
@@ -30,10 +31,10 @@ fn a_failing_schedule_is_reported_and_a_working_one_keeps_the_newest_backups() {
     fs::create_dir(&mount).unwrap();
     fs::write(mount.join(&foreign), "of another cluster").unwrap();
     let mut seen = BTreeSet::new();
-    eventually("an old backup is deleted", TIMEOUT, || {
+    within(2 * TIMEOUT).until("an old backup is deleted", || {
         let current = backups(&mount);
         seen.extend(current.clone());
-        (seen.len() > 3 && current.len() == 3).then_some(())
+        seen.len() > 3 && current.len() == 3
     });
     runbook.run(&home, &["backup.save"]);
     cluster.kill(1);
@@ -56,14 +57,14 @@ mod nightly {
     fn the_next_holder_of_the_lease_continues_the_schedule() {
         let shared = tempfile::tempdir().unwrap();
         let directory = format!("backup.directory={}", shared.path().display());
-        let mut cluster = Cluster::three_with(&[&directory, "backup.interval_seconds=15"]);
+        let mut cluster = AMPORA.cluster_of_three(&[&directory, "backup.interval_seconds=15"]);
         let path = "/audit?action=backup.save";
         wait_for(&cluster, 2, path, |audit| audit["items"][0].is_object());
-        assert!(cluster.metric(1, r#"ampora_leader_lease_held{leader="backup"}"#) > 0.0);
+        assert!(cluster[1].metric(r#"ampora_leader_lease_held{leader="backup"}"#) > 0.0);
         cluster.stop(1);
         let before = backups(shared.path());
         let next =
-            eventually("the next backup", TIMEOUT, || backups(shared.path()).difference(&before).next().cloned());
+            within(2 * TIMEOUT).until("the next backup", || backups(shared.path()).difference(&before).next().cloned());
         let [earlier, later] = [before.last().unwrap(), &next].map(|name| {
             let file = fs::File::open(shared.path().join(name)).unwrap();
             ampora_storage::backup::Reader::open(file).unwrap().header().clone()

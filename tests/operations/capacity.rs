@@ -1,10 +1,10 @@
 //! Drives each resource in `GET /capacity` to its limit. The runbook tests cover the disk and the backups.
 
+use ampora_test_kit::{Cluster, TIMEOUT, within};
 use serde_json::Value;
 
-use super::{TIMEOUT, run_local, simulate_agents, wait_for};
-use crate::support::cluster::Cluster;
-use crate::support::eventually;
+use super::{run_local, wait_for};
+use crate::AMPORA;
 
 pub(super) fn capacity_item<'a>(capacity: &'a Value, name: &str) -> &'a Value {
     let mut items = capacity["items"].as_array().unwrap().iter();
@@ -20,56 +20,54 @@ fn assert_reaches<T>(cluster: &mut Cluster, names: &[&str], share: f64, cause: i
     let result = cause(cluster);
     wait_for(cluster, 1, "/capacity", |body| names.iter().all(|name| share_of(body, name) >= Some(share)));
     // Retry, because an overloaded node may not respond before the command times out.
-    eventually("`check capacity` names each resource", TIMEOUT, || {
+    within(2 * TIMEOUT).until("`check capacity` names each resource", || {
         let (code, printed) = run_local(&cluster.home_of(1), "check capacity");
         assert_eq!(code, Some(1), "{printed}");
-        names.iter().all(|name| printed.contains(&format!("\n{name} ("))).then_some(())
+        names.iter().all(|name| printed.contains(&format!("\n{name} (")))
     });
     result
 }
 
 #[test]
 fn sessions_and_agents_reach_their_limits() {
-    let mut cluster = Cluster::one_with(&["opamp.max_connections=4", "agents.max=4"]);
-    assert_reaches(&mut cluster, &["sessions", "agents"], 1.0, |cluster| simulate_agents(cluster.node(1), "--count 4"));
+    let mut cluster = AMPORA.cluster_of_one(&["opamp.max_connections=4", "agents.max=4"]);
+    assert_reaches(&mut cluster, &["sessions", "agents"], 1.0, |cluster| cluster[1].simulate_agents("--count 4"));
 }
 
 mod nightly {
-    use std::process::{Command, Stdio};
+    use std::process::Command;
 
     use rustix::process::{Pid, Resource, Rlimit, prlimit};
-    use serde_json::json;
 
     use super::*;
     use crate::operations::output;
-    use crate::support::postgres::{Listen, Server, Version};
-    use crate::support::{Running, ampora};
+    use ampora_test_kit::postgres::{Listen, Server, Version};
 
     fn join(cluster: &mut Cluster, setting: &str) {
-        let join = format!("cluster.join={}", cluster.join_token(1, &json!({})));
-        cluster.start(2, &["--set", &join, "--set", setting]);
+        let join = cluster[1].join_setting(1);
+        cluster.start(2, &[&join, setting]);
     }
 
     #[test]
     fn memory_open_files_and_the_log_reach_their_limits() {
-        let mut cluster = Cluster::one_with(&["cluster.log_max_entries=1000"]);
+        let mut cluster = AMPORA.cluster_of_one(&["cluster.log_max_entries=1000"]);
         assert_reaches(&mut cluster, &["memory"], 1.0, |cluster| join(cluster, "node.memory_limit_bytes=67108864"));
         // A node above its memory limit refuses agents, so it restarts without the limit.
         cluster.stop(2);
         cluster.start(2, &[]);
         let many_agents = assert_reaches(&mut cluster, &["files"], 0.9, |cluster| {
-            let pid = cluster.node(2).pid();
+            let pid = cluster[2].process.pid();
             let open = std::fs::read_dir(format!("/proc/{pid}/fd")).unwrap().count() as u64;
             let limit = Some(open + 220);
             prlimit(Pid::from_raw(pid.cast_signed()), Resource::Nofile, Rlimit { current: limit, maximum: limit })
                 .unwrap();
-            simulate_agents(cluster.node(2), "--count 205 --seed 2")
+            cluster[2].simulate_agents("--count 205 --seed 2")
         });
         wait_for(&cluster, 1, "/capacity", |body| capacity_item(body, "files")["node_id"] == 2);
         drop(many_agents);
         assert_reaches(&mut cluster, &["log"], 1.0, |cluster| {
             cluster.kill(2);
-            (0..1000).for_each(|_| cluster.put_group(1, "again"));
+            (0..1000).for_each(|_| cluster[1].put_group("again"));
         });
         wait_for(&cluster, 1, "/capacity", |body| body["incomplete"][0]["node_id"] == 2);
     }
@@ -77,34 +75,27 @@ mod nightly {
     #[test]
     fn postgres_usage_and_clock_skew_reach_their_limits() {
         let postgres = Server::start(Version::Distribution, Listen::Socket, &["max_connections=40"]);
-        let mut cluster = Cluster::one_with(&[&format!("postgres.url={}", postgres.database().url)]);
+        let mut cluster = AMPORA.cluster_of_one(&[&format!("postgres.url={}", postgres.database().url)]);
         assert_reaches(&mut cluster, &["postgres_connections"], 1.0, |cluster| {
             join(cluster, "postgres.max_pool_size=20")
         });
         // The node restarts with its clock ten minutes ahead, so its unexported event appears to be ten minutes old.
         assert_reaches(&mut cluster, &["postgres_lag", "clock_skew"], 1.0, |cluster| {
             postgres.kill();
-            let _agents = simulate_agents(cluster.node(2), "--count 1");
+            let _agents = cluster[2].simulate_agents("--count 1");
             wait_for(cluster, 1, "/capacity", |body| capacity_item(body, "postgres_lag")["used"].as_u64() > Some(0));
             cluster.stop(2);
             let (_, library) = output(Command::new("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]));
-            let node = ampora(&cluster.home_of(2))
-                .args(["serve", "--data-dir", "data"])
-                .args(cluster.args_of(2))
-                .env("LD_PRELOAD", library.trim())
-                .env("FAKETIME", "+10m")
-                .env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
-                .stdout(Stdio::null())
-                .stderr(Stdio::null())
-                .spawn();
-            Running(node.unwrap())
+            let preload = format!("LD_PRELOAD={}", library.trim());
+            cluster.program = AMPORA.under(&["env", &preload, "FAKETIME=+10m", "FAKETIME_DONT_FAKE_MONOTONIC=1"]);
+            cluster.spawn(2)
         });
     }
 
     #[test]
     fn report_lag_reaches_its_limit_when_the_log_stalls() {
-        let mut cluster = Cluster::of_three();
-        let _agents = simulate_agents(cluster.node(1), "--count 30 --rate 6 --profile crash-looping");
+        let mut cluster = AMPORA.cluster_of_three(&[]);
+        let _agents = cluster[1].simulate_agents("--count 30 --rate 6 --profile crash-looping");
         wait_for(&cluster, 1, "/cluster", |view| view["agents"] == 30);
         assert_reaches(&mut cluster, &["report_lag"], 1.0, |cluster| [2, 3].map(|slot| cluster.kill(slot)));
     }

@@ -1,13 +1,11 @@
 //! Tests `ampora cluster recover`, which turns a surviving node into a new cluster, and checks that members of the old
 //! cluster stop when they return.
 
-use serde_json::json;
+use ampora_test_kit::{Agent, Cluster, TIMEOUT, roles, within};
 
 use super::runbook::Runbook;
-use super::{TIMEOUT, run_local, wait_for};
-use crate::support::agent::Agent;
-use crate::support::cluster::{Cluster, roles};
-use crate::support::eventually;
+use super::{run_local, wait_for};
+use crate::AMPORA;
 
 const SUPERSEDED: &str = "the cluster was recovered without this node";
 
@@ -19,12 +17,12 @@ fn assert_refuses(cluster: &Cluster, slot: u64, reason: &str) {
 
 #[test]
 fn a_survivor_becomes_a_cluster_with_every_change_that_it_received() {
-    let mut cluster = Cluster::of_three();
+    let mut cluster = AMPORA.cluster_of_three(&[]);
     let (home, mut runbook) = (cluster.home_of(2), Runbook::open("quorum-lost.md", &[]));
-    let old_cluster_id = cluster.get(2, "/cluster")["cluster_id"].take();
+    let old_cluster_id = cluster[2].get("/cluster")["cluster_id"].take();
     cluster.kill(3);
     // With node 3 down, node 2 must store this change, but it may never learn that the change was committed.
-    let hash = cluster.assign(1, "edge", "last: change\n");
+    let hash = cluster[1].assign("edge", "last: change\n");
     cluster.kill(1);
     wait_for(&cluster, 2, "/cluster", |view| view["quorum"] == false);
     runbook.run(&home, &["quorum   no"]);
@@ -35,22 +33,21 @@ fn a_survivor_becomes_a_cluster_with_every_change_that_it_received() {
     cluster.start_again(2);
     runbook.run(&home, &["cluster.recover", "group.put"]);
     runbook.run(&home, &["ampora serve"]);
-    let view = cluster.get(2, "/cluster");
+    let view = cluster[2].get("/cluster");
     assert!(view["cluster_id"] != old_cluster_id && roles(&view).len() == 1, "{view}");
-    let mut agent = Agent::connected("edge", cluster.node(2).opamp_addr);
-    agent.hello();
+    let mut agent = Agent::connected("edge", cluster[2].opamp_addr);
     agent.wait_for_offer_of(&hash);
-    let (status, printed) = cluster.start_failing(1, &[]);
-    assert!(status.code() == Some(1) && printed.contains(SUPERSEDED), "{printed}");
+    let printed = cluster.start_failing(1, &[]);
+    assert!(printed.contains(SUPERSEDED), "{printed}");
 }
 
 mod nightly {
     use super::*;
-    use crate::support::postgres::{Listen, Server, Version, sql_at};
+    use ampora_test_kit::postgres::{Listen, Server, Version, sql_at};
 
     #[test]
     fn recovery_is_refused_if_a_quorum_is_possible_or_another_node_has_recovered() {
-        let mut cluster = Cluster::of_three();
+        let mut cluster = AMPORA.cluster_of_three(&[]);
         assert_refuses(&cluster, 3, "reports that the cluster has a quorum");
         cluster.kill(3);
         assert_refuses(&cluster, 3, "has a quorum");
@@ -62,14 +59,14 @@ mod nightly {
         assert_eq!(run_local(&cluster.home_of(1), "cluster recover").0, Some(2));
         assert_eq!(run_local(&cluster.home_of(1), "cluster recover --yes").0, Some(0));
         cluster.start_again(1);
-        let join = format!("cluster.join={}", cluster.join_token(1, &json!({"uses": 3})));
+        let join = cluster[1].join_setting(3);
         assert_refuses(&cluster, 2, SUPERSEDED);
         for slot in [4, 5] {
-            cluster.start(slot, &["--set", &join]);
+            cluster.start(slot, &[&join]);
         }
-        cluster.wait_for_three_voters(5);
-        cluster.put_group(5, "afterwards");
-        cluster.start(6, &["--set", &join]);
+        cluster[5].wait_for_three_voters();
+        cluster[5].put_group("afterwards");
+        cluster.start(6, &[&join]);
         for slot in [1, 4, 5] {
             cluster.kill(slot);
         }
@@ -83,12 +80,12 @@ mod nightly {
         let url = postgres.database().url;
         let wait_for_export = |target: &str| {
             let sql = format!("SELECT count(*) FROM audit_events WHERE target = '{target}'");
-            eventually(target, TIMEOUT, || (sql_at(&url, &sql).trim() == "1").then_some(()));
+            within(2 * TIMEOUT).until(target, || sql_at(&url, &sql).trim() == "1");
         };
-        let mut cluster = Cluster::three_on_a_net(&[&format!("postgres.url={url}")]);
-        cluster.put_group(3, "kept");
+        let mut cluster = AMPORA.cluster_on_a_net(&[&format!("postgres.url={url}")]);
+        cluster[3].put_group("kept");
         cluster.net().isolate(3);
-        cluster.put_group(1, "lost");
+        cluster[1].put_group("lost");
         cluster.kill(3);
         // The relays identify a node by `peer.listen` on its command line, so pass it to isolate this command too.
         let [listen, _] = cluster.net().settings(3);
@@ -101,11 +98,11 @@ mod nightly {
             let (status, log) = cluster.wait_for_exit(slot);
             assert!(status.code() == Some(1) && log.contains(SUPERSEDED), "{log}");
         }
-        cluster.put_group(3, "new");
-        assert_eq!(cluster.run(3, &["groups", "list", "-o", "name"]), "kept\nnew\n");
+        cluster[3].put_group("new");
+        assert_eq!(cluster[3].run(&["groups", "list", "-o", "name"]), "kept\nnew\n");
         ["new", "lost", "kept"].into_iter().for_each(wait_for_export);
         cluster.kill(3);
-        assert!(cluster.start_failing(1, &[]).1.contains(SUPERSEDED));
+        assert!(cluster.start_failing(1, &[]).contains(SUPERSEDED));
         let (_, printed) = run_local(&cluster.home_of(1), "backup save --offline old.backup");
         assert!(printed.contains("2 groups"), "{printed}");
 
@@ -113,6 +110,6 @@ mod nightly {
             std::fs::remove_file(cluster.home_of(slot).join("data/superseded.json")).unwrap();
         }
         cluster.start_together(&[1, 2]);
-        cluster.get(1, "/groups/lost");
+        cluster[1].get("/groups/lost");
     }
 }

@@ -5,6 +5,8 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use crate::AMPORA;
+
 const PAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/operations");
 
 /// The code blocks of a page that have not run yet. Dropping a runbook with blocks left fails the test.
@@ -29,7 +31,7 @@ impl Runbook {
     pub(super) fn run(&mut self, home: &Path, expected: &[&str]) -> String {
         let block = self.blocks.pop_front().unwrap();
         let script = block.replace("# exits with 1", "&& exit 9 || test $? = 1");
-        let programs = Path::new(env!("CARGO_BIN_EXE_ampora")).parent().unwrap();
+        let programs = AMPORA.path().parent().unwrap();
         let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
         let (code, printed) = super::output(
             Command::new("sh")

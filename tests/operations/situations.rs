@@ -4,32 +4,32 @@
 mod nightly {
     use std::fs;
 
+    use ampora_test_kit::postgres::{Listen, Server, Version, sql_at};
+    use ampora_test_kit::{Cluster, TIMEOUT, roles, within};
     use serde_json::json;
 
+    use crate::AMPORA;
     use crate::crash::disk::Disk;
     use crate::listeners::certificates::Home;
     use crate::operations::runbook::Runbook;
-    use crate::operations::{TIMEOUT, run_local, simulate_agents, wait_for, wait_for_status};
-    use crate::support::cluster::{Cluster, roles};
-    use crate::support::postgres::{Listen, Server, Version, sql_at};
-    use crate::support::{eventually, start_in};
+    use crate::operations::{run_local, wait_for, wait_for_status};
 
     /// Starts a node with the token in the output of `cluster join-token`.
     fn join(cluster: &mut Cluster, slot: u64, printed: &str) {
         let mut words = printed.split([' ', '\'', '\n']);
         let token = words.find(|word| word.starts_with(ampora_base::config::JOIN_TOKEN_PREFIX)).unwrap();
-        cluster.start(slot, &["--set", &format!("cluster.join={token}")]);
+        cluster.start(slot, &[&format!("cluster.join={token}")]);
     }
 
     #[test]
     fn a_lost_node_is_replaced() {
-        let mut cluster = Cluster::of_three();
+        let mut cluster = AMPORA.cluster_of_three(&[]);
         let (home, mut runbook) = (cluster.home_of(2), Runbook::open("node-lost.md", &[("NODE", "1")]));
         cluster.kill(1);
         wait_for(&cluster, 2, "/cluster", |view| !roles(view)[&1].1);
         runbook.run(&home, &["quorum   yes"]);
         join(&mut cluster, 4, &runbook.run(&home, &["voters    2, 3"]));
-        cluster.wait_for_three_voters(2);
+        cluster[2].wait_for_three_voters();
         assert_eq!(runbook.run(&home, &[]).matches("voter").count(), 3);
     }
 
@@ -37,20 +37,19 @@ mod nightly {
     fn replacing_every_node_keeps_changes_and_history() {
         let postgres = Server::start(Version::Distribution, Listen::Socket, &[]);
         let url = postgres.database().url;
-        let mut cluster = Cluster::three_with(&[&format!("postgres.url={url}")]);
+        let mut cluster = AMPORA.cluster_of_three(&[&format!("postgres.url={url}")]);
         for (old, new) in [(1, 4), (2, 5), (3, 6)] {
-            let _agents =
-                simulate_agents(cluster.node(old), &format!("--count 20 --profile crash-looping --seed {old}"));
-            let token = cluster.join_token(old, &json!({}));
+            let _agents = cluster[old].simulate_agents(&format!("--count 20 --profile crash-looping --seed {old}"));
+            let token = cluster[old].join_token(1);
             join(&mut cluster, new, &token);
             wait_for(&cluster, old, "/cluster", |view| view["agents"] == 20 * old);
-            cluster.put_group(old, &format!("by-{old}"));
+            cluster[old].put_group(&format!("by-{old}"));
             cluster.stop(old);
-            cluster.run(new, &["cluster", "remove", &old.to_string()]);
-            cluster.wait_for_three_voters(new);
+            cluster[new].run(&["cluster", "remove", &old.to_string()]);
+            cluster[new].wait_for_three_voters();
         }
-        assert_eq!(cluster.run(6, &["groups", "list", "-o", "name"]), "by-1\nby-2\nby-3\n");
-        cluster.run(6, &["audit", "verify"]);
+        assert_eq!(cluster[6].run(&["groups", "list", "-o", "name"]), "by-1\nby-2\nby-3\n");
+        cluster[6].run(&["audit", "verify"]);
         let last_events = "SELECT count(DISTINCT instance_uid) FROM agent_status_history WHERE kind = 'disconnected'";
         assert_eq!(sql_at(&url, last_events).trim(), "60");
         let gaps = "SELECT stream FROM agent_status_history GROUP BY stream HAVING count(*) <> max(seq)";
@@ -62,7 +61,7 @@ mod nightly {
         let (disk, home) = (Disk::new(), tempfile::tempdir().unwrap());
         let (home, mut runbook) = (home.path(), Runbook::open("disk-full.md", &[("DATA_DIR", "data")]));
         std::os::unix::fs::symlink(disk.path_from_outside(), home.join("data")).unwrap();
-        let _node = start_in(home, &[]);
+        let _node = AMPORA.start_in(home, &[]);
         assert_eq!(run_local(home, "check capacity").0, Some(0));
         disk.fill(8 << 20);
         fs::rename(disk.filler(), home.join("data/set-aside-1")).unwrap();
@@ -79,30 +78,30 @@ mod nightly {
     fn a_lost_postgres_server_is_replaced() {
         let [old, new] = [(); 2].map(|()| Server::start(Version::Distribution, Listen::Socket, &[]));
         let url = new.database().url;
-        let mut cluster = Cluster::one_with(&[&format!("postgres.url={}", old.database().url)]);
+        let mut cluster = AMPORA.cluster_of_one(&[&format!("postgres.url={}", old.database().url)]);
         let (home, mut runbook) = (cluster.home_of(1), Runbook::open("postgres-gone.md", &[("NEW_URL", &url)]));
-        cluster.put_group(1, "before");
+        cluster[1].put_group("before");
         wait_for_status(&home, "history degraded", false);
         old.kill();
-        let _agents = simulate_agents(cluster.node(1), "--count 3");
+        let _agents = cluster[1].simulate_agents("--count 3");
         wait_for(&cluster, 1, "/cluster", |view| view["agents"] == 3);
         wait_for_status(&home, "history degraded", true);
         runbook.run(&home, &["history degraded", "postgres_lag"]);
         runbook.run(&home, &[]);
         cluster.stop(1);
-        cluster.start(1, &["--set", &format!("postgres.url={url}")]);
+        cluster.start(1, &[&format!("postgres.url={url}")]);
         let sql = "SELECT count(DISTINCT instance_uid) FROM agent_status_history, audit_events WHERE target = 'before'";
-        eventually("the export", TIMEOUT, || (sql_at(&url, sql).trim() == "3").then_some(()));
+        within(2 * TIMEOUT).until("the export", || sql_at(&url, sql).trim() == "3");
         wait_for_status(&home, "history degraded", false);
         runbook.run(&home, &["ok"]);
     }
 
     #[test]
     fn a_bad_configuration_is_rolled_back() {
-        let cluster = Cluster::of_one();
+        let cluster = AMPORA.cluster_of_one(&[]);
         let variables = [("GROUP", "edge"), ("CONFIGURATION", "edge"), ("GOOD_VERSION", "1")];
         let (home, mut runbook) = (cluster.home_of(1), Runbook::open("bad-configuration.md", &variables));
-        let _agents = simulate_agents(cluster.node(1), "--count 30 --label conf=edge");
+        let _agents = cluster[1].simulate_agents("--count 30 --label conf=edge");
         wait_for(&cluster, 1, "/cluster", |view| view["agents"] == 30);
         let file = |exporter| {
             format!(
@@ -116,9 +115,9 @@ mod nightly {
                 agents.all(|agent| agent["config"]["reported_hash"] == hash && agent["config"]["status"] == "applied")
             })
         };
-        let good = cluster.assign(1, "edge", &file("otlp"));
+        let good = cluster[1].assign("edge", &file("otlp"));
         wait_until_all_run(&good);
-        wait_until_all_run(&cluster.assign(1, "edge", &file("nop")));
+        wait_until_all_run(&cluster[1].assign("edge", &file("nop")));
         runbook.run(&home, &["edge@2"]);
         runbook.run(&home, &[]);
         wait_until_all_run(&good);
@@ -133,7 +132,7 @@ mod nightly {
 
     #[test]
     fn an_unreachable_region_is_reconnected() {
-        let (mut eu, us) = (Cluster::of_one(), Cluster::of_one());
+        let (mut eu, us) = (AMPORA.cluster_of_one(&[]), AMPORA.cluster_of_one(&[]));
         crate::regions::connect(&eu, "eu", &us, &json!({"name": "us"}));
         let file = us.home_of(1).join("token").display().to_string();
         let variables = [("REGION", "eu"), ("CLUSTER", "us"), ("TOKEN_FILE", &file)];

@@ -3,9 +3,9 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use ampora_cluster::peer::KeyHash;
+use ampora_test_kit::TIMEOUT;
 use bytes::Bytes;
 use rcgen::{CertificateParams, KeyPair, PKCS_ED25519, PublicKeyData, SigningKey};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -17,9 +17,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-
-/// Time limit for successful operations.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A key and certificates for it.
 pub(crate) struct Key {

@@ -12,6 +12,7 @@ use std::io;
 use ampora_cluster::peer::{CallRefusal, Hello, JoinRequest, JoinResponse, PeerAnswer, PeerCall, RemovalNotice};
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use ampora_storage::codec::{EnvelopeKind, decode_message, encode_message};
+use ampora_test_kit::TIMEOUT;
 use bytes::Bytes;
 use client::{Client, Key, as_node, frame, header, settings, with_stolen_certificate};
 use node::Node;
@@ -346,7 +347,7 @@ async fn check_connection_limits(node: &Node, member: &Key) {
             }
         }
     };
-    let served = tokio::time::timeout(client::TIMEOUT, again).await;
+    let served = tokio::time::timeout(TIMEOUT, again).await;
     served.unwrap();
 
     // a connection that stays silent is closed

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use ampora_base::tasks::Tasks;
 use ampora_base::telemetry::metrics::Metrics;
@@ -13,11 +12,10 @@ use ampora_cluster::peer::{
 };
 use ampora_raft::consensus::{RaftRequest, RaftResponse};
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
+use ampora_test_kit::{TIMEOUT, within};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
-
-use super::client::TIMEOUT;
 
 const REFUSALS_METRIC: &str = "ampora_peer_refused_total";
 
@@ -103,12 +101,10 @@ impl Node {
 
     /// Waits until the numbers of rejections meet a condition.
     pub(crate) async fn wait_until(&self, condition: impl Fn(&BTreeMap<String, u64>) -> bool) {
-        let reached = async {
-            while !condition(&self.refusals()) {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
+        let check = async || {
+            let refusals = self.refusals();
+            condition(&refusals).then_some(()).ok_or(format!("{refusals:?}"))
         };
-        let reached = tokio::time::timeout(TIMEOUT, reached).await;
-        assert!(reached.is_ok(), "refused so far: {:?}", self.refusals());
+        within(TIMEOUT).until_async("the rejections", check).await.unwrap();
     }
 }

@@ -63,7 +63,7 @@ impl<'a> Intruder<'a> {
             .uri(format!("https://localhost{path}"))
             .header("ampora-region", self.name)
             .header("ampora-operator", "eve")
-            .header("authorization", format!("Bearer {}", self.host.node(1).token))
+            .header("authorization", format!("Bearer {}", self.host[1].token))
             .header("content-type", "application/json");
         let body = if body.is_null() { String::new() } else { body.to_string() };
         match self.runtime.block_on(self.link.call(request.body(body.into()).unwrap(), TIMEOUT, 0)) {
@@ -77,13 +77,13 @@ impl<'a> Intruder<'a> {
 
 #[test]
 fn every_route_is_denied_unless_the_grant_lists_it() {
-    let (eu, runtime) = (Cluster::of_one(), Runtime::new().unwrap());
+    let (eu, runtime) = (AMPORA.cluster_of_one(&[]), Runtime::new().unwrap());
     let uid = agents(&eu, &["edge"])[0].uid.to_string();
-    eu.assign(1, "edge", "a: 1");
-    let rollout = column(&eu.get(1, "/rollouts"), "/id").remove(0);
+    eu[1].assign("edge", "a: 1");
+    let rollout = column(&eu[1].get("/rollouts"), "/id").remove(0);
     let [token_holder, mut reader] = Intruder::invited(&eu, &runtime, "read");
     let [_, writer] = Intruder::invited(&eu, &runtime, "rollouts");
-    let document = eu.get(1, "/openapi.json");
+    let document = eu[1].get("/openapi.json");
     let paths = document["paths"].as_object().unwrap();
     assert!(paths.len() > 50);
     for (route, operations) in paths {
@@ -105,7 +105,7 @@ fn every_route_is_denied_unless_the_grant_lists_it() {
     assert_eq!(writer.call("get", "/api/v1/agents?filter=password%3D~a*", &Value::Null), "forbidden");
     let restored = json!({"cluster_id": "8", "index": 2, "keys": ["0".repeat(64)], "addresses": []});
     assert_eq!(reader.call("post", "/region/v1/contact", &restored), "unauthenticated");
-    assert_eq!(column(&eu.get(1, "/audit?actor=eve@read"), "/action"), ["region.accept"]);
+    assert_eq!(column(&eu[1].get("/audit?actor=eve@read"), "/action"), ["region.accept"]);
     reader.name = "rollouts";
     assert_eq!(reader.call("get", "/api/v1/agents", &Value::Null), "unauthenticated");
 }

@@ -69,7 +69,7 @@ async fn respond(request: Request<Incoming>, contact: String) -> Response<Body> 
 #[test]
 fn invalid_or_oversized_responses_from_a_region_are_rejected_with_a_reason() {
     let _guard = LISTENER_LOCK.blocking_lock();
-    let (us, runtime) = (Cluster::of_one(), tokio::runtime::Runtime::new().unwrap());
+    let (us, runtime) = (AMPORA.cluster_of_one(&[]), tokio::runtime::Runtime::new().unwrap());
     let (key, trust, tasks) = (NodeKey::from_join_secret(&[1; 32]).unwrap(), TrustedKeys::new(), Tasks::new());
     let opening = PeerListener::open(([127, 0, 0, 1], 0).into(), &key, trust.clone(), Arc::new(TestHandler), &tasks);
     let address = runtime.block_on(opening).unwrap().to_string();
@@ -90,14 +90,14 @@ fn invalid_or_oversized_responses_from_a_region_are_rejected_with_a_reason() {
         .encode_invitation()
     };
     let wrong_key_request = json!({"name": "eu", "token": token([0; 32])});
-    assert_refused(us.post(1, "/regions", &wrong_key_request), "region_unreachable", "has an unknown key");
-    assert_eq!(add(&us, "eu", &token(key.key_hash())).1["version"], "0.3.0");
+    assert_refused(us[1].post("/regions", &wrong_key_request), "region_unreachable", "has an unknown key");
+    assert_eq!(add(&us, "eu", &token(key.key_hash()))["version"], "0.3.0");
     check_invalid_responses_are_omitted(&us);
 }
 
 fn check_invalid_responses_are_omitted(us: &Cluster) {
-    us.until(1, "/agents/counts?region=eu&text=undeclared", "the limit", |counts| {
-        (counts["incomplete"][0]["reason"] == "its answer exceeds 512 KiB").then_some(())
+    us[1].until("/agents/counts?region=eu&text=undeclared", "the limit", |counts| {
+        counts["incomplete"][0]["reason"] == "its answer exceeds 512 KiB"
     });
     for (text, reason) in [
         ("short", "wrong length"),
@@ -107,12 +107,12 @@ fn check_invalid_responses_are_omitted(us: &Cluster) {
         ("endless", "no complete answer within 2 s"),
         ("garbage", "not valid"),
     ] {
-        us.put_group(1, text);
-        us.until(1, &format!("/groups?region=*&text={text}"), reason, |list| {
+        us[1].put_group(text);
+        us[1].until(&format!("/groups?region=*&text={text}"), reason, |list| {
             assert_eq!(column(list, "/region"), ["us"]);
-            list["incomplete"][0]["reason"].as_str().unwrap().contains(reason).then_some(())
+            list["incomplete"][0]["reason"].as_str().unwrap().contains(reason)
         });
     }
-    assert_eq!(column(&get(us, "/groups?region=eu&text=valid").1, "/new"), ["field"]);
-    assert!(us.metric(1, "ampora_region_request_duration_seconds_count{region=\"eu\",outcome=\"invalid\"}") >= 5.0);
+    assert_eq!(column(&get(us, "/groups?region=eu&text=valid").body, "/new"), ["field"]);
+    assert!(us[1].metric("ampora_region_request_duration_seconds_count{region=\"eu\",outcome=\"invalid\"}") >= 5.0);
 }

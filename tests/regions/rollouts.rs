@@ -18,35 +18,35 @@ fn rollout_request(changes: &Value) -> Value {
 #[test]
 fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
     // Use long intervals, because the test agents do not answer pings while the test makes other calls.
-    let eu = Cluster::one_with(&["opamp.ping_interval_seconds=3600", "opamp.heartbeat_window_seconds=3600"]);
-    let mut us = Cluster::of_one();
+    let eu = AMPORA.cluster_of_one(&["opamp.ping_interval_seconds=3600", "opamp.heartbeat_window_seconds=3600"]);
+    let mut us = AMPORA.cluster_of_one(&[]);
     connect(&eu, "eu", &us, &json!({"name": "us", "grant": "rollouts", "selector": "conf!=prod", "max_affected": 2}));
     connect(&us, "us", &eu, &json!({"name": "eu"}));
     let mut connected = agents(&eu, &["dev", "dev", "later", "prod", "large", "large", "large"]);
     for group in ["dev", "prod", "large", "empty"] {
-        eu.assign(1, group, "a: 1");
+        eu[1].assign(group, "a: 1");
     }
     for agent in &mut connected[..2] {
         agent.wait_for_offers(1);
         agent.apply();
     }
-    let local_rollout = column(&eu.get(1, "/rollouts?group=dev"), "/id").remove(0);
+    let local_rollout = column(&eu[1].get("/rollouts?group=dev"), "/id").remove(0);
     // This ends the local rollout.
-    eu.change(1, Method::PUT, "/groups/dev", &json!({"configuration": null}));
-    let hash = us.assign(1, "edge", "a: 2");
+    eu[1].change(Method::PUT, "/groups/dev", &json!({"configuration": null}));
+    let hash = us[1].assign("edge", "a: 2");
     check_refusals_store_nothing(&eu, &us, &local_rollout);
 
     let staged = rollout_request(&json!({"stages": [{"percent": 100}]}));
     let [first, repeated] = [(); 2].map(|()| {
-        let send = || us.keyed(1, Method::POST, "/rollouts", Some(&staged), "once");
-        eventually("an outcome", TIMEOUT, || Some(send()).filter(|(status, _)| (200..500).contains(status))).1
+        let send = || us[1].keyed(Method::POST, "/rollouts", &staged, "once");
+        eventually("an outcome", || Some(send()).filter(|response| (200..500).contains(&response.status))).body
     });
     assert_eq!((&first["region"], &first["id"]), (&json!("eu"), &repeated["id"]), "{first}");
     let id = first["id"].as_str().unwrap();
     check_a_local_pause_cannot_be_resumed_remotely(&eu, &us, id);
-    let sent = us.get(1, "/audit?action=region.send_version");
+    let sent = us[1].get("/audit?action=region.send_version");
     let actor = format!("{}@us", column(&sent, "/actor")[0]);
-    let actions = column(&eu.get(1, &format!("/audit?actor={actor}")), "/action").join(" ");
+    let actions = column(&eu[1].get(&format!("/audit?actor={actor}")), "/action").join(" ");
     assert!(actions.ends_with("rollout.pause rollout.start version.create region.accept"), "{actions}");
 
     check_removal_cancels_scheduled_rollouts(&eu, &us);
@@ -55,19 +55,17 @@ fn a_region_runs_a_rollout_within_its_invitation_and_finishes_it_alone() {
         agent.wait_for_offer_of(&hash);
         agent.apply();
     }
-    eu.until(1, &format!("/rollouts/{id}"), "both agents confirm", |rollout| {
-        (rollout["counts"]["confirmed"] == 2).then_some(())
-    });
+    eu[1].until(&format!("/rollouts/{id}"), "both agents confirm", |rollout| rollout["counts"]["confirmed"] == 2);
 }
 
 fn check_a_local_pause_cannot_be_resumed_remotely(eu: &Cluster, us: &Cluster, id: &str) {
     let send_command = |from, command: &str| post(from, &format!("/rollouts/{id}/{command}?region=eu"), &json!({}));
     assert_prints(us, &format!("rollouts pause {id} --region eu"), "paused");
-    assert_eq!(send_command(us, "resume").0, 200);
-    assert_eq!(send_command(us, "pause").0, 200);
-    assert_eq!(send_command(eu, "pause").1["state"], "paused");
+    assert_eq!(send_command(us, "resume").status, 200);
+    assert_eq!(send_command(us, "pause").status, 200);
+    assert_eq!(send_command(eu, "pause")["state"], "paused");
     assert_refused(send_command(us, "resume"), "region_forbidden", "local operator");
-    assert_eq!(send_command(eu, "resume").0, 200);
+    assert_eq!(send_command(eu, "resume").status, 200);
 }
 
 fn check_refusals_store_nothing(eu: &Cluster, us: &Cluster, local_rollout: &str) {
@@ -96,10 +94,10 @@ fn check_refusals_store_nothing(eu: &Cluster, us: &Cluster, local_rollout: &str)
 }
 
 fn check_removal_cancels_scheduled_rollouts(eu: &Cluster, us: &Cluster) {
-    eu.change(1, Method::PUT, "/groups/later", &json!({"selector": "conf=later"}));
+    eu[1].change(Method::PUT, "/groups/later", &json!({"selector": "conf=later"}));
     let tomorrow = rfc3339(SystemClock.wall_ms() + 86_400_000);
     let plan = json!({"group": "later", "stages": [{"percent": 100}], "start_at": tomorrow});
-    assert_eq!(post(us, "/rollouts", &rollout_request(&plan)).1["state"], "scheduled");
-    eu.run(1, &["regions", "remove", "us"]);
-    assert_eq!(column(&eu.get(1, "/rollouts?group=later"), "/state"), ["cancelled"]);
+    assert_eq!(post(us, "/rollouts", &rollout_request(&plan))["state"], "scheduled");
+    eu[1].run(&["regions", "remove", "us"]);
+    assert_eq!(column(&eu[1].get("/rollouts?group=later"), "/state"), ["cancelled"]);
 }

@@ -1,13 +1,13 @@
 //! Tests rollouts that proceed in stages. The agents themselves count the offers that they receive.
 
-use ampora_simulate::{Profile, SimulatedFleet, SimulationPlan};
+use ampora_simulate::{Profile, SimulationPlan};
+use ampora_test_kit::{Cluster, within};
 use reqwest::Method;
 use serde_json::{Value, json};
-use tokio::runtime::Runtime;
 
-use super::fleet::{BAD_CONFIG, GOOD_CONFIG, TIMEOUT, plan};
-use crate::support::cluster::Cluster;
-use crate::support::eventually;
+use super::fleet::{BAD_CONFIG, GOOD_CONFIG, ROLLOUT_TIMEOUT, plan};
+use crate::AMPORA;
+use crate::simulated::Fleet;
 
 /// A cluster with the group `edge`, whose agents run a good version.
 ///
@@ -16,15 +16,13 @@ use crate::support::eventually;
 struct Rings {
     cluster: Cluster,
     /// Four sets of agents: fragile canaries, robust canaries, other fragile agents, and other robust agents.
-    agents: Vec<SimulatedFleet>,
+    agents: Vec<Fleet>,
     size: usize,
-    runtime: Runtime,
 }
 
 impl Rings {
     fn new(cluster: Cluster, slots: &[u64], size: usize, fragile: Profile) -> Self {
-        let runtime = Runtime::new().unwrap();
-        let nodes: Vec<_> = slots.iter().map(|slot| cluster.node(*slot)).collect();
+        let nodes: Vec<_> = slots.iter().map(|slot| &cluster[*slot]).collect();
         let parts =
             [("canary", 3, fragile), ("canary", 7, Profile::Idle), ("rest", 27, fragile), ("rest", 63, Profile::Idle)];
         let agents = (1..)
@@ -36,22 +34,18 @@ impl Rings {
                     seed,
                     ..plan(&nodes, size * percent / 100, profile)
                 };
-                runtime.block_on(SimulatedFleet::start(plan)).unwrap()
+                Fleet::start(plan)
             })
             .collect();
-        cluster.assign_to(1, "edge", "*", GOOD_CONFIG);
-        let body = json!({"files": [{"body": BAD_CONFIG}]});
-        cluster.change(1, Method::POST, "/configurations/edge/versions", &body);
-        let rings = Self { cluster, agents, size, runtime };
+        cluster[1].assign_to("edge", "*", GOOD_CONFIG);
+        cluster[1].create_version("edge", BAD_CONFIG);
+        let rings = Self { cluster, agents, size };
         rings.until_all_run(1);
         rings
     }
 
     fn until(&self, slot: u64, path: &str, what: &str, condition: impl Fn(&Value) -> bool) -> Value {
-        let mut last = Value::Null;
-        self.cluster
-            .until_within(TIMEOUT, slot, path, what, |response| condition(response).then(|| last = response.clone()));
-        last
+        self.cluster[slot].until_within(ROLLOUT_TIMEOUT, path, what, condition)
     }
 
     fn until_all_run(&self, version: u32) {
@@ -61,7 +55,7 @@ impl Rings {
     }
 
     fn newest_rollout_id(&self) -> String {
-        self.cluster.get(1, "/rollouts")["items"][0]["id"].as_str().unwrap().to_owned()
+        self.cluster[1].get("/rollouts")["items"][0]["id"].as_str().unwrap().to_owned()
     }
 
     /// Starts a rollout to the canaries and then to all. Returns its path.
@@ -72,8 +66,7 @@ impl Rings {
             "replaces": self.newest_rollout_id(),
             "stages": [{"selector": "ring=canary", "soak_seconds": soak_seconds}, {"percent": 100}],
         });
-        let (status, rollout) = self.cluster.change(1, Method::POST, "/rollouts", &body);
-        assert_eq!(status, 201, "{rollout}");
+        let rollout = self.cluster[1].change(Method::POST, "/rollouts", &body).expect_status(201);
         format!("/rollouts/{}", rollout["id"].as_str().unwrap())
     }
 
@@ -100,38 +93,38 @@ impl Rings {
 
 #[test]
 fn a_version_that_some_agents_reject_is_stopped_inside_its_stage() {
-    let rings = Rings::new(Cluster::of_three(), &[1, 2, 3], 100, Profile::Refusing);
+    let rings = Rings::new(AMPORA.cluster_of_three(&[]), &[1, 2, 3], 100, Profile::Refusing);
     rings.assert_contained(&rings.start(0), "failed");
 }
 
 #[test]
 fn agents_that_vanish_during_the_soak_time_roll_the_version_back() {
-    let cluster = Cluster::one_with(&["rollout.confirm_timeout_seconds=1"]);
+    let cluster = AMPORA.cluster_of_one(&["rollout.confirm_timeout_seconds=1"]);
     let mut rings = Rings::new(cluster, &[1], 100, Profile::Idle);
     let path = rings.start(3_600);
     rings.until(1, &path, "the canaries soak", |rollout| {
         rollout["state"] == "soaking" && rollout["stages"][0]["confirmed"] == 10
     });
-    rings.size -= rings.runtime.block_on(rings.agents.remove(1).stop()).agents;
+    rings.size -= rings.agents.remove(1).leave().agents;
     rings.assert_contained(&path, "disconnected");
     for name in [
         r#"ampora_rollout_gate_fired_total{gate="disconnected"}"#,
         r#"ampora_rollout_state_transitions_total{from="soaking",to="rolling_back"}"#,
         r#"ampora_rollouts{state="rolled_back"}"#,
     ] {
-        eventually(name, TIMEOUT, || (rings.cluster.metric(1, name) == 1.0).then_some(()));
+        within(ROLLOUT_TIMEOUT).until(name, || rings.cluster[1].metric(name) == 1.0);
     }
 }
 
 #[test]
 fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
-    let rings = Rings::new(Cluster::of_one(), &[1], 100, Profile::Idle);
+    let rings = Rings::new(AMPORA.cluster_of_one(&[]), &[1], 100, Profile::Idle);
     let file = rings.cluster.home_of(1).join("plan.yaml");
     let soon = jiff::Timestamp::now() + jiff::SignedDuration::from_secs(1);
     let stages = "[{percent: 25, advance: manual}, {percent: 50}, {percent: 100}]";
     std::fs::write(&file, format!("start_at: {soon}\nstages: {stages}")).unwrap();
     let (file, first) = (file.to_str().unwrap(), rings.newest_rollout_id());
-    let run = |args: &[&str]| rings.cluster.run(1, &[&["rollouts"], args].concat());
+    let run = |args: &[&str]| rings.cluster[1].run(&[&["rollouts"], args].concat());
     let start = ["start", "edge", "--config=edge@2", "--plan", file, "--replaces", &first, "--output=name"];
     let preview = run(&[&start[..], &["--dry-run"]].concat());
     let id = run(&start).trim().to_owned();
@@ -140,7 +133,7 @@ fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
     });
     let [start, opened] = [&rollout["start_at"], &rollout["stages"][0]["opened_at"]].map(|time| time.as_str().unwrap());
     assert!(start <= opened, "{rollout:#}");
-    let agents = rings.cluster.get(1, "/agents?limit=100");
+    let agents = rings.cluster[1].get("/agents?limit=100");
     let agents = agents["items"].as_array().unwrap().iter();
     let reached = agents.filter(|agent| agent["config"]["desired"]["version"] == 2);
     let mut reached: Vec<_> = reached.filter_map(|agent| agent["instance_uid"].as_str()).collect();
@@ -156,7 +149,7 @@ fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
     let path = format!("/rollouts/{id}");
     rings.until(1, &path, "all agents are counted", |rollout| rollout["counts"]["confirmed"] == 100);
     run(&["start", "edge", "--config=edge@1", "--stages=100"]);
-    assert_eq!(rings.cluster.get(1, &path)["state"], "succeeded");
+    assert_eq!(rings.cluster[1].get(&path)["state"], "succeeded");
 }
 
 mod nightly {
@@ -166,18 +159,19 @@ mod nightly {
     /// roll back.
     #[test]
     fn a_bad_version_stays_within_its_stage_despite_a_leader_crash_and_a_partition() {
-        let mut rings = Rings::new(Cluster::three_on_a_net(&[]), &[1, 2, 3], 2_000, Profile::Breaking);
+        let mut rings = Rings::new(AMPORA.cluster_on_a_net(&[]), &[1, 2, 3], 2_000, Profile::Breaking);
         let path = rings.start(0);
-        eventually("the first offer", TIMEOUT, || (rings.agents[0].summary().bad_offers > 0).then_some(()));
+        within(ROLLOUT_TIMEOUT).until("the first offer", || rings.agents[0].summary().bad_offers > 0);
         for slot in 1..=3 {
             rings.until(slot, &path, "every node has the rollout", |_| true);
         }
-        let leader = rings.cluster.leader(1);
-        let addresses = rings.cluster.kill_in_place(leader);
+        let leader = rings.cluster[1].leader();
+        rings.cluster.keep_addresses(leader);
+        rings.cluster.kill(leader);
         let cut_off = rings.cluster.other_node(leader);
         rings.cluster.net().isolate(cut_off);
-        assert_eq!(rings.cluster.get(cut_off, &path)["gate"], Value::Null);
-        rings.cluster.start_in_place(&addresses);
+        assert_eq!(rings.cluster[cut_off].get(&path)["gate"], Value::Null);
+        rings.cluster.start_again(leader);
         rings.until(leader, &path, "the majority stops the rollout", |rollout| rollout["gate"].is_string());
         rings.cluster.net().heal();
         rings.assert_contained(&path, "unhealthy");

@@ -15,6 +15,11 @@ const FORBIDDEN: &[(&str, &[&str], &str)] = &[
         "`raft` must not depend on other crates of this repository",
     ),
     ("storage", &["ampora", "ampora-proto", "prost"], "`storage` may only depend on `raft`"),
+    (
+        "tests/kit",
+        &["ampora", "ampora-base", "ampora-raft", "ampora-simulate", "ampora-storage"],
+        "the tests of `storage` use the kit, so it must not depend on the server",
+    ),
 ];
 
 /// A dependency as written in a manifest.

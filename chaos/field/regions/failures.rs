@@ -8,15 +8,16 @@ use ampora_base::clock::SystemClock;
 use ampora_base::timestamp::rfc3339;
 use ampora_raft::time::Clock;
 use ampora_simulate::{Profile, SimulatedFleet, SimulationPlan};
+use ampora_test_kit::Stopwatch;
 use anyhow::{Context, ensure};
 use futures_util::future::try_join_all;
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::{Region, items, named, replacement};
-use crate::node::Node;
+use crate::node;
 use crate::report::Report;
-use crate::wait::{Stopwatch, seconds};
+use crate::wait::seconds;
 use crate::{crowds, lab};
 
 const US: u64 = 1;
@@ -222,7 +223,7 @@ impl World<'_> {
         for region in [&self.us, &self.ap] {
             upload(region, "meanwhile", "a: 1").await?;
         }
-        let nodes = try_join_all(EU.map(|slot| Node::start(&self.eu.home, slot, None))).await?;
+        let nodes = try_join_all(EU.map(|slot| node::start(&self.eu.home, slot, None))).await?;
         self.eu.nodes.extend(EU.into_iter().zip(nodes));
         self.check_agents("a killed region", Some("eu")).await
     }

@@ -9,16 +9,17 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ampora_test_kit::{Node, Stopwatch};
 use anyhow::{Context, ensure};
 use reqwest::Method;
 use serde_json::{Value, json};
 
 pub(crate) use self::failures::independence;
 pub(crate) use self::paging::merged_pages;
-use crate::node::Node;
+use crate::node;
 use crate::operator::Operator;
 use crate::testbed::WAIT_LIMIT;
-use crate::wait::{Stopwatch, until};
+use crate::wait::until;
 
 /// A cluster with its running nodes.
 struct Region {
@@ -31,11 +32,11 @@ struct Region {
 impl Region {
     /// Starts the first node, reusing the data below `home` if it exists.
     async fn start(home: &Path, name: &'static str, slot: u64) -> anyhow::Result<Self> {
-        let node = Node::start(home, slot, None).await?;
+        let node = node::start(home, slot, None).await?;
         Ok(Self {
             name,
             home: home.to_owned(),
-            operator: Operator::new(node.token()?)?,
+            operator: Operator::new(node.token.clone())?,
             nodes: BTreeMap::from([(slot, node)]),
         })
     }
@@ -77,7 +78,7 @@ impl Region {
 
     async fn join(&mut self, slot: u64) -> anyhow::Result<()> {
         let created = self.change(Method::POST, "/cluster/join-tokens", json!({})).await?;
-        let node = Node::start(&self.home, slot, created["token"].as_str()).await?;
+        let node = node::start(&self.home, slot, created["token"].as_str()).await?;
         self.nodes.insert(slot, node);
         Ok(())
     }

@@ -6,12 +6,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use ampora_simulate::{SimulatedFleet, SimulationPlan};
+use ampora_test_kit::Stopwatch;
 use anyhow::ensure;
 
 use super::{Region, items};
 use crate::report::{Report, note};
 use crate::testbed::WAIT_LIMIT;
-use crate::wait::{Stopwatch, seconds, until};
+use crate::wait::{seconds, until};
 use crate::{Arguments, crowds};
 
 const NAMES: [&str; 5] = ["af", "ap", "eu", "sa", "us"];

@@ -17,12 +17,12 @@ pub(super) async fn replace_keys(world: &mut World<'_>) -> anyhow::Result<()> {
     for (id, (old, new)) in (1..).zip(EU.into_iter().zip(EU_NEW)) {
         eu.join(new).await?;
         // The admin token of a node becomes invalid when the node leaves the cluster.
-        eu.operator = Operator::new(eu.nodes[&new].token()?)?;
+        eu.operator = Operator::new(eu.nodes[&new].token.clone())?;
         eu.wait_for_region_state("us", "reachable").await?;
         let address = json!(format!("{}:4322", lab::address(new)));
         us.until("/regions", |list| items(named(list, "eu"), "addresses").contains(&address)).await?;
         eu.change(Method::DELETE, &format!("/cluster/members/{id}"), Value::Null).await?;
-        eu.nodes.remove(&old).context("no such node")?.wait_for_exit().await?;
+        eu.nodes.remove(&old).context("no such node")?.process.wait_for_exit();
         eu.until_three_voters().await?;
     }
     let addresses = json!(EU_NEW.map(|slot| format!("{}:4322", lab::address(slot))));
@@ -48,7 +48,7 @@ pub(super) async fn restore(world: &mut World<'_>) -> anyhow::Result<()> {
     let [program, file, data] =
         [program, home.join("ap.backup"), home.join(format!("{AP}/data"))].map(|path| path.display().to_string());
     let url = format!("http://{}:4321", lab::address(AP));
-    lab::run(&program, &["backup", "save", &file, "--url", &url, "--token", &ap.nodes[&AP].token()?])?;
+    lab::run(&program, &["backup", "save", &file, "--url", &url, "--token", &ap.nodes[&AP].token.clone()])?;
     ap.nodes.clear();
     lab::run(&program, &["backup", "restore", &file, "--data-dir", &data])?;
     *ap = Region::start(&home, "ap", AP).await?;
@@ -63,9 +63,9 @@ pub(super) async fn restore(world: &mut World<'_>) -> anyhow::Result<()> {
     // Restart `us` to check that it stored the keys of the new `eu` nodes in its log. Restart `ap` after it, so that
     // `us` starts while one of its regions is down.
     for region in [&mut world.us, &mut world.ap] {
-        region.nodes.values().try_for_each(crate::node::Node::request_shutdown)?;
-        for node in region.nodes.values_mut() {
-            node.wait_for_exit().await?;
+        region.nodes.values().for_each(|node| node.process.signal(ampora_test_kit::Signal::TERM));
+        for node in region.nodes.values() {
+            node.process.wait_for_exit();
         }
     }
     for region in [&mut world.us, &mut world.ap] {

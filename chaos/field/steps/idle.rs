@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use ampora_test_kit::Stopwatch;
 use anyhow::Context;
 
 use crate::lab;
 use crate::testbed::{Testbed, WAIT_LIMIT};
-use crate::wait::{Stopwatch, until};
+use crate::wait::until;
 
 /// Duration of a measurement.
 const WINDOW: Duration = Duration::from_secs(40);
@@ -25,7 +26,7 @@ impl Counters {
         let cluster = testbed.operator.cluster(1).await.context("no response")?;
         let mut written = Vec::new();
         for slot in testbed.slots() {
-            written.push(testbed.node(slot)?.bytes_written()?);
+            written.push(crate::node::bytes_written(testbed.node(slot)?)?);
         }
         Ok(Self { entries: cluster.last_log_index, between_nodes: lab::bytes_between_nodes()?, written })
     }

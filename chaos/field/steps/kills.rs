@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use ampora_test_kit::Stopwatch;
 use anyhow::{Context, ensure};
 
 use crate::dispatches;
 use crate::report::note;
 use crate::testbed::{Testbed, WAIT_LIMIT};
-use crate::wait::{Stopwatch, seconds, until};
+use crate::wait::{seconds, until};
 
 /// Number of the killed node's agents that are sent a restart instruction after they reconnect.
 const RESTARTED_AGENTS: usize = 20;

@@ -5,9 +5,11 @@ mod kills;
 mod partitions;
 mod restart_load;
 
+use ampora_test_kit::Stopwatch;
+
 use crate::report::note;
 use crate::testbed::Testbed;
-use crate::wait::{Stopwatch, seconds};
+use crate::wait::seconds;
 
 /// Runs all steps in a fixed order. After each step, all nodes are running and every agent has a session on one of
 /// them.

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use ampora_test_kit::{Response, Stopwatch};
 use anyhow::Context;
 use reqwest::Method;
 use serde_json::json;
@@ -11,11 +12,10 @@ use tokio::task::JoinSet;
 use crate::crowds::{self, WITNESS_SELECTOR, WITNESSES};
 use crate::dispatches::{self, PacedRequests, percentile};
 use crate::lab::{self, Direction};
-use crate::operator::ApiResponse;
 use crate::report::note;
 use crate::steps::restart_load;
 use crate::testbed::{Testbed, WAIT_LIMIT};
-use crate::wait::{Stopwatch, seconds, until};
+use crate::wait::{seconds, until};
 
 /// Restarts per second during the test.
 const PER_SECOND: u32 = 20;
@@ -275,7 +275,7 @@ async fn check_old_leader(
     Ok(after)
 }
 
-fn describe(response: &ApiResponse) -> String {
+fn describe(response: &Response) -> String {
     let text = |name: &str| response.body[name].as_str().unwrap_or("nothing").to_owned();
     format!("{} {} ({})", response.status, text("code"), text("detail"))
 }

@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
+use ampora_test_kit::Stopwatch;
 use anyhow::Context;
 
 use crate::dispatches::{self, DispatchResults, PacedRequests, Responses, Totals, percentile};
 use crate::latency::LatencyHistogram;
 use crate::report::note;
 use crate::testbed::{Testbed, WAIT_LIMIT};
-use crate::wait::{Stopwatch, seconds};
+use crate::wait::seconds;
 
 const PER_SECOND: u32 = 100;
 

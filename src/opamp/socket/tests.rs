@@ -79,6 +79,6 @@ async fn a_reply_is_flushed_before_the_next_message_waits() {
 
 #[tokio::test]
 async fn a_drain_closes_the_socket_before_the_next_message_waits() {
-    let messages = exchange(ready(()), 2).await;
-    assert!(messages[1].is_close(), "{messages:?}");
+    let going_away = CloseFrame { code: CloseCode::Away, reason: "this node is stopping".into() };
+    assert_eq!(exchange(ready(()), 2).await, [Message::binary("first"), Message::Close(Some(going_away))]);
 }

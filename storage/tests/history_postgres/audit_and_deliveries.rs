@@ -16,7 +16,7 @@ use ampora_storage::postgres::retention::{RetentionPeriods, sweep};
 use ampora_storage::postgres::{CursorMove, Error};
 
 use crate::fixtures::{LEASE_FENCE, Store, agent};
-use crate::postgres::{Server, Version};
+use ampora_test_kit::postgres::{Server, Version};
 
 const LINEAGE: u128 = 0xfeed;
 
@@ -216,7 +216,7 @@ async fn characters_outside_the_database_encoding_are_escaped() {
     server.sql("postgres", create);
     let name = "latin_audit".to_owned();
     let url = server.url(&name);
-    let store = Store::from_database(crate::postgres::Database { name, url }, "").await;
+    let store = Store::from_database(ampora_test_kit::postgres::Database { name, url }, "").await;
     let mut connection = store.connection().await;
     let mut records = audit_chain(3);
     let record = Arc::make_mut(&mut records[1]);

@@ -7,8 +7,8 @@ use ampora_storage::postgres::export::write_events;
 use futures_util::future::join_all;
 
 use crate::fixtures::{CLUSTER_NUMBER, Store, batch, events, pool, test_stream, write};
-use crate::postgres::{Listen, Server, Version};
 use crate::proxy::drop_commit_response;
+use ampora_test_kit::postgres::{Listen, Server, Version};
 
 #[tokio::test]
 async fn repeated_batches_are_stored_once_on_every_version_and_through_a_pooler() {

@@ -12,7 +12,7 @@ use ampora_storage::postgres::export::write_events;
 use ampora_storage::postgres::lease::LeaseFence;
 use ampora_storage::postgres::{Error, Observer, Options, PooledConnection, Postgres, Purpose, ServerRole};
 
-use crate::postgres::{Database, Server, sql_at};
+use ampora_test_kit::postgres::{Database, Server, sql_at};
 
 pub(crate) const LEASE_FENCE: LeaseFence = LeaseFence { lineage: 0xfeed, name: "history-retention", fence: 7 };
 

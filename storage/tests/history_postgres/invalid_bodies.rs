@@ -10,7 +10,7 @@ use ampora_storage::postgres::latest::write_latest;
 use ampora_storage::postgres::read::{document, history};
 
 use crate::fixtures::{CLUSTER_NUMBER, Store, agent, batch, event, hash, now_ms, test_stream, write};
-use crate::postgres::{Database, Server, Version};
+use ampora_test_kit::postgres::{Database, Server, Version};
 
 /// Returns problematic bodies, each with a flag that is `true` if reading it back unescapes it. The other bodies stay
 /// escaped, because JSON parsers reject them too.

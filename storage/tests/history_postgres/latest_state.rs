@@ -12,7 +12,7 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
 use crate::fixtures::{CLUSTER_NUMBER, Store, agent, batch, event, hash, now_ms, test_stream};
-use crate::postgres::{Server, Version};
+use ampora_test_kit::postgres::{Server, Version};
 
 /// The agent number, index into `EventKind::ALL`, fence and time offset from which an event is built.
 type EventSpec = (u128, usize, u64, u64);

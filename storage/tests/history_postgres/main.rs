@@ -8,8 +8,5 @@ mod invalid_bodies;
 mod latest_state;
 mod pages;
 mod partitions;
-#[path = "../../../tests/support/postgres/mod.rs"]
-#[expect(dead_code, reason = "each suite uses a part of the shared code")]
-mod postgres;
 mod proxy;
 mod retention;

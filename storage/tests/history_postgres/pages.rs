@@ -14,7 +14,7 @@ use proptest::strategy::ValueTree;
 use proptest::test_runner::{Config, TestRunner};
 
 use crate::fixtures::{CLUSTER_NUMBER, Store, agent, batch, event, now_ms, pool, test_stream, write};
-use crate::postgres::{Server, Version};
+use ampora_test_kit::postgres::{Server, Version};
 
 /// Returns a strategy for events spread over four days, many with identical timestamps. Each event is given as
 /// an agent number, an index into `EventKind::ALL` and a time.

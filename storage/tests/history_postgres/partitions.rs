@@ -8,7 +8,7 @@ use ampora_storage::postgres::read::history;
 use futures_util::future::join_all;
 
 use crate::fixtures::{Store, agent, event, now_ms, test_stream, write};
-use crate::postgres::{Server, Version};
+use ampora_test_kit::postgres::{Server, Version};
 
 /// Sets a non-default time zone and date format. The zone is abbreviated `IST`, which Postgres parses as Israel
 /// Standard Time by default, so timestamps do not survive a round trip through text.

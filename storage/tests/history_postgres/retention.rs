@@ -13,7 +13,7 @@ use ampora_storage::postgres::retention::{DeletedCounts, RetentionPeriods, sweep
 use ampora_storage::postgres::{Error, Purpose};
 
 use crate::fixtures::{CLUSTER_NUMBER, LEASE_FENCE, Store, agent, batch, event, hash, now_ms, test_stream, write};
-use crate::postgres::{Server, Version};
+use ampora_test_kit::postgres::{Server, Version};
 
 fn keep_days(history_days: u64) -> RetentionPeriods {
     RetentionPeriods { now_ms: now_ms(), history_days, audit_days: 365 }

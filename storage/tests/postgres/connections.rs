@@ -7,7 +7,7 @@ use ampora_storage::postgres::{Error, PoolStatus, Postgres, Purpose, ServerRole}
 use tokio_postgres::types::Type;
 
 use crate::observer::{TestObserver, TestRow, open, options};
-use crate::postgres::{Listen, PASSWORD, Server, Version};
+use ampora_test_kit::postgres::{Listen, PASSWORD, Server, Version};
 
 /// Returns the value of a query with one row and one column.
 async fn query_number(postgres: &Postgres, sql: &str) -> Result<i64, Error> {

@@ -1,7 +1,7 @@
 //! Tests the harness that runs Postgres for other tests: starting, stopping and restarting servers, replicas and
 //! poolers.
 
-use crate::postgres::{Listen, Server, Version};
+use ampora_test_kit::postgres::{Listen, Server, Version};
 
 #[test]
 fn a_database_of_each_version_responds() {
@@ -38,7 +38,7 @@ fn a_pooler_shares_one_server_process_among_clients() {
     let server = Server::shared(Version::Distribution);
     let database = server.database();
     let pooler = server.pooler("transaction", 1);
-    let pid = |url: &str| crate::postgres::sql_at(url, "SELECT pg_backend_pid()");
+    let pid = |url: &str| ampora_test_kit::postgres::sql_at(url, "SELECT pg_backend_pid()");
     let url = pooler.url(&database.name);
     assert_eq!(pid(&url), pid(&url));
     assert_ne!(pid(&database.url), pid(&database.url));

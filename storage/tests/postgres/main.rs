@@ -6,9 +6,6 @@ mod connections;
 mod harness;
 mod observer;
 mod pooled;
-#[path = "../../../tests/support/postgres/mod.rs"]
-#[expect(dead_code, reason = "each suite uses a part of the shared code")]
-mod postgres;
 mod reading;
 mod schema;
 mod tls;

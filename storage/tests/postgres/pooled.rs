@@ -1,12 +1,11 @@
 //! Tests the client behind a transaction-mode pooler, which does not support prepared statements.
 
-use std::time::Duration;
-
 use ampora_storage::postgres::{Error, Postgres, Purpose};
+use ampora_test_kit::{TIMEOUT, within};
 use tokio_postgres::types::Type;
 
 use crate::observer::{TestRow, open};
-use crate::postgres::{Server, Version, sql_at};
+use ampora_test_kit::postgres::{Server, Version, sql_at};
 
 /// Imitates the export of a batch of history events: locks a row, runs statements with parameters, and copies rows.
 async fn write_batch(postgres: &Postgres, node: i64) -> Result<(), Error> {
@@ -44,10 +43,7 @@ fn leave_prepared_statements(url: &str) {
 fn await_two_waiters(server: &Server, database: &str) -> bool {
     let count_waiters = "SELECT count(*) FROM pg_stat_activity \
          WHERE datname = current_database() AND wait_event_type = 'Lock' AND wait_event = 'advisory'";
-    (0..1_500).any(|_| {
-        std::thread::park_timeout(Duration::from_millis(20));
-        server.sql(database, count_waiters) == "2"
-    })
+    within(TIMEOUT).try_until("two waiters", || server.sql(database, count_waiters) == "2").is_ok()
 }
 
 #[tokio::test(flavor = "multi_thread")]

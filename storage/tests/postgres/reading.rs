@@ -1,24 +1,24 @@
 //! Tests which server receives read queries while a real replica is up to date, paused, stopped or restarted.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_storage::postgres::reader::{BEHIND_MAX, REPLICA_CHECK_INTERVAL, ReplicaState};
 use ampora_storage::postgres::{Postgres, Purpose, ServerRole};
+use ampora_test_kit::postgres::{Listen, PASSWORD, Server, Version};
+use ampora_test_kit::{TIMEOUT, within};
 
 use crate::observer::{TestObserver, open, options};
-use crate::postgres::{Listen, PASSWORD, Server, Version};
 
 /// Repeats the replica check until it returns `expected`, because replay may be slow on a busy machine. The client's
 /// manual clock does not advance meanwhile.
 async fn await_replica_state(postgres: &Postgres, expected: ReplicaState) {
-    for _ in 0..500 {
-        if postgres.check_replica().await == expected {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    panic!("the replica is {:?}, not {expected:?}", postgres.replica_state());
+    let check = async || {
+        let state = postgres.check_replica().await;
+        (state == expected).then_some(()).ok_or(format!("{state:?}"))
+    };
+    within(TIMEOUT).until_async(&format!("a replica that is {expected:?}"), check).await.unwrap();
 }
 
 /// Runs the replica check while both servers are running. Repeats it if a server did not respond in time, because that
@@ -107,22 +107,27 @@ async fn a_frozen_replica_is_detected_by_one_check() {
     settings.read_url = Some(replica.url("postgres"));
     let postgres = Postgres::new(&settings).unwrap();
     await_replica_state(&postgres, ReplicaState::Fresh).await;
-    // a read must not hang until the next check detects the freeze; try three times, because the machine may stall
-    let mut was_fast = false;
-    for _ in 0..3 {
-        replica.freeze();
-        let result = tokio::time::timeout(Duration::from_secs(10), role_of_reader(&postgres)).await;
-        if let Ok(target) = result {
-            assert_eq!(target, ServerRole::Primary);
-            was_fast = true;
-            break;
-        }
-        replica.thaw();
-        await_replica_state(&postgres, ReplicaState::Fresh).await;
-    }
-    assert!(was_fast, "all three reads timed out");
+    replica.freeze();
     assert_eq!(postgres.check_replica().await, ReplicaState::Unreachable);
     assert_eq!(role_of_reader(&postgres).await, ServerRole::Primary);
+    replica.thaw();
+    await_replica_state(&postgres, ReplicaState::Fresh).await;
+
+    // Between two checks, a read gives the replica up after three seconds. Its timer is set and polled before the timer of
+    // this test, so it comes first even if the machine stalls.
+    replica.freeze();
+    let mut read = pin!(role_of_reader(&postgres));
+    let early_role = tokio::select! {
+        biased;
+        role = &mut read => Some(role),
+        () = async { tokio::time::sleep(Duration::from_secs(4)).await } => None,
+    };
+    assert_eq!(postgres.replica_state(), ReplicaState::Unreachable, "the read still waits for the replica");
+    let role = match early_role {
+        Some(role) => role,
+        None => read.await,
+    };
+    assert_eq!(role, ServerRole::Primary);
     replica.thaw();
     await_replica_state(&postgres, ReplicaState::Fresh).await;
 }

@@ -4,7 +4,7 @@ use ampora_storage::postgres::schema::{Migrated, known_version};
 use ampora_storage::postgres::{Error, Purpose};
 
 use crate::observer::open;
-use crate::postgres::{Server, Version};
+use ampora_test_kit::postgres::{Server, Version};
 
 /// Counts the advisory locks of the current database only, because other tests share the server.
 const COUNT_LOCKS: &str = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' \

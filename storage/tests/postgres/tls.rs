@@ -8,7 +8,7 @@ use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa
 use tokio_postgres::SimpleQueryMessage;
 
 use crate::observer::options;
-use crate::postgres::{Listen, Server, Version};
+use ampora_test_kit::postgres::{Listen, Server, Version};
 
 struct Authority {
     issuer: Issuer<'static, KeyPair>,

@@ -2,12 +2,12 @@
 
 use prost::Message;
 
+use crate::AMPORA;
 use crate::agent::{Agent, BOTH, PROTOBUF, Via, read};
 use crate::http::{self, Http};
 use crate::messages;
 use crate::row::{Row, row};
 use crate::server::{self, Server};
-use crate::support;
 use crate::tls::{TlsServer, poll, upgrade};
 use crate::ws::{UPGRADE, Ws};
 
@@ -56,17 +56,17 @@ fn c_001_both_transports() {
 
 fn c_002_path() {
     let server = Server::start(&["opamp.path=/agents/here"]);
-    assert!(Ws::try_open(server.opamp, "/agents/here", &[]).is_ok());
-    assert_eq!(Ws::try_open(server.opamp, Server::PATH, &[]).err(), Some(404));
+    assert!(Ws::try_open(server.opamp_addr, "/agents/here", &[]).is_ok());
+    assert_eq!(Ws::try_open(server.opamp_addr, Server::PATH, &[]).err(), Some(404));
     let body = messages::bare(messages::uid(), 0).encode_to_vec();
-    let post = |path| http::once(server.opamp, "POST", path, &[PROTOBUF], &body).status;
+    let post = |path| http::once(server.opamp_addr, "POST", path, &[PROTOBUF], &body).status;
     assert_eq!((post("/agents/here"), post(Server::PATH)), (200, 404));
-    assert!(Ws::try_open(server::shared().opamp, Server::PATH, &[]).is_ok());
+    assert!(Ws::try_open(server::shared().opamp_addr, Server::PATH, &[]).is_ok());
 }
 
 fn c_003_default_port() {
     let directory = tempfile::TempDir::new().unwrap();
-    let output = support::ampora(directory.path()).args(["check", "config"]).output().unwrap();
+    let output = AMPORA.command(directory.path()).args(["check", "config"]).output().unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(text.contains("127.0.0.1:4320"), "{text}");
 }
@@ -74,11 +74,11 @@ fn c_003_default_port() {
 fn c_004_content_type_decides() {
     let server = server::shared();
     let body = messages::bare(messages::uid(), 0).encode_to_vec();
-    let plain = http::once(server.opamp, "POST", Server::PATH, &[PROTOBUF], &body);
+    let plain = http::once(server.opamp_addr, "POST", Server::PATH, &[PROTOBUF], &body);
     assert!(messages::error(&read(&plain)).is_none());
-    assert!(Ws::try_open(server.opamp, Server::PATH, &[]).is_ok());
+    assert!(Ws::try_open(server.opamp_addr, Server::PATH, &[]).is_ok());
     for headers in [&[][..], &[("Content-Type", "application/json")][..]] {
-        let refused = http::once(server.opamp, "POST", Server::PATH, headers, &body);
+        let refused = http::once(server.opamp_addr, "POST", Server::PATH, headers, &body);
         assert!((400..500).contains(&refused.status), "{refused:?}");
     }
 }
@@ -92,7 +92,7 @@ fn c_005_content_type_variants() {
     ] {
         let body = messages::bare(messages::uid(), 0).encode_to_vec();
         let headers = [("content-type", variant)];
-        let reply = read(&http::once(server.opamp, "POST", Server::PATH, &headers, &body));
+        let reply = read(&http::once(server.opamp_addr, "POST", Server::PATH, &headers, &body));
         assert!(messages::error(&reply).is_none(), "{variant}");
     }
 }
@@ -103,9 +103,9 @@ fn c_006_both_at_once() {
     let body = messages::bare(uid, 0).encode_to_vec();
     let headers = [&UPGRADE[..], &[PROTOBUF]].concat();
     for _ in 0..3 {
-        let reply = read(&http::once(server.opamp, "POST", Server::PATH, &headers, &body));
+        let reply = read(&http::once(server.opamp_addr, "POST", Server::PATH, &headers, &body));
         assert_eq!(reply.instance_uid, uid.as_bytes()[..]);
-        let get_response = http::once(server.opamp, "GET", Server::PATH, &headers, b"");
+        let get_response = http::once(server.opamp_addr, "GET", Server::PATH, &headers, b"");
         assert_eq!(get_response.status, 405, "the content type selects plain HTTP, which requires POST");
     }
 }
@@ -130,7 +130,7 @@ fn c_008_plain_and_tls() {
     for (request, status_line) in
         [(upgrade(), "HTTP/1.1 101 "), (poll(&messages::bare(messages::uid(), 0).encode_to_vec()), "HTTP/1.1 200 ")]
     {
-        let mut http = Http::connect(plain.opamp);
+        let mut http = Http::connect(plain.opamp_addr);
         http.send(&request);
         let (status, _) = http.try_head().unwrap();
         assert!(status_line.contains(&format!(" {status} ")), "{status}");
@@ -142,7 +142,7 @@ fn c_008_plain_and_tls() {
 fn c_009_unknown_paths_and_methods() {
     let server = server::shared();
     let status = |method, path| {
-        let mut http = Http::connect(server.opamp);
+        let mut http = Http::connect(server.opamp_addr);
         http.request(method, path, &[], b"");
         http.response().status
     };

@@ -3,7 +3,7 @@
 use prost::Message;
 
 use crate::agent::{Agent, Via};
-use crate::deadline::{until, until_true};
+use crate::deadline::until;
 use crate::messages;
 use crate::row::{Row, row};
 use crate::server::{self, Server};
@@ -96,7 +96,7 @@ fn c_024_messages_are_processed_in_order() {
 
 fn c_025_messages_are_not_interleaved() {
     let server = server::shared();
-    let mut ws = Ws::open(server.opamp, Server::PATH);
+    let mut ws = Ws::open(server.opamp_addr, Server::PATH);
     let label = messages::name();
     let uids: Vec<_> = (0..20).map(|_| messages::uid()).collect();
     for uid in &uids {
@@ -107,7 +107,7 @@ fn c_025_messages_are_not_interleaved() {
         assert_eq!(ws.message().error_response, None);
     }
     let body = vec![b'#'; 200_000];
-    server.assign(&label, &[("", "text/plain", &body)]);
+    server.assign_files(&label, &[("", "text/plain", &body)]);
     for number in 1..=10 {
         for uid in &uids {
             ws.send_body(&messages::bare(*uid, number).encode_to_vec());
@@ -133,7 +133,7 @@ fn c_026_compression_without_context_takeover() {
     ];
     for offer in offers {
         let headers = [("Sec-WebSocket-Extensions", offer)];
-        let ws = Ws::try_open(server.opamp, Server::PATH, &headers).unwrap_or_else(|status| panic!("{status}"));
+        let ws = Ws::try_open(server.opamp_addr, Server::PATH, &headers).unwrap_or_else(|status| panic!("{status}"));
         let mut extensions = ws.response_headers.iter().filter(|(name, _)| name == "sec-websocket-extensions");
         let is_valid = extensions.all(|(_, value)| {
             value.contains("server_no_context_takeover") && value.contains("client_no_context_takeover")
@@ -145,7 +145,7 @@ fn c_026_compression_without_context_takeover() {
 fn c_027_no_rsv1() {
     let server = server::shared();
     let mut agent = Agent::introduced(&server, Via::WebSocket);
-    server.assign(&agent.label, &[("", "text/plain", &vec![b' '; 100_000])]);
+    server.assign_files(&agent.label, &[("", "text/plain", &vec![b' '; 100_000])]);
     // the offer would compress well; the `invariants` module checks that its frames have no RSV bits set
     agent.offer();
     let body = agent.message().encode_to_vec();
@@ -157,7 +157,7 @@ fn c_028_client_that_stops_reading_is_disconnected() {
     const AGENTS: usize = 400;
     let server = Server::start(&["opamp.write_timeout_seconds=1"]);
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
-    let mut ws = Ws::open(server.opamp, Server::PATH);
+    let mut ws = Ws::open(server.opamp_addr, Server::PATH);
     let label = messages::name();
     for _ in 0..AGENTS {
         let mut message = messages::bare(messages::uid(), 0);
@@ -167,11 +167,11 @@ fn c_028_client_that_stops_reading_is_disconnected() {
         ws.message();
     }
     let sessions = "ampora_opamp_active_sessions{transport=\"websocket\"}";
-    until_true("the sessions are counted", || server.metric(sessions) >= 2.0);
+    until("the sessions are counted", || server.metric(sessions) >= 2.0);
     let before = server.peak_memory();
     // the server pushes 24 MB, and the client stops reading
-    server.assign(&label, &[("", "text/plain", &vec![b'#'; 60_000])]);
-    until_true("the client is disconnected", || {
+    server.assign_files(&label, &[("", "text/plain", &vec![b'#'; 60_000])]);
+    until("the client is disconnected", || {
         assert_eq!(bystander.send_heartbeat().error_response, None, "other agents are served");
         server.metric(sessions) < 2.0
     });

@@ -39,7 +39,7 @@ pub(crate) const ROWS: &[Row] = &[
 ];
 
 fn open() -> Ws {
-    Ws::open(server::shared().opamp, Server::PATH)
+    Ws::open(server::shared().opamp_addr, Server::PATH)
 }
 
 /// Checks that the connection still works.
@@ -143,7 +143,7 @@ fn c_018_binary_only() {
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     server.assign_yaml(&agent.label, "a: 1\n");
     agent.apply_offer();
-    assert_eq!(server.dispatch("restart", agent.uid).0, 202);
+    assert_eq!(server.dispatch("restart", agent.uid).status, 202);
     agent.next_matching("the command", |message| message.command.is_some());
     let ws = agent.ws();
     ws.send(BINARY, b"\x00nonsense");

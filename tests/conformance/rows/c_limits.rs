@@ -4,7 +4,7 @@ use prost::Message;
 
 use crate::agent::{Agent, Via};
 use crate::bomb;
-use crate::deadline::until_true;
+use crate::deadline::until;
 use crate::messages;
 use crate::row::{Row, row};
 use crate::server::{self, Server};
@@ -45,7 +45,7 @@ pub(super) fn message_of_size(uid: uuid::Uuid, number: u64, size: usize) -> Vec<
 
 fn assert_exact_limit(server: &Server, limit: usize) {
     let uid = messages::uid();
-    let mut ws = Ws::open(server.opamp, Server::PATH);
+    let mut ws = Ws::open(server.opamp_addr, Server::PATH);
     // the limit includes the header byte
     ws.send_body(&message_of_size(uid, 0, limit - 1));
     assert_eq!(ws.message().error_response, None);
@@ -66,14 +66,14 @@ fn c_031_inbound_limit() {
     let server = server::with_small_limit();
     let before = server.rejected_count("oversize");
     let initial_peak = server.peak_memory();
-    let mut ws = Ws::open(server.opamp, Server::PATH);
+    let mut ws = Ws::open(server.opamp_addr, Server::PATH);
     let frame_header = [0x80 | BINARY, 0x80 | 127, 0, 0, 0, 16, 0, 0, 0, 0, 1, 2, 3, 4];
     // a frame that only announces a length of 64 GiB
     ws.http.send(&frame_header);
     assert_eq!(ws.end(), End::Close(1009));
     // about 48 kB that expand to 48 MiB: the client offers compression and uses it even if the server declines
     let offer = [("Sec-WebSocket-Extensions", "permessage-deflate")];
-    let mut ws = Ws::try_open(server.opamp, Server::PATH, &offer).unwrap_or_else(|status| panic!("{status}"));
+    let mut ws = Ws::try_open(server.opamp_addr, Server::PATH, &offer).unwrap_or_else(|status| panic!("{status}"));
     let mut compressed = bomb::deflate(3);
     compressed.truncate(SMALL_LIMIT - 1);
     ws.try_send(0xC0 | BINARY, &compressed);
@@ -88,17 +88,17 @@ fn c_032_close_code() {
     let server = server::with_small_limit();
     let before = server.rejected_count("oversize");
     let uid = messages::uid();
-    let mut ws = Ws::open(server.opamp, Server::PATH);
+    let mut ws = Ws::open(server.opamp_addr, Server::PATH);
     ws.try_send(0x80 | BINARY, &ws::with_header(&message_of_size(uid, 0, 2 * SMALL_LIMIT)));
     assert_eq!(ws.end(), End::Close(1009));
     assert!(!server.has_agent(uid), "the message is ignored");
-    until_true("the metric", || server.rejected_count("oversize") > before);
+    until("the metric", || server.rejected_count("oversize") > before);
 }
 
 fn c_033_endless_fragments() {
     let server = server::with_small_limit();
     let initial_peak = server.peak_memory();
-    let mut ws = Ws::open(server.opamp, Server::PATH);
+    let mut ws = Ws::open(server.opamp_addr, Server::PATH);
     let mut sent = ws.try_send(BINARY, &[0; 1000]);
     let mut bytes = 1000_usize;
     while sent && bytes < 512 * 1024 * 1024 {
@@ -117,7 +117,7 @@ fn c_033_endless_fragments() {
 fn c_034_outbound_limit() {
     let server = server::with_small_limit();
     let mut agent = Agent::introduced(&server, Via::WebSocket);
-    let hash = server.assign(&agent.label, &[("", "text/plain", &[b'#'; 2 * SMALL_LIMIT])]);
+    let hash = server.assign_files(&agent.label, &[("", "text/plain", &[b'#'; 2 * SMALL_LIMIT])]);
     agent.wait_for_desired(&hash);
     for reply in agent.send_heartbeats(5) {
         assert_eq!((reply.error_response, reply.remote_config), (None, None));
@@ -127,7 +127,7 @@ fn c_034_outbound_limit() {
     let reply = second.hello();
     assert_eq!((reply.error_response, reply.remote_config), (None, None));
     // a smaller configuration is offered as usual
-    let hash = server.assign(&agent.label, &[("", "text/plain", b"# small")]);
+    let hash = server.assign_files(&agent.label, &[("", "text/plain", b"# small")]);
     assert_eq!(agent.offer().config_hash, hash);
 }
 
@@ -136,11 +136,11 @@ fn c_035_discarded_offer_is_recorded() {
     let name = "ampora_opamp_offers_discarded_total{reason=\"oversize\"}";
     let before = server.metric(name);
     let agent = Agent::introduced(&server, Via::WebSocket);
-    let hash = server.assign(&agent.label, &[("", "text/plain", &[b'#'; 2 * SMALL_LIMIT])]);
+    let hash = server.assign_files(&agent.label, &[("", "text/plain", &[b'#'; 2 * SMALL_LIMIT])]);
     agent.wait_for_desired(&hash);
-    until_true("the metric", || server.metric(name) > before);
+    until("the metric", || server.metric(name) > before);
     let uid = agent.uid.to_string();
-    until_true("the log message", || {
+    until("the log message", || {
         server.log().lines().any(|line| line.contains("exceeds the message size limit") && line.contains(&uid))
     });
     let view = server.wait_for_agent("the agent", agent.uid, |_| true);

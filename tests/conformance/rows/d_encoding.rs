@@ -34,7 +34,7 @@ pub(super) fn gzip(bytes: &[u8]) -> Vec<u8> {
 
 fn post(server: &Server, headers: &[(&str, &str)], body: &[u8]) -> Response {
     let headers = [&[PROTOBUF], headers].concat();
-    http::once(server.opamp, "POST", Server::PATH, &headers, body)
+    http::once(server.opamp_addr, "POST", Server::PATH, &headers, body)
 }
 
 fn c_039_request_encodings() {
@@ -109,7 +109,7 @@ fn c_042_response_compression() {
     let server = server::shared();
     // small replies may stay uncompressed, so this test uses an offer
     let mut agent = Agent::introduced(&server, Via::Http);
-    let hash = server.assign(&agent.label, &[("", "text/plain", &[b'#'; 50_000])]);
+    let hash = server.assign_files(&agent.label, &[("", "text/plain", &[b'#'; 50_000])]);
     agent.wait_for_desired(&hash);
     let response = crate::deadline::until("an offer", || {
         let body = agent.message().encode_to_vec();
@@ -157,7 +157,7 @@ fn c_043_accept_encoding() {
     }
     for permitting in [&["gzip"][..], &["GZip;q=1"], &["deflate", "br, gzip;q=0.001"]] {
         let mut agent = Agent::introduced(&server, Via::Http);
-        let hash = server.assign(&agent.label, &[("", "text/plain", &[b'#'; 50_000])]);
+        let hash = server.assign_files(&agent.label, &[("", "text/plain", &[b'#'; 50_000])]);
         agent.wait_for_desired(&hash);
         crate::deadline::until("a compressed offer", || {
             let headers: Vec<_> = permitting.iter().map(|value| ("Accept-Encoding", *value)).collect();

@@ -1,9 +1,9 @@
 //! D. Plain HTTP: each request (a poll) gets one reply, and no state depends on the TCP connection.
 
+use ampora_test_kit::Stopwatch;
 use prost::Message;
 
 use crate::agent::{Agent, Link, PROTOBUF, Via, exchange, read};
-use crate::deadline::Stopwatch;
 use crate::http::{self, Http};
 use crate::messages;
 use crate::row::{Row, row};
@@ -53,7 +53,7 @@ pub(crate) const ROWS: &[Row] = &[
 
 fn post(server: &Server, headers: &[(&str, &str)], body: &[u8]) -> http::Response {
     let headers = [&[PROTOBUF], headers].concat();
-    http::once(server.opamp, "POST", Server::PATH, &headers, body)
+    http::once(server.opamp_addr, "POST", Server::PATH, &headers, body)
 }
 
 fn c_036_body_without_header() {
@@ -257,7 +257,7 @@ fn c_053_expect_continue_and_chunked_body() {
     let server = server::shared();
     let mut agent = Agent::introduced(&server, Via::Http);
     let body = agent.message().encode_to_vec();
-    let mut http = Http::connect(server.opamp);
+    let mut http = Http::connect(server.opamp_addr);
     let length = body.len().to_string();
     let headers = [PROTOBUF, ("Expect", "100-continue"), ("Content-Length", length.as_str())];
     http.send(&[http::head("POST", Server::PATH, &headers), b"\r\n".to_vec()].concat());
@@ -283,7 +283,7 @@ fn c_054_no_redirects() {
     let server = server::shared();
     let body = messages::bare(messages::uid(), 0).encode_to_vec();
     for path in [Server::PATH, "/v1/opamp/", "//v1/opamp", "/v1/../v1/opamp", "/V1/OPAMP", "/v1/opamp?x=1"] {
-        let status = http::once(server.opamp, "POST", path, &[PROTOBUF], &body).status;
+        let status = http::once(server.opamp_addr, "POST", path, &[PROTOBUF], &body).status;
         assert!(!(300..400).contains(&status), "{path}: {status}");
     }
 }

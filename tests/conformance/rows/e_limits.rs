@@ -4,7 +4,7 @@ use super::c_limits::{SMALL_LIMIT, message_of_size};
 use super::d_encoding::gzip;
 use crate::agent::{Agent, PROTOBUF, Via, read};
 use crate::bomb;
-use crate::deadline::until_true;
+use crate::deadline::until;
 use crate::http::{self, Http};
 use crate::messages;
 use crate::row::{Row, row};
@@ -26,13 +26,13 @@ pub(crate) const ROWS: &[Row] = &[
 
 fn post(server: &Server, headers: &[(&str, &str)], body: &[u8]) -> http::Response {
     let headers = [&[PROTOBUF], headers].concat();
-    http::once(server.opamp, "POST", Server::PATH, &headers, body)
+    http::once(server.opamp_addr, "POST", Server::PATH, &headers, body)
 }
 
 fn assert_exact_limit(server: &Server, limit: usize) {
     let uid = messages::uid();
     assert_eq!(read(&post(server, &[], &message_of_size(uid, 0, limit))).error_response, None);
-    let mut http = Http::connect(server.opamp);
+    let mut http = Http::connect(server.opamp_addr);
     let length = (limit + 1).to_string();
     let headers = [PROTOBUF, ("Content-Length", length.as_str())];
     http.send(&[http::head("POST", Server::PATH, &headers), b"\r\n".to_vec()].concat());
@@ -55,7 +55,7 @@ fn c_056_gzip_bomb() {
     let bomb = bomb::gzip(320);
     assert!(bomb.len() < 10 * 1024 * 1024, "{}", bomb.len());
     for _ in 0..3 {
-        let mut http = Http::connect(server.opamp);
+        let mut http = Http::connect(server.opamp_addr);
         let length = bomb.len().to_string();
         let headers = [PROTOBUF, ("Content-Encoding", "gzip"), ("Content-Length", length.as_str())];
         http.send(&[http::head("POST", Server::PATH, &headers), b"\r\n".to_vec()].concat());
@@ -82,13 +82,13 @@ fn c_057_status_413() {
     assert_eq!(post(&server, &[], &body).status, 413);
     assert_eq!(post(&server, &[("Content-Encoding", "gzip")], &gzip(&body)).status, 413);
     assert!(!server.has_agent(uid));
-    until_true("the metric", || server.rejected_count("oversize") >= before + 2.0);
+    until("the metric", || server.rejected_count("oversize") >= before + 2.0);
 }
 
 fn c_058_endless_body() {
     let server = server::with_small_limit();
     let initial_peak = server.peak_memory();
-    let mut http = Http::connect(server.opamp);
+    let mut http = Http::connect(server.opamp_addr);
     let headers = [PROTOBUF, ("Transfer-Encoding", "chunked")];
     http.send(&[http::head("POST", Server::PATH, &headers), b"\r\n".to_vec()].concat());
     let chunk = [b"1000\r\n".as_slice(), &[7; 0x1000], b"\r\n"].concat();
@@ -104,12 +104,12 @@ fn c_058_endless_body() {
 fn c_059_outbound_limit() {
     let server = server::with_small_limit();
     let mut agent = Agent::introduced(&server, Via::Http);
-    let hash = server.assign(&agent.label, &[("", "text/plain", &[b'#'; 2 * SMALL_LIMIT])]);
+    let hash = server.assign_files(&agent.label, &[("", "text/plain", &[b'#'; 2 * SMALL_LIMIT])]);
     agent.wait_for_desired(&hash);
     for reply in agent.send_heartbeats(5) {
         assert_eq!((reply.error_response, reply.remote_config), (None, None));
     }
-    let hash = server.assign(&agent.label, &[("", "text/plain", b"# small")]);
+    let hash = server.assign_files(&agent.label, &[("", "text/plain", b"# small")]);
     assert_eq!(agent.offer().config_hash, hash);
 }
 
@@ -118,9 +118,9 @@ fn c_060_discarded_offer_is_recorded() {
     let name = "ampora_opamp_offers_discarded_total{reason=\"oversize\"}";
     let before = server.metric(name);
     let mut agent = Agent::introduced(&server, Via::Http);
-    let hash = server.assign(&agent.label, &[("", "text/plain", &[b'#'; 2 * SMALL_LIMIT])]);
+    let hash = server.assign_files(&agent.label, &[("", "text/plain", &[b'#'; 2 * SMALL_LIMIT])]);
     agent.wait_for_desired(&hash);
-    until_true("the metric", || {
+    until("the metric", || {
         agent.send_heartbeat();
         server.metric(name) > before
     });

@@ -2,11 +2,12 @@
 //! input crashes the server.
 
 use ampora_proto::wire::RemoteConfigStatuses::{Applied, Applying, Failed};
+use ampora_test_kit::{Stopwatch, pause};
 use prost::Message;
 
 use super::v_enrollment;
 use crate::agent::{Agent, BOTH, PROTOBUF, Via};
-use crate::deadline::{Stopwatch, WAIT_TIMEOUT, pause};
+use crate::deadline::WAIT_TIMEOUT;
 use crate::http::{self, Http};
 use crate::messages;
 use crate::server::Server;
@@ -96,7 +97,7 @@ fn the_last_of_several_quick_reports_is_stored() {
 /// The limit on agents per connection counts only connected agents, so a gateway may serve more of them over time.
 fn a_gateway_can_serve_many_agents_over_time() {
     let server = Server::start(&[]);
-    let mut ws = Ws::open(server.opamp, Server::PATH);
+    let mut ws = Ws::open(server.opamp_addr, Server::PATH);
     for _ in 0..500 {
         let uids: Vec<_> = (0..10).map(|_| messages::uid()).collect();
         for uid in &uids {
@@ -169,20 +170,20 @@ fn random_input_does_not_crash_the_server() {
         match round % 5 {
             // any reply or the end of the connection is acceptable
             0 | 1 => {
-                let status = http::once(server.opamp, "POST", Server::PATH, &[PROTOBUF], &bytes).status;
+                let status = http::once(server.opamp_addr, "POST", Server::PATH, &[PROTOBUF], &bytes).status;
                 assert_eq!(status, 200);
             }
             2 => {
-                let mut ws = Ws::open(server.opamp, Server::PATH);
+                let mut ws = Ws::open(server.opamp_addr, Server::PATH);
                 ws.send(BINARY, &ws::with_header(&bytes));
                 ws.message();
             }
             3 => {
-                let mut ws = Ws::open(server.opamp, Server::PATH);
+                let mut ws = Ws::open(server.opamp_addr, Server::PATH);
                 ws.http.try_send(&bytes);
             }
             _ => {
-                let mut http = Http::connect(server.opamp);
+                let mut http = Http::connect(server.opamp_addr);
                 let head = [http::head("GET", Server::PATH, &UPGRADE), bytes].concat();
                 http.try_send(&head);
                 http.shutdown_write();
@@ -194,7 +195,7 @@ fn random_input_does_not_crash_the_server() {
     assert_eq!(state_of(&server, &bystander), before, "the state of other agents is unchanged");
     let growth = server.peak_memory().saturating_sub(initial_peak);
     assert!(growth < 64 * 1024 * 1024, "{growth} bytes");
-    assert_eq!(http::once(server.admin, "GET", "/health/ready", &[], b"").status, 200);
+    assert_eq!(http::once(server.admin_addr, "GET", "/health/ready", &[], b"").status, 200);
 }
 
 fn a_restart_keeps_agents_and_assignments() {

@@ -104,7 +104,7 @@ fn c_064_messages_contain_the_agents_uid() {
         agent.wait_for_session();
         server.assign_yaml(&agent.label, "a: 1\n");
         received.push(agent.next_matching("the offer", |message| message.remote_config.is_some()));
-        assert_eq!(server.dispatch("restart", agent.uid).0, 202);
+        assert_eq!(server.dispatch("restart", agent.uid).status, 202);
         received.push(agent.next_matching("the command", |message| message.command.is_some()));
         let mut broken = agent.message().encode_to_vec();
         broken.extend_from_slice(&[0x1A, 0x7F]);

@@ -8,7 +8,7 @@ use ampora_proto::wire::RemoteConfigStatuses::Applied;
 use serde_json::json;
 
 use crate::agent::{Agent, BOTH, Via};
-use crate::deadline::until_true;
+use crate::deadline::until;
 use crate::messages;
 use crate::server::Server;
 
@@ -32,14 +32,14 @@ fn create_groups(server: &Server) -> Vec<u8> {
     for (name, selector, body) in
         [("everyone", "*", "everyone: 1\n"), ("negative", "conf!=prod, !legacy", "negative: 1\n")]
     {
-        let (version, _) = server.create_version(name, &file(body));
+        let (version, _) = server.create_version_of(name, &file(body));
         let configuration = json!({"name": name, "version": version});
-        server.put_group(name, &json!({"selector": selector, "configuration": configuration}));
+        server.put_group_with(name, &json!({"selector": selector, "configuration": configuration}));
     }
-    let (version, hash) = server.create_version("prod", &file("prod: 1\n"));
+    let (version, hash) = server.create_version_of("prod", &file("prod: 1\n"));
     let configuration = json!({"name": "prod", "version": version});
     let group = json!({"selector": "conf=prod", "priority": 10, "configuration": configuration});
-    server.put_group("prod", &group);
+    server.put_group_with("prod", &group);
     hash
 }
 
@@ -61,7 +61,7 @@ fn new_agents_get_only_their_own_groups_configuration() {
             scope.spawn(|| BOTH.into_iter().for_each(connect_agents));
         }
     });
-    until_true("all agents are connected", || server.get("/agents")["total"] == THREADS * AGENTS_PER_THREAD);
+    until("all agents are connected", || server.get("/agents")["total"] == THREADS * AGENTS_PER_THREAD);
 }
 
 /// Some clients lose their first message before the connection is open.
@@ -74,7 +74,7 @@ fn an_agent_without_a_description_is_not_listed() {
         agent.sequence = 2;
         assert!(messages::requests_full_state(&agent.send_heartbeat()), "{via:?}");
         let gauge = "ampora_agents_undescribed";
-        until_true("the log message", || {
+        until("the log message", || {
             agent.send_heartbeat();
             server.metric(gauge) == 1.0 && server.log().contains(&agent.uid.to_string())
         });
@@ -82,16 +82,16 @@ fn an_agent_without_a_description_is_not_listed() {
         assert!(!server.has_agent(agent.uid), "{via:?}");
         assert_eq!(server.get("/agents")["total"].as_u64(), total, "{via:?}");
         assert_eq!(server.get("/groups/everyone")["matched"], 0, "{via:?}");
-        assert_eq!(server.dispatch("restart", agent.uid).0, 404, "{via:?}");
+        assert_eq!(server.dispatch("restart", agent.uid).status, 404, "{via:?}");
         let body = json!({"action": {"restart": {}}, "target": {"selector": "*"}});
-        let (_, dispatch) = server.request("POST", "/dispatches", &body);
+        let dispatch = server.post("/dispatches", &body).body;
         let restarted = dispatch["deliveries"].as_array().expect("a list").iter();
         let mut restarted = restarted.map(|delivery| &delivery["agent"]);
         assert!(restarted.all(|uid| *uid != agent.uid.to_string()));
         agent.hello();
         assert_eq!(agent.offer().config_hash, hash, "{via:?}: its own group");
         agent.wait_for_session();
-        until_true("every agent has a description", || server.metric(gauge) == 0.0);
+        until("every agent has a description", || server.metric(gauge) == 0.0);
         agent.send_part(messages::goodbye);
     }
 }
@@ -112,7 +112,7 @@ fn a_changed_description_gets_only_the_new_groups_offer() {
     agent.report(&prod, Applied);
     // after every change of a group, the server determines the configurations of its agents again
     for priority in 20..40 {
-        server.put_group("empty", &json!({"selector": "conf=none", "priority": priority}));
+        server.put_group_with("empty", &json!({"selector": "conf=none", "priority": priority}));
         agent.send_heartbeat();
     }
     agent.wait_for_session();

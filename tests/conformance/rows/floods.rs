@@ -5,11 +5,12 @@
 use std::net::TcpStream;
 use std::time::Duration;
 
+use ampora_test_kit::{Stopwatch, pause};
 use prost::Message;
 
 use crate::agent::{Agent, PROTOBUF, Via};
 use crate::bomb;
-use crate::deadline::{Latencies, Stopwatch, pause, until_true};
+use crate::deadline::{Latencies, until};
 use crate::http::{self, Http};
 use crate::server::{self, Server};
 use crate::ws::{self, BINARY, CLOSE, CONTINUATION, UPGRADE, Ws};
@@ -38,7 +39,7 @@ fn silent_agent_connections_are_evicted() {
     let initial_peak = server.peak_memory();
     let mut silent = Vec::new();
     for number in 0..SLOTS + EXCESS {
-        silent.push(TcpStream::connect(server.opamp).unwrap());
+        silent.push(TcpStream::connect(server.opamp_addr).unwrap());
         if number % 500 == 0 {
             assert_eq!(bystander.send_heartbeat().error_response, None, "other agents are served");
         }
@@ -47,7 +48,7 @@ fn silent_agent_connections_are_evicted() {
     for via in crate::agent::BOTH {
         assert_eq!(Agent::new(&server, via).hello().error_response, None);
     }
-    until_true("all silent connections are closed", || {
+    until("all silent connections are closed", || {
         let closed =
             closed_connections(&server, "opamp", "silent") + closed_connections(&server, "opamp", "overloaded");
         closed >= (SLOTS + EXCESS) as f64
@@ -61,7 +62,7 @@ fn silent_admin_connections_are_evicted() {
     const SLOTS: usize = 2048;
     let server = Server::start(&[]);
     let initial_peak = server.peak_memory();
-    let silent: Vec<_> = (0..SLOTS + 100).map(|_| TcpStream::connect(server.admin).unwrap()).collect();
+    let silent: Vec<_> = (0..SLOTS + 100).map(|_| TcpStream::connect(server.admin_addr).unwrap()).collect();
     let mut latencies = Latencies::default();
     for _ in 0..10 {
         let since = Stopwatch::now();
@@ -79,11 +80,11 @@ fn slow_headers_time_out() {
     let server = Server::start(&["opamp.request_timeout_seconds=1"]);
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
     let head = http::head("GET", Server::PATH, &UPGRADE);
-    for (listener, address) in [("opamp", server.opamp), ("admin", server.admin)] {
+    for (listener, address) in [("opamp", server.opamp_addr), ("admin", server.admin_addr)] {
         let before = closed_connections(&server, listener, "silent");
         let mut slow_clients: Vec<_> = (0..50).map(|_| Http::connect(address)).collect();
         let mut sent = 0;
-        until_true("all connections are closed", || {
+        until("all connections are closed", || {
             assert_eq!(bystander.send_heartbeat().error_response, None, "other agents are served");
             assert_eq!(server.request_anonymously("GET", "/health/live").status, 200);
             // send a valid request line and then an endless header, one byte at a time
@@ -92,7 +93,7 @@ fn slow_headers_time_out() {
             slow_clients.retain_mut(|http| http.try_send(&[byte]));
             slow_clients.is_empty()
         });
-        until_true("the metric", || closed_connections(&server, listener, "silent") >= before + 50.0);
+        until("the metric", || closed_connections(&server, listener, "silent") >= before + 50.0);
     }
 }
 
@@ -107,7 +108,7 @@ fn slow_bodies_time_out() {
             if number % 2 == 0 {
                 headers.push(("Content-Encoding", "gzip"));
             }
-            let mut http = Http::connect(server.opamp);
+            let mut http = Http::connect(server.opamp_addr);
             http.send(&[http::head("POST", Server::PATH, &headers), b"\r\n".to_vec()].concat());
             http
         })
@@ -129,7 +130,7 @@ fn slow_bodies_time_out() {
         timeout_responses += usize::from(http.try_response().is_some_and(|response| response.status == 408));
     }
     assert!(timeout_responses > 30, "{timeout_responses} of 60 clients received 408");
-    until_true("the metric", || server.rejected_count("malformed") >= before + 60.0);
+    until("the metric", || server.rejected_count("malformed") >= before + 60.0);
     let growth = server.peak_memory().saturating_sub(initial_peak);
     assert!(growth < 32 * 1024 * 1024, "{growth} bytes");
 }
@@ -138,7 +139,7 @@ fn an_endless_message_times_out() {
     let server = server::with_short_timeouts();
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
     let before = server.rejected_count("malformed");
-    let mut ws = Ws::open(server.opamp, Server::PATH);
+    let mut ws = Ws::open(server.opamp_addr, Server::PATH);
     std::thread::scope(|scope| {
         // empty fragments, so that the message never reaches the size limit
         let flood = scope.spawn(|| {
@@ -150,7 +151,7 @@ fn an_endless_message_times_out() {
             sent
         });
         let mut latencies = Latencies::default();
-        until_true("the connection is closed", || {
+        until("the connection is closed", || {
             let since = Stopwatch::now();
             assert_eq!(bystander.send_heartbeat().error_response, None, "other agents are served");
             latencies.record(since.elapsed());
@@ -164,14 +165,14 @@ fn an_endless_message_times_out() {
     while let Some(frame) = ws.frame() {
         assert!(frame.opcode != CLOSE || ws::close_code(&frame) == 1008, "{frame:?}");
     }
-    until_true("the metric", || server.rejected_count("malformed") > before);
+    until("the metric", || server.rejected_count("malformed") > before);
 }
 
 fn unread_poll_responses_time_out() {
     let server = Server::start(&["opamp.write_timeout_seconds=1"]);
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
     let mut agent = Agent::introduced(&server, Via::Http);
-    let hash = server.assign(&agent.label, &[("", "text/plain", &vec![b'#'; 900_000])]);
+    let hash = server.assign_files(&agent.label, &[("", "text/plain", &vec![b'#'; 900_000])]);
     agent.wait_for_desired(&hash);
     let initial_peak = server.peak_memory();
     let body = agent.message().encode_to_vec();
@@ -179,9 +180,9 @@ fn unread_poll_responses_time_out() {
     let headers = [PROTOBUF, ("Content-Length", length.as_str())];
     let poll = [http::head("POST", Server::PATH, &headers), b"\r\n".to_vec(), body].concat();
     // repeated copies of a poll: each response contains the whole offer, and none is read
-    let mut http = Http::connect(server.opamp);
+    let mut http = Http::connect(server.opamp_addr);
     http.send(&poll.repeat(60));
-    until_true("the connection is closed", || {
+    until("the connection is closed", || {
         assert_eq!(bystander.send_heartbeat().error_response, None, "other agents are served");
         closed_connections(&server, "opamp", "unread") >= 1.0
     });
@@ -193,13 +194,13 @@ fn unread_admin_responses_time_out() {
     let server = Server::start(&[]);
     let initial_peak = server.peak_memory();
     let request = [http::head("GET", "/api/v1/openapi.json", &[]), b"\r\n".to_vec()].concat();
-    let mut clients: Vec<_> = (0..3).map(|_| Http::connect(server.admin)).collect();
+    let mut clients: Vec<_> = (0..3).map(|_| Http::connect(server.admin_addr)).collect();
     for http in &mut clients {
         http.stream.set_nonblocking(true).unwrap();
         // send as much as the server accepts
         while http.try_send(&request.repeat(100)) {}
     }
-    until_true("the connections are closed", || closed_connections(&server, "admin", "unread") >= 3.0);
+    until("the connections are closed", || closed_connections(&server, "admin", "unread") >= 3.0);
     let growth = server.peak_memory().saturating_sub(initial_peak);
     assert!(growth < 64 * 1024 * 1024, "{growth} bytes");
 }

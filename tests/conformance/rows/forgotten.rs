@@ -1,10 +1,9 @@
 //! Forgetting agents (removing their records from the fleet), and what happens when they connect again.
 
 use http::StatusCode;
-use serde_json::Value;
 
 use crate::agent::{Agent, Via};
-use crate::deadline::until_true;
+use crate::deadline::until;
 use crate::messages;
 use crate::server::Server;
 use crate::ws::End;
@@ -20,7 +19,7 @@ pub(crate) const FORGOTTEN_AGENT_TESTS: &[(&str, fn())] = &[
 
 fn forget(server: &Server, agent: &Agent<'_>) -> StatusCode {
     let path = format!("/agents/{}", agent.uid);
-    let (status, _) = server.request("DELETE", &path, &Value::Null);
+    let status = server.delete(&path).status;
     StatusCode::from_u16(status).unwrap()
 }
 
@@ -33,7 +32,7 @@ fn restarts_with_a_new_uid_leave_one_agent() {
     }
     let mut last = Agent::introduced(&server, Via::WebSocket);
     assert!(total() > Some(1), "disconnected agents are kept for a while");
-    until_true("one agent", || {
+    until("one agent", || {
         assert_eq!(last.send_heartbeat().error_response, None);
         total() == Some(1)
     });
@@ -62,14 +61,12 @@ fn forgetting_a_silent_agent_closes_its_socket() {
 fn a_forgotten_agent_resends_its_full_state() {
     let server = Server::start(&[]);
     let mut agent = Agent::introduced(&server, Via::WebSocket);
-    let (status, _) = server.dispatch("restart", agent.uid);
-    assert_eq!(status, 202);
+    server.dispatch("restart", agent.uid).expect_status(202);
     agent.next_matching("a restart", |message| message.command.is_some());
     let (uid, label, sequence) = (agent.uid, agent.label.clone(), agent.sequence);
     drop(agent);
     server.wait_for_agent("the disconnect", uid, |agent| agent["state"] == "disconnected");
-    let (status, _) = server.request("DELETE", &format!("/agents/{uid}"), &Value::Null);
-    assert_eq!(status, 204);
+    server.delete(&format!("/agents/{uid}")).expect_status(204);
     let mut agent = Agent::with_uid(&server, Via::WebSocket, uid, label);
     agent.sequence = sequence;
     assert_resends_full_state(agent);
@@ -77,7 +74,7 @@ fn a_forgotten_agent_resends_its_full_state() {
 
 /// Sends heartbeats as a forgotten agent until the server requests the full state, then reports it.
 fn assert_resends_full_state(mut agent: Agent<'_>) {
-    until_true("a request for the full state", || messages::requests_full_state(&agent.send_heartbeat()));
+    until("a request for the full state", || messages::requests_full_state(&agent.send_heartbeat()));
     agent.hello();
     agent.wait_for_session();
 }
@@ -104,7 +101,7 @@ fn a_token_at_its_limit_evicts_its_own_disconnected_agent() {
     let tokens = [(); 2].map(|()| server.create_enrollment_token(&labels).1);
     let enroll_and_disconnect = |token: &str| {
         let mut agent = Agent::with_token(&server, Via::Http, messages::uid(), token);
-        until_true("the enrollment", || {
+        until("the enrollment", || {
             let reply = agent.hello();
             messages::error(&reply).is_none() && reply.flags == 0
         });
@@ -117,6 +114,6 @@ fn a_token_at_its_limit_evicts_its_own_disconnected_agent() {
     assert_eq!(forget(&server, &replaced), StatusCode::NOT_FOUND);
     assert_eq!(forget(&server, &other), StatusCode::NO_CONTENT);
     for warning in ["1 of 1 agents are known", "2 of 2 agents are known"] {
-        until_true(warning, || server.log().contains(warning));
+        until(warning, || server.log().contains(warning));
     }
 }

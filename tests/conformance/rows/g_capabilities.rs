@@ -132,10 +132,8 @@ fn c_079_nothing_unsupported() {
         let hash = server.assign_yaml(&capable_agent.label, "a: 1\n");
         agent.wait_for_desired(&hash);
         capable_agent.offer();
-        let (status, response) = server.dispatch("restart", agent.uid);
-        assert_eq!(status, 409, "{response}");
-        let (status, response) = server.dispatch("push_config", agent.uid);
-        assert_eq!(status, 409, "{response}");
+        server.dispatch("restart", agent.uid).expect_status(409);
+        server.dispatch("push_config", agent.uid).expect_status(409);
         for message in agent.send_heartbeats(5) {
             assert_eq!((message.remote_config, message.command), (None, None));
             assert_eq!((message.connection_settings, message.packages_available), (None, None));

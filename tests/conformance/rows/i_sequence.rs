@@ -1,9 +1,9 @@
 //! I. Sequence numbers: a gap leads to one request for the full state.
 
 use ampora_proto::wire::ServerToAgent;
+use ampora_test_kit::{Signal, Stopwatch, pause};
 
 use crate::agent::{Agent, BOTH, PROTOBUF, Via};
-use crate::deadline::{Stopwatch, pause};
 use crate::http;
 use crate::messages;
 use crate::row::{Row, row};
@@ -228,9 +228,9 @@ fn c_101_agents_that_move_to_another_node() {
 }
 
 /// Shuts a node down.
-fn stop(mut server: Server) {
-    server.terminate();
-    assert!(server.wait_for_exit().success(), "a successful shutdown");
+fn stop(server: Server) {
+    server.process.signal(Signal::TERM);
+    assert!(server.process.wait_for_exit().success(), "a successful shutdown");
 }
 
 fn c_102_reconnect_without_report() {
@@ -291,7 +291,7 @@ fn c_105_dropped_message_is_a_gap() {
     let mut agent = Agent::introduced(&server, Via::Http);
     let mut dropped = prost::Message::encode_to_vec(&agent.message());
     dropped.extend(messages::field(200, &[0; 70_000]));
-    let status = http::once(server.opamp, "POST", Server::PATH, &[PROTOBUF], &dropped).status;
+    let status = http::once(server.opamp_addr, "POST", Server::PATH, &[PROTOBUF], &dropped).status;
     assert_eq!(status, 413);
     assert!(messages::requests_full_state(&agent.send_heartbeat()), "the dropped message is detected");
     let mut agent = Agent::introduced(&server, Via::WebSocket);

@@ -100,7 +100,7 @@ fn c_091_omitted_is_unchanged() {
                 let pairs = before.iter().zip(&after).filter(|(old, new)| old.1 != new.1);
                 pairs.map(|(old, _)| old.0).collect::<Vec<_>>()
             };
-            crate::deadline::until_true("the change", || !changed_parts().is_empty());
+            crate::deadline::until("the change", || !changed_parts().is_empty());
             assert_eq!(changed_parts(), parts, "{via:?}: the other parts are unchanged");
         }
     }

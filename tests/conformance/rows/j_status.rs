@@ -7,11 +7,12 @@ use ampora_proto::wire::{
     AgentDescription, AnyValue, ArrayValue, AvailableComponents, ComponentDetails, ComponentHealth, CustomMessage,
     KeyValueList,
 };
+use ampora_test_kit::{Stopwatch, pause};
 use prost::Message;
 use serde_json::json;
 
 use crate::agent::{Agent, BOTH, Via};
-use crate::deadline::{Latencies, Stopwatch, until_true};
+use crate::deadline::{Latencies, until};
 use crate::messages;
 use crate::row::{Row, row};
 use crate::server;
@@ -273,7 +274,7 @@ fn c_115_signs_of_life() {
         for part in kinds {
             let before = server.wait_for_agent("the agent", agent.uid, |_| true)["last_seen"].clone();
             // `last_seen` has a resolution of one millisecond.
-            crate::deadline::pause();
+            pause();
             agent.send_part(part);
             let view = server
                 .wait_for_agent("a sign of life", agent.uid, |agent| agent["last_seen"].as_str() > before.as_str());
@@ -348,7 +349,7 @@ fn c_117_malformed_text_and_depth() {
         assert_eq!(view["health"]["status"], "StatusOK", "the malformed messages are ignored: {view}");
         let body = [agent.message().encode_to_vec(), deep_health_tree(20)].concat();
         assert_eq!(agent.request_bytes(&body).error_response, None, "a deep tree is accepted");
-        until_true("the deep tree", || {
+        until("the deep tree", || {
             let tree = server.wait_for_resource("a tree", agent.uid, "/health", |_| true);
             tree["components"]["c"]["components"]["c"].is_object()
         });

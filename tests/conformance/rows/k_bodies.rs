@@ -16,22 +16,22 @@ fn c_132_file_names() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        server.assign(&agent.label, &[("", "text/yaml", b"a: 1\n")]);
+        server.assign_files(&agent.label, &[("", "text/yaml", b"a: 1\n")]);
         let files = agent.offer().config.unwrap().config_map;
         assert_eq!(files.into_keys().collect::<Vec<_>>(), [""]);
-        server.assign(&agent.label, &[("b", "text/yaml", b"b: 1\n"), ("a", "text/yaml", b"a: 1\n")]);
+        server.assign_files(&agent.label, &[("b", "text/yaml", b"b: 1\n"), ("a", "text/yaml", b"a: 1\n")]);
         let files = agent.offer().config.unwrap().config_map;
         assert_eq!(files.into_keys().collect::<Vec<_>>(), ["a", "b"]);
     }
     let duplicate_names = serde_json::json!({"files": [{"name": "a", "body": "x: 1"}, {"name": "a", "body": "y: 1"}]});
-    assert_eq!(server.request("POST", "/configurations/twice/versions", &duplicate_names).0, 422);
+    assert_eq!(server.post("/configurations/twice/versions", &duplicate_names).status, 422);
 }
 
 fn c_133_content_type() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        server.assign(&agent.label, &[("a", "text/yaml", b"a: 1\n"), ("b", "text/x-other", b"...")]);
+        server.assign_files(&agent.label, &[("a", "text/yaml", b"a: 1\n"), ("b", "text/x-other", b"...")]);
         let files = agent.offer().config.unwrap().config_map;
         assert_eq!(files["a"].content_type, "text/yaml");
         assert_eq!(files["b"].content_type, "text/x-other");
@@ -56,8 +56,7 @@ fn c_136_files_with_the_hash() {
         let first = agent.offer();
         assert_eq!(first.config.unwrap().config_map.len(), 1);
         agent.report(&[1; 32], ampora_proto::wire::RemoteConfigStatuses::Applied);
-        let (status, dispatch) = server.dispatch("push_config", agent.uid);
-        assert_eq!(status, 202, "{dispatch}");
+        server.dispatch("push_config", agent.uid).expect_status(202);
         agent.offers.clear();
         let second_offer = agent.offer();
         assert_eq!(second_offer.config_hash, first.config_hash);
@@ -77,7 +76,7 @@ fn c_137_byte_for_byte() {
     ];
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        let hash = server.assign(&agent.label, &files);
+        let hash = server.assign_files(&agent.label, &files);
         let offer = agent.offer();
         assert_eq!(offer.config_hash, hash);
         let map = offer.config.unwrap().config_map;

@@ -51,7 +51,7 @@ fn c_135_nothing_assigned() {
         assert!(agent.send_heartbeats(3).iter().all(|message| message.remote_config.is_none()));
         server.assign_yaml(&agent.label, "a: 1\n");
         agent.apply_offer();
-        server.put_group(&agent.label, &json!({"configuration": null}));
+        server.put_group_with(&agent.label, &json!({"configuration": null}));
         server.wait_for_agent("the unassignment", agent.uid, |agent| agent["config"]["desired_hash"].is_null());
         let full = agent.full();
         agent.request(&full);
@@ -59,7 +59,7 @@ fn c_135_nothing_assigned() {
         agent.send_heartbeats(5);
         assert_eq!(agent.offers_seen, 1, "{via:?}: nothing is sent without an assignment");
         // an empty configuration is an explicit assignment
-        let hash = server.assign(&agent.label, &[]);
+        let hash = server.assign_files(&agent.label, &[]);
         let offer = agent.offer();
         assert_eq!(offer.config_hash, hash);
         assert!(offer.config.expect("a map").config_map.is_empty());
@@ -138,15 +138,13 @@ fn c_142_assignments_are_validated_and_authorized() {
         assert_eq!(server.request_anonymously(method, path).status, 401, "{method} {path}");
     }
     let broken = json!({"files": [{"name": "", "content_type": "text/yaml", "body": "a: [1\nb: 2\n"}]});
-    let (status, problem) = server.request("POST", "/configurations/broken/versions", &broken);
-    assert_eq!(status, 422, "{problem}");
+    let problem = server.post("/configurations/broken/versions", &broken).expect_status(422);
     assert!(problem["errors"][0]["line"].is_u64(), "{problem}");
-    let (status, problem) = server.request("POST", "/configurations/empty/versions", &json!({"files": []}));
-    assert_eq!(status, 422, "an empty file list is an error: {problem}");
+    let problem = server.post("/configurations/empty/versions", &json!({"files": []}));
+    assert_eq!(problem.status, 422, "an empty file list is an error: {problem}");
     let body = json!({"selector": "env in (", "configuration": null});
-    let (status, problem) = server.request("PUT", "/groups/broken", &body);
-    assert_eq!(status, 422, "{problem}");
+    server.put("/groups/broken", &body).expect_status(422);
     let body = json!({"selector": "*", "configuration": {"name": "nowhere"}});
-    let (status, problem) = server.request("PUT", "/groups/broken", &body);
-    assert!((400..500).contains(&status), "{problem}");
+    let problem = server.put("/groups/broken", &body);
+    assert!((400..500).contains(&problem.status), "{problem}");
 }

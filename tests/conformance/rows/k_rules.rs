@@ -1,6 +1,7 @@
 //! K. When a remote configuration is offered, and when not.
 
 use ampora_proto::wire::RemoteConfigStatuses::{Applied, Applying, Failed, Unset};
+use ampora_test_kit::Stopwatch;
 use serde_json::json;
 
 use crate::agent::{Agent, BOTH, Via};
@@ -116,7 +117,7 @@ fn c_120_different_contents_have_different_hashes() {
         &[("a", "text/yaml", b"xy: 1")],
         &[("a", "text/yaml", b"x: 1 ")],
     ];
-    let hashes = |server: &Server, name: &str| variants.map(|files| server.create_version(name, files).1).to_vec();
+    let hashes = |server: &Server, name: &str| variants.map(|files| server.create_version_of(name, files).1).to_vec();
     let first = hashes(&server, "one");
     let mut distinct = first.clone();
     distinct.sort();
@@ -125,7 +126,7 @@ fn c_120_different_contents_have_different_hashes() {
     let server = server.kill_and_restart();
     assert_eq!(hashes(&server, "two"), first, "after a restart, under another name");
     let reordered = [("b", "text/yaml", b"y: 1".as_slice()), ("a", "text/yaml", b"x: 1")];
-    assert_eq!(server.create_version("three", &reordered).1, first[0], "the order of files does not matter");
+    assert_eq!(server.create_version_of("three", &reordered).1, first[0], "the order of files does not matter");
 }
 
 fn c_121_reported_hash_is_compared() {
@@ -241,7 +242,7 @@ fn c_127_new_configuration_is_sent_promptly() {
         // try up to three times, because a stall of the machine may delay an offer
         let is_prompt = (1..=3).any(|number| {
             let hash = server.assign_yaml(&agent.label, &format!("a: {number}\n"));
-            let since = crate::deadline::Stopwatch::now();
+            let since = Stopwatch::now();
             assert_eq!(agent.offer().config_hash, hash);
             let took = since.elapsed();
             agent.report(&hash, Applied);
@@ -260,7 +261,7 @@ fn c_128_quick_changes() {
         server.assign_yaml(&agent.label, "a: 2\n");
         server.assign_yaml(&agent.label, "a: 3\n");
         let last = server.assign_yaml(&agent.label, "a: 4\n");
-        crate::deadline::until_true("the last version", || agent.offer().config_hash == last);
+        crate::deadline::until("the last version", || agent.offer().config_hash == last);
         agent.report(&first, Applied);
         agent.report(&last, Applying);
         agent.report(&last, Applied);
@@ -339,6 +340,6 @@ fn c_131_rollback() {
         agent.offers.clear();
         assert_eq!(agent.offer().config_hash, third, "another configuration is offered");
         let none = json!({"configuration": null});
-        server.put_group(&agent.label, &none);
+        server.put_group_with(&agent.label, &none);
     }
 }

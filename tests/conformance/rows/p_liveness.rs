@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use ampora_test_kit::Stopwatch;
 use prost::Message;
 
+use crate::AMPORA;
 use crate::agent::{Agent, BOTH, Via};
-use crate::deadline::{Latencies, Stopwatch, until_true};
+use crate::deadline::{Latencies, until};
 use crate::messages;
 use crate::row::{Row, open, row};
 use crate::server::{self, Server};
-use crate::support;
 use crate::ws::{PING, PONG};
 
 const OFFERS: &str = "requires connection settings offers (a later step)";
@@ -59,7 +60,7 @@ fn c_205_silence_without_heartbeats() {
 
 fn c_210_generous_window() {
     let directory = tempfile::TempDir::new().unwrap();
-    let output = support::ampora(directory.path()).args(["check", "config"]).output().expect("the binary runs");
+    let output = AMPORA.command(directory.path()).args(["check", "config"]).output().expect("the binary runs");
     let text = String::from_utf8(output.stdout).expect("valid UTF-8");
     assert!(text.contains("heartbeat_window_seconds: 90"), "{text}");
 }
@@ -88,7 +89,7 @@ fn c_213_half_open_connection() {
     let server = server::with_short_timeouts();
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     // the client reads but answers no pings: TCP works, but the agent does not
-    until_true("the connection is closed", || agent.ws().frame().is_none());
+    until("the connection is closed", || agent.ws().frame().is_none());
     server.wait_for_agent("the disconnect", agent.uid, |agent| agent["state"] == "disconnected");
 }
 
@@ -134,5 +135,5 @@ fn c_215_simultaneous_heartbeats() {
         latencies.assert_at_most_one_reaches(Duration::from_secs(5));
     }
     let sessions = "ampora_opamp_active_sessions{transport=\"websocket\"}";
-    until_true("all sessions are counted", || server.metric(sessions) == AGENTS as f64);
+    until("all sessions are counted", || server.metric(sessions) == AGENTS as f64);
 }

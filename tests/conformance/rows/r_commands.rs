@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::agent::{Agent, BOTH, Via};
-use crate::deadline::until_true;
+use crate::deadline::until;
 use crate::messages;
 use crate::row::{Row, row};
 use crate::server::{self, Server};
@@ -29,8 +29,7 @@ pub(crate) const ROWS: &[Row] = &[
 
 /// Requests a restart of the agent. Returns the path of the dispatch.
 fn restart(server: &Server, agent: &Agent<'_>) -> String {
-    let (status, dispatch) = server.dispatch("restart", agent.uid);
-    assert_eq!(status, 202, "{dispatch}");
+    let dispatch = server.dispatch("restart", agent.uid).expect_status(202);
     format!("/dispatches/{}", dispatch["id"].as_str().unwrap())
 }
 
@@ -54,8 +53,7 @@ fn c_239_restart_requires_the_capability() {
         agent.capabilities &= !0x400;
         agent.hello();
         agent.wait_for_session();
-        let (status, problem) = server.dispatch("restart", agent.uid);
-        assert_eq!(status, 409, "{problem}");
+        server.dispatch("restart", agent.uid).expect_status(409);
         assert!(agent.send_heartbeats(5).iter().all(|message| message.command.is_none()));
         let mut agent = Agent::introduced(&server, via);
         restart(&server, &agent);
@@ -159,7 +157,7 @@ fn c_244_withdrawn_capability() {
         agent.reconnect();
         agent.capabilities &= !0x400;
         let mut later = vec![agent.send_heartbeat()];
-        until_true("the delivery has failed", || {
+        until("the delivery has failed", || {
             later.extend(agent.send_heartbeats(3));
             server.get(&path)["deliveries"][0]["state"] == "failed"
         });

@@ -1,11 +1,11 @@
 //! S. Custom messages.
 
 use ampora_proto::wire::{CustomCapabilities, CustomMessage, ServerToAgent};
+use ampora_test_kit::Response;
 use base64::Engine;
-use serde_json::Value;
 
 use crate::agent::{Agent, BOTH, Via};
-use crate::deadline::until_true;
+use crate::deadline::until;
 use crate::messages;
 use crate::row::{Row, row};
 use crate::server::{self, Server};
@@ -80,7 +80,7 @@ fn disconnect(agent: &mut Agent<'_>) {
 }
 
 /// Asks the server to send a custom message to the agent. Returns the status and the response.
-fn send(agent: &Agent<'_>, capability: &str, data: &[u8]) -> (u16, Value) {
+fn send(agent: &Agent<'_>, capability: &str, data: &[u8]) -> Response {
     let body = serde_json::json!({
         "action": {"custom_message": {
             "capability": capability,
@@ -89,12 +89,11 @@ fn send(agent: &Agent<'_>, capability: &str, data: &[u8]) -> (u16, Value) {
         }},
         "target": {"agent": agent.uid.to_string()},
     });
-    agent.server.request("POST", "/dispatches", &body)
+    agent.server.post("/dispatches", &body)
 }
 
 fn queue_message(agent: &Agent<'_>, data: &[u8]) -> String {
-    let (status, dispatch) = send(agent, CAPABILITY, data);
-    assert_eq!(status, 202, "{dispatch}");
+    let dispatch = send(agent, CAPABILITY, data).expect_status(202);
     format!("/dispatches/{}", dispatch["id"].as_str().unwrap())
 }
 
@@ -126,8 +125,7 @@ fn c_246_no_capabilities_unless_announced() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        let (status, problem) = send(&agent, CAPABILITY, b"x");
-        assert_eq!((status, &problem["code"]), (409, &"lacks_capability".into()));
+        send(&agent, CAPABILITY, b"x").expect_problem(409, "lacks_capability");
         let received = agent.send_heartbeats(3);
         assert!(received.iter().all(|message| message.custom_message.is_none()));
     }
@@ -138,14 +136,14 @@ fn c_247_new_list_replaces_the_old_one() {
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         announce(&mut agent, &["a", "b"]);
-        assert_eq!(send(&agent, "a", b"").0, 202);
+        assert_eq!(send(&agent, "a", b"").status, 202);
         assert_eq!(next_custom_message(&mut agent).capability, "a");
         announce(&mut agent, &["b"]);
-        assert_eq!(send(&agent, "a", b"").0, 409);
-        assert_eq!(send(&agent, "b", b"").0, 202);
+        assert_eq!(send(&agent, "a", b"").status, 409);
+        assert_eq!(send(&agent, "b", b"").status, 202);
         assert_eq!(next_custom_message(&mut agent).capability, "b");
         announce(&mut agent, &[]);
-        assert_eq!(send(&agent, "b", b"").0, 409);
+        assert_eq!(send(&agent, "b", b"").status, 409);
     }
 }
 
@@ -154,9 +152,9 @@ fn c_248_whole_names() {
     for via in BOTH {
         let agent = capable_agent(&server, via);
         for other in ["org.example.cap/v2", "org.example", "ORG.EXAMPLE.CAP"] {
-            assert_eq!(send(&agent, other, b"").0, 409, "{other}");
+            assert_eq!(send(&agent, other, b"").status, 409, "{other}");
         }
-        assert_eq!(send(&agent, CAPABILITY, b"").0, 202);
+        assert_eq!(send(&agent, CAPABILITY, b"").status, 202);
     }
 }
 
@@ -171,7 +169,7 @@ fn c_249_message_requires_the_capability() {
         let mut received = vec![agent.send_part(|message| {
             message.custom_capabilities = Some(CustomCapabilities::default());
         })];
-        until_true("the delivery has failed", || {
+        until("the delivery has failed", || {
             received.extend(agent.send_heartbeats(3));
             server.get(&path)["deliveries"][0]["state"] == "failed"
         });
@@ -188,11 +186,10 @@ fn check_many_capabilities(agent: &mut Agent<'_>) {
     });
     agent.server.wait_for_agent("its capabilities", agent.uid, |agent| agent["custom_capabilities_truncated"] == true);
     for name in [&names[0], &names[4], &names[199]] {
-        assert_eq!(send(agent, name, b"").0, 202, "{name}");
+        assert_eq!(send(agent, name, b"").status, 202, "{name}");
         assert_eq!(next_custom_message(agent).capability, *name);
     }
-    let (status, dispatch) = send(agent, "org.example.cap.200", b"");
-    assert_eq!(status, 202, "{dispatch}");
+    let dispatch = send(agent, "org.example.cap.200", b"").expect_status(202);
     let path = format!("/dispatches/{}", dispatch["id"].as_str().unwrap());
     agent.send_heartbeats(1);
     wait_for_delivery(agent, &path, "failed");

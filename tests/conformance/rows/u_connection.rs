@@ -106,7 +106,7 @@ fn c_264_parts_of_a_disconnect_message() {
 
 fn c_265_lost_connection() {
     let server = server::shared();
-    let mut ws = Ws::open(server.opamp, crate::server::Server::PATH);
+    let mut ws = Ws::open(server.opamp_addr, crate::server::Server::PATH);
     let uids = [messages::uid(), messages::uid(), messages::uid()];
     for uid in uids {
         introduce(&mut ws, uid, "shared");
@@ -177,7 +177,7 @@ fn c_272_half_open_reconnect() {
 
 fn c_277_shared_socket() {
     let server = server::shared();
-    let mut ws = Ws::open(server.opamp, crate::server::Server::PATH);
+    let mut ws = Ws::open(server.opamp_addr, crate::server::Server::PATH);
     let label = messages::name();
     let special_label = messages::name();
     let uids: Vec<_> = (0..100).map(|_| messages::uid()).collect();
@@ -202,7 +202,7 @@ fn c_277_shared_socket() {
 
 fn c_278_sequence_numbers_on_a_shared_socket() {
     let server = server::shared();
-    let mut ws = Ws::open(server.opamp, crate::server::Server::PATH);
+    let mut ws = Ws::open(server.opamp_addr, crate::server::Server::PATH);
     let uids = [messages::uid(), messages::uid(), messages::uid()];
     for uid in uids {
         introduce(&mut ws, uid, "shared");
@@ -224,7 +224,7 @@ fn c_278_sequence_numbers_on_a_shared_socket() {
 
 fn c_279_disconnect_on_a_shared_socket() {
     let server = server::shared();
-    let mut ws = Ws::open(server.opamp, crate::server::Server::PATH);
+    let mut ws = Ws::open(server.opamp_addr, crate::server::Server::PATH);
     let uids = [messages::uid(), messages::uid(), messages::uid()];
     for uid in uids {
         introduce(&mut ws, uid, "shared");

@@ -4,7 +4,7 @@ use ampora_proto::wire::ServerToAgent;
 use uuid::Uuid;
 
 use crate::agent::{Agent, BOTH, Via};
-use crate::deadline::until_true;
+use crate::deadline::until;
 use crate::messages;
 use crate::row::{Row, open, row};
 use crate::server;
@@ -67,7 +67,7 @@ fn c_273_duplicates_are_found() {
     let mut second = Agent::with_uid(&server, Via::WebSocket, first.uid, first.label.clone());
     alternate_until_reassigned(&mut first, &mut second);
     let uid = first.uid.to_string();
-    until_true("a log message for the operator", || {
+    until("a log message for the operator", || {
         let log = server.log();
         let mut lines = log.lines();
         lines.any(|line| line.contains("two live agents") && line.contains(&uid))
@@ -87,7 +87,7 @@ fn assert_five_clones_get_distinct_uids(server: &server::Server, via: Via) {
         report(clone, host);
         clone.wait_for_session();
     }
-    until_true("each clone has a uid of its own", || {
+    until("each clone has a uid of its own", || {
         for (clone, host) in &mut clones {
             let reply = clone.send_heartbeat();
             clone.uid = assigned_uid(&reply).unwrap_or(clone.uid);
@@ -101,7 +101,7 @@ fn assert_five_clones_get_distinct_uids(server: &server::Server, via: Via) {
     for (clone, host) in &mut clones {
         report(clone, host);
         server.wait_for_agent("the clone", clone.uid, |agent| agent["name"] == **host);
-        until_true("a warning that names the clone", || clone.uid == shared || server.log().contains(&**host));
+        until("a warning that names the clone", || clone.uid == shared || server.log().contains(&**host));
     }
 }
 

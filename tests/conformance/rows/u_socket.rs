@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use ampora_test_kit::{Signal, Stopwatch};
+
 use crate::agent::{Agent, Via};
-use crate::deadline::Stopwatch;
 use crate::http::Http;
 use crate::messages;
 use crate::row::{Row, row};
@@ -27,17 +28,17 @@ pub(crate) const ROWS: &[Row] = &[
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(2500);
 
 fn c_268_close_frame() {
-    let mut server = Server::start(&["node.drain_seconds=5"]);
+    let server = Server::start(&["node.drain_seconds=5"]);
     let mut going_away = Agent::introduced(&server, Via::WebSocket);
-    let mut too_large = Ws::open(server.opamp, Server::PATH);
+    let mut too_large = Ws::open(server.opamp_addr, Server::PATH);
     too_large.http.send(&[0x82, 0xFF, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0]);
     assert_eq!(too_large.end(), End::Close(1009));
-    server.terminate();
+    server.process.signal(Signal::TERM);
     assert_eq!(going_away.end(), End::Close(1001));
     // the server closes the TCP connection once the client has answered the Close frame
     going_away.ws().send(CLOSE, &1001_u16.to_be_bytes());
     assert_eq!(going_away.end(), End::Dropped);
-    assert!(server.wait_for_exit().success());
+    assert!(server.process.wait_for_exit().success());
 }
 
 fn c_269_close_is_answered() {
@@ -67,19 +68,19 @@ fn time_close_handshake(server: &Server, payload: &[u8]) -> Duration {
 }
 
 fn c_270_orderly_stop() {
-    let mut server = Server::start(&["node.drain_seconds=30"]);
-    let mut sockets: Vec<_> = (0..40).map(|_| Ws::open(server.opamp, Server::PATH)).collect();
+    let server = Server::start(&["node.drain_seconds=30"]);
+    let mut sockets: Vec<_> = (0..40).map(|_| Ws::open(server.opamp_addr, Server::PATH)).collect();
     for ws in &mut sockets {
         ws.send_body(&prost::Message::encode_to_vec(&messages::bare(messages::uid(), 0)));
         ws.message();
     }
     let since = Stopwatch::now();
-    server.terminate();
+    server.process.signal(Signal::TERM);
     for ws in &mut sockets {
         assert_eq!(ws.end(), End::Close(1001));
         ws.try_send(0x80 | CLOSE, &1001_u16.to_be_bytes());
     }
-    assert!(server.wait_for_exit().success(), "exit code 0");
+    assert!(server.process.wait_for_exit().success(), "exit code 0");
     // if a connection had stayed open, the server would have waited 24 s, four fifths of `node.drain_seconds`
     assert!(since.elapsed().as_secs() < 20, "{:?}", since.elapsed());
 }
@@ -88,7 +89,7 @@ fn c_271_refused_before_the_upgrade() {
     let server = Server::start(&["opamp.max_connections=2"]);
     let mut connected = [(); 2].map(|()| Agent::introduced(&server, Via::WebSocket));
     for _ in 0..20 {
-        let mut http = Http::connect(server.opamp);
+        let mut http = Http::connect(server.opamp_addr);
         http.request("GET", Server::PATH, &UPGRADE, b"");
         let refused = http.response();
         assert_eq!(refused.status, 503, "{refused:?}");
@@ -99,13 +100,13 @@ fn c_271_refused_before_the_upgrade() {
         assert_eq!(agent.send_heartbeat().error_response, None, "connected agents stay connected");
     }
     drop(connected);
-    crate::deadline::until_true("a connection slot is free", || Ws::try_open(server.opamp, Server::PATH, &[]).is_ok());
+    crate::deadline::until("a connection slot is free", || Ws::try_open(server.opamp_addr, Server::PATH, &[]).is_ok());
 }
 
 fn c_281_no_redirects() {
     let server = server::shared();
     for path in ["/v1/opamp/", "/", "//v1/opamp", "/v1/opamp?x=1", "/V1/opamp"] {
-        let status = Ws::try_open(server.opamp, path, &[]).err().unwrap_or(101);
+        let status = Ws::try_open(server.opamp_addr, path, &[]).err().unwrap_or(101);
         assert!(!(300..400).contains(&status), "{path}: {status}");
     }
 }

@@ -4,10 +4,10 @@ use std::fs;
 use std::path::Path;
 
 use prost::Message;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::agent::{Agent, BOTH, PROTOBUF, Via};
-use crate::deadline::until_true;
+use crate::deadline::until;
 use crate::http::{self, Http, Response};
 use crate::messages;
 use crate::row::{Row, row};
@@ -42,7 +42,7 @@ fn bearer(token: &str) -> String {
 
 /// Returns the response to an upgrade.
 fn upgrade(server: &Server, headers: &[(&str, &str)]) -> Response {
-    let mut http = Http::connect(server.opamp);
+    let mut http = Http::connect(server.opamp_addr);
     http.request("GET", Server::PATH, &[&UPGRADE, headers].concat(), b"");
     http.response()
 }
@@ -51,7 +51,7 @@ fn upgrade(server: &Server, headers: &[(&str, &str)]) -> Response {
 fn poll(server: &Server, headers: &[(&str, &str)]) -> Response {
     let body = messages::bare(messages::uid(), 0).encode_to_vec();
     let headers = [&[PROTOBUF], headers].concat();
-    http::once(server.opamp, "POST", Server::PATH, &headers, &body)
+    http::once(server.opamp_addr, "POST", Server::PATH, &headers, &body)
 }
 
 fn c_282_before_the_upgrade() {
@@ -70,7 +70,7 @@ fn c_282_before_the_upgrade() {
     let open_server = server::shared();
     let credentials = bearer(&token);
     let headers = [("Authorization", credentials.as_str())];
-    assert!(Ws::try_open(open_server.opamp, Server::PATH, &headers).is_ok());
+    assert!(Ws::try_open(open_server.opamp_addr, Server::PATH, &headers).is_ok());
     assert_eq!(poll(&open_server, &headers).status, 200);
 }
 
@@ -80,7 +80,7 @@ fn c_283_status_401() {
     server.revoke_enrollment(&id);
     let wrong = format!("amp_{}", "A".repeat(43));
     for credentials in
-        [bearer(&token), bearer(&wrong), bearer(server.admin_token()), "Basic YTpi".to_owned(), "Bearer".to_owned()]
+        [bearer(&token), bearer(&wrong), bearer(server.token.as_str()), "Basic YTpi".to_owned(), "Bearer".to_owned()]
     {
         let headers = [("Authorization", credentials.as_str())];
         assert_eq!(upgrade(&server, &headers).status, 401, "{credentials}");
@@ -100,8 +100,7 @@ fn c_284_challenge() {
 /// Adds a server label, because an unlabelled agent would be removed together with its token.
 fn add_server_label(server: &Server, agent: &Agent<'_>) {
     let path = format!("/agents/{}/labels", agent.uid);
-    let (status, response) = server.request("PUT", &path, &json!({"team": "core"}));
-    assert_eq!(status, 200, "{response}");
+    server.put(&path, &json!({"team": "core"})).expect_status(200);
 }
 
 fn c_285_every_poll_is_authenticated() {
@@ -117,7 +116,7 @@ fn c_285_every_poll_is_authenticated() {
         let mut headers = vec![PROTOBUF];
         headers.extend(credentials.iter().map(|text| ("Authorization", text.as_str())));
         let body = agent.message().encode_to_vec();
-        let response = http::once(server.opamp, "POST", Server::PATH, &headers, &body);
+        let response = http::once(server.opamp_addr, "POST", Server::PATH, &headers, &body);
         response.status
     };
     assert_eq!(status(&mut agent, None), 401);
@@ -197,10 +196,9 @@ fn any_file_contains(dir: &Path, bytes: &[u8]) -> bool {
 
 fn c_288_secrets_are_never_exposed() {
     let server = Server::start(&["opamp.auth=token", "log.level=trace"]);
-    let mut secrets = vec![server.admin_token().to_owned()];
+    let mut secrets = vec![server.token.as_str().to_owned()];
     let operator = json!({"name": "conformance", "role": "viewer"});
-    let (status, created) = server.request("POST", "/tokens", &operator);
-    assert_eq!(status, 201, "{created}");
+    let created = server.post("/tokens", &operator).expect_status(201);
     secrets.push(created["token"].as_str().expect("a token").to_owned());
     let (id, token) = server.create_enrollment_token(&json!({"uses": 1}));
     let wrong = format!("amp_{}", "w".repeat(43));
@@ -212,7 +210,7 @@ fn c_288_secrets_are_never_exposed() {
         outputs.push(format!("{:?}", poll(&server, &headers)));
         let headers = [&headers[..], &[("Connection", "close")]].concat();
         let path = "/api/v1/agents";
-        outputs.push(format!("{:?}", http::once(server.admin, "GET", path, &headers, b"")));
+        outputs.push(format!("{:?}", http::once(server.admin_addr, "GET", path, &headers, b"")));
     }
     secrets.extend([token, wrong]);
     for path in ["/tokens", "/enrollment-tokens"] {
@@ -224,9 +222,9 @@ fn c_288_secrets_are_never_exposed() {
         assert!(audit.contains(action), "{audit}");
     }
     outputs.push(audit);
-    let metrics = http::once(server.admin, "GET", "/metrics", &[("Connection", "close")], b"");
+    let metrics = http::once(server.admin_addr, "GET", "/metrics", &[("Connection", "close")], b"");
     outputs.push(String::from_utf8(metrics.body).expect("valid UTF-8"));
-    until_true("a log", || server.log().contains("request answered"));
+    until("a log", || server.log().contains("request answered"));
     outputs.push(server.log());
     let data = server.data_dir();
     let server = server.stop_and_restart();
@@ -247,7 +245,7 @@ fn c_289_any_case() {
             let credentials = format!("{scheme} {token}");
             let headers =
                 [(name, credentials.as_str()), ("X-Custom-Header", "anything"), ("Secret-Key", "of another server")];
-            assert!(Ws::try_open(server.opamp, Server::PATH, &headers).is_ok());
+            assert!(Ws::try_open(server.opamp_addr, Server::PATH, &headers).is_ok());
             assert_eq!(poll(&server, &headers).status, 200);
         }
     }
@@ -271,6 +269,5 @@ fn c_290_failures_are_rate_limited() {
     assert_eq!(messages::error(&agent.send_heartbeat()), None);
     agent.reconnect();
     assert_eq!(messages::error(&agent.send_heartbeat()), None);
-    let (status, _) = server.request("GET", "/agents", &Value::Null);
-    assert_eq!(status, 200);
+    server.try_get("/agents").expect_status(200);
 }

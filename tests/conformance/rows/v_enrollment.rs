@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::agent::{Agent, BOTH, Via};
-use crate::deadline::until_true;
+use crate::deadline::until;
 use crate::messages;
 use crate::server::{self, Server};
 
@@ -52,7 +52,7 @@ pub(crate) fn an_expired_token_rejects_only_new_agents() {
     let mut agent = Agent::with_token(&server, Via::WebSocket, messages::uid(), &token);
     assert!(is_served(&agent.hello()));
     agent.wait_for_session();
-    until_true("the token has expired", || {
+    until("the token has expired", || {
         let listed = server.get("/enrollment-tokens?limit=1000");
         let mut items = listed["items"].as_array().unwrap().iter();
         items.any(|item| item["id"] == id.as_str() && item["state"] == "expired")
@@ -87,13 +87,12 @@ pub(crate) fn token_labels_override_reported_labels() {
         for (requested, expected) in
             [(json!({"note": "x"}), json!({"conf": site, "tier": "edge", "note": "x"})), (json!({}), labels.clone())]
         {
-            let (status, view) = server.request("PUT", &path, &requested);
-            assert_eq!((status, &view["server_labels"]), (200, &expected), "{requested}");
+            let view = server.put(&path, &requested);
+            assert_eq!((view.status, &view["server_labels"]), (200, &expected), "{requested}");
             assert_eq!(view["token_labels"], labels);
             assert_eq!(view["group"], site.as_str());
         }
-        let (status, _) = server.request("PUT", &path, &json!({"conf": "other"}));
-        assert_eq!(status, 422);
+        server.put(&path, &json!({"conf": "other"})).expect_status(422);
     }
 }
 
@@ -115,8 +114,7 @@ pub(crate) fn enrollments_survive_a_crash() {
     let server = server.stop_and_restart();
     let mut late = Agent::with_token(&server, Via::Http, messages::uid(), &token);
     assert!(messages::is_bad_request(&late.hello()));
-    let (status, _) = server.request("DELETE", &format!("/enrollment-tokens/{other_id}"), &Value::Null);
-    assert_eq!(status, 404);
+    server.delete(&format!("/enrollment-tokens/{other_id}")).expect_status(404);
 }
 
 /// C-065: the agent connects with a temporary UID and receives a new UID.

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use ampora_test_kit::{Stopwatch, pause};
 use prost::Message;
 
 use crate::agent::{Agent, BOTH, PROTOBUF, Via, read};
-use crate::deadline::{Latencies, Stopwatch, pause};
+use crate::deadline::Latencies;
 use crate::http;
 use crate::messages;
 use crate::row::{Row, row};
@@ -93,7 +94,7 @@ fn c_292_error_message_describes_the_problem() {
 fn c_293_error_in_a_200() {
     let server = server::shared();
     for body in malformed_bodies() {
-        let response = http::once(server.opamp, "POST", Server::PATH, &[PROTOBUF], &body);
+        let response = http::once(server.opamp_addr, "POST", Server::PATH, &[PROTOBUF], &body);
         assert!(messages::is_bad_request(&read(&response)));
         assert_eq!(response.header("content-type"), Some("application/x-protobuf"));
     }
@@ -167,7 +168,7 @@ fn c_298_flood_of_malformed_input() {
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
     std::thread::scope(|scope| {
         let flood = scope.spawn(|| {
-            let mut ws = Ws::open(server.opamp, Server::PATH);
+            let mut ws = Ws::open(server.opamp_addr, Server::PATH);
             let since = Stopwatch::now();
             let mut sent = 0;
             while since.elapsed().as_secs() < 6 && ws.try_send(0x80 | BINARY, &[0xFF; 100]) {
@@ -192,7 +193,7 @@ fn c_298_flood_of_malformed_input() {
 
 fn c_299_others_on_the_socket() {
     let server = server::shared();
-    let mut ws = Ws::open(server.opamp, Server::PATH);
+    let mut ws = Ws::open(server.opamp_addr, Server::PATH);
     let (good, bad) = (messages::uid(), messages::uid());
     for number in 0..5 {
         ws.send_body(&[messages::field(1, bad.as_bytes()), vec![0x1A, 0x7F]].concat());

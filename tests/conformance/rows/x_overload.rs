@@ -64,12 +64,12 @@ fn c_311_slow_start() {
         agent.report(&[7; 32], RemoteConfigStatuses::Applied);
         server.wait_for_agent("its report", agent.uid, |agent| agent["config"]["reported_hash"].is_string());
     }
-    let (version, hash) = server.create_version(&label, &[("", "text/yaml", b"a: 1\n")]);
+    let (version, hash) = server.create_version_of(&label, &[("", "text/yaml", b"a: 1\n")]);
     let configuration = json!({"name": label, "version": version});
     let group = json!({
         "selector": format!("conf={label}"), "configuration": configuration, "pace": "slow-start",
     });
-    server.put_group(&label, &group);
+    server.put_group_with(&label, &group);
     let mut offered = BTreeSet::new();
     for window in [10, 20, 25] {
         until("the next batch", || {
@@ -122,9 +122,9 @@ fn for_each_refusal(settings: &[&str], check: impl Fn(Response)) {
     let server = Server::start(&[&["opamp.max_connections=1"], settings].concat());
     let mut holder = Agent::introduced(&server, Via::WebSocket);
     for _ in 0..30 {
-        check(http::once(server.opamp, "GET", Server::PATH, &UPGRADE, b""));
+        check(http::once(server.opamp_addr, "GET", Server::PATH, &UPGRADE, b""));
         let body = prost::Message::encode_to_vec(&messages::bare(messages::uid(), 0));
-        check(http::once(server.opamp, "POST", Server::PATH, &[PROTOBUF], &body));
+        check(http::once(server.opamp_addr, "POST", Server::PATH, &[PROTOBUF], &body));
     }
     assert_eq!(holder.send_heartbeat().error_response, None);
 }
@@ -160,7 +160,7 @@ fn c_309_existing_connections_stay_open() {
     let server = Server::start(&["opamp.max_connections=5"]);
     let mut connected: Vec<_> = (0..5).map(|_| Agent::introduced(&server, Via::WebSocket)).collect();
     for _ in 0..50 {
-        let refused = http::once(server.opamp, "GET", Server::PATH, &UPGRADE, b"");
+        let refused = http::once(server.opamp_addr, "GET", Server::PATH, &UPGRADE, b"");
         assert_eq!(refused.status, 503);
         for agent in &mut connected {
             assert_eq!(agent.send_heartbeat().error_response, None);

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use ampora_test_kit::{Stopwatch, pause};
 use prost::Message;
 use tokio::net::TcpSocket;
 
 use crate::agent::{Agent, PROTOBUF, Via};
-use crate::deadline::{Latencies, Stopwatch, pause, until_true};
+use crate::deadline::{Latencies, until};
 use crate::http;
 use crate::messages;
 use crate::row::{Row, row};
@@ -52,19 +53,19 @@ fn c_306_throttled_agents_stay_connected() {
     // the agent disconnects, and another one takes the only connection slot
     drop(throttled.link);
     let mut holder = None;
-    until_true("the connection slot is taken", || {
-        holder = Ws::try_open(server.opamp, Server::PATH, &[]).ok();
+    until("the connection slot is taken", || {
+        holder = Ws::try_open(server.opamp_addr, Server::PATH, &[]).ok();
         holder.is_some()
     });
     // other rejected clients raise the agent's `Retry-After` above the heartbeat window
     for _ in 0..30 {
-        http::once(server.opamp, "GET", Server::PATH, &UPGRADE, b"");
+        http::once(server.opamp_addr, "GET", Server::PATH, &UPGRADE, b"");
     }
     let headers = [PROTOBUF, ("OpAMP-Instance-UID", uid.as_str())];
     let (since, wait) = loop {
         // start timing before the request, so that this wait cannot end later than the server's
         let since = Stopwatch::now();
-        let refused = http::once(server.opamp, "POST", Server::PATH, &headers, &body);
+        let refused = http::once(server.opamp_addr, "POST", Server::PATH, &headers, &body);
         assert_eq!(refused.status, 503);
         let wait = refused.header("retry-after").expect("a Retry-After header");
         let wait = wait.parse::<u64>().unwrap();
@@ -97,7 +98,7 @@ fn c_308_storm_of_connections() {
                     let (mut refused, mut latencies) = (0, Latencies::default());
                     for _ in 0..CONNECTIONS / 6 {
                         let since = Stopwatch::now();
-                        let response = http::once(server.opamp, "GET", Server::PATH, &UPGRADE, b"");
+                        let response = http::once(server.opamp_addr, "GET", Server::PATH, &UPGRADE, b"");
                         latencies.record(since.elapsed());
                         if response.status == 503 {
                             let wait = response.header("retry-after").expect("a Retry-After header");
@@ -151,7 +152,7 @@ impl<'a> ReturningAgents<'a> {
     fn resend_full_states(mut self, agents_per_second: usize, bytes_per_second: usize) {
         let since = Stopwatch::now();
         let (mut asked, mut bytes) = (0, 0);
-        until_true("every agent was asked", || {
+        until("every agent was asked", || {
             let mut not_asked = Vec::new();
             for mut agent in self.agents.drain(..) {
                 let reply = agent.send_heartbeat();
@@ -193,7 +194,7 @@ fn c_310_full_states_within_their_budget() {
     let server = start(settings(1_000, 256 << 10));
     ReturningAgents::unknown(&server, 24, 100_000).resend_full_states(1_000, 256 << 10);
     // the metric may lag: the last reply that an agent read may answer an earlier message, not its full state
-    until_true("every full state was counted", || server.metric("ampora_opamp_full_state_bytes_total") > 2_400_000.0);
+    until("every full state was counted", || server.metric("ampora_opamp_full_state_bytes_total") > 2_400_000.0);
     // known agents and a server that was killed: it has their records but not their sequence numbers
     let server = start(settings(30, 64 << 20));
     let saved_agents: Vec<_> = (0..60)
@@ -205,7 +206,7 @@ fn c_310_full_states_within_their_budget() {
             (agent.uid, agent.label, agent.sequence, agent.link)
         })
         .collect();
-    until_true("all agents are known", || {
+    until("all agents are known", || {
         server.get("/agents?limit=1000")["items"].as_array().is_some_and(|items| items.len() == saved_agents.len())
     });
     let server = server.kill_and_restart();
@@ -227,7 +228,7 @@ fn c_312_queue_to_a_slow_client() {
     let change = |agent: &Agent<'_>, number: usize| {
         let mut body = format!("change: {number}\n").into_bytes();
         body.resize(900_000, b'#');
-        let hash = server.assign(&agent.label, &[("", "text/plain", &body)]);
+        let hash = server.assign_files(&agent.label, &[("", "text/plain", &body)]);
         agent.wait_for_desired(&hash);
         hash
     };

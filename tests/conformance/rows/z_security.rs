@@ -78,10 +78,10 @@ fn c_324_inbound_data_is_escaped_and_capped() {
         server.wait_for_agent("the label", agent.uid, |agent| {
             agent["labels"]["conf"] == script && agent["labels"]["long"].is_null()
         });
-        let bearer = format!("Bearer {}", server.admin_token());
+        let bearer = format!("Bearer {}", server.token.as_str());
         let headers = [("Authorization", bearer.as_str()), ("Connection", "close")];
         let path = format!("/api/v1/agents/{}", agent.uid);
-        let response = http::once(server.admin, "GET", &path, &headers, b"");
+        let response = http::once(server.admin_addr, "GET", &path, &headers, b"");
         assert_eq!(response.header("content-type"), Some("application/json"));
         assert_eq!(response.header("x-content-type-options"), Some("nosniff"));
         connected.push(agent);

@@ -38,17 +38,18 @@ fn body_contains_only_the_given_options() {
 
 #[test]
 fn invalid_options_are_rejected() {
-    for bad in [
-        &[][..],
-        &["--dry-run"],
-        &["--max-affected", "1"],
-        &["--pace", "fast"],
-        &["--config", "edge", "--no-config"],
-        &["--config", "edge@0"],
-        &["--priority", "high"],
-        &["--max-affected", "-1"],
+    for (options, reason) in [
+        (&[][..], "nothing to change"),
+        (&["--dry-run"], "nothing to change"),
+        (&["--max-affected", "1"], "nothing to change"),
+        (&["--pace", "fast"], "invalid value 'fast' for '--pace"),
+        (&["--config", "edge", "--no-config"], "cannot be used with '--no-config'"),
+        (&["--config", "edge@0"], "invalid value 'edge@0' for '--config"),
+        (&["--priority", "high"], "invalid value 'high' for '--priority"),
+        (&["--priority", "1", "--max-affected=-1"], "invalid value '-1' for '--max-affected"),
     ] {
-        assert!(parse(bad).is_err(), "{bad:?}");
+        let error = parse(options).unwrap_err();
+        assert!(error.contains(reason), "{options:?}: {error}");
     }
 }
 

@@ -10,7 +10,7 @@ use super::process::Process;
 use super::{Server, socket_url};
 
 /// A running pgbouncer on a Unix socket. Dropping it stops the process.
-pub(crate) struct Pooler {
+pub struct Pooler {
     process: Process,
     home: PathBuf,
 }
@@ -18,7 +18,7 @@ pub(crate) struct Pooler {
 impl Server {
     /// Starts a pooler in front of this server. `mode` is `transaction` or `session`, and `size` is the maximum
     /// number of connections for each database.
-    pub(crate) fn pooler(&self, mode: &str, size: usize) -> Pooler {
+    pub fn pooler(&self, mode: &str, size: usize) -> Pooler {
         let home = home::create("pooler");
         let text = format!(
             "[databases]\n* = host={} port={} user=postgres\n[pgbouncer]\npool_mode = {mode}\n\
@@ -43,7 +43,7 @@ impl Server {
 
 impl Pooler {
     /// Returns the URL of a database through the pooler.
-    pub(crate) fn url(&self, database: &str) -> String {
+    pub fn url(&self, database: &str) -> String {
         socket_url(&self.home, 6432, database)
     }
 }

@@ -7,15 +7,10 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::sync::Mutex;
-use std::thread;
-use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// Interval between checks of a condition.
-const CHECK_INTERVAL: Duration = Duration::from_millis(10);
-/// Number of checks after which a start or stop has failed. This amounts to 30 s, enough for a busy machine.
-const CHECKS_MAX: usize = 3_000;
+use crate::eventually;
 
 pub(super) struct Process {
     child: Mutex<Option<Child>>,
@@ -40,25 +35,20 @@ impl Process {
             .stderr(log)
             // signals to the process group of the tests must not reach the server
             .process_group(0);
-        let mut child = command.spawn().unwrap();
-        for _ in 0..CHECKS_MAX {
-            if let Some(status) = child.try_wait().unwrap() {
+        *self.child.lock().unwrap() = Some(command.spawn().unwrap());
+        eventually("the start of a server", || {
+            let printed = || {
                 let log = fs::read(&self.log).unwrap();
-                let log_offset = usize::try_from(log_offset).unwrap();
-                let printed = String::from_utf8_lossy(&log[log_offset..]);
-                let is_taken = printed.contains("ddress already in use");
-                assert!(is_taken, "{command:?} ended with {status}:\n{printed}");
-                return false;
-            }
-            if is_ready(child.id()) {
-                *self.child.lock().unwrap() = Some(child);
-                return true;
-            }
-            thread::park_timeout(CHECK_INTERVAL);
-        }
-        drop(child.kill());
-        let printed = fs::read_to_string(&self.log).unwrap_or_default();
-        panic!("{command:?} is not ready in time:\n{printed}");
+                String::from_utf8_lossy(&log[usize::try_from(log_offset).unwrap()..]).into_owned()
+            };
+            let ended = self.child.lock().unwrap().as_mut().unwrap().try_wait().unwrap();
+            let Some(status) = ended else {
+                return is_ready(self.id()).then_some(true).ok_or_else(printed);
+            };
+            assert!(printed().contains("ddress already in use"), "{command:?} ended with {status}:\n{}", printed());
+            self.child.lock().unwrap().take();
+            Ok(false)
+        })
     }
 
     /// Returns the ID of the main process.
@@ -99,13 +89,7 @@ impl Process {
         if let Some(mut child) = self.child.lock().unwrap().take() {
             child.wait().unwrap();
         }
-        for _ in 0..CHECKS_MAX {
-            if self.pids().is_empty() {
-                return;
-            }
-            thread::park_timeout(CHECK_INTERVAL);
-        }
-        panic!("processes in {} do not end", self.dir.display());
+        eventually("the end of all processes of a server", || self.pids().is_empty());
     }
 
     /// Returns all processes with this working directory.

@@ -11,9 +11,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
 
-pub(super) use rustix::process::Signal;
-
 use super::Version;
+use crate::{Output, source};
 
 /// The cleanup script.
 ///
@@ -149,16 +148,9 @@ impl Programs {
     pub(super) fn get() -> &'static Self {
         static PROGRAMS: OnceLock<Programs> = OnceLock::new();
         PROGRAMS.get_or_init(|| {
-            let script = Path::new(env!("CARGO_MANIFEST_DIR"))
-                .ancestors()
-                .map(|dir| dir.join("tests/postgres/servers.sh"))
-                .find(|script| script.is_file());
-            let output = Command::new(script.unwrap()).output();
-            let output = output.unwrap();
-            let printed = String::from_utf8_lossy(&output.stderr);
-            drop(write!(std::io::stderr(), "{printed}"));
-            assert!(output.status.success(), "{printed}");
-            let lines = String::from_utf8(output.stdout).unwrap();
+            let output = Output::of(&mut Command::new(source("tests/kit/postgres/install.sh")));
+            drop(write!(std::io::stderr(), "{}", output.err));
+            let lines = output.succeeded();
             let path_of = |name: &str| {
                 let mut entries = lines.lines().filter_map(|line| line.split_once(' '));
                 let entry = entries.find(|(key, _)| *key == name);

@@ -1,7 +1,7 @@
 //! Real Postgres servers for tests: the oldest supported version, that of the distribution, and the newest one.
 //!
 //! Each server has a directory of its own and listens on a Unix socket, and on loopback if a test needs TLS or a
-//! password. A test suite includes this file with `#[path = "…/tests/support/postgres/mod.rs"] mod postgres;`.
+//! password.
 //!
 //! Tests share one server for each version ([`Server::shared`]) and create a database for each test
 //! ([`Server::database`]). A test that stops, freezes or configures a server starts its own.
@@ -14,7 +14,7 @@ mod session;
 mod space;
 
 use std::fs;
-use std::net::TcpListener;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
@@ -23,19 +23,17 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use home::{Account, Programs};
 use process::Process;
 
-/// The password of the user `postgres`, which is needed only over TCP. No output may ever contain it.
-pub(crate) const PASSWORD: &str = "hunter2secret";
+use crate::{Output, Signal, free_port};
 
-/// Ports on which servers listen. They are below the ephemeral port range, so that a port is still free when
-/// its server is restarted.
-const PORTS: std::ops::Range<u16> = 12_000..32_000;
+/// The password of the user `postgres`, which is needed only over TCP. No output may ever contain it.
+pub const PASSWORD: &str = "hunter2secret";
 
 /// Number of ports that are tried.
 const PORT_ATTEMPTS: usize = 50;
 
 /// A version of Postgres.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Version {
+pub enum Version {
     /// The oldest supported version: 14.
     Oldest,
     /// The version of the distribution: 15 in Debian 12.
@@ -46,12 +44,12 @@ pub(crate) enum Version {
 
 impl Version {
     /// All versions.
-    pub(crate) const ALL: [Self; 3] = [Self::Oldest, Self::Distribution, Self::Newest];
+    pub const ALL: [Self; 3] = [Self::Oldest, Self::Distribution, Self::Newest];
 }
 
 /// The addresses on which a server listens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Listen {
+pub enum Listen {
     /// Only its Unix socket.
     Socket,
     /// Its Unix socket and 127.0.0.1.
@@ -59,7 +57,7 @@ pub(crate) enum Listen {
 }
 
 /// A server. Dropping it stops the process and removes its data.
-pub(crate) struct Server {
+pub struct Server {
     process: Process,
     programs: PathBuf,
     home: PathBuf,
@@ -72,14 +70,14 @@ pub(crate) struct Server {
 
 impl Server {
     /// Returns the shared server of a version. Tests must not stop it.
-    pub(crate) fn shared(version: Version) -> &'static Self {
+    pub fn shared(version: Version) -> &'static Self {
         static SHARED: [OnceLock<Server>; 3] = [const { OnceLock::new() }; 3];
         let cell = &SHARED[version as usize];
         cell.get_or_init(|| Self::start(version, Listen::Socket, &[]))
     }
 
     /// Starts a server for one test. Settings are lines such as `max_connections=10`.
-    pub(crate) fn start(version: Version, listen: Listen, settings: &[&str]) -> Self {
+    pub fn start(version: Version, listen: Listen, settings: &[&str]) -> Self {
         Self::start_on(version, listen, settings, None)
     }
 
@@ -88,7 +86,7 @@ impl Server {
         let home = home::create("server");
         let mut copy = Command::new("cp");
         copy.arg("-a").arg(template_data_dir(version)).arg(home.join("data"));
-        run_checked(&mut copy);
+        Output::of(&mut copy).succeeded();
         if space.is_some() {
             let mount_point = home.join("space");
             fs::create_dir(&mount_point).unwrap();
@@ -150,7 +148,7 @@ impl Server {
     }
 
     /// Creates an empty database.
-    pub(crate) fn database(&self) -> Database {
+    pub fn database(&self) -> Database {
         static NUMBER: AtomicU16 = AtomicU16::new(0);
         let name = format!("test{}", NUMBER.fetch_add(1, Ordering::Relaxed));
         // template1 may be in use while another test creates a database
@@ -159,73 +157,73 @@ impl Server {
     }
 
     /// Returns a URL for the Unix socket, with the user `postgres` and without a password.
-    pub(crate) fn url(&self, database: &str) -> String {
+    pub fn url(&self, database: &str) -> String {
         socket_url(&self.home, self.port, database)
     }
 
     /// Returns a URL for TCP, with the password.
-    pub(crate) fn tcp_url(&self, database: &str) -> String {
+    pub fn tcp_url(&self, database: &str) -> String {
         assert_eq!(self.listen, Listen::Loopback);
         format!("postgres://postgres:{PASSWORD}@127.0.0.1:{}/{database}", self.port)
     }
 
     /// Returns the port, which is also part of the name of the Unix socket.
-    pub(crate) fn port(&self) -> u16 {
+    pub fn port(&self) -> u16 {
         self.port
     }
 
     /// Returns the directory of the Unix socket.
-    pub(crate) fn socket_dir(&self) -> &Path {
+    pub fn socket_dir(&self) -> &Path {
         &self.home
     }
 
     /// Runs a query and returns the output of psql: one line for each row, with `|` between columns.
-    pub(crate) fn sql(&self, database: &str, sql: &str) -> String {
+    pub fn sql(&self, database: &str, sql: &str) -> String {
         psql(&self.programs, &self.url(database), sql)
     }
 
     /// Writes a file, readable only by the server, into the data directory.
-    pub(crate) fn write(&self, name: &str, text: &str) {
+    pub fn write(&self, name: &str, text: &str) {
         let path = self.home.join("data").join(name);
         fs::write(&path, text).unwrap();
         Account::get().set_owner(&path);
     }
 
     /// Appends lines to `postgresql.conf` and reloads it. Settings that require a restart do not change.
-    pub(crate) fn configure(&self, lines: &str) {
+    pub fn configure(&self, lines: &str) {
         let path = self.home.join("data/postgresql.conf");
         let config = fs::read_to_string(&path).unwrap() + lines + "\n";
         fs::write(&path, config).unwrap();
-        self.process.signal(home::Signal::HUP);
+        self.process.signal(Signal::HUP);
     }
 
     /// Stops the server, which closes all connections, and waits until it has ended.
-    pub(crate) fn stop(&self) {
-        self.process.end(home::Signal::INT);
+    pub fn stop(&self) {
+        self.process.end(Signal::INT);
     }
 
     /// Kills the server without a shutdown.
-    pub(crate) fn kill(&self) {
+    pub fn kill(&self) {
         self.process.kill();
     }
 
     /// Starts the server again at the same address.
-    pub(crate) fn start_again(&self) {
+    pub fn start_again(&self) {
         assert!(self.launch(), "its port is taken:\n{}", self.log());
     }
 
     /// Stops all its processes with SIGSTOP: connections stay open, but the server does not respond.
-    pub(crate) fn freeze(&self) {
-        self.process.signal_all(home::Signal::STOP);
+    pub fn freeze(&self) {
+        self.process.signal_all(Signal::STOP);
     }
 
     /// Resumes all its processes after [`Self::freeze`].
-    pub(crate) fn thaw(&self) {
-        self.process.signal_all(home::Signal::CONT);
+    pub fn thaw(&self) {
+        self.process.signal_all(Signal::CONT);
     }
 
     /// Returns the log of the server.
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         fs::read_to_string(self.home.join("server.log")).unwrap_or_default()
     }
 }
@@ -234,18 +232,18 @@ impl Drop for Server {
     fn drop(&mut self) {
         // send SIGQUIT first, because SIGKILL would leak the shared memory
         self.thaw();
-        self.process.end(home::Signal::QUIT);
+        self.process.end(Signal::QUIT);
         self.process.kill();
         drop(fs::remove_dir_all(&self.home));
     }
 }
 
 /// A database for a test.
-pub(crate) struct Database {
+pub struct Database {
     /// The name.
-    pub(crate) name: String,
+    pub name: String,
     /// A URL for the Unix socket.
-    pub(crate) url: String,
+    pub url: String,
 }
 
 /// Returns a freshly initialized data directory. It is created once and copied for each server.
@@ -264,7 +262,7 @@ fn template_data_dir(version: Version) -> &'static Path {
             .arg("--auth-host=scram-sha-256")
             .arg(format!("--pwfile={}", password.display()))
             .arg(home.join("data"));
-        run_checked(&mut initdb);
+        Output::of(&mut initdb).succeeded();
         home.join("data")
     })
 }
@@ -274,33 +272,12 @@ fn socket_url(dir: &Path, port: u16, database: &str) -> String {
 }
 
 /// Runs a query at a URL and returns the output of psql.
-pub(crate) fn sql_at(url: &str, sql: &str) -> String {
+pub fn sql_at(url: &str, sql: &str) -> String {
     psql(Programs::get().of(Version::Newest), url, sql)
 }
 
 fn psql(programs: &Path, url: &str, sql: &str) -> String {
     let mut command = Command::new(programs.join("psql"));
     command.args(["-X", "-q", "-A", "-t", "-v", "ON_ERROR_STOP=1"]).args(["-d", url, "-c", sql]);
-    run_checked(&mut command)
-}
-
-/// Runs a program that must succeed. Returns its output.
-fn run_checked(command: &mut Command) -> String {
-    let output = command.output().unwrap();
-    let printed = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{command:?}: {printed}");
-    String::from_utf8_lossy(&output.stdout).trim_end().to_owned()
-}
-
-/// Returns a port that was free a moment ago. Different processes start at different ports.
-pub(crate) fn free_port() -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let count = PORTS.end - PORTS.start;
-    let begin = u16::try_from(std::process::id() * 61 % u32::from(count)).unwrap();
-    let free = (0..count).find_map(|_| {
-        let next = NEXT.fetch_add(1, Ordering::Relaxed) % count;
-        let port = PORTS.start + (begin + next) % count;
-        TcpListener::bind(("127.0.0.1", port)).ok().map(|_| port)
-    });
-    free.unwrap()
+    Output::of(&mut command).succeeded().trim_end().to_owned()
 }

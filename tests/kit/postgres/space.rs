@@ -41,12 +41,12 @@ pub(super) fn wrap(home: &Path, bytes: u64, server: &Command) -> Command {
 impl Server {
     /// Starts a server with a small file system of this size. The data in it is lost when the process ends. Requires
     /// root.
-    pub(crate) fn with_space(version: super::Version, listen: super::Listen, bytes: u64) -> Self {
+    pub fn with_space(version: super::Version, listen: super::Listen, bytes: u64) -> Self {
         Self::start_on(version, listen, &[], Some(bytes))
     }
 
     /// Creates a database on the small file system.
-    pub(crate) fn database_in_space(&self) -> Database {
+    pub fn database_in_space(&self) -> Database {
         let location = self.socket_dir().join(NAME);
         let sql = format!("CREATE TABLESPACE {NAME} LOCATION '{}'", location.display());
         self.sql("postgres", &sql);
@@ -64,14 +64,14 @@ impl Server {
     }
 
     /// Fills the small file system completely.
-    pub(crate) fn fill(&self) {
+    pub fn fill(&self) {
         let mut file = File::create(self.path_from_outside().join("filler")).unwrap();
         let block = vec![b'x'; 4096];
         while file.write_all(&block).is_ok() {}
     }
 
     /// Frees the space again.
-    pub(crate) fn empty(&self) {
+    pub fn empty(&self) {
         fs::remove_file(self.path_from_outside().join("filler")).unwrap();
     }
 }

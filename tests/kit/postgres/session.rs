@@ -6,11 +6,11 @@ use std::process::{Child, Command, Stdio};
 use super::Server;
 
 /// An open session. Dropping it ends the session and its transaction.
-pub(crate) struct Session(Child);
+pub struct Session(Child);
 
 impl Server {
     /// Starts a transaction, runs statements in it and leaves it open.
-    pub(crate) fn hold(&self, database: &str, sql: &str) -> Session {
+    pub fn hold(&self, database: &str, sql: &str) -> Session {
         let mut psql = Command::new(self.programs.join("psql"))
             .args(["-X", "-q", "-A", "-t", "-v", "ON_ERROR_STOP=1"])
             .args(["-d", &self.url(database)])

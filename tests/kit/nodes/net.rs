@@ -10,7 +10,7 @@ use std::fs;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
-use std::thread;
+
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -19,7 +19,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 
-use super::free_port;
+use crate::{free_port, within};
 
 /// A direction between two nodes: sender and receiver.
 type Direction = (u64, u64);
@@ -42,11 +42,11 @@ impl Interruptions {
 /// Bytes that a relay holds in each direction of a connection.
 const BUFFER_BYTES: usize = 16 * 1024;
 
-/// How many times to look for the process that opened a connection.
-const OWNER_LOOKUP_ATTEMPTS: usize = 20;
+/// How long to look for the process that opened a connection. It may not be a node.
+const OWNER_LOOKUP_LIMIT: Duration = Duration::from_secs(2);
 
 /// Relays in front of the peer listeners of some nodes.
-pub(crate) struct Net {
+pub struct Net {
     routes: Arc<BTreeMap<u64, RelayRoute>>,
     interruptions: watch::Sender<Interruptions>,
     // must be dropped last, because it runs the relays
@@ -84,13 +84,13 @@ impl Net {
     }
 
     /// Returns the settings that a node needs to use its relay.
-    pub(crate) fn settings(&self, node: u64) -> [String; 2] {
+    pub fn settings(&self, node: u64) -> [String; 2] {
         let route = self.routes[&node];
         [format!("peer.listen={}", route.real), format!("peer.advertise={}", route.advertised)]
     }
 
     /// Interrupts all connections from and to a node.
-    pub(crate) fn isolate(&self, node: u64) {
+    pub fn isolate(&self, node: u64) {
         self.interruptions.send_modify(|interruptions| {
             for other in self.routes.keys().filter(|other| **other != node) {
                 interruptions.directions.extend([(node, *other), (*other, node)]);
@@ -99,7 +99,7 @@ impl Net {
     }
 
     /// Interrupts the connections that a node opens. Other nodes can still connect to it.
-    pub(crate) fn block_outbound(&self, node: u64) {
+    pub fn block_outbound(&self, node: u64) {
         self.interruptions.send_modify(|interruptions| {
             let others = self.routes.keys().filter(|other| **other != node);
             interruptions.connections.extend(others.map(|other| (node, *other)));
@@ -107,7 +107,7 @@ impl Net {
     }
 
     /// Ends all interruptions.
-    pub(crate) fn heal(&self) {
+    pub fn heal(&self) {
         self.interruptions.send_replace(Interruptions::default());
     }
 }
@@ -166,13 +166,7 @@ async fn forward(
 /// Calls [`owner`] repeatedly, because the kernel's list of sockets may be incomplete while sockets are opened and
 /// closed.
 fn find_owner(endpoints: [SocketAddr; 2], routes: &BTreeMap<u64, RelayRoute>) -> Option<u64> {
-    for _ in 0..OWNER_LOOKUP_ATTEMPTS {
-        if let Some(node) = owner(endpoints, routes) {
-            return Some(node);
-        }
-        thread::park_timeout(Duration::from_millis(20));
-    }
-    None
+    within(OWNER_LOOKUP_LIMIT).try_until("the owner of a connection", || owner(endpoints, routes)).ok()
 }
 
 /// Returns the node whose process has opened the connection with this source and destination.

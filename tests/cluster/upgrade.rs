@@ -1,0 +1,44 @@
+//! Upgrades three nodes one by one, from the build in `AMPORA_OLD_BUILD` to this one.
+//!
+//! Without the variable, this build plays both parts, which checks the procedure but not the compatibility.
+
+mod nightly {
+    use ampora_test_kit::{Agent, Program};
+
+    use crate::AMPORA;
+
+    #[test]
+    fn a_rolling_upgrade_keeps_changes_and_agents() {
+        let old = std::env::var_os("AMPORA_OLD_BUILD").map_or_else(|| AMPORA.clone(), Program::new);
+        let mut cluster = old.cluster_of_three(&[]);
+        let mut agent = Agent::connected("edge", cluster[1].opamp_addr);
+        // Node 3 is also downgraded once, which must be possible until the upgrade is finalized.
+        let steps = [(3, &*AMPORA), (3, &old), (3, &*AMPORA), (2, &*AMPORA), (1, &*AMPORA)];
+        for (step, (slot, program)) in (1..).zip(steps) {
+            cluster.stop(slot);
+            let hash = cluster[cluster.other_node(slot)].assign("edge", &format!("step: {step}\n"));
+            cluster.program = program.clone();
+            cluster.start_again(slot);
+            cluster[slot].wait_for_three_voters();
+
+            // The node that was down serves the version that it has missed, and all nodes learn the result.
+            agent.connect(cluster[slot].opamp_addr);
+            agent.hello();
+            agent.wait_for_offer_of(&hash);
+            agent.apply();
+            for observer in 1..=3 {
+                cluster[observer].until(&agent.path(), "the agent runs the new version", |view| {
+                    view["owner_node"] == slot && view["config"]["reported_hash"] == hash
+                });
+            }
+        }
+        assert_eq!(agent.renamed, 0);
+
+        cluster[1].run(&["cluster", "finalize-upgrade"]);
+        for slot in 1..=3 {
+            assert_eq!(cluster[slot].run(&["configs", "versions", "edge", "-o", "name"]).lines().count(), steps.len());
+            cluster[slot].run(&["audit", "verify"]);
+            cluster[slot].put_group(&format!("after-{slot}"));
+        }
+    }
+}

@@ -1,0 +1,16 @@
+//! The part of the kit that runs `ampora` and talks to it.
+
+mod agent;
+mod api;
+mod cluster;
+mod net;
+mod node;
+mod operations;
+pub mod proxy;
+
+pub use agent::Agent;
+pub use api::{Api, Response, fetch, sample, send, sum_of_samples};
+pub use cluster::Cluster;
+pub use net::Net;
+pub use node::{Node, Program, StartingNode};
+pub use operations::roles;
