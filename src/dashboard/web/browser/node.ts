@@ -3,7 +3,7 @@ import { execFile, spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join, resolve } from 'node:path'
+import { basename, join, resolve } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { promisify } from 'node:util'
 
@@ -22,7 +22,8 @@ export async function until<T>(what: string, find: () => T | Promise<T>): Promis
   throw new Error(`timed out waiting for ${what}`)
 }
 
-const programs: Program[] = []
+/** The programs that were started since the last `cleanUp`. */
+export const programs: Program[] = []
 const directories: string[] = []
 const env = { PATH: process.env.PATH }
 
@@ -40,10 +41,14 @@ export async function cleanUp() {
 /** A child process in a process group of its own. It is interrupted if this process dies. */
 export class Program {
   readonly child: ChildProcess
-  private output = ''
+  /** The command of `ampora`, or the name of another executable. */
+  readonly name: string
+  /** The end of what the program has printed. */
+  output = ''
   private hasEnded = false
 
   constructor(args: string[], executable = AMPORA, cwd = temporaryDirectory()) {
+    this.name = executable === AMPORA ? args[0]! : basename(executable)
     this.child = spawn('setpriv', ['--pdeathsig', 'INT', executable, ...args], {
       cwd,
       env: { ...env, TMPDIR: cwd },
