@@ -1,7 +1,8 @@
 /**
- * Refetch intervals. Events keep most queries current (`live/`); the intervals cover
+ * When queries are refetched. Events keep most of them current (`live/`); the intervals cover
  * data without events, and detect a node that stopped answering.
  */
+import { useQueryClient, type QueryKey } from '@tanstack/react-query'
 import { ApiError } from './client'
 
 interface PolledQuery {
@@ -19,3 +20,14 @@ const every = (interval: number) => ({
 export const BY_EVENTS = every(60_000)
 /** For queries without events. */
 export const POLLED = every(15_000)
+
+/** Returns the function that refetches the queries below a key, or all queries, after a write. */
+export function useRefresh() {
+  const client = useQueryClient()
+  return async (queryKey?: QueryKey) => {
+    // A pending response may be older than the write. Invalidation alone would accept it for a query that has no data
+    // yet or is not shown.
+    await client.cancelQueries({ queryKey })
+    await client.invalidateQueries({ queryKey })
+  }
+}

@@ -1,6 +1,7 @@
 import { Button, Modal } from '@mantine/core'
-import { useMutation, useQueryClient } from '@tanstack/react-query'
+import { useMutation } from '@tanstack/react-query'
 import type { ReactNode } from 'react'
+import { useRefresh } from '~/api/refresh'
 import dialog from '~/ui/Dialog.module.css'
 import { Failure } from '~/ui/Failure'
 
@@ -18,14 +19,14 @@ interface Props {
 
 /** Confirms an action. Shows its effect, and the error if it fails. */
 export function ConfirmDialog({ title, verb, isDangerous, children, run, onDone, onClose }: Props) {
-  const client = useQueryClient()
+  const refresh = useRefresh()
   const mutation = useMutation({
     mutationFn: run,
     onSuccess: async () => {
       // Leave the page first, because its resource may no longer exist.
       await onDone?.()
       onClose()
-      void client.invalidateQueries()
+      void refresh()
     },
   })
   return (

@@ -2,6 +2,7 @@ import { useQuery, useQueryClient } from '@tanstack/react-query'
 import { lazy, Suspense, useEffect, useState, type ReactNode } from 'react'
 import { ApiError } from '~/api/client'
 import { Live } from '~/api/live/Live'
+import { useRefresh } from '~/api/refresh'
 import { sessionQuery, signIn } from '~/api/session'
 import type { Session } from '~/api/types'
 import { takeCode } from './login-link'
@@ -17,6 +18,7 @@ const code = takeCode()
  */
 export function SessionGate({ children }: { children: ReactNode }) {
   const client = useQueryClient()
+  const refresh = useRefresh()
   const [linkError, setLinkError] = useState<string>()
   const [isLinked, setLinked] = useState(!code)
   const session = useQuery({ ...sessionQuery, enabled: isLinked })
@@ -33,7 +35,7 @@ export function SessionGate({ children }: { children: ReactNode }) {
     // Another user must not see the cached data.
     if (session.data && session.data.name !== next.name) return location.reload()
     client.setQueryData(sessionQuery.queryKey, next)
-    void client.invalidateQueries()
+    void refresh()
   }
 
   const problem = session.error ?? (session.data ? null : session.failureReason)

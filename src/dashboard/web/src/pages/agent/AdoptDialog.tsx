@@ -1,10 +1,11 @@
 import { Button, Modal } from '@mantine/core'
-import { useMutation, useQuery, useQueryClient } from '@tanstack/react-query'
+import { useMutation, useQuery } from '@tanstack/react-query'
 import { useNavigate } from '@tanstack/react-router'
 import { useState } from 'react'
 import { adoptionQuery } from '~/api/agents'
 import { ApiError } from '~/api/client'
 import { createConfiguration } from '~/api/configurations'
+import { useRefresh } from '~/api/refresh'
 import type { Adoption } from '~/api/types'
 import { CodeBlock } from '~/ui/Copy'
 import dialog from '~/ui/Dialog.module.css'
@@ -19,11 +20,11 @@ export function AdoptDialog({ uid, onClose }: { uid: string; onClose: () => void
   const [name, setName] = useState('')
   const draft = useQuery(adoptionQuery(uid))
   const navigate = useNavigate()
-  const client = useQueryClient()
+  const refresh = useRefresh()
   const save = useMutation({
     mutationFn: () => createConfiguration(name, draft.data!.files, `adopted from agent ${uid}`),
     onSuccess: async () => {
-      await client.invalidateQueries({ queryKey: ['configurations'] })
+      await refresh(['configurations'])
       await navigate({ to: '/configurations/$name', params: { name } })
     },
   })

@@ -121,7 +121,6 @@ export function Editor({ name, base, newest, original }: Props) {
           )}
         </div>
         <aside>
-          <Checks result={check.data} problem={check.error?.message} onShow={show} />
           <SaveForm
             name={name}
             base={base}
@@ -130,6 +129,8 @@ export function Editor({ name, base, newest, original }: Props) {
             isChanged={files.some(({ body }, index) => body !== original[index]?.body)}
             errors={check.data?.findings.filter(({ severity }) => severity === 'error').length ?? 0}
           />
+          {/* The findings come last, because their height changes while the user reaches for the button. */}
+          <Checks result={check.data} problem={check.error?.message} onShow={show} />
         </aside>
       </div>
     </Page>

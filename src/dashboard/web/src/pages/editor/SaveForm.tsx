@@ -1,8 +1,9 @@
 import { TextInput } from '@mantine/core'
-import { useMutation, useQueryClient } from '@tanstack/react-query'
+import { useMutation } from '@tanstack/react-query'
 import { useBlocker, useNavigate } from '@tanstack/react-router'
 import { useState } from 'react'
 import { createConfiguration, saveVersion } from '~/api/configurations'
+import { useRefresh } from '~/api/refresh'
 import type { File } from '~/api/types'
 import { plural } from '~/domain/format'
 import { RoleButton } from '~/session/RoleButton'
@@ -22,11 +23,11 @@ interface Props {
 export function SaveForm({ name, base, newest, files, isChanged, errors }: Props) {
   const [comment, setComment] = useState('')
   const navigate = useNavigate()
-  const client = useQueryClient()
+  const refresh = useRefresh()
   const save = useMutation({
     mutationFn: () => (newest ? saveVersion(name, files, comment) : createConfiguration(name, files, comment)),
     onSuccess: async () => {
-      await client.invalidateQueries({ queryKey: ['configurations'] })
+      await refresh(['configurations'])
       await navigate({ to: '/configurations/$name', params: { name }, ignoreBlocker: true })
     },
   })

@@ -2,6 +2,7 @@ import { Checkbox } from '@mantine/core'
 import { useMutation, useQueryClient } from '@tanstack/react-query'
 import { useNavigate } from '@tanstack/react-router'
 import { useState } from 'react'
+import { useRefresh } from '~/api/refresh'
 import { rolloutQuery, startRollout } from '~/api/rollouts'
 import type { NewRollout, Rollout, RolloutPreview } from '~/api/types'
 import { agents, plannedTime, plural, versionName } from '~/domain/format'
@@ -32,6 +33,7 @@ export function StartForm({ request, preview, status, open }: Props) {
   const [replaced, setReplaced] = useState<string>()
   const navigate = useNavigate()
   const client = useQueryClient()
+  const refresh = useRefresh()
   const start = useMutation({
     // A version that was saved after the preview must not start in its place.
     mutationFn: ({ to }: RolloutPreview) =>
@@ -40,7 +42,7 @@ export function StartForm({ request, preview, status, open }: Props) {
       client.setQueryData(rolloutQuery(rollout.id).queryKey, rollout)
       return navigate({ to: '/rollouts/$id', params: { id: rollout.id } })
     },
-    onSettled: () => void client.invalidateQueries({ queryKey: ['rollouts'] }),
+    onSettled: () => void refresh(['rollouts']),
   })
   const first = preview?.stages[0]?.agents ?? 0
   const disabledReason = () => {

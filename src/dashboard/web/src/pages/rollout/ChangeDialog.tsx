@@ -1,6 +1,7 @@
 import { Button, Modal } from '@mantine/core'
 import { useMutation, useQueryClient } from '@tanstack/react-query'
 import { useEffect, useState } from 'react'
+import { useRefresh } from '~/api/refresh'
 import { changeRollout, rolloutQuery, type RolloutChange } from '~/api/rollouts'
 import type { Rollout } from '~/api/types'
 import { agents, versionName } from '~/domain/format'
@@ -70,11 +71,12 @@ export function ChangeDialog({
   const { title, verb, effect } = TEXTS[change]
   const [stage] = useState(rollout.stage)
   const client = useQueryClient()
+  const refresh = useRefresh()
   const { mutate, isPending, error } = useMutation({
     mutationFn: () => changeRollout(rollout.id, change, stage),
     onSuccess: (changed) => {
       client.setQueryData(rolloutQuery(rollout.id).queryKey, changed)
-      void client.invalidateQueries({ queryKey: ['rollouts'] })
+      void refresh(['rollouts'])
       onClose()
     },
   })

@@ -1,7 +1,8 @@
 import { Button, Modal, Radio, SegmentedControl, TextInput } from '@mantine/core'
-import { useMutation, useQueryClient } from '@tanstack/react-query'
+import { useMutation } from '@tanstack/react-query'
 import { useState, type FormEvent } from 'react'
 import { createToken } from '~/api/access'
+import { useRefresh } from '~/api/refresh'
 import { ROLES, type Role } from '~/session/permission'
 import { CodeBlock } from '~/ui/Copy'
 import dialog from '~/ui/Dialog.module.css'
@@ -19,10 +20,10 @@ export function NewTokenDialog({ onClose }: { onClose: () => void }) {
   const [name, setName] = useState('')
   const [role, setRole] = useState<Role>('viewer')
   const [lifetime, setLifetime] = useState(LIFETIMES[0]!.value)
-  const client = useQueryClient()
+  const refresh = useRefresh()
   const create = useMutation({
     mutationFn: () => createToken({ name: name.trim(), role, ttl_seconds: Number(lifetime) || undefined }),
-    onSuccess: () => client.invalidateQueries({ queryKey: ['tokens'] }),
+    onSuccess: () => refresh(['tokens']),
   })
   const submit = (event: FormEvent) => {
     event.preventDefault()
