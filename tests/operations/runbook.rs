@@ -57,12 +57,30 @@ impl Drop for Runbook {
     }
 }
 
+/// Returns whether Rust source opens the runbook `name` outside of its comments.
+fn opens(source: &str, name: &str) -> bool {
+    let lines = source.lines().map(|line| line.split_once("//").map_or(line, |(code, _)| code));
+    let code: String = lines.flat_map(str::split_whitespace).collect();
+    let mut outside_blocks = code.split("*/").map(|part| part.split_once("/*").map_or(part, |(code, _)| code));
+    outside_blocks.any(|code| code.contains(&format!("Runbook::open(\"{name}\"")))
+}
+
 #[test]
 fn every_page_is_listed_and_has_a_test() {
     let index = include_str!("../../docs/operations/README.md");
-    let tests = [include_str!("backups.rs"), include_str!("recovery.rs"), include_str!("situations.rs")].concat();
-    for page in fs::read_dir(PAGES).unwrap() {
-        let name = page.unwrap().file_name().into_string().unwrap();
-        assert!(name == "README.md" || index.contains(&name) && tests.contains(&name), "{name}");
+    let tests = [include_str!("backups.rs"), include_str!("recovery.rs"), include_str!("situations.rs")];
+    let names = fs::read_dir(PAGES).unwrap().map(|page| page.unwrap().file_name().into_string().unwrap());
+    for name in names.filter(|name| name != "README.md") {
+        assert!(index.contains(&format!("]({name})")), "the index has no link to {name}");
+        assert!(tests.iter().any(|source| opens(source, &name)), "no test opens {name}");
+    }
+}
+
+#[test]
+fn a_mention_of_a_page_is_not_a_test() {
+    let call = "Runbook::open(\"a.md\", &[]);";
+    assert!(opens(&format!("/* first */ {call} // last"), "a.md"));
+    for mention in [format!("// {call}"), format!("/*\n{call}\n*/"), "let page = \"a.md\";".to_owned()] {
+        assert!(!opens(&mention, "a.md"), "{mention}");
     }
 }
