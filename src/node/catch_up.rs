@@ -112,7 +112,7 @@ pub(super) async fn watch(consensus: Consensus, lag: LagStatus, stop: Cancellati
             continue;
         }
         if !was_behind {
-            tracing::error!(applied, committed, "this node does not keep up with its cluster: it is not ready");
+            tracing::error!(applied, committed, "this node has fallen behind its cluster and reports not ready");
         }
         let (entries, seconds) = (committed.saturating_sub(applied), lag_ms / 1_000);
         lag.set(Some(format!("this node is {entries} entries behind its cluster, for {seconds} s")));

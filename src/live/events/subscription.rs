@@ -29,7 +29,7 @@ pub struct EventSelection {
     pub dispatch: Option<DispatchId>,
 }
 
-/// A reader of the ring. It holds no batch between two reads.
+/// One client's position in the event buffer. A slow client does not keep old events in memory.
 #[derive(Debug)]
 pub struct Subscription {
     ring: watch::Receiver<Ring>,
@@ -150,8 +150,8 @@ impl Subscription {
                     return None;
                 }
                 let matches = filter.matches(&change.agent);
-                // A client that resumed from another node may have seen a state in the middle of this batch, in which
-                // the agent matched the filter.
+                // Nodes cut batches differently. A client that resumed from another node may list this agent from a
+                // state that this node skipped.
                 let may_have_matched = || {
                     change.before.as_ref().is_some_and(|before| filter.matches(before))
                         || change.first_index.is_some_and(|index| index <= self.resumed_index)

@@ -28,7 +28,8 @@ pub(crate) struct CountsQuery {
     /// At most 8 keys of the filter language, separated by commas.
     #[param(example = "state,config")]
     by: Option<String>,
-    /// If true, the counts for a key ignore those conditions of the filter that test only that key.
+    /// If true, the node ignores the filter's conditions on `state` when it counts by `state`. The same holds for every
+    /// key.
     facets: Option<bool>,
 }
 
