@@ -1,17 +1,26 @@
-//! Checks the format of decisions and of the changelog, and the links between documents.
+//! Checks the format and the index of decisions, the format of the changelog, and the links between documents.
 
 use super::tree::Tree;
 
 const DECISION_PARTS: [&str; 5] = ["## Context", "## Decision", "## Consequences", "## Alternatives", "## Log"];
+
+const DECISION_INDEX: &str = "docs/adr/README.md";
+
+const DECISION_STATUSES: [&str; 3] = ["accepted", "amended", "superseded"];
 
 const CHANGELOG_PARTS: [&str; 3] = ["### Safety and performance", "### Features", "### Internals"];
 
 /// Maximum number of lines of a decision record.
 const DECISION_LINES_MAX: usize = 80;
 
+/// Returns the path and the text of each decision record.
+fn decisions(tree: &Tree) -> impl Iterator<Item = (&str, &str)> {
+    tree.texts(|path| path.starts_with("docs/adr/") && path != DECISION_INDEX)
+}
+
 pub(crate) fn malformed_decisions(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
-    for (path, text) in tree.texts(|path| path.starts_with("docs/adr/")) {
+    for (path, text) in decisions(tree) {
         let name = path.trim_start_matches("docs/adr/");
         if !is_dated(name) {
             found.push(format!("{path} is not named YYYY-MM-DD-what-was-decided.md"));
@@ -26,6 +35,18 @@ pub(crate) fn malformed_decisions(tree: &Tree) -> Vec<String> {
         }
     }
     found
+}
+
+pub(crate) fn unlisted_decisions(tree: &Tree) -> Vec<String> {
+    let index = tree.texts(|path| path == DECISION_INDEX).next().map_or("", |(_, text)| text);
+    let is_listed = |path: &str| {
+        let name = path.trim_start_matches("docs/adr/");
+        DECISION_STATUSES.iter().any(|status| index.contains(&format!("]({name}) | {status} |")))
+    };
+    let unlisted = decisions(tree).filter(|(path, _)| !is_listed(path));
+    unlisted
+        .map(|(path, _)| format!("{path} needs a row in {DECISION_INDEX} with one of {DECISION_STATUSES:?}"))
+        .collect()
 }
 
 fn is_dated(name: &str) -> bool {
@@ -107,6 +128,14 @@ fn malformed_decisions_are_found() {
     for name in ["0001-choice.md", "2026-11-24.md", "2026-11-24-A.md", "2026-1-24-a.md"] {
         assert_eq!(tree(&format!("docs/adr/{name}"), &good), 1, "{name}");
     }
+}
+
+#[test]
+fn decisions_without_a_row_and_a_status_are_found() {
+    let unlisted = |index| unlisted_decisions(&Tree::of(&[(DECISION_INDEX, index), ("docs/adr/a.md", "")])).len();
+    assert_eq!(unlisted("| [A](a.md) | accepted | Text. |"), 0);
+    assert_eq!(unlisted("| [A](a.md) | | Text. |"), 1);
+    assert_eq!(unlisted("| [B](b.md) | superseded | See [A](a.md). |"), 1);
 }
 
 #[test]

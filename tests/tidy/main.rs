@@ -35,6 +35,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("there are no marks of unfinished work", words::unfinished),
     ("no file names a local path or a text generation tool", words::foreign),
     ("decisions have the required format", documents::malformed_decisions),
+    ("the index lists every decision", documents::unlisted_decisions),
     ("the changelog has the required format", documents::malformed_changelog),
     ("links between documents work", documents::dead_links),
     ("alerts use existing metrics", alerts::on_unknown_metrics),
