@@ -1,4 +1,4 @@
-//! The REST API, health probes and metrics, served from a [`backend::Backend`].
+//! The REST API, health probes and metrics, served from a [`http::backend::Backend`].
 //!
 //! The *fleet* is the state machine that Raft replicates, and a *proposal* is a requested change to it.
 //!

@@ -6,7 +6,7 @@ use super::tree::Tree;
 /// Crates whose next version may change the format of stored data or of messages between nodes.
 const PINNED_CRATES: [&str; 5] = ["bincode", "openraft", "openraft-rt", "openraft-rt-tokio", "sled"];
 
-/// Dependencies that a crate must not have, with the reason.
+/// Dependencies that a crate must not have, with the reason. A name that ends with `*` is a prefix.
 const FORBIDDEN: &[(&str, &[&str], &str)] = &[
     ("proto", &["ampora", "ampora-raft", "ampora-storage", "tokio", "openraft"], "the protocol must not perform I/O"),
     (
@@ -20,6 +20,9 @@ const FORBIDDEN: &[(&str, &[&str], &str)] = &[
         &["ampora", "ampora-base", "ampora-raft", "ampora-simulate", "ampora-storage"],
         "the tests of `storage` use the kit, so it must not depend on the server",
     ),
+    ("src/rest", &["ampora*"], "a client must not need the crates of the server"),
+    ("src/api", &["ampora-agents"], "handlers reach agents only through the backend"),
+    ("src/cli", &["ampora-agents", "ampora-api", "ampora-live"], "commands reach a node only through `rest`"),
 ];
 
 /// A dependency as written in a manifest.
@@ -57,8 +60,10 @@ pub(crate) fn rule_violations(tree: &Tree) -> Vec<String> {
         let crate_dir = path.trim_end_matches("Cargo.toml").trim_end_matches('/');
         for dependency in dependencies(text) {
             let name = dependency.name;
+            let is_match =
+                |pattern: &&str| pattern.strip_suffix('*').map_or(name == *pattern, |prefix| name.starts_with(prefix));
             for (restricted, names, why) in FORBIDDEN {
-                if *restricted == crate_dir && names.contains(&name) {
+                if *restricted == crate_dir && names.iter().any(is_match) {
                     found.push(format!("{path} depends on {name}: {why}"));
                 }
             }
@@ -116,6 +121,12 @@ fn forbidden_dependencies_and_separate_versions_are_found() {
             "raft/Cargo.toml depends on prost: `raft` must not depend on other crates of this repository",
         ]
     );
+}
+
+#[test]
+fn a_prefix_forbids_every_crate_of_this_repository() {
+    let manifest = "[dependencies]\nampora-base.workspace = true\nserde.workspace = true\n";
+    assert_eq!(rule_violations(&Tree::of(&[("src/rest/Cargo.toml", manifest)])).len(), 1);
 }
 
 #[test]

@@ -1,9 +1,15 @@
-//! Validates responses against the OpenAPI document in tests.
-//!
-//! Supports the subset of JSON Schema that the document uses, and also rejects undocumented fields.
+//! Validates responses against the OpenAPI document in tests. Unlike a client, a test also rejects undocumented fields.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 
 use http::HeaderMap;
-use serde_json::Value;
+use jsonschema::Validator;
+use parking_lot::Mutex;
+use serde_json::{Map, Value, json};
+
+/// The validators by the text of their schema. The first response that needs one compiles it.
+static VALIDATORS: Mutex<BTreeMap<String, Arc<OnceLock<Validator>>>> = Mutex::new(BTreeMap::new());
 
 /// Finds the operation that matches a method and path.
 pub(crate) fn find_operation<'a>(document: &'a Value, method: &str, path: &str) -> Option<&'a Value> {
@@ -54,76 +60,77 @@ pub(crate) fn check_response(
     if codes.is_some_and(|codes| !codes.contains(&body["code"])) {
         return Err(format!("{} is not in the document", body["code"]));
     }
-    check(document, &content["schema"], &body)
+    let schema = &content["schema"];
+    let validator = Arc::clone(VALIDATORS.lock().entry(schema.to_string()).or_default());
+    let result = validator.get_or_init(|| compile(document, schema)).validate(&body);
+    result.map_err(|error| format!("at `{}`, {error}", error.instance_path()))
 }
 
-/// Validates `value` against `schema`, resolving references in `document`.
-fn check(document: &Value, schema: &Value, value: &Value) -> Result<(), String> {
-    check_at(document, schema, value, "$")
+/// Compiles a schema of `document`, so that it rejects undocumented fields at any depth.
+fn compile(document: &Value, schema: &Value) -> Validator {
+    let (mut schema, mut referenced) = (schema.clone(), Map::new());
+    close(document, &mut schema, true, &mut referenced);
+    schema["components"] = json!({"schemas": referenced});
+    jsonschema::draft202012::new(&schema).unwrap()
 }
 
-fn check_at(document: &Value, schema: &Value, value: &Value, location: &str) -> Result<(), String> {
-    if let Some(reference) = schema["$ref"].as_str() {
-        let pointer = reference.trim_start_matches('#');
-        let found = document.pointer(pointer);
-        let found = found.ok_or_else(|| format!("{location}: {reference} is undefined"))?;
-        return check_at(document, found, value, location);
-    }
-    if let Some(variants) = schema["oneOf"].as_array() {
-        let results: Vec<_> = variants.iter().map(|variant| check_at(document, variant, value, location)).collect();
-        if results.iter().filter(|variant| variant.is_ok()).count() == 1 {
-            return Ok(());
-        }
-        return Err(format!("{location}: {value} is not one of {results:?}"));
-    }
-    if !has_type(&schema["type"], value) {
-        return Err(format!("{location}: {value} is not of type {}", schema["type"]));
-    }
-    if schema["enum"].as_array().is_some_and(|allowed| !allowed.contains(value)) {
-        return Err(format!("{location}: {value} is none of {}", schema["enum"]));
-    }
-    if let Some(items) = value.as_array() {
-        for (number, item) in items.iter().enumerate() {
-            check_at(document, &schema["items"], item, &format!("{location}[{number}]"))?;
-        }
-    }
-    check_object(document, schema, value, location)
-}
-
-fn check_object(document: &Value, schema: &Value, value: &Value, location: &str) -> Result<(), String> {
-    // A schema without a type accepts any value.
-    let (Some(fields), false) = (value.as_object(), schema["type"].is_null()) else {
-        return Ok(());
+/// Forbids undocumented fields within `schema`, and collects the named schemas to which it refers.
+///
+/// `is_whole` is false for a schema that may describe only some of an object's fields, as those in `allOf` do. Named
+/// schemas can be used in that way, so they are closed where they are used.
+fn close(document: &Value, schema: &mut Value, is_whole: bool, referenced: &mut Map<String, Value>) {
+    let Some(keywords) = schema.as_object_mut() else {
+        return;
     };
-    for name in schema["required"].as_array().into_iter().flatten() {
-        if !fields.contains_key(name.as_str().unwrap_or_default()) {
-            return Err(format!("{location}: {name} is missing"));
+    if let Some(name) = keywords.get("$ref").and_then(|reference| reference.as_str()?.rsplit('/').next())
+        && !referenced.contains_key(name)
+    {
+        // Reserve the name first, because a schema can refer to itself.
+        referenced.insert(name.to_owned(), Value::Null);
+        let mut named = document["components"]["schemas"][name].clone();
+        close(document, &mut named, false, referenced);
+        referenced[name] = named;
+    }
+    for (keyword, value) in keywords.iter_mut() {
+        let inner: Vec<&mut Value> = match (keyword.as_str(), value) {
+            ("properties", Value::Object(fields)) => fields.values_mut().collect(),
+            ("allOf" | "anyOf" | "oneOf", Value::Array(schemas)) => schemas.iter_mut().collect(),
+            ("additionalProperties" | "items", schema) => vec![schema],
+            _ => Vec::new(),
+        };
+        for schema in inner {
+            close(document, schema, keyword != "allOf", referenced);
         }
     }
-    for (name, field) in fields {
-        let declared = schema["properties"].get(name);
-        let field_schema = declared.unwrap_or(&schema["additionalProperties"]);
-        if field_schema.is_null() || field_schema == false {
-            return Err(format!("{location}: {name} is not in the document"));
-        }
-        check_at(document, field_schema, field, &format!("{location}.{name}"))?;
+    // A schema without any of these keywords accepts any value.
+    if is_whole && ["$ref", "allOf", "type"].iter().any(|keyword| keywords.contains_key(*keyword)) {
+        keywords.insert("unevaluatedProperties".to_owned(), Value::Bool(false));
     }
-    Ok(())
 }
 
-fn has_type(types: &Value, value: &Value) -> bool {
-    if let Some(types) = types.as_array() {
-        return types.iter().any(|variant| has_type(variant, value));
+#[test]
+fn undocumented_fields_are_rejected_at_any_depth() {
+    let tree = json!({"$ref": "#/components/schemas/Tree"});
+    let extended = json!({"allOf": [tree, {"type": "object", "properties": {"more": {}}}]});
+    let document = json!({"components": {"schemas": {"Tree": {"type": "object", "properties": {
+        "list": {"type": "array", "items": tree},
+        "map": {"type": "object", "additionalProperties": tree},
+        "optional": {"oneOf": [{"type": "null"}, tree]},
+        "extended": extended,
+    }}}}});
+    let validator = compile(&document, &tree);
+    let places: [fn(Value) -> Value; 5] = [
+        |tree| tree,
+        |tree| json!({"list": [tree]}),
+        |tree| json!({"map": {"key": tree}}),
+        |tree| json!({"optional": tree}),
+        |tree| json!({"extended": tree}),
+    ];
+    for place in places {
+        let [documented, undocumented] = [json!({"list": []}), json!({"secret": 1})].map(place);
+        assert!(validator.is_valid(&documented), "{documented}");
+        assert!(!validator.is_valid(&undocumented), "{undocumented}");
     }
-    match types.as_str() {
-        None => types.is_null(),
-        Some("null") => value.is_null(),
-        Some("boolean") => value.is_boolean(),
-        Some("integer") => value.is_u64() || value.is_i64(),
-        Some("number") => value.is_number(),
-        Some("string") => value.is_string(),
-        Some("array") => value.is_array(),
-        Some("object") => value.is_object(),
-        Some(_) => false,
-    }
+    assert!(validator.is_valid(&json!({"extended": {"list": [], "more": {"any": 1}}})));
+    assert!(!validator.is_valid(&json!({"list": 1})));
 }
