@@ -1,11 +1,12 @@
 //! `ampora check capacity`: shows how far the cluster is from each limit.
 
+use ampora_rest::capacity::{Capacity, CapacityItem, CapacityUnit, SHOW_CAPACITY};
 use indicatif::HumanBytes;
-use serde_json::Value;
 
-use super::legacy::Call;
+use super::cells::{cell, optional};
 use super::output::Renderers;
-use super::text::{RenderOptions, cell, items, table};
+use super::table::Table;
+use super::text::RenderOptions;
 use super::with_node;
 use crate::args::ConnectionArgs;
 use crate::{CliError, ProcessContext};
@@ -13,9 +14,9 @@ use crate::{CliError, ProcessContext};
 /// The check fails if a resource uses more than this fraction of its limit.
 const SHARE_MAX: f64 = 0.8;
 
-const VIEW: Renderers<serde_json::Value> = Renderers {
+const VIEW: Renderers<Capacity> = Renderers {
     text: capacity_text,
-    names: |response| resources_near_limit(response).map(|item| cell(item, "/name")).collect(),
+    names: |capacity| resources_near_limit(capacity).map(|item| cell(&item.name)).collect(),
 };
 
 /// Prints the usage of each resource.
@@ -24,11 +25,11 @@ const VIEW: Renderers<serde_json::Value> = Renderers {
 /// Fails if the request fails, a member's usage is missing, or a resource is close to its limit.
 pub(crate) fn check_capacity(connection: ConnectionArgs, process: &ProcessContext) -> Result<(), CliError> {
     with_node(connection, process, async |context| {
-        let response = context.client.get(Call::get(&["capacity"])).await?;
-        context.old_show(&response, VIEW)?;
-        let names_near_limit = (VIEW.names)(&response).join(", ");
+        let reply = context.client.call(SHOW_CAPACITY.call()).await?;
+        context.show(&reply, VIEW)?;
+        let names_near_limit = (VIEW.names)(&reply.body).join(", ");
         if names_near_limit.is_empty() {
-            return match items(&response, "incomplete") {
+            return match reply.body.incomplete[..] {
                 [] => Ok(()),
                 _ => Err(CliError::Failed("not every node was measured".to_owned())),
             };
@@ -38,41 +39,67 @@ pub(crate) fn check_capacity(connection: ConnectionArgs, process: &ProcessContex
 }
 
 /// Returns the resources that are close to their limits.
-fn resources_near_limit(response: &Value) -> impl Iterator<Item = &Value> {
-    items(response, "items").iter().filter(|item| item["share"].as_f64() > Some(SHARE_MAX))
+fn resources_near_limit(capacity: &Capacity) -> impl Iterator<Item = &CapacityItem> {
+    capacity.items.iter().filter(|item| item.share > Some(SHARE_MAX))
 }
 
 fn format_percent(share: f64) -> String {
     format!("{:.0} %", share * 100.0)
 }
 
-fn capacity_text(response: &Value, _: &RenderOptions) -> String {
-    let rows = items(response, "items").iter().map(|item| {
-        let format_amount = |field: &str| match (item[field].as_u64(), item["unit"].as_str()) {
-            (None, _) => "-".to_owned(),
-            (Some(bytes), Some("bytes")) => HumanBytes(bytes).to_string(),
-            (Some(seconds), Some("seconds")) => format!("{seconds} s"),
-            (Some(count), _) => count.to_string(),
-        };
-        let share = item["share"].as_f64().map_or_else(|| "-".to_owned(), format_percent);
-        vec![
-            cell(item, "/name"),
-            format_amount("used"),
-            format_amount("limit"),
-            share,
-            cell(item, "/node_id"),
-            cell(item, "/knob"),
-        ]
-    });
-    let headers = ["RESOURCE", "USED", "LIMIT", "SHARE", "NODE", "KNOB"];
-    let mut text = table(&headers, rows.collect(), "nothing was measured");
-    for item in resources_near_limit(response) {
-        let [name, knob, advice] = ["/name", "/knob", "/advice"].map(|field| cell(item, field));
+fn format_amount(amount: Option<u64>, unit: &CapacityUnit) -> String {
+    optional(amount.map(|amount| match (amount, unit) {
+        (bytes, CapacityUnit::Bytes) => HumanBytes(bytes).to_string(),
+        (seconds, CapacityUnit::Seconds) => format!("{seconds} s"),
+        (count, _) => count.to_string(),
+    }))
+}
+
+fn capacity_text(capacity: &Capacity, options: &RenderOptions) -> String {
+    let mut text = Table::new(&capacity.items, options)
+        .column("RESOURCE", |item| &item.name)
+        .column("USED", |item| format_amount(item.used, &item.unit))
+        .column("LIMIT", |item| format_amount(item.limit, &item.unit))
+        .column("SHARE", |item| optional(item.share.map(format_percent)))
+        .column("NODE", |item| optional(item.node_id))
+        .column("KNOB", |item| &item.knob)
+        .render("nothing was measured");
+    for item in resources_near_limit(capacity) {
+        let [name, knob, advice] = [&item.name, &item.knob, &item.advice].map(cell);
         text.push_str(&format!("\n{name} ({knob}): {advice}\n"));
     }
-    for node in items(response, "incomplete") {
-        let [id, reason] = ["/node_id", "/reason"].map(|field| cell(node, field));
-        text.push_str(&format!("\nnode {id} is not included: {reason}\n"));
+    for node in &capacity.incomplete {
+        text.push_str(&format!("\nnode {} is not included: {}\n", node.node_id, cell(&node.reason)));
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use ampora_rest::capacity::UnmeasuredNode;
+
+    use super::*;
+    use crate::client::testing::rendered;
+
+    #[test]
+    fn capacity() {
+        let item = |name: &str, unit, used: Option<u32>| CapacityItem {
+            name: name.to_owned(),
+            used: used.map(u64::from),
+            limit: used.and(Some(2048)),
+            unit,
+            share: used.map(|used| f64::from(used) / 2048.0),
+            node_id: used.and(Some(1)),
+            knob: format!("{name}.max"),
+            advice: "Raise it.".to_owned(),
+        };
+        let items = vec![
+            item("agents", CapacityUnit::Agents, Some(2000)),
+            item("memory", CapacityUnit::Bytes, Some(1024)),
+            item("lag", CapacityUnit::Seconds, Some(3)),
+            item("files", CapacityUnit::Files, None),
+        ];
+        let incomplete = vec![UnmeasuredNode { node_id: 2, reason: "no answer".to_owned() }];
+        insta::assert_snapshot!(rendered(VIEW, &Capacity { items, incomplete }));
+    }
 }

@@ -30,7 +30,6 @@ pub(super) fn joined(values: impl IntoIterator<Item = impl Display>, separator: 
 }
 
 /// Formats a flag as `yes` or `no`.
-#[allow(dead_code)]
 pub(super) fn yes_no(flag: bool) -> &'static str {
     if flag { "yes" } else { "no" }
 }

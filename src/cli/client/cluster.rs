@@ -3,14 +3,16 @@
 mod change;
 pub(super) mod recover;
 
+use ampora_rest::cluster::{Cluster, LIST_LEASES, LeaseList, NodeRole, SHOW_CLUSTER};
+use ampora_rest::join::{DELETE_JOIN_TOKEN, JoinTokenList, LIST_JOIN_TOKENS};
 use clap::Subcommand;
-use serde_json::Value;
 
 use super::CommandContext;
 use super::args::{LimitArgs, WatchArgs};
-use super::legacy::Call;
+use super::cells::{age, cell, joined, optional, yes_no};
 use super::output::Renderers;
-use super::text::{RenderOptions, age, card, cell, items, table, text_at};
+use super::table::Table;
+use super::text::{RenderOptions, card};
 use super::{tokens, watch};
 use crate::CliError;
 
@@ -73,42 +75,24 @@ Examples:
     Recover(recover::RecoverArgs),
 }
 
-/// The renderers of `ampora cluster status`.
-pub(super) const VIEW: Renderers<serde_json::Value> = Renderers {
-    text: status_text,
-    names: |response| items(response, "nodes").iter().map(|node| cell(node, "/id")).collect(),
-};
-
 pub(super) async fn run(context: &CommandContext, command: ClusterCommand) -> Result<(), CliError> {
+    let client = &context.client;
     match command {
         ClusterCommand::Status(args) => {
-            let fetch = async || context.client.get(Call::get(&["cluster"])).await;
-            watch::show(context, args, VIEW, fetch).await
+            watch::show(context, args, STATUS, async || client.call(SHOW_CLUSTER.call()).await).await
         }
         ClusterCommand::JoinToken(args) => change::create_join_token(context, &args).await,
         ClusterCommand::JoinTokens(limit) => {
-            let call = Call::get(&["cluster", "join-tokens"]);
-            let response = context.client.old_pages(call, "items", limit.limit).await?;
-            context.old_show_list(&response, JOIN_TOKENS)
+            context.show_list(&client.list(LIST_JOIN_TOKENS.call(), limit.limit).await?, JOIN_TOKENS)
         }
-        ClusterCommand::RevokeJoinToken { id } => {
-            tokens::revoke(
-                context,
-                ampora_rest::endpoint::Request::from(Call::new(http::Method::DELETE, &["cluster", "join-tokens", &id]))
-                    .into(),
-                &id,
-                None,
-            )
-            .await
-        }
-        ClusterCommand::Join(args) => change::join(context, &args).await,
-        ClusterCommand::Promote(args) => change::set_role(context, &args, "voter").await,
-        ClusterCommand::Demote(args) => change::set_role(context, &args, "learner").await,
+        ClusterCommand::RevokeJoinToken { id } => tokens::revoke(context, DELETE_JOIN_TOKEN.at([&id]), &id, None).await,
+        ClusterCommand::Join(args) => change::join(context, args).await,
+        ClusterCommand::Promote(args) => change::set_role(context, &args, NodeRole::Voter).await,
+        ClusterCommand::Demote(args) => change::set_role(context, &args, NodeRole::Learner).await,
         ClusterCommand::Remove(args) => change::remove(context, &args).await,
         ClusterCommand::TransferLeader { node } => change::transfer_leader(context, node).await,
         ClusterCommand::Leases(args) => {
-            let fetch = async || context.client.get(Call::get(&["cluster", "leases"])).await;
-            watch::show(context, args, LEASES, fetch).await
+            watch::show(context, args, LEASES, async || client.call(LIST_LEASES.call()).await).await
         }
         ClusterCommand::FinalizeUpgrade { dry_run } => change::finalize_upgrade(context, dry_run).await,
         // Recovery needs no running node, so `client::run` handles it before it connects.
@@ -116,88 +100,87 @@ pub(super) async fn run(context: &CommandContext, command: ClusterCommand) -> Re
     }
 }
 
-const JOIN_TOKENS: Renderers<serde_json::Value> = Renderers {
-    text: join_tokens_text,
-    names: |list| items(list, "items").iter().map(|item| cell(item, "/id")).collect(),
-};
-
-fn join_tokens_text(response: &Value, options: &RenderOptions) -> String {
-    let headers = ["ID", "STATE", "USES", "NODES", "CREATED", "BY", "EXPIRES"];
-    let rows = items(response, "items").iter().map(|token| {
-        let nodes = items(token, "nodes").iter().map(Value::to_string);
-        let nodes: Vec<String> = nodes.collect();
-        vec![
-            cell(token, "/id"),
-            cell(token, "/state"),
-            format!("{} of {}", nodes.len(), cell(token, "/uses")),
-            if nodes.is_empty() { "-".to_owned() } else { nodes.join(", ") },
-            age(token, "/created_at", options.now_ms),
-            cell(token, "/created_by"),
-            cell(token, "/expires_at"),
-        ]
-    });
-    table(&headers, rows.collect(), "there are no join tokens")
-}
-
-const LEASES: Renderers<serde_json::Value> = Renderers {
-    text: leases_text,
-    names: |response| {
-        let items = items(response, "items").iter();
-        items.map(|lease| cell(lease, "/name")).collect()
+const JOIN_TOKENS: Renderers<JoinTokenList> = Renderers {
+    text: |list, options| {
+        Table::new(&list.items, options)
+            .column("ID", |token| &token.id)
+            .column("STATE", |token| &token.state)
+            .column("USES", |token| format!("{} of {}", token.nodes.len(), token.uses))
+            .column("NODES", |token| joined(&token.nodes, ", "))
+            .column("CREATED", |token| age(&token.created_at, options.now_ms))
+            .column("BY", |token| &token.created_by)
+            .column("EXPIRES", |token| &token.expires_at)
+            .render("there are no join tokens")
     },
+    names: |list| list.items.iter().map(|token| cell(&token.id)).collect(),
 };
 
-fn leases_text(response: &Value, _: &RenderOptions) -> String {
-    let headers = ["LEASE", "NODE", "FENCE", "HELD", "EXPIRES IN"];
-    let rows = items(response, "items").iter().map(|lease| {
-        let remaining = text_at(lease, "/expires_in_ms").map(|ms| format!("{ms} ms"));
-        vec![
-            cell(lease, "/name"),
-            cell(lease, "/node_id"),
-            cell(lease, "/fence"),
-            cell(lease, "/held"),
-            remaining.unwrap_or_else(|| "-".to_owned()),
-        ]
-    });
-    table(&headers, rows.collect(), "no leases are held")
-}
+const LEASES: Renderers<LeaseList> = Renderers {
+    text: |list, options| {
+        Table::new(&list.items, options)
+            .column("LEASE", |lease| &lease.name)
+            .column("NODE", |lease| lease.node_id)
+            .column("FENCE", |lease| lease.fence)
+            .column("HELD", |lease| yes_no(lease.held))
+            .column("EXPIRES IN", |lease| optional(lease.expires_in_ms.map(|ms| format!("{ms} ms"))))
+            .render("no leases are held")
+    },
+    names: |list| list.items.iter().map(|lease| cell(&lease.name)).collect(),
+};
 
-fn status_text(response: &Value, options: &RenderOptions) -> String {
+const STATUS: Renderers<Cluster> =
+    Renderers { text: status_text, names: |cluster| cluster.nodes.iter().map(|node| cell(node.id)).collect() };
+
+fn status_text(cluster: &Cluster, options: &RenderOptions) -> String {
     let overview = card(&[
-        ("cluster", cell(response, "/cluster_id")),
-        ("leader", leader_text(response)),
-        ("quorum", cell(response, "/quorum")),
-        ("term", cell(response, "/term")),
-        ("applied", cell(response, "/applied_index")),
-        ("level", feature_level_text(response)),
-        ("agents", cell(response, "/agents")),
+        ("cluster", cell(&cluster.cluster_id)),
+        ("leader", leader_text(cluster)),
+        ("quorum", cell(yes_no(cluster.quorum))),
+        ("term", cell(cluster.term)),
+        ("applied", cell(cluster.applied_index)),
+        ("level", feature_level_text(cluster)),
+        ("agents", cell(cluster.agents)),
     ]);
-    format!("{overview}\n{}", nodes_table(response, options))
+    let nodes = Table::new(&cluster.nodes, options)
+        .column("NODE", |node| node.id)
+        .column("NAME", |node| &node.name)
+        .column("ROLE", |node| {
+            format!("{}{}", node.role, if leader(cluster) == Some(node.id) { ", leader" } else { "" })
+        })
+        .column("LIVE", |node| yes_no(node.live))
+        .column("VERSION", |node| &node.version)
+        .column("SESSIONS", |node| node.sessions)
+        .column("LAG", |node| optional(node.lag))
+        .wide("OPAMP", |node| &node.opamp_address)
+        .wide("ADMIN", |node| &node.admin_address)
+        .wide("PEER", |node| optional(node.peer_address.as_ref()))
+        .render("no node has registered");
+    format!("{overview}\n{nodes}")
 }
 
 /// Formats the cluster's feature level, with a hint to finalize the upgrade if every node supports a higher level.
-fn feature_level_text(response: &Value) -> String {
-    let current = cell(response, "/feature_level");
-    let members = items(response, "nodes").iter();
-    let supported_by_all = members.filter_map(|node| node.get("feature_level")?.as_u64()).min();
-    let can_finalize = response.get("feature_level").and_then(Value::as_u64) < supported_by_all;
-    match supported_by_all.filter(|_| can_finalize) {
-        Some(level) => {
+fn feature_level_text(cluster: &Cluster) -> String {
+    let current = cluster.feature_level;
+    match cluster.nodes.iter().filter_map(|node| node.feature_level).min() {
+        Some(level) if level > current => {
             format!("{current}; every node supports {level}: `ampora cluster finalize-upgrade`")
         }
-        None => current,
+        Some(_) | None => current.to_string(),
     }
 }
 
-/// Formats the leader, or the reason why there is none. A leader that has lost its quorum is treated as absent.
-pub(super) fn leader_text(response: &Value) -> String {
-    let has_quorum = response.get("quorum") != Some(&Value::Bool(false));
-    if let Some(id) = text_at(response, "/leader_id").filter(|_| has_quorum) {
+/// Returns the leader, unless it has lost its quorum.
+fn leader(cluster: &Cluster) -> Option<u64> {
+    cluster.leader_id.filter(|_| cluster.quorum)
+}
+
+/// Formats the leader, or the reason why there is none.
+pub(super) fn leader_text(cluster: &Cluster) -> String {
+    if let Some(id) = leader(cluster) {
         return format!("node {id}");
     }
-    let voters = items(response, "nodes").iter();
-    let voters: Vec<&Value> = voters.filter(|node| node["role"] == "voter").collect();
-    let live_count = voters.iter().filter(|node| is_live(node)).count();
+    let voters: Vec<_> = cluster.nodes.iter().filter(|node| node.role == NodeRole::Voter).collect();
+    let live_count = voters.iter().filter(|node| node.live).count();
     let quorum_size = voters.len() / 2 + 1;
     if live_count < quorum_size {
         let verb = if live_count == 1 { "answers" } else { "answer" };
@@ -207,78 +190,89 @@ pub(super) fn leader_text(response: &Value) -> String {
     }
 }
 
-/// Returns whether a node is live.
-pub(super) fn is_live(node: &Value) -> bool {
-    node["live"] == Value::Bool(true)
-}
-
-fn nodes_table(response: &Value, options: &RenderOptions) -> String {
-    let mut headers = vec!["NODE", "NAME", "ROLE", "LIVE", "VERSION", "SESSIONS", "LAG"];
-    if options.is_wide {
-        headers.extend(["OPAMP", "ADMIN", "PEER"]);
-    }
-    // A leader that has lost its quorum is not marked as the leader.
-    let has_quorum = response.get("quorum") != Some(&Value::Bool(false));
-    let leader = response.get("leader_id").filter(|_| has_quorum);
-    let rows = items(response, "nodes").iter().map(|node| {
-        let is_leader = node.get("id").is_some_and(|id| Some(id) == leader);
-        let role = cell(node, "/role") + if is_leader { ", leader" } else { "" };
-        let mut row = vec![
-            cell(node, "/id"),
-            cell(node, "/name"),
-            role,
-            cell(node, "/live"),
-            cell(node, "/version"),
-            cell(node, "/sessions"),
-            cell(node, "/lag"),
-        ];
-        if options.is_wide {
-            let addresses = ["/opamp_address", "/admin_address", "/peer_address"];
-            row.extend(addresses.map(|address| cell(node, address)));
-        }
-        row
-    });
-    table(&headers, rows.collect(), "no node has registered")
-}
-
 #[cfg(test)]
-mod tests {
-    use serde_json::json;
+pub(super) mod tests {
+    use ampora_rest::cluster::{ClusterNode, NamedLease};
+    use ampora_rest::join::{JoinTokenState, JoinTokenSummary};
+    use insta::assert_snapshot;
 
     use super::*;
+    use crate::client::testing::{A_MINUTE_AGO, rendered};
+
+    /// Returns a cluster of voters that node 1 leads. `live` has one flag for each node.
+    pub(in crate::client) fn cluster_of(live: &[bool]) -> Cluster {
+        let nodes = (1..).zip(live).map(|(id, live)| ClusterNode {
+            admin_address: format!("n{id}:4321").into(),
+            feature_level: Some(1),
+            held: false,
+            id,
+            lag: live.then_some(0),
+            live: *live,
+            name: format!("n{id}").into(),
+            opamp_address: format!("n{id}:4320").into(),
+            peer_address: None,
+            role: NodeRole::Voter,
+            sessions: 3,
+            version: format!("0.{id}.0").into(),
+        });
+        Cluster {
+            applied_index: 9,
+            cluster_id: "c".to_owned(),
+            feature_level: 1,
+            leader_id: Some(1),
+            node_id: 1,
+            nodes: nodes.collect(),
+            quorum: true,
+            term: 2,
+            ..Cluster::default()
+        }
+    }
+
+    #[test]
+    fn status() {
+        assert_snapshot!(rendered(STATUS, &cluster_of(&[true, true, false])));
+    }
 
     #[test]
     fn unfinalized_upgrade_gets_a_hint() {
-        let mut response = json!({"feature_level": 1, "nodes": [{"feature_level": 2}, {"feature_level": 3}]});
-        let text = feature_level_text(&response);
-        assert_eq!(text, "1; every node supports 2: `ampora cluster finalize-upgrade`");
-        response["feature_level"] = json!(2);
-        assert_eq!(feature_level_text(&response), "2");
-        assert_eq!(feature_level_text(&json!({})), "-");
+        let mut cluster = cluster_of(&[true, true]);
+        (cluster.nodes[0].feature_level, cluster.nodes[1].feature_level) = (Some(2), Some(3));
+        assert_eq!(feature_level_text(&cluster), "1; every node supports 2: `ampora cluster finalize-upgrade`");
+        cluster.feature_level = 2;
+        assert_eq!(feature_level_text(&cluster), "2");
     }
 
     #[test]
-    fn status_marks_the_leader_or_explains_why_there_is_none() {
-        let mut response = json!({
-            "cluster_id": "c", "leader_id": 1, "term": 2, "applied_index": 9, "agents": 3,
-            "nodes": [{"id": 1, "name": "a", "role": "voter", "live": true, "version": "0.1.0", "sessions": 3,
-                "lag": 0, "opamp_address": "o", "admin_address": "m", "peer_address": null}],
-        });
-        let options = |is_wide| RenderOptions { is_wide, now_ms: 0 };
-        let narrow = status_text(&response, &options(false));
-        assert!(narrow.contains("leader   node 1\n"), "{narrow}");
-        assert!(narrow.contains("1     a     voter, leader  yes   0.1.0    3         0\n"), "{narrow}");
-        assert!(status_text(&response, &options(true)).contains("0    o      m      -\n"));
-        response["quorum"] = Value::Bool(false);
-        response["nodes"] = json!([
-            {"id": 1, "role": "voter", "live": true}, {"id": 2, "role": "voter", "live": false},
-            {"id": 3, "role": "voter", "live": false}, {"id": 4, "role": "learner", "live": true},
-        ]);
-        assert_eq!(leader_text(&response), "none: 1 of 3 voters answers, changes need 2");
-        response["nodes"][1]["live"] = json!(true);
-        response["leader_id"] = Value::Null;
-        let leaderless = status_text(&response, &options(false));
-        assert!(leaderless.contains("leader   none: "), "{leaderless}");
-        assert!(!leaderless.contains("voter, leader"), "{leaderless}");
+    fn status_explains_why_there_is_no_leader() {
+        let mut cluster = Cluster { quorum: false, ..cluster_of(&[true, false, false, true]) };
+        cluster.nodes[3].role = NodeRole::Learner;
+        assert_eq!(leader_text(&cluster), "none: 1 of 3 voters answers, changes need 2");
+        cluster.nodes[1].live = true;
+        let text = rendered(STATUS, &cluster);
+        assert!(text.contains("leader   none: the voters are electing one"), "{text}");
+        assert!(!text.contains("voter, leader"), "{text}");
+    }
+
+    #[test]
+    fn join_tokens() {
+        let token = |id: &str, state, nodes| JoinTokenSummary {
+            created_at: A_MINUTE_AGO.to_owned(),
+            created_by: "ann".into(),
+            expires_at: "1970-01-01T01:00:00.000Z".to_owned(),
+            id: id.into(),
+            nodes,
+            state,
+            uses: 2,
+        };
+        let items = vec![token("a", JoinTokenState::Active, vec![]), token("b", JoinTokenState::Spent, vec![2, 3])];
+        assert_snapshot!(rendered(JOIN_TOKENS, &JoinTokenList { applied_index: 9, r#continue: None, items }));
+    }
+
+    #[test]
+    fn leases() {
+        let held =
+            NamedLease { epoch: 1, expires_in_ms: Some(900), fence: 4, held: true, name: "rollout".into(), node_id: 2 };
+        let lost = NamedLease { expires_in_ms: None, held: false, name: "backup".into(), ..held };
+        assert_snapshot!(rendered(LEASES, &LeaseList { applied_index: 9, items: vec![lost, held] }));
     }
 }

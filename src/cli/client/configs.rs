@@ -19,7 +19,6 @@ use super::output::Renderers;
 use super::text::{
     RenderOptions, age, card, cell, counted, escape_lines, items, number, short_hash, table, text_at, version, warning,
 };
-use super::watch;
 use crate::args::Format;
 use crate::{CliError, print_bytes};
 
@@ -141,7 +140,7 @@ pub(super) async fn run(context: &CommandContext, command: ConfigsCommand) -> Re
                 let call = call.clone();
                 context.client.old_pages(call, "items", args.limit.limit).await
             };
-            watch::show(context, args.watch, LIST, fetch).await
+            super::legacy::old_watch(context, args.watch, LIST, fetch).await
         }
         ConfigsCommand::Show(args) => show(context, args).await,
         ConfigsCommand::Versions(args) => {

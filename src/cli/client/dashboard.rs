@@ -3,13 +3,12 @@
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
+use ampora_rest::session::{CREATE_LOGIN_LINK, LoginLink};
 use clap::Args;
-use http::Method;
 
 use super::CommandContext;
-use super::legacy::Call;
+use super::cells::cell;
 use super::output::{Renderers, print_note};
-use super::text::cell;
 use crate::{CliError, args::ConnectionArgs};
 
 /// Arguments of `dashboard`.
@@ -29,17 +28,16 @@ pub struct OpenArgs {
     no_open: bool,
 }
 
-const LINK: Renderers<serde_json::Value> =
-    Renderers { text: |link, _| format!("{}\n", cell(link, "/url")), names: |link| vec![cell(link, "/url")] };
+const LINK: Renderers<LoginLink> =
+    Renderers { text: |link, _| format!("{}\n", cell(&link.url)), names: |link| vec![cell(&link.url)] };
 
 pub(super) async fn run(context: &CommandContext, args: OpenArgs) -> Result<(), CliError> {
-    let call = Call::new(Method::POST, &["session", "links"]);
-    let link = context.client.old_call(call).await?.body;
-    context.old_show(&link, LINK)?;
+    let link = context.client.call(CREATE_LOGIN_LINK.call()).await?;
+    context.show(&link, LINK)?;
     if context.output.is_human_readable() {
         print_note("This link signs one browser in, within a minute.");
         if context.output.is_terminal && !args.no_open {
-            open_in_browser(&cell(&link, "/url"));
+            open_in_browser(&cell(&link.body.url));
         }
     }
     Ok(())

@@ -11,7 +11,6 @@ use super::args::{LimitArgs, WatchArgs};
 use super::legacy::Call;
 use super::output::Renderers;
 use super::text::{RenderOptions, age, card, cell, counted, items, number, table, text_at};
-use super::watch;
 use crate::CliError;
 
 /// The subcommands of `ampora dispatch`.
@@ -121,7 +120,7 @@ pub(super) async fn run(context: &CommandContext, command: DispatchCommand) -> R
                 let call = call.clone();
                 context.client.old_pages(call, "items", args.limit.limit).await
             };
-            watch::show(context, args.watch, LIST, fetch).await
+            super::legacy::old_watch(context, args.watch, LIST, fetch).await
         }
         DispatchCommand::Show(args) => {
             let id = args.id.to_string();
@@ -130,7 +129,7 @@ pub(super) async fn run(context: &CommandContext, command: DispatchCommand) -> R
                 let call = call.clone();
                 context.client.old_pages(call, "deliveries", args.limit.limit).await
             };
-            watch::show(context, args.watch, DETAILS, fetch).await
+            super::legacy::old_watch(context, args.watch, DETAILS, fetch).await
         }
         DispatchCommand::Cancel { id } => {
             let id = id.to_string();

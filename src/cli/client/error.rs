@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use ampora_base::net::trust::TrustError;
 use ampora_rest::client::CallError;
+use ampora_rest::problem::Code;
 
 use super::problem::Refusal;
 
@@ -148,6 +149,11 @@ impl ClientError {
         error: impl std::error::Error + Send + Sync + 'static,
     ) -> Self {
         Self::Backup { operation, path: path.to_owned(), source: Box::new(error) }
+    }
+
+    /// Returns whether the node refused the call with this code.
+    pub(super) fn is_refused_with(&self, code: Code) -> bool {
+        matches!(self, Self::Refused(refusal) if refusal.problem.is(code))
     }
 
     /// Returns whether this is a usage error.

@@ -16,7 +16,6 @@ use super::legacy::Call;
 use super::output::Renderers;
 use super::regions::scope::list_table;
 use super::text::{RenderOptions, age, card, cell, counted, items, number, text_at, version};
-use super::watch;
 use crate::CliError;
 
 mod actions;
@@ -184,14 +183,14 @@ pub(super) async fn run(context: &CommandContext, command: GroupsCommand) -> Res
                 let call = call.clone();
                 context.client.old_pages(call, "items", args.limit.limit).await
             };
-            watch::show(context, args.watch, LIST, fetch).await
+            super::legacy::old_watch(context, args.watch, LIST, fetch).await
         }
         GroupsCommand::Preview(args) => actions::preview(context, args).await,
         GroupsCommand::Lift(args) => actions::post_action(context, args, &["quarantine", "lift"]).await,
         GroupsCommand::Revert(args) => actions::post_action(context, args, &["revert"]).await,
         GroupsCommand::Show(args) => {
             let fetch = async || context.client.get(Call::get(&["groups", &args.name])).await;
-            watch::show(context, args.watch, DETAILS, fetch).await
+            super::legacy::old_watch(context, args.watch, DETAILS, fetch).await
         }
         GroupsCommand::Delete(args) => actions::delete(context, args).await,
     }

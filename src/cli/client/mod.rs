@@ -48,6 +48,7 @@ mod table;
 mod testing;
 mod text;
 mod times;
+mod token_file;
 mod tokens;
 mod watch;
 

@@ -1,5 +1,6 @@
 //! Resolves names, ids and UID prefixes to agents, nodes and tokens.
 
+use ampora_rest::cluster::SHOW_CLUSTER;
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -7,7 +8,7 @@ use super::CommandContext;
 use super::error::ClientError;
 use super::legacy::Call;
 use super::regions::scope::missing_regions_text;
-use super::text::{cell, items, number};
+use super::text::{cell, items};
 
 /// Minimum length of a UID prefix. A shorter one would match too many agents.
 const UID_CHARS_MIN: usize = 4;
@@ -119,9 +120,9 @@ pub(super) async fn node_id(context: &CommandContext, text: &str) -> Result<u64,
     if let Ok(id) = text.parse() {
         return Ok(id);
     }
-    let cluster = context.client.get(Call::get(&["cluster"])).await?;
-    match find_by_id_or_name("node", text, items(&cluster, "nodes"), |node| [cell(node, "/id"), cell(node, "/name")])? {
-        Some(node) => Ok(number(node, "/id")),
+    let nodes = context.client.call(SHOW_CLUSTER.call()).await?.body.nodes;
+    match find_by_id_or_name("node", text, &nodes, |node| [node.id.to_string(), node.name.to_string()])? {
+        Some(node) => Ok(node.id),
         None => Err(ClientError::UnresolvedName(format!(
             "there is no node `{text}`\nhint: `ampora cluster status` lists them"
         ))),

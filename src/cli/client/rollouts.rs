@@ -17,7 +17,6 @@ use super::legacy::Call;
 use super::output::Renderers;
 use super::regions::scope::list_table;
 use super::text::{RenderOptions, age, card, cell, items, number, table, text_at, version};
-use super::watch;
 use crate::CliError;
 
 /// The subcommands of `ampora rollouts`.
@@ -145,7 +144,7 @@ pub(super) async fn run(context: &CommandContext, command: RolloutsCommand) -> R
                 let call = call.clone();
                 context.client.old_pages(call, "items", args.limit.limit).await
             };
-            watch::show(context, args.watch, LIST, fetch).await
+            super::legacy::old_watch(context, args.watch, LIST, fetch).await
         }
         RolloutsCommand::Start(args) => start::run(context, args).await,
         RolloutsCommand::Show(args) => show(context, &args.rollout.id.to_string(), args.watch).await,
@@ -159,7 +158,7 @@ pub(super) async fn run(context: &CommandContext, command: RolloutsCommand) -> R
 
 async fn show(context: &CommandContext, id: &str, watch: WatchArgs) -> Result<(), CliError> {
     let fetch = async || context.client.get(Call::get(&["rollouts", id])).await;
-    watch::show(context, watch, DETAILS, fetch).await
+    super::legacy::old_watch(context, watch, DETAILS, fetch).await
 }
 
 async fn post_action(context: &CommandContext, id: u64, action: &str) -> Result<(), CliError> {

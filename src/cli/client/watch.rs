@@ -8,6 +8,9 @@ use std::time::Duration;
 
 use ampora_base::clock::SystemClock;
 use ampora_raft::time::Clock;
+use ampora_rest::client::Reply;
+use ampora_rest::endpoint::Request;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
@@ -32,14 +35,18 @@ const CLEAR_SCREEN: &str = "\u{1b}[H\u{1b}[2J";
 
 /// Prints the result of `fetch`; with `--watch`, repeats until Ctrl-C. After the first success,
 /// transient errors are reported but do not end the command.
-pub(super) async fn show(
+pub(super) async fn show<T: DeserializeOwned>(
     context: &CommandContext,
     watch: WatchArgs,
-    renderers: Renderers<serde_json::Value>,
-    fetch: impl AsyncFn() -> Result<Value, ClientError>,
+    renderers: Renderers<T>,
+    fetch: impl AsyncFn() -> Result<Reply<T>, ClientError>,
 ) -> Result<(), CliError> {
-    let events = Call::get(&["events"]).with("kinds", Some(NON_AGENT_EVENT_KINDS));
-    show_on_events(context, watch, events, renderers, fetch).await
+    show_on_events(context, watch, events(NON_AGENT_EVENT_KINDS), renderers, fetch).await
+}
+
+/// Builds the request for the events of these kinds, which are separated by commas.
+pub(super) fn events(kinds: &str) -> Request {
+    Call::get(&["events"]).with("kinds", Some(kinds)).into()
 }
 
 /// Builds the request for the events that can change how an agent is shown.
@@ -48,15 +55,15 @@ pub(super) fn agent_events() -> Call<'static> {
 }
 
 /// Like [`show`], for a result that changes with the given events.
-pub(super) async fn show_on_events(
+pub(super) async fn show_on_events<T: DeserializeOwned>(
     context: &CommandContext,
     watch: WatchArgs,
-    events: Call<'_>,
-    renderers: Renderers<serde_json::Value>,
-    fetch: impl AsyncFn() -> Result<Value, ClientError>,
+    events: Request,
+    renderers: Renderers<T>,
+    fetch: impl AsyncFn() -> Result<Reply<T>, ClientError>,
 ) -> Result<(), CliError> {
     if !watch.watch {
-        return context.old_show_list(&fetch().await?, renderers);
+        return context.show_list(&fetch().await?, renderers);
     }
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
     let changed = Notify::new();
@@ -69,9 +76,9 @@ pub(super) async fn show_on_events(
 
 /// Notifies `changed` whenever the event stream sends data or ends. Keep-alive comments count as data, so displayed
 /// ages such as `5m ago` are refreshed even without events.
-async fn notify_on_events(context: &CommandContext, events: Call<'_>, changed: &Notify) -> Infallible {
+async fn notify_on_events(context: &CommandContext, events: Request, changed: &Notify) -> Infallible {
     loop {
-        let download = context.client.download(events.clone().into(), |_| {
+        let download = context.client.download(events.clone(), |_| {
             changed.notify_one();
             Ok(())
         });
@@ -95,30 +102,35 @@ const VOLATILE_FIELDS: [&str; 9] = [
     "snapshot_index",
 ];
 
-/// Returns a copy of a response without the [`VOLATILE_FIELDS`].
-fn strip_volatile(response: &Value) -> Value {
+/// Returns a copy of a response in which the [`VOLATILE_FIELDS`] have constant values of the same type.
+fn blank_volatile(response: &Value) -> Value {
     match response {
         Value::Object(fields) => {
-            let stable = fields.iter().filter(|(name, _)| !VOLATILE_FIELDS.contains(&name.as_str()));
-            stable.map(|(name, value)| (name.clone(), strip_volatile(value))).collect()
+            let blank = |name: &str, value: &Value| match (VOLATILE_FIELDS.contains(&name), value) {
+                (true, Value::Bool(_)) => Value::from(false),
+                (true, Value::Number(_)) => Value::from(0),
+                (true, Value::String(_)) => Value::from(""),
+                _ => blank_volatile(value),
+            };
+            fields.iter().map(|(name, value)| (name.clone(), blank(name, value))).collect()
         }
-        Value::Array(items) => items.iter().map(strip_volatile).collect(),
+        Value::Array(items) => items.iter().map(blank_volatile).collect(),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => response.clone(),
     }
 }
 
-async fn watch_loop(
+async fn watch_loop<T: DeserializeOwned>(
     context: &CommandContext,
     changed: &Notify,
-    renderers: Renderers<serde_json::Value>,
-    fetch: impl AsyncFn() -> Result<Value, ClientError>,
+    renderers: Renderers<T>,
+    fetch: impl AsyncFn() -> Result<Reply<T>, ClientError>,
 ) -> Result<(), CliError> {
     let mut response = fetch().await?;
     let mut last_shown = None;
     let mut last_error = None;
     let mut fetch_duration_ms = 0;
     loop {
-        let render = |response, now_ms| context.output.old_render(response, renderers, now_ms);
+        let render = |response, now_ms| context.output.render(response, renderers, now_ms);
         let text = render(&response, SystemClock.wall_ms())?;
         if context.output.is_terminal {
             if last_shown.as_ref() != Some(&text) {
@@ -127,7 +139,9 @@ async fn watch_loop(
             }
         } else {
             // In a pipe, print again only if something other than ages and volatile fields has changed.
-            let stable_text = render(&strip_volatile(&response), 0)?;
+            let json = blank_volatile(&response.json);
+            let stable = T::deserialize(&json).ok().map(|body| Reply { status: response.status, body, json });
+            let stable_text = render(stable.as_ref().unwrap_or(&response), 0)?;
             if last_shown.as_ref() != Some(&stable_text) {
                 print(&text)?;
                 last_shown = Some(stable_text);
@@ -171,7 +185,7 @@ mod tests {
     fn volatile_fields_are_ignored() {
         let response_at =
             |index: u64, state: &str| json!({"applied_index": index, "items": [{"last_seen": index, "state": state}]});
-        assert_eq!(strip_volatile(&response_at(1, "stale")), strip_volatile(&response_at(2, "stale")));
-        assert_ne!(strip_volatile(&response_at(1, "stale")), strip_volatile(&response_at(1, "connected")));
+        assert_eq!(blank_volatile(&response_at(1, "stale")), blank_volatile(&response_at(2, "stale")));
+        assert_ne!(blank_volatile(&response_at(1, "stale")), blank_volatile(&response_at(1, "connected")));
     }
 }

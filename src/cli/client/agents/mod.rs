@@ -242,7 +242,7 @@ async fn list(context: &CommandContext, filter: FilterArgs, watch: WatchArgs) ->
         Ok(list)
     };
     let events = watch::agent_events().with("filter", filter.expression.as_ref());
-    watch::show_on_events(context, watch, events, list::VIEW, fetch).await
+    crate::client::legacy::old_watch_events(context, watch, events, list::VIEW, fetch).await
 }
 
 /// Returns a hint that explains an empty list.
@@ -290,5 +290,5 @@ async fn show(context: &CommandContext, args: ShowArgs) -> Result<(), CliError> 
     };
     let fetch = async || context.client.get(Call::get(&path)).await;
     let events = watch::agent_events().with("uids", Some(&uid));
-    watch::show_on_events(context, args.watch, events, view, fetch).await
+    crate::client::legacy::old_watch_events(context, args.watch, events, view, fetch).await
 }

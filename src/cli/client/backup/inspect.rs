@@ -7,7 +7,7 @@ use ampora_base::clock::SystemClock;
 use ampora_raft::time::Clock;
 use ampora_storage::backup::Reader;
 
-use super::{BACKUP_VIEW, BackupFileArgs, backup_json};
+use super::{BACKUP_VIEW, Backup, BackupFileArgs};
 use crate::CliError;
 use crate::client::error::ClientError;
 use crate::client::output::Output;
@@ -19,5 +19,5 @@ pub(super) fn run(args: &BackupFileArgs, output: Output) -> Result<(), CliError>
     let reader = Reader::open(BufReader::new(file)).map_err(backup_error)?;
     let header = reader.header().clone();
     let summary = reader.summary().map_err(backup_error)?;
-    output.old_show(&backup_json(path, &header, &summary), BACKUP_VIEW, SystemClock.wall_ms())
+    output.show(&Backup::new(path, &header, &summary).into(), BACKUP_VIEW, SystemClock.wall_ms())
 }

@@ -4,16 +4,18 @@ mod inspect;
 mod restore;
 mod save;
 
-use std::path::PathBuf;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use ampora_base::timestamp::rfc3339;
 use ampora_storage::backup::{Header, Summary};
 use clap::Subcommand;
-use serde_json::{Map, Value, json};
+use serde::Serialize;
 
 use super::CommandContext;
+use super::cells::cell;
 use super::output::{Output, Renderers};
-use super::text::{card, cell};
+use super::text::card;
 use crate::args::SourceArgs;
 use crate::{CliError, ProcessContext};
 
@@ -88,50 +90,63 @@ pub(super) fn run_offline(
     }
 }
 
-/// Describes a backup as JSON.
-fn backup_json(file: &std::path::Path, header: &Header, summary: &Summary) -> Value {
-    let rows = summary.rows.iter();
-    let rows: Map<String, Value> = rows.map(|(name, count)| ((*name).to_owned(), json!(count))).collect();
-    json!({
-        "file": file.display().to_string(),
-        "id": header.id,
-        "lineage": format!("{:032x}", header.lineage),
-        "applied_index": header.applied_index,
-        "fleet_time_ms": header.fleet_time_ms,
-        "created_at": rfc3339(header.created_ms),
-        "node_id": header.node.0,
-        "version": header.version,
-        "format": ampora_storage::backup::FORMAT,
-        "feature_level": header.feature_level,
-        "rows": rows,
-        "size_bytes": summary.bytes,
-        "sha256": hex::encode(summary.sha256),
-    })
+/// What a backup file contains.
+#[derive(Serialize)]
+struct Backup {
+    file: String,
+    id: String,
+    lineage: String,
+    applied_index: u64,
+    fleet_time_ms: u64,
+    created_at: String,
+    node_id: u64,
+    version: String,
+    format: u32,
+    feature_level: u16,
+    /// The number of rows of each kind.
+    rows: BTreeMap<&'static str, u64>,
+    size_bytes: u64,
+    sha256: String,
 }
 
-const BACKUP_VIEW: Renderers<serde_json::Value> =
-    Renderers { text: |response, _| card(&detail_lines(response)), names: |response| vec![cell(response, "/id")] };
+impl Backup {
+    fn new(file: &Path, header: &Header, summary: &Summary) -> Self {
+        Self {
+            file: file.display().to_string(),
+            id: header.id.clone(),
+            lineage: format!("{:032x}", header.lineage),
+            applied_index: header.applied_index,
+            fleet_time_ms: header.fleet_time_ms,
+            created_at: rfc3339(header.created_ms),
+            node_id: header.node.0,
+            version: header.version.clone(),
+            format: ampora_storage::backup::FORMAT,
+            feature_level: header.feature_level,
+            rows: summary.rows.iter().copied().collect(),
+            size_bytes: summary.bytes,
+            sha256: hex::encode(summary.sha256),
+        }
+    }
 
-/// Returns the lines of a backup's detail view.
-fn detail_lines(response: &Value) -> Vec<(&'static str, String)> {
-    vec![
-        ("backup", cell(response, "/file")),
-        ("created", cell(response, "/created_at")),
-        ("lineage", cell(response, "/lineage")),
-        ("index", cell(response, "/applied_index")),
-        ("by", format!("node {}, ampora {}", cell(response, "/node_id"), cell(response, "/version"))),
-        ("rows", format_row_counts(response)),
-        ("bytes", cell(response, "/size_bytes")),
-        ("sha256", cell(response, "/sha256")),
-    ]
+    /// Formats how many agents, groups and other objects the backup contains. Internal rows are omitted.
+    fn row_counts(&self) -> String {
+        let kinds = ["agents", "configurations", "groups", "dispatches", "tokens", "audit_records"];
+        kinds.map(|kind| format!("{} {}", self.rows.get(kind).unwrap_or(&0), kind.replace('_', " "))).join(", ")
+    }
 }
 
-/// Formats how many agents, groups and other objects a backup contains. Internal rows are omitted.
-fn format_row_counts(response: &Value) -> String {
-    let kinds = ["agents", "configurations", "groups", "dispatches", "tokens", "audit_records"];
-    let counts = kinds.map(|name| {
-        let count = response["rows"].get(name).and_then(Value::as_u64);
-        format!("{} {}", count.unwrap_or_default(), name.replace('_', " "))
-    });
-    counts.join(", ")
-}
+const BACKUP_VIEW: Renderers<Backup> = Renderers {
+    text: |backup, _| {
+        card(&[
+            ("backup", cell(&backup.file)),
+            ("created", cell(&backup.created_at)),
+            ("lineage", cell(&backup.lineage)),
+            ("index", cell(backup.applied_index)),
+            ("by", format!("node {}, ampora {}", backup.node_id, cell(&backup.version))),
+            ("rows", backup.row_counts()),
+            ("bytes", cell(backup.size_bytes)),
+            ("sha256", cell(&backup.sha256)),
+        ])
+    },
+    names: |backup| vec![cell(&backup.id)],
+};

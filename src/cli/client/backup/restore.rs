@@ -7,26 +7,36 @@ use ampora_base::clock::SystemClock;
 use ampora_base::config;
 use ampora_base::process::restrict_umask;
 use ampora_raft::time::Clock;
-use serde_json::json;
+use serde::Serialize;
 
-use super::{BackupFileArgs, backup_json, format_row_counts};
+use super::{Backup, BackupFileArgs};
 use crate::args::SourceArgs;
+use crate::client::cells::cell;
 use crate::client::error::ClientError;
 use crate::client::output::{Output, Renderers};
-use crate::client::text::{card, cell};
+use crate::client::text::card;
 use crate::{CliError, ProcessContext, sources};
 
-const RESTORED: Renderers<serde_json::Value> = Renderers {
-    text: |description, _| {
+/// A restored backup. Its lineage and node are those of the new cluster.
+#[derive(Serialize)]
+struct Restored {
+    #[serde(flatten)]
+    backup: Backup,
+    previous_lineage: String,
+    data_dir: String,
+}
+
+const RESTORED: Renderers<Restored> = Renderers {
+    text: |Restored { backup, previous_lineage, data_dir }, _| {
+        let dir = cell(data_dir);
         let details = card(&[
-            ("restored", format_row_counts(description)),
-            ("created", cell(description, "/created_at")),
-            ("index", cell(description, "/applied_index")),
-            ("lineage", format!("{}, was {}", cell(description, "/lineage"), cell(description, "/previous_lineage"))),
-            ("node", cell(description, "/node_id")),
-            ("into", cell(description, "/data_dir")),
+            ("restored", backup.row_counts()),
+            ("created", cell(&backup.created_at)),
+            ("index", cell(backup.applied_index)),
+            ("lineage", format!("{}, was {previous_lineage}", backup.lineage)),
+            ("node", cell(backup.node_id)),
+            ("into", dir.clone()),
         ]);
-        let dir = cell(description, "/data_dir");
         format!(
             "{details}\n\
              Next:\n\
@@ -39,7 +49,7 @@ const RESTORED: Renderers<serde_json::Value> = Renderers {
              5. Tokens that were revoked after the backup work again: ampora tokens list\n"
         )
     },
-    names: |description| vec![cell(description, "/lineage")],
+    names: |restored| vec![cell(&restored.backup.lineage)],
 };
 
 pub(super) fn run(
@@ -54,10 +64,11 @@ pub(super) fn run(
     let file = File::open(path).map_err(|source| ClientError::File { path: path.clone(), source })?;
     let restored = ampora_cluster::restore(file, &config.node.data_dir, config.node.id, &SystemClock)
         .map_err(|error| ClientError::backup("restore", path, error))?;
-    let mut description = backup_json(path, &restored.header, &restored.summary);
-    description["previous_lineage"] = description["lineage"].take();
-    description["lineage"] = json!(format!("{:032x}", restored.lineage));
-    description["node_id"] = json!(restored.node.0);
-    description["data_dir"] = json!(config.node.data_dir.display().to_string());
-    output.old_show(&description, RESTORED, SystemClock.wall_ms())
+    let original = Backup::new(path, &restored.header, &restored.summary);
+    let description = Restored {
+        backup: Backup { lineage: format!("{:032x}", restored.lineage), node_id: restored.node.0, ..original },
+        previous_lineage: original.lineage,
+        data_dir: config.node.data_dir.display().to_string(),
+    };
+    output.show(&description.into(), RESTORED, SystemClock.wall_ms())
 }

@@ -13,17 +13,17 @@ use ampora_base::entropy;
 use ampora_base::process::restrict_umask;
 use ampora_cluster::recover::StoppedNode;
 use ampora_raft::time::Clock;
+use ampora_rest::client::CallError;
+use ampora_rest::problem::Code;
+use ampora_rest::snapshots::{READ_SNAPSHOT, TAKE_SNAPSHOT};
 use ampora_storage::backup::Reader;
-use http::Method;
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::{BACKUP_VIEW, SaveArgs, backup_json};
+use super::{BACKUP_VIEW, Backup, SaveArgs};
 use crate::args::SourceArgs;
 use crate::client::CommandContext;
 use crate::client::error::ClientError;
-use crate::client::legacy::Call;
 use crate::client::output::{Output, print_note};
-use crate::client::text::cell;
 use crate::{CliError, ProcessContext, sources};
 
 /// Maximum number of download attempts. A download is retried if it is interrupted or the snapshot no longer exists.
@@ -76,7 +76,7 @@ fn verify_and_persist(partial: PartialFile, args: &SaveArgs, output: Output) -> 
     // Check again, because the destination may have been created in the meantime.
     check_overwrite_allowed(args)?;
     partial.persist(path)?;
-    output.old_show(&backup_json(path, &header, &summary), BACKUP_VIEW, SystemClock.wall_ms())
+    output.show(&Backup::new(path, &header, &summary).into(), BACKUP_VIEW, SystemClock.wall_ms())
 }
 
 /// Fails if the destination exists and `--force` was not given.
@@ -88,21 +88,15 @@ fn check_overwrite_allowed(args: &SaveArgs) -> Result<(), ClientError> {
 }
 
 fn is_retryable(error: &ClientError) -> bool {
-    if let ClientError::Refused(crate::client::problem::Refusal { problem, .. }) = error {
-        return problem.code == "snapshot_not_found";
-    }
-    matches!(error, ClientError::Call(ampora_rest::client::CallError::NoResponse { .. }))
+    error.is_refused_with(Code::SnapshotNotFound) || matches!(error, ClientError::Call(CallError::NoResponse { .. }))
 }
 
 /// Creates a snapshot and downloads it to a temporary file.
 async fn download_snapshot(context: &CommandContext, path: &Path) -> Result<PartialFile, ClientError> {
-    let call = Call::new(Method::POST, &["cluster", "snapshots"]);
-    let snapshot = context.client.old_call(call).await?.body;
-    let id = cell(&snapshot, "/id");
+    let snapshot = context.client.call(TAKE_SNAPSHOT.call()).await?.body;
     let mut partial = PartialFile::create(path)?;
     let spinner = start_spinner(context);
-    let call = Call::get(&["cluster", "snapshots", &id]);
-    let download = context.client.download(call.into(), |bytes| {
+    let download = context.client.download(READ_SNAPSHOT.at([&snapshot.id]).request, |bytes| {
         spinner.inc(bytes.len() as u64);
         partial.file.write_all(bytes).map_err(to_write_error(path))
     });

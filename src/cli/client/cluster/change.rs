@@ -2,20 +2,21 @@
 
 use std::path::PathBuf;
 
-use http::{Method, StatusCode};
-use serde_json::{Map, Value, json};
+use ampora_rest::cluster::{
+    FeatureLevel, FinalizeQuery, Leader, MemberRole, Membership, NewFeatureLevel, NewLeader, NodeRole, REMOVE_MEMBER,
+    SET_FEATURE_LEVEL, SET_MEMBER_ROLE, TRANSFER_LEADER,
+};
+use ampora_rest::join::{CREATE_JOIN_TOKEN, JOIN_CLUSTER, Join, JoinToken, Joining, NewJoinToken};
+use http::StatusCode;
 
 use crate::CliError;
-use crate::client::legacy::Body;
-use crate::client::legacy::Call;
+use crate::client::CommandContext;
+use crate::client::cells::{cell, joined, optional};
 use crate::client::naming::node_id;
 use crate::client::output::{Renderers, print_note};
-use crate::client::text::{card, cell, items, text_at};
+use crate::client::text::card;
 use crate::client::times::parse_seconds;
-use crate::client::{ClientError, CommandContext};
-
-/// Maximum size of a token file.
-const TOKEN_FILE_BYTES_MAX: usize = 16 * 1024;
+use crate::client::token_file::read_token;
 
 /// Arguments of `cluster join-token`.
 #[derive(Debug, clap::Args)]
@@ -49,107 +50,66 @@ pub struct NodeArgs {
     node: String,
 }
 
-const JOIN_TOKEN: Renderers<serde_json::Value> = Renderers {
-    text: |response, _| match text_at(response, "/command") {
-        Some(command) => {
-            let lines = items(response, "commands").iter();
-            let lines: Vec<&str> = lines.filter_map(Value::as_str).collect();
-            if lines.len() > 1 { format!("{}\n", lines.join("\n")) } else { format!("{command}\n") }
-        }
-        None => "the token was only shown in the first response; create a new one\n".to_owned(),
+const JOIN_TOKEN: Renderers<JoinToken> = Renderers {
+    text: |token, _| match &token.commands[..] {
+        [] => "the token was only shown in the first response; create a new one\n".to_owned(),
+        commands => commands.iter().map(|command| cell(command) + "\n").collect(),
     },
-    names: |response| vec![cell(response, "/id")],
+    names: |token| vec![cell(&token.id)],
 };
 
-const JOIN_ACCEPTED: Renderers<serde_json::Value> = Renderers {
+const JOIN_ACCEPTED: Renderers<Joining> = Renderers {
     text: |_, _| "accepted: this node restarts and catches up; `ampora cluster status` shows its progress\n".to_owned(),
-    names: |response| vec![cell(response, "/state")],
+    names: |joining| vec![cell(&joining.state)],
 };
 
-const MEMBERSHIP: Renderers<serde_json::Value> = Renderers {
-    text: |response, _| {
-        let node_list = |field: &str| {
-            let nodes = items(response, field).iter().map(Value::to_string);
-            let nodes: Vec<String> = nodes.collect();
-            if nodes.is_empty() { "-".to_owned() } else { nodes.join(", ") }
-        };
+const MEMBERSHIP: Renderers<Membership> = Renderers {
+    text: |membership, _| {
         card(&[
-            ("voters", node_list("voters")),
-            ("learners", node_list("learners")),
-            ("leader", cell(response, "/leader_id")),
+            ("voters", joined(&membership.voters, ", ")),
+            ("learners", joined(&membership.learners, ", ")),
+            ("leader", optional(membership.leader_id)),
         ])
     },
-    names: |response| items(response, "voters").iter().map(Value::to_string).collect(),
+    names: |membership| membership.voters.iter().map(cell).collect(),
 };
 
-const LEADER: Renderers<serde_json::Value> = Renderers {
-    text: |response, _| format!("node {} leads\n", cell(response, "/leader_id")),
-    names: |response| vec![cell(response, "/leader_id")],
+const LEADER: Renderers<Leader> = Renderers {
+    text: |leader, _| format!("node {} leads\n", optional(leader.leader_id)),
+    names: |leader| vec![optional(leader.leader_id)],
 };
 
-const FEATURE_LEVEL: Renderers<serde_json::Value> = Renderers {
-    text: |response, _| {
-        let level = cell(response, "/feature_level");
-        let changes = items(response, "irreversible").iter();
-        let changes: Vec<String> = changes.map(|change| cell(change, "")).collect();
-        if changes.is_empty() {
-            return format!("the feature level is {level}, the highest that every node supports\n");
+const FEATURE_LEVEL: Renderers<FeatureLevel> = Renderers {
+    text: |FeatureLevel { feature_level, previous_level, irreversible, dry_run }, _| {
+        if irreversible.is_empty() {
+            return format!("the feature level is {feature_level}, the highest that every node supports\n");
         }
-        let verb = if response["dry_run"] == true { "would rise" } else { "has risen" };
-        format!(
-            "the feature level {verb} from {} to {level}; this cannot be undone:\n  {}\n",
-            cell(response, "/previous_level"),
-            changes.join("\n  ")
-        )
+        let verb = if *dry_run { "would rise" } else { "has risen" };
+        let changes: String = irreversible.iter().map(|change| format!("  {}\n", cell(change))).collect();
+        format!("the feature level {verb} from {previous_level} to {feature_level}; this cannot be undone:\n{changes}")
     },
-    names: |response| vec![cell(response, "/feature_level")],
+    names: |level| vec![cell(level.feature_level)],
 };
 
 pub(super) async fn create_join_token(context: &CommandContext, args: &TokenArgs) -> Result<(), CliError> {
-    let mut body = Map::new();
-    body.extend(args.uses.map(|uses| ("uses".to_owned(), json!(uses))));
-    body.extend(args.ttl.map(|ttl| ("ttl_seconds".to_owned(), json!(ttl))));
-    let call = Call::new(Method::POST, &["cluster", "join-tokens"]);
-    send_and_show(context, call, Value::Object(body), JOIN_TOKEN).await
+    let call = CREATE_JOIN_TOKEN.call().body(&NewJoinToken { uses: args.uses, ttl_seconds: args.ttl });
+    context.show(&context.client.call(call).await?, JOIN_TOKEN)
 }
 
-pub(super) async fn join(context: &CommandContext, args: &JoinArgs) -> Result<(), CliError> {
-    let token = read_token(args)?;
-    let mut body = json!({"token": token.trim(), "discard": args.discard});
-    if let Some(peer) = &args.peer {
-        body["peer_address"] = json!(peer);
-    }
-    let call = Call::new(Method::POST, &["cluster", "join"]);
-    send_and_show(context, call, body, JOIN_ACCEPTED).await
+pub(super) async fn join(context: &CommandContext, args: JoinArgs) -> Result<(), CliError> {
+    let body = Join { discard: args.discard, peer_address: args.peer, token: read_token(&args.token_file)? };
+    context.show(&context.client.call(JOIN_CLUSTER.call().body(&body)).await?, JOIN_ACCEPTED)
 }
 
-fn read_token(args: &JoinArgs) -> Result<String, CliError> {
-    use std::io::Read;
-    let read = || -> std::io::Result<String> {
-        let mut text = String::new();
-        let source: Box<dyn Read> = if args.token_file.as_os_str() == "-" {
-            Box::new(std::io::stdin().lock())
-        } else {
-            Box::new(std::fs::File::open(&args.token_file)?)
-        };
-        source.take(TOKEN_FILE_BYTES_MAX as u64).read_to_string(&mut text)?;
-        Ok(text)
-    };
-    let path = args.token_file.clone();
-    read().map_err(|source| ClientError::File { path, source }.into())
-}
-
-pub(super) async fn set_role(context: &CommandContext, args: &NodeArgs, role: &str) -> Result<(), CliError> {
-    let call = Call::new(Method::POST, &["cluster", "members"]);
-    let node = node_id(context, &args.node).await?;
-    let body = json!({"node_id": node, "role": role});
-    let response = context.client.old_call(call.body(Body::Json(body))).await?;
-    context.old_show(&response.body, MEMBERSHIP)?;
-    if response.status == StatusCode::ACCEPTED {
+pub(super) async fn set_role(context: &CommandContext, args: &NodeArgs, role: NodeRole) -> Result<(), CliError> {
+    let body = MemberRole { node_id: node_id(context, &args.node).await?, role };
+    let reply = context.client.call(SET_MEMBER_ROLE.call().body(&body)).await?;
+    context.show(&reply, MEMBERSHIP)?;
+    if reply.status == StatusCode::ACCEPTED {
         print_note(&format!(
-            "node {} is not a {role} yet: a promotion waits until the node has caught up and the \
-             number of voters stays odd, a demotion until enough other voters are live",
-            node
+            "node {} is not a {} yet: a promotion waits until the node has caught up and the number of voters stays \
+             odd, a demotion until enough other voters are live",
+            body.node_id, body.role
         ));
     }
     Ok(())
@@ -157,33 +117,42 @@ pub(super) async fn set_role(context: &CommandContext, args: &NodeArgs, role: &s
 
 pub(super) async fn remove(context: &CommandContext, args: &NodeArgs) -> Result<(), CliError> {
     let id = node_id(context, &args.node).await?.to_string();
-    let call = Call::new(Method::DELETE, &["cluster", "members", &id]);
-    let response = context.client.old_call(call).await?.body;
-    context.old_show(&response, MEMBERSHIP)
+    context.show(&context.client.call(REMOVE_MEMBER.at([&id])).await?, MEMBERSHIP)
 }
 
 pub(super) async fn transfer_leader(context: &CommandContext, node: Option<String>) -> Result<(), CliError> {
-    let node = match node {
+    let node_id = match node {
         Some(node) => Some(node_id(context, &node).await?),
         None => None,
     };
-    let call = Call::new(Method::POST, &["cluster", "leader"]);
-    let body = node.map_or_else(|| json!({}), |node| json!({"node_id": node}));
-    send_and_show(context, call, body, LEADER).await
+    context.show(&context.client.call(TRANSFER_LEADER.call().body(&NewLeader { node_id })).await?, LEADER)
 }
 
 pub(super) async fn finalize_upgrade(context: &CommandContext, dry_run: bool) -> Result<(), CliError> {
-    let call = Call::new(Method::POST, &["cluster", "feature-level"]);
-    let call = call.with("dry_run", dry_run.then_some(true));
-    send_and_show(context, call, json!({}), FEATURE_LEVEL).await
+    let query = FinalizeQuery { dry_run: dry_run.then_some(true) };
+    let call = SET_FEATURE_LEVEL.call().query(&query).body(&NewFeatureLevel { level: None });
+    context.show(&context.client.call(call).await?, FEATURE_LEVEL)
 }
 
-async fn send_and_show(
-    context: &CommandContext,
-    call: Call<'_>,
-    body: Value,
-    view: Renderers<serde_json::Value>,
-) -> Result<(), CliError> {
-    let response = context.client.old_call(call.body(Body::Json(body))).await?;
-    context.old_show(&response.body, view)
+#[cfg(test)]
+mod tests {
+    use insta::assert_snapshot;
+
+    use super::*;
+    use crate::client::testing::rendered;
+
+    #[test]
+    fn membership() {
+        assert_snapshot!(rendered(
+            MEMBERSHIP,
+            &Membership { leader_id: Some(2), learners: vec![], voters: vec![1, 2] }
+        ));
+    }
+
+    #[test]
+    fn feature_level() {
+        let irreversible = vec!["Old nodes cannot join.".to_owned(), "Old backups stay usable.".to_owned()];
+        let level = FeatureLevel { feature_level: 2, previous_level: 1, irreversible, dry_run: true };
+        assert_snapshot!(rendered(FEATURE_LEVEL, &level));
+    }
 }

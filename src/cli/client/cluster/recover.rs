@@ -2,6 +2,8 @@
 //!
 //! The stopped member is called the *survivor*. The recovered cluster gets a new random ID, its *lineage*.
 
+use std::sync::Arc;
+
 use ampora_base::clock::SystemClock;
 use ampora_base::config;
 use ampora_base::entropy;
@@ -9,11 +11,12 @@ use ampora_base::process::restrict_umask;
 use ampora_base::timestamp::rfc3339;
 use ampora_cluster::recover::StoppedNode;
 use ampora_raft::time::Clock;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::args::ConnectionArgs;
+use crate::client::cells::{cell, optional};
 use crate::client::output::Renderers;
-use crate::client::text::{RenderOptions, card, cell, items, text_at};
+use crate::client::text::{RenderOptions, card};
 use crate::client::{build_runtime, output_settings};
 use crate::{CliError, ProcessContext, sources};
 
@@ -38,8 +41,40 @@ const POSSIBLE_LOSSES: [&str; 5] = [
     "History that only the other nodes have.",
 ];
 
-const VIEW: Renderers<serde_json::Value> =
-    Renderers { text: report_text, names: |report| vec![cell(report, "/cluster_id")] };
+/// What the survivor has, and the result of the recovery.
+#[derive(Serialize)]
+struct Report {
+    node_id: u64,
+    previous_cluster_id: String,
+    term: u64,
+    last_log_index: u64,
+    last_entry_at: String,
+    unconfirmed_entries: u64,
+    agents: usize,
+    removed_nodes: Vec<RemovedNode>,
+    may_be_lost: &'static [&'static str],
+    /// Absent in a dry run.
+    #[serde(flatten)]
+    recovered: Option<Recovered>,
+}
+
+#[derive(Serialize)]
+struct RemovedNode {
+    id: u64,
+    address: Arc<str>,
+}
+
+#[derive(Serialize)]
+struct Recovered {
+    cluster_id: String,
+    /// The directory with the previous state.
+    set_aside: String,
+}
+
+const VIEW: Renderers<Report> = Renderers {
+    text: report_text,
+    names: |report| vec![optional(report.recovered.as_ref().map(|recovered| &recovered.cluster_id))],
+};
 
 pub(in crate::client) fn run(
     args: RecoverArgs,
@@ -61,52 +96,50 @@ pub(in crate::client) fn run(
     if args.yes {
         let lineage = u128::from_be_bytes(entropy::bytes());
         let old_state_path = survivor.recover(lineage, now_ms).map_err(recovery_error)?;
-        report["cluster_id"] = json!(format!("{lineage:032x}"));
-        report["set_aside"] = json!(old_state_path.display().to_string());
+        let set_aside = old_state_path.display().to_string();
+        report.recovered = Some(Recovered { cluster_id: format!("{lineage:032x}"), set_aside });
     }
-    output.old_show(&report, VIEW, now_ms)
+    output.show(&report.into(), VIEW, now_ms)
 }
 
-fn survivor_report(survivor: &StoppedNode) -> Value {
+fn survivor_report(survivor: &StoppedNode) -> Report {
     let (fleet, log_end) = (&survivor.state.fleet, &survivor.state.end);
     let other_members = fleet.peers().filter(|peer| peer.id != survivor.node);
-    let other_members = other_members.map(|peer| json!({"id": peer.id.0, "address": peer.address}));
+    let other_members = other_members.map(|peer| RemovedNode { id: peer.id.0, address: peer.address.clone() });
     // The last measurement of downtime has both a wall time and a fleet time, so it converts one to the other.
     let downtime = fleet.downtime();
     let last_entry_ms = downtime.wall_ms + fleet.meta().time_ms.saturating_sub(downtime.at_ms);
-    json!({
-        "node_id": survivor.node.0,
-        "previous_cluster_id": format!("{:032x}", fleet.meta().lineage),
-        "term": log_end.term,
-        "last_log_index": log_end.index,
-        "last_entry_at": rfc3339(last_entry_ms),
-        "unconfirmed_entries": log_end.unconfirmed,
-        "agents": fleet.agents_len(),
-        "removed_nodes": Vec::from_iter(other_members),
-        "may_be_lost": POSSIBLE_LOSSES,
-    })
+    Report {
+        node_id: survivor.node.0,
+        previous_cluster_id: format!("{:032x}", fleet.meta().lineage),
+        term: log_end.term,
+        last_log_index: log_end.index,
+        last_entry_at: rfc3339(last_entry_ms),
+        unconfirmed_entries: log_end.unconfirmed,
+        agents: fleet.agents_len(),
+        removed_nodes: other_members.collect(),
+        may_be_lost: &POSSIBLE_LOSSES,
+        recovered: None,
+    }
 }
 
-fn report_text(report: &Value, _: &RenderOptions) -> String {
-    let field = |pointer| cell(report, pointer);
-    let other_members = items(report, "removed_nodes")
-        .iter()
-        .map(|node| format!("node {} at {}", cell(node, "/id"), cell(node, "/address")));
+fn report_text(report: &Report, _: &RenderOptions) -> String {
+    let other_members = report.removed_nodes.iter().map(|node| format!("node {} at {}", node.id, cell(&node.address)));
     let details = card(&[
-        ("survivor", format!("node {} of {}", field("/node_id"), field("/previous_cluster_id"))),
-        ("log", format!("term {}, index {}", field("/term"), field("/last_log_index"))),
-        ("last entry", field("/last_entry_at")),
-        ("unconfirmed", format!("{} entries, which are kept", field("/unconfirmed_entries"))),
-        ("agents", field("/agents")),
+        ("survivor", format!("node {} of {}", report.node_id, report.previous_cluster_id)),
+        ("log", format!("term {}, index {}", report.term, report.last_log_index)),
+        ("last entry", cell(&report.last_entry_at)),
+        ("unconfirmed", format!("{} entries, which are kept", report.unconfirmed_entries)),
+        ("agents", cell(report.agents)),
         ("removes", Vec::from_iter(other_members).join("\n")),
-        ("may be lost", POSSIBLE_LOSSES.join("\n")),
+        ("may be lost", report.may_be_lost.join("\n")),
     ]);
-    match text_at(report, "/cluster_id") {
-        Some(cluster) => format!(
-            "{details}\nThis node is now the only member of cluster {cluster}.\n\
+    match &report.recovered {
+        Some(Recovered { cluster_id, set_aside }) => format!(
+            "{details}\nThis node is now the only member of cluster {cluster_id}.\n\
              Its previous state is in {}.\n\
              Start it as before, and add nodes with empty data directories.\n",
-            field("/set_aside")
+            cell(set_aside)
         ),
         None => format!("{details}\nNothing was changed. Keep the other nodes off, and repeat with --yes.\n"),
     }

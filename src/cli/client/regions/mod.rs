@@ -4,27 +4,28 @@
 
 pub(super) mod scope;
 
-use std::io::{self, Read};
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use ampora_base::config::check_cluster_name;
+use ampora_rest::problem::Code;
+use ampora_rest::regions::{
+    ADD_REGION, CreatedInvitation, Grant, INVITE_REGION, InvitationList, LIST_INVITATIONS, LIST_REGIONS, NewInvitation,
+    NewRegion, REMOVE_INVITATION, REMOVE_REGION, Region, RegionList,
+};
 use clap::Subcommand;
-use http::Method;
-use serde_json::{Value, json};
+use clap::builder::PossibleValuesParser;
+use serde::Serialize;
 
 use super::args::WatchArgs;
-use super::error::ClientError;
-use super::legacy::Body;
-use super::legacy::Call;
+use super::cells::{age, cell, joined, optional};
 use super::output::{Renderers, print_note};
-use super::text::{RenderOptions, age, cell, items, table, text_at};
+use super::table::Table;
+use super::text::RenderOptions;
 use super::times::parse_seconds;
+use super::token_file::read_token;
 use super::{CommandContext, watch};
 use crate::CliError;
-
-/// The maximum size of a token file.
-const TOKEN_FILE_BYTES_MAX: u64 = 8192;
 
 /// The subcommands of `ampora regions`.
 #[derive(Debug, Subcommand)]
@@ -66,7 +67,7 @@ pub struct InviteArgs {
     #[arg(value_parser = parse_cluster_name)]
     name: String,
     /// Permission of the other cluster
-    #[arg(long, value_parser = ["read", "rollouts"], default_value = "read")]
+    #[arg(long, value_parser = PossibleValuesParser::new(Grant::ALL.iter().map(Grant::as_str)), default_value = "read")]
     grant: String,
     /// Allow rollouts only in groups whose agents all match
     #[arg(long)]
@@ -83,133 +84,172 @@ fn parse_cluster_name(text: &str) -> Result<String, &'static str> {
     check_cluster_name(text).map(|()| text.to_owned())
 }
 
-fn names(list: &Value) -> Vec<String> {
-    items(list, "items").iter().map(|item| cell(item, "/name")).collect()
-}
-
-const INVITED: Renderers<serde_json::Value> = Renderers {
+const INVITED: Renderers<CreatedInvitation> = Renderers {
     text: |invitation, _| {
-        let (expiry, command) = (cell(invitation, "/expires_at"), cell(invitation, "/command"));
+        let (expiry, command) = (cell(&invitation.expires_at), optional(invitation.command.as_ref()));
         let name_hint = if command.contains(" NAME ") { "\nReplace NAME with a name for this cluster.\n" } else { "" };
         format!("Run this in the other cluster. It works once, until {expiry}.\n\n{command}\n{name_hint}")
     },
-    names: |invitation| vec![cell(invitation, "/token")],
+    names: |invitation| vec![optional(invitation.token.as_ref())],
 };
 
-const ADDED: Renderers<serde_json::Value> = Renderers {
+const ADDED: Renderers<Region> = Renderers {
     text: |region, _| {
-        let (name, grant) = (cell(region, "/name"), cell(region, "/grant"));
+        let (name, grant) = (cell(&region.name), cell(&region.grant));
         format!("region {name} added, with the grant `{grant}`\ntry: ampora agents list --region {name}\n")
     },
-    names: |region| vec![cell(region, "/name")],
+    names: |region| vec![cell(&region.name)],
 };
 
-const REMOVED: Renderers<serde_json::Value> = Renderers {
-    text: |list, _| {
-        let lines = items(list, "items")
-            .iter()
-            .map(|item| format!("{} {} removed\n", cell(item, "/kind"), cell(item, "/name")));
-        lines.collect()
+const REGIONS: Renderers<RegionList> =
+    Renderers { text: list_text, names: |list| list.items.iter().map(|region| cell(&region.name)).collect() };
+
+const INVITATIONS: Renderers<InvitationList> = Renderers {
+    text: |list, options| {
+        Table::new(&list.items, options)
+            .column("NAME", |invitation| &invitation.name)
+            .column("STATE", |invitation| &invitation.state)
+            .column("GRANT", |invitation| &invitation.grant)
+            .column("NODES", |invitation| invitation.nodes)
+            .column("SELECTOR", |invitation| optional(invitation.selector.as_ref()))
+            .column("MAX AFFECTED", |invitation| optional(invitation.max_affected))
+            .render("no other cluster may call this one")
     },
-    names,
+    names: |list| list.items.iter().map(|invitation| cell(&invitation.name)).collect(),
+};
+
+/// The result of `regions remove`.
+#[derive(Serialize)]
+struct Removals {
+    items: Vec<Removal>,
+}
+
+#[derive(Serialize)]
+struct Removal {
+    /// `region` or `invitation`.
+    kind: &'static str,
+    name: String,
+}
+
+const REMOVED: Renderers<Removals> = Renderers {
+    text: |list, _| list.items.iter().map(|Removal { kind, name }| format!("{kind} {name} removed\n")).collect(),
+    names: |list| list.items.iter().map(|removal| cell(&removal.name)).collect(),
 };
 
 pub(super) async fn run(context: &CommandContext, command: RegionsCommand) -> Result<(), CliError> {
+    let client = &context.client;
     match command {
         RegionsCommand::Invite(args) => invite(context, args).await,
         RegionsCommand::Add { name, token_file } => {
-            let token = read_token(&token_file).map_err(|source| ClientError::File { path: token_file, source })?;
-            let call = Call::new(Method::POST, &["regions"]).body(Body::Json(json!({"name": name, "token": token})));
-            context.old_show(&context.client.get(call).await?, ADDED)
+            let call = ADD_REGION.call().body(&NewRegion { name: name.into(), token: read_token(&token_file)? });
+            context.show(&client.call(call).await?, ADDED)
         }
         RegionsCommand::List(args) => {
-            let events = Call::get(&["events"]).with("kinds", Some("region.*"));
-            let fetch = async || context.client.get(Call::get(&["regions"])).await;
-            watch::show_on_events(context, args, events, Renderers { text: list_text, names }, fetch).await
+            let fetch = async || client.call(LIST_REGIONS.call()).await;
+            watch::show_on_events(context, args, watch::events("region.*"), REGIONS, fetch).await
         }
-        RegionsCommand::Invitations => {
-            let list = context.client.get(Call::get(&["regions", "invitations"])).await?;
-            context.old_show(&list, Renderers { text: invitations_text, names })
-        }
+        RegionsCommand::Invitations => context.show(&client.call(LIST_INVITATIONS.call()).await?, INVITATIONS),
         RegionsCommand::Remove { name, only } => remove(context, &name, only.as_deref()).await,
     }
 }
 
 async fn invite(context: &CommandContext, args: InviteArgs) -> Result<(), CliError> {
-    let body = json!({
-        "name": args.name,
-        "grant": args.grant,
-        "selector": args.selector,
-        "max_affected": args.max_affected,
-        "ttl_seconds": args.ttl,
-    });
-    let invitation =
-        context.client.get(Call::new(Method::POST, &["regions", "invitations"]).body(Body::Json(body))).await?;
-    if invitation["token"].is_null() {
+    let InviteArgs { name, grant, selector, max_affected, ttl } = args;
+    let body = NewInvitation { name, grant: Some(grant.as_str().into()), selector, max_affected, ttl_seconds: ttl };
+    let invitation = context.client.call(INVITE_REGION.call().body(&body)).await?;
+    if invitation.body.token.is_none() {
         return Err(CliError::Failed("the answer with the token was lost: invite the cluster again".to_owned()));
     }
-    let address = cell(&invitation, "/addresses/0");
+    let address = optional(invitation.body.addresses.first());
     if address.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback()) {
         print_note(&format!("note: only this machine can reach {address}; for a cluster elsewhere, set `peer.listen`"));
     }
-    context.old_show(&invitation, INVITED)
-}
-
-fn read_token(path: &Path) -> io::Result<String> {
-    if path == Path::new("-") {
-        return io::read_to_string(io::stdin().take(TOKEN_FILE_BYTES_MAX));
-    }
-    io::read_to_string(std::fs::File::open(path)?.take(TOKEN_FILE_BYTES_MAX))
+    context.show(&invitation, INVITED)
 }
 
 async fn remove(context: &CommandContext, name: &str, only: Option<&str>) -> Result<(), CliError> {
-    let mut removed = Vec::new();
-    for (kind, path) in [("invitation", &["regions", "invitations", name][..]), ("region", &["regions", name])] {
+    let mut items = Vec::new();
+    for (kind, endpoint) in [("invitation", REMOVE_INVITATION), ("region", REMOVE_REGION)] {
         if only.is_none_or(|only| only == kind) {
-            match context.client.old_call(Call::new(Method::DELETE, path)).await {
-                Ok(_) => removed.push(json!({"kind": kind, "name": name})),
-                Err(ClientError::Refused(crate::client::problem::Refusal { problem, .. }))
-                    if problem.code == "region_not_found" => {}
+            match context.client.call(endpoint.at([name])).await {
+                Ok(_) => items.push(Removal { kind, name: name.to_owned() }),
+                Err(error) if error.is_refused_with(Code::RegionNotFound) => {}
                 Err(error) => return Err(error.into()),
             }
         }
     }
-    if removed.is_empty() {
+    if items.is_empty() {
         return Err(CliError::Failed(format!("there is no {} named {name}", only.unwrap_or("region or invitation"))));
     }
-    context.old_show(&json!({"items": removed}), REMOVED)
+    context.show(&Removals { items }.into(), REMOVED)
 }
 
-fn list_text(list: &Value, options: &RenderOptions) -> String {
-    let mut head = vec!["NAME", "STATE", "SINCE", "GRANT", "VERSION", "NODES", "AGENTS", "UNHEALTHY"];
-    head.extend(options.is_wide.then_some("ADDRESSES"));
-    let (mut rows, mut reasons) = (Vec::new(), String::new());
-    for region in items(list, "items") {
-        let fields = [
-            "/name",
-            "/state",
-            "/grant",
-            "/version",
-            "/summary/cluster/nodes",
-            "/summary/agents/total",
-            "/summary/agents/unhealthy",
-        ];
-        let mut row = fields.map(|pointer| cell(region, pointer)).to_vec();
-        row.insert(2, age(region, "/since", options.now_ms));
-        let addresses: Vec<_> = items(region, "addresses").iter().map(|address| cell(address, "")).collect();
-        row.extend(options.is_wide.then(|| addresses.join(",")));
-        reasons.extend(text_at(region, "/reason").map(|reason| format!("{}: {reason}\n", row[0])));
-        rows.push(row);
+fn list_text(list: &RegionList, options: &RenderOptions) -> String {
+    let agents = |region: &Region, key| optional(region.summary.as_ref().and_then(|summary| summary.agents.get(key)));
+    let mut text = Table::new(&list.items, options)
+        .column("NAME", |region| &region.name)
+        .column("STATE", |region| &region.state)
+        .column("SINCE", |region| age(&region.since, options.now_ms))
+        .column("GRANT", |region| &region.grant)
+        .column("VERSION", |region| optional(region.version.as_ref()))
+        .column("NODES", |region| optional(region.summary.as_ref().map(|summary| summary.cluster.nodes)))
+        .column("AGENTS", |region| agents(region, "total"))
+        .column("UNHEALTHY", |region| agents(region, "unhealthy"))
+        .wide("ADDRESSES", |region| joined(&region.addresses, ","))
+        .render("no regions: run `ampora regions invite NAME` in the other cluster");
+    for region in &list.items {
+        text.extend(region.reason.as_ref().map(|reason| format!("{}: {}\n", cell(&region.name), cell(reason))));
     }
-    table(&head, rows, "no regions: run `ampora regions invite NAME` in the other cluster") + &reasons
+    text
 }
 
-fn invitations_text(list: &Value, _: &RenderOptions) -> String {
-    let fields = ["/name", "/state", "/grant", "/nodes", "/selector", "/max_affected"];
-    let rows = items(list, "items").iter().map(|item| fields.map(|pointer| cell(item, pointer)).to_vec());
-    table(
-        &["NAME", "STATE", "GRANT", "NODES", "SELECTOR", "MAX AFFECTED"],
-        rows.collect(),
-        "no other cluster may call this one",
-    )
+#[cfg(test)]
+mod tests {
+    use ampora_rest::regions::{Invitation, InvitationState, RegionNodes, RegionState, RegionSummary};
+    use insta::assert_snapshot;
+
+    use super::*;
+    use crate::client::testing::{A_MINUTE_AGO, rendered};
+
+    #[test]
+    fn regions() {
+        let down = Region {
+            name: "us".into(),
+            state: RegionState::Unreachable,
+            since: A_MINUTE_AGO.to_owned(),
+            reason: Some("cannot connect".to_owned()),
+            last_contact: None,
+            version: None,
+            grant: Grant::Read,
+            addresses: vec!["a:4322".into(), "b:4322".into()],
+            summary: None,
+        };
+        let summary = RegionSummary {
+            agents: [("total".to_owned(), 7), ("unhealthy".to_owned(), 2)].into(),
+            rollouts: [].into(),
+            cluster: RegionNodes { quorum: true, nodes: 3, live: 2 },
+        };
+        let up = Region {
+            name: "eu".into(),
+            state: RegionState::Reachable,
+            reason: None,
+            version: Some("0.3.0".to_owned()),
+            summary: Some(summary),
+            ..down.clone()
+        };
+        assert_snapshot!(rendered(REGIONS, &RegionList { cluster: None, items: vec![up, down], applied_index: 9 }));
+    }
+
+    #[test]
+    fn invitations() {
+        let invitation = Invitation {
+            name: "us".into(),
+            state: InvitationState::Accepted,
+            grant: Grant::Rollouts,
+            selector: Some("env=staging".into()),
+            max_affected: None,
+            nodes: 3,
+        };
+        assert_snapshot!(rendered(INVITATIONS, &InvitationList { items: vec![invitation], applied_index: 9 }));
+    }
 }

@@ -1,13 +1,12 @@
 //! Implements `--region`, which directs a command to another cluster (a region) or to all of them, and formats
 //! responses that combine several clusters.
 
-use ampora_rest::regions::MissingRegion;
+use ampora_rest::regions::{LIST_REGIONS, MissingRegion};
 use serde::Deserialize;
 use serde_json::Value;
 
 use crate::CliError;
 use crate::client::CommandContext;
-use crate::client::legacy::Call;
 use crate::client::output::Renderers;
 use crate::client::text::{card, cell, items, number, table};
 
@@ -36,7 +35,7 @@ impl CommandContext {
     pub(in crate::client) async fn enter_region(&mut self, region: String) -> Result<(), CliError> {
         // Check that the node supports regions. An older node would ignore the region in some calls and apply the
         // change to its own cluster.
-        self.client.get(Call::get(&["regions"])).await?;
+        self.client.call(LIST_REGIONS.call()).await?;
         // The API uses `*` for all regions.
         self.client.region = Some(if region == "all" { "*".to_owned() } else { region });
         Ok(())
