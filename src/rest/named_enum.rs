@@ -25,6 +25,14 @@ macro_rules! named_enum {
                     Self::Other(name) => name,
                 }
             }
+
+            /// Returns the comment on the variant, which may be empty.
+            pub fn description(&self) -> &'static str {
+                match self {
+                    $(Self::$variant => concat!($($doc),*).trim_ascii(),)+
+                    Self::Other(_) => "",
+                }
+            }
         }
 
         impl From<&str> for $name {

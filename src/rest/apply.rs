@@ -1,0 +1,87 @@
+//! `/apply`: makes configurations and groups match a declared state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::changes::ChangeQuery;
+use crate::checks::Finding;
+use crate::configurations::NewVersion;
+use crate::groups::PutGroup;
+
+endpoints! {
+    /// Apply a set of configurations and groups
+    APPLY = POST "/api/v1/apply" query(ChangeQuery) body(ApplyRequest) -> ApplyResult;
+}
+
+/// The configurations and groups that should exist.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ApplyRequest {
+    /// The newest version of each configuration, by name.
+    #[serde(default)]
+    pub configurations: BTreeMap<String, NewVersion>,
+    /// The groups by name. Unlike in `PUT /groups/{name}`, omitted fields are reset to their defaults.
+    #[serde(default)]
+    pub groups: BTreeMap<String, PutGroup>,
+    /// Deletes the configurations and groups that are not listed.
+    #[serde(default)]
+    pub prune: bool,
+    /// Stores versions even if the check finds errors in their pipelines.
+    #[serde(default)]
+    pub allow_errors: bool,
+    /// The `id` of each change that a dry run returned. If any other change is needed, the request fails with 412.
+    #[schema(value_type = Option<Vec<String>>)]
+    pub planned: Option<BTreeSet<String>>,
+}
+
+/// The changes that a request makes.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ApplyResult {
+    /// The number of connected agents that get another configuration.
+    pub affected: usize,
+    /// The changes, in the order in which they are made.
+    pub changes: Vec<PlannedChange>,
+    /// The number of disconnected agents that get another configuration when they reconnect.
+    pub disconnected: usize,
+    pub dry_run: bool,
+    /// The number of listed configurations and groups that already match.
+    pub unchanged: usize,
+    /// Reasons why agents might not run the requested configurations.
+    pub warnings: Vec<String>,
+}
+
+/// The change of one configuration or group.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct PlannedChange {
+    pub action: PlannedAction,
+    /// For a group, the number of its connected members that get another configuration.
+    pub affected: usize,
+    /// A human-readable list of the differences.
+    pub details: Vec<String>,
+    /// For a configuration, the result of its check.
+    pub findings: Vec<Finding>,
+    /// Identifies the object and its revision before the change.
+    pub id: String,
+    pub kind: PlannedKind,
+    pub name: Arc<str>,
+}
+
+named_enum! {
+    /// The effect of a change on its object.
+    PlannedAction {
+        Create = "create",
+        Update = "update",
+        Delete = "delete",
+    }
+}
+
+named_enum! {
+    /// The type of the changed object.
+    PlannedKind {
+        Configuration = "configuration",
+        Group = "group",
+    }
+}

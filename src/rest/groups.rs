@@ -1,0 +1,296 @@
+//! `/groups`: sets of agents, each defined by a selector, and the versions that are assigned to them.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use serde::{Deserialize, Deserializer, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use uuid::Uuid;
+
+use crate::changes::{ChangeQuery, WouldChange};
+use crate::regions::MissingRegion;
+
+endpoints! {
+    /// List groups by name
+    LIST_GROUPS = GET "/api/v1/groups" query(GroupListQuery) -> GroupList;
+    /// Get a group and its member counts
+    SHOW_GROUP = GET "/api/v1/groups/{name}" -> Group;
+    /// Create or update a group
+    PUT_GROUP = PUT "/api/v1/groups/{name}" query(ChangeQuery) body(PutGroup) -> Group;
+    /// Delete a group
+    DELETE_GROUP = DELETE "/api/v1/groups/{name}" query(ChangeQuery);
+    /// Preview members and affected agents
+    PREVIEW_GROUP = GET "/api/v1/groups/{name}/preview" query(PreviewQuery) -> GroupPreview;
+    /// Lift a group's quarantine
+    LIFT_QUARANTINE = POST "/api/v1/groups/{name}/quarantine/lift" query(ChangeQuery) -> Group;
+    /// Revert a group to its previous version
+    REVERT_GROUP = POST "/api/v1/groups/{name}/revert" query(ChangeQuery) -> Group;
+}
+
+named_enum! {
+    /// How a group rolls out a version that has no stages.
+    Pace {
+        /// Ten agents first, doubling as they confirm.
+        SlowStart = "slow-start",
+        /// All agents at once.
+        AllAtOnce = "all-at-once",
+    }
+}
+
+/// The query of `GET /groups`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub struct GroupListQuery {
+    /// A case-insensitive substring of the name.
+    #[param(example = "prod")]
+    pub text: Option<String>,
+    pub limit: Option<String>,
+    pub r#continue: Option<String>,
+}
+
+/// The proposed change and the pagination parameters.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub struct PreviewQuery {
+    /// The proposed selector.
+    #[param(format = "ampora-selector", example = "env=prod")]
+    pub selector: Option<String>,
+    /// The proposed priority.
+    pub priority: Option<i32>,
+    /// The proposed assignment as `NAME` or `NAME@VERSION`; empty to remove the assignment.
+    #[param(pattern = "^([a-z0-9][a-z0-9._-]{0,62}(@[1-9][0-9]{0,8})?)?$", example = "edge@1")]
+    pub configuration: Option<String>,
+    pub limit: Option<String>,
+    pub r#continue: Option<String>,
+}
+
+/// A request to create or update a group. Omitted fields are unchanged.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PutGroup {
+    /// Selects the members. Required for a new group.
+    #[schema(format = "ampora-selector")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub selector: Option<String>,
+    /// An agent belongs to the matching group with the highest priority. New groups default to 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub priority: Option<i32>,
+    /// The version to assign, or null to remove the assignment.
+    #[serde(default, deserialize_with = "deserialize_present")]
+    #[schema(value_type = Option<Assignment>)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub configuration: Option<Option<Assignment>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pace: Option<Pace>,
+    /// Replaces all values for `${ampora:NAME}`: at most 64, with 8 KiB in total. A change is rolled
+    /// out like a new version.
+    #[schema(value_type = Option<BTreeMap<String, String>>)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub variables: Option<BTreeMap<Arc<str>, Arc<str>>>,
+    /// Fails the request with 409 `too_many_affected` if more agents would change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_affected: Option<usize>,
+    /// Assigns the version even if connected agents lack some of its components, instead of failing
+    /// with 409 `components_missing`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_missing: bool,
+}
+
+/// A version to assign.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Assignment {
+    pub name: String,
+    /// The version number. Defaults to the currently newest version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<u32>,
+}
+
+/// Distinguishes a null field from an absent one.
+fn deserialize_present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Option<Assignment>>, D::Error> {
+    Option::deserialize(deserializer).map(Some)
+}
+
+/// A page of groups, sorted by name.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct GroupList {
+    pub applied_index: u64,
+    pub r#continue: Option<String>,
+    pub items: Vec<Group>,
+    /// With `region`: the regions whose data is missing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub incomplete: Option<Vec<MissingRegion>>,
+}
+
+/// A group with its member counts.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Group {
+    /// Connected members that do not run the target version.
+    pub affected: usize,
+    /// The last applied log index. Omitted from list items.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub applied_index: Option<u64>,
+    pub changed_at: String,
+    /// The name of the token that made the last change.
+    pub changed_by: Arc<str>,
+    /// The assigned version: `next` if set, otherwise `settled`.
+    pub configuration: Option<GroupVersion>,
+    /// Connected members that have confirmed the target version.
+    pub confirmed: usize,
+    /// Disconnected members. They count toward `matched`, but toward no other number.
+    pub disconnected: usize,
+    /// True in the response to a dry run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub dry_run: Option<bool>,
+    /// Connected members on which the assigned version failed.
+    pub failed: usize,
+    /// The number of members.
+    pub matched: usize,
+    pub name: Arc<str>,
+    /// The version that is being rolled out.
+    pub next: Option<GroupVersion>,
+    pub pace: Pace,
+    /// The previously settled version, which `revert` restores.
+    pub previous: Option<GroupVersion>,
+    pub priority: i32,
+    /// The most recently quarantined version.
+    pub quarantined: Option<Quarantine>,
+    /// The hashes of all versions quarantined in this group.
+    pub quarantined_hashes: Vec<String>,
+    /// The revision, which is also the `ETag`.
+    pub revision: u64,
+    /// The id of the open rollout.
+    pub rollout: Option<String>,
+    /// The five most common versions among connected members.
+    pub running: Vec<RunningVersion>,
+    pub selector: Arc<str>,
+    /// The version that members run until a rollout of `next` reaches them.
+    pub settled: Option<GroupVersion>,
+    /// Other groups that contain agents matching the selector, largest overlap first. Omitted from
+    /// list items.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub taken_by: Option<Vec<GroupAgents>>,
+    /// The values for `${ampora:NAME}`. Viewers see only the names.
+    #[schema(value_type = BTreeMap<String, String>)]
+    pub variables: BTreeMap<Arc<str>, Arc<str>>,
+    /// The affected agents. Present only in a dry run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub would_change: Option<WouldChange>,
+    /// Warnings about the group. Omitted from list items.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub warnings: Option<Vec<String>>,
+    /// The progress of a slow start, which offers a version to growing batches of agents.
+    pub window: Option<GroupWindow>,
+    /// With `region`: the name of the cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub region: Option<Arc<str>>,
+}
+
+/// A group name and a number of agents.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct GroupAgents {
+    pub agents: usize,
+    pub name: Arc<str>,
+}
+
+/// A version that members run.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct RunningVersion {
+    pub agents: usize,
+    pub hash: String,
+    pub name: Arc<str>,
+    pub version: u32,
+}
+
+/// The current batch of a slow start.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct GroupWindow {
+    /// The number of agents that may receive the version so far.
+    pub agents: u32,
+    pub failed: usize,
+    pub opened_at: String,
+}
+
+/// A version that failed on too many agents.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Quarantine {
+    /// The number of agents on which the version failed.
+    pub agents: u32,
+    /// The same as `agents`.
+    pub failures: u32,
+    pub hash: String,
+    /// The error of the agent that failed last.
+    pub message: String,
+    pub name: Arc<str>,
+    /// A summary with the number of failures and the last error.
+    pub reason: String,
+    pub since: String,
+    pub version: u32,
+}
+
+/// The result of a dry run of a deletion.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct DeleteDryRun {
+    pub dry_run: bool,
+    pub name: Arc<str>,
+    pub would_change: WouldChange,
+}
+
+/// A version by name, number and hash.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct GroupVersion {
+    pub hash: String,
+    pub name: Arc<str>,
+    pub version: u32,
+}
+
+impl fmt::Display for GroupVersion {
+    /// Writes `NAME@VERSION`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}@{}", self.name, self.version)
+    }
+}
+
+/// A page of a group's members and affected agents, in UID order.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct GroupPreview {
+    pub applied_index: u64,
+    pub r#continue: Option<String>,
+    /// The number of disconnected agents that would change, in addition to `would_change`.
+    pub disconnected: usize,
+    pub items: Vec<PreviewAgent>,
+    /// The number of members.
+    pub matched: usize,
+    pub name: Arc<str>,
+    /// Other groups that contain agents matching the selector, largest overlap first.
+    pub taken_by: Vec<GroupAgents>,
+    pub warnings: Vec<String>,
+    /// Connected agents that would change.
+    pub would_change: usize,
+}
+
+/// An agent in a group preview.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct PreviewAgent {
+    /// Whether the agent's configuration would change.
+    pub changes: bool,
+    /// The agent's current target version.
+    pub from: Option<GroupVersion>,
+    /// The agent's current group.
+    pub group: Option<Arc<str>>,
+    #[schema(value_type = String, format = "uuid")]
+    pub instance_uid: Uuid,
+    /// Whether the agent belongs to the previewed group.
+    pub matches: bool,
+    pub name: Arc<str>,
+    /// The agent's target version after the change.
+    pub to: Option<GroupVersion>,
+}

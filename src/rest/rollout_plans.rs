@@ -1,0 +1,154 @@
+//! The plan of a rollout: its stages, its failure limits (*gates*), and the hours in which it may run.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::groups::Assignment;
+
+/// A request to start a rollout.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewRollout {
+    pub group: String,
+    pub configuration: Assignment,
+    /// One to ten stages, of which the last covers 100 percent. Without stages, the rollout follows the group's `pace`,
+    /// and `gates`, `on_gate`, `start_at` and `window` are not allowed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stages: Option<Vec<NewStage>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gates: Option<RolloutGates>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub on_gate: Option<OnGate>,
+    /// The earliest start, at most a year ahead.
+    #[schema(format = DateTime)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub start_at: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub window: Option<RolloutWindow>,
+    /// The id of the group's open rollout, which the new rollout replaces.
+    pub replaces: Option<String>,
+    /// Starts even if connected agents lack some components of the version.
+    #[serde(default)]
+    pub allow_missing: bool,
+    /// Runs the rollout in this region, using a version stored in this cluster. Requires `max_affected`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub region: Option<String>,
+    /// Fails the request with 409 `too_many_affected` if more agents would change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_affected: Option<usize>,
+}
+
+impl NewRollout {
+    /// Creates a request for a rollout at the group's pace.
+    pub fn new(group: String, configuration: Assignment) -> Self {
+        Self {
+            group,
+            configuration,
+            stages: None,
+            gates: None,
+            on_gate: None,
+            start_at: None,
+            window: None,
+            replaces: None,
+            allow_missing: false,
+            region: None,
+            max_affected: None,
+        }
+    }
+}
+
+/// A stage of a plan. It has either a selector or a percentage.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewStage {
+    /// A display name of at most 64 bytes.
+    pub name: Option<Arc<str>>,
+    /// Selects the members of the group that this stage covers.
+    #[schema(format = "ampora-selector")]
+    pub selector: Option<String>,
+    /// The percentage of members that this stage and the earlier stages cover together. Only members that accept remote
+    /// configuration count.
+    #[schema(minimum = 1, maximum = 100)]
+    pub percent: Option<u32>,
+    /// How long the stage stays open after its agents have answered. Defaults to 0.
+    #[schema(maximum = 2_592_000)]
+    pub soak_seconds: Option<u32>,
+    pub advance: Option<StageAdvance>,
+}
+
+named_enum! {
+    /// Whether a stage ends by itself after its soak time, which is the default, or waits for an operator.
+    StageAdvance {
+        Auto = "auto",
+        Manual = "manual",
+    }
+}
+
+/// The limits that stop a rollout, as percentages of the agents covered so far. The resulting number of agents is
+/// at least `rollout.quarantine_failures` and at most 1000.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct RolloutGates {
+    /// The limit for agents that disconnect after they receive the version and do not reconnect.
+    #[schema(maximum = 100)]
+    pub disconnected_percent: u32,
+    /// The limit for agents that report a failure.
+    #[schema(maximum = 100)]
+    pub failed_percent: u32,
+    /// In a stage with fewer agents than this, a single affected agent stops the rollout.
+    pub min_agents: u32,
+    /// The limit for agents that become unhealthy after they receive the version and do not recover.
+    #[schema(maximum = 100)]
+    pub unhealthy_percent: u32,
+}
+
+impl Default for RolloutGates {
+    fn default() -> Self {
+        Self { disconnected_percent: 20, failed_percent: 5, min_agents: 3, unhealthy_percent: 5 }
+    }
+}
+
+named_enum! {
+    /// The action to take when a gate reaches its limit. `rollback`, the default, also quarantines the version.
+    OnGate {
+        Rollback = "rollback",
+        Pause = "pause",
+    }
+}
+
+/// The hours in which a rollout may offer its version to agents.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RolloutWindow {
+    /// The days on which the window opens. Defaults to all.
+    #[serde(default = "all_days")]
+    pub days: Vec<Weekday>,
+    /// The local time at which the window opens.
+    #[schema(example = "22:00")]
+    pub from: String,
+    /// The IANA name of the time zone.
+    #[schema(example = "Europe/Berlin")]
+    pub time_zone: Arc<str>,
+    /// The local time at which the window closes, up to `24:00`. A time before `from` is on the next day.
+    #[schema(example = "04:00")]
+    pub to: String,
+}
+
+fn all_days() -> Vec<Weekday> {
+    Weekday::ALL.to_vec()
+}
+
+named_enum! {
+    /// A day of the week.
+    Weekday {
+        Mon = "mon",
+        Tue = "tue",
+        Wed = "wed",
+        Thu = "thu",
+        Fri = "fri",
+        Sat = "sat",
+        Sun = "sun",
+    }
+}

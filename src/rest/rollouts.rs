@@ -1,0 +1,293 @@
+//! `/rollouts`: the changes of a group from one version to another.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use utoipa::openapi::{RefOr, Schema};
+use utoipa::{IntoParams, PartialSchema, ToSchema};
+use uuid::Uuid;
+
+use crate::changes::{ChangeQuery, WouldChange};
+use crate::groups::GroupVersion;
+use crate::regions::MissingRegion;
+use crate::rollout_plans::{NewRollout, OnGate, RolloutGates, RolloutWindow, StageAdvance};
+
+endpoints! {
+    /// List rollouts, newest first
+    LIST_ROLLOUTS = GET "/api/v1/rollouts" query(RolloutListQuery) -> RolloutList;
+    /// Start a rollout
+    START_ROLLOUT = POST "/api/v1/rollouts" query(ChangeQuery) body(NewRollout) -> Rollout;
+    /// Get a rollout
+    SHOW_ROLLOUT = GET "/api/v1/rollouts/{id}" -> Rollout;
+    /// Pause a rollout
+    PAUSE_ROLLOUT = POST "/api/v1/rollouts/{id}/pause" -> Rollout;
+    /// Resume a paused rollout
+    RESUME_ROLLOUT = POST "/api/v1/rollouts/{id}/resume" -> Rollout;
+    /// Roll back to the previous version
+    ROLL_BACK_ROLLOUT = POST "/api/v1/rollouts/{id}/rollback" -> Rollout;
+    /// Advance to the next stage
+    ADVANCE_ROLLOUT = POST "/api/v1/rollouts/{id}/advance" query(AdvanceQuery) -> Rollout;
+    /// Cancel a rollout that has made no offer
+    CANCEL_ROLLOUT = POST "/api/v1/rollouts/{id}/cancel" -> Rollout;
+}
+
+named_enum! {
+    /// The state of a rollout. A rollout is `soaking` when every agent has answered but failures can still stop it, and
+    /// `waiting` for its change window or an operator.
+    RolloutState {
+        /// It has not started.
+        Scheduled = "scheduled",
+        /// Agents are offered the version.
+        Running = "running",
+        /// Every agent has answered, and failures still count.
+        Soaking = "soaking",
+        /// It waits for its change window or an operator.
+        Waiting = "waiting",
+        /// An operator or a gate stopped further offers.
+        Paused = "paused",
+        /// Agents are returning to the previous version.
+        RollingBack = "rolling_back",
+        /// The group runs the version.
+        Succeeded = "succeeded",
+        /// The group runs the previous version.
+        RolledBack = "rolled_back",
+        /// It was withdrawn, or its group was deleted or unassigned.
+        Cancelled = "cancelled",
+        /// A later rollout took its place.
+        Replaced = "replaced",
+    }
+}
+
+/// The query of `GET /rollouts`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub struct RolloutListQuery {
+    /// The exact name of a group.
+    #[param(example = "edge")]
+    pub group: Option<String>,
+    /// Lists only rollouts in this state. `open` matches every unfinished rollout.
+    #[param(value_type = StateFilter, inline, required = false, example = "running")]
+    pub state: Option<String>,
+    pub limit: Option<String>,
+    pub r#continue: Option<String>,
+}
+
+/// The value of the filter `state` that matches every unfinished rollout.
+pub const OPEN: &str = "open";
+
+/// Describes the values of the filter `state`.
+struct StateFilter;
+
+impl PartialSchema for StateFilter {
+    fn schema() -> RefOr<Schema> {
+        let names: Vec<_> = [OPEN].into_iter().chain(RolloutState::ALL.iter().map(RolloutState::as_str)).collect();
+        crate::named_enum::schema("A state, or `open`.", &names)
+    }
+}
+
+impl ToSchema for StateFilter {}
+
+/// The query of `POST /rollouts/{id}/advance`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub struct AdvanceQuery {
+    /// The zero-based index of the stage to end, or -1 to start a scheduled rollout.
+    /// If another stage is current, nothing changes.
+    #[param(minimum = -1, maximum = 127)]
+    pub stage: Option<i8>,
+}
+
+/// A page of rollouts, the newest first.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct RolloutList {
+    pub applied_index: u64,
+    pub r#continue: Option<String>,
+    pub items: Vec<Rollout>,
+    /// With `region`: the regions whose data is missing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub incomplete: Option<Vec<MissingRegion>>,
+}
+
+/// The change of a group from one version to another.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Rollout {
+    /// The last applied log index. Omitted from list items.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub applied_index: Option<u64>,
+    pub counts: RolloutCounts,
+    pub ended_at: Option<String>,
+    /// The errors that agents reported, most frequent first.
+    pub failures: Vec<RolloutFailure>,
+    /// The group's previous version.
+    pub from: Option<GroupVersion>,
+    /// The name of the group, which may have been deleted since.
+    pub group: Arc<str>,
+    #[schema(example = "1042")]
+    pub id: String,
+    pub plan: RolloutPlan,
+    /// The reason for the current state, if any.
+    pub reason: Option<String>,
+    /// Planned stages; there are none in `slow-start` and `all-at-once`.
+    pub stages: Vec<RolloutStage>,
+    /// The index of the stage that opened last.
+    pub stage: Option<usize>,
+    pub gates: Option<RolloutGates>,
+    pub on_gate: Option<OnGate>,
+    /// The gate that paused the rollout or rolled it back.
+    pub gate: Option<Gate>,
+    pub window: Option<RolloutWindow>,
+    /// The planned start.
+    pub start_at: Option<String>,
+    pub started_at: String,
+    /// The name of the token that started the rollout.
+    pub started_by: Arc<str>,
+    pub state: RolloutState,
+    pub to: GroupVersion,
+    /// The time at which a scheduled rollout starts, the change window opens, or soaking ends.
+    pub until: Option<String>,
+    /// With `region`: the name of the cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub region: Option<Arc<str>>,
+}
+
+named_enum! {
+    /// `slow-start` begins with ten agents and doubles that number as they confirm. `all-at-once` reaches all agents
+    /// immediately. `staged` follows `stages`.
+    RolloutPlan {
+        SlowStart = "slow-start",
+        AllAtOnce = "all-at-once",
+        Staged = "staged",
+    }
+}
+
+named_enum! {
+    /// A limit on the agents that fail in one way.
+    Gate {
+        Failed = "failed",
+        Unhealthy = "unhealthy",
+        Disconnected = "disconnected",
+    }
+}
+
+/// Agent counts of a rollout. `agents` is the total. An agent that is in none of the other counts has not yet received
+/// the version, or has not yet responded.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct RolloutCounts {
+    /// All targeted agents. A member of the group counts if it accepts remote configuration, unless it is disconnected
+    /// and was never sent the version.
+    pub agents: u32,
+    /// Agents that confirmed the version.
+    pub confirmed: u32,
+    /// Agents that reported a failure.
+    pub failed: u32,
+    /// Agents that were sent the version but did not report a result in time.
+    pub silent: u32,
+    /// Agents that stayed unhealthy after they were sent the version.
+    pub unhealthy: u32,
+}
+
+/// An error that agents reported. Numbers, addresses and identifiers in it may vary by agent.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct RolloutFailure {
+    pub agents: u32,
+    /// Up to three of the agents.
+    #[schema(value_type = Vec<String>)]
+    pub examples: Vec<Uuid>,
+    pub message: String,
+}
+
+/// A stage and its progress. The counts are defined as in `RolloutCounts`, but include only the agents that this stage
+/// adds to the earlier stages.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct RolloutStage {
+    pub advance: StageAdvance,
+    pub name: Option<Arc<str>>,
+    pub percent: Option<u32>,
+    pub selector: Option<Arc<str>>,
+    pub soak_seconds: u32,
+    pub state: StageState,
+    pub opened_at: Option<String>,
+    pub closed_at: Option<String>,
+    /// The end of the soak time.
+    pub until: Option<String>,
+    pub agents: u32,
+    pub confirmed: u32,
+    pub failed: u32,
+    pub unhealthy: u32,
+    pub silent: u32,
+    pub gates: Option<StageGates>,
+}
+
+/// The gates of an opened stage. Their counts include the agents of earlier stages.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct StageGates {
+    pub disconnected: GateValue,
+    pub failed: GateValue,
+    pub unhealthy: GateValue,
+}
+
+/// A gate stops the rollout when its count of agents reaches the limit.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct GateValue {
+    pub count: u32,
+    pub limit: u32,
+}
+
+named_enum! {
+    /// The state of a stage. A stage is `waiting` for an operator, and `stopped` if the rollout ended in it.
+    StageState {
+        Pending = "pending",
+        Running = "running",
+        Soaking = "soaking",
+        Waiting = "waiting",
+        Succeeded = "succeeded",
+        Stopped = "stopped",
+    }
+}
+
+/// A rollout as it would be if all its stages opened now.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct RolloutPreview {
+    pub dry_run: bool,
+    pub from: Option<GroupVersion>,
+    pub group: Arc<str>,
+    pub stages: Vec<StagePreview>,
+    /// The time at which the first stage would open; null if it would open immediately.
+    pub starts_at: Option<String>,
+    pub to: GroupVersion,
+    pub would_change: WouldChange,
+    /// With `region`: the name of the cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub region: Option<Arc<str>>,
+}
+
+/// A stage, and the agents that it adds to the earlier ones.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct StagePreview {
+    pub advance: StageAdvance,
+    pub name: Option<Arc<str>>,
+    pub percent: Option<u32>,
+    pub selector: Option<Arc<str>>,
+    pub soak_seconds: u32,
+    /// The number of connected agents.
+    pub agents: usize,
+    /// The number of disconnected agents.
+    pub disconnected: usize,
+    /// The first ten of `uids`, with their names.
+    pub examples: Vec<StageExample>,
+    /// Up to 1000 agents, connected ones first.
+    #[schema(value_type = Vec<String>)]
+    pub uids: Vec<Uuid>,
+}
+
+/// An agent of a stage.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct StageExample {
+    pub name: Arc<str>,
+    #[schema(value_type = String)]
+    pub uid: Uuid,
+}
